@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 	"holdfast/server/tlsfiles"
 )
 

@@ -21,7 +21,7 @@ import (
 	_ "modernc.org/sqlite"             // the driver "sqlite"
 
 	"holdfast/idempotency"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }

@@ -22,7 +22,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 const insert = `INSERT INTO payment (invoice, amount) VALUES ($1, $2)`

@@ -11,9 +11,9 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
-	"holdfast/internal/mariatest"
-	"holdfast/internal/pgtest"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testserver/redistest"
 	"holdfast/lab/stage"
 )
 

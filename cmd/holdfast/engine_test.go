@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/etcdtest"
-	"holdfast/internal/pgtest"
-	"holdfast/internal/redistest"
-	"holdfast/internal/zktest"
+	"holdfast/internal/testserver/etcdtest"
+	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testserver/zktest"
 )
 
 // A foreignWorld is a lock system for tests: its servers, and how to name it.

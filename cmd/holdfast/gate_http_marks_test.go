@@ -16,7 +16,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 // marksDatabase starts a server whose databases are for marks.

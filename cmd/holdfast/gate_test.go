@@ -22,9 +22,9 @@ import (
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/mariatest"
-	"holdfast/internal/pgtest"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testserver/redistest"
 )
 
 // A guardedPlace is a resource with a gate that a test has made, and the flags

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/mariatest"
+	"holdfast/internal/testserver/mariatest"
 )
 
 // binaryVariable makes the test binary be holdfast: it then holds the same

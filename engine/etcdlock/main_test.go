@@ -18,7 +18,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/etcdtest"
+	"holdfast/internal/testserver/etcdtest"
 )
 
 // testPrefix is where the tests' locks are.

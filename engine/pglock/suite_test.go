@@ -12,7 +12,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 func TestMain(m *testing.M) {

@@ -6,7 +6,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 )
 
 // What this engine cannot do is shown here, so that docs/engines.md can say it: if

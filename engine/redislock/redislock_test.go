@@ -17,7 +17,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
 	"holdfast/internal/majority"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

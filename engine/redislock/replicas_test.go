@@ -12,7 +12,7 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

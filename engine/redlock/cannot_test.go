@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 )
 
 // What this engine cannot do is shown here, so that docs/engines.md can say it: if

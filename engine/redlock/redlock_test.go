@@ -18,7 +18,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redlock"
 	"holdfast/internal/majority"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

@@ -12,7 +12,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/zktest"
+	"holdfast/internal/testserver/zktest"
 )
 
 // patience bounds what must happen at some time.

@@ -15,7 +15,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/zktest"
+	"holdfast/internal/testserver/zktest"
 )
 
 // shared is the ensemble of all tests that kill none of its servers.

@@ -19,7 +19,7 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 // When the marks are lost, every gate ends what is inside: another process may let

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 const childEnv = "HOLDFAST_DOOR_TEST_MARKS"

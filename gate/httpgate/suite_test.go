@@ -22,7 +22,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 
 	_ "modernc.org/sqlite"
 )

@@ -8,7 +8,7 @@ import (
 
 	"holdfast/gate/redisgate"
 	"holdfast/internal/port"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

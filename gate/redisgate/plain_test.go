@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

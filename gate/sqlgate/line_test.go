@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 // line is a TCP line to the server. It can be cut: the server gets what was

@@ -17,7 +17,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/mariatest"
+	"holdfast/internal/testserver/mariatest"
 )
 
 // held starts a write of n that stops after the last check and before the

@@ -14,7 +14,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/mariatest"
+	"holdfast/internal/testserver/mariatest"
 )
 
 // childOnMariaDB is child on a database of MariaDB: it changes a row, so that it

@@ -16,7 +16,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/mariatest"
+	"holdfast/internal/testserver/mariatest"
 )
 
 // mariaResource is a database of MariaDB with a ledger, and gates on it with

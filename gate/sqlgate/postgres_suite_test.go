@@ -19,7 +19,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 // pgResource is a database of PostgreSQL with a ledger, and gates on it with

@@ -20,8 +20,8 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/mariatest"
-	"holdfast/internal/pgtest"
+	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testserver/pgtest"
 )
 
 // This test binary is also the other process: with childEnv set it does what

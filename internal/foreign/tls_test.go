@@ -12,8 +12,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/pgtest"
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testserver/redistest"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

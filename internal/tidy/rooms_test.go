@@ -21,7 +21,7 @@ var public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor
 
 // suites are what the tests of every room may import besides what the room
 // itself may: the suites and what these exercise.
-var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/pgtest", "internal/mariatest", "internal/redistest", "internal/zktest", "internal/etcdtest"}
+var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/testserver/pgtest", "internal/testserver/mariatest", "internal/testserver/redistest", "internal/testserver/zktest", "internal/testserver/etcdtest"}
 
 // house is the table of docs/DESIGN.md ("who may import whom"). The first
 // entry whose path is the longest match of a package's folder binds it.
@@ -34,13 +34,13 @@ var house = []room{
 	{"driver/drivertest", []string{"fence", "driver", ""}},
 	{"internal/watchdog", []string{"internal/planted"}},
 	{"internal/planted", nil},
-	{"internal/account", nil},
+	{"internal/testserver/account", nil},
 	{"internal/port", nil},
-	{"internal/pgtest", []string{"internal/account", "internal/port"}},
-	{"internal/mariatest", []string{"internal/account", "internal/port"}},
-	{"internal/redistest", []string{"internal/account", "internal/port"}},
-	{"internal/zktest", []string{"internal/account", "internal/port"}},
-	{"internal/etcdtest", []string{"internal/account", "internal/port"}},
+	{"internal/testserver/pgtest", []string{"internal/testserver/account", "internal/port"}},
+	{"internal/testserver/mariatest", []string{"internal/testserver/account", "internal/port"}},
+	{"internal/testserver/redistest", []string{"internal/testserver/account", "internal/port"}},
+	{"internal/testserver/zktest", []string{"internal/testserver/account", "internal/port"}},
+	{"internal/testserver/etcdtest", []string{"internal/testserver/account", "internal/port"}},
 	{"internal/tidy", nil},
 	{"internal/tools", nil},
 	{"wire", []string{"fence", "driver"}},
@@ -70,8 +70,8 @@ var house = []room{
 	{"sim", []string{"server/backup", "server/core", "server/lease", "server/replica", "internal/watchdog", "internal/planted", "fence", "gate/memgate"}},
 	{"lab", append(slices.Clone(public), "wire", "server", "sim", "internal/foreign")},
 	{"bench", append(slices.Clone(public), "wire", "server", "sim", "internal/port")},
-	{"bench/gates", append(slices.Clone(public), "internal/pgtest", "internal/mariatest")},
-	{"chaos", append(slices.Clone(public), "wire", "server", "sim", "internal/pgtest")},
+	{"bench/gates", append(slices.Clone(public), "internal/testserver/pgtest", "internal/testserver/mariatest")},
+	{"chaos", append(slices.Clone(public), "wire", "server", "sim", "internal/testserver/pgtest")},
 	{"cmd/holdfast", append(slices.Clone(public), "wire", "server", "sim", "lab", "bench", "internal/foreign", "internal/port")},
 }
 

@@ -18,8 +18,8 @@ import (
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
-	"holdfast/internal/account"
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/account"
 )
 
 // patience is how long a cluster may take to start and to stop.

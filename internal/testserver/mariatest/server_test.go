@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/mariatest"
+	"holdfast/internal/testserver/mariatest"
 )
 
 func TestMain(m *testing.M) { os.Exit(mariatest.Main(m.Run)) }

@@ -18,8 +18,8 @@ import (
 	"github.com/go-sql-driver/mysql" // also the driver "mysql"
 	"syscall"
 
-	"holdfast/internal/account"
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/account"
 )
 
 // patience is how long a server may take to start and to stop.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/etcdtest"
+	"holdfast/internal/testserver/etcdtest"
 )
 
 // TestCluster: the other two elect a leader when the first is killed, and what

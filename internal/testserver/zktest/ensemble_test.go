@@ -3,7 +3,7 @@ package zktest_test
 import (
 	"testing"
 
-	"holdfast/internal/zktest"
+	"holdfast/internal/testserver/zktest"
 )
 
 // One of three leads; another does after its death; the old one follows.

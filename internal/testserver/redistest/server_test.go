@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/redistest"
+	"holdfast/internal/testserver/redistest"
 )
 
 func want(t *testing.T, s *redistest.Server, answer string, command ...string) {

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"holdfast/internal/account"
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/account"
 )
 
 // patience is how long an ensemble may take to answer.

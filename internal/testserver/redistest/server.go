@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/account"
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/account"
 )
 
 // patience is how long a server may take to start, and to follow another.

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/account"
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/account"
 )
 
 // patience is how long a cluster may take to start, and to elect a leader.
