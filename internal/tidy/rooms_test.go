@@ -21,7 +21,7 @@ var public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor
 
 // suites are what the tests of every room may import besides what the room
 // itself may: the suites and what these exercise.
-var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/testserver/pgtest", "internal/testserver/mariatest", "internal/testserver/redistest", "internal/testserver/zktest", "internal/testserver/etcdtest"}
+var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/testserver", "internal/testwait"}
 
 // house is the table of docs/DESIGN.md ("who may import whom"). The first
 // entry whose path is the longest match of a package's folder binds it.
@@ -34,13 +34,9 @@ var house = []room{
 	{"driver/drivertest", []string{"fence", "driver", ""}},
 	{"internal/watchdog", []string{"internal/planted"}},
 	{"internal/planted", nil},
-	{"internal/testserver/account", nil},
 	{"internal/port", nil},
-	{"internal/testserver/pgtest", []string{"internal/testserver/account", "internal/port"}},
-	{"internal/testserver/mariatest", []string{"internal/testserver/account", "internal/port"}},
-	{"internal/testserver/redistest", []string{"internal/testserver/account", "internal/port"}},
-	{"internal/testserver/zktest", []string{"internal/testserver/account", "internal/port"}},
-	{"internal/testserver/etcdtest", []string{"internal/testserver/account", "internal/port"}},
+	{"internal/testserver", []string{"internal/port"}},
+	{"internal/testwait", nil},
 	{"internal/tidy", nil},
 	{"internal/tools", nil},
 	{"wire", []string{"fence", "driver"}},
