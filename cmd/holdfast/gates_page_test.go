@@ -158,6 +158,11 @@ func TestGatesInPython(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	sqlPage, err := os.ReadFile("../../docs/gates-sql.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	page = append(sqlPage, page...)
 	recipes := regexp.MustCompile("(?s)<!-- TestGatesInPython runs this. -->\n```python\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	places := []func(*testing.T) pythonPlace{sqliteInPython, fileInPython, s3InPython}
 	if len(recipes) != len(places) {

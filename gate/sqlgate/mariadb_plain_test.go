@@ -11,18 +11,18 @@ import (
 	"holdfast/gate/sqlgate"
 )
 
-// mariaRecipe returns the statements by which docs/gates.md tells programs in
+// mariaRecipe returns the statements by which docs/gates-sql.md tells programs in
 // other languages to arm and to write.
 func mariaRecipe(t *testing.T) (arm, write []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/gates.md")
+	text, err := os.ReadFile("../../docs/gates-sql.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, recipe, _ := strings.Cut(string(text), "<!-- TestMariaDBAnotherLanguage")
 	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(recipe, 2)
 	if len(blocks) != 2 {
-		t.Fatalf("docs/gates.md has %d of 2 blocks", len(blocks))
+		t.Fatalf("docs/gates-sql.md has %d of 2 blocks", len(blocks))
 	}
 	split := func(block string) []string {
 		return strings.Split(strings.ReplaceAll(block, "\nSET", "\n\nSET"), "\n\n")

@@ -43,7 +43,7 @@ func TestGuardTableSQL(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/gates.md")
+	page, err := os.ReadFile("../../docs/gates-sql.md")
 	if err != nil {
 		t.Fatal(err)
 	}
