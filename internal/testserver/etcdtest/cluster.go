@@ -10,19 +10,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
+	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/internal/port"
-	"holdfast/internal/testserver/account"
+	"holdfast/internal/testserver/process"
 )
-
-// patience is how long a cluster may take to start, and to elect a leader.
-const patience = 2 * time.Minute
 
 // A Cluster is three members that know each other.
 type Cluster struct {
@@ -35,29 +31,7 @@ type Cluster struct {
 // member is one process, and how to start it again.
 type member struct {
 	addr, peer string // host and port, for clients and for members
-	args       []string
-	server     *exec.Cmd
-	killed     bool
-	ended      chan struct{} // closed when the process was waited for
-	log        output
-}
-
-// output keeps what a member prints.
-type output struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (o *output) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.Write(b)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
+	process.Process
 }
 
 // program has the go command build etcd, and returns where it is.
@@ -107,36 +81,17 @@ func (c *Cluster) start() error {
 	}
 	for i, m := range c.members {
 		client, peer := "http://"+m.addr, "http://"+m.peer
-		m.args = []string{
-			"--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(c.dir, fmt.Sprint("m", i)),
+		m.Args = []string{
+			c.program, "--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(c.dir, fmt.Sprint("m", i)),
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(all, ","), "--unsafe-no-fsync", "--log-level", "warn",
 		}
-		if err := c.run(m); err != nil {
+		if err := m.Start(); err != nil {
 			return err
 		}
 	}
 	return c.ready()
-}
-
-// run starts the process of a member.
-func (c *Cluster) run(m *member) error {
-	m.server, m.ended, m.killed = exec.Command(c.program, m.args...), make(chan struct{}), false
-	m.server.Stdout, m.server.Stderr = &m.log, &m.log
-	m.server.SysProcAttr = account.Account{}.Attributes(syscall.SIGKILL)
-	started := make(chan error)
-	go func() {
-		// The parent-death signal comes when this thread ends, so it stays.
-		runtime.LockOSThread()
-		err := m.server.Start()
-		started <- err
-		if err == nil {
-			_ = m.server.Wait()
-		}
-		close(m.ended)
-	}()
-	return <-started
 }
 
 // Endpoints are the addresses of all members, host and port.
@@ -149,12 +104,7 @@ func (c *Cluster) Endpoints() []string {
 }
 
 // Kill kills a member, as a crash would, and returns when it is dead.
-func (c *Cluster) Kill(i int) {
-	m := c.members[i]
-	m.killed = true
-	_ = m.server.Process.Kill() // it may have ended already
-	<-m.ended
-}
+func (c *Cluster) Kill(i int) { _ = c.members[i].Stop() }
 
 // KillAll kills all members.
 func (c *Cluster) KillAll() {
@@ -187,10 +137,10 @@ func (c *Cluster) Rewind(t testing.TB, between func()) {
 func (c *Cluster) Restart(t testing.TB) {
 	t.Helper()
 	for _, m := range c.members {
-		if !m.killed {
+		if m.Running() {
 			continue
 		}
-		if err := c.run(m); err != nil {
+		if err := m.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -201,11 +151,7 @@ func (c *Cluster) Restart(t testing.TB) {
 
 // Stop kills all members.
 func (c *Cluster) Stop() {
-	for i, m := range c.members {
-		if m.server != nil && m.server.Process != nil {
-			c.Kill(i)
-		}
-	}
+	c.KillAll()
 	if c.free != nil {
 		c.free()
 	}
@@ -215,7 +161,8 @@ func (c *Cluster) Stop() {
 func (c *Cluster) Leader(t testing.TB) int {
 	t.Helper()
 	leader := -1
-	err := c.await("one leads", func() bool {
+	running := max(0, slices.IndexFunc(c.members, (*member).Running))
+	err := c.members[running].Await("a leader", func() bool {
 		for i, m := range c.members {
 			var s struct {
 				Header struct {
@@ -238,15 +185,12 @@ func (c *Cluster) Leader(t testing.TB) int {
 
 // ready waits until every member can answer for the cluster.
 func (c *Cluster) ready() error {
-	return c.await("all are ready", func() bool {
-		for _, m := range c.members {
-			var r struct{ Kvs []any }
-			if !ask(m, "/v3/kv/range", `{"key":"AA=="}`, &r) {
-				return false
-			}
+	for _, m := range c.members {
+		if err := m.Await("a read", func() bool { return ask(m, "/v3/kv/range", `{"key":"AA=="}`, new(any)) }); err != nil {
+			return err
 		}
-		return true
-	})
+	}
+	return nil
 }
 
 // ask makes a call to one member in JSON, and reports whether it answered.
@@ -264,36 +208,4 @@ func ask(m *member, path, question string, answer any) bool {
 	}
 	defer r.Body.Close()
 	return r.StatusCode == http.StatusOK && json.NewDecoder(r.Body).Decode(answer) == nil
-}
-
-// await polls until happened, unless a member ends.
-func (c *Cluster) await(what string, happened func() bool) error {
-	end := time.After(patience)
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		for _, m := range c.members {
-			select {
-			case <-m.ended:
-				if !m.killed {
-					return errors.Join(errors.New("etcdtest: a member ended by itself"), c.logs())
-				}
-			default:
-			}
-		}
-		select {
-		case <-again.C:
-		case <-end:
-			return errors.Join(fmt.Errorf("etcdtest: not in %v: %s", patience, what), c.logs())
-		}
-	}
-	return nil
-}
-
-func (c *Cluster) logs() error {
-	var all []error
-	for i, m := range c.members {
-		all = append(all, fmt.Errorf("member %d:\n%s", i, m.log.String()))
-	}
-	return errors.Join(all...)
 }

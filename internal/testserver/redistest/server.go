@@ -2,26 +2,19 @@ package redistest
 
 import (
 	"bufio"
-	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"os/exec"
-	"runtime"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/internal/port"
-	"holdfast/internal/testserver/account"
+	"holdfast/internal/testserver/process"
 )
 
-// patience is how long a server may take to start, and to follow another.
+// patience bounds one command.
 const patience = time.Minute
 
 // A Server is one running Redis.
@@ -29,31 +22,9 @@ type Server struct {
 	// Addr is where it listens, host and port.
 	Addr string
 
-	t           testing.TB
-	server      *exec.Cmd
-	line        []string // its program and arguments
-	environment []string
-	ended       chan struct{} // closed when the server was waited for
-	log         output
-	ahead       string // the file that says how far its clock is ahead
-}
-
-// output keeps what a server prints.
-type output struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (o *output) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.Write(b)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
+	t      testing.TB
+	server process.Process
+	ahead  string // the file that says how far its clock is ahead
 }
 
 // Start starts a server, which ends with the test. Settings are those of its
@@ -66,62 +37,18 @@ func Start(t testing.TB, settings ...string) *Server {
 // launch starts a server with more in its environment.
 func launch(t testing.TB, environment, settings []string) *Server {
 	t.Helper()
-	path, err := exec.LookPath("redis-server")
+	path, err := process.Find("redis-server", "redis-server")
 	if err != nil {
-		t.Fatalf("redistest: %v: install Redis (Debian: apt-get install redis-server)", err)
+		t.Fatal(err)
 	}
 	s := &Server{Addr: port.For(t), t: t}
 	_, number, _ := net.SplitHostPort(s.Addr)
 	args := append([]string{"--port", number, "--bind", "127.0.0.1", "--dir", t.TempDir(), "--save", "", "--appendonly", "no",
 		"--repl-diskless-sync-delay", "0"}, settings...)
-	s.line, s.environment = append([]string{path}, args...), append(os.Environ(), environment...)
-	if err := s.run(); err != nil {
-		t.Fatal(err)
-	}
+	s.server.Args, s.server.Env = append([]string{path}, args...), environment
 	t.Cleanup(s.Stop)
-	if err := s.await("answers", func() bool { return s.says("+PONG", "PING") }); err != nil {
-		t.Fatal(err)
-	}
+	s.Restart()
 	return s
-}
-
-// run starts the process.
-func (s *Server) run() error {
-	ended := make(chan struct{})
-	s.server, s.ended = exec.Command(s.line[0], s.line[1:]...), ended
-	s.server.Env = s.environment
-	s.server.Stdout, s.server.Stderr = &s.log, &s.log
-	s.server.SysProcAttr = account.Account{}.Attributes(syscall.SIGKILL)
-	started, server := make(chan error), s.server
-	go func() {
-		// The parent-death signal comes when this thread ends, so it stays.
-		runtime.LockOSThread()
-		err := server.Start()
-		started <- err
-		if err == nil {
-			_ = server.Wait()
-			close(ended)
-		}
-	}()
-	return <-started
-}
-
-// await polls until happened, for as long as the server runs.
-func (s *Server) await(what string, happened func() bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		select {
-		case <-s.ended:
-			return fmt.Errorf("redistest: the server ended before it %s:\n%s", what, s.log.String())
-		case <-ctx.Done():
-			return fmt.Errorf("redistest: not in %v the server %s:\n%s", patience, what, s.log.String())
-		case <-again.C:
-		}
-	}
-	return nil
 }
 
 // says reports whether the answer to a command has the text in it.
@@ -170,20 +97,17 @@ func (s *Server) Do(command ...string) (string, error) {
 }
 
 // Stop kills the server, as a crash would. What it had is gone.
-func (s *Server) Stop() {
-	_ = s.server.Process.Kill() // it may have ended already
-	<-s.ended
-}
+func (s *Server) Stop() { _ = s.server.Stop() }
 
 // Restart starts a server again that was stopped, or stops it first: at the same
 // address, and empty.
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
-	if err := s.run(); err != nil {
+	if err := s.server.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := s.await("answers again", func() bool { return s.says("+PONG", "PING") }); err != nil {
+	if err := s.server.Await("an answer", func() bool { return s.says("+PONG", "PING") }); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -199,7 +123,7 @@ func (s *Server) Follow(primary *Server) {
 	if _, err := s.Do("REPLICAOF", host, port); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := s.await("follows", func() bool { return s.says("master_link_status:up", "INFO", "replication") }); err != nil {
+	if err := s.server.Await("replication", func() bool { return s.says("master_link_status:up", "INFO", "replication") }); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -1,26 +1,20 @@
 package zktest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"holdfast/internal/port"
-	"holdfast/internal/testserver/account"
+	"holdfast/internal/testserver/process"
 )
-
-// patience is how long an ensemble may take to answer.
-const patience = 2 * time.Minute
 
 // Tick is the ensemble's tickTime: sessions end at multiples of it.
 const Tick = 200 * time.Millisecond
@@ -40,9 +34,8 @@ type Server struct {
 	// Addr is where it serves clients, host and port.
 	Addr string
 
-	dir   string
-	cmd   *exec.Cmd
-	ended chan struct{} // closed when the process was waited for
+	dir    string
+	server process.Process
 }
 
 // Start makes an ensemble and returns when it has a leader. Each setting is a
@@ -50,10 +43,8 @@ type Server struct {
 func Start(settings ...string) (*Ensemble, error) {
 	e := &Ensemble{}
 	var err error
-	if e.dir, err = os.MkdirTemp("/dev/shm", "zktest-"); err != nil {
-		if e.dir, err = os.MkdirTemp("", "zktest-"); err != nil {
-			return nil, err
-		}
+	if e.dir, err = (process.Account{}).TempDir("zktest-", false); err != nil {
+		return nil, err
 	}
 	if err = e.start(settings); err != nil {
 		return nil, errors.Join(err, e.Stop())
@@ -101,14 +92,14 @@ func (e *Ensemble) start(settings []string) error {
 // Run starts the servers that do not run, and returns when all serve.
 func (e *Ensemble) Run() error {
 	for _, s := range e.All {
-		if !s.running() {
+		if !s.server.Running() {
 			if err := s.start(); err != nil {
 				return err
 			}
 		}
 	}
 	for _, s := range e.All {
-		if err := s.await(); err != nil {
+		if err := s.server.Await("a quorum", func() bool { return s.Mode() != "" }); err != nil {
 			return err
 		}
 	}
@@ -145,22 +136,10 @@ func (e *Ensemble) Stop() error {
 	return os.RemoveAll(e.dir)
 }
 
-func (s *Server) running() bool {
-	if s.ended == nil {
-		return false
-	}
-	select {
-	case <-s.ended:
-		return false
-	default:
-		return true
-	}
-}
-
 func (s *Server) start() error {
-	java, err := exec.LookPath("java")
+	java, err := process.Find("java", "default-jre-headless")
 	if err != nil {
-		return fmt.Errorf("zktest: %w: install Java (Debian: apt-get install default-jre-headless)", err)
+		return err
 	}
 	var path []string
 	for _, jar := range jars {
@@ -170,54 +149,11 @@ func (s *Server) start() error {
 		}
 		path = append(path, file)
 	}
-	log, err := os.OpenFile(s.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the process has its own
-	s.cmd = exec.Command(java, "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+	s.server.Dir = s.dir
+	s.server.Args = []string{java, "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.forceSync=no", "-Dzookeeper.preAllocSize=1024", "-cp", strings.Join(path, ":"),
-		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.dir, "zoo.cfg"))
-	s.cmd.Dir, s.cmd.Stdout, s.cmd.Stderr = s.dir, log, log
-	s.cmd.SysProcAttr = account.Account{}.Attributes(syscall.SIGKILL)
-	started := make(chan error)
-	cmd, ended := s.cmd, make(chan struct{})
-	go func() {
-		// The parent-death signal comes when this thread ends, so it stays.
-		runtime.LockOSThread()
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait()
-			close(ended)
-		}
-	}()
-	if err := <-started; err != nil {
-		return err
-	}
-	s.ended = ended
-	return nil
-}
-
-func (s *Server) logFile() string { return filepath.Join(s.dir, "log") }
-
-// await polls until the server serves, as leader or follower.
-func (s *Server) await() error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
-	for s.Mode() == "" {
-		select {
-		case <-s.ended:
-			text, _ := os.ReadFile(s.logFile())
-			return fmt.Errorf("zktest: the server ended at once:\n%s", text)
-		case <-ctx.Done():
-			return fmt.Errorf("zktest: the server does not serve within %v", patience)
-		case <-again.C:
-		}
-	}
-	return nil
+		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(s.dir, "zoo.cfg")}
+	return s.server.Start()
 }
 
 // Mode returns "leader" or "follower", and "" while the server does not serve.
@@ -247,18 +183,13 @@ func (s *Server) Ask(command string) string {
 
 // Kill ends the server as a crash would; what it had is kept. [Ensemble.Run]
 // starts it again.
-func (s *Server) Kill() {
-	if s.running() {
-		_ = s.cmd.Process.Kill() // it may have ended already
-		<-s.ended
-	}
-}
+func (s *Server) Kill() { _ = s.server.Stop() }
 
 // Freeze stops the server's process, as a machine that hangs; its connections
 // stay. The returned function has it go on.
 func (s *Server) Freeze() (thaw func(), err error) {
-	if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := s.server.Signal(syscall.SIGSTOP); err != nil {
 		return nil, err
 	}
-	return func() { _ = s.cmd.Process.Signal(syscall.SIGCONT) }, nil // it may have ended
+	return func() { _ = s.server.Signal(syscall.SIGCONT) }, nil // it may have ended
 }

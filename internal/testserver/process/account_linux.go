@@ -1,4 +1,4 @@
-package account
+package process
 
 import (
 	"fmt"
@@ -11,9 +11,9 @@ import (
 // An Account is who a server runs as. The zero Account is this user.
 type Account struct{ credential *syscall.Credential }
 
-// Of returns the account of a server that does not run as root: the user with this
+// AccountOf returns the account of a server that does not run as root: the user with this
 // name if this process is root's, else this user.
-func Of(name string) (Account, error) {
+func AccountOf(name string) (Account, error) {
 	if os.Getuid() != 0 {
 		return Account{}, nil
 	}
@@ -40,9 +40,9 @@ func (a Account) Own(path string) error {
 	return os.Chown(path, int(a.credential.Uid), int(a.credential.Gid))
 }
 
-// Attributes has a process run as the account, in a group of its own, and get a
+// attributes has a process run as the account, in a group of its own, and get a
 // signal when this process ends. The server must not drop root's rights by itself:
 // it would lose that signal.
-func (a Account) Attributes(end syscall.Signal) *syscall.SysProcAttr {
+func (a Account) attributes(end syscall.Signal) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Credential: a.credential, Pdeathsig: end, Setpgid: true}
 }

@@ -1,0 +1,17 @@
+//go:build !linux
+
+package process
+
+import "syscall"
+
+// An Account is who a server runs as: this user.
+type Account struct{}
+
+// AccountOf returns this user's account.
+func AccountOf(string) (Account, error) { return Account{}, nil }
+
+// Own does nothing: the file is this user's.
+func (Account) Own(string) error { return nil }
+
+// attributes asks for nothing: only Linux ends a process with its parent.
+func (Account) attributes(syscall.Signal) *syscall.SysProcAttr { return nil }
