@@ -58,7 +58,7 @@ func (s *State) encode(w io.Writer) (sum [32]byte, err error) {
 // all of it: format, order, checksum, invariants. It uses no more memory than
 // a small multiple of the bytes that r really has. An error is the reader's,
 // or a *[HaltError] that names what is wrong.
-func Decode(r io.Reader) (s *State, err error) { return DecodeAs(r, SupportedVersion) }
+func Decode(r io.Reader) (s *State, err error) { return DecodeAs(r, NewestVersion()) }
 
 // DecodeAs is Decode for a release that pretends to apply cluster versions up
 // to supports, in tests of upgrades.

@@ -52,7 +52,8 @@ const (
 	MaxEpoch = 1<<15 - 1
 	// MaxCounter is the highest counter in one epoch: 48 bits.
 	MaxCounter = 1<<epochShift - 1
-	// SupportedVersion is the newest cluster version this code can apply.
+	// SupportedVersion is the cluster version of the first release, which every
+	// release can apply. See [NewestVersion] for the newest one.
 	SupportedVersion = 3
 
 	epochShift    = 48
@@ -64,6 +65,10 @@ const (
 	// again: a server that comes back is asked by all of them at once.
 	maxPlaceAnswer = 1000
 )
+
+// NewestVersion returns the newest cluster version that this code can apply. It
+// is a function because it rises between releases.
+func NewestVersion() uint32 { return refusedVersion }
 
 // ValidateLockName returns an error that says what is allowed unless name can
 // be the name of a lock: 1–512 bytes of UTF-8 in Unicode normal form C without

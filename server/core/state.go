@@ -71,7 +71,7 @@ type Config struct {
 // New returns the state at bootstrap: epoch, counter, revision and clock 0,
 // nothing held.
 func New(c Config) *State {
-	s := &State{domain: c.Domain, incarnation: c.Incarnation, version: max(c.Version, 1), supports: SupportedVersion}
+	s := &State{domain: c.Domain, incarnation: c.Incarnation, version: max(c.Version, 1), supports: NewestVersion()}
 	s.members = sortedMembers(c.Members)
 	s.sessions = btree.NewG(degree, func(a, b session) bool { return a.id < b.id })
 	s.secrets = btree.NewG(degree, func(a, b secret) bool { return string(a.hash[:]) < string(b.hash[:]) })
