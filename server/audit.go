@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -41,37 +41,10 @@ func (op *operation) record(outcome core.AuditOutcome, kind string, count uint32
 	}}
 }
 
-func auditBytes(c core.Audit) int {
-	return len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
-}
-
-// recordOf is the record that goes into the entry behind a proposal's command;
-// nil if there is none, or if the cluster's version does not know records yet
-// (then the node's own log has it).
-func (b *batch) recordOf(p proposal) *core.Audit {
-	if p.audit == nil || b.state.Version() < core.VersionOf(*p.audit) {
-		return nil
-	}
-	return p.audit
-}
-
-// doAudited is Do for a command whose record goes into the same entry: both are
-// applied, or neither is.
-func (n *Node) doAudited(ctx context.Context, cmd core.Command, record core.Audit) (core.Result, error) {
-	got := make(chan Answer, 2)
-	n.in.put(request{cmd: cmd, audit: &record, sink: func(a Answer) { got <- a }}, urgent(cmd))
-	select {
-	case a := <-got:
-		return a.Result, a.Err
-	case <-ctx.Done():
-		return core.Result{}, fmt.Errorf("%w: no answer in time: %w", ErrUnknownOutcome, context.Cause(ctx))
-	}
-}
-
 // doRecorded is do for the command of an operator's call, with its record.
 func (s *service) doRecorded(ctx context.Context, op *operation, cmd core.Command) (core.Result, error) {
 	op.recorded = true
-	res, err := s.node.doAudited(ctx, cmd, op.record(0, "", 1))
+	res, err := node.DoAudited(ctx, s.node, cmd, op.record(0, "", 1))
 	if err == nil && res.Status == core.Refused {
 		err = s.at().refused(res.Refusal)
 	}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -22,7 +23,7 @@ func TestCrashBetweenRecordAndAct(t *testing.T) {
 	w := start(t, func(c *Config) {
 		n := NodeConfig{}
 		faulty(disk)(&n)
-		c.nodeHooks = n.hooks
+		c.nodeHooks = *node.HooksOf(&n)
 	})
 	images := map[string]string{}
 	w.service.begun = func(call string) {

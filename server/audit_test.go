@@ -126,7 +126,7 @@ func TestDeniedCallsDoNotFillTheLog(t *testing.T) {
 // records operators work as ever, and only the node's own log tells.
 func TestAuditBeforeItsVersion(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.nodeHooks.supports = 1 })
+	w := start(t, func(c *Config) { c.nodeHooks.Supports = 1 })
 	w.open("victim", time.Minute).acquire("a")
 	if _, err := w.rpc.RevokeGrant(t.Context(), connect.NewRequest(&holdfastv1.RevokeGrantRequest{Lock: "a", Grant: 1, Now: true})); err != nil {
 		t.Fatal(err)
@@ -142,35 +142,6 @@ func TestAuditBeforeItsVersion(t *testing.T) {
 	}
 	if st := w.node.Status(); st.Version != 1 {
 		t.Errorf("version %d", st.Version)
-	}
-}
-
-// TestRecordStaysWithItsCommand: however full an entry is, a record stands
-// directly behind its command.
-func TestRecordStaysWithItsCommand(t *testing.T) {
-	t.Parallel()
-	record := core.Audit{AuditCall: core.AuditCall{Call: "expel", Count: 1}}
-	queue := []proposal{}
-	for range maxEntryCommands + 10 {
-		queue = append(queue, proposal{cmd: core.End{ID: 1, Operator: true}, audit: &record, sink: func(Answer) {}})
-	}
-	state := core.New(core.Config{Version: core.SupportedVersion})
-	seen := 0
-	for len(queue) > 0 {
-		b := batch{state: state}
-		queue = b.take(queue)
-		if len(b.items)%2 != 0 || len(b.items) == 0 {
-			t.Fatalf("an entry of %d commands", len(b.items))
-		}
-		for i, p := range b.items {
-			if _, is := p.cmd.(core.Audit); is != (i%2 == 1) {
-				t.Fatalf("command %d is %T", i, p.cmd)
-			}
-		}
-		seen += len(b.items) / 2
-	}
-	if seen != maxEntryCommands+10 {
-		t.Errorf("%d commands came out", seen)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 )
@@ -228,8 +229,8 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 // PeerAddr is the address that the server listens on for other members; empty
 // if it is alone.
 func (s *Server) PeerAddr() string {
-	if s.node.port == nil {
+	if node.Port(s.node) == nil {
 		return ""
 	}
-	return s.node.port.Addr().String()
+	return node.Port(s.node).Addr().String()
 }

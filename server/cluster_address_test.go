@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"holdfast/server/internal/node"
 )
 
 // moves lets members of a rig move: an address that was left is dead.
@@ -17,8 +19,8 @@ type moves struct {
 }
 
 func (m *moves) watch(c *NodeConfig) {
-	dial := c.hooks.dial
-	c.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+	dial := node.HooksOf(c).Dial
+	node.HooksOf(c).Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		m.mu.Lock()
 		gone := m.left[addr]
 		m.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 )
 
 // renew sends a keepalive to a member and returns its answer; false if none
@@ -217,7 +218,7 @@ func TestCasebookC05_FailedSyncInACluster(t *testing.T) {
 // what it had before it still has, and the next transfer brings it up.
 func TestKilledWhileASnapshotComes(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, c.hooks.trailing = 60, 10 })
+	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 60, 10 })
 	s := r.open("holder", time.Hour)
 	away := r.other(r.leader())
 	away.stop()
@@ -266,30 +267,5 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 	r.equal()
 	if left, _ := filepath.Glob(filepath.Join(away.cfg.Dir, "incoming", "*")); len(left) > 0 {
 		t.Errorf("files are left: %v", left)
-	}
-}
-
-// A snapshot of its own that a received one has overtaken is dropped: the store
-// would take it for a fault, and the node would end.
-func TestOwnSnapshotThatIsOvertaken(t *testing.T) {
-	var l *loop
-	n := startTestNode(t, func(c *NodeConfig) { c.hooks.loop = func(x *loop) { l = x } })
-	n.open("a", time.Hour)
-	err := n.View(t.Context(), true, func(Reading) { // on the loop
-		snap, err := l.m.View().Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.net.received = snap.GetMetadata().GetIndex()
-		l.snapshot.busy, l.snapshot.encoded = true, make(chan encodedSnapshot, 1)
-		l.snapshot.encoded <- encodedSnapshot{snap: snap}
-		jobs := len(l.outstanding)
-		l.takeSnapshot()
-		if l.snapshot.busy || len(l.outstanding) != jobs {
-			t.Errorf("it went to the disk: busy %v, %d jobs more", l.snapshot.busy, len(l.outstanding)-jobs)
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/port"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/store"
 )
@@ -94,7 +95,7 @@ func (r *rig) drawIDs() (first *rigNode, rest []*rigNode) {
 // has written anything. The starts of the others go on.
 func (r *rig) diesHalfWay(last *rigNode, rest []*rigNode) (started chan error) {
 	r.t.Helper()
-	last.cfg.hooks.founded = func() error { return errors.New("the process dies here") }
+	node.HooksOf(&last.cfg).Founded = func() error { return errors.New("the process dies here") }
 	failed, started := make(chan error, 1), make(chan error, len(rest))
 	go func() { failed <- last.start(r.t.Context()) }()
 	for _, m := range rest {
@@ -103,7 +104,7 @@ func (r *rig) diesHalfWay(last *rigNode, rest []*rigNode) (started chan error) {
 	if err := <-failed; err == nil || !strings.Contains(err.Error(), "dies here") {
 		r.t.Fatalf("it started: %v", err)
 	}
-	last.cfg.hooks.founded = nil
+	node.HooksOf(&last.cfg).Founded = nil
 	return started
 }
 
@@ -111,7 +112,7 @@ func (r *rig) diesHalfWay(last *rigNode, rest []*rigNode) (started chan error) {
 // it comes back at any time, and is what it would have been.
 func TestFounderDiesHalfWay(t *testing.T) {
 	t.Parallel()
-	r := newClusterRig(t, 3, func(c *NodeConfig) { c.SnapshotEntries, c.hooks.trailing = 50, 10 })
+	r := newClusterRig(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 50, 10 })
 	first, rest := r.drawIDs()
 	last := rest[0]
 	started := r.diesHalfWay(last, []*rigNode{first, rest[1]})
@@ -161,8 +162,8 @@ func TestFirstFounderDiesWhenItHasWritten(t *testing.T) {
 	first, rest := r.drawIDs()
 	var lines atomic.Bool
 	for _, m := range rest {
-		dial := m.cfg.hooks.dial
-		m.cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		dial := node.HooksOf(&m.cfg).Dial
+		node.HooksOf(&m.cfg).Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			if !lines.Load() {
 				return nil, errors.New("no line")
 			}
@@ -267,15 +268,6 @@ func TestOwnPortInTheList(t *testing.T) {
 	_, err := Start(t.Context(), Config{Listen: port.For(t), Dir: t.TempDir(), Tick: clusterTick, Logger: quietLog, Cluster: ClusterConfig{Name: "a", PeerListen: list[1].Addr, Founders: list}})
 	if !Lasting(err) || !strings.Contains(err.Error(), "the list has b at "+list[1].Addr+", and there this node itself answers, which is a") {
 		t.Errorf("the start ended with %v", err)
-	}
-}
-
-// What says how a node without data comes back has an address in it, also if
-// the member that was asked does not know its own.
-func TestAdviceHasAnAddress(t *testing.T) {
-	f := &founding{newcomer: newcomer{me: &identity{facts: peer.Facts{Name: "c", PeerAddr: "c.test:1"}}}}
-	if got := f.replaceAdvice(heard{founder: peer.Founder{Name: "a", Addr: "a.test:1"}}); !strings.Contains(got, "--join a.test:1 in place of") {
-		t.Errorf("the advice is %q", got)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -30,7 +31,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 		Peers:  PeerConfig{Name: rigName(i), ClientAddr: rigName(i) + ".test:7433", PeerAddr: rigName(i) + ".test:7434"},
 	}
 	faulty(m.disk)(&m.cfg)
-	m.cfg.hooks.dial = m.dial
+	node.HooksOf(&m.cfg).Dial = m.dial
 	for _, c := range change {
 		c(&m.cfg)
 	}
@@ -41,7 +42,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 		there.Refuse()
 		back.Refuse()
 		if other.node != nil {
-			there.Retarget(other.node.port.Addr().String())
+			there.Retarget(node.Port(other.node).Addr().String())
 			there.Restore()
 		}
 	}
@@ -348,7 +349,7 @@ func (r *rig) same() {
 // TestMembersComeAndGoUnderLoad: members are added, removed, replaced, and
 // hand over, while clients work.
 func TestMembersComeAndGoUnderLoad(t *testing.T) {
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, c.hooks.trailing = 200, 20 })
+	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 200, 20 })
 	k, l := r.keep(), r.startLoad(3)
 	d := r.joiner()
 	r.add(d)

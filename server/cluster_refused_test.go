@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -168,8 +169,8 @@ func TestCasebookC11_RollingUpgrade(t *testing.T) {
 	eventually(t, "the version that all know", version(core.SupportedVersion))
 	for i, m := range r.nodes {
 		m.stop()
-		m.cfg.hooks.supports = newest
-		m.cfg.hooks.versionOf = func(cmd core.Command) uint32 {
+		node.HooksOf(&m.cfg).Supports = newest
+		node.HooksOf(&m.cfg).VersionOf = func(cmd core.Command) uint32 {
 			if _, ok := cmd.(core.Put); ok {
 				return newest
 			}
@@ -205,7 +206,7 @@ func TestCasebookC11_RollingUpgrade(t *testing.T) {
 	<-ended
 	back := r.other(r.leader())
 	back.stop()
-	back.cfg.hooks.supports, back.cfg.hooks.versionOf = 0, nil
+	node.HooksOf(&back.cfg).Supports, node.HooksOf(&back.cfg).VersionOf = 0, nil
 	if node, err := back.launch(t.Context()); err == nil {
 		select {
 		case <-node.Done():

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 )
 
@@ -44,7 +45,7 @@ type rigNode struct {
 func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	to := int(addr[0] - 'a')
 	if to == m.i {
-		return new(net.Dialer).DialContext(ctx, "tcp", m.node.port.Addr().String())
+		return new(net.Dialer).DialContext(ctx, "tcp", node.Port(m.node).Addr().String())
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", m.rig.lines[[2]int{m.i, to}].Addr())
 }
@@ -71,7 +72,7 @@ func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 			Peers:  PeerConfig{Name: rigName(i), ClientAddr: rigName(i) + ".test:7433", PeerAddr: list[i].Addr, Founders: list},
 		}
 		faulty(m.disk)(&m.cfg)
-		m.cfg.hooks.dial = m.dial
+		node.HooksOf(&m.cfg).Dial = m.dial
 		for _, c := range change {
 			c(&m.cfg)
 		}

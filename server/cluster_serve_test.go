@@ -14,6 +14,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/port"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -163,10 +164,7 @@ func TestStreamsGoToTheLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	lead.until("the stream is open", func() bool { return len(lead.service.streams.list()) == 1 })
-	if err := lead.node.ask(ctx, true, func(l *loop, done func(error)) {
-		l.handOver("a test")
-		done(nil)
-	}); err != nil {
+	if err := node.HandOver(ctx, lead.node); err != nil {
 		t.Fatal(err)
 	}
 	_, err := st.Receive()

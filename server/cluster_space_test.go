@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -30,7 +31,7 @@ func (m *rigNode) full() {
 // releases, keepalives, ends and operators' calls go on. With room again each
 // node is back by itself. What was acknowledged is kept, and no session ends.
 func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, c.hooks.trailing = 150, 20 })
+	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 150, 20 })
 	k := r.keep()
 	a, b := r.open("a", 5*time.Second), r.open("b", time.Hour)
 	defer r.keepAlive(a)()

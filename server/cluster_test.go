@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 )
 
 func TestThreeNodes(t *testing.T) {
@@ -97,7 +98,7 @@ func TestAllRestarted(t *testing.T) {
 // A follower that was away for longer than the log is kept gets a snapshot.
 func TestFollowerNeedsASnapshot(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, c.hooks.trailing = 50, 10 })
+	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 50, 10 })
 	s := r.open("holder", time.Hour)
 	away := r.other(r.leader())
 	away.stop()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 )
 
 // handOver moves leadership to another member and waits until it has moved.
@@ -19,12 +20,7 @@ func (r *rig) handOver() {
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()
 	eventually(r.t, "another leader", func() bool { // raft gives a handover up that takes long
-		err := old.node.ask(ctx, true, func(l *loop, done func(error)) {
-			if l.leading {
-				l.handOver("a test")
-			}
-			done(nil)
-		})
+		err := node.HandOver(ctx, old.node)
 		if err != nil {
 			r.t.Fatal(err)
 		}

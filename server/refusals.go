@@ -291,8 +291,3 @@ func refusedMessage(r *core.RefusedToken) *holdfastv1.RefusedToken {
 		Count: r.Count, New: r.New, First: r.First, Last: r.Last, Peer: r.Peer, Ahead: r.Ahead,
 	}
 }
-
-// refusedBytes is how long the texts of a command are.
-func refusedBytes(c core.TokenRefused) int {
-	return len(c.Lock) + len(c.Gate) + len(c.Use) + len(c.Kind) + len(c.Offered.Lock) + len(c.Seen.Lock) + len(c.Place) + len(c.From) + len(c.Peer) + len(c.First) + len(c.Last)
-}

@@ -92,7 +92,7 @@ func TestRefusalsReachEveryMember(t *testing.T) {
 // node that is asked has them, and its metrics.
 func TestRefusalsOfOlderCluster(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.nodeHooks.supports = 2 })
+	w := start(t, func(c *Config) { c.nodeHooks.Supports = 2 })
 	if e := w.report(reported(9, 3)); e != nil {
 		t.Fatal(e)
 	}

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
@@ -114,7 +115,7 @@ func newRelays(n *Node) *http.Client {
 		if err != nil {
 			return nil, &undialledError{err}
 		}
-		c, err := n.port.RelayLine(ctx, id)
+		c, err := node.Port(n).RelayLine(ctx, id)
 		if err != nil {
 			return nil, &undialledError{err}
 		}

@@ -14,6 +14,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
 	"holdfast/wire/holdfastv1"
@@ -133,7 +134,7 @@ func (s *service) addMember(ctx context.Context, m *holdfastv1.AddMemberRequest,
 	if supports < v.Version {
 		return nil, &driver.Error{Kind: driver.Unsupported, Outcome: driver.No, Msg: fmt.Sprintf("the release of the new node applies cluster versions up to %d, and this cluster is at %d: start the release that the members run, or a later one", supports, v.Version)}
 	}
-	if !v.has(n) {
+	if !hasMember(v, n) {
 		if err := s.begin(ctx, op); err != nil {
 			return nil, err
 		}
@@ -149,7 +150,7 @@ func (s *service) addMember(ctx context.Context, m *holdfastv1.AddMemberRequest,
 
 // ownFacts asks the node that is to be added who it is.
 func (s *service) ownFacts(ctx context.Context, n core.Member, incarnation uint64) (core.Member, uint32, error) {
-	a, err := s.node.lookUp(ctx, n.PeerAddr)
+	a, err := node.LookUp(ctx, s.node, n.PeerAddr)
 	switch {
 	case err != nil:
 		return n, 0, err
@@ -165,8 +166,8 @@ func (s *service) ownFacts(ctx context.Context, n core.Member, incarnation uint6
 	return core.Member{ID: a.ID, Name: a.Name, PeerAddr: a.PeerAddr, ClientAddr: a.ClientAddr}, a.Supports, err
 }
 
-// has reports whether n is a member already, under the same name and address.
-func (v ClusterView) has(n core.Member) bool {
+// hasMember reports whether n is a member already, under the same name and address.
+func hasMember(v ClusterView, n core.Member) bool {
 	for _, m := range v.Members {
 		if m.ID == n.ID {
 			return m.Name == n.Name && m.PeerAddr == n.PeerAddr && m.ClientAddr == n.ClientAddr
@@ -197,7 +198,7 @@ func (s *service) removeMember(ctx context.Context, m *holdfastv1.RemoveMemberRe
 	if err != nil {
 		return nil, err
 	}
-	n, err := v.find(m.GetName(), m.GetId())
+	n, err := findMember(v, m.GetName(), m.GetId())
 	if err != nil {
 		return nil, err
 	}
@@ -245,7 +246,7 @@ func (s *service) transfer(ctx context.Context, m *holdfastv1.TransferLeadership
 	}
 	var to core.Member
 	if m.GetName() != "" || m.GetId() != 0 {
-		if to, err = v.find(m.GetName(), m.GetId()); err != nil {
+		if to, err = findMember(v, m.GetName(), m.GetId()); err != nil {
 			return nil, err
 		}
 	}
@@ -279,8 +280,8 @@ func (s *service) leaderView(ctx context.Context) (ClusterView, error) {
 	return v, nil
 }
 
-// find is the member that a request names.
-func (v ClusterView) find(name string, id uint64) (core.Member, error) {
+// findMember is the member that a request names.
+func findMember(v ClusterView, name string, id uint64) (core.Member, error) {
 	if name == "" && id == 0 {
 		return core.Member{}, invalid("the member is missing: want its name or its id, as ClusterStatus shows them")
 	}

@@ -1,17 +1,11 @@
 package server
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"holdfast/driver"
 	"holdfast/server/core"
-	"holdfast/server/replica"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -94,154 +88,8 @@ func TestBadMemberRequests(t *testing.T) {
 	refusedAs(t, call, "ClusterStatus", &holdfastv1.ClusterStatusRequest{WithHash: true, HashIndex: 1}, driver.NotFound)
 }
 
-// TestHashAtAnEntry: the hash of an entry to come is that of the state right
-// after it, however much follows.
-func TestHashAtAnEntry(t *testing.T) {
-	n := startTestNode(t, nil)
-	at := n.settled().Applied + 5
-	got := make(chan string, 1)
-	go func() {
-		st, err := n.StateAt(t.Context(), at)
-		if err != nil {
-			got <- err.Error()
-			return
-		}
-		got <- fmt.Sprintf("%d %x", st.Index(), st.Hash())
-	}()
-	waiting := func() (waits bool) {
-		_ = n.ask(t.Context(), true, func(l *loop, done func(error)) { waits = len(l.members.passing) > 0; done(nil) })
-		return waits
-	}
-	for !waiting() {
-		if t.Context().Err() != nil {
-			t.Fatal("it never waits")
-		}
-	}
-	want := ""
-	for i := range 10 {
-		n.do(core.Put{Lock: "v", Value: []byte{byte(i)}})
-		if st, err := n.StateAt(t.Context(), 0); err == nil && st.Index() == at {
-			want = fmt.Sprintf("%d %x", st.Index(), st.Hash())
-		}
-	}
-	if is := <-got; is != want || want == "" {
-		t.Errorf("hash %s, want %s", is, want)
-	}
-	if _, err := n.StateAt(t.Context(), at); !errors.Is(err, ErrPassed) {
-		t.Errorf("an entry of the past: %v", err)
-	}
-	soon, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := n.StateAt(soon, at+1000); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("an entry that never comes: %v", err)
-	}
-}
-
-// TestCasebookC11_NewerCommandIsRefusedBeforeTheLog: a command that not every
-// member knows never enters the log; the version rises once all know it, and a
-// release that does not know it neither joins nor starts on the data.
-func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
-	says := map[uint64]uint32{}
-	n := startTestNode(t, func(c *NodeConfig) { pretendNewer(c, says) })
-	ctx := t.Context()
-	member := core.Member{ID: 5, Name: "old", PeerAddr: "p:1", ClientAddr: "c:1"}
-	if err := n.ChangeMembers(ctx, replica.Change{Kind: replica.AddLearner, Member: member}); err != nil {
-		t.Fatal(err)
-	}
-	turn := func(id uint64, v uint32) (version uint32) {
-		t.Helper()
-		if err := n.ask(ctx, true, func(l *loop, done func(error)) {
-			if v > 0 {
-				says[id] = v
-			}
-			l.members.raising = false
-			l.tickMembers()
-			done(nil)
-		}); err != nil {
-			t.Fatal(err)
-		}
-		n.do(core.Tick{}) // behind whatever was proposed
-		if err := n.View(ctx, true, func(r Reading) { version = r.State.Version() }); err != nil {
-			t.Fatal(err)
-		}
-		return version
-	}
-	if v := turn(5, 0); v != core.SupportedVersion {
-		t.Fatalf("version %d while a member has not said what it knows", v)
-	}
-	if v := turn(5, 1); v != core.SupportedVersion {
-		t.Fatalf("version %d with a member that knows 1", v)
-	}
-	before := n.settled().Applied
-	if _, err := n.Do(ctx, core.Put{Lock: "new"}); !errors.Is(err, ErrTooNew) || classify(err).Kind != driver.Unsupported || classify(err).Outcome != driver.No {
-		t.Errorf("a newer command: %v", err)
-	}
-	if n.settled().Applied != before {
-		t.Error("the refused command is in the log")
-	}
-	if v := turn(5, newer); v != newer {
-		t.Fatalf("version %d, and all know %d", v, newer)
-	}
-	n.do(core.Put{Lock: "new"})
-	if v := turn(5, 1); v != newer {
-		t.Errorf("the version fell to %d", v)
-	}
-	s := &service{node: n.Node}
-	_, err := s.addMember(ctx, &holdfastv1.AddMemberRequest{Id: 6, Name: "older", PeerAddress: "p:2", ClientAddress: "c:2", Supports: 1}, probing())
-	if e := classify(err); e.Kind != driver.Unsupported || !strings.Contains(e.Error(), "start the release that the members run") {
-		t.Errorf("an older joiner: %v", err)
-	}
-	if err := n.Stop(ctx); err != nil {
-		t.Fatal(err)
-	}
-	cfg := n.cfg
-	cfg.hooks = nodeHooks{}
-	if _, err := StartNode(ctx, cfg); !errors.Is(err, core.ErrNewerFormat) {
-		t.Errorf("an older release on the data: %v", err)
-	}
-	n.start() // the newer one again
-}
-
-const newer = core.SupportedVersion + 1
-
-// pretendNewer makes a node a release that knows a newer cluster version, in
-// which the lock "new" can have a value. says is what the others know.
-func pretendNewer(c *NodeConfig, says map[uint64]uint32) {
-	c.hooks.supports = newer
-	c.hooks.versionOf = func(cmd core.Command) uint32 {
-		if p, ok := cmd.(core.Put); ok && p.Lock == "new" {
-			return newer
-		}
-		return 1
-	}
-	c.hooks.loop = func(l *loop) {
-		l.members.supports = func(id uint64) (uint32, bool) { v, ok := says[id]; return v, ok }
-		if members, _ := l.m.State().Members(); len(members) == 1 {
-			l.members.raising = true // until the second member is there
-		}
-	}
-}
-
-// TestRemovedNodeEnds: a node that learns that it was removed ends with a name
-// for it, and does not start again on its data.
-func TestRemovedNodeEnds(t *testing.T) {
-	n := startTestNode(t, func(c *NodeConfig) { c.Dir = filepath.Join(t.TempDir(), "gone") })
-	me := n.Status().NodeID
-	n.do(core.Members{Members: []core.Member{{ID: 7}}, Removed: []uint64{me}})
-	select {
-	case <-n.Done():
-	case <-time.After(patience):
-		t.Fatal("it goes on")
-	}
-	if err := n.Err(); !errors.Is(err, ErrRemoved) || !strings.Contains(err.Error(), "empty data directory") {
-		t.Errorf("it ends with %v", err)
-	}
-	again, err := StartNode(t.Context(), n.cfg)
-	if err == nil { // it first had to find out what is committed
-		<-again.Done()
-		err = again.Err()
-	}
-	if !errors.Is(err, ErrRemoved) {
-		t.Errorf("it starts with %v", err)
+func TestTooNewCommandIsUnsupported(t *testing.T) {
+	if e := classify(ErrTooNew); e.Kind != driver.Unsupported || e.Outcome != driver.No {
+		t.Errorf("classified as %v, outcome %v", e.Kind, e.Outcome)
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/server/core"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -61,23 +60,6 @@ func TestFalseRetries(t *testing.T) {
 			t.Errorf("a true copy gets %v, want %v", again, first)
 		}
 	})
-}
-
-// TestAFalseRetryLeavesTheWaiterAlone: the request that waits under the name is
-// not disturbed by another one.
-func TestAFalseRetryLeavesTheWaiterAlone(t *testing.T) {
-	n := startTestNode(t, nil)
-	a, b := n.open("a", time.Minute), n.open("b", time.Minute)
-	g := n.granted(n.acquire(a, 0, 1, "l"))
-	waits := n.acquire(b, 0, 1, "l")
-	n.waiting(waits)
-	if x := n.next(n.acquire(b, 0, 1, "other")); x.Err != nil || x.Result.Status != core.Refused {
-		t.Fatalf("another request under the same name: %+v", x)
-	}
-	n.do(core.Release{Session: a, Grant: g.Number})
-	if got := n.granted(waits); got.Lock != "l" {
-		t.Errorf("the waiter got %+v", got)
-	}
 }
 
 // TestAnEndedGrantSaysSo: the same name is the same grant for ever (C1); once it

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -64,7 +65,7 @@ func (s *service) prove(ctx context.Context, urgent bool, claims []*claim) {
 			}
 		}
 		for some := range slices.Chunk(open, claimsAView) {
-			err := s.node.view(ctx, stale, urgent, func(r Reading) {
+			err := node.ViewUrgent(ctx, s.node, stale, urgent, func(r Reading) {
 				for _, c := range some {
 					c.look(r.State)
 				}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"holdfast/server/internal/node"
 	"holdfast/server/tlsfiles"
 )
 
@@ -68,7 +69,7 @@ type Config struct {
 	// Cluster is for a server that is one of several.
 	Cluster ClusterConfig
 
-	nodeHooks         nodeHooks     // for tests of this package
+	nodeHooks         node.Hooks    // for tests of this package
 	certificatesEvery time.Duration // likewise: how often files are looked at
 }
 
@@ -164,10 +165,12 @@ func (s *Server) start(ctx context.Context, loopback bool) error {
 	if err == nil {
 		members.members(&peers)
 		peers.Waits = func(reason string) { waits.Store(&reason) }
-		s.node, err = StartNode(ctx, NodeConfig{
+		nodeConfig := NodeConfig{
 			Dir: cfg.Dir, Tick: cfg.Tick, Logger: cfg.Logger, Registerer: cfg.Registry, MaxSessions: cfg.MaxSessions,
-			SnapshotEntries: cfg.SnapshotEntries, Peers: peers, hooks: cfg.nodeHooks,
-		})
+			SnapshotEntries: cfg.SnapshotEntries, Peers: peers,
+		}
+		*node.HooksOf(&nodeConfig) = cfg.nodeHooks
+		s.node, err = StartNode(ctx, nodeConfig)
 	}
 	if err == nil {
 		err = s.serve(&handler)
@@ -221,7 +224,7 @@ func (s *Server) serve(handler *atomic.Pointer[http.Handler]) error {
 // from it. A session's secret, which goes with calls, is not to cross the
 // network in the clear if clients are spared that: then there are only records.
 func (s *Server) relay() {
-	if s.node.port == nil {
+	if node.Port(s.node) == nil {
 		return
 	}
 	s.service.members = newRelays(s.node)
@@ -235,7 +238,7 @@ func (s *Server) relay() {
 	}
 	s.relays = s.newRelayPort(paths)
 	go func() { _ = s.relays.http.Serve(s.relays) }()
-	s.node.port.ServeRelays(func(line net.Conn) { s.relays.take(s.conns, line) })
+	node.Port(s.node).ServeRelays(func(line net.Conn) { s.relays.take(s.conns, line) })
 }
 
 // run waits for the first reason to end, and ends everything.
@@ -253,7 +256,7 @@ func (s *Server) run(served <-chan error) {
 	case err := <-served:
 		why = fmt.Errorf("the port failed: %w", err)
 	}
-	s.node.stepAside(ctx)
+	node.StepAside(ctx, s.node)
 	// What waits ends first, so that the rest can be waited for.
 	s.quit()
 	s.hangUp(ctx)

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -86,7 +87,7 @@ func (l *streams) list() []*stream {
 // Session implements the service.
 func (s *service) Session(ctx context.Context, conn *connect.BidiStream[holdfastv1.SessionRequest, holdfastv1.SessionResponse]) error {
 	office := s.offices.now() // before the look at who leads: it ends after that
-	if away := s.node.away(); away != nil {
+	if away := node.Redirect(s.node); away != nil {
 		if s.relaysStream(conn.RequestHeader(), away) {
 			return s.relayStream(ctx, office, conn, away)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -300,9 +301,7 @@ func TestDrainWaitsForKeepalivesOfDetachedSessions(t *testing.T) {
 		answered <- err
 	}()
 	w.until("its secret is being checked", func() bool {
-		w.node.in.mu.Lock()
-		defer w.node.in.mu.Unlock()
-		return len(w.node.in.mu.urgent) == 1
+		return node.Queued(w.node) == 1
 	})
 	done := make(chan struct{})
 	w.drain(func() { close(done) })

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -109,10 +110,7 @@ func TestStreamsArePassedOn(t *testing.T) {
 		t.Errorf("at the leader: %v", h)
 	}
 	beside.lockBy("m")
-	if err := lead.node.ask(ctx, true, func(l *loop, done func(error)) {
-		l.handOver("a test")
-		done(nil)
-	}); err != nil {
+	if err := node.HandOver(ctx, lead.node); err != nil {
 		t.Fatal(err)
 	}
 	for _, st := range []*sessionStream{s, beside} {
@@ -153,7 +151,7 @@ func TestStreamToADeadLeader(t *testing.T) {
 	t.Parallel()
 	worlds := startServers(t, 3)
 	lead, follower := worlds[0], worlds[1]
-	follower.node.port.SetMembers(nil, nil) // no lines go out
+	node.Port(follower.node).SetMembers(nil, nil) // no lines go out
 	if _, err := streamBy(t.Context(), t, follower.rpc, lead.Addr()).Receive(); sentAway(err) != lead.Addr() || driver.OutcomeOf(wire.FromError(err)) != driver.No {
 		t.Errorf("%v", err)
 	}

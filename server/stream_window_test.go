@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -24,9 +25,7 @@ func TestAStreamFillsItsOwnConnectionFirst(t *testing.T) {
 		}
 		frame := s.say(frameKeepAlive(ids...))
 		inbox := func() int {
-			w.node.in.mu.Lock()
-			defer w.node.in.mu.Unlock()
-			return len(w.node.in.mu.urgent) + len(w.node.in.mu.refused)
+			return node.Queued(w.node)
 		}
 		w.until("the stream is full", func() bool { return inbox() >= maxUnanswered })
 		settled := time.NewTimer(200 * time.Millisecond)
@@ -61,9 +60,7 @@ func TestAStreamThatEndedSendsNothingOn(t *testing.T) {
 	}
 	s.say(frameKeepAlive(ids...))
 	inbox := func() int {
-		w.node.in.mu.Lock()
-		defer w.node.in.mu.Unlock()
-		return len(w.node.in.mu.urgent) + len(w.node.in.mu.refused)
+		return node.Queued(w.node)
 	}
 	w.until("the stream is full", func() bool { return inbox() >= maxUnanswered })
 	w.service.streams.list()[0].close(errSlow)

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -194,7 +195,7 @@ func TestPollWithoutAWaitTellsOldEvents(t *testing.T) {
 	}
 	before := poll(&holdfastv1.PollRequest{}).GetRevision()
 	g := a.acquire("x")
-	w.node.hub.start(core.Revision(poll(&holdfastv1.PollRequest{}).GetRevision()))
+	node.ForgetEvents(w.node, core.Revision(poll(&holdfastv1.PollRequest{}).GetRevision()))
 	if r := poll(&holdfastv1.PollRequest{Lock: "x", AfterRevision: before}); len(r.GetEvents()) != 1 || r.GetEvents()[0].GetToken() != g.GetToken() {
 		t.Errorf("polled: %v", r)
 	}

@@ -1,0 +1,194 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/testwait"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+	"holdfast/server/replica"
+	"holdfast/server/store"
+)
+
+// init keeps the tests' logs small; it runs before any store is opened.
+func init() { store.SetSegmentBytes(256 << 10) }
+
+// quickTick is that of the tests: a write that takes 20 of them is a hung disk.
+const quickTick = 100 * time.Millisecond
+
+var quietLog = slog.New(slog.DiscardHandler)
+
+// testNode is a node with a client's habits.
+type testNode struct {
+	*Node
+	t   *testing.T
+	cfg NodeConfig
+}
+
+func startTestNode(t *testing.T, change func(*NodeConfig)) *testNode {
+	t.Helper()
+	n := &testNode{t: t, cfg: NodeConfig{Dir: filepath.Join(t.TempDir(), "data"), Logger: quietLog, Tick: quickTick}}
+	n.cfg.OnHang = func(reason string) { t.Error(reason) }
+	if change != nil {
+		change(&n.cfg)
+	}
+	n.start()
+	t.Cleanup(func() { n.Node.Stop(context.Background()) })
+	return n
+}
+
+func (n *testNode) start() {
+	n.t.Helper()
+	node, err := StartNode(context.Background(), n.cfg)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.Node = node
+	if ok, why := node.Ready(); !ok {
+		n.t.Fatalf("not ready: %s", why)
+	}
+}
+
+func (n *testNode) do(cmd core.Command) core.Result {
+	n.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	r, err := n.Do(ctx, cmd)
+	if err != nil {
+		n.t.Fatalf("%T: %v", cmd, err)
+	}
+	return r
+}
+
+func (n *testNode) next(got <-chan Answer) Answer {
+	n.t.Helper()
+	select {
+	case a := <-got:
+		return a
+	case <-time.After(patience):
+		n.t.Fatal("no answer")
+		return Answer{}
+	}
+}
+
+func (n *testNode) granted(got <-chan Answer) *core.Grant {
+	n.t.Helper()
+	a := n.next(got)
+	if a.Err != nil || a.Result.Status != core.Granted {
+		n.t.Fatalf("answer is %+v, %+v", a, a.Result.Refusal)
+	}
+	return a.Result.Grant
+}
+
+// settled is the status after everything that was answered so far: it is
+// published at the end of a turn of the loop, and answers go out within.
+func (n *testNode) settled() Status {
+	n.t.Helper()
+	for range 2 {
+		if err := n.View(context.Background(), true, func(Reading) {}); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	return n.Status()
+}
+
+// hold lets a session take many locks, each on a lane of its own or not.
+func (n *testNode) hold(s core.SessionID, locks int, change func(*core.Acquire)) {
+	n.t.Helper()
+	done := make(chan Answer, locks)
+	for i := range locks {
+		cmd := core.Acquire{Session: s, Request: core.Request{N: uint64(i) + 1}, Lock: fmt.Sprintf("many/%06d", i)}
+		if change != nil {
+			change(&cmd)
+		}
+		n.Submit(cmd, func(a Answer) { done <- a })
+	}
+	for range locks {
+		n.granted(done)
+	}
+}
+
+// faultyStorage is the real store with a door that a test can close, and with
+// errors.
+type faultyStorage struct {
+	replica.Storage
+	door   sync.RWMutex // write-locked: calls hang
+	calls  atomic.Int64
+	failAt atomic.Int64 // the call that fails; 0: none
+	low    atomic.Bool
+	// starved: so low that even a follower lets its log not grow.
+	starved atomic.Bool
+}
+
+var errDisk = errors.New("input/output error")
+
+// enter waits at the door, and keeps it from closing until the call is over.
+func (s *faultyStorage) enter() (leave func(), err error) {
+	s.door.RLock()
+	if n := s.calls.Add(1); n == s.failAt.Load() {
+		s.door.RUnlock()
+		return nil, errDisk
+	}
+	return s.door.RUnlock, nil
+}
+
+func (s *faultyStorage) Append(hs *raftpb.HardState, entries []*raftpb.Entry, received *raftpb.Snapshot) error {
+	leave, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return s.Storage.Append(hs, entries, received)
+}
+
+func (s *faultyStorage) SaveSnapshot(snap *raftpb.Snapshot) error {
+	leave, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return s.Storage.SaveSnapshot(snap)
+}
+
+func (s *faultyStorage) Probe() error {
+	leave, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return s.Storage.Probe()
+}
+
+func (s *faultyStorage) Space() (free, reserve uint64, err error) {
+	free, reserve, err = s.Storage.Space()
+	if s.low.Load() {
+		free = reserve - 1
+	}
+	if s.starved.Load() {
+		free = reserve/2 - 1
+	}
+	return free, reserve, err
+}
+
+// faulty puts a faultyStorage under a node.
+func faulty(s *faultyStorage) func(*NodeConfig) {
+	return func(c *NodeConfig) {
+		node.HooksOf(c).Storage = func(under replica.Storage) replica.Storage {
+			s.Storage = under
+			return s
+		}
+		node.HooksOf(c).SpaceEvery = 10 * time.Millisecond
+	}
+}
+
+var eventually = testwait.Until

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// Hooks let tests reach into a node.
+type Hooks struct {
+	// Storage wraps the node's store.
+	Storage func(replica.Storage) replica.Storage
+	// HangCheck is the watchdog's period; 0 is a second.
+	HangCheck time.Duration
+	// SpaceEvery is how often the free space is looked at; 0 is the default.
+	SpaceEvery time.Duration
+	// loop is shown the node's loop before it runs.
+	loop func(*loop)
+	// Supports is the newest cluster version that the node pretends to know;
+	// 0 is the real one.
+	Supports uint32
+	// VersionOf replaces core's.
+	VersionOf func(core.Command) uint32
+	// Trailing is how many entries below a snapshot stay in memory; 0 is the
+	// default.
+	Trailing uint64
+	// Founded is called when the founders have decided, before anything of it
+	// is written; an error ends the start.
+	Founded func() error
+	// lose tells which commands of the lease machine get lost on their way
+	// into the log.
+	lose func(core.Command) bool
+	// Dial replaces how other members are dialled.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Now replaces the monotonic clock.
+	Now func() time.Duration
+}
+
+// HooksOf returns the test hooks of a configuration.
+func HooksOf(c *Config) *Hooks { return &c.hooks }
+
+// Queued returns the number of requests that the loop has not taken yet.
+func Queued(n *Node) int {
+	n.in.mu.Lock()
+	defer n.in.mu.Unlock()
+	return len(n.in.mu.urgent) + len(n.in.mu.ordinary) + len(n.in.mu.refused)
+}
+
+// LimitQueue changes the capacity of a running node's inbox, for tests.
+func LimitQueue(n *Node, limit int) {
+	n.in.mu.Lock()
+	defer n.in.mu.Unlock()
+	n.in.limit = limit
+}
+
+// ForgetEvents empties the cache of recent events, for tests.
+func ForgetEvents(n *Node, current core.Revision) { n.hub.start(current) }
+
+// HandOver starts a leadership transfer if n leads and does not wait for the
+// result, for tests.
+func HandOver(ctx context.Context, n *Node) error {
+	return n.ask(ctx, true, func(l *loop, done func(error)) {
+		if l.leading {
+			l.handOver("a test")
+		}
+		done(nil)
+	})
+}

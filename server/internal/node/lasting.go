@@ -1,0 +1,33 @@
+package node
+
+import (
+	"errors"
+
+	"holdfast/server/core"
+	"holdfast/server/store"
+)
+
+// ErrSetup is wrapped by the errors of a node whose settings, data and fellow
+// members do not fit together.
+var ErrSetup = errors.New("this node cannot run as it is set up")
+
+// lasting are the reasons that no further start removes. What may pass by
+// itself is not among them: a port or a directory in use, a disk that is full,
+// a file that is not there yet.
+var lasting = []error{
+	ErrSetup, ErrRemoved, ErrBelongs, ErrHasData,
+	store.ErrNotOurs, store.ErrNewerFormat, store.ErrCorrupt,
+	core.ErrUnknownCommand, core.ErrNewerFormat, core.ErrCorrupt,
+}
+
+// Lasting reports whether a server that did not start, or ended, with err would
+// do so at each start, until a person changes its settings, its data, its
+// release or its cluster. Whoever starts servers anew should not start it.
+func Lasting(err error) bool {
+	for _, reason := range lasting {
+		if errors.Is(err, reason) {
+			return true
+		}
+	}
+	return false
+}

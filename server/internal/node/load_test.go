@@ -1,0 +1,115 @@
+package node
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"holdfast/internal/testwait"
+	"holdfast/server/core"
+)
+
+// hold lets a session take many locks, each on a lane of its own or not.
+func (n *testNode) hold(s core.SessionID, locks int, change func(*core.Acquire)) {
+	n.t.Helper()
+	done := make(chan Answer, locks)
+	for i := range locks {
+		cmd := core.Acquire{Session: s, Request: core.Request{N: uint64(i) + 1}, Lock: fmt.Sprintf("many/%06d", i)}
+		if change != nil {
+			change(&cmd)
+		}
+		n.Submit(cmd, func(a Answer) { done <- a })
+	}
+	for range locks {
+		n.granted(done)
+	}
+}
+
+// TestManyKeepalivesOfALargeSession: one message can name a session as often
+// as it likes, and a session can hold 10,000 grants. The loop must not look at
+// all of them once for each: it would stand still until its watchdog ends the
+// process.
+func TestManyKeepalivesOfALargeSession(t *testing.T) {
+	n := startTestNode(t, nil)
+	a := n.open("a", time.Minute)
+	n.hold(a, core.MaxPerSession, nil)
+	const keepalives = 20_000
+	got := make(chan Pulse, keepalives)
+	begun := time.Now()
+	for range keepalives {
+		n.Keepalive(a, func(p Pulse) { got <- p })
+	}
+	late := time.NewTimer(patience)
+	for i := range keepalives {
+		select {
+		case p := <-got:
+			if p.Err != nil {
+				t.Fatal(p.Err)
+			}
+		case <-late.C:
+			t.Fatalf("%d of %d keepalives are answered after %v", i, keepalives, time.Since(begun))
+		}
+	}
+}
+
+// TestWorkIsNoHang: the watchdog ends a process whose loop stands still, and
+// not one that has much to do.
+func TestWorkIsNoHang(t *testing.T) {
+	hung := make(chan string, 1)
+	n := startTestNode(t, func(c *Config) {
+		c.Tick = 20 * time.Millisecond
+		c.hooks.HangCheck = 20 * time.Millisecond // ten of them are a hang
+		c.OnHang = func(reason string) { hung <- reason }
+	})
+	blocked, release := make(chan struct{}), make(chan struct{})
+	var views sync.WaitGroup
+	views.Go(func() {
+		n.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+	})
+	<-blocked
+	const busy = 8
+	for range busy {
+		views.Go(func() {
+			n.View(t.Context(), true, func(Reading) { <-time.After(60 * time.Millisecond) })
+		})
+	}
+	testwait.Until(t, "all wait for one turn", func() bool {
+		n.in.mu.Lock()
+		defer n.in.mu.Unlock()
+		return len(n.in.mu.ordinary) == busy
+	})
+	close(release)
+	views.Wait()
+	select {
+	case reason := <-hung:
+		t.Error(reason)
+	default:
+	}
+}
+
+// TestOpenAgainWhenFull: with as many sessions as are allowed, an open that
+// finds its session costs no look at all that the session holds.
+func TestOpenAgainWhenFull(t *testing.T) {
+	n := startTestNode(t, func(c *Config) { c.MaxSessions = 1 })
+	a := n.open("a", time.Minute)
+	n.hold(a, core.MaxPerSession, nil)
+	const opens = 20_000
+	got := make(chan Answer, opens)
+	begun := time.Now()
+	for range opens {
+		n.Submit(core.Open{ID: n.NewSessionID(), SecretHash: sha256.Sum256([]byte("a")), TTL: time.Minute}, func(a Answer) { got <- a })
+	}
+	late := time.NewTimer(patience)
+	for i := range opens {
+		select {
+		case r := <-got:
+			if r.Err != nil || r.Result.Session != a {
+				t.Fatalf("%+v", r)
+			}
+		case <-late.C:
+			t.Fatalf("%d of %d opens are answered after %v", i, opens, time.Since(begun))
+		}
+	}
+}

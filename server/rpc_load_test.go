@@ -1,0 +1,85 @@
+package server
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// TestAPulseFitsIntoAFrame: however much was taken back from a session, the
+// answer to its keepalive can be read, and names every grant (B11). A client
+// that cannot read it would lose a healthy session.
+func TestAPulseFitsIntoAFrame(t *testing.T) {
+	p := Pulse{TTL: time.Minute}
+	const grants = core.MaxPerSession + core.MaxTombstones
+	for i := range uint64(grants) {
+		p.Revoked = append(p.Revoked, Revocation{
+			Grant: 1<<62 + i, Lock: strings.Repeat("l", core.MaxLockName), Cause: core.ByMaxHold,
+			By: strings.Repeat("b", core.MaxLabel), Gone: true,
+		})
+		p.Contended = append(p.Contended, 1<<62+i)
+	}
+	out := pulse(p)
+	if size := proto.Size(out); size > maxPageBytes {
+		t.Errorf("the answer has %d bytes: a frame has %d", size, wire.MaxFrame)
+	}
+	if len(out.Revoked) != grants || len(out.Contended) != grants {
+		t.Fatalf("the answer names %d and %d grants: want %d of each", len(out.Revoked), len(out.Contended), grants)
+	}
+	first, last := out.Revoked[0], out.Revoked[grants-1]
+	if first.Lock == "" || first.By == "" || last.Grant != 1<<62+grants-1 || last.Cause != "max-hold" || !last.Gone {
+		t.Errorf("the first is %v, the last %v", first, last)
+	}
+}
+
+// TestFullOfNewWork: when new work fills the inbox, what keeps a session alive
+// or ends something still gets in, also as a unary call, whose secret must be
+// checked first, and so does a stream that attaches.
+func TestFullOfNewWork(t *testing.T) {
+	const room = 4
+	w := start(t)
+	a := w.open("a", time.Minute)
+	held := a.acquire("held")
+	node.LimitQueue(w.node, room)
+	s := w.overConnect()
+	calls := map[string]func() *driver.Error{
+		"keepalive": func() *driver.Error { _, err := a.keepAlive(); return err },
+		"release": func() *driver.Error {
+			_, err := w.rpc.Release(t.Context(), connect.NewRequest(&holdfastv1.ReleaseRequest{Session: a.ref, Grant: held.GetNumber()}))
+			if err != nil {
+				return wire.FromError(err)
+			}
+			return nil
+		},
+		"attach": func() *driver.Error {
+			return wire.FromErrorInfo(s.answer(s.say(frameAttach(a.ref, "p", 1))).GetError())
+		},
+	}
+	for name, call := range calls {
+		blocked, release := make(chan struct{}), make(chan struct{})
+		go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+		<-blocked // the loop
+		for range room {
+			w.node.Submit(core.Put{Lock: "x"}, func(Answer) {})
+		}
+		waiting := func() int {
+			return node.Queued(w.node)
+		}
+		answered := make(chan *driver.Error, 1)
+		go func() { answered <- call() }()
+		w.until("the call has arrived", func() bool { return waiting() > room })
+		close(release)
+		if err := <-answered; err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
