@@ -12,8 +12,6 @@ import (
 	"holdfast/engine/cluster"
 )
 
-func init() { moreCommands = append(moreCommands, auditCmd) }
-
 // maxAudits is how many records the service keeps.
 const maxAudits = 1000
 
@@ -51,7 +49,7 @@ with 0). -o json prints one object a line.
 ` + exitTable,
 		Args: exactArgs(),
 	}
-	cmd.Flags().Var(&intValue{&limit, 1, maxAudits}, "limit", "how many to show at most, 1 to 1000")
+	cmd.Flags().Var(newInt(&limit, 1, maxAudits), "limit", "how many to show at most, 1 to 1000")
 	boolFlag(cmd.Flags(), &following, "follow", "go on with each further one")
 	format := outputFlag(cmd)
 	serverFlag(cmd)

@@ -16,8 +16,6 @@ import (
 	"holdfast/server/core"
 )
 
-func init() { moreCommands = append(moreCommands, backupCmd) }
-
 const backupExitTable = `Exit codes:
   0        done
   1        refused, or failed for another reason; stderr says why

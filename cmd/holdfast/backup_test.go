@@ -60,10 +60,11 @@ func TestSettleReplacesNothingUnasked(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := settle(from, to, false); err == nil || readFile(to) != "old" {
-		t.Errorf("%v, there is %q", err, readFile(to))
+	content := func() string { b, _ := os.ReadFile(to); return string(b) }
+	if err := settle(from, to, false); err == nil || content() != "old" {
+		t.Errorf("%v, there is %q", err, content())
 	}
-	if err := settle(from, to, true); err != nil || readFile(to) != "new" {
-		t.Errorf("%v, there is %q", err, readFile(to))
+	if err := settle(from, to, true); err != nil || content() != "new" {
+		t.Errorf("%v, there is %q", err, content())
 	}
 }

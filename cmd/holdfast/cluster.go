@@ -21,8 +21,6 @@ func clusterCmd() *cobra.Command {
 	return cmd
 }
 
-func init() { moreCommands = append(moreCommands, clusterCmd) }
-
 // memberID is how a member's ID is written.
 var memberID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 

@@ -129,7 +129,7 @@ func askServer(cmd *cobra.Command, ctx context.Context, address string, o cluste
 	return cluster.StatusOf(ctx, address, &cluster.Options{OpenTimeout: searchTimeout, TLSNow: secure}, o)
 }
 
-func (m *surveyed) role(leader uint64) string {
+func memberRole(m cluster.Member, leader uint64) string {
 	switch {
 	case m.ID == leader:
 		return "leader"
@@ -177,7 +177,7 @@ func (s *survey) print(cmd *cobra.Command) error {
 		if m.Known {
 			behind = number(s.seen.Commit - min(m.Match, s.seen.Commit))
 		}
-		row := []string{m.Name, idText(m.ID), m.role(s.seen.LeaderID), m.state(), log, behind, release, m.ClientAddr, m.PeerAddr}
+		row := []string{m.Name, idText(m.ID), memberRole(m.Member, s.seen.LeaderID), m.state(), log, behind, release, m.ClientAddr, m.PeerAddr}
 		if s.hashAt != 0 {
 			row = append(row, m.hash[:min(16, len(m.hash))])
 		}
@@ -246,9 +246,8 @@ func (s *survey) json() clusterJSON {
 }
 
 func toMemberJSON(m cluster.Member, leader uint64) memberJSON {
-	row := surveyed{Member: m}
 	j := memberJSON{
-		Name: m.Name, ID: idText(m.ID), Role: row.role(leader), ClientAddress: m.ClientAddr, PeerAddress: m.PeerAddr, Supports: m.Supports,
+		Name: m.Name, ID: idText(m.ID), Role: memberRole(m, leader), ClientAddress: m.ClientAddr, PeerAddress: m.PeerAddr, Supports: m.Supports,
 	}
 	if m.Known {
 		j.Reached, j.MatchIndex = new(m.Reached), strconv.FormatUint(m.Match, 10)

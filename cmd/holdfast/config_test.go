@@ -25,7 +25,7 @@ func configured(t *testing.T, argv []string, env map[string]string, file string)
 	err := layerConfig(cmd.Flags(), func(name string) (string, bool) { v, ok := env[name]; return v, ok })
 	get := func(name string) string { return cmd.Flag(name).Value.String() }
 	return &serveSettings{
-		data: get("data"), listen: get("listen"), logLevel: get("log-level"), logFormat: get("log-format"),
+		data: get("data"), listen: get("listen"), log: logSettings{logLevel: get("log-level"), logFormat: get("log-format")},
 		pprof: get("pprof") == "true", insecure: get("insecure") == "true",
 	}, get("max-sessions"), err
 }
@@ -38,7 +38,7 @@ func TestConfigPrecedence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := serveSettings{data: "/env", listen: "127.0.0.1:1001", logLevel: "error", logFormat: "text", pprof: true}
+	want := serveSettings{data: "/env", listen: "127.0.0.1:1001", log: logSettings{logLevel: "error", logFormat: "text"}, pprof: true}
 	if *s != want || sessions != "7" {
 		t.Errorf("got %+v and %s sessions, want %+v and 7", *s, sessions, want)
 	}
@@ -51,7 +51,7 @@ func TestConfigFileFromEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, _, err := configured(t, nil, map[string]string{"HOLDFAST_CONFIG": path}, "")
-	if err != nil || s.logFormat != "json" {
+	if err != nil || s.log.logFormat != "json" {
 		t.Errorf("got %+v, %v", s, err)
 	}
 }

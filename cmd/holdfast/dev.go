@@ -35,8 +35,8 @@ Settings may also come from the environment, as for 'holdfast serve'.
 		Args: exactArgs(),
 	}
 	s.register(cmd.Flags(), "127.0.0.1:0")
-	s.logLevel = "warn"
-	cmd.Flag("log-level").DefValue = s.logLevel
+	s.log.logLevel = "warn"
+	cmd.Flag("log-level").DefValue = s.log.logLevel
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if err := layerConfig(cmd.Flags(), os.LookupEnv); err != nil {
 			return err
@@ -57,7 +57,7 @@ Settings may also come from the environment, as for 'holdfast serve'.
 			}
 		}()
 		return serve(cmd, s, func(w io.Writer, address string) error {
-			log := newLogger(cmd.ErrOrStderr(), s)
+			log := newLogger(cmd.ErrOrStderr(), s.log)
 			text := ""
 			if l = devLab(cmd.Context(), filepath.Join(dir, "lab"), log); l != nil {
 				text = "holdfast: the lab is at " + l.URL() + "\n"

@@ -162,17 +162,17 @@ func newDrillCommand() *cobra.Command {
 
 func (o *drillFlags) register(f *pflag.FlagSet) {
 	o.fencing, o.ttl, o.gate, o.output = "both", 2*time.Second, gateSQLite, formatText
-	f.Var(&choiceValue{&o.fencing, []string{"off", "on", "both"}}, "fencing", "which story: off, on, or both: first off, then on")
-	f.Var(&durationValue{d: &o.ttl, min: drillMinTTL, max: drillMaxTTL}, "ttl", fmt.Sprintf("the workers' session TTL, %v to %v; scales the whole drill; with --kill-leader A's only, and B's is %v", drillMinTTL, drillMaxTTL, drillWaiterTTL))
-	f.Var(&choiceValue{&o.gate, []string{gateSQLite, gatePostgres, gateMariaDB, gateRedis, gateFile, gateHTTP, gateS3}}, "gate", "the ledger and its gate")
+	f.Var(newChoice(&o.fencing, "off", "on", "both"), "fencing", "which story: off, on, or both: first off, then on")
+	f.Var(newDuration(&o.ttl, drillMinTTL, drillMaxTTL), "ttl", fmt.Sprintf("the workers' session TTL, %v to %v; scales the whole drill; with --kill-leader A's only, and B's is %v", drillMinTTL, drillMaxTTL, drillWaiterTTL))
+	f.Var(newChoice(&o.gate, gateSQLite, gatePostgres, gateMariaDB, gateRedis, gateFile, gateHTTP, gateS3), "gate", "the ledger and its gate")
 	f.StringVar(&o.dsn, "dsn", "", "the database, for --gate postgres: postgres://user@host/database or host=… dbname=…; for --gate mariadb: mysql://user:password@host:port/; for --gate redis: redis://user:password@host:6379/0")
 	f.StringVar(&o.bucket, "endpoint", "", "the bucket, for --gate s3: http://HOST:PORT/BUCKET")
 	o.nodes = 1
-	f.Var(&intValue{&o.nodes, 1, 7}, "nodes", "nodes of the lock service: 1 in the drill's own process; 3, 5 or 7, each a process")
+	f.Var(newInt(&o.nodes, 1, 7), "nodes", "nodes of the lock service: 1 in the drill's own process; 3, 5 or 7, each a process")
 	boolFlag(f, &o.killLeader, "kill-leader", "kill the node that leads, with SIGKILL, while A is paused and B waits; start it again at the end")
 	f.StringVar(&o.a, "a", "invoice 4711: 100 EUR", "the value that worker A writes")
 	f.StringVar(&o.b, "b", "invoice 4711: 250 EUR", "the value that worker B writes")
-	f.VarP(&choiceValue{&o.output, []string{formatText, formatJSON}}, "output", "o", "what to print; json: one object an event")
+	f.VarP(newChoice(&o.output, formatText, formatJSON), "output", "o", "what to print; json: one object an event")
 }
 
 func (o drillFlags) validate() error {
@@ -342,7 +342,7 @@ func untilAsked(parent context.Context) (ctx context.Context, end context.Cancel
 		select {
 		case sig := <-asked:
 			number, _ := sig.(syscall.Signal)
-			end(&codedError{exitSignal + int(number), fmt.Errorf("ended by %s; nothing is left behind", signalName(number))})
+			end(withCode(exitSignal+int(number), fmt.Errorf("ended by %s; nothing is left behind", signalName(number))))
 		case <-ctx.Done():
 		}
 	}()
@@ -381,5 +381,3 @@ func (o drillFlags) plays() []bool {
 	}
 	return []bool{false, true}
 }
-
-func init() { moreCommands = append(moreCommands, newDrillCommand) }

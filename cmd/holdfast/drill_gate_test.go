@@ -102,12 +102,12 @@ func TestDrillBehindEachGate(t *testing.T) {
 		gate, address string
 		left          func() string // in the place that is not ours
 	}{
-		{gate: gateFile, left: nothing},
-		{gate: gateHTTP, left: nothing},
-		{gatePostgres, "HOLDFAST_DSN=" + dsn, func() string { return drillSchemas(t, dsn) }},
-		{gateMariaDB, "HOLDFAST_DSN=" + mariaURL, func() string { return drillDatabases(t, mariaURL) }},
-		{gateRedis, "HOLDFAST_DSN=redis://" + server.Addr, func() string { return drillKeys(t, server) }},
-		{gateS3, "HOLDFAST_ENDPOINT=" + endpoint, keys},
+		{gate: "file", left: nothing},
+		{gate: "http", left: nothing},
+		{"postgres", "HOLDFAST_DSN=" + dsn, func() string { return drillSchemas(t, dsn) }},
+		{"mariadb", "HOLDFAST_DSN=" + mariaURL, func() string { return drillDatabases(t, mariaURL) }},
+		{"redis", "HOLDFAST_DSN=redis://" + server.Addr, func() string { return drillKeys(t, server) }},
+		{"s3", "HOLDFAST_ENDPOINT=" + endpoint, keys},
 	} {
 		t.Run(c.gate, func(t *testing.T) {
 			t.Parallel()

@@ -24,8 +24,6 @@ type electFlags struct {
 	format                               *string
 }
 
-func init() { moreCommands = append(moreCommands, electCmd) }
-
 const electHelp = `Stands in the election NAME, and runs CMD whenever this candidate is in office.
 At most one candidate is: the primary. When it loses office, CMD is ended before
 the next primary's begins, and the candidate stands again: after an outage, a

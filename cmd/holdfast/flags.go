@@ -16,12 +16,14 @@ import (
 	"holdfast/fence"
 )
 
-// durationValue is a flag whose errors say what a duration looks like and
-// which ones are allowed.
+// newDuration returns a flag value that accepts min to max. A zero max means no limit.
+func newDuration(d *time.Duration, min, max time.Duration) pflag.Value {
+	return &durationValue{d, min, max}
+}
+
 type durationValue struct {
 	d        *time.Duration
 	min, max time.Duration // max 0: no limit
-	set      bool
 }
 
 func (v *durationValue) String() string {
@@ -44,11 +46,13 @@ func (v *durationValue) Set(s string) error {
 		}
 		return fmt.Errorf("want at least %v", v.min)
 	}
-	*v.d, v.set = d, true
+	*v.d = d
 	return nil
 }
 
-// choiceValue is a flag with a closed set of values.
+// newChoice returns a flag value that accepts one of the allowed strings.
+func newChoice(s *string, allowed ...string) pflag.Value { return &choiceValue{s, allowed} }
+
 type choiceValue struct {
 	s       *string
 	allowed []string
@@ -73,7 +77,9 @@ func (v *choiceValue) Set(s string) error {
 	return fmt.Errorf("want one of: %s", strings.Join(v.allowed, ", "))
 }
 
-// intValue is a whole number in a range.
+// newInt returns a flag value that accepts an integer from min to max.
+func newInt(n *int, min, max int) pflag.Value { return &intValue{n, min, max} }
+
 type intValue struct {
 	n        *int
 	min, max int
@@ -106,7 +112,7 @@ const (
 // outputFlag adds -o to a command.
 func outputFlag(cmd *cobra.Command) *string {
 	format := formatText
-	cmd.Flags().VarP(&choiceValue{&format, []string{formatText, formatJSON}}, "output", "o", "what to print")
+	cmd.Flags().VarP(newChoice(&format, formatText, formatJSON), "output", "o", "what to print")
 	return &format
 }
 

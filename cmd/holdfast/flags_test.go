@@ -4,6 +4,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
 )
 
 func TestServerList(t *testing.T) {
@@ -25,7 +27,8 @@ func TestServerList(t *testing.T) {
 		{[]string{"--server", strings.Repeat("a:1,", maxServers) + "b:2"}, "", "names 65 servers: want 1 to 64"},
 	} {
 		t.Setenv(serverVariable, c.env)
-		cmd := runCmd()
+		cmd := &cobra.Command{}
+		serverFlag(cmd)
 		if err := cmd.ParseFlags(c.argv); err != nil {
 			t.Fatal(err)
 		}

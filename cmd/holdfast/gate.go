@@ -14,18 +14,9 @@ import (
 	"holdfast/fence"
 )
 
-func init() { moreCommands = append(moreCommands, newGateCommand) }
-
-// gateCommands are the subcommands of holdfast gate. A file that has one adds
-// it in its init.
-var gateCommands []func() *cobra.Command
-
 func newGateCommand() *cobra.Command {
-	cmd := group("gate", "Look at the gates of resources, and move one to another lock service")
-	for _, more := range gateCommands {
-		cmd.AddCommand(more())
-	}
-	return cmd
+	return group("gate", "Look at the gates of resources, and move one to another lock service",
+		gateHTTPCmd(), gateMoveCmd(), gateShowCmd(), gateSQLCmd())
 }
 
 // An openGate is a gate as an operator's command needs it.
@@ -61,8 +52,15 @@ type gateKind struct {
 	open func(ctx context.Context, p gatePlace) (g openGate, closing func(), err error)
 }
 
-// gateKinds are all kinds. A file that has one adds it in its init.
-var gateKinds []gateKind
+var gateKinds = []gateKind{
+	{name: "file", flag: pathFlag, open: openFileGate, want: "the guarded `file`"},
+	{name: "http", flag: pathFlag, open: openHTTPGate, want: "the `file` that a holdfast gate http which runs has as --marks, or as --control"},
+	{name: "mariadb", flag: dsnFlag, open: openMariaDBGate, want: "mysql://user:password@host:port/database"},
+	{name: "postgres", flag: dsnFlag, open: openPostgresGate, want: "postgres://user@host/database, or host=… dbname=…"},
+	{name: "redis", flag: dsnFlag, open: openRedisGate, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
+	{name: "s3", flag: endpointFlag, open: openS3Gate, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; the credentials are those that AWS's own tools use"},
+	{name: "sqlite", flag: pathFlag, open: openSQLiteGate, want: "the `file` of the database"},
+}
 
 // errNoGate: the resource was found, and is not guarded for this lock.
 var errNoGate = errors.New("there is no gate")
@@ -85,7 +83,7 @@ type gateFlags struct {
 func addGateFlags(cmd *cobra.Command) *gateFlags {
 	o := &gateFlags{slots: 1}
 	f := cmd.Flags()
-	f.Var(&choiceValue{&o.kind, gateKindNames()}, "kind", "what the gate guards (required)")
+	f.Var(newChoice(&o.kind, gateKindNames()...), "kind", "what the gate guards (required)")
 	for _, flag := range []string{pathFlag, dsnFlag, endpointFlag} {
 		if usage := gateWants(flag); usage != "" {
 			f.String(flag, "", usage)
@@ -93,7 +91,7 @@ func addGateFlags(cmd *cobra.Command) *gateFlags {
 	}
 	f.StringVar(&o.place.lock, "lock", "", "`NAME` of the lock whose tokens the gate accepts (required)")
 	f.StringVar(&o.place.schema, "schema", "", "PostgreSQL: the schema with the gate's tables, if it is not the default one")
-	f.Var(&intValue{&o.slots, 1, maxSlots}, "slots", "how many permits the lock has")
+	f.Var(newInt(&o.slots, 1, maxSlots), "slots", "how many permits the lock has")
 	boolFlag(f, &o.place.trust, "trust-locks", "file: locks hold on its file system, though the gate does not know it (Config.TrustLocks)")
 	return o
 }
@@ -181,3 +179,17 @@ func (k gateKind) openAt(ctx context.Context, p gatePlace) (openGate, func(), er
 
 // quietly is the logger of a gate whose every error is printed anyway.
 func quietly() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// label names a gate in messages. It omits a DSN, which may contain a password.
+func (k gateKind) label(place string) string {
+	if k.flag == dsnFlag {
+		return k.name
+	}
+	return clean(k.name + " " + place)
+}
+
+// label names the opened gate in messages and audit records.
+func (o *gateFlags) label() string {
+	k, _ := kindOf(o.kind) // checked when the gate was opened
+	return k.label(o.place.at)
+}

@@ -18,13 +18,14 @@ import (
 	"holdfast/server/tlsfiles"
 )
 
-func init() { gateCommands = append(gateCommands, gateHTTPCmd) }
-
 const defaultGateListen = "127.0.0.1:7435"
 
 // gateHTTPSettings are the flags of gate http.
 type gateHTTPSettings struct {
-	serve    serveSettings // listen, insecure, log, certificates
+	address  string
+	insecure bool
+	tls      portTLS
+	log      logSettings
 	proxy    httpgate.ProxyConfig
 	door     door.Config
 	lock     string
@@ -88,15 +89,15 @@ SIGTERM and SIGINT let requests have their answers, for ` + stopTimeout.String()
 
 func (s *gateHTTPSettings) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	s.serve.listen = defaultGateListen
-	f.Var(&addressValue{&s.serve.listen}, "listen", "`host:port` to listen on; port 0 picks a free one")
+	s.address = defaultGateListen
+	f.Var(newAddress(&s.address), "listen", "`host:port` to listen on; port 0 picks a free one")
 	f.StringVar(&s.proxy.Upstream, "upstream", "", "`URL` of the API: http://host:port or https://host (required)")
 	f.StringVar(&s.lock, "lock", "", "`NAME` of the lock whose tokens may write")
 	f.StringArrayVar(&s.routes, "route", nil, "`PATH=LOCK`: another lock for each part of the API, in place of --lock; may be repeated")
 	s.marks.register(cmd)
-	f.Var(&durationValue{d: &s.deadline, min: time.Millisecond, max: door.MaxBound}, "upstream-max-request", "how long at most the API goes on with a request that it has received (required)")
-	f.Var(&durationValue{d: &s.door.Bound, min: time.Millisecond, max: door.MaxBound}, "bound", "how long arming waits for older requests (default "+door.DefaultBound.String()+")")
-	f.Var(&intValue{&s.slots, 1, maxSlots}, "slots", "how many permits the lock has")
+	f.Var(newDuration(&s.deadline, time.Millisecond, door.MaxBound), "upstream-max-request", "how long at most the API goes on with a request that it has received (required)")
+	f.Var(newDuration(&s.door.Bound, time.Millisecond, door.MaxBound), "bound", "how long arming waits for older requests (default "+door.DefaultBound.String()+")")
+	f.Var(newInt(&s.slots, 1, maxSlots), "slots", "how many permits the lock has")
 	boolFlag(f, &s.door.AllowShared, "shared", "let shared tokens write too")
 	boolFlag(f, &s.proxy.Reads, "guard-reads", "want a token for GET, HEAD, OPTIONS and TRACE too")
 	f.StringVar(&s.door.Name, "name", "", "`NAME` of the gate in errors and logs (default: the upstream's address)")
@@ -104,11 +105,9 @@ func (s *gateHTTPSettings) register(cmd *cobra.Command) {
 	boolFlag(f, &s.proxy.KeepHost, "keep-host", "let the API see the host that the client asked for, in place of its own")
 	s.keys.register(f)
 	s.reports.register(f)
-	f.StringVar(&s.serve.tls.cert, "cert", "", "PEM `file` with the certificate that clients are shown; with --key, the port speaks TLS")
-	f.StringVar(&s.serve.tls.key, "key", "", "PEM `file` with the key of --cert")
-	f.StringVar(&s.serve.tls.ca, "ca", "", "PEM `file` with CA certificates: clients must show a certificate that one of them signed")
-	boolFlag(f, &s.serve.insecure, "insecure", "allow to listen, without TLS, where others than this machine can connect")
-	s.serve.registerLog(f)
+	s.tls.register(f)
+	boolFlag(f, &s.insecure, "insecure", "allow to listen, without TLS, where others than this machine can connect")
+	s.log.register(f)
 }
 
 func (s *gateHTTPSettings) check(cmd *cobra.Command) error {
@@ -121,12 +120,12 @@ func (s *gateHTTPSettings) check(cmd *cobra.Command) error {
 	if s.deadline == 0 {
 		return usagef("--upstream-max-request is missing: want the longest time for which the API goes on with a request, such as 30s; look at its own time limits")
 	}
-	if err := s.serve.tls.check(); err != nil {
+	if err := s.tls.check(); err != nil {
 		return err
 	}
-	if forOthers(s.serve.listen) && !s.serve.insecure && s.serve.tls.cert == "" {
+	if forOthers(s.address) && !s.insecure && s.tls.cert == "" {
 		return usagef("--listen %s: without TLS only this machine may connect: want --cert and --key, a loopback address such as %s, or --insecure if you accept that whoever reads the network can use the tokens that pass",
-			s.serve.listen, defaultGateListen)
+			s.address, defaultGateListen)
 	}
 	if s.domain != "" {
 		var err error
@@ -148,7 +147,7 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	log := newLogger(cmd.ErrOrStderr(), &s.serve)
+	log := newLogger(cmd.ErrOrStderr(), s.log)
 	s.proxy.Logger, s.door.Logger = log, log
 	reporter, err := s.reports.open(log)
 	if err != nil {
@@ -230,13 +229,13 @@ func untilTaken(ctx context.Context, marks *door.Marks) (_ context.Context, take
 // listen opens the port for clients, with TLS if there is a certificate.
 func (s *gateHTTPSettings) listen(ctx context.Context, log *slog.Logger) (net.Listener, error) {
 	var set *tlsfiles.Set
-	if files := s.serve.tls.files(); !files.IsZero() {
+	if files := s.tls.files(); !files.IsZero() {
 		var err error
 		if set, err = tlsfiles.Open(files, tlsfiles.Options{Role: tlsfiles.Server, Logger: log}); err != nil {
 			return nil, err
 		}
 	}
-	l, err := net.Listen("tcp", s.serve.listen)
+	l, err := net.Listen("tcp", s.address)
 	if err != nil {
 		return nil, fmt.Errorf("--listen: %w", err)
 	}

@@ -14,10 +14,6 @@ import (
 	"holdfast/gate/httpgate"
 )
 
-func init() {
-	gateKinds = append(gateKinds, gateKind{name: "http", flag: pathFlag, want: "the `file` that a holdfast gate http which runs has as --marks, or as --control", open: openHTTPGate})
-}
-
 // openHTTPGate finds the proxy that runs with the marks at p.at.
 func openHTTPGate(ctx context.Context, p gatePlace) (openGate, func(), error) {
 	if _, err := os.Stat(p.at); err != nil {

@@ -19,14 +19,6 @@ import (
 	"holdfast/gate/sqlgate"
 )
 
-func init() {
-	gateKinds = append(gateKinds,
-		gateKind{name: "sqlite", flag: pathFlag, want: "the `file` of the database", open: openSQLiteGate},
-		gateKind{name: "file", flag: pathFlag, want: "the guarded `file`", open: openFileGate},
-		gateKind{name: "postgres", flag: dsnFlag, want: "postgres://user@host/database, or host=… dbname=…", open: openPostgresGate},
-	)
-}
-
 func openSQLiteGate(ctx context.Context, p gatePlace) (openGate, func(), error) {
 	if _, err := os.Stat(p.at); err != nil {
 		return nil, nil, err

@@ -12,10 +12,6 @@ import (
 	"holdfast/lab/stage"
 )
 
-func init() {
-	gateKinds = append(gateKinds, gateKind{name: "mariadb", flag: dsnFlag, want: "mysql://user:password@host:port/database", open: openMariaDBGate})
-}
-
 func openMariaDBGate(ctx context.Context, p gatePlace) (openGate, func(), error) {
 	config, err := stage.ParseMariaDB(p.at)
 	if err != nil {

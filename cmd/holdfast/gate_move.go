@@ -13,8 +13,6 @@ import (
 	"holdfast/fence"
 )
 
-func init() { gateCommands = append(gateCommands, gateMoveCmd) }
-
 // A movedJSON is what gate move -o json prints.
 type movedJSON struct {
 	Lock  string `json:"lock"`
@@ -49,7 +47,7 @@ them as soon as it has moved.
 		Args: exactArgs(),
 	}
 	flags := addGateFlags(cmd)
-	cmd.Flags().Var(&durationValue{d: &wait, min: time.Millisecond, max: time.Hour}, "wait", "how long to wait for the lock")
+	cmd.Flags().Var(newDuration(&wait, time.Millisecond, time.Hour), "wait", "how long to wait for the lock")
 	serverFlag(cmd)
 	engineFlag(cmd)
 	operatorFlag(cmd)
@@ -155,11 +153,7 @@ func moveGate(ctx context.Context, to *home, g openGate, o *gateFlags, wait time
 	if m.From == m.To {
 		return m, fmt.Errorf("nothing to move: the gate belongs to this service already (domain %s)", m.To)
 	}
-	name := o.kind
-	if k, err := kindOf(o.kind); err == nil && k.flag != dsnFlag { // a DSN may hold a password
-		name += " " + o.place.at
-	}
-	return m, to.audited(ctx, cluster.GateMove{Gate: clean(name), From: m.From, Token: m.Token, By: operatorName()},
+	return m, to.audited(ctx, cluster.GateMove{Gate: o.label(), From: m.From, Token: m.Token, By: operatorName()},
 		func(ctx context.Context) error { return g.Move(ctx, m) })
 }
 

@@ -10,11 +10,6 @@ import (
 	"holdfast/lab/stage"
 )
 
-func init() {
-	gateKinds = append(gateKinds, gateKind{name: "redis", flag: dsnFlag, open: openRedisGate,
-		want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"})
-}
-
 func openRedisGate(ctx context.Context, p gatePlace) (openGate, func(), error) {
 	at, key, _ := strings.Cut(p.at, "#")
 	if key == "" {

@@ -16,11 +16,6 @@ import (
 	"holdfast/gate/s3gate/miniostore"
 )
 
-func init() {
-	gateKinds = append(gateKinds, gateKind{name: "s3", flag: endpointFlag, open: openS3Gate,
-		want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; the credentials are those that AWS's own tools use"})
-}
-
 func openS3Gate(ctx context.Context, p gatePlace) (openGate, func(), error) {
 	at, err := url.Parse(p.at)
 	if err != nil {

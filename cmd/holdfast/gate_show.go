@@ -11,8 +11,6 @@ import (
 	"holdfast/fence"
 )
 
-func init() { gateCommands = append(gateCommands, gateShowCmd) }
-
 // A gateJSON is what gate show -o json prints.
 type gateJSON struct {
 	Lock   string     `json:"lock"`

@@ -11,10 +11,8 @@ import (
 	"holdfast/gate/sqlgate"
 )
 
-func init() {
-	gateCommands = append(gateCommands, func() *cobra.Command {
-		return group("sql", "Have PostgreSQL refuse writes to a table without a current token", gateSQLInstallCmd(), gateSQLUninstallCmd())
-	})
+func gateSQLCmd() *cobra.Command {
+	return group("sql", "Have PostgreSQL refuse writes to a table without a current token", gateSQLInstallCmd(), gateSQLUninstallCmd())
 }
 
 // guardFlags say which table of which database.
@@ -99,7 +97,7 @@ role.
 	o := addGuardFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock whose tokens may write (required, unless each row has its own)")
-	f.Var(&intValue{&slots, 1, maxSlots}, "slots", "how many permits the lock has")
+	f.Var(newInt(&slots, 1, maxSlots), "slots", "how many permits the lock has")
 	boolFlag(f, &config.AllowShared, "shared", "let shared tokens write too")
 	f.StringVar(&rows.Token, "row-token", "", "guard each row by itself, with its mark in this `COLUMN`; added if there is none")
 	f.StringVar(&rows.Lock, "lock-template", "", "the `NAME` of a row's lock, with columns in braces: account/{id}")

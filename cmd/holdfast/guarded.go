@@ -45,7 +45,7 @@ type guardedFlags struct {
 
 // durationFlag adds a flag for a duration; max 0 is no limit.
 func durationFlag(cmd *cobra.Command, d *time.Duration, name string, min, max time.Duration, usage string) {
-	cmd.Flags().Var(&durationValue{d: d, min: min, max: max}, name, usage)
+	cmd.Flags().Var(newDuration(d, min, max), name, usage)
 }
 
 func (f *guardedFlags) register(cmd *cobra.Command) {

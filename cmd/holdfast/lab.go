@@ -60,9 +60,9 @@ no process and no file is left.
 		},
 	}
 	f := cmd.Flags()
-	f.Var(&addressValue{&o.listen}, "listen", "`host:port` to listen on; port 0 picks a free one")
+	f.Var(newAddress(&o.listen), "listen", "`host:port` to listen on; port 0 picks a free one")
 	boolFlag(f, &o.insecure, "insecure", "allow to listen where others than this machine can connect")
-	f.Var(&durationValue{d: &o.idle, min: labMinIdle, max: labMaxIdle}, "idle", fmt.Sprintf("how long a page in which nothing is done keeps its processes, %v to %v", labMinIdle, labMaxIdle))
+	f.Var(newDuration(&o.idle, labMinIdle, labMaxIdle), "idle", fmt.Sprintf("how long a page in which nothing is done keeps its processes, %v to %v", labMinIdle, labMaxIdle))
 	boolFlag(f, &o.inProcess, "in-process", "run the workers in this process; pause and kill are then imitated")
 	f.StringVar(&o.page, "page", "", "serve the page's files from this `directory`")
 	_ = f.MarkHidden("page") // for those who work on the page
@@ -99,7 +99,7 @@ func runLab(cmd *cobra.Command, o labFlags) error {
 	signal.Ignore(syscall.SIGPIPE) // see devCmd
 	ctx, _, stop := notifyEnd(cmd.Context())
 	defer stop()
-	cfg, err := labConfig(newLogger(cmd.ErrOrStderr(), &serveSettings{logLevel: "warn", logFormat: "text"}))
+	cfg, err := labConfig(newLogger(cmd.ErrOrStderr(), logSettings{logLevel: "warn", logFormat: "text"}))
 	if err != nil {
 		return err
 	}
@@ -140,5 +140,3 @@ func stopLab(l *lab.Lab) error {
 	}
 	return nil
 }
-
-func init() { moreCommands = append(moreCommands, newLabCommand) }

@@ -76,7 +76,7 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 		p.line("held by", "nobody")
 	}
 	for _, h := range l.Holders {
-		p.holder(l.Name, h, servers)
+		printHolder(p, l.Name, h, servers)
 	}
 	p.line("waiting", number(uint64(l.Waiters)))
 	for _, q := range l.Queue {
@@ -105,7 +105,7 @@ func (p *page) line(label, text string) {
 	}
 }
 
-func (p *page) holder(name string, h cluster.Holder, servers string) {
+func printHolder(p *page, name string, h cluster.Holder, servers string) {
 	mode := "exclusive"
 	if h.Shared {
 		mode = "shared"

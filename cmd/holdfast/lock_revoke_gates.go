@@ -14,28 +14,23 @@ import (
 // armUsage tells of --arm.
 const armUsage = "`KIND=PLACE` of a gate that is to refuse the old holder at once, as in sqlite=/srv/shop.db; may be given several times"
 
-// A gateToArm is a gate that was found before the lock is taken back.
+// A gateToArm is a gate that was opened from a KIND=PLACE argument.
 type gateToArm struct {
-	name string // for people: a DSN may hold a password
+	name string // for messages; omits a DSN, which may contain a password
 	gate openGate
 }
 
-// openGatesToArm finds the gates that --arm names, so that a mistake in one of them
-// shows before anything is revoked. signed, if not nil, will be the signed form of
-// the revocation token. The function closes the gates.
-func openGatesToArm(cmd *cobra.Command, lock string, places []string, signed *string) (gates []gateToArm, closing func(), err error) {
-	var ends []func()
-	closing = func() {
-		for _, end := range ends {
-			end()
+// openSpecs opens the gates given as KIND=PLACE arguments of --arm. All settings
+// but the location come from p. The returned function closes the gates.
+func openSpecs(cmd *cobra.Command, specs []string, p gatePlace) (gates []gateToArm, closeGates func(), err error) {
+	var closers []func()
+	closeGates = func() {
+		for _, c := range closers {
+			c()
 		}
 	}
-	where := gatePlace{lock: lock, slots: maxSlots} // the grant's slot is in the token
-	if signed != nil {
-		where.sign = func(context.Context, fence.Token) (string, error) { return *signed, nil }
-	}
-	for _, text := range places {
-		name, at, _ := strings.Cut(text, "=")
+	for _, spec := range specs {
+		name, at, _ := strings.Cut(spec, "=")
 		k, err := kindOf(name)
 		if err == nil && at == "" && k.flag == dsnFlag {
 			at = flagOrVariable(cmd, dsnFlag)
@@ -44,23 +39,32 @@ func openGatesToArm(cmd *cobra.Command, lock string, places []string, signed *st
 			err = usagef("want %s=PLACE, where PLACE is %s", name, strings.ReplaceAll(k.want, "`", ""))
 		}
 		var g openGate
+		var closeGate func()
 		if err == nil {
-			var end func()
-			where.at = at
-			if g, end, err = k.openAt(cmd.Context(), where); err == nil {
-				ends = append(ends, end)
-			}
+			p.at = at
+			g, closeGate, err = k.openAt(cmd.Context(), p)
 		}
 		if err != nil {
-			closing()
-			return nil, nil, fmt.Errorf("nothing revoked: --arm %s: %w", name, err)
+			closeGates()
+			return nil, nil, fmt.Errorf("--arm %s: %w", name, err)
 		}
-		if k.flag != dsnFlag {
-			name += " " + at
-		}
-		gates = append(gates, gateToArm{clean(name), g})
+		gates, closers = append(gates, gateToArm{k.label(at), g}), append(closers, closeGate)
 	}
-	return gates, closing, nil
+	return gates, closeGates, nil
+}
+
+// openGatesToArm opens the gates of --arm, so that a mistake is reported before
+// anything is revoked. If signed is not nil, it will hold the signed revocation token.
+func openGatesToArm(cmd *cobra.Command, lock string, specs []string, signed *string) ([]gateToArm, func(), error) {
+	p := gatePlace{lock: lock, slots: maxSlots} // the grant's slot is in the token
+	if signed != nil {
+		p.sign = func(context.Context, fence.Token) (string, error) { return *signed, nil }
+	}
+	gates, closeGates, err := openSpecs(cmd, specs, p)
+	if err != nil {
+		return nil, nil, fmt.Errorf("nothing revoked: %w", err)
+	}
+	return gates, closeGates, nil
 }
 
 // armAll arms each gate with a revocation token, and returns how it went, in the

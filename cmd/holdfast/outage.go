@@ -61,6 +61,13 @@ func (o *outage) down(what string, err error) {
 	fmt.Fprintf(o.w, "holdfast: %s; trying again until it is back, or until interrupted\n", what)
 }
 
+// isDown reports whether an outage was reported and has not ended.
+func (o *outage) isDown() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.told
+}
+
 // end silences o: what follows is wanted.
 func (o *outage) end() {
 	o.mu.Lock()

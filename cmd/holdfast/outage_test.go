@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 // A follower that names the leader is left at once: nothing has gone away. A
@@ -72,7 +74,7 @@ func TestOutageIsNoMoveToTheLeader(t *testing.T) {
 		t.Errorf("while servers without a leader are asked, it says %q", out.String())
 	}
 	mine, _ = open()
-	eventually(t, "it says that a line stands again", says("connected to "+ln.Addr().String()+" again"))
+	testwait.Until(t, "it says that a line stands again", says("connected to "+ln.Addr().String()+" again"))
 	out.Reset()
 	mine.(*lookedAt).since = time.Now().Add(-glance)
 	mine.Close()

@@ -12,8 +12,6 @@ import (
 	"holdfast/fence"
 )
 
-func init() { moreCommands = append(moreCommands, refusalsCmd) }
-
 // maxRefusals is how many refused tokens the service keeps.
 const maxRefusals = 1000
 
@@ -58,7 +56,7 @@ with 0). -o json prints one object a line.
 ` + exitTable,
 		Args: exactArgs(),
 	}
-	cmd.Flags().Var(&intValue{&limit, 1, maxRefusals}, "limit", "how many to show at most, 1 to 1000")
+	cmd.Flags().Var(newInt(&limit, 1, maxRefusals), "limit", "how many to show at most, 1 to 1000")
 	boolFlag(cmd.Flags(), &following, "follow", "go on with each further one")
 	format := outputFlag(cmd)
 	serverFlag(cmd)

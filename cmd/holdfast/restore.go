@@ -13,8 +13,6 @@ import (
 	"holdfast/server/backup"
 )
 
-func init() { moreCommands = append(moreCommands, restoreCmd, recoverCmd) }
-
 const beginExitTable = `Exit codes:
   0        done; the service can be started
   1        refused, or failed; stderr says why, and nothing was changed
@@ -65,7 +63,7 @@ func (b *beginning) register(cmd *cobra.Command) {
 // options checks the flags.
 func (b *beginning) options(cmd *cobra.Command) (backup.Options, error) {
 	o := backup.Options{Dir: b.data, NewDomain: b.fresh, Today: time.Now(), By: operatorName()}
-	o.Logger = newLogger(cmd.ErrOrStderr(), &serveSettings{logLevel: "warn", logFormat: formatText})
+	o.Logger = newLogger(cmd.ErrOrStderr(), logSettings{logLevel: "warn", logFormat: formatText})
 	switch {
 	case b.data == "":
 		return o, usagef("--data DIR is missing: the directory of the new service's data; see '%s --help'", cmd.CommandPath())

@@ -18,6 +18,9 @@ func execute(args []string, stdout, stderr io.Writer) int {
 	if code, ok := hiddenMain(args); ok {
 		return code
 	}
+	if len(args) > 0 && args[0] == simCommand {
+		return simMain(args[1:])
+	}
 	root := newRoot()
 	root.SetArgs(args)
 	root.SetOut(stdout)
@@ -63,19 +66,28 @@ holdfast run has more; see 'holdfast run --help'.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.Version = readVersion().String()
 	root.SetVersionTemplate("{{.Version}}\n")
-	lock := group("lock", "Look at locks, and take one back", lockListCmd(), lockGetCmd(), lockWatchCmd(), lockRevokeCmd())
-	session := group("session", "Look at sessions, and end one", sessionListCmd(), sessionEndCmd())
-	serverFlag(lock)
-	serverFlag(session)
-	root.AddCommand(serveCmd(), devCmd(), runCmd(), lock, session, versionCmd())
-	for _, more := range moreCommands {
-		root.AddCommand(more())
-	}
+	root.AddCommand(
+		serveCmd(), devCmd(), runCmd(), electCmd(), lockCmd(), sessionCmd(),
+		clusterCmd(), auditCmd(), refusalsCmd(), newTopCommand(),
+		backupCmd(), restoreCmd(), recoverCmd(),
+		newGateCommand(), newTokenCommand(), sequencerCmd(),
+		newDrillCommand(), newLabCommand(), newWorkerCommand(), newSweeperCommand(),
+		newSimCommand(), versionCmd(),
+	)
 	return root
 }
 
-// moreCommands are subcommands of files that register themselves.
-var moreCommands []func() *cobra.Command
+func lockCmd() *cobra.Command {
+	cmd := group("lock", "Look at locks, and take one back", lockListCmd(), lockGetCmd(), lockWatchCmd(), lockRevokeCmd())
+	serverFlag(cmd)
+	return cmd
+}
+
+func sessionCmd() *cobra.Command {
+	cmd := group("session", "Look at sessions, and end one", sessionListCmd(), sessionEndCmd())
+	serverFlag(cmd)
+	return cmd
+}
 
 // group is a command that only has subcommands.
 func group(use, short string, subs ...*cobra.Command) *cobra.Command {

@@ -107,11 +107,11 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	durationFlag(cmd, &f.wait, "wait", time.Millisecond, 0, "how long to wait for the lock, once a server answers (default: without limit)")
 	boolFlag(fs, &f.noWait, "no-wait", "do not wait: exit with 75 if the lock is held")
 	boolFlag(fs, &f.shared, "shared", "hold the lock beside other shared holders")
-	fs.Var(&intValue{&f.limit, 1, maxLimit}, "limit", "how many may hold the lock at a time; the same for all who use it; 1 to 10000")
+	fs.Var(newInt(&f.limit, 1, maxLimit), "limit", "how many may hold the lock at a time; the same for all who use it; 1 to 10000")
 	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "run at most once in this period, over all hosts; else exit with 75 at once")
 	boolFlag(fs, &f.retryFailed, "retry-failed", "with --once-per: a run that failed may be repeated within the period")
 	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod, "end the command after this long, or up to ttl/6 later, when its next renewal tells")
-	fs.Var(&intValue{&f.conflictCode, 0, 255}, "conflict-exit-code", "exit code instead of 75, 0 to 255")
+	fs.Var(newInt(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code instead of 75, 0 to 255")
 }
 
 // request checks the whole command line. Nothing is sent before it is right.

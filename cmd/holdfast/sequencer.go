@@ -14,8 +14,6 @@ import (
 	"holdfast/fence"
 )
 
-func init() { moreCommands = append(moreCommands, sequencerCmd, newTokenCommand) }
-
 // sessionVariable holds a session's ID and secret: the proof that a token may be
 // signed.
 const sessionVariable = "HOLDFAST_SESSION"

@@ -21,14 +21,14 @@ import (
 // serveSettings are what a server needs to know, from flags, environment or
 // file.
 type serveSettings struct {
-	data, listen        string
-	logLevel, logFormat string
-	pprof, insecure     bool
-	maxSessions         int
-	snapshotEvery       int    // entries; 0: the server's default
-	keys                string // files that tokens are signed with, a list with commas
-	tls                 tlsSettings
-	cluster             clusterSettings
+	data, listen    string
+	log             logSettings
+	pprof, insecure bool
+	maxSessions     int
+	snapshotEvery   int    // entries; 0: the server's default
+	keys            string // files that tokens are signed with, a list with commas
+	tls             tlsSettings
+	cluster         clusterSettings
 }
 
 const (
@@ -43,21 +43,27 @@ const (
 
 func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 	s.listen, s.maxSessions = listen, defaultMaxSessions
-	fs.Var(&addressValue{&s.listen}, "listen", "`host:port` to listen on; port 0 picks a free one")
-	s.registerLog(fs)
+	fs.Var(newAddress(&s.listen), "listen", "`host:port` to listen on; port 0 picks a free one")
+	s.log.register(fs)
 	boolFlag(fs, &s.pprof, "pprof", "serve Go's profiles under /debug/pprof/")
 	boolFlag(fs, &s.insecure, "insecure", "allow to listen, without TLS, where others than this machine can connect")
 	fs.StringVar(&s.keys, "sequencer-key", "", "PEM `file,…` with Ed25519 private keys: the first signs the tokens of holders who ask for it, and all are published")
-	fs.Var(&intValue{&s.maxSessions, 1, highestMaxSessions}, "max-sessions", "sessions beyond this number are refused")
+	fs.Var(newInt(&s.maxSessions, 1, highestMaxSessions), "max-sessions", "sessions beyond this number are refused")
 }
 
-func (s *serveSettings) registerLog(fs *pflag.FlagSet) {
+// logSettings holds --log-level and --log-format.
+type logSettings struct{ logLevel, logFormat string }
+
+// register adds the flags to fs.
+func (s *logSettings) register(fs *pflag.FlagSet) {
 	s.logLevel, s.logFormat = "info", "text"
-	fs.Var(&choiceValue{&s.logLevel, []string{"debug", "info", "warn", "error"}}, "log-level", "the least level that is logged")
-	fs.Var(&choiceValue{&s.logFormat, []string{"text", "json"}}, "log-format", "format of the log, which goes to stderr")
+	fs.Var(newChoice(&s.logLevel, "debug", "info", "warn", "error"), "log-level", "the least level that is logged")
+	fs.Var(newChoice(&s.logFormat, "text", "json"), "log-format", "format of the log, which goes to stderr")
 }
 
-// addressValue is a flag for an address to listen on.
+// newAddress returns a flag value that accepts a host:port to listen on.
+func newAddress(s *string) pflag.Value { return &addressValue{s} }
+
 type addressValue struct{ s *string }
 
 func (v *addressValue) String() string {
@@ -108,7 +114,7 @@ acknowledged survives both, and kill -9.
 	}
 	cmd.Flags().StringVar(&s.data, "data", defaultData, "`directory` of the node's data; created if missing")
 	cmd.Flags().StringVar(&config, "config", "", "YAML `file` with settings")
-	cmd.Flags().Var(&intValue{&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery}, "snapshot-every", "`entries` of the log after which a snapshot is written; 64 MiB of log are enough for one, too")
+	cmd.Flags().Var(newInt(&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery), "snapshot-every", "`entries` of the log after which a snapshot is written; 64 MiB of log are enough for one, too")
 	s.register(cmd.Flags(), defaultServer)
 	s.tls.register(cmd.Flags())
 	s.cluster.register(cmd.Flags())
@@ -169,7 +175,7 @@ func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, address
 	}
 	ctx, interrupted, stop := notifyEnd(cmd.Context())
 	defer stop()
-	log := newLogger(cmd.ErrOrStderr(), s)
+	log := newLogger(cmd.ErrOrStderr(), s.log)
 	warnOfStrangers(log, cmd.Flags(), os.Environ())
 	srv, err := startServer(ctx, s, log)
 	if err != nil {
@@ -216,7 +222,7 @@ func unread(err error) error {
 }
 
 // newLogger makes the server's logger as the settings say.
-func newLogger(w io.Writer, s *serveSettings) *slog.Logger {
+func newLogger(w io.Writer, s logSettings) *slog.Logger {
 	var level slog.Level
 	_ = level.UnmarshalText([]byte(s.logLevel)) // one of the flag's choices
 	o := &slog.HandlerOptions{Level: level}

@@ -19,7 +19,7 @@ type clusterSettings struct {
 
 func (s *clusterSettings) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.name, "name", "", "the node's `name` in its cluster: 1–64 of a–z, 0–9 and -")
-	fs.Var(&addressValue{&s.peerListen}, "peer-listen", "`host:port` to listen on for other nodes; "+server.DefaultPeerListen+" with --initial-cluster or --join, else none")
+	fs.Var(newAddress(&s.peerListen), "peer-listen", "`host:port` to listen on for other nodes; "+server.DefaultPeerListen+" with --initial-cluster or --join, else none")
 	fs.StringVar(&s.advertise, "advertise", "", "`host:port` where clients reach this node; of a node with other nodes required when --listen is a wildcard")
 	fs.StringVar(&s.peerAdvertise, "peer-advertise", "", "`host:port` where other nodes reach this node; required when --peer-listen is a wildcard")
 	fs.Var(&foundersValue{&s.initialCluster}, "initial-cluster", "`name=host:port,…` of all nodes that found a cluster, this one too: 1, 3, 5 or 7, the same list at each; later only where else the others may be, if they moved")

@@ -138,6 +138,10 @@ func TestServeNamesVariablesThatAreNoSettings(t *testing.T) {
 	if warnOfStrangers(logger, serveCmd().Flags(), env[2:]); log.Len() > 0 {
 		t.Errorf("log %q for settings only", &log)
 	}
+}
+
+func TestServeLogsUnknownVariables(t *testing.T) {
+	t.Parallel()
 	p := startService(t, "serve", "--data", t.TempDir(), "--listen", "127.0.0.1:0")
 	p.says("ignored=" + binaryVariable)
 }

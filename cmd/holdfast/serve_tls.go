@@ -11,26 +11,34 @@ import (
 
 // tlsSettings are the settings of serve for who may talk to it, and how.
 type tlsSettings struct {
-	cert, key, ca string
+	portTLS
 	// tokens is a file, certNames a list with commas.
 	tokens, certNames string
 }
 
-func (s *tlsSettings) register(fs *pflag.FlagSet) {
+// portTLS holds --cert, --key and --ca of a command that listens.
+type portTLS struct{ cert, key, ca string }
+
+// register adds the flags to fs.
+func (s *portTLS) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.cert, "cert", "", "PEM `file` with the certificate that clients are shown; with --key, the port speaks TLS")
 	fs.StringVar(&s.key, "key", "", "PEM `file` with the key of --cert")
 	fs.StringVar(&s.ca, "ca", "", "PEM `file` with CA certificates: clients must show a certificate that one of them signed")
+}
+
+func (s *tlsSettings) register(fs *pflag.FlagSet) {
+	s.portTLS.register(fs)
 	fs.StringVar(&s.tokens, tokenFileFlag, "", "`file` with lines NAME:TOKEN: who shows one of the tokens is an operator (default: whoever is on this machine)")
 	fs.StringVar(&s.certNames, "operator-cert-name", "", "`name,…` in the certificates of clients that are operators; needs --ca")
 }
 
 // files are the names of the port's files; the zero value without TLS.
-func (s *tlsSettings) files() tlsfiles.Files {
+func (s *portTLS) files() tlsfiles.Files {
 	return tlsfiles.Files{Cert: s.cert, Key: s.key, CA: s.ca}
 }
 
 // check refuses settings that are each allowed, but not together.
-func (s *tlsSettings) check() error {
+func (s *portTLS) check() error {
 	switch {
 	case s.cert != "" && s.key == "":
 		return usagef("--cert is given without --key: give both, or neither")
@@ -41,8 +49,12 @@ func (s *tlsSettings) check() error {
 	case s.ca == tlsfiles.SystemCA:
 		return usagef("--ca %s: whoever has a certificate of any public authority would be let in: want the file of your own CA", s.ca)
 	}
-	if s.certNames == "" {
-		return nil
+	return nil
+}
+
+func (s *tlsSettings) check() error {
+	if err := s.portTLS.check(); err != nil || s.certNames == "" {
+		return err
 	}
 	if s.ca == "" {
 		return usagef("--operator-cert-name is given without --ca: clients show no certificates then; give --cert, --key and --ca, too")

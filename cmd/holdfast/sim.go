@@ -17,8 +17,6 @@ import (
 	"holdfast/sim"
 )
 
-func init() { moreCommands = append(moreCommands, newSimCommand) }
-
 // simSituationsFrom is from how many worlds on a run must have met each named
 // situation.
 const simSituationsFrom = 1000
@@ -94,17 +92,17 @@ func (o *simFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	o.processes = runtime.NumCPU()
 	f.Var(&seedValue{&o.seed}, "seed", "run the world of this seed alone")
-	f.Var(&intValue{&o.seeds, 1, math.MaxInt32}, "seeds", "how many worlds to run")
+	f.Var(newInt(&o.seeds, 1, math.MaxInt32), "seeds", "how many worlds to run")
 	f.Var(&seedValue{&o.from}, "from", "the first seed of many (default 1 with --seeds, else drawn and printed)")
 	f.Var(&minutesValue{&o.minutes}, "minutes", "for how many minutes to run worlds")
-	f.Var(&intValue{&o.processes, 1, 1024}, "processes", "how many worlds to run at a time, each in a process (default: one a core)")
+	f.Var(newInt(&o.processes, 1, 1024), "processes", "how many worlds to run at a time, each in a process (default: one a core)")
 	f.StringVar(&o.transcript, "transcript", "", "with --seed: the `FILE` to which everything that happens is written; - is standard output")
 	f.Var(&faultsValue{&o.without}, "without", "faults, by name, that do not happen: "+strings.Join(sim.FaultNames(), ", "))
-	f.Var(&intValue{&o.clients, 1, 50}, "clients", "how many clients, instead of what the seed says")
-	f.Var(&intValue{&o.locks, 1, 20}, "locks", "how many locks, instead of what the seed says")
-	f.Var(&intValue{&o.servers, 1, 7}, "servers", "how many servers, instead of what the seed says")
-	f.Var(&durationValue{d: &o.faulty, min: time.Millisecond, max: time.Hour}, "faulty", "how long faults happen, instead of what the seed says")
-	f.Var(&durationValue{d: &o.until, min: time.Nanosecond, max: 2 * time.Hour}, "until", "with --seed: when the world stops, in its own time")
+	f.Var(newInt(&o.clients, 1, 50), "clients", "how many clients, instead of what the seed says")
+	f.Var(newInt(&o.locks, 1, 20), "locks", "how many locks, instead of what the seed says")
+	f.Var(newInt(&o.servers, 1, 7), "servers", "how many servers, instead of what the seed says")
+	f.Var(newDuration(&o.faulty, time.Millisecond, time.Hour), "faulty", "how long faults happen, instead of what the seed says")
+	f.Var(newDuration(&o.until, time.Nanosecond, 2*time.Hour), "until", "with --seed: when the world stops, in its own time")
 	f.Var(&skipValue{&o.skip}, "skip", "with --seed: faults, by their numbers in the transcript, that do not happen, such as 3,7-12")
 	f.Var(&seedValue{&o.variant}, "variant", "with --seed: the same world with other chances")
 	if plantFlag != nil {

@@ -57,7 +57,15 @@ func TestSimSmallerWorld(t *testing.T) {
 	if s.Rates[sim.Crash] != 0 || s.Rates[sim.Drop] != 0 || s.Clients != 3 || s.Locks != 1 || s.Servers != 1 || s.Faulty != time.Second || !s.Skip.Has(2) || s.Until != time.Minute {
 		t.Errorf("%+v", s)
 	}
-	// And the arguments that are printed for it make the same one.
+}
+
+// The arguments that are printed for a setup reproduce it.
+func TestSimArgumentsReproduceTheSetup(t *testing.T) {
+	t.Parallel()
+	s := sim.Draw(1)
+	s.Rates[sim.Crash], s.Rates[sim.Drop] = 0, 0
+	s.Clients, s.Locks, s.Servers = 3, 1, 1
+	s.Faulty, s.Skip, s.Until = time.Second, sim.Ordinals{2}, time.Minute
 	code, stdout, stderr := runSim(t, append(s.Arguments(), "--transcript", "-")...)
 	if code != 0 || !strings.Contains(stdout, "1 servers, 3 clients, 1 locks") || !strings.Contains(stdout, "without the faults 2") {
 		t.Errorf("%q: code %d, stdout %q, stderr %q", s.Arguments(), code, stdout, stderr)

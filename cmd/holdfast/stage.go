@@ -103,5 +103,3 @@ func sweptDir(kind string) (dir string, sweeper *stage.Sweeper, err error) {
 	}
 	return stage.SweptDir(kind, exe)
 }
-
-func init() { moreCommands = append(moreCommands, newWorkerCommand, newSweeperCommand) }

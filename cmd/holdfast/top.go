@@ -13,8 +13,6 @@ import (
 	"holdfast/engine/cluster"
 )
 
-func init() { moreCommands = append(moreCommands, newTopCommand) }
-
 // topFlags are the settings of top.
 type topFlags struct {
 	prefix   string
@@ -51,10 +49,10 @@ func newTopCommand() *cobra.Command {
 		Args:  exactArgs(),
 	}
 	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only locks that begin with `PREFIX`")
-	cmd.Flags().Var(&choiceValue{&f.sort, []string{byName.String(), byWaits.String(), byAge.String()}}, "sort", "the order of locks to begin with")
-	cmd.Flags().Var(&durationValue{d: &f.interval, min: 500 * time.Millisecond, max: time.Hour}, "interval", "how often to look when nothing happens")
-	cmd.Flags().Var(&intValue{&f.limit, 1, 100_000}, "limit", "printed once: at most so many locks, and so many sessions")
-	cmd.Flags().VarP(&choiceValue{&f.format, []string{formatText, formatJSON}}, "output", "o", "print once, in this format")
+	cmd.Flags().Var(newChoice(&f.sort, byName.String(), byWaits.String(), byAge.String()), "sort", "the order of locks to begin with")
+	cmd.Flags().Var(newDuration(&f.interval, 500*time.Millisecond, time.Hour), "interval", "how often to look when nothing happens")
+	cmd.Flags().Var(newInt(&f.limit, 1, 100_000), "limit", "printed once: at most so many locks, and so many sessions")
+	cmd.Flags().VarP(newChoice(&f.format, formatText, formatJSON), "output", "o", "print once, in this format")
 	serverFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if f.prefix != "" {
@@ -161,8 +159,7 @@ func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
 	case m.Known:
 		log, behind = number(m.Match), number(seen.Commit-min(m.Match, seen.Commit))
 	}
-	row := surveyed{Member: *m}
-	return []string{memberName(*m), row.role(seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
+	return []string{memberName(*m), memberRole(*m, seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
 }
 
 // topOnce prints the picture of now.

@@ -48,7 +48,7 @@ type topScreen struct {
 }
 
 // topHook is for tests: it is called before each picture.
-var topHook = func(*topModel) {}
+var topHook = func(view int) {}
 
 // topLive shows the picture until it is ended.
 func topLive(cmd *cobra.Command, f *topFlags, term *topTerminal) error {
@@ -111,9 +111,7 @@ func (n *topNews) Write(p []byte) (int, error) {
 
 // now is how the line stands.
 func (n *topNews) now(line *outage, server string) topLine {
-	line.mu.Lock()
-	lost := line.told
-	line.mu.Unlock()
+	lost := line.isDown()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return topLine{server: server, lost: lost, text: n.text, since: n.since}
@@ -201,7 +199,7 @@ func (s *topScreen) signal(sig os.Signal) error {
 // draw brings what has changed to the terminal. A terminal that does not keep up
 // gets the next picture instead.
 func (s *topScreen) draw() {
-	topHook(s.model)
+	topHook(int(s.model.view))
 	w, h := s.term.size()
 	s.model.layout(h)
 	if s.term.behind() {

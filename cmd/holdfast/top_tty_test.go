@@ -12,8 +12,8 @@ import (
 func init() {
 	// The tests' binary fails in this way on demand.
 	if os.Getenv("HOLDFAST_TEST_TOP_PANICS") != "" {
-		topHook = func(m *topModel) {
-			if m.view == viewMembers {
+		topHook = func(view int) {
+			if view == 2 { // members
 				panic("on purpose")
 			}
 		}

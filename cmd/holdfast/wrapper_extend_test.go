@@ -16,7 +16,7 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(pair[1])
-	l := &fakeLease{ctx: context.Background(), start: bootNow(), ttl: 10 * time.Second, renewals: time.Hour}
+	l := &renewedLease{ttl: 10 * time.Second}
 	w := &wrapper{cmd: command{grace: time.Second}, lease: l, say: func(string, ...any) {}}
 	if w.line, err = newLine(pair[0]); err != nil {
 		t.Fatal(err)
@@ -40,3 +40,9 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 		t.Errorf("the end was moved by %v after SIGTERM", w.backup.killAt-before)
 	}
 }
+
+// A renewedLease always has its full TTL left.
+type renewedLease struct{ ttl time.Duration }
+
+func (l *renewedLease) Deadline() time.Duration  { return l.ttl }
+func (l *renewedLease) Context() context.Context { return context.Background() }

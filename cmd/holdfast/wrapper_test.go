@@ -33,7 +33,7 @@ func fakeRun(args []string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return exitCode(err)
 	}
-	l := &fakeLease{start: bootNow(), ttl: d[0], renewals: d[2]}
+	l := &fakeLease{start: time.Now(), ttl: d[0], renewals: d[2]}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	time.AfterFunc(l.Deadline(), l.expire)
 	tell := newSayer(os.Stderr)
@@ -62,13 +62,13 @@ func fakeRun(args []string) int {
 type fakeLease struct {
 	ctx           context.Context
 	cancel        context.CancelCauseFunc
-	start         instant
+	start         time.Time
 	ttl, renewals time.Duration
 }
 
 func (l *fakeLease) Deadline() time.Duration {
-	now := bootNow()
-	renewed := min(now, l.start+l.renewals)
+	now := time.Since(l.start)
+	renewed := min(now, l.renewals)
 	return max(0, renewed+l.ttl-now)
 }
 
