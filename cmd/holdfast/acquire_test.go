@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
-	"holdfast/server/core"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
 )
 
 // The end of a session that only waits takes nothing from the command: it
@@ -50,7 +51,7 @@ func (s *service) waiter(t *testing.T, name string) string {
 	if err != nil || len(l.Queue) == 0 {
 		return ""
 	}
-	return number(l.Queue[0].SessionID)
+	return output.Number(l.Queue[0].SessionID)
 }
 
 // A wait that ran out is a conflict, however short it was, and says what stood
@@ -60,9 +61,9 @@ func TestWaitThatRanOut(t *testing.T) {
 	s := dev(t, "--max-sessions", "1")
 	first := start(t, s.on(), "run", "a", "--", "sleep", "1000")
 	s.holds(t, "a")
-	run(t, exitConflict, s.on(), "run", "b", "--wait", "3s", "--", "true").
+	run(t, exit.Conflict, s.on(), "run", "b", "--wait", "3s", "--", "true").
 		says("not granted within 3s", "1 sessions are open", "--max-sessions")
-	run(t, exitConflict, s.on(), "run", "a", "--wait", "1ms", "--", "true").says("not granted within 1ms")
+	run(t, exit.Conflict, s.on(), "run", "a", "--wait", "1ms", "--", "true").says("not granted within 1ms")
 	run(t, 3, s.on(), "run", "a", "--wait", "1ms", "--conflict-exit-code", "3", "--", "true")
 	first.signal(unix.SIGTERM)
 	first.expect(143)
@@ -74,22 +75,14 @@ func TestRunSpeaksOfItsOwnFlags(t *testing.T) {
 	s := dev(t)
 	p := start(t, s.on(), "run", "a", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000")
 	h := s.holds(t, "a")
-	busy := run(t, exitConflict, s.on(), "run", "a", "--no-wait", "--", "true").says(`lock "a" is held by`, "leave --no-wait away or give --wait")
+	busy := run(t, exit.Conflict, s.on(), "run", "a", "--no-wait", "--", "true").says(`lock "a" is held by`, "leave --no-wait away or give --wait")
 	run(t, 0, s.on(), "lock", "revoke", "a", "--token", h.Grant)
-	p.expect(exitLost).says("it was revoked by")
+	p.expect(exit.Lost).says("it was revoked by")
 	for _, text := range []string{busy.stderr.String(), p.stderr.String()} {
 		for _, not := range []string{"holdfast: holdfast:", "Acquire", "acquire again"} {
 			if strings.Contains(text, not) {
 				t.Errorf("stderr %q has %q", text, not)
 			}
 		}
-	}
-}
-
-func TestLimitsAreTheServices(t *testing.T) {
-	t.Parallel()
-	if maxLimit != core.MaxPermits || maxValue != core.MaxValue || maxPeriod > core.MaxPeriod {
-		t.Errorf("limits %d, %d and %v: want those of the service, %d, %d and at most %v",
-			maxLimit, maxValue, maxPeriod, core.MaxPermits, core.MaxValue, core.MaxPeriod)
 	}
 }

@@ -8,6 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -25,21 +28,21 @@ func TestAuditSurvivesRestarts(t *testing.T) {
 	worker := start(t, s.on(), "run", "invoices", "--", "sleep", "1000")
 	h := s.holds(t, "invoices")
 	revoke := []string{"lock", "revoke", "invoices", "--token", h.Grant, "--now"}
-	run(t, exitFailure, s.on(), revoke...)
-	run(t, exitFailure, s.on(), revoke...)
+	run(t, exit.Failure, s.on(), revoke...)
+	run(t, exit.Failure, s.on(), revoke...)
 	run(t, 0, s.on(), append(revoke, "--operator-token-file", mine)...)
-	worker.expect(exitLost)
-	run(t, exitMissing, s.on(), "session", "end", "12345", "--operator-token-file", mine)
+	worker.expect(exit.Lost)
+	run(t, exit.Missing, s.on(), "session", "end", "12345", "--operator-token-file", mine)
 
 	check := func(text string) {
 		t.Helper()
 		var got []string
 		for line := range strings.Lines(text) {
-			var r auditJSON
+			var r render.AuditJSON
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
 				t.Fatalf("%q: %v", line, err)
 			}
-			if r.By != operatorName() || !strings.HasPrefix(r.Peer, "127.0.0.1:") || r.Told == "-" || r.Count != 1 {
+			if r.By != remote.OperatorName() || !strings.HasPrefix(r.Peer, "127.0.0.1:") || r.Told == "-" || r.Count != 1 {
 				t.Errorf("record %+v", r)
 			}
 			got = append(got, strings.Join([]string{r.Call, r.Outcome, r.Kind, r.Credential, r.On}, "|"))
@@ -59,7 +62,7 @@ func TestAuditSurvivesRestarts(t *testing.T) {
 	s = startService(t, append(serve, s.addr)...)
 	check(run(t, 0, s.on(), "audit", "-o", "json").stdout.String())
 	eventually(t, "three records", func() bool { return strings.Count(follower.stdout.String(), "\n") == 3 })
-	run(t, exitMissing, s.on(), "session", "end", "54321", "--operator-token-file", mine)
+	run(t, exit.Missing, s.on(), "session", "end", "54321", "--operator-token-file", mine)
 	eventually(t, "one more after the restart", func() bool { return strings.Contains(follower.stdout.String(), "54321") })
 	follower.signal(unix.SIGINT)
 	follower.expect(0)
@@ -69,5 +72,5 @@ func TestAuditSurvivesRestarts(t *testing.T) {
 	if strings.Count(table, "\n") != 3 || !strings.Contains(table, "CREDENTIAL") || !strings.Contains(table, "refused: not-found") {
 		t.Errorf("the newest two:\n%s", table)
 	}
-	run(t, exitUsage, s.on(), "audit", "--limit", "0").says("1 to 1000")
+	run(t, exit.Usage, s.on(), "audit", "--limit", "0").says("1 to 1000")
 }

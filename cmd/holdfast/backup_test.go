@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/remote"
 )
 
 // A file is there only when it is complete; it is never replaced unasked, and
@@ -43,28 +45,9 @@ func TestBackupFile(t *testing.T) {
 		t.Errorf("verify says %q", text)
 	}
 	// Without a server there is no file, and nothing is left of the attempt.
-	run(t, 69, []string{serverVariable + "=127.0.0.1:1"}, "backup", filepath.Join(dir, "unreachable"))
+	run(t, 69, []string{remote.EnvServer + "=127.0.0.1:1"}, "backup", filepath.Join(dir, "unreachable"))
 	names, err := os.ReadDir(dir)
 	if err != nil || len(names) != 2 {
 		t.Errorf("there are %v, %v", names, err)
-	}
-}
-
-// A path that became a file meanwhile is not replaced.
-func TestSettleReplacesNothingUnasked(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	from, to := filepath.Join(dir, "from"), filepath.Join(dir, "to")
-	for path, text := range map[string]string{from: "new", to: "old"} {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	content := func() string { b, _ := os.ReadFile(to); return string(b) }
-	if err := settle(from, to, false); err == nil || content() != "old" {
-		t.Errorf("%v, there is %q", err, content())
-	}
-	if err := settle(from, to, true); err != nil || content() != "new" {
-		t.Errorf("%v, there is %q", err, content())
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 )
 
@@ -56,7 +58,7 @@ func (p *fleet) add(n *fleetNode, env []string) {
 // gone waits until a node has ended because it was removed, and takes it out.
 func (p *fleet) gone(n *fleetNode) {
 	p.t.Helper()
-	n.expect(exitLasting).says("was removed from its cluster", "new, empty data directory")
+	n.expect(exit.Permanent).says("was removed from its cluster", "new, empty data directory")
 	var left []*fleetNode
 	for _, m := range p.nodes {
 		if m != n {
@@ -75,7 +77,7 @@ func (p *fleet) gone(n *fleetNode) {
 func TestMembersChangedUnderLoad(t *testing.T) {
 	p := newFleet(t, 3, "--log-level", "warn")
 	defer p.hangUp()
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	h := p.hold(env)
 	four := p.joiner(t)
 	p.add(four, env)
@@ -90,7 +92,7 @@ func TestMembersChangedUnderLoad(t *testing.T) {
 	one := p.nodes[0]
 	run(t, 0, env, "cluster", "remove", "n1")
 	p.gone(one)
-	run(t, exitLasting, nil, one.args...).says("was removed from its cluster")
+	run(t, exit.Permanent, nil, one.args...).says("was removed from its cluster")
 	h.check("without n1")
 
 	again := p.joiner(t) // n1's machine, with an empty directory
@@ -113,7 +115,7 @@ func TestJoinRefusals(t *testing.T) {
 		"want host:port":     {"--name", "a", "--join", "nowhere"},
 		"wildcard":           {"--name", "a", "--join", "0.0.0.0:7434"},
 	} {
-		run(t, exitUsage, nil, append([]string{"serve", "--data", dir}, args...)...).says(says)
+		run(t, exit.Usage, nil, append([]string{"serve", "--data", dir}, args...)...).says(says)
 	}
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("a refused start made the directory")
@@ -121,7 +123,7 @@ func TestJoinRefusals(t *testing.T) {
 	s := startService(t, "serve", "--data", dir, "--listen", "127.0.0.1:0")
 	s.signal(15)
 	s.expect(0)
-	run(t, exitLasting, nil, "serve", "--data", dir, "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--name", "a", "--join", "127.0.0.1:1").
+	run(t, exit.Permanent, nil, "serve", "--data", dir, "--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--name", "a", "--join", "127.0.0.1:1").
 		says("cannot join a cluster", "choose an empty directory")
-	run(t, exitUsage, nil, "cluster", "add", "n2").says("--peer HOST:PORT is missing")
+	run(t, exit.Usage, nil, "cluster", "add", "n2").says("--peer HOST:PORT is missing")
 }

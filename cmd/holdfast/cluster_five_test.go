@@ -11,6 +11,10 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 // followers are the nodes that run and do not lead.
@@ -69,7 +73,7 @@ func (h *held) replace(dead *fleetNode) {
 	}
 	i := slices.Index(dead.args, "--initial-cluster")
 	if i >= 0 { // a founder
-		run(t, exitLasting, nil, dead.args...).says("holdfast cluster remove "+dead.name(), "holdfast cluster add "+dead.name()+" --peer "+dead.args[8], "--join")
+		run(t, exit.Permanent, nil, dead.args...).says("holdfast cluster remove "+dead.name(), "holdfast cluster add "+dead.name()+" --peer "+dead.args[8], "--join")
 		if err := os.RemoveAll(dead.args[4]); err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +112,7 @@ func (h *held) transfer(to string) {
 	if now := h.p.leader(); now.name() != said.Leader {
 		t.Errorf("%s leads, and transfer said %s", now.name(), said.Leader)
 	}
-	var last auditJSON // of it, at the new leader
+	var last render.AuditJSON // of it, at the new leader
 	text = run(t, 0, h.env, "audit", "--limit", "1", "-o", "json").stdout.String()
 	if err := json.Unmarshal([]byte(text), &last); err != nil || last.Call != "transfer" || last.On != "leadership to "+said.Leader || last.Outcome != "done" {
 		t.Errorf("after a transfer to %s the last record is %s (%v)", said.Leader, text, err)
@@ -124,7 +128,7 @@ func (h *held) transfer(to string) {
 func TestFiveNodes(t *testing.T) {
 	p := newFleet(t, 5, "--log-level", "info", "--snapshot-every", "200")
 	defer p.hangUp()
-	h := p.hold([]string{serverVariable + "=" + p.addresses()})
+	h := p.hold([]string{remote.EnvServer + "=" + p.addresses()})
 	rounds := 1
 	if os.Getenv(soakVariable) != "" {
 		rounds = 10

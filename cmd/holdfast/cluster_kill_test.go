@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 )
 
@@ -165,7 +166,7 @@ func (p *fleet) addresses() string {
 func TestLeaderKilledUnderLoad(t *testing.T) {
 	p := newFleet(t, 3, "--log-level", "warn", "--snapshot-every", "100")
 	defer p.hangUp()
-	h := p.hold([]string{serverVariable + "=" + p.addresses()})
+	h := p.hold([]string{remote.EnvServer + "=" + p.addresses()})
 	kills := 3
 	if os.Getenv(soakVariable) != "" {
 		kills = 40

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/clustercmd"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 )
 
@@ -16,7 +18,7 @@ import (
 func TestAllNodesMoved(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 3, "--log-level", "info")
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	c := p.client("owner")
 	if _, err := c.Put(t.Context(), "kept", []byte("as it was"), cluster.PutOptions{}); err != nil {
 		t.Fatal(err)
@@ -50,7 +52,7 @@ func TestAllNodesMoved(t *testing.T) {
 }
 
 // ids are those of a cluster's members.
-func ids(c clusterJSON) (all []string) {
+func ids(c clustercmd.ClusterJSON) (all []string) {
 	for _, m := range c.Members {
 		all = append(all, m.ID)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/port"
 	"holdfast/server/core"
 )
@@ -29,12 +30,12 @@ func TestClusterAddSaysWhatIsWrong(t *testing.T) {
 	if err := os.WriteFile(mine, []byte(token+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, exitUsage, s.on(), "cluster", "add", "n5", "--peer", client.addr, "--operator-token-file", mine).
+	run(t, exit.Usage, s.on(), "cluster", "add", "n5", "--peer", client.addr, "--operator-token-file", mine).
 		says("no new node answers at "+client.addr, "is that the port for members?")
 	eventually(t, "a cluster version that knows records", func() bool {
 		return strings.Contains(run(t, 0, s.on(), "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.SupportedVersion))
 	})
-	run(t, exitFailure, s.on(), "cluster", "add", "n5", "--peer", client.addr)
+	run(t, exit.Failure, s.on(), "cluster", "add", "n5", "--peer", client.addr)
 	records := run(t, 0, s.on(), "audit").stdout.String()
 	if !strings.Contains(records, "member n5") || strings.Contains(records, "0000000000000000") {
 		t.Errorf("the records are\n%s", records)

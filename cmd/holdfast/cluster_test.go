@@ -8,11 +8,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/clustercmd"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 )
 
-func clusterStatus(t *testing.T, env []string, args ...string) clusterJSON {
+func clusterStatus(t *testing.T, env []string, args ...string) clustercmd.ClusterJSON {
 	t.Helper()
-	var c clusterJSON
+	var c clustercmd.ClusterJSON
 	text := run(t, 0, env, append([]string{"cluster", "status", "-o", "json"}, args...)...).stdout.String()
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		t.Fatalf("%q: %v", text, err)
@@ -39,13 +42,13 @@ func TestClusterOfOne(t *testing.T) {
 		says string
 		args []string
 	}{
-		{exitFailure, "add another member first", []string{"remove", c.LeaderID}},
-		{exitMissing, "no member n7", []string{"remove", "n7"}},
-		{exitMissing, "no member 00000000000000ff", []string{"transfer", "00000000000000ff"}},
-		{exitFailure, "no other voter can be reached", []string{"transfer"}},
-		{exitUsage, "want exactly: NAME|ID", []string{"remove"}},
-		{exitUsage, "as 'holdfast cluster status' shows them", []string{"remove", ""}},
-		{exitUsage, "want exactly: [NAME|ID]", []string{"transfer", "a", "b"}},
+		{exit.Failure, "add another member first", []string{"remove", c.LeaderID}},
+		{exit.Missing, "no member n7", []string{"remove", "n7"}},
+		{exit.Missing, "no member 00000000000000ff", []string{"transfer", "00000000000000ff"}},
+		{exit.Failure, "no other voter can be reached", []string{"transfer"}},
+		{exit.Usage, "want exactly: NAME|ID", []string{"remove"}},
+		{exit.Usage, "as 'holdfast cluster status' shows them", []string{"remove", ""}},
+		{exit.Usage, "want exactly: [NAME|ID]", []string{"transfer", "a", "b"}},
 	} {
 		p := run(t, refused.code, s.on(), append([]string{"cluster"}, refused.args...)...)
 		if !strings.Contains(p.stderr.String(), refused.says) {
@@ -95,14 +98,14 @@ func TestAnotherNodesAnswerIsNone(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	hash := cluster.ClusterStatusOptions{WithHash: true}
-	own, err := askServer(&cobra.Command{}, t.Context(), s.addr, hash)
+	own, err := remote.ServerStatus(&cobra.Command{}, t.Context(), s.addr, hash)
 	if err != nil || own.StateHash == "" {
 		t.Fatalf("%+v, %v", own, err)
 	}
-	if st, err := askMember(&cobra.Command{}, t.Context(), cluster.Member{ID: own.NodeID, ClientAddr: s.addr}, hash); err != nil || st.StateHash != own.StateHash {
+	if st, err := remote.MemberStatus(&cobra.Command{}, t.Context(), cluster.Member{ID: own.NodeID, ClientAddr: s.addr}, hash); err != nil || st.StateHash != own.StateHash {
 		t.Errorf("the member itself: %+v, %v", st, err)
 	}
-	if st, err := askMember(&cobra.Command{}, t.Context(), cluster.Member{ID: own.NodeID + 1, ClientAddr: s.addr}, hash); err == nil || !strings.Contains(err.Error(), "answers at its address") {
+	if st, err := remote.MemberStatus(&cobra.Command{}, t.Context(), cluster.Member{ID: own.NodeID + 1, ClientAddr: s.addr}, hash); err == nil || !strings.Contains(err.Error(), "answers at its address") {
 		t.Errorf("another member: %+v, %v", st, err)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
 )
 
 func TestDev(t *testing.T) {
@@ -35,7 +37,7 @@ func TestDevRefusesATakenAddress(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	temp := t.TempDir()
-	run(t, exitFailure, []string{"TMPDIR=" + temp}, "dev", "--listen", s.addr).says("cannot listen")
+	run(t, exit.Failure, []string{"TMPDIR=" + temp}, "dev", "--listen", s.addr).says("cannot listen")
 	if left, err := os.ReadDir(temp); err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}

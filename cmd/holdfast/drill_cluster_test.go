@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/drillcmd"
+	"holdfast/internal/cli/exit"
 )
 
 // TestDrillKillsTheLeader plays the story on three nodes, in a shell where a
@@ -20,7 +23,7 @@ func TestDrillKillsTheLeader(t *testing.T) {
 		t.Fatalf("drill: %v\n%s\n%s", err, errs.String(), out)
 	}
 	var order []string
-	seen := map[string]event{}
+	seen := map[string]drillcmd.Event{}
 	for _, e := range drillEvents(t, out) {
 		if e.Event == "stopped" || e.Event == "expired" || seen[e.Event].Event == "" {
 			order = append(order, e.Event)
@@ -83,7 +86,7 @@ func TestDrillChecksItsNodes(t *testing.T) {
 	} {
 		cmd, dir := drillRun(t, c.args...)
 		out, err := cmd.CombinedOutput()
-		if err == nil || cmd.ProcessState.ExitCode() != exitUsage || !strings.Contains(string(out), c.says) {
+		if err == nil || cmd.ProcessState.ExitCode() != exit.Usage || !strings.Contains(string(out), c.says) {
 			t.Errorf("drill %q: %v\n%s\nwant exit 64, and %q", c.args, err, out, c.says)
 		}
 		if left := leftovers(t, dir); len(left) > 0 {

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/exit"
 )
 
 // C01 on another lock system: the gate refuses the late write by that system's
@@ -35,6 +37,6 @@ func drillThere(t *testing.T, w foreignWorld) {
 		t.Errorf("left behind: %s", left)
 	}
 	if !w.fenced {
-		run(t, exitUsage, w.env(w.servers), "drill", "--fencing", "on").says("no fencing tokens")
+		run(t, exit.Usage, w.env(w.servers), "drill", "--fencing", "on").says("no fencing tokens")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/testserver/mariatest"
 	"holdfast/internal/testserver/pgtest"
 	"holdfast/internal/testserver/redistest"
@@ -190,7 +191,7 @@ func TestDrillChecksItsGate(t *testing.T) {
 	} {
 		cmd, _ := drillRun(t, c.args...)
 		out, err := cmd.CombinedOutput()
-		if err == nil || cmd.ProcessState.ExitCode() != exitUsage || !strings.Contains(string(out), c.says) {
+		if err == nil || cmd.ProcessState.ExitCode() != exit.Usage || !strings.Contains(string(out), c.says) {
 			t.Errorf("drill %q: %v\n%s\nwant exit 64, and %q", c.args, err, out, c.says)
 		}
 	}

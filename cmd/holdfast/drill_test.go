@@ -11,7 +11,38 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"holdfast/internal/cli"
+	"holdfast/internal/cli/drillcmd"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/stagecmd"
+	"holdfast/internal/proctable"
+	"holdfast/lab/stage"
 )
+
+func TestDrillFlags(t *testing.T) {
+	bad := map[string][]string{
+		"--fencing":    {"drill", "--fencing", "maybe"},
+		"--ttl":        {"drill", "--ttl", "10ms"},
+		"--output":     {"drill", "-o", "xml"},
+		"--a":          {"drill", "--a", "line\nbreak"},
+		"--b":          {"drill", "--b", strings.Repeat("x", stage.MaxValue+1)},
+		"different":    {"drill", "--a", "same", "--b", "same"},
+		"no arguments": {"drill", "surprise"},
+	}
+	for want, args := range bad {
+		var out, errs bytes.Buffer
+		if code := cli.Execute(args, &out, &errs); code != exit.Usage {
+			t.Errorf("%q: exit %d, want %d", args, code, exit.Usage)
+		}
+		if !strings.Contains(errs.String(), want) {
+			t.Errorf("%q says %q: want a text with %q", args, errs.String(), want)
+		}
+		if out.Len() > 0 {
+			t.Errorf("%q printed %q", args, out.String())
+		}
+	}
+}
 
 // drillRun starts the real drill with its temporary directory under t's.
 func drillRun(t *testing.T, args ...string) (*exec.Cmd, string) {
@@ -23,12 +54,12 @@ func drillRun(t *testing.T, args ...string) (*exec.Cmd, string) {
 	return cmd, dir
 }
 
-func drillEvents(t *testing.T, out []byte) []event {
+func drillEvents(t *testing.T, out []byte) []drillcmd.Event {
 	t.Helper()
-	var all []event
+	var all []drillcmd.Event
 	lines := bufio.NewScanner(bytes.NewReader(out))
 	for lines.Scan() {
-		var e event
+		var e drillcmd.Event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			t.Fatalf("line %q is no JSON object: %v", lines.Text(), err)
 		}
@@ -152,8 +183,8 @@ func endDrill(t *testing.T, cmd *exec.Cmd, dir string, sig syscall.Signal, at st
 	for lines.Scan() {
 	}
 	_ = cmd.Wait()
-	if code := cmd.ProcessState.ExitCode(); sig != syscall.SIGKILL && code != exitSignal+int(sig) {
-		t.Errorf("exit code %d, want %d: %s", code, exitSignal+int(sig), &errs)
+	if code := cmd.ProcessState.ExitCode(); sig != syscall.SIGKILL && code != exit.Signal+int(sig) {
+		t.Errorf("exit code %d, want %d: %s", code, exit.Signal+int(sig), &errs)
 	}
 	for _, pid := range pids {
 		awaitGone(t, pid)
@@ -179,8 +210,8 @@ func TestDrillWhoseOutputIsLost(t *testing.T) {
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = full, &said
 	_ = cmd.Run()
-	if code := cmd.ProcessState.ExitCode(); code != exitFailure || !strings.Contains(said.String(), "cannot be printed") {
-		t.Errorf("exit code %d, want %d; it said %q", code, exitFailure, &said)
+	if code := cmd.ProcessState.ExitCode(); code != exit.Failure || !strings.Contains(said.String(), "cannot be printed") {
+		t.Errorf("exit code %d, want %d; it said %q", code, exit.Failure, &said)
 	}
 	if left := leftovers(t, dir); len(left) > 0 {
 		t.Errorf("left behind: %q", left)
@@ -190,14 +221,14 @@ func TestDrillWhoseOutputIsLost(t *testing.T) {
 // sweepersOf lists the sweepers of directories below dir.
 func sweepersOf(t *testing.T, dir string) []int {
 	t.Helper()
-	all, err := processes()
+	all, err := proctable.List()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var found []int
 	for _, p := range all {
 		line := readFile(fmt.Sprintf("/proc/%d/cmdline", p.PID))
-		if strings.Contains(line, sweeperCommand+"\x00"+dir) {
+		if strings.Contains(line, stagecmd.SweeperCommand+"\x00"+dir) {
 			found = append(found, p.PID)
 		}
 	}

@@ -15,6 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/runcmd"
 	"holdfast/internal/port"
 )
 
@@ -91,7 +95,7 @@ func TestElectHandsOver(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	e := newElection(t)
-	run(t, exitMissing, s.on(), "elect", "office", "--show").says("nobody is in office")
+	run(t, exit.Missing, s.on(), "elect", "office", "--show").says("nobody is in office")
 	follow := start(t, s.on(), "elect", "office", "--show", "--follow")
 	a := e.stand(s.on(), "a")
 	first, _ := e.begins("a")
@@ -99,12 +103,12 @@ func TestElectHandsOver(t *testing.T) {
 	s.queued(t, "office", 1)
 
 	shown := run(t, 0, s.on(), "elect", "office", "--show").stdout.String()
-	for _, want := range []string{"office", `"a" on `, number(first) + "@", "at a"} {
+	for _, want := range []string{"office", `"a" on `, output.Number(first) + "@", "at a"} {
 		if !strings.Contains(shown, want) {
 			t.Errorf("--show printed %q, want %q in it", shown, want)
 		}
 	}
-	var p primaryJSON
+	var p runcmd.PrimaryJSON
 	if err := json.Unmarshal([]byte(run(t, 0, s.on(), "elect", "office", "--show", "-o", "json").stdout.String()), &p); err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +136,7 @@ func TestElectHandsOver(t *testing.T) {
 	s.free(t, "office")
 	want := fmt.Sprintf("nobody\n%d  \"a\" on HOST  value at a\nnobody\n%d  \"b\" on HOST  value at b\n", first, second)
 	eventually(t, "what --follow prints", func() bool {
-		got := strings.ReplaceAll(follow.stdout.String(), " on "+hostName(), " on HOST")
+		got := strings.ReplaceAll(follow.stdout.String(), " on "+remote.HostName(), " on HOST")
 		got = strings.ReplaceAll(got, "nobody\n", "") // the moment between two may be seen or not
 		return strings.HasPrefix(got, strings.ReplaceAll(want, "nobody\n", ""))
 	})
@@ -239,7 +243,7 @@ func TestElectPrefer(t *testing.T) {
 }
 
 // probe asks a candidate's probe.
-func probe(t *testing.T, address, path string) (code int, h healthJSON) {
+func probe(t *testing.T, address, path string) (code int, h runcmd.HealthJSON) {
 	t.Helper()
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := client.Get("http://" + address + path)
@@ -262,7 +266,7 @@ func TestElectProbes(t *testing.T) {
 	addr := port.For(t)
 	e := newElection(t)
 	stand := func(name string) (*program, string) {
-		p := e.stand([]string{serverVariable + "=" + addr}, name, "--health-listen", "127.0.0.1:0")
+		p := e.stand([]string{remote.EnvServer + "=" + addr}, name, "--health-listen", "127.0.0.1:0")
 		address := ""
 		eventually(t, "the probes' address", func() bool {
 			_, rest, ok := strings.Cut(p.stderr.String(), "answered at http://")
@@ -288,7 +292,7 @@ func TestElectProbes(t *testing.T) {
 		if code != want || h.State != state || h.Election != "office" {
 			t.Errorf("%s: %d, %+v; want %d, %s", path, code, h, want, state)
 		}
-		if state == "in office" && h.TokenNumber != number(token) {
+		if state == "in office" && h.TokenNumber != output.Number(token) {
 			t.Errorf("token %s, want %d", h.TokenNumber, token)
 		}
 	}
@@ -312,30 +316,30 @@ func TestElectUsage(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"a", "true"}, exitUsage, "must stand after '--': holdfast elect a -- true"},
-		{[]string{"a"}, exitUsage, "no command: want holdfast elect NAME"},
-		{[]string{"--", "true"}, exitUsage, "no lock name"},
-		{[]string{strings.Repeat("x", 503), "--", "true"}, exitUsage, "503 bytes: want at most 502"},
-		{[]string{"a", "--ttl", "10s", "--grace", "6s", "--", "true"}, exitUsage, "grace ≤ TTL ÷ 2"},
-		{[]string{"a", "--rest", "0", "--", "true"}, exitUsage, "at least 1ms"},
-		{[]string{"a", "--value", strings.Repeat("v", 4097), "--", "true"}, exitUsage, "at most 4096"},
-		{[]string{"a", "--follow", "--", "true"}, exitUsage, "--follow goes with --show"},
-		{[]string{"a", "-o", "json", "--", "true"}, exitUsage, "--output goes with --show"},
-		{[]string{"a", "--health-listen", "here", "--", "true"}, exitUsage, "--health-listen: \"here\" is not an address"},
-		{[]string{"a", "--show", "--", "true"}, exitUsage, "--show runs no command: leave '-- true' out"},
-		{[]string{"a", "b", "--show"}, exitUsage, "got 2 arguments, want exactly: NAME"},
-		{[]string{"--show"}, exitUsage, "got 0 arguments"},
-		{[]string{"a", "--show", "--prefer"}, exitUsage, "does not go with --prefer"},
-		{[]string{"a", "--show", "--value", "x"}, exitUsage, "does not go with --value"},
-		{[]string{"a", "--", "no-such-command"}, exitNotFound, "nothing was acquired"},
-		{[]string{"a", "--server", "x", "--", "true"}, exitUsage, "want host:port"},
+		{[]string{"a", "true"}, exit.Usage, "must stand after '--': holdfast elect a -- true"},
+		{[]string{"a"}, exit.Usage, "no command: want holdfast elect NAME"},
+		{[]string{"--", "true"}, exit.Usage, "no lock name"},
+		{[]string{strings.Repeat("x", 503), "--", "true"}, exit.Usage, "503 bytes: want at most 502"},
+		{[]string{"a", "--ttl", "10s", "--grace", "6s", "--", "true"}, exit.Usage, "grace ≤ TTL ÷ 2"},
+		{[]string{"a", "--rest", "0", "--", "true"}, exit.Usage, "at least 1ms"},
+		{[]string{"a", "--value", strings.Repeat("v", 4097), "--", "true"}, exit.Usage, "at most 4096"},
+		{[]string{"a", "--follow", "--", "true"}, exit.Usage, "--follow goes with --show"},
+		{[]string{"a", "-o", "json", "--", "true"}, exit.Usage, "--output goes with --show"},
+		{[]string{"a", "--health-listen", "here", "--", "true"}, exit.Usage, "--health-listen: \"here\" is not an address"},
+		{[]string{"a", "--show", "--", "true"}, exit.Usage, "--show runs no command: leave '-- true' out"},
+		{[]string{"a", "b", "--show"}, exit.Usage, "got 2 arguments, want exactly: NAME"},
+		{[]string{"--show"}, exit.Usage, "got 0 arguments"},
+		{[]string{"a", "--show", "--prefer"}, exit.Usage, "does not go with --prefer"},
+		{[]string{"a", "--show", "--value", "x"}, exit.Usage, "does not go with --value"},
+		{[]string{"a", "--", "no-such-command"}, exit.NotFound, "nothing was acquired"},
+		{[]string{"a", "--server", "x", "--", "true"}, exit.Usage, "want host:port"},
 	} {
-		code, stdout, stderr := cli(append([]string{"elect"}, c.args...)...)
+		code, stdout, stderr := execute(append([]string{"elect"}, c.args...)...)
 		if code != c.code || !strings.Contains(stderr, c.want) || stdout != "" {
 			t.Errorf("elect %.80q: code %d, stderr %q; want code %d and %q", c.args, code, stderr, c.code, c.want)
 		}
 	}
-	run(t, exitUnreachable, []string{serverVariable + "=127.0.0.1:1"}, "elect", "a", "--show")
+	run(t, exit.Unreachable, []string{remote.EnvServer + "=127.0.0.1:1"}, "elect", "a", "--show")
 }
 
 // SIGTERM ends a candidate that waits, and leaves nothing in the queue; a

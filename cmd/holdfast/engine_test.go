@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/testserver/etcdtest"
 	"holdfast/internal/testserver/pgtest"
 	"holdfast/internal/testserver/redistest"
@@ -93,7 +96,7 @@ func TestCasebookC54_C56_C57_OtherSystems(t *testing.T) {
 const tell = `echo "$HOLDFAST_LOCK:$HOLDFAST_TOKEN_NUMBER:${HOLDFAST_TOKEN%%@*}:"; `
 
 func (w foreignWorld) env(servers []string) []string {
-	return []string{engineVariable + "=" + w.engine(strings.Join(servers, ",")), "HOLDFAST_TOKEN=old", "HOLDFAST_TOKEN_NUMBER=7"}
+	return []string{flags.EnvEngine + "=" + w.engine(strings.Join(servers, ",")), "HOLDFAST_TOKEN=old", "HOLDFAST_TOKEN_NUMBER=7"}
 }
 
 func runAndLose(t *testing.T, w foreignWorld) {
@@ -107,8 +110,8 @@ func runAndLose(t *testing.T, w foreignWorld) {
 	holder := start(t, w.env(through), "run", "foreign", "--ttl", "5s", "--grace", "500ms", "--label", "the first", "--",
 		"sh", "-c", tell+`echo $$ >"$1"; exec sleep 1000`, "x", first)
 	pidFrom(t, first)
-	run(t, exitConflict, w.env(w.servers), "run", "foreign", "--no-wait", "--", "touch", first+".no").says("the first", "to wait for it")
-	run(t, exitConflict, w.env(w.servers), "run", "foreign", "--wait", "50ms", "--", "touch", first+".no").says("not granted within 50ms", "the first")
+	run(t, exit.Conflict, w.env(w.servers), "run", "foreign", "--no-wait", "--", "touch", first+".no").says("the first", "to wait for it")
+	run(t, exit.Conflict, w.env(w.servers), "run", "foreign", "--wait", "50ms", "--", "touch", first+".no").says("not granted within 50ms", "the first")
 	if readFile(first+".no") != "" || holder.ended() {
 		t.Fatal("a command ran without the lock")
 	}
@@ -116,7 +119,7 @@ func runAndLose(t *testing.T, w foreignWorld) {
 	for _, p := range proxies {
 		p.Cut()
 	}
-	holder.expect(exitLost).says(`lock "foreign" was lost`, "not renewed")
+	holder.expect(exit.Lost).says(`lock "foreign" was lost`, "not renewed")
 	next.expect(7)
 
 	before, after := tokenIn(t, holder, "foreign", w.fenced), tokenIn(t, next, "foreign", w.fenced)
@@ -177,27 +180,27 @@ func TestEngineUsage(t *testing.T) {
 		{"run a --engine postgres://me:pa/ss@h", "must have them escaped"},
 		{"run a --engine postgres://me:42/pa/ss@h/db", "must have them escaped"},
 	} {
-		code, _, stderr := cli(append(strings.Fields(c.args), "--", "true")...)
-		if code != exitUsage || !strings.Contains(stderr, c.want) || strings.Contains(stderr, "pa/") || strings.Contains(stderr, "ss@") {
-			t.Errorf("%s: code %d, stderr %q; want code %d and %q", c.args, code, stderr, exitUsage, c.want)
+		code, _, stderr := execute(append(strings.Fields(c.args), "--", "true")...)
+		if code != exit.Usage || !strings.Contains(stderr, c.want) || strings.Contains(stderr, "pa/") || strings.Contains(stderr, "ss@") {
+			t.Errorf("%s: code %d, stderr %q; want code %d and %q", c.args, code, stderr, exit.Usage, c.want)
 		}
 	}
 
-	t.Setenv(engineVariable, redis)
+	t.Setenv(flags.EnvEngine, redis)
 	for args, want := range map[string]string{
-		"run a --once-per 1h -- true":     "--once-per does not go with " + engineVariable,
+		"run a --once-per 1h -- true":     "--once-per does not go with " + flags.EnvEngine,
 		"run a --require-fencing -- true": "no fencing tokens",
-		"elect a --show":                  "--show does not go with " + engineVariable,
+		"elect a --show":                  "--show does not go with " + flags.EnvEngine,
 	} {
-		if code, _, stderr := cli(strings.Fields(args)...); code != exitUsage || !strings.Contains(stderr, want) {
+		if code, _, stderr := execute(strings.Fields(args)...); code != exit.Usage || !strings.Contains(stderr, want) {
 			t.Errorf("%s: code %d, stderr %q; want %q", args, code, stderr, want)
 		}
 	}
-	if code, _, stderr := cli("run", "a", "--server", "x", "--", "true"); code != exitUsage || !strings.Contains(stderr, "--server") {
-		t.Errorf("--server does not count more than %s: code %d, stderr %q", engineVariable, code, stderr)
+	if code, _, stderr := execute("run", "a", "--server", "x", "--", "true"); code != exit.Usage || !strings.Contains(stderr, "--server") {
+		t.Errorf("--server does not count more than %s: code %d, stderr %q", flags.EnvEngine, code, stderr)
 	}
-	t.Setenv(serverVariable, "127.0.0.1:1")
-	if code, _, stderr := cli("run", "a", "--", "true"); code != exitUsage || !strings.Contains(stderr, "both set") {
+	t.Setenv(remote.EnvServer, "127.0.0.1:1")
+	if code, _, stderr := execute("run", "a", "--", "true"); code != exit.Usage || !strings.Contains(stderr, "both set") {
 		t.Errorf("two lock systems in the environment: code %d, stderr %q", code, stderr)
 	}
 }
@@ -208,7 +211,7 @@ func TestEngineUnreachable(t *testing.T) {
 	for _, address := range []string{"etcd://127.0.0.1:1", "zk://me:secret@127.0.0.1:1", "postgres://me:secret@127.0.0.1:1/db", "redis://:secret@127.0.0.1:1"} {
 		t.Run(address, func(t *testing.T) {
 			t.Parallel()
-			p := run(t, exitUnreachable, nil, "run", "a", "--wait", "100ms", "--engine", address, "--", "true").says("does not answer", "connection refused", "--engine")
+			p := run(t, exit.Unreachable, nil, "run", "a", "--wait", "100ms", "--engine", address, "--", "true").says("does not answer", "connection refused", "--engine")
 			if text := p.stderr.String(); strings.Contains(text, "secret") || strings.Contains(text, "holdfast serve") || strings.Count(text, "\n") != 1 {
 				t.Errorf("it said %q", text)
 			}
@@ -229,9 +232,9 @@ func TestElectIsDenied(t *testing.T) {
 	}
 	do("ACL", "SETUSER", "me", "on", ">secret", "~*", "&*", "+@all")
 	as := func(password string) []string {
-		return []string{engineVariable + "=redis://me:" + password + "@" + s.Addr}
+		return []string{flags.EnvEngine + "=redis://me:" + password + "@" + s.Addr}
 	}
-	run(t, exitFailure, as("wrong"), "elect", "office", "--", "true").says("Redis at redis://"+s.Addr, "WRONGPASS")
+	run(t, exit.Failure, as("wrong"), "elect", "office", "--", "true").says("Redis at redis://"+s.Addr, "WRONGPASS")
 
 	p := start(t, as("secret"), "elect", "office", "--ttl", "2s", "--", "sleep", "1000").says("in office")
 	do("ACL", "DELUSER", "me") // which closes its connections

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 )
 
@@ -99,7 +100,7 @@ func fleetFrom(t *testing.T, data string, first *fleetNode) *fleet {
 	p := &fleet{t: t, nodes: []*fleetNode{n}}
 	p.start(n)
 	for range 2 {
-		p.add(p.joiner(t), []string{serverVariable + "=" + n.addr})
+		p.add(p.joiner(t), []string{remote.EnvServer + "=" + n.addr})
 	}
 	return p
 }
@@ -122,7 +123,7 @@ func (p *fleet) values() {
 		t.Fatal(err)
 	}
 	_ = client.Close(context.Background())
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	start(t, env, "run", "held", "--ttl", "1m", "--", "sleep", "1000")
 	looker := p.dial()
 	eventually(t, "a holder", func() bool {
@@ -147,7 +148,7 @@ func (p *fleet) restored(what string) {
 	if l, err := client.Get(t.Context(), "once", cluster.GetOptions{}); err != nil || !l.Closed {
 		t.Errorf("%s: the closing: %+v, %v", what, l, err)
 	}
-	if l, err := client.Get(t.Context(), "held", cluster.GetOptions{}); !isNotFound(err) && (err != nil || len(l.Holders) > 0) {
+	if l, err := client.Get(t.Context(), "held", cluster.GetOptions{}); !remote.IsNotFound(err) && (err != nil || len(l.Holders) > 0) {
 		t.Errorf("%s: the lock of a void session: %+v, %v", what, l, err)
 	}
 }
@@ -176,11 +177,11 @@ func backedUp(t *testing.T) (file string, last minted) {
 	}
 	eventually(t, "a load", func() bool { return c.grants.Load() > 20 || len(c.fails) > 0 })
 	file = filepath.Join(t.TempDir(), "backup")
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	taken := run(t, 0, env, "backup", file, "-o", "json")
 	lead := p.leader()
 	follower := p.nodes[(slices.Index(p.nodes, lead)+1)%3]
-	run(t, 0, []string{serverVariable + "=" + follower.addr}, "backup", file+".stale", "--stale")
+	run(t, 0, []string{remote.EnvServer + "=" + follower.addr}, "backup", file+".stale", "--stale")
 	if verified := run(t, 0, nil, "backup", "verify", file, "-o", "json"); verified.stdout.String() != taken.stdout.String() {
 		t.Errorf("taken %s\nverified %s", taken.stdout, verified.stdout)
 	}

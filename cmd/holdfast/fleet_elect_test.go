@@ -11,6 +11,8 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/runcmd"
 )
 
 // aloneInOffice is inOffice, and says so if another command is in office at the
@@ -71,7 +73,7 @@ func (p *fleet) replaced(meanwhile func()) {
 func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 3, "--log-level", "warn")
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	client, err := cluster.Dial(t.Context(), p.addresses(), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +94,7 @@ func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 		if a.ended() || b.ended() || !alive(pid) {
 			t.Fatalf("death %d: a: %s; b: %s", round, a.stderr, b.stderr)
 		}
-		var shown primaryJSON
+		var shown runcmd.PrimaryJSON
 		if err := json.Unmarshal([]byte(run(t, 0, env, "elect", "office", "--show", "-o", "json").stdout.String()), &shown); err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 )
 
@@ -230,7 +231,7 @@ func (h *held) outrun(n *fleetNode, round int) {
 func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 	p, v := newValvedFleet(t, "--log-level", "info", "--snapshot-every", strconv.Itoa(snapshotEvery))
 	defer p.hangUp()
-	env := []string{serverVariable + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.addresses()}
 	h := p.hold(env)
 	f := p.nodes[2]
 	rounds := 1

@@ -18,6 +18,9 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/clustercmd"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -79,7 +82,7 @@ func newCertFleet(t *testing.T, clients, members *tlstest.CA) *certFleet {
 		p.nodes = append(p.nodes, n)
 	}
 	p.env = []string{
-		serverVariable + "=" + p.addresses(), "HOLDFAST_CA=" + p.path("clients.pem"),
+		remote.EnvServer + "=" + p.addresses(), "HOLDFAST_CA=" + p.path("clients.pem"),
 		"HOLDFAST_CERT=" + p.path("client.pem"), "HOLDFAST_KEY=" + p.path("client.key"),
 	}
 	p.ready(3)
@@ -92,7 +95,7 @@ func (p *certFleet) ready(nodes int) (leader string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d nodes that are ready", nodes), func() bool {
 		c := start(t, p.env, "cluster", "status", "-o", "json")
-		var seen clusterJSON
+		var seen clustercmd.ClusterJSON
 		if c.wait() != 0 || json.Unmarshal([]byte(c.stdout.String()), &seen) != nil {
 			return false
 		}
@@ -386,7 +389,7 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	l.check("the one that was kept, and lines that are made anew")
 	p.kill(n3)
 	n3.begin(t)
-	n3.expect(exitFailure).says("subjectAltName = DNS:n3")
+	n3.expect(exit.Failure).says("subjectAltName = DNS:n3")
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}})
 	n3.begin(t)
 	p.ready(3)
@@ -403,7 +406,7 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	l.check("an expired certificate, and the lines that stand")
 	p.again(n1)
 	n1.logs(t, "certificate has expired")
-	run(t, exitUnreachable, append(p.env, serverVariable+"="+n3.addr), "lock", "list").says("expired")
+	run(t, exit.Unreachable, append(p.env, remote.EnvServer+"="+n3.addr), "lock", "list").says("expired")
 	p.issue(clients, "port-n3", tlstest.Certificate{})
 	p.shows(n3.addr, "port-n3.pem")
 	if at := p.metric(n3, `holdfast_certificate_expiry_timestamp_seconds{file="cert",use="peer"}`); at > float64(time.Now().Unix()) || at < float64(end.Unix()-1) {

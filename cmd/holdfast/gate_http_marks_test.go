@@ -16,6 +16,8 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/gatecmd"
 	"holdfast/internal/testserver/pgtest"
 )
 
@@ -53,7 +55,7 @@ func TestGateHTTPWithMarksInPostgreSQL(t *testing.T) {
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
 	dsn, _ := marksDatabase(t)
-	run(t, exitUsage, nil, "gate", "http", "--upstream", api.URL, "--lock", "invoices", "--upstream-max-request", "1h", "--marks", dsn).says("HOLDFAST_MARKS")
+	run(t, exit.Usage, nil, "gate", "http", "--upstream", api.URL, "--lock", "invoices", "--upstream-max-request", "1h", "--marks", dsn).says("HOLDFAST_MARKS")
 	flags := []string{"--upstream-max-request", "1h", "--bound", "1s", "--control"}
 	control := filepath.Join(shortDir(t), "first")
 	first := startWithDatabase(t, dsn, api.URL, append(flags, control)...)
@@ -62,11 +64,11 @@ func TestGateHTTPWithMarksInPostgreSQL(t *testing.T) {
 		t.Fatalf("the first proxy answers %d %q", status, kind)
 	}
 	refused := startWithDatabase(t, dsn, api.URL, append(flags, control+"2")...)
-	refused.expect(exitFailure)
+	refused.expect(exit.Failure)
 	refused.says("another process has them")
 	second := startWithDatabase(t, dsn, api.URL, append(flags, control+"2", "--standby")...)
 	second.says("waiting for the marks")
-	var shown gateJSON
+	var shown gatecmd.GateJSON
 	show := []string{"gate", "show", "--kind", "http", "--lock", "invoices", "-o", "json", "--path"}
 	if err := json.Unmarshal([]byte(run(t, 0, nil, append(show, control)...).stdout.String()), &shown); err != nil || len(shown.Marks) != 1 || shown.Marks[0].Number != "5" {
 		t.Errorf("gate show prints %+v, %v; want mark 5", shown, err)
@@ -201,7 +203,7 @@ func TestGateHTTPLosesItsSessions(t *testing.T) {
 		}
 		return first.ended()
 	})
-	first.expect(exitFailure)
+	first.expect(exit.Failure)
 	first.says("another process has taken the marks")
 	second.serves()
 	f.urls.Store(second.url, true)

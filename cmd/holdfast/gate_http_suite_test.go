@@ -22,6 +22,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/cli/gateopen"
 )
 
 // proxiedAPI is an API that knows nothing of tokens, with a real proxy before
@@ -179,14 +180,14 @@ func (g *proxiedGate) call(t fence.Token, do func(client, operator *httpgate.Rem
 	}
 	remote := func(url string, by http.RoundTripper) *httpgate.Remote {
 		r, err := httpgate.NewRemote(httpgate.RemoteConfig{
-			URL: url, Lock: g.options.Lock, Name: g.options.Name, Client: &http.Client{Transport: by}, Reporter: g.options.Reporter, Logger: quietly(),
+			URL: url, Lock: g.options.Lock, Name: g.options.Name, Client: &http.Client{Transport: by}, Reporter: g.options.Reporter, Logger: gateopen.DiscardLogger(),
 		})
 		if err != nil {
 			g.api.t.Error(err)
 		}
 		return r
 	}
-	operators := toOperators(g.api.marks)
+	operators := gateopen.ControlTransport(g.api.marks)
 	defer operators.CloseIdleConnections()
 	err = do(remote(address, patient{http.DefaultTransport}), remote("http://gate", operators), address)
 	if fence.KindOf(err) != fence.KindNone && t.Validate() == nil {
@@ -304,12 +305,12 @@ func TestPairThroughGateHTTP(t *testing.T) {
 		},
 		Open: func(_ *testing.T, where string) (pair.Gate, error) {
 			url, _, _ := strings.Cut(where, " ")
-			g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: pair.Lock, Logger: quietly()})
+			g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: pair.Lock, Logger: gateopen.DiscardLogger()})
 			return postWriter{g, url}, err
 		},
 		Bare: func(_ *testing.T, where string) (func(context.Context, fence.Token, string) error, error) {
 			_, url, _ := strings.Cut(where, " ")
-			g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: pair.Lock, Logger: quietly()})
+			g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: pair.Lock, Logger: gateopen.DiscardLogger()})
 			return func(ctx context.Context, t fence.Token, value string) error { return post(ctx, g, url, t, value) }, err
 		},
 		Ledger: func(_ *testing.T, where string) []fencetest.Entry {

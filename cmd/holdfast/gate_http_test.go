@@ -17,6 +17,9 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/gatecmd"
+	"holdfast/internal/cli/gateopen"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -97,7 +100,7 @@ func TestGateHTTP(t *testing.T) {
 	marks := filepath.Join(shortDir(t), "shop #1.marks")
 	flags := []string{"--lock", "invoices", "--upstream-max-request", "1m"}
 	p := startGateProxy(t, marks, api.URL, flags...)
-	gate, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: p.url, Lock: "invoices", Logger: quietly()})
+	gate, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: p.url, Lock: "invoices", Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,16 +131,16 @@ func TestGateHTTP(t *testing.T) {
 	p.says("gate refused a token", tokens[0], strings.TrimPrefix(api.URL, "http://"))
 
 	show := []string{"gate", "show", "--kind", "http", "--path", marks, "--lock"}
-	var shown gateJSON
+	var shown gatecmd.GateJSON
 	if err := json.Unmarshal([]byte(run(t, 0, nil, append(show, "invoices", "-o", "json")...).stdout.String()), &shown); err != nil || len(shown.Marks) != 1 || shown.Marks[0].Token != tokens[1] {
 		t.Errorf("gate show prints %+v, %v; want the mark %s", shown, err, tokens[1])
 	}
-	run(t, exitMissing, nil, append(show, "other")...).says("no http gate for lock other")
+	run(t, exit.Missing, nil, append(show, "other")...).says("no http gate for lock other")
 	second := []string{"gate", "http", "--listen", "127.0.0.1:0", "--marks", marks, "--upstream", api.URL}
-	run(t, exitFailure, nil, append(second, flags...)...).says("another process", "one process guards a resource")
+	run(t, exit.Failure, nil, append(second, flags...)...).says("another process", "one process guards a resource")
 	p.signal(syscall.SIGTERM)
 	p.expect(0)
-	run(t, exitFailure, nil, append(show, "invoices")...).says("no proxy runs with these marks")
+	run(t, exit.Failure, nil, append(show, "invoices")...).says("no proxy runs with these marks")
 	p = startGateProxy(t, marks, api.URL, flags...)
 	if status, kind := p.send(t, "POST", "/", tokens[0]); kind != "stale" {
 		t.Errorf("after a restart the holder before got %d %q", status, kind)
@@ -275,8 +278,8 @@ func TestGateHTTPFlags(t *testing.T) {
 		{append([]string{"--upstream", "shop:80"}, append(good[2:8:8], "--lock", "a")...), "want http://HOST:PORT"},
 		{append([]string{"--marks", marks + strings.Repeat("x", 100)}, append(append(good[:2:2], good[4:]...), "--lock", "a")...), "the path is too long"},
 	} {
-		if code, out, errs := cli(append([]string{"gate", "http"}, c.flags...)...); code != exitUsage || out != "" || !strings.Contains(errs, c.says) {
-			t.Errorf("holdfast gate http %q: code %d, stdout %q, stderr %q; want code %d and %q", c.flags, code, out, errs, exitUsage, c.says)
+		if code, out, errs := execute(append([]string{"gate", "http"}, c.flags...)...); code != exit.Usage || out != "" || !strings.Contains(errs, c.says) {
+			t.Errorf("holdfast gate http %q: code %d, stdout %q, stderr %q; want code %d and %q", c.flags, code, out, errs, exit.Usage, c.says)
 		}
 	}
 }

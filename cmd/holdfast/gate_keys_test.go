@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"holdfast/gate/httpgate"
+	"holdfast/internal/cli/exit"
 )
 
 // The recipe of docs/gates.md: a command under a lock has its token signed, and
@@ -56,8 +57,8 @@ func TestGateKeysFlags(t *testing.T) {
 		{[]string{"--sequencer-keys", "http://locks.example:7433"}, "want https"},
 		{[]string{"--sequencer-keys", "https://locks.example:7433", "--audience", strings.Repeat("a", 257)}, "--audience"},
 	} {
-		if code, _, errs := cli(append(good[:len(good):len(good)], c.flags...)...); code != exitUsage || !strings.Contains(errs, c.says) {
-			t.Errorf("%q: code %d, %q; want %d and %q", c.flags, code, errs, exitUsage, c.says)
+		if code, _, errs := execute(append(good[:len(good):len(good)], c.flags...)...); code != exit.Usage || !strings.Contains(errs, c.says) {
+			t.Errorf("%q: code %d, %q; want %d and %q", c.flags, code, errs, exit.Usage, c.says)
 		}
 	}
 }

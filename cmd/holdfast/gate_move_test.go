@@ -8,6 +8,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/filegate"
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/foreign"
 )
 
@@ -46,14 +47,14 @@ func TestMoveToAnotherEngine(t *testing.T) {
 		t.Errorf("the new system's token before the move: %v, want a refusal", err)
 	}
 	move := []string{"gate", "move", "--kind", "file", "--path", document, "--lock", lock, "--engine"}
-	run(t, exitOK, nil, append(move, new.engine(new.servers[0]))...)
+	run(t, exit.OK, nil, append(move, new.engine(new.servers[0]))...)
 	if _, err := take(new); err != nil {
 		t.Errorf("the new system's token after the move: %v", err)
 	}
 	if err := gate.Arm(t.Context(), before); fence.KindOf(err) != fence.KindDomain {
 		t.Errorf("a holder from before: %v, want that its domain is refused", err)
 	}
-	run(t, exitOK, nil, append(move, old.engine(old.servers[0]))...) // and back
+	run(t, exit.OK, nil, append(move, old.engine(old.servers[0]))...) // and back
 	if err := gate.Arm(t.Context(), before); fence.KindOf(err) != fence.KindStale {
 		t.Errorf("a holder from before, when the gate is back: %v, want that it is stale", err)
 	}

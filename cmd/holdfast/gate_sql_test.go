@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/testserver/pgtest"
 )
 
@@ -40,9 +41,9 @@ func TestGateSQL(t *testing.T) {
 	install := []string{"gate", "sql", "install", "--table", "invoice", "--lock", "invoices"}
 	uninstall := []string{"gate", "sql", "uninstall", "--table", "invoice"}
 	run(t, 0, env, append(install, "--print")...)
-	run(t, exitUsage, nil, install...)
-	run(t, exitUsage, env, install[:5]...)
-	run(t, exitUsage, env, uninstall[:3]...)
+	run(t, exit.Usage, nil, install...)
+	run(t, exit.Usage, env, install[:5]...)
+	run(t, exit.Usage, env, uninstall[:3]...)
 	guarded(false)
 	for range 2 {
 		run(t, 0, env, install...)
@@ -55,9 +56,9 @@ func TestGateSQL(t *testing.T) {
 		guarded(false)
 	}
 	rows := append(uninstall[:0:0], "gate", "sql", "install", "--table", "invoice", "--row-token", "fence")
-	run(t, exitUsage, env, rows...)
-	run(t, exitUsage, env, append(rows, "--lock-template", "invoice/{id}", "--lock", "invoices")...)
-	run(t, exitUsage, env, append(rows, "--lock-template", "invoice")...)
+	run(t, exit.Usage, env, rows...)
+	run(t, exit.Usage, env, append(rows, "--lock-template", "invoice/{id}", "--lock", "invoices")...)
+	run(t, exit.Usage, env, append(rows, "--lock-template", "invoice")...)
 	rows = append(rows, "--lock-template", "invoice/{id}")
 	run(t, 0, env, append(rows, "--print")...)
 	guarded(false)

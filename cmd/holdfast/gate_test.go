@@ -22,6 +22,9 @@ import (
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/gatecmd"
+	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/testserver/mariatest"
 	"holdfast/internal/testserver/pgtest"
 	"holdfast/internal/testserver/redistest"
@@ -32,7 +35,7 @@ import (
 type guardedPlace struct {
 	kind  string
 	flags []string
-	gate  openGate
+	gate  gateopen.Gate
 }
 
 // guardedPlaces makes one of each kind, guarded for a lock.
@@ -86,7 +89,7 @@ func guardedAPI(t *testing.T, lock string) guardedPlace {
 	t.Helper()
 	marks := filepath.Join(shortDir(t), "marks")
 	startGateProxy(t, marks, "http://127.0.0.1:1", "--lock", lock, "--upstream-max-request", "1m")
-	g, closing, err := openHTTPGate(t.Context(), gatePlace{at: marks, lock: lock})
+	g, closing, err := gateopen.OpenHTTP(t.Context(), gateopen.Config{Place: marks, Lock: lock})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +131,7 @@ func guardedRedis(t *testing.T, lock string) guardedPlace {
 }
 
 // guardedObject makes an object in a server of its own.
-func guardedObject(t *testing.T, lock string) (endpoint string, g openGate) {
+func guardedObject(t *testing.T, lock string) (endpoint string, g gateopen.Gate) {
 	t.Helper()
 	where, _ := drillBucket(t)
 	at, err := url.Parse(where)
@@ -152,15 +155,15 @@ func TestGateShow(t *testing.T) {
 	for _, p := range guardedPlaces(t, lock) {
 		t.Run(p.kind, func(t *testing.T) {
 			show := append([]string{"gate", "show", "--lock", lock}, p.flags...)
-			if _, out, _ := cli(show...); !strings.Contains(out, "none yet") {
+			if _, out, _ := execute(show...); !strings.Contains(out, "none yet") {
 				t.Errorf("a gate that has seen no token prints %q", out)
 			}
 			token := fence.Token{Domain: fence.Domain{7}, Incarnation: 1, Lock: lock, Mode: fence.Exclusive, Number: 41}
 			if err := p.gate.Arm(context.Background(), token); err != nil {
 				t.Fatal(err)
 			}
-			code, out, errs := cli(append(show, "-o", "json")...)
-			var got gateJSON
+			code, out, errs := execute(append(show, "-o", "json")...)
+			var got gatecmd.GateJSON
 			if err := json.Unmarshal([]byte(out), &got); err != nil {
 				t.Fatalf("code %d, %v: stdout %q, stderr %q", code, err, out, errs)
 			}
@@ -170,14 +173,14 @@ func TestGateShow(t *testing.T) {
 			if m := got.Marks[0]; m.Token != token.String() || m.Number != "41" || !m.Active || m.RaisedAt == "" || !strings.Contains(m.RaisedBy, "process ") {
 				t.Errorf("mark %+v, want %s, and when and by whom it was raised", m, token)
 			}
-			if _, out, _ := cli(show...); !strings.Contains(out, "\n41 ") || !strings.Contains(out, got.Marks[0].RaisedBy) {
+			if _, out, _ := execute(show...); !strings.Contains(out, "\n41 ") || !strings.Contains(out, got.Marks[0].RaisedBy) {
 				t.Errorf("it prints %q, want the mark and who raised it", out)
 			}
 
 			// A wrong name finds nothing, and makes nothing.
 			other := append([]string{"gate", "show", "--lock", "other"}, p.flags...)
 			for range 2 {
-				if code, out, errs := cli(other...); code != exitMissing && code != exitUsage || out != "" || !strings.Contains(errs, "other") {
+				if code, out, errs := execute(other...); code != exit.Missing && code != exit.Usage || out != "" || !strings.Contains(errs, "other") {
 					t.Errorf("for another lock: code %d, stdout %q, stderr %q", code, out, errs)
 				}
 			}
@@ -193,22 +196,22 @@ func TestGateFlags(t *testing.T) {
 		code int
 		want string
 	}{
-		{"gate", exitUsage, "needs a subcommand"},
-		{"gate show --lock a", exitUsage, "--kind is missing"},
-		{"gate show --lock a --kind tape", exitUsage, "want one of: file, "},
-		{"gate show --lock a --kind file", exitUsage, "--path is missing"},
-		{"gate show --kind file --path x", exitUsage, "--lock: "},
-		{"gate show --lock a --kind file --dsn x", exitUsage, "--dsn is not for --kind file"},
-		{"gate show --lock a --kind file --path x --schema s", exitUsage, "--schema is for"},
-		{"gate show --lock a --kind postgres --dsn postgres://h:port/", exitUsage, "--dsn"},
-		{"gate show --lock a --kind redis --dsn redis://h --trust-locks", exitUsage, "--trust-locks is for"},
-		{"gate show --lock a --kind redis --dsn host:6379", exitUsage, "--dsn"},
-		{"gate show --lock a --kind s3 --endpoint https://host/bucket", exitUsage, "want https://host/bucket/key"},
-		{"gate show --lock a --kind s3 --endpoint shop/key", exitUsage, "want https://host/bucket/key"},
-		{"gate show --lock a --kind file --path " + missing, exitMissing, "no gate"},
-		{"gate show --lock a --kind sqlite --path " + missing, exitMissing, "no such file"},
+		{"gate", exit.Usage, "needs a subcommand"},
+		{"gate show --lock a", exit.Usage, "--kind is missing"},
+		{"gate show --lock a --kind tape", exit.Usage, "want one of: file, "},
+		{"gate show --lock a --kind file", exit.Usage, "--path is missing"},
+		{"gate show --kind file --path x", exit.Usage, "--lock: "},
+		{"gate show --lock a --kind file --dsn x", exit.Usage, "--dsn is not for --kind file"},
+		{"gate show --lock a --kind file --path x --schema s", exit.Usage, "--schema is for"},
+		{"gate show --lock a --kind postgres --dsn postgres://h:port/", exit.Usage, "--dsn"},
+		{"gate show --lock a --kind redis --dsn redis://h --trust-locks", exit.Usage, "--trust-locks is for"},
+		{"gate show --lock a --kind redis --dsn host:6379", exit.Usage, "--dsn"},
+		{"gate show --lock a --kind s3 --endpoint https://host/bucket", exit.Usage, "want https://host/bucket/key"},
+		{"gate show --lock a --kind s3 --endpoint shop/key", exit.Usage, "want https://host/bucket/key"},
+		{"gate show --lock a --kind file --path " + missing, exit.Missing, "no gate"},
+		{"gate show --lock a --kind sqlite --path " + missing, exit.Missing, "no such file"},
 	} {
-		if code, out, errs := cli(strings.Fields(c.args)...); code != c.code || out != "" || !strings.Contains(errs, c.want) {
+		if code, out, errs := execute(strings.Fields(c.args)...); code != c.code || out != "" || !strings.Contains(errs, c.want) {
 			t.Errorf("holdfast %s: code %d, stdout %q, stderr %q; want code %d and %q", c.args, code, out, errs, c.code, c.want)
 		}
 	}
@@ -227,7 +230,7 @@ func TestGateMove(t *testing.T) {
 	old := fence.Token{Domain: fence.Domain{7}, Incarnation: 1, Lock: lock, Mode: fence.Exclusive, Number: 1 << 60}
 	for _, p := range guardedPlaces(t, lock) {
 		move := append([]string{"gate", "move", "--lock", lock, "--server", s.addr}, p.flags...)
-		if code, _, errs := cli(move...); code != exitFailure || !strings.Contains(errs, "no token yet") {
+		if code, _, errs := execute(move...); code != exit.Failure || !strings.Contains(errs, "no token yet") {
 			t.Errorf("%s: a gate without a domain: code %d, stderr %q", p.kind, code, errs)
 		}
 		if err := p.gate.Arm(t.Context(), old); err != nil {
@@ -237,15 +240,15 @@ func TestGateMove(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if code, _, errs := cli(append(move, "--wait", "50ms")...); code != exitConflict || !strings.Contains(errs, "nothing was moved") {
+		if code, _, errs := execute(append(move, "--wait", "50ms")...); code != exit.Conflict || !strings.Contains(errs, "nothing was moved") {
 			t.Errorf("%s: while the lock is held: code %d, stderr %q", p.kind, code, errs)
 		}
 		if err := held.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		code, out, errs := cli(append(move, "-o", "json")...)
-		var got movedJSON
-		if err := json.Unmarshal([]byte(out), &got); err != nil || code != exitOK {
+		code, out, errs := execute(append(move, "-o", "json")...)
+		var got gatecmd.MovedJSON
+		if err := json.Unmarshal([]byte(out), &got); err != nil || code != exit.OK {
 			t.Fatalf("%s: code %d, %v, stderr %q", p.kind, code, err, errs)
 		}
 		if got.From != old.Domain.String() || got.To != held.Token().Domain.String() {
@@ -264,14 +267,14 @@ func TestGateMove(t *testing.T) {
 		if err := next.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if code, _, errs := cli(move...); code != exitFailure || !strings.Contains(errs, "nothing to move") {
+		if code, _, errs := execute(move...); code != exit.Failure || !strings.Contains(errs, "nothing to move") {
 			t.Errorf("%s: moved twice: code %d, stderr %q", p.kind, code, errs)
 		}
 		state, err := p.gate.Show(t.Context())
 		if err != nil || state.Mark(old.Domain, 0) != old {
 			t.Errorf("%s: the old mark is %v, %v; want it kept", p.kind, state.Marks, err)
 		}
-		_, out, _ = cli("audit", "--server", s.addr, "-o", "json")
+		_, out, _ = execute("audit", "--server", s.addr, "-o", "json")
 		if n := strings.Count(out, `"call":"move-gate","on":"gate `+p.kind); n != 2 || !strings.Contains(out, `"outcome":"begun"`) || !strings.Contains(out, `"outcome":"done"`) {
 			t.Errorf("%s: the audit has %d records of the move, want begun and done:\n%s", p.kind, n, out)
 		}
@@ -285,7 +288,7 @@ func TestCommandsOfOneProcess(t *testing.T) {
 	var running sync.WaitGroup
 	for range 4 {
 		running.Go(func() {
-			if code, _, errs := cli("gate", "show", "--lock", "a", "--kind", "redis", "--dsn", "redis://127.0.0.1:1/0"); code == 0 {
+			if code, _, errs := execute("gate", "show", "--lock", "a", "--kind", "redis", "--dsn", "redis://127.0.0.1:1/0"); code == 0 {
 				t.Errorf("without a server: code 0, stderr %q", errs)
 			}
 		})

@@ -17,6 +17,7 @@ import (
 	"holdfast/gate/filegate"
 	"holdfast/gate/s3gate"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/gateopen"
 )
 
 // A pythonPlace is a resource that a gate and a program in Python write.
@@ -37,7 +38,7 @@ func sqliteInPython(t *testing.T) pythonPlace {
 	if _, err := db.Exec(`CREATE TABLE invoice (id INTEGER PRIMARY KEY, paid); INSERT INTO invoice VALUES (7, '')`); err != nil {
 		t.Fatal(err)
 	}
-	g, err := sqlgate.New(t.Context(), db, sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Logger: quietly()})
+	g, err := sqlgate.New(t.Context(), db, sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func sqliteInPython(t *testing.T) pythonPlace {
 
 func fileInPython(t *testing.T) pythonPlace {
 	path := filepath.Join(t.TempDir(), "summary.json")
-	g, err := filegate.New(t.Context(), filegate.Config{Path: path, Lock: "invoices", Logger: quietly()})
+	g, err := filegate.New(t.Context(), filegate.Config{Path: path, Lock: "invoices", Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/proctable"
 )
 
 // A servedLab is a holdfast that serves the lab, and its address.
@@ -61,7 +64,7 @@ func (l *servedLab) children() (pids []int) {
 	for _, file := range all {
 		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 		text, _ := os.ReadFile(file)
-		if p, ok := parseStat(pid, text); ok && p.ppid == l.cmd.Process.Pid && !p.dead() {
+		if p, ok := proctable.ParseStat(pid, text); ok && p.Parent == l.cmd.Process.Pid && !p.Dead() {
 			pids = append(pids, pid)
 		}
 	}
@@ -94,7 +97,7 @@ func TestLabLeavesNothing(t *testing.T) {
 		}
 		l.signal(c.sig)
 		if c.sig == unix.SIGKILL {
-			l.expect(exitSignal + int(c.sig))
+			l.expect(exit.Signal + int(c.sig))
 		} else {
 			l.expect(0)
 		}
@@ -149,7 +152,7 @@ func TestNobodyReadsTheAddress(t *testing.T) {
 		p.cmd.Stdout = write
 		p.start()
 		write.Close()
-		p.expect(exitSignal + int(unix.SIGPIPE)).says("nobody reads the output")
+		p.expect(exit.Signal + int(unix.SIGPIPE)).says("nobody reads the output")
 		if left, err := os.ReadDir(temp); err != nil || len(left) != 0 {
 			t.Errorf("%s left behind: %v, %v", name, left, err)
 		}
@@ -160,14 +163,14 @@ func TestWhereTheLabListens(t *testing.T) {
 	t.Parallel()
 	temp := "TMPDIR=" + t.TempDir()
 	for _, listen := range []string{"0.0.0.0:0", ":0", "[::]:0"} {
-		run(t, exitUsage, []string{temp}, "lab", "--listen", listen).says("--insecure", "start and stop processes on this machine")
+		run(t, exit.Usage, []string{temp}, "lab", "--listen", listen).says("--insecure", "start and stop processes on this machine")
 	}
-	run(t, exitUsage, []string{temp}, "lab", "--idle", "1s").says("1m0s")
-	run(t, exitUsage, []string{temp}, "lab", "now").says("no arguments")
-	run(t, exitUsage, []string{temp}, "lab", "--page", "/no/such/directory").says("--page")
+	run(t, exit.Usage, []string{temp}, "lab", "--idle", "1s").says("1m0s")
+	run(t, exit.Usage, []string{temp}, "lab", "now").says("no arguments")
+	run(t, exit.Usage, []string{temp}, "lab", "--page", "/no/such/directory").says("--page")
 	l := startLab(t, "lab", "--listen", "0.0.0.0:0", "--insecure", "--idle", "1h")
 	port := l.url[strings.LastIndexByte(l.url, ':'):]
-	run(t, exitFailure, []string{temp}, "lab", "--listen", "127.0.0.1"+port).says("cannot listen")
+	run(t, exit.Failure, []string{temp}, "lab", "--listen", "127.0.0.1"+port).says("cannot listen")
 	if left, err := os.ReadDir(strings.TrimPrefix(temp, "TMPDIR=")); err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}

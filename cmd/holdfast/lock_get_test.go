@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 )
 
 // C82: who holds the lock, since when, who waits, and the command that frees
@@ -25,7 +28,7 @@ func TestCasebookC82_HolderIsShownAndCanBeFreed(t *testing.T) {
 	}
 	l, _ := s.lock(t, name)
 	h = l.Holders[0]
-	if h.Label != "billing on db7" || h.Host != hostName() || h.Session == "" || h.Grant == "" ||
+	if h.Label != "billing on db7" || h.Host != remote.HostName() || h.Session == "" || h.Grant == "" ||
 		!strings.HasPrefix(h.Token, h.TokenNumber+"@") || h.Since == "" || h.LastRenewalMS == nil || h.TTLLeftMS <= 0 || h.TTLLeftMS > 5000 {
 		t.Errorf("holder %+v, want label, host, session, grant, token, since, last renewal and what is left of 5s", h)
 	}
@@ -34,7 +37,7 @@ func TestCasebookC82_HolderIsShownAndCanBeFreed(t *testing.T) {
 	}
 	text := run(t, 0, s.on(), "lock", "get", name).stdout.String()
 	for _, want := range []string{
-		"lock:          " + name, `"billing on db7" on ` + hostName(), "session:     " + h.Session, "grant:       " + h.Grant,
+		"lock:          " + name, `"billing on db7" on ` + remote.HostName(), "session:     " + h.Session, "grant:       " + h.Grant,
 		"token:       " + h.Token, "since:", "last renewal:", "waiting:       2", `place 1:     "second"`, `place 2:     "third"`,
 		"to free it:  " + h.FreeCommand,
 	} {
@@ -42,14 +45,14 @@ func TestCasebookC82_HolderIsShownAndCanBeFreed(t *testing.T) {
 			t.Errorf("lock get printed %q, want %q in it", text, want)
 		}
 	}
-	run(t, exitConflict, s.on(), "run", name, "--no-wait", "--", "true").says("billing on db7", "grant "+h.Grant, "2 waiting")
+	run(t, exit.Conflict, s.on(), "run", name, "--no-wait", "--", "true").says("billing on db7", "grant "+h.Grant, "2 waiting")
 
 	// A shell takes the command as it stands.
 	shell := exec.Command("sh", "-c", `holdfast() { "`+binary(t)+`" "$@"; }; `+h.FreeCommand)
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", h.FreeCommand, err, out)
 	}
-	holder.expect(exitLost).says("revoked", operatorName())
+	holder.expect(exit.Lost).says("revoked", remote.OperatorName())
 	next := s.holds(t, name)
 	if next.Label != "second" {
 		t.Errorf("%q holds the lock, want the one at place 1", next.Label)

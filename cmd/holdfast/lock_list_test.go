@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/render"
 )
 
 func TestLockList(t *testing.T) {
@@ -25,7 +27,7 @@ func TestLockList(t *testing.T) {
 	names := func(args ...string) string {
 		var all []string
 		for _, line := range strings.Split(strings.TrimSpace(run(t, 0, s.on(), append([]string{"lock", "list", "-o", "json"}, args...)...).stdout.String()), "\n") {
-			var l lockJSON
+			var l render.LockJSON
 			if err := json.Unmarshal([]byte(line), &l); err != nil {
 				t.Fatalf("%q: %v", line, err)
 			}

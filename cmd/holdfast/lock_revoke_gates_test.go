@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/lockcmd"
 )
 
 // One call takes a grant back and shuts the gates of every kind to it. A gate that
@@ -36,9 +38,9 @@ func TestLockRevokeArms(t *testing.T) {
 		"tape=/dev/st0":              `no kind of gate "tape": want one of`,
 		"file=" + places[0].flags[3]: "there is no gate beside",
 	} {
-		code := exitUsage
+		code := exit.Usage
 		if strings.HasPrefix(arm, "file") {
-			code = exitMissing
+			code = exit.Missing
 		}
 		run(t, code, s.on(), append(revoke, "--arm", arm)...).says("nothing revoked", want)
 	}
@@ -46,7 +48,7 @@ func TestLockRevokeArms(t *testing.T) {
 		t.Fatalf("a gate was not found, and the lock is %+v; want it held as before", l)
 	}
 
-	var out revokedJSON
+	var out lockcmd.RevokedJSON
 	if err := json.Unmarshal([]byte(run(t, 0, s.on(), append(revoke, "-o", "json")...).stdout.String()), &out); err != nil {
 		t.Fatal(err)
 	}
@@ -61,5 +63,5 @@ func TestLockRevokeArms(t *testing.T) {
 			t.Errorf("%s: the old holder's token got %v, want it stale", p.kind, err)
 		}
 	}
-	p.expect(exitLost).says("revoked")
+	p.expect(exit.Lost).says("revoked")
 }

@@ -8,32 +8,37 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/lockcmd"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 func TestLockRevoke(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
 	end := filepath.Join(t.TempDir(), "end")
-	hold := func() (*program, holderJSON) {
+	hold := func() (*program, render.HolderJSON) {
 		p := start(t, s.on(), "run", "r", "--ttl", "10s", "--grace", "300ms", "--", "bash", "-c", "trap '' TERM; "+untilFile, "x", end)
 		return p, s.holds(t, "r")
 	}
 	p, h := hold()
-	run(t, exitFailure, s.on(), "lock", "revoke", "r", "--token", number(999)).says("nothing revoked", "grant 999", "grant "+h.Grant)
-	run(t, exitUsage, s.on(), "lock", "revoke", "other", "--token", h.Token).says(`of lock "r", not of "other"`)
+	run(t, exit.Failure, s.on(), "lock", "revoke", "r", "--token", output.Number(999)).says("nothing revoked", "grant 999", "grant "+h.Grant)
+	run(t, exit.Usage, s.on(), "lock", "revoke", "other", "--token", h.Token).says(`of lock "r", not of "other"`)
 	if l, _ := s.lock(t, "r"); len(l.Holders) != 1 || l.Holders[0].Revoked {
 		t.Fatalf("refused revokes changed the lock: %+v", l)
 	}
-	var out revokedJSON
+	var out lockcmd.RevokedJSON
 	if err := json.Unmarshal([]byte(run(t, 0, s.on(), "lock", "revoke", "r", "--token", h.Token, "-o", "json").stdout.String()), &out); err != nil {
 		t.Fatal(err)
 	}
 	token, err := fence.ParseToken(out.RevocationToken)
-	if err != nil || token.Mode != fence.Revocation || number(token.Number) == h.TokenNumber || out.Grant != h.Grant {
+	if err != nil || token.Mode != fence.Revocation || output.Number(token.Number) == h.TokenNumber || out.Grant != h.Grant {
 		t.Errorf("got %+v, want a revocation token of a new number", out)
 	}
-	p.expect(exitLost).says("revoked", operatorName())
-	run(t, exitMissing, s.on(), "lock", "revoke", "r", "--token", h.Grant).says("is free")
+	p.expect(exit.Lost).says("revoked", remote.OperatorName())
+	run(t, exit.Missing, s.on(), "lock", "revoke", "r", "--token", h.Grant).says("is free")
 
 	// --now frees the lock while the holder still stops.
 	p, h = hold()
@@ -42,7 +47,7 @@ func TestLockRevoke(t *testing.T) {
 		t.Errorf("printed %q", text)
 	}
 	s.free(t, "r")
-	p.expect(exitLost).says("revoked")
+	p.expect(exit.Lost).says("revoked")
 }
 
 // TestLockRevokeOfASharedHolder: arming the revocation token fences the whole
@@ -55,7 +60,7 @@ func TestLockRevokeOfASharedHolder(t *testing.T) {
 		return start(t, s.on(), "run", "shared", "--shared", "--ttl", "10s", "--", "bash", "-c", untilFile, "x", end)
 	}
 	first, second := reader(), reader()
-	var l lockJSON
+	var l render.LockJSON
 	eventually(t, "two shared holders", func() bool {
 		var ok bool
 		l, ok = s.lock(t, "shared")
@@ -76,7 +81,7 @@ func TestLockRevokeOfASharedHolder(t *testing.T) {
 	create(t, end)
 	codes := []int{first.wait(), second.wait()}
 	slices.Sort(codes)
-	if codes[0] != 0 || codes[1] != exitLost {
-		t.Errorf("exit codes %v, want 0 and %d", codes, exitLost)
+	if codes[0] != 0 || codes[1] != exit.Lost {
+		t.Errorf("exit codes %v, want 0 and %d", codes, exit.Lost)
 	}
 }

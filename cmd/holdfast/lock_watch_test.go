@@ -7,18 +7,19 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/internal/cli/render"
 	"holdfast/internal/port"
 )
 
 // watched are the events that a watch with -o json has printed.
-func watched(t *testing.T, p *program) []eventJSON {
+func watched(t *testing.T, p *program) []render.EventJSON {
 	t.Helper()
-	var all []eventJSON
+	var all []render.EventJSON
 	for _, line := range strings.SplitAfter(p.stdout.String(), "\n") {
 		if !strings.HasSuffix(line, "\n") {
 			continue
 		}
-		var e eventJSON
+		var e render.EventJSON
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}

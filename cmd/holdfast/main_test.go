@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/proctable"
 	"holdfast/internal/testserver/mariatest"
 )
 
@@ -272,8 +273,8 @@ func alive(pid int) bool {
 	if err != nil {
 		return false
 	}
-	p, ok := parseStat(pid, stat)
-	return ok && !p.dead()
+	p, ok := proctable.ParseStat(pid, stat)
+	return ok && !p.Dead()
 }
 
 func gone(t *testing.T, pids ...int) {

@@ -19,6 +19,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/servecmd"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -165,13 +167,13 @@ func TestOperatingUnitAndContainer(t *testing.T) {
 	t.Parallel()
 	page := operating(t)
 	unit, container := block(t, page, "ini"), block(t, page, "dockerfile")
-	cmd := serveCmd()
+	cmd := servecmd.NewServe()
 	for _, flag := range regexp.MustCompile(`--[a-z-]+`).FindAllString(unit+container, -1) {
 		if cmd.Flag(strings.TrimPrefix(flag, "--")) == nil {
 			t.Errorf("serve has no %s", flag)
 		}
 	}
-	for _, want := range []string{"Type=notify\n", "WatchdogSec=", fmt.Sprintf("RestartPreventExitStatus=%d %d\n", exitUsage, exitLasting)} {
+	for _, want := range []string{"Type=notify\n", "WatchdogSec=", fmt.Sprintf("RestartPreventExitStatus=%d %d\n", exit.Usage, exit.Permanent)} {
 		if !strings.Contains(unit, want) {
 			t.Errorf("the unit has no %q", want)
 		}

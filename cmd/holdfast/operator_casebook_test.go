@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/port"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -67,8 +68,8 @@ func TestCasebookC77_NobodyEndsAnothersLease(t *testing.T) {
 			t.Errorf("%s %s: %s, want %s", c.method, c.body, text, c.kind)
 		}
 	}
-	run(t, exitFailure, s.on(srv), "backup", s.path("stolen")).says("only operators may do this")
-	run(t, exitFailure, s.on(srv), "session", "end", h.Session).says("only operators may do this")
+	run(t, exit.Failure, s.on(srv), "backup", s.path("stolen")).says("only operators may do this")
+	run(t, exit.Failure, s.on(srv), "session", "end", h.Session).says("only operators may do this")
 	if victim.ended() || srv.holds(t, "a/x").Grant != h.Grant {
 		t.Fatalf("the lease was ended: %s", victim.stderr)
 	}
@@ -83,7 +84,7 @@ func TestCasebookC77_NobodyEndsAnothersLease(t *testing.T) {
 	}
 	ops := append(srv.on(), "HOLDFAST_CA="+s.path("ca.pem"), "HOLDFAST_CERT="+s.path("ops.pem"), "HOLDFAST_KEY="+s.path("ops.key"))
 	run(t, 0, ops, "session", "end", h.Session)
-	victim.expect(exitLost)
+	victim.expect(exit.Lost)
 }
 
 // http is a client of the JSON API with the client's certificate.

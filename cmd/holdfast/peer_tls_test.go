@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 	"holdfast/server/core"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -20,7 +22,7 @@ func TestClusterOverTLS(t *testing.T) {
 	}
 	cert, key, root := issue(ca)
 	p := newFleet(t, 3, "--log-level", "info", "--peer-cert", cert, "--peer-key", key, "--peer-ca", root)
-	on := []string{serverVariable + "=" + p.addresses()}
+	on := []string{remote.EnvServer + "=" + p.addresses()}
 	worker := start(t, on, "run", "kept", "--ttl", "1m", "--", "sleep", "1000")
 	var grant string
 	eventually(t, "a holder", func() bool {
@@ -33,7 +35,7 @@ func TestClusterOverTLS(t *testing.T) {
 	eventually(t, "a cluster version that knows records", func() bool {
 		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.SupportedVersion))
 	})
-	run(t, exitMissing, []string{serverVariable + "=" + p.leader().addr}, "session", "end", "77")
+	run(t, exit.Missing, []string{remote.EnvServer + "=" + p.leader().addr}, "session", "end", "77")
 
 	next := tlstest.NewCA(t, "the next")
 	tlstest.Replace(t, root, append(append([]byte{}, ca.PEM()...), next.PEM()...))
@@ -70,10 +72,10 @@ func TestPeerTLSRefusals(t *testing.T) {
 		says  string
 		flags []string
 	}{
-		{exitUsage, "give all three, or none", append(all[:4:4], "--name", "a", "--peer-listen", "127.0.0.1:0")},
-		{exitUsage, "no port for members", all},
-		{exitUsage, "want peer-cert, peer-key and peer-ca", []string{"--name", "a", "--peer-listen", "0.0.0.0:0", "--peer-advertise", "a.example:7434"}},
-		{exitFailure, "subjectAltName = DNS:b", append(all[:6:6], "--name", "b", "--peer-listen", "127.0.0.1:0")},
+		{exit.Usage, "give all three, or none", append(all[:4:4], "--name", "a", "--peer-listen", "127.0.0.1:0")},
+		{exit.Usage, "no port for members", all},
+		{exit.Usage, "want peer-cert, peer-key and peer-ca", []string{"--name", "a", "--peer-listen", "0.0.0.0:0", "--peer-advertise", "a.example:7434"}},
+		{exit.Failure, "subjectAltName = DNS:b", append(all[:6:6], "--name", "b", "--peer-listen", "127.0.0.1:0")},
 	} {
 		run(t, c.code, nil, append([]string{"serve", "--data", dir + "/data", "--listen", "127.0.0.1:0"}, c.flags...)...).says(c.says)
 	}

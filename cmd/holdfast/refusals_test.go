@@ -17,6 +17,10 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 	"holdfast/internal/port"
 )
 
@@ -37,11 +41,11 @@ func twoHolders(t *testing.T, client *cluster.Client, gates ...holdfast.Gate) (z
 }
 
 // told is what each gate has told last, by its name.
-func told(t *testing.T, text string) map[string]refusalJSON {
+func told(t *testing.T, text string) map[string]render.RefusalJSON {
 	t.Helper()
-	all := map[string]refusalJSON{}
+	all := map[string]render.RefusalJSON{}
 	for line := range strings.Lines(text) {
-		var r refusalJSON
+		var r render.RefusalJSON
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
@@ -65,29 +69,29 @@ func TestRefusalsOfACluster(t *testing.T) {
 	fleet := newFleet(t, 3, "--log-level", "warn")
 	fleet.leader()
 	follower := fleet.followers()[0]
-	on := []string{serverVariable + "=" + follower.addr}
+	on := []string{remote.EnvServer + "=" + follower.addr}
 	watch := start(t, on, "lock", "watch", "invoices", "--after", "0")
 	following := start(t, on, "refusals", "--follow", "-o", "json")
 
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
 	proxy := startGateProxy(t, filepath.Join(shortDir(t), "marks"), api.URL, "--lock", "invoices", "--upstream-max-request", "1m", "--name", "shop", "--report-to", follower.addr)
-	remote, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: proxy.url, Lock: "invoices", Logger: quietly()})
+	gateClient, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: proxy.url, Lock: "invoices", Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	client := fleet.dial()
-	defer closeClient(client)
+	defer remote.Close(client)
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "ledger.db")+"?_pragma=journal_mode(WAL)")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	table, err := sqlgate.New(t.Context(), db, sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Name: "ledger", Reporter: client.Reporter(), Logger: quietly()})
+	table, err := sqlgate.New(t.Context(), db, sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Name: "ledger", Reporter: client.Reporter(), Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	zombie, now := twoHolders(t, client, remote, table)
+	zombie, now := twoHolders(t, client, gateClient, table)
 	for range 3 {
 		if status, kind := proxy.send(t, "POST", "/", zombie.String()); kind != "stale" {
 			t.Fatalf("the proxy answers a zombie with %d %q", status, kind)
@@ -100,7 +104,7 @@ func TestRefusalsOfACluster(t *testing.T) {
 	for _, n := range fleet.nodes {
 		var text string
 		eventually(t, "both gates in refusals", func() bool {
-			text = run(t, 0, []string{serverVariable + "=" + n.addr}, "refusals", "-o", "json").stdout.String()
+			text = run(t, 0, []string{remote.EnvServer + "=" + n.addr}, "refusals", "-o", "json").stdout.String()
 			return bothTold(t, text)
 		})
 		for gate, r := range told(t, text) {
@@ -143,8 +147,8 @@ func TestGateHTTPWithoutTheService(t *testing.T) {
 	proxy.signal(unix.SIGTERM)
 	proxy.expect(0)
 	bad := append([]string{"gate", "http", "--marks", "x", "--upstream", api.URL}, flags...)
-	run(t, exitUsage, nil, append(bad, "--report-to", "nowhere")...).says("--report-to", "port")
-	run(t, exitUsage, nil, append(bad, "--report-ca", "x")...).says("--report-to is missing")
-	run(t, exitUsage, nil, append(bad, "--report-to", "127.0.0.1:1", "--report-key", "x")...).says("go together")
-	run(t, exitUsage, nil, "refusals", "--limit", "0").says("1 to 1000")
+	run(t, exit.Usage, nil, append(bad, "--report-to", "nowhere")...).says("--report-to", "port")
+	run(t, exit.Usage, nil, append(bad, "--report-ca", "x")...).says("--report-to is missing")
+	run(t, exit.Usage, nil, append(bad, "--report-to", "127.0.0.1:1", "--report-key", "x")...).says("go together")
+	run(t, exit.Usage, nil, "refusals", "--limit", "0").says("1 to 1000")
 }

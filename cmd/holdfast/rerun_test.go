@@ -10,8 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/engine/cluster"
-	"holdfast/fence"
+	"holdfast/internal/cli/exit"
 )
 
 // C60: two hosts whose clocks differ start the same job each period: plain run
@@ -36,7 +35,7 @@ func TestCasebookC60_OncePerPeriod(t *testing.T) {
 					return start(t, s.on(), append(append([]string{"run", filepath.Base(log)}, flags...), "--", "sh", "-c", line, "x", log)...)
 				}
 				a, b := job(once, "--once-per", period.String()), job(plain)
-				if code := a.wait(); code == exitConflict {
+				if code := a.wait(); code == exit.Conflict {
 					a.says("is closed", "it opens in")
 				}
 				b.expect(0)
@@ -75,7 +74,7 @@ func TestCasebookC60_RetryFailed(t *testing.T) {
 	kill(second.cmd.Process.Pid, unix.SIGKILL)
 	third := run(t, 0, s.on(), job("true")...)
 	third.says("this is a rerun: grant "+h.Grant, "expired")
-	closed := run(t, exitConflict, s.on(), job("true")...)
+	closed := run(t, exit.Conflict, s.on(), job("true")...)
 	closed.says("c60", "is closed", "it opens in", "at ")
 	l, _ := s.lock(t, "c60")
 	if !l.Closed || l.ClosedCause != "once-per" || l.OpensInMS < 50*60*1000 || l.OpensInMS > 54*60*1000 {
@@ -95,32 +94,6 @@ func TestCasebookC60_WaitersAreToldAtOnce(t *testing.T) {
 	eventually(t, "the waiter", func() bool { l, _ := s.lock(t, "c60"); return l.Waiters == 1 })
 	create(t, end)
 	first.expect(0)
-	waiter.expect(exitConflict).says("is closed")
+	waiter.expect(exit.Conflict).says("is closed")
 	run(t, 4, s.on(), append(flags, "--conflict-exit-code", "4", "--", "true")...).says("is closed")
-}
-
-func TestEarlierRun(t *testing.T) {
-	t.Parallel()
-	granted := func(n uint64, at time.Duration) cluster.Event {
-		return cluster.Event{Kind: "granted", Grant: n, Token: fence.Token{Number: n}, Label: "job", Clock: at}
-	}
-	released := func(n uint64, at time.Duration, cause string) cluster.Event {
-		return cluster.Event{Kind: "released", Grant: n, Clock: at, Cause: cause}
-	}
-	for _, c := range []struct {
-		events []cluster.Event
-		want   string
-	}{
-		{nil, ""},
-		{[]cluster.Event{granted(9, time.Hour)}, ""},
-		{[]cluster.Event{granted(8, 0), released(8, 1, "released"), granted(9, time.Hour)}, ""}, // another period
-		{[]cluster.Event{granted(8, 30*time.Minute), released(8, 31*time.Minute, "released"), granted(9, time.Hour)}, `grant 8 ("job"), 30m0s ago`},
-		{[]cluster.Event{granted(8, 30*time.Minute), released(8, 31*time.Minute, "expired"), granted(9, time.Hour)}, "(expired)"},
-		{[]cluster.Event{granted(9, time.Hour), granted(10, time.Hour+1)}, ""},
-	} {
-		got := earlierRun(c.events, 9, time.Hour)
-		if (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
-			t.Errorf("%+v: got %q, want %q", c.events, got, c.want)
-		}
-	}
 }

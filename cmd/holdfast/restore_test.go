@@ -22,6 +22,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/memgate"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/backupcmd"
 )
 
 // serveOn starts a server on a data directory.
@@ -62,7 +63,7 @@ func take(t *testing.T, c *cluster.Client, lock string) *holdfast.Grant {
 }
 
 // begun decodes what restore and recover print.
-func begun(t *testing.T, p *program) (b begunJSON) {
+func begun(t *testing.T, p *program) (b backupcmd.RestoredJSON) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(p.stdout.String()), &b); err != nil {
 		t.Fatalf("%v: %s", err, p.stdout)
@@ -138,7 +139,7 @@ func (r *lostRun) last() fence.Token { return r.tokens[len(r.tokens)-1] }
 
 // restored restores the backup into a new directory, serves it, and returns
 // what was told, and its first token.
-func (r *lostRun) restored(t *testing.T, flags ...string) (begunJSON, fence.Token) {
+func (r *lostRun) restored(t *testing.T, flags ...string) (backupcmd.RestoredJSON, fence.Token) {
 	t.Helper()
 	args := append([]string{"restore", r.file, "--data", filepath.Join(t.TempDir(), "data"), "-o", "json"}, flags...)
 	b := begun(t, run(t, 0, nil, args...))

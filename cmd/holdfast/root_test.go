@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/supervise"
 )
 
-// cli runs a command line in this process; for those that end before anything
+// execute runs a command line in this process; for those that end before anything
 // is started.
-func cli(args ...string) (code int, stdout, stderr string) {
+func execute(args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
-	code = execute(args, &out, &errs)
+	code = cli.Execute(args, &out, &errs)
 	return code, out.String(), errs.String()
 }
 
@@ -52,9 +56,9 @@ func TestUsageErrors(t *testing.T) {
 		{"run a --limit 10001 -- true", "want a whole number from 1 to 10000"},
 		{"dev --log-level loud", "want one of: debug, info, warn, error"},
 	} {
-		code, stdout, stderr := cli(strings.Fields(c.args)...)
-		if code != exitUsage || !strings.Contains(stderr, c.want) || stdout != "" {
-			t.Errorf("holdfast %s: code %d, stdout %q, stderr %q; want code %d and %q", c.args, code, stdout, stderr, exitUsage, c.want)
+		code, stdout, stderr := execute(strings.Fields(c.args)...)
+		if code != exit.Usage || !strings.Contains(stderr, c.want) || stdout != "" {
+			t.Errorf("holdfast %s: code %d, stdout %q, stderr %q; want code %d and %q", c.args, code, stdout, stderr, exit.Usage, c.want)
 		}
 		if strings.Count(stderr, "\n") != 1 || !strings.HasPrefix(stderr, "holdfast: ") {
 			t.Errorf("holdfast %s: stderr %q, want one line that begins with the program's name", c.args, stderr)
@@ -64,16 +68,16 @@ func TestUsageErrors(t *testing.T) {
 
 func TestHiddenSubcommandsRefusePeople(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{guardCommand}, {guardCommand, "99999,3,4", "1s", "/bin/true", "true"}, {childCommand, "x", "1", "/bin/true", "true"}} {
-		if code, _, _ := cli(args...); code != exitUsage {
-			t.Errorf("%q: code %d, want %d", args, code, exitUsage)
+	for _, args := range [][]string{{supervise.GuardCommand}, {supervise.GuardCommand, "99999,3,4", "1s", "/bin/true", "true"}, {supervise.ChildCommand, "x", "1", "/bin/true", "true"}} {
+		if code, _, _ := execute(args...); code != exit.Usage {
+			t.Errorf("%q: code %d, want %d", args, code, exit.Usage)
 		}
 	}
 }
 
 func TestHelpHasTheExitCodes(t *testing.T) {
 	t.Parallel()
-	code, stdout, _ := cli("run", "--help")
+	code, stdout, _ := execute("run", "--help")
 	for _, want := range []string{"64", "69", "75", "79", "126", "127", "128+n", "--conflict-exit-code", "gate"} {
 		if code != 0 || !strings.Contains(stdout, want) {
 			t.Errorf("run --help does not speak of %s", want)
@@ -83,20 +87,13 @@ func TestHelpHasTheExitCodes(t *testing.T) {
 		t.Errorf("run --help says %q of --limit", stdout)
 	}
 	for sub, want := range map[string]string{"serve": "0        stopped as asked", "dev": "0        stopped as asked", "drill": "kill -9"} {
-		if _, stdout, _ := cli(sub, "--help"); !strings.Contains(stdout, want) || !strings.Contains(stdout, "64   ") || strings.Contains(stdout, "66   ") || strings.Contains(stdout, "69   ") != (sub == "drill") {
+		if _, stdout, _ := execute(sub, "--help"); !strings.Contains(stdout, want) || !strings.Contains(stdout, "64   ") || strings.Contains(stdout, "66   ") || strings.Contains(stdout, "69   ") != (sub == "drill") {
 			t.Errorf("%s --help has %q, want %q and only the exit codes that it has", sub, stdout, want)
 		}
 	}
 	for _, sub := range []string{"lock list", "lock get", "lock watch", "lock revoke", "session list", "session end"} {
-		if _, stdout, _ := cli(append(strings.Fields(sub), "--help")...); !strings.Contains(stdout, "66       no such lock or session") {
+		if _, stdout, _ := execute(append(strings.Fields(sub), "--help")...); !strings.Contains(stdout, "66       no such lock or session") {
 			t.Errorf("%s --help has no exit codes", sub)
 		}
-	}
-}
-
-func TestPrintableLines(t *testing.T) {
-	t.Parallel()
-	if got, want := printableLines("failed:\n\tno\tanswer\x1b[2J\n\t\tx"), "failed:\n  no\\u0009answer\\u001b[2J\n    x"; got != want {
-		t.Errorf("%q, want %q", got, want)
 	}
 }

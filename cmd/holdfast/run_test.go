@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 )
 
 // C57: each way to end has its own code.
@@ -31,12 +34,12 @@ func TestCasebookC57_ExitCodes(t *testing.T) {
 		end := filepath.Join(t.TempDir(), "end")
 		holder := start(t, s.on(), "run", "c57/busy", "--label", "first", "--", "bash", "-c", untilFile, "x", end)
 		h := s.holds(t, "c57/busy")
-		busy := run(t, exitConflict, s.on(), "run", "c57/busy", "--no-wait", "--", "touch", end)
+		busy := run(t, exit.Conflict, s.on(), "run", "c57/busy", "--no-wait", "--", "touch", end)
 		busy.says("c57/busy", `"first"`, "grant "+h.Grant)
-		run(t, exitConflict, s.on(), "run", "c57/busy", "--wait", "100ms", "--", "touch", end).
+		run(t, exit.Conflict, s.on(), "run", "c57/busy", "--wait", "100ms", "--", "touch", end).
 			says("not granted within 100ms", `"first"`, "grant "+h.Grant)
 		run(t, 3, s.on(), "run", "c57/busy", "--no-wait", "--conflict-exit-code", "3", "--", "touch", end)
-		run(t, exitConflict, s.on(), "run", "c57/busy", "--limit", "2", "--no-wait", "--", "touch", end)
+		run(t, exit.Conflict, s.on(), "run", "c57/busy", "--limit", "2", "--no-wait", "--", "touch", end)
 		if readFile(end) != "" || holder.ended() {
 			t.Error("a command ran without the lock")
 		}
@@ -48,26 +51,26 @@ func TestCasebookC57_ExitCodes(t *testing.T) {
 		p := start(t, s.on(), "run", "c57/lost", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000")
 		h := s.holds(t, "c57/lost")
 		run(t, 0, s.on(), "lock", "revoke", "c57/lost", "--token", h.Grant)
-		p.expect(exitLost).says("c57/lost", "revoked")
+		p.expect(exit.Lost).says("c57/lost", "revoked")
 	})
 	t.Run("missing", func(t *testing.T) {
 		t.Parallel()
-		run(t, exitMissing, s.on(), "lock", "get", "none").says("none")
-		run(t, exitMissing, s.on(), "lock", "revoke", "none", "--token", "1")
-		run(t, exitMissing, s.on(), "session", "end", "123")
+		run(t, exit.Missing, s.on(), "lock", "get", "none").says("none")
+		run(t, exit.Missing, s.on(), "lock", "revoke", "none", "--token", "1")
+		run(t, exit.Missing, s.on(), "session", "end", "123")
 	})
 }
 
 func TestCasebookC57_Unreachable(t *testing.T) {
 	t.Parallel()
-	nobody := []string{serverVariable + "=127.0.0.1:1"}
+	nobody := []string{remote.EnvServer + "=127.0.0.1:1"}
 	for _, args := range [][]string{
 		{"run", "a", "--wait", "300ms", "--", "true"}, {"run", "a", "--no-wait", "--", "true"},
 		{"lock", "get", "a"}, {"lock", "list"}, {"lock", "revoke", "a", "--token", "1"}, {"lock", "watch"},
 		{"session", "list"}, {"session", "end", "1"},
 	} {
 		p := start(t, nobody, args...)
-		t.Cleanup(func() { p.expect(exitUnreachable).says("127.0.0.1:1", "holdfast serve") })
+		t.Cleanup(func() { p.expect(exit.Unreachable).says("127.0.0.1:1", "holdfast serve") })
 	}
 }
 
@@ -81,33 +84,33 @@ func TestRunUsage(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"a", "true"}, exitUsage, "must stand after '--': holdfast run a -- true"},
-		{[]string{"a"}, exitUsage, "no command"},
-		{[]string{"a", "--"}, exitUsage, "no command"},
-		{[]string{"--", "true"}, exitUsage, "no lock name"},
-		{[]string{"a", "b", "--", "true"}, exitUsage, "2 arguments before '--'"},
-		{[]string{"", "--", "true"}, exitUsage, "empty"},
-		{[]string{long, "--", "true"}, exitUsage, "600 bytes"},
-		{[]string{"a\x1b[2J", "--", "true"}, exitUsage, "control character"},
-		{[]string{"a", "--wait", "1s", "--no-wait", "--", "true"}, exitUsage, "exclude each other"},
-		{[]string{"a", "--wait", "0", "--", "true"}, exitUsage, "at least 1ms"},
-		{[]string{"a", "--wait", "soon", "--", "true"}, exitUsage, "want a number with its unit"},
-		{[]string{"a", "--wait", "-1s", "--", "true"}, exitUsage, "at least 1ms"},
-		{[]string{"a", "--ttl", "10ms", "--", "true"}, exitUsage, "want 1s to 24h0m0s"},
-		{[]string{"a", "--ttl", "25h", "--", "true"}, exitUsage, "want 1s to 24h0m0s"},
-		{[]string{"a", "--ttl", "10s", "--grace", "6s", "--", "true"}, exitUsage, "grace ≤ TTL ÷ 2"},
-		{[]string{"a", "--grace", "20s", "--", "true"}, exitUsage, "grace ≤ TTL ÷ 2"},
-		{[]string{"a", "--limit", "0", "--", "true"}, exitUsage, "whole number from 1"},
-		{[]string{"a", "--shared", "--limit", "2", "--", "true"}, exitUsage, "exclude each other"},
-		{[]string{"a", "--retry-failed", "--", "true"}, exitUsage, "needs --once-per"},
-		{[]string{"a", "--conflict-exit-code", "256", "--", "true"}, exitUsage, "from 0 to 255"},
-		{[]string{"a", "--value", strings.Repeat("v", 4097), "--", "true"}, exitUsage, "at most 4096"},
-		{[]string{"a", "--label", strings.Repeat("l", 257), "--", "true"}, exitUsage, "at most 256"},
-		{[]string{"a", "--label", "x\ny", "--", "true"}, exitUsage, "control characters"},
-		{[]string{"a", "--frob", "--", "true"}, exitUsage, "unknown flag"},
-		{[]string{"a", "--server", "x", "--", "true"}, exitUsage, "want host:port"},
+		{[]string{"a", "true"}, exit.Usage, "must stand after '--': holdfast run a -- true"},
+		{[]string{"a"}, exit.Usage, "no command"},
+		{[]string{"a", "--"}, exit.Usage, "no command"},
+		{[]string{"--", "true"}, exit.Usage, "no lock name"},
+		{[]string{"a", "b", "--", "true"}, exit.Usage, "2 arguments before '--'"},
+		{[]string{"", "--", "true"}, exit.Usage, "empty"},
+		{[]string{long, "--", "true"}, exit.Usage, "600 bytes"},
+		{[]string{"a\x1b[2J", "--", "true"}, exit.Usage, "control character"},
+		{[]string{"a", "--wait", "1s", "--no-wait", "--", "true"}, exit.Usage, "exclude each other"},
+		{[]string{"a", "--wait", "0", "--", "true"}, exit.Usage, "at least 1ms"},
+		{[]string{"a", "--wait", "soon", "--", "true"}, exit.Usage, "want a number with its unit"},
+		{[]string{"a", "--wait", "-1s", "--", "true"}, exit.Usage, "at least 1ms"},
+		{[]string{"a", "--ttl", "10ms", "--", "true"}, exit.Usage, "want 1s to 24h0m0s"},
+		{[]string{"a", "--ttl", "25h", "--", "true"}, exit.Usage, "want 1s to 24h0m0s"},
+		{[]string{"a", "--ttl", "10s", "--grace", "6s", "--", "true"}, exit.Usage, "grace ≤ TTL ÷ 2"},
+		{[]string{"a", "--grace", "20s", "--", "true"}, exit.Usage, "grace ≤ TTL ÷ 2"},
+		{[]string{"a", "--limit", "0", "--", "true"}, exit.Usage, "whole number from 1"},
+		{[]string{"a", "--shared", "--limit", "2", "--", "true"}, exit.Usage, "exclude each other"},
+		{[]string{"a", "--retry-failed", "--", "true"}, exit.Usage, "needs --once-per"},
+		{[]string{"a", "--conflict-exit-code", "256", "--", "true"}, exit.Usage, "from 0 to 255"},
+		{[]string{"a", "--value", strings.Repeat("v", 4097), "--", "true"}, exit.Usage, "at most 4096"},
+		{[]string{"a", "--label", strings.Repeat("l", 257), "--", "true"}, exit.Usage, "at most 256"},
+		{[]string{"a", "--label", "x\ny", "--", "true"}, exit.Usage, "control characters"},
+		{[]string{"a", "--frob", "--", "true"}, exit.Usage, "unknown flag"},
+		{[]string{"a", "--server", "x", "--", "true"}, exit.Usage, "want host:port"},
 	} {
-		code, stdout, stderr := cli(append([]string{"run"}, c.args...)...)
+		code, stdout, stderr := execute(append([]string{"run"}, c.args...)...)
 		if code != c.code || !strings.Contains(stderr, c.want) || stdout != "" {
 			t.Errorf("run %.80q: code %d, stderr %q; want code %d and %q", c.args, code, stderr, c.code, c.want)
 		}
@@ -125,24 +128,24 @@ func TestRunChecksTheCommandFirst(t *testing.T) {
 		return path
 	}
 	t.Setenv("PATH", dir+":/usr/bin:/bin")
-	t.Setenv(serverVariable, "127.0.0.1:1")
+	t.Setenv(remote.EnvServer, "127.0.0.1:1")
 	write("plain", "#!/bin/sh\n", 0o600)
 	for _, c := range []struct {
 		command string
 		code    int
 		want    string
 	}{
-		{"no-such-command", exitNotFound, `"no-such-command" not found`},
-		{"", exitNotFound, "name is empty"},
-		{dir + "/none", exitNotFound, "not found"},
-		{"/etc/passwd/x", exitNotFound, "not found"},
-		{"plain", exitNotExec, "no execute permission"},
-		{dir, exitNotExec, "is a directory"},
-		{write("empty", "", 0o700), exitNotExec, "is empty"},
-		{write("interpreter", "#!/no/such/interpreter\n", 0o700), exitNotFound, `interpreter "/no/such/interpreter"`},
-		{write("bare", "#!\n", 0o700), exitNotExec, "names no interpreter"},
+		{"no-such-command", exit.NotFound, `"no-such-command" not found`},
+		{"", exit.NotFound, "name is empty"},
+		{dir + "/none", exit.NotFound, "not found"},
+		{"/etc/passwd/x", exit.NotFound, "not found"},
+		{"plain", exit.NotExecutable, "no execute permission"},
+		{dir, exit.NotExecutable, "is a directory"},
+		{write("empty", "", 0o700), exit.NotExecutable, "is empty"},
+		{write("interpreter", "#!/no/such/interpreter\n", 0o700), exit.NotFound, `interpreter "/no/such/interpreter"`},
+		{write("bare", "#!\n", 0o700), exit.NotExecutable, "names no interpreter"},
 	} {
-		code, _, stderr := cli("run", "a", "--", c.command)
+		code, _, stderr := execute("run", "a", "--", c.command)
 		if code != c.code || !strings.Contains(stderr, c.want) || !strings.Contains(stderr, "nothing was acquired") && c.command != "" {
 			t.Errorf("%q: code %d, stderr %q; want %d and %q", c.command, code, stderr, c.code, c.want)
 		}
@@ -191,7 +194,7 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	t.Cleanup(func() { kill(left, unix.SIGKILL) })
 	h := s.holds(t, "c55")
 	run(t, 0, s.on(), "session", "end", h.Session)
-	p.expect(exitLost).says("c55", "session", fmt.Sprintf("%d (sleep 1055)", left))
+	p.expect(exit.Lost).says("c55", "session", fmt.Sprintf("%d (sleep 1055)", left))
 	ended := time.Now()
 	if alive(shell) || alive(worker) {
 		t.Error("processes of the group are alive after the wrapper ended")
@@ -224,19 +227,19 @@ func TestCasebookC56_EndsBeforeTheNextBegins(t *testing.T) {
 			term, last, second := filepath.Join(dir, "term"), filepath.Join(dir, "last"), filepath.Join(dir, "second")
 			line := newCable(t, s.addr)
 			name := "c56/" + strings.ReplaceAll(c.name, " ", "-")
-			exit := ""
+			onTerm := ""
 			if c.ends {
-				exit = "; exit 0"
+				onTerm = "; exit 0"
 			}
 			first := start(t, line.on(), "run", name, "--ttl", c.ttl.String(), "--grace", c.grace.String(), "--",
-				"bash", "-c", `trap 'date +%s%N >"$1"`+exit+`' TERM; while :; do date +%s%N >"$2.new" && mv "$2.new" "$2"; read -t 0.01 _ <>/dev/null || :; done`, "x", term, last)
+				"bash", "-c", `trap 'date +%s%N >"$1"`+onTerm+`' TERM; while :; do date +%s%N >"$2.new" && mv "$2.new" "$2"; read -t 0.01 _ <>/dev/null || :; done`, "x", term, last)
 			s.holds(t, name)
 			eventually(t, "the first command", func() bool { return readFile(last) != "" })
 			next := start(t, s.on(), "run", name, "--ttl", "15s", "--", "sh", "-c", `date +%s%N >"$1"`, "x", second)
 			eventually(t, "the second in the queue", func() bool { l, _ := s.lock(t, name); return l.Waiters == 1 })
 			cut := time.Now()
 			line.cut()
-			first.expect(exitLost).says(name)
+			first.expect(exit.Lost).says(name)
 			next.expect(0)
 			// What was renewed last before the cut is not known to the test,
 			// only that it was at most one keepalive before.
@@ -349,7 +352,7 @@ func TestCasebookC80_EqualLabelsDoNotShare(t *testing.T) {
 	if len(l.Holders) != 1 || l.Holders[0].Grant != h.Grant || l.Queue[0].Label != "same" || l.Queue[0].Session == h.Session {
 		t.Errorf("got %+v, want one holder, and the second waiting in a session of its own", l)
 	}
-	run(t, exitConflict, s.on(), "run", "c80", "--label", "same", "--no-wait", "--", "true").says(`"same"`)
+	run(t, exit.Conflict, s.on(), "run", "c80", "--label", "same", "--no-wait", "--", "true").says(`"same"`)
 	create(t, end)
 	first.expect(0)
 	second.expect(0)
@@ -384,7 +387,7 @@ func TestCasebookC34_MaximumHold(t *testing.T) {
 		l, ok := s.lock(t, "c34")
 		return ok && len(l.Holders) == 1 && l.Holders[0].HeldMS > h.HeldMS
 	})
-	p.expect(exitLost).says("c34", "maximum hold")
+	p.expect(exit.Lost).says("c34", "maximum hold")
 	if _, ok := s.lock(t, "c34"); ok {
 		t.Error("the lock is not free")
 	}
@@ -414,7 +417,7 @@ func TestRunOptionsReachTheService(t *testing.T) {
 	if l.Limit != 2 || l.Holders[0].Slot == l.Holders[1].Slot {
 		t.Errorf("got %+v, want two slots", l)
 	}
-	run(t, exitConflict, s.on(), "run", "opt/permits", "--limit", "2", "--no-wait", "--", "true")
+	run(t, exit.Conflict, s.on(), "run", "opt/permits", "--limit", "2", "--no-wait", "--", "true")
 	create(t, end)
 	for _, p := range readers {
 		p.expect(0)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"holdfast/fence/sequencer"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/tokencmd"
 )
 
 // signingKey makes a key with the command that the manual names.
@@ -54,9 +56,9 @@ func TestSequencer(t *testing.T) {
 			t.Errorf("for %q: %v, %v; want %s", audience, got, err, h.Token)
 		}
 	}
-	check := func(code int, text string) checkedJSON {
+	check := func(code int, text string) tokencmd.CheckedJSON {
 		t.Helper()
-		var out checkedJSON
+		var out tokencmd.CheckedJSON
 		if err := json.Unmarshal([]byte(run(t, code, s.on(), "token", "check", text, "-o", "json").stdout.String()), &out); err != nil {
 			t.Fatal(err)
 		}
@@ -68,21 +70,21 @@ func TestSequencer(t *testing.T) {
 	if text := run(t, 0, s.on(), "token", "check", h.Token).stdout.String(); !strings.Contains(text, "current: lock invoices is held by") {
 		t.Errorf("printed %q", text)
 	}
-	check(exitForeign, lines[0][:len(lines[0])-9])
-	run(t, exitForeign, s.on(), "token", "check", "99"+h.Token).says("never minted")
-	run(t, exitUsage, s.on(), "token", "check", "33").says("token")
-	run(t, exitUsage, s.on(), "sequencer", "invoices", "--token", h.Token).says("HOLDFAST_SESSION", "--share-session")
-	run(t, exitUsage, append(s.on(), proof), "sequencer", "orders", "--token", h.Token).says(`of lock "invoices"`)
-	run(t, exitUsage, append(s.on(), "HOLDFAST_SESSION=1.2"), "sequencer", "invoices", "--token", h.Token).says("ID.SECRET")
+	check(exit.TokenForeign, lines[0][:len(lines[0])-9])
+	run(t, exit.TokenForeign, s.on(), "token", "check", "99"+h.Token).says("never minted")
+	run(t, exit.Usage, s.on(), "token", "check", "33").says("token")
+	run(t, exit.Usage, s.on(), "sequencer", "invoices", "--token", h.Token).says("HOLDFAST_SESSION", "--share-session")
+	run(t, exit.Usage, append(s.on(), proof), "sequencer", "orders", "--token", h.Token).says(`of lock "invoices"`)
+	run(t, exit.Usage, append(s.on(), "HOLDFAST_SESSION=1.2"), "sequencer", "invoices", "--token", h.Token).says("ID.SECRET")
 
 	if err := os.WriteFile(end, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p.expect(0)
-	run(t, exitEnded, s.on(), "token", "check", lines[0]).says("not current")
+	run(t, exit.TokenEnded, s.on(), "token", "check", lines[0]).says("not current")
 
-	run(t, exitEnded, append(s.on(), proof), "sequencer", "invoices", "--token", h.Token)
-	run(t, exitEnded, append(s.on(), proof), "sequencer", "invoices", "--token", h.TokenNumber)
+	run(t, exit.TokenEnded, append(s.on(), proof), "sequencer", "invoices", "--token", h.Token)
+	run(t, exit.TokenEnded, append(s.on(), proof), "sequencer", "invoices", "--token", h.TokenNumber)
 }
 
 // A primary's command has its token signed in the same way.

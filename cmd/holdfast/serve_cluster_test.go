@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/internal/cli/exit"
 	"holdfast/internal/port"
 )
 
@@ -29,13 +30,13 @@ func TestServeClusterRefusals(t *testing.T) {
 		{[]string{"want host:port"}, []string{"--peer-listen", "nowhere"}},
 		{[]string{"want 1–64"}, []string{"--name", "A"}},
 	} {
-		p := run(t, exitUsage, nil, append([]string{"serve", "--data", filepath.Join(dir, "data")}, c.args...)...)
+		p := run(t, exit.Usage, nil, append([]string{"serve", "--data", filepath.Join(dir, "data")}, c.args...)...)
 		p.says(c.says...)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
 		t.Error("a refused start made the directory")
 	}
-	run(t, exitUsage, []string{"HOLDFAST_INITIAL_CLUSTER=a"}, "serve", "--data", dir).says("HOLDFAST_INITIAL_CLUSTER", "name=host:port")
+	run(t, exit.Usage, []string{"HOLDFAST_INITIAL_CLUSTER=a"}, "serve", "--data", dir).says("HOLDFAST_INITIAL_CLUSTER", "name=host:port")
 }
 
 // A node that waits for the others tells who asks it for locks whom it waits
@@ -46,7 +47,7 @@ func TestServeStopsWhileFounding(t *testing.T) {
 	p := start(t, nil, "serve", "--data", filepath.Join(t.TempDir(), "data"), "--listen", clients, "--name", "a",
 		"--initial-cluster", "a="+addr+",b="+port.For(t)+",c="+port.For(t))
 	eventually(t, "it says whom it waits for", func() bool { return len(p.stderr.String()) > 0 })
-	run(t, exitUnreachable, nil, "lock", "list", "--server", clients).says("not founded yet: b does not answer")
+	run(t, exit.Unreachable, nil, "lock", "list", "--server", clients).says("not founded yet: b does not answer")
 	p.signal(unix.SIGTERM)
 	p.expect(0).says("not founded yet")
 }
@@ -60,5 +61,5 @@ func TestServeWithoutItsData(t *testing.T) {
 	if err := os.RemoveAll(lost.args[4]); err != nil {
 		t.Fatal(err)
 	}
-	run(t, exitLasting, nil, lost.args...).says("holdfast cluster remove n3", "holdfast cluster add", "--join")
+	run(t, exit.Permanent, nil, lost.args...).says("holdfast cluster remove n3", "holdfast cluster add", "--join")
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/daemon"
 )
 
 // manager listens as a service manager does.
@@ -97,8 +99,8 @@ func TestNotesOfAHungLoop(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "40000")
 	t.Setenv("WATCHDOG_PID", "")
 	var beat atomic.Uint64
-	n := openNotes(slog.New(slog.DiscardHandler))
-	n.ready("a:1", beat.Load)
+	n := daemon.NewNotifier(slog.New(slog.DiscardHandler))
+	n.Ready("a:1", beat.Load)
 	if got := hears(t, l, patience); got != "READY=1\nSTATUS=serving on a:1" {
 		t.Errorf("it says %q", got)
 	}
@@ -112,14 +114,14 @@ func TestNotesOfAHungLoop(t *testing.T) {
 	if got := hears(t, l, 200*time.Millisecond); got != "" {
 		t.Errorf("it says %q again for one turn", got)
 	}
-	n.close()
+	n.Close()
 	// A number that is none.
 	var log bytes.Buffer
 	t.Setenv("WATCHDOG_USEC", "soon")
-	n = openNotes(slog.New(slog.NewTextHandler(&log, nil)))
-	n.ready("a:1", beat.Load)
-	n.stopping()
-	n.close()
+	n = daemon.NewNotifier(slog.New(slog.NewTextHandler(&log, nil)))
+	n.Ready("a:1", beat.Load)
+	n.Stopping()
+	n.Close()
 	if !strings.Contains(log.String(), "WATCHDOG_USEC") {
 		t.Errorf("log %q", &log)
 	}

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/port"
 )
 
@@ -26,7 +26,7 @@ func TestServeStopsCleanlyAndKeeps(t *testing.T) {
 		if !strings.HasPrefix(s.stderr.String(), "{") {
 			t.Errorf("the log is %q, want JSON", s.stderr)
 		}
-		s.says(`"msg":"stopping","reason":"`+signalName(sig)+`"`, `"msg":"stopped"`)
+		s.says(`"msg":"stopping","reason":"`+output.SignalName(sig)+`"`, `"msg":"stopped"`)
 		s = startService(t, "serve", "--data", data, "--listen", s.addr, "--log-format", "json")
 		if after, ok := s.lock(t, "kept"); !ok || !after.Closed || after.CreateRevision != before.CreateRevision {
 			t.Errorf("after a clean stop the lock is %+v, was %+v", after, before)
@@ -44,8 +44,8 @@ func TestServeStopsWithWaiters(t *testing.T) {
 	eventually(t, "the waiter", func() bool { l, _ := s.lock(t, "w"); return l.Waiters == 1 })
 	s.signal(unix.SIGTERM)
 	s.expect(0)
-	holder.expect(exitLost)
-	waiter.expect(exitUnreachable)
+	holder.expect(exit.Lost)
+	waiter.expect(exit.Unreachable)
 }
 
 func TestServeSettings(t *testing.T) {
@@ -68,7 +68,7 @@ func TestServeSettings(t *testing.T) {
 	}
 	first := start(t, s.on(), "run", "a", "--", "sleep", "1000")
 	s.holds(t, "a")
-	run(t, exitConflict, s.on(), "run", "b", "--no-wait", "--", "true")
+	run(t, exit.Conflict, s.on(), "run", "b", "--no-wait", "--", "true")
 	first.signal(unix.SIGTERM)
 	first.expect(143)
 	run(t, 0, s.on(), "run", "b", "--no-wait", "--", "true")
@@ -81,12 +81,12 @@ func TestServeRefusals(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	create(t, file)
-	run(t, exitUsage, nil, "serve", "--data", file).says("is not a directory")
-	run(t, exitFailure, nil, "serve", "--data", filepath.Join(dir, "a"), "--listen", s.addr).says("cannot listen on " + s.addr)
-	run(t, exitUsage, []string{"HOLDFAST_LISTEN=nowhere"}, "serve", "--data", dir).says("HOLDFAST_LISTEN", "want host:port")
+	run(t, exit.Usage, nil, "serve", "--data", file).says("is not a directory")
+	run(t, exit.Failure, nil, "serve", "--data", filepath.Join(dir, "a"), "--listen", s.addr).says("cannot listen on " + s.addr)
+	run(t, exit.Usage, []string{"HOLDFAST_LISTEN=nowhere"}, "serve", "--data", dir).says("HOLDFAST_LISTEN", "want host:port")
 	data := filepath.Join(dir, "data")
 	startService(t, "serve", "--data", data, "--listen", "127.0.0.1:0")
-	p := run(t, exitFailure, nil, "serve", "--data", data, "--listen", "127.0.0.1:0")
+	p := run(t, exit.Failure, nil, "serve", "--data", data, "--listen", "127.0.0.1:0")
 	if !strings.Contains(p.stderr.String(), data) || strings.Contains(p.stderr.String(), "goroutine ") {
 		t.Errorf("a second server on one directory: %q; want a refusal that names it", p.stderr)
 	}
@@ -102,11 +102,11 @@ func TestServeFailsForGood(t *testing.T) {
 		t.Fatal(err)
 	}
 	create(t, filepath.Join(foreign, "letters"))
-	run(t, exitLasting, nil, "serve", "--data", foreign, "--listen", "127.0.0.1:0").says("choose an empty or a new directory")
+	run(t, exit.Permanent, nil, "serve", "--data", foreign, "--listen", "127.0.0.1:0").says("choose an empty or a new directory")
 
 	serve := []string{"serve", "--data", damaged, "--listen", port.For(t)}
 	s := startService(t, serve...)
-	run(t, exitFailure, nil, serve...).says("in use")
+	run(t, exit.Failure, nil, serve...).says("in use")
 	s.signal(unix.SIGTERM)
 	s.expect(0)
 	logs, err := filepath.Glob(filepath.Join(damaged, "group-*", "*", "*.wal"))
@@ -116,28 +116,7 @@ func TestServeFailsForGood(t *testing.T) {
 	if err := os.Truncate(logs[0], 100); err != nil {
 		t.Fatal(err)
 	}
-	run(t, exitLasting, nil, serve...).says("is damaged")
-}
-
-// A misspelt setting is named; what run gives to its command, and what the
-// other commands read, is none.
-func TestServeNamesVariablesThatAreNoSettings(t *testing.T) {
-	t.Parallel()
-	var log bytes.Buffer
-	env := []string{
-		"HOLDFAST_LISTN=x", "HOLDFAST_PORT=tcp://10.0.0.1:7433", "HOLDFAST_LISTEN=127.0.0.1:1", "HOLDFAST_CONFIG=", "PATH=/bin",
-		serverVariable + "=a:1", engineVariable + "=etcd://a", "HOLDFAST_LOCK=a", "HOLDFAST_TOKEN=b", "HOLDFAST_TOKEN_NUMBER=1",
-	}
-	logger := slog.New(slog.NewTextHandler(&log, nil))
-	warnOfStrangers(logger, serveCmd().Flags(), env)
-	text := log.String()
-	if !strings.Contains(text, `ignored="HOLDFAST_LISTN HOLDFAST_PORT"`) || !strings.Contains(text, "HOLDFAST_LISTEN HOLDFAST_LOG_FORMAT") || !strings.Contains(text, "level=WARN") {
-		t.Errorf("log %q", text)
-	}
-	log.Reset()
-	if warnOfStrangers(logger, serveCmd().Flags(), env[2:]); log.Len() > 0 {
-		t.Errorf("log %q for settings only", &log)
-	}
+	run(t, exit.Permanent, nil, serve...).says("is damaged")
 }
 
 func TestServeLogsUnknownVariables(t *testing.T) {

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 // A service is a real server process.
@@ -63,30 +65,30 @@ func dev(t *testing.T, flags ...string) *service {
 }
 
 // on is a command line's environment that names the service.
-func (s *service) on() []string { return []string{serverVariable + "=" + s.addr} }
+func (s *service) on() []string { return []string{remote.EnvServer + "=" + s.addr} }
 
 // lock shows a lock in the form of lock get -o json, without a process for
 // each look; ok is false if there is none.
-func (s *service) lock(t *testing.T, name string) (l lockJSON, ok bool) {
+func (s *service) lock(t *testing.T, name string) (l render.LockJSON, ok bool) {
 	t.Helper()
 	client, err := s.client()
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := client.Get(t.Context(), name, cluster.GetOptions{})
-	if isNotFound(err) {
+	if remote.IsNotFound(err) {
 		return l, false
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return toLockJSON(got, s.addr), true
+	return render.ToLockJSON(got, s.addr), true
 }
 
 // holds waits until the lock is held, and returns its holder.
-func (s *service) holds(t *testing.T, name string) holderJSON {
+func (s *service) holds(t *testing.T, name string) render.HolderJSON {
 	t.Helper()
-	var h holderJSON
+	var h render.HolderJSON
 	eventually(t, "a holder of "+name, func() bool {
 		l, ok := s.lock(t, name)
 		if !ok || len(l.Holders) == 0 {
@@ -176,7 +178,7 @@ func (c *cable) cut() {
 	}
 }
 
-func (c *cable) on() []string { return []string{serverVariable + "=" + c.addr} }
+func (c *cable) on() []string { return []string{remote.EnvServer + "=" + c.addr} }
 
 // create makes an empty file that a command waits for.
 func create(t *testing.T, path string) {

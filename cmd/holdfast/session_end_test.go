@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/exit"
 )
 
 func TestSessionEnd(t *testing.T) {
@@ -14,6 +16,6 @@ func TestSessionEnd(t *testing.T) {
 		t.Errorf("printed %q", out)
 	}
 	s.free(t, "e")
-	p.expect(exitLost).says("session has ended")
-	run(t, exitMissing, s.on(), "session", "end", h.Session).says("no session " + h.Session)
+	p.expect(exit.Lost).says("session has ended")
+	run(t, exit.Missing, s.on(), "session", "end", h.Session).says("no session " + h.Session)
 }

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 func TestSessionList(t *testing.T) {
@@ -15,16 +18,16 @@ func TestSessionList(t *testing.T) {
 	h := s.holds(t, "l")
 	waiter := start(t, s.on(), "run", "l", "--label", "waiter", "--", "true")
 	eventually(t, "the waiter", func() bool { l, _ := s.lock(t, "l"); return l.Waiters == 1 })
-	found := map[string]sessionJSON{}
+	found := map[string]render.SessionJSON{}
 	for _, line := range strings.Split(strings.TrimSpace(run(t, 0, s.on(), "session", "list", "-o", "json").stdout.String()), "\n") {
-		var one sessionJSON
+		var one render.SessionJSON
 		if err := json.Unmarshal([]byte(line), &one); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
 		found[one.Label] = one
 	}
 	a, b := found["holder"], found["waiter"]
-	if a.ID != h.Session || a.Host != hostName() || a.TTLMS != 7000 || a.TTLLeftMS > 7000 || !a.Attached || strings.Join(a.Holds, " ") != "l" || len(a.WaitsFor) != 0 {
+	if a.ID != h.Session || a.Host != remote.HostName() || a.TTLMS != 7000 || a.TTLLeftMS > 7000 || !a.Attached || strings.Join(a.Holds, " ") != "l" || len(a.WaitsFor) != 0 {
 		t.Errorf("holder's session: %+v", a)
 	}
 	if strings.Join(b.WaitsFor, " ") != "l" || len(b.Holds) != 0 {

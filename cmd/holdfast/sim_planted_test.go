@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli/exit"
 )
 
 // A failure is shrunk, and the command that is printed replays it: the same
@@ -13,7 +15,7 @@ import (
 func TestPlantedFailureIsShrunkAndReplayed(t *testing.T) {
 	t.Parallel()
 	code, first, stderr := runSim(t, "--seeds", "30", "--plant", "B3-memory-kept")
-	if code != exitFailure || !strings.Contains(stderr, "a property was violated") {
+	if code != exit.Failure || !strings.Contains(stderr, "a property was violated") {
 		t.Fatalf("code %d, stdout %q, stderr %q", code, first, stderr)
 	}
 	shrunk := regexp.MustCompile(`shrunk from \d+ lines of transcript to \d+ in \d+ worlds`).FindString(first)
@@ -24,7 +26,7 @@ func TestPlantedFailureIsShrunkAndReplayed(t *testing.T) {
 	}
 	line, _, _ := strings.Cut(after, "\n")
 	code, second, _ := runSim(t, strings.Fields(line)...)
-	if code != exitFailure || !strings.Contains(second, violation) {
+	if code != exit.Failure || !strings.Contains(second, violation) {
 		t.Errorf("%s: code %d, want %q in %s", line, code, violation, second)
 	}
 	// Without the bug nothing is violated.

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/simcmd"
 	"holdfast/sim"
 )
 
@@ -46,16 +48,6 @@ func TestSimOneSeed(t *testing.T) {
 	}
 	if _, third, _ := runSim(t, "--seed", "3", "--transcript", "-", "--until", "2s"); !strings.Contains(third, " until 2s\n") || !strings.Contains(third, "starts at") || third == first {
 		t.Errorf("until 2s, to standard output: %q", third)
-	}
-}
-
-// What the flags say of a world is what it is made of.
-func TestSimSmallerWorld(t *testing.T) {
-	t.Parallel()
-	o := simFlags{without: []sim.Fault{sim.Crash, sim.Drop}, clients: 3, locks: 1, servers: 1, faulty: time.Second, skip: sim.Ordinals{2}, until: time.Minute}
-	s := o.setup(1)
-	if s.Rates[sim.Crash] != 0 || s.Rates[sim.Drop] != 0 || s.Clients != 3 || s.Locks != 1 || s.Servers != 1 || s.Faulty != time.Second || !s.Skip.Has(2) || s.Until != time.Minute {
-		t.Errorf("%+v", s)
 	}
 }
 
@@ -98,7 +90,7 @@ func childrenOf(pid int) (pids []int) {
 		text, _ := os.ReadFile(f)
 		for field := range strings.FieldsSeq(string(text)) {
 			line, _ := os.ReadFile("/proc/" + field + "/cmdline")
-			if n, err := strconv.Atoi(field); err == nil && bytes.Contains(line, []byte(simCommand)) {
+			if n, err := strconv.Atoi(field); err == nil && bytes.Contains(line, []byte(simcmd.WorkerCommand)) {
 				pids = append(pids, n)
 			}
 		}
@@ -161,57 +153,8 @@ func TestSimProcessThatDies(t *testing.T) {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	<-p.done
 	stdout := p.stdout.String()
-	if code := p.cmd.ProcessState.ExitCode(); code != exitFailure || !strings.Contains(stdout, "killed") || !strings.Contains(stdout, "holdfast sim --seed ") {
+	if code := p.cmd.ProcessState.ExitCode(); code != exit.Failure || !strings.Contains(stdout, "killed") || !strings.Contains(stdout, "holdfast sim --seed ") {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, p.stderr)
-	}
-}
-
-// What is printed of a failure: the seed, the transcript and the commands.
-func TestSimFailure(t *testing.T) {
-	t.Parallel()
-	s := sim.Draw(9)
-	shrunk := s
-	shrunk.Clients, shrunk.Until = 50, 3*time.Second
-	violation := []sim.Violation{{Property: sim.LostUpdate, At: time.Second, Why: "because"}}
-	var long strings.Builder
-	for i := range 1000 {
-		fmt.Fprintf(&long, "line %d\n", i)
-	}
-	var out bytes.Buffer
-	simOutcome{seed: 9, report: simReport{
-		Result: sim.Result{Setup: s, Violations: violation, Lines: 5000},
-		Shrunk: &simShrunk{Result: sim.Result{Setup: shrunk, Violations: violation, Lines: 1000}, Transcript: long.String(), Tried: 7},
-	}}.print(&out, simOrder{Setup: s})
-	for _, want := range []string{
-		"FAILED: seed 9: ", "at 1s: " + string(sim.LostUpdate) + ": because", "from 5000 lines of transcript to 1000 in 7 worlds",
-		"| line 0\n", "| line 999\n", "… 700 lines", "NOT THE SAME", "  holdfast sim --seed 9 --clients 50 --until 3s\n", "  holdfast sim --seed 9\n",
-	} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("it lacks %q:\n%s", want, out.String())
-		}
-	}
-}
-
-// A run of many worlds that never met a situation is not counted.
-func TestSimUnmetSituations(t *testing.T) {
-	t.Parallel()
-	var out bytes.Buffer
-	r := simRun{out: &out}
-	r.tally.Worlds, r.tally.Met = simSituationsFrom, map[sim.Situation]int{}
-	for _, s := range sim.Situations()[1:] {
-		r.tally.Met[s] = 1
-	}
-	if err := r.unmet(); exitCode(err) != exitUnmet || !strings.Contains(out.String(), string(sim.Situations()[0])) {
-		t.Errorf("%v, code %d, %q", err, exitCode(err), out.String())
-	}
-	r.tally.Worlds--
-	if err := r.unmet(); err != nil {
-		t.Errorf("of a small run: %v", err)
-	}
-	r.tally.Met[sim.Situations()[0]] = 1
-	r.tally.Worlds = 1 << 20
-	if err := r.unmet(); err != nil {
-		t.Errorf("all were met: %v", err)
 	}
 }
 
@@ -234,15 +177,15 @@ func TestSimUsage(t *testing.T) {
 		"--seed 1 --transcript /x/y": "no such file",
 		"world":                      "want no arguments",
 	} {
-		code, stdout, stderr := cli(append([]string{"sim"}, strings.Fields(args)...)...)
-		if code != exitUsage || !strings.Contains(stderr, want) || stdout != "" {
+		code, stdout, stderr := execute(append([]string{"sim"}, strings.Fields(args)...)...)
+		if code != exit.Usage || !strings.Contains(stderr, want) || stdout != "" {
 			t.Errorf("sim %s: code %d, stdout %q, stderr %q; want %q", args, code, stdout, stderr, want)
 		}
 	}
-	if code, _, _ := cli(simCommand, strconv.Itoa(os.Getppid())); code != exitUsage {
-		t.Errorf("%s: code %d, want %d", simCommand, code, exitUsage)
+	if code, _, _ := execute(simcmd.WorkerCommand, strconv.Itoa(os.Getppid())); code != exit.Usage {
+		t.Errorf("%s: code %d, want %d", simcmd.WorkerCommand, code, exit.Usage)
 	}
-	_, help, _ := cli("sim", "--help")
+	_, help, _ := execute("sim", "--help")
 	if !regexp.MustCompile(`(?m)^  80 .*\n`).MatchString(help) || strings.Contains(help, "66   ") {
 		t.Errorf("the help has other exit codes: %s", help)
 	}

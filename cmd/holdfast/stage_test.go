@@ -6,6 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/internal/cli"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/stagecmd"
 )
 
 // TestHiddenCommands: what the program starts of itself refuses what it would
@@ -17,26 +21,26 @@ func TestHiddenCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, args := range map[string][]string{
-		"description":    {workerCommand, "surprise"},
-		"name":           {workerCommand, "{}"},
-		"exactly: SPEC":  {workerCommand},
-		"exactly: DIR":   {sweeperCommand},
-		"unknown flag":   {workerCommand, "--surprise"},
-		"shorthand flag": {sweeperCommand, "-x"},
+		"description":    {stagecmd.WorkerCommand, "surprise"},
+		"name":           {stagecmd.WorkerCommand, "{}"},
+		"exactly: SPEC":  {stagecmd.WorkerCommand},
+		"exactly: DIR":   {stagecmd.SweeperCommand},
+		"unknown flag":   {stagecmd.WorkerCommand, "--surprise"},
+		"shorthand flag": {stagecmd.SweeperCommand, "-x"},
 	} {
-		run(t, exitUsage, nil, args...).says(want)
+		run(t, exit.Usage, nil, args...).says(want)
 	}
 	for _, dir := range []string{mine, "/", ".", ""} {
-		run(t, exitFailure, nil, sweeperCommand, dir).says("will not be removed")
+		run(t, exit.Failure, nil, stagecmd.SweeperCommand, dir).says("will not be removed")
 	}
 	if _, err := os.Stat(mine); err != nil {
 		t.Error(err)
 	}
 	var out, errs bytes.Buffer
-	if code := execute([]string{"--help"}, &out, &errs); code != exitOK {
+	if code := cli.Execute([]string{"--help"}, &out, &errs); code != exit.OK {
 		t.Errorf("help: exit %d", code)
 	}
-	if strings.Contains(out.String(), workerCommand) || strings.Contains(out.String(), sweeperCommand) {
+	if strings.Contains(out.String(), stagecmd.WorkerCommand) || strings.Contains(out.String(), stagecmd.SweeperCommand) {
 		t.Errorf("the help shows what is started by the program alone:\n%s", out.String())
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -85,7 +87,7 @@ func TestTLSCommands(t *testing.T) {
 		}
 	}
 	run(t, 0, s.on(srv), "lock", "revoke", "invoices", "--token", grant, "--now")
-	worker.expect(exitLost)
+	worker.expect(exit.Lost)
 
 	ca := []string{"--ca", s.path("ca.pem")}
 	for _, c := range []struct {
@@ -95,15 +97,15 @@ func TestTLSCommands(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{"a plain client", srv.on(), nil, exitUnreachable, "the server speaks TLS"},
-		{"a plain server", plain.on(), ca, exitUnreachable, "the server does not speak TLS"},
-		{"no certificate", srv.on(), ca, exitUnreachable, "give one with its key (--cert FILE --key FILE"},
-		{"another CA", srv.on(), []string{"--ca", s.path("otherca.pem")}, exitUnreachable, "give the right one (--ca FILE"},
-		{"a certificate of another CA", srv.on(), append(ca[:2:2], "--cert", s.path("foreign.pem"), "--key", s.path("foreign.key")), exitUnreachable, "use a certificate of its CA"},
-		{"no CA", srv.on(), s.flags()[2:], exitUsage, "--cert and --key are given without --ca"},
-		{"no key", srv.on(), s.flags()[:4], exitUsage, "only one is given"},
-		{"no file", srv.on(), []string{"--ca", s.path("none")}, exitUsage, "no such file"},
-		{"another's key", srv.on(), append(ca[:2:2], "--cert", s.path("client.pem"), "--key", s.path("server.key")), exitUsage, "belongs to it"},
+		{"a plain client", srv.on(), nil, exit.Unreachable, "the server speaks TLS"},
+		{"a plain server", plain.on(), ca, exit.Unreachable, "the server does not speak TLS"},
+		{"no certificate", srv.on(), ca, exit.Unreachable, "give one with its key (--cert FILE --key FILE"},
+		{"another CA", srv.on(), []string{"--ca", s.path("otherca.pem")}, exit.Unreachable, "give the right one (--ca FILE"},
+		{"a certificate of another CA", srv.on(), append(ca[:2:2], "--cert", s.path("foreign.pem"), "--key", s.path("foreign.key")), exit.Unreachable, "use a certificate of its CA"},
+		{"no CA", srv.on(), s.flags()[2:], exit.Usage, "--cert and --key are given without --ca"},
+		{"no key", srv.on(), s.flags()[:4], exit.Usage, "only one is given"},
+		{"no file", srv.on(), []string{"--ca", s.path("none")}, exit.Usage, "no such file"},
+		{"another's key", srv.on(), append(ca[:2:2], "--cert", s.path("client.pem"), "--key", s.path("server.key")), exit.Usage, "belongs to it"},
 	} {
 		for _, args := range [][]string{{"lock", "list"}, {"run", "x", "--", "true"}} {
 			dash := len(args)
@@ -129,12 +131,12 @@ func TestServeTLSRefusals(t *testing.T) {
 		code  int
 		says  string
 	}{
-		{pair[:2], exitUsage, "--cert is given without --key"},
-		{pair[2:], exitUsage, "--key is given without --cert"},
-		{[]string{"--ca", s.path("ca.pem")}, exitUsage, "--ca is given without --cert and --key"},
-		{append([]string{"--ca", "system"}, pair...), exitUsage, "any public authority"},
-		{[]string{"--listen", "0.0.0.0:0"}, exitUsage, "want --cert and --key"},
-		{[]string{"--cert", s.path("server.pem"), "--key", s.path("client.key")}, exitFailure, "belongs to it"},
+		{pair[:2], exit.Usage, "--cert is given without --key"},
+		{pair[2:], exit.Usage, "--key is given without --cert"},
+		{[]string{"--ca", s.path("ca.pem")}, exit.Usage, "--ca is given without --cert and --key"},
+		{append([]string{"--ca", "system"}, pair...), exit.Usage, "any public authority"},
+		{[]string{"--listen", "0.0.0.0:0"}, exit.Usage, "want --cert and --key"},
+		{[]string{"--cert", s.path("server.pem"), "--key", s.path("client.key")}, exit.Failure, "belongs to it"},
 	} {
 		run(t, c.code, nil, append([]string{"serve", "--data", s.data, "--listen", "127.0.0.1:0"}, c.flags...)...).says(c.says)
 	}
@@ -164,24 +166,24 @@ func TestOperatorCommands(t *testing.T) {
 	h := srv.holds(t, "invoices")
 	revoke := []string{"lock", "revoke", "invoices", "--token", h.Grant, "--now"}
 	for _, args := range [][]string{revoke, {"session", "end", h.Session}} {
-		run(t, exitFailure, srv.on(), args...).says("only operators may do this", "--operator-token-file")
-		run(t, exitFailure, srv.on(), append(args, "--operator-token-file", write("wrong", "0123456789abcdee"))...).says("only operators may do this")
+		run(t, exit.Failure, srv.on(), args...).says("only operators may do this", "--operator-token-file")
+		run(t, exit.Failure, srv.on(), append(args, "--operator-token-file", write("wrong", "0123456789abcdee"))...).says("only operators may do this")
 	}
 	for _, args := range [][]string{{"backup", filepath.Join(dir, "b")}, {"cluster", "remove", "n9"}, {"cluster", "transfer"}} {
-		run(t, exitFailure, srv.on(), args...).says("only operators may do this", "--operator-token-file")
+		run(t, exit.Failure, srv.on(), args...).says("only operators may do this", "--operator-token-file")
 	}
 	run(t, 0, srv.on(), "backup", filepath.Join(dir, "b"), "--operator-token-file", mine)
-	run(t, exitMissing, srv.on(), "cluster", "remove", "n9", "--operator-token-file", mine)
-	run(t, exitUsage, srv.on(), append(revoke, "--operator-token-file", tokens)...).says("holds several tokens")
-	run(t, exitUsage, srv.on(), append(revoke, "--operator-token-file", write("none", "#\n"))...).says("holds no token")
-	run(t, exitUsage, []string{serverVariable + "=locks.example:7433"}, append(revoke, "--operator-token-file", mine)...).says("in the clear")
+	run(t, exit.Missing, srv.on(), "cluster", "remove", "n9", "--operator-token-file", mine)
+	run(t, exit.Usage, srv.on(), append(revoke, "--operator-token-file", tokens)...).says("holds several tokens")
+	run(t, exit.Usage, srv.on(), append(revoke, "--operator-token-file", write("none", "#\n"))...).says("holds no token")
+	run(t, exit.Usage, []string{remote.EnvServer + "=locks.example:7433"}, append(revoke, "--operator-token-file", mine)...).says("in the clear")
 	if worker.ended() {
 		t.Fatalf("the holder has ended: %s", worker.stderr)
 	}
 	run(t, 0, append(srv.on(), "HOLDFAST_OPERATOR_TOKEN_FILE="+mine), revoke...)
-	worker.expect(exitLost)
+	worker.expect(exit.Lost)
 	next := start(t, srv.on(), "run", "invoices", "--", "sleep", "1000")
 	id := srv.holds(t, "invoices").Session
 	run(t, 0, srv.on(), "session", "end", id, "--operator-token-file", bare)
-	next.expect(exitLost)
+	next.expect(exit.Lost)
 }

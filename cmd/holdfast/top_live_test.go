@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/render"
+	"holdfast/internal/cli/topcmd"
 	"holdfast/internal/port"
 )
 
@@ -63,11 +65,11 @@ func TestTopMembers(t *testing.T) {
 	r.shows("[3 members]", "n2", "learner", "NOT REACHED", "127.0.0.1:2", "leader", "ready", "BEHIND")
 	r.keys("q")
 	r.ends(0)
-	var p topPicture
+	var p topcmd.Snapshot
 	if err := json.Unmarshal([]byte(run(t, 0, s.on(), "top", "-o", "json").stdout.String()), &p); err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(p.Members, func(m memberJSON) bool { return m.Name == "n2" })
+	i := slices.IndexFunc(p.Members, func(m render.MemberJSON) bool { return m.Name == "n2" })
 	if len(p.Members) != 2 || i < 0 || p.Members[i].Role != "learner" || *p.Members[i].Reached || p.Members[1-i].ID != p.Server.LeaderID || !*p.Members[1-i].Ready {
 		t.Errorf("members %+v", p.Members)
 	}
@@ -258,13 +260,13 @@ func TestTopHostileNames(t *testing.T) {
 	r.shows("世界/銀行", "wwww", "…", `"\"quoted`, "zz")
 	r.shows(`value \u001b[2J`)
 	for _, line := range r.vt.lines() {
-		if cells(line) > 80 {
-			t.Errorf("a line of %d cells: %q", cells(line), line)
+		if topcmd.Width(line) > 80 {
+			t.Errorf("a line of %d cells: %q", topcmd.Width(line), line)
 		}
 	}
 	// Columns begin at one place, whatever stands before them.
 	row, want := r.vt.lines()[r.rowOf("世界")], r.vt.lines()[r.rowOf("zz  ")]
-	if cells(row[:strings.Index(row, "held")]) != cells(want[:strings.Index(want, "held")]) {
+	if topcmd.Width(row[:strings.Index(row, "held")]) != topcmd.Width(want[:strings.Index(want, "held")]) {
 		t.Errorf("columns are at different places:\n%s\n%s", row, want)
 	}
 	r.keys("2")

@@ -13,6 +13,9 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/topcmd"
 )
 
 var updateTop = flag.Bool("update-top", false, "write the golden files of top anew")
@@ -84,7 +87,7 @@ func TestTopJSON(t *testing.T) {
 		t.Errorf("%d lines, want one", strings.Count(out, "\n"))
 	}
 	var any any
-	var p topPicture
+	var p topcmd.Snapshot
 	dec := json.NewDecoder(strings.NewReader(out))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&p); err != nil {
@@ -166,14 +169,14 @@ func TestTopRefusals(t *testing.T) {
 		{"top --prefix \x01", "lock name"},
 		{"top --server nowhere", "want host:port"},
 	} {
-		code, _, stderr := cli(strings.Split(c.args, " ")...)
-		if code != exitUsage || !strings.Contains(stderr, c.want) {
+		code, _, stderr := execute(strings.Split(c.args, " ")...)
+		if code != exit.Usage || !strings.Contains(stderr, c.want) {
 			t.Errorf("holdfast %s: code %d, stderr %q; want %q", c.args, code, stderr, c.want)
 		}
 	}
 	// The terminal is not touched before a server has answered.
-	r := programOn(t, 80, 24, []string{serverVariable + "=127.0.0.1:1"}, binary(t), "top")
-	r.ends(exitUnreachable)
+	r := programOn(t, 80, 24, []string{remote.EnvServer + "=127.0.0.1:1"}, binary(t), "top")
+	r.ends(exit.Unreachable)
 	r.shows("no lock service reachable")
 	if strings.Contains(string(r.vt.raw), "\x1b") {
 		t.Errorf("the terminal was sent %q", r.vt.raw)

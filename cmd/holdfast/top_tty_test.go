@@ -7,12 +7,16 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/topcmd"
 )
 
 func init() {
 	// The tests' binary fails in this way on demand.
 	if os.Getenv("HOLDFAST_TEST_TOP_PANICS") != "" {
-		topHook = func(view int) {
+		topcmd.DrawHook = func(view int) {
 			if view == 2 { // members
 				panic("on purpose")
 			}
@@ -78,7 +82,7 @@ func TestTopHangup(t *testing.T) {
 	r := topOn(t, 100, 30, s.on())
 	r.shows("[1 locks]")
 	_ = r.pty.Close()
-	if code := r.exitCode(); code != 0 && code != exitSignal+int(syscall.SIGHUP) {
+	if code := r.exitCode(); code != 0 && code != exit.Signal+int(syscall.SIGHUP) {
 		t.Errorf("exit code %d", code)
 	}
 }
@@ -110,7 +114,7 @@ func TestTopJobControl(t *testing.T) {
 	s := dev(t)
 	r := programOn(t, 100, 30, s.on(), "bash", "--norc", "--noprofile", "--noediting", "-i")
 	r.shows("ready>")
-	r.keys(shellQuote(binary(t)) + " top\n")
+	r.keys(output.ShellQuote(binary(t)) + " top\n")
 	r.shows("[1 locks]", "connected")
 	r.keys("\x1a")
 	r.shows("Stopped")

@@ -12,6 +12,8 @@ import (
 
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/topcmd"
 )
 
 // A vt is what a terminal makes of what it is sent: cells, and the modes that
@@ -106,7 +108,7 @@ func (v *vt) step(b []byte) int {
 
 func (v *vt) put(r rune) {
 	v.paints++
-	c := cellsOf(r)
+	c := topcmd.RuneWidth(r)
 	if c == 0 {
 		if v.col > 0 {
 			v.cells[v.row][min(v.col, v.w)-1] += string(r)
@@ -346,7 +348,7 @@ func (r *topRun) ends(code int) {
 	r.isRestored()
 }
 
-// exitCode waits for the end.
+// exit.Code waits for the end.
 func (r *topRun) exitCode() int {
 	r.t.Helper()
 	eventually(r.t, "the end of top", func() bool {

@@ -10,6 +10,10 @@ import (
 
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/proctable"
 )
 
 // A screen is a program on a terminal of its own.
@@ -124,14 +128,14 @@ func TestTerminalInterrupt(t *testing.T) {
 }
 
 // groupOf lists the processes of a name below pid.
-func groupOf(t *testing.T, pid int, name string) []procEntry {
+func groupOf(t *testing.T, pid int, name string) []proctable.Process {
 	t.Helper()
-	all, err := processes()
+	all, err := proctable.List()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var found []procEntry
-	for _, p := range descendants(all, pid) {
+	var found []proctable.Process
+	for _, p := range proctable.Descendants(all, pid) {
 		if p.Command == name {
 			found = append(found, p)
 		}
@@ -156,7 +160,7 @@ func TestTerminalJobControl(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
-	line := shellQuote(binary(t)) + " " + fakeRunCommand + " 30s 2s 24h "
+	line := output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 30s 2s 24h "
 	s.keys(line + "sh -c 'echo be''gun; read -r line; echo \"g''ot <$line>\"'\n")
 	s.shows("begun")
 	s.keys("\x1a")
@@ -182,7 +186,7 @@ func TestTerminalStoppedPastTheLease(t *testing.T) {
 	mark := filepath.Join(t.TempDir(), "mark")
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
-	s.keys(shellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms 1ms bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms 1ms bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
 	s.shows("begun")
 	shell := groupOf(t, s.cmd.Process.Pid, "bash")
 	if len(shell) != 1 {
@@ -194,7 +198,7 @@ func TestTerminalStoppedPastTheLease(t *testing.T) {
 	s.keys("fg\n")
 	s.shows("lost:")
 	s.keys("echo code $?; exit\n")
-	s.shows(fmt.Sprintf("code %d", exitLost))
+	s.shows(fmt.Sprintf("code %d", exit.Lost))
 	if readFile(mark) != "" {
 		t.Error("the command went on after its lease")
 	}
@@ -206,11 +210,11 @@ func TestTerminalToStop(t *testing.T) {
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
 	s.keys("stty tostop\n")
-	s.keys(shellQuote(binary(t)) + " " + fakeRunCommand + " 1s 300ms 1ms sleep 1000\n")
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 1s 300ms 1ms sleep 1000\n")
 	s.shows("SIGTERM")
 	s.shows("lost:")
 	s.keys("exit\n")
-	s.exits(exitLost)
+	s.exits(exit.Lost)
 }
 
 func TestStopSelfIsContinued(t *testing.T) {

@@ -13,6 +13,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/diag"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/proctable"
+	"holdfast/internal/supervise"
 )
 
 // fakeRunCommand runs a wrapper under a lease that needs no service:
@@ -28,35 +33,35 @@ func fakeRun(args []string) int {
 			panic(err)
 		}
 	}
-	path, err := findCommand(args[3], os.Getenv("PATH"))
+	path, err := supervise.LookPath(args[3], os.Getenv("PATH"))
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return exitCode(err)
+		return exit.Code(err)
 	}
 	l := &fakeLease{start: time.Now(), ttl: d[0], renewals: d[2]}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	time.AfterFunc(l.Deadline(), l.expire)
-	tell := newSayer(os.Stderr)
-	w := &wrapper{
-		cmd:   command{path: path, argv: args[3:], env: os.Environ(), grace: d[1]},
-		lease: l, say: tell.say,
+	tell := diag.NewAsyncWriter(os.Stderr)
+	w := &supervise.Wrapper{
+		Cmd:   supervise.Command{Path: path, Argv: args[3:], Env: os.Environ(), Grace: d[1]},
+		Lease: l, Say: tell.Printf,
 	}
-	w.catch()
-	end := w.run()
-	tell.say("survivors: %s", listed(end.survivors))
-	if end.lost != nil {
-		tell.say("lost: %v", end.lost)
-		end.code = exitLost
+	w.Catch()
+	end := w.Run()
+	tell.Printf("survivors: %s", proctable.Format(end.Survivors))
+	if end.Lost != nil {
+		tell.Printf("lost: %v", end.Lost)
+		end.Code = exit.Lost
 	}
-	if end.err != nil {
-		tell.say("error: %v", end.err)
-		end.code = exitFailure
-		if e, ok := errors.AsType[*execError](end.err); ok {
-			end.code = e.exitCode()
+	if end.Err != nil {
+		tell.Printf("error: %v", end.Err)
+		end.Code = exit.Failure
+		if e, ok := errors.AsType[*supervise.ExecError](end.Err); ok {
+			end.Code = e.ExitCode()
 		}
 	}
-	tell.close()
-	return end.code
+	tell.Close()
+	return end.Code
 }
 
 type fakeLease struct {
@@ -101,12 +106,12 @@ func guardOf(t *testing.T, wrapper int) int {
 	t.Helper()
 	guard := 0
 	eventually(t, "a guardian", func() bool {
-		all, err := processes()
+		all, err := proctable.List()
 		if err != nil {
 			return false
 		}
 		for _, p := range all {
-			if p.ppid == wrapper && p.Command == "holdfast-guard" {
+			if p.Parent == wrapper && p.Command == "holdfast-guard" {
 				guard = p.PID
 			}
 		}
@@ -158,24 +163,6 @@ func TestGroupDiesWithWrapperOrGuardian(t *testing.T) {
 	}
 }
 
-// Of two holders that die at once the first to close its write end must be
-// heard, and the kernel closes from the highest number down.
-func TestTieClosesWriteEndsFirst(t *testing.T) {
-	t.Parallel()
-	tie, err := newTie()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		for _, fd := range []int{tie.wrapperRead, tie.wrapperWrite, tie.guardianRead, tie.guardianWrite} {
-			unix.Close(fd)
-		}
-	}()
-	if tie.wrapperWrite < tie.wrapperRead || tie.guardianWrite < tie.guardianRead {
-		t.Errorf("%+v: a write end lies below a read end", tie)
-	}
-}
-
 // Arguments that only just fit are refused by name, not by a process's.
 func TestArgumentsTooLong(t *testing.T) {
 	t.Parallel()
@@ -196,7 +183,7 @@ func TestArgumentsTooLong(t *testing.T) {
 			fakeRunCommand, "30s", "2s", "24h", "truth", strings.Repeat("x", n/2), strings.Repeat("x", n/2))
 		p.cmd.Env = []string{binaryVariable + "=1", "PATH=" + dir}
 		p.cmd.Stderr = p.stderr
-		if code := p.start().wait(); code == exitNotExec && strings.Contains(p.stderr.String(), "holdfast:") {
+		if code := p.start().wait(); code == exit.NotExecutable && strings.Contains(p.stderr.String(), "holdfast:") {
 			p.says("too long for the system")
 			refused = true
 		} else if code == 0 {
@@ -237,7 +224,7 @@ func TestScheduleIsKeptByEither(t *testing.T) {
 			if stopped == "wrapper" {
 				unix.Kill(p.cmd.Process.Pid, unix.SIGCONT)
 			}
-			p.expect(exitLost).says("lost:")
+			p.expect(exit.Lost).says("lost:")
 		})
 	}
 }
@@ -250,7 +237,7 @@ func TestTermThenKill(t *testing.T) {
 		t.Parallel()
 		began := time.Now()
 		start(t, nil, fakeRunCommand, "3s", "500ms", "1ms", "sh", "-c", `trap '' TERM; while :; do sleep 0.05; done`).
-			expect(exitLost).says("SIGTERM")
+			expect(exit.Lost).says("SIGTERM")
 		if took := time.Since(began); took < 2900*time.Millisecond {
 			t.Errorf("killed after %v, want not before the deadline of 3s", took)
 		}
@@ -260,7 +247,7 @@ func TestTermThenKill(t *testing.T) {
 		mark := filepath.Join(t.TempDir(), "mark")
 		// It has 3 s to set its trap: SIGTERM comes a grace before the deadline.
 		start(t, nil, fakeRunCommand, "8s", "5s", "1ms", "sh", "-c", `trap 'echo bye >"$1"; exit 3' TERM; kill -STOP $$; while :; do sleep 0.05; done`, "x", mark).
-			expect(exitLost)
+			expect(exit.Lost)
 		if readFile(mark) != "bye\n" {
 			t.Error("the stopped command could not act on SIGTERM")
 		}
@@ -395,7 +382,7 @@ func TestExecFailures(t *testing.T) {
 	if err := os.WriteFile(bad, []byte("no program\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	fake(t, bad).expect(exitNotExec).says("not executable", "#!")
+	fake(t, bad).expect(exit.NotExecutable).says("not executable", "#!")
 }
 
 // The standard output's reader sees its end when the command closes it, not

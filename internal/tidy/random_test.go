@@ -9,7 +9,7 @@ import (
 
 // randomnessMay is the one file that may replace the source of keys and
 // secrets: that of processes that do nothing but run the simulator's worlds.
-const randomnessMay = "cmd/holdfast/sim_world.go"
+const randomnessMay = "internal/cli/simcmd/world.go"
 
 // Nobody else replaces crypto/rand.Reader, or calls what does.
 func TestRandomnessIsReplacedInOnePlace(t *testing.T) {

@@ -1,0 +1,18 @@
+// Command holdfast is the lock service and its command-line tools. The commands
+// are implemented in internal/cli; the tests here drive the whole binary.
+package main
+
+import (
+	"os"
+
+	"holdfast/internal/cli"
+	"holdfast/internal/cli/buildinfo"
+)
+
+// version is set by the release build: -ldflags "-X main.version=v1.2.3".
+var version string
+
+func main() {
+	buildinfo.Version = version
+	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
+}

@@ -1,0 +1,192 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+)
+
+func clusterStatusCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the members: who leads, who is reached, who is behind",
+		Long: `Asks a server for the members, the leader how far each has come, and each member
+for itself. --hash also compares the members' states, as of one and the same
+entry of the log: they must be equal.
+
+` + exit.Help,
+		Args: flags.ExactArgs(),
+	}
+	var hash bool
+	flags.AddBool(cmd.Flags(), &hash, "hash", "compare the hashes of the members' states; this takes each of them time")
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s, err := surveyCluster(cmd, hash)
+		if err != nil {
+			return err
+		}
+		if *format == flags.FormatJSON {
+			err = output.JSON(cmd.OutOrStdout(), s.json())
+		} else {
+			err = s.print(cmd)
+		}
+		if err == nil {
+			err = s.differ
+		}
+		return err
+	}
+	return cmd
+}
+
+// A survey is what the members say of themselves and of each other.
+type survey struct {
+	seen    *cluster.ClusterStatus // by the leader, if it was reached
+	members []surveyed
+	hashAt  uint64 // the entry whose states were compared; 0: none
+	differ  error  // the states are not equal
+}
+
+type surveyed struct {
+	cluster.Member
+	own  *cluster.ClusterStatus // nil if it did not answer
+	err  error                  // why it did not
+	hash string
+}
+
+// surveyCluster asks everybody.
+func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
+	client, err := remote.Dial(cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer remote.Close(client)
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	defer cancel()
+	s := &survey{}
+	if s.seen, err = client.ClusterStatus(ctx, cluster.ClusterStatusOptions{}); err != nil {
+		return nil, err
+	}
+	first := s.seen
+	if leader, ok := render.FindMember(first, first.LeaderID); ok && first.LeaderID != first.NodeID {
+		if st, err := remote.MemberStatus(cmd, ctx, leader, cluster.ClusterStatusOptions{}); err == nil {
+			s.seen = st
+		}
+	}
+	s.members = make([]surveyed, len(s.seen.Members))
+	var asked sync.WaitGroup
+	for i, m := range s.seen.Members {
+		row := &s.members[i]
+		row.Member = m
+		switch m.ID {
+		case s.seen.NodeID:
+			row.own = s.seen
+		case first.NodeID:
+			row.own = first
+		default:
+			asked.Go(func() { row.own, row.err = remote.MemberStatus(cmd, ctx, m, cluster.ClusterStatusOptions{}) })
+		}
+	}
+	asked.Wait()
+	if hash {
+		s.compare(cmd)
+	}
+	return s, nil
+}
+
+// state says how a member is, for people.
+func (m *surveyed) state() string {
+	switch {
+	case m.own == nil && m.Known && m.Reached:
+		return "only members reach it"
+	case m.own == nil:
+		return "does not answer"
+	case m.ReceivesSnapshot:
+		return "receives a snapshot"
+	case !m.own.Ready:
+		return m.own.NotReady
+	}
+	return "ready"
+}
+
+func (s *survey) print(cmd *cobra.Command) error {
+	out := cmd.OutOrStdout()
+	leader := "no leader is known"
+	if m, ok := render.FindMember(s.seen, s.seen.LeaderID); ok {
+		leader = render.MemberName(m) + " leads in term " + output.Number(s.seen.Term)
+	}
+	if _, err := fmt.Fprintf(out, "%s; cluster version %d\n", leader, s.seen.ClusterVersion); err != nil {
+		return err
+	}
+	head := []string{"NAME", "ID", "ROLE", "STATE", "LOG", "BEHIND", "RELEASE", "CLIENTS", "PEERS"}
+	if s.hashAt != 0 {
+		head = append(head, "HASH AT "+output.Number(s.hashAt))
+	}
+	var rows [][]string
+	for i := range s.members {
+		m := &s.members[i]
+		log, behind, release := "", "", ""
+		if m.own != nil {
+			log, release = output.Number(m.own.Applied), m.own.Version
+		}
+		if m.Known {
+			behind = output.Number(s.seen.Commit - min(m.Match, s.seen.Commit))
+		}
+		row := []string{m.Name, output.MemberID(m.ID), render.MemberRole(m.Member, s.seen.LeaderID), m.state(), log, behind, release, m.ClientAddr, m.PeerAddr}
+		if s.hashAt != 0 {
+			row = append(row, m.hash[:min(16, len(m.hash))])
+		}
+		rows = append(rows, row)
+	}
+	return output.Table(out, head, rows)
+}
+
+// A ClusterJSON is what cluster status -o json prints.
+type ClusterJSON struct {
+	LeaderID       string              `json:"leader_id,omitempty"`
+	Term           string              `json:"term"`
+	CommitIndex    string              `json:"commit_index"`
+	ClusterVersion uint32              `json:"cluster_version"`
+	Domain         string              `json:"domain"`
+	Members        []render.MemberJSON `json:"members"`
+	RemovedIDs     []string            `json:"removed_ids"`
+	HashIndex      string              `json:"hash_index,omitempty"`
+	HashesEqual    *bool               `json:"hashes_equal,omitempty"`
+}
+
+func (s *survey) json() ClusterJSON {
+	out := ClusterJSON{
+		Term: output.Number(s.seen.Term), CommitIndex: output.Number(s.seen.Commit), ClusterVersion: s.seen.ClusterVersion, Domain: s.seen.Domain,
+		Members: []render.MemberJSON{}, RemovedIDs: []string{}, HashIndex: output.OptionalNumber(s.hashAt),
+	}
+	if s.seen.LeaderID != 0 {
+		out.LeaderID = output.MemberID(s.seen.LeaderID)
+	}
+	for _, id := range s.seen.Removed {
+		out.RemovedIDs = append(out.RemovedIDs, output.MemberID(id))
+	}
+	if s.hashAt != 0 {
+		out.HashesEqual = new(s.differ == nil)
+	}
+	for i := range s.members {
+		m := &s.members[i]
+		j := render.ToMemberJSON(m.Member, s.seen.LeaderID)
+		j.Answers, j.StateHash = new(m.own != nil), m.hash
+		if m.own != nil {
+			j.Ready, j.Why, j.AppliedIndex, j.Release = new(m.own.Ready), m.own.NotReady, output.Number(m.own.Applied), m.own.Version
+			j.Supports = m.own.Supports
+		} else if m.err != nil {
+			j.Why = m.err.Error()
+		}
+		out.Members = append(out.Members, j)
+	}
+	return out
+}

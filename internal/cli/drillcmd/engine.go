@@ -1,0 +1,72 @@
+package drillcmd
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/internal/cli/diag"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/stagecmd"
+	"holdfast/internal/foreign"
+)
+
+// drillEngine is the lock system that the drill is played on; nil: a service of its
+// own. Workers and sweeper find it in the environment.
+func drillEngine(cmd *cobra.Command) (*foreign.System, error) {
+	if flags.ValueOrEnv(cmd, "engine") == "" {
+		for _, name := range []string{"ca", "cert", "key"} {
+			if flags.Changed(cmd, name) {
+				return nil, exit.Usagef("--%s goes with --engine: the drill's own lock service is spoken to without TLS", name)
+			}
+		}
+		return nil, os.Unsetenv(flags.EnvEngine)
+	}
+	secure, err := remote.TLSConfig(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	system, err := remote.Engine(cmd, secure)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"engine", "ca", "cert", "key"} {
+		if err := setOrUnset(flags.EnvName(name), flags.ValueOrEnv(cmd, name)); err != nil {
+			return nil, err
+		}
+	}
+	return system, nil
+}
+
+// lockIn is the drill's lock. In a lock system of somebody else's it has a name that
+// nobody else uses.
+func (o drillFlags) lockIn(dir string) string {
+	if o.engine == nil {
+		return drillLock
+	}
+	return filepath.Base(dir) + "/" + drillLock
+}
+
+// tryEngine takes and gives back the drill's lock once, so that a system that cannot
+// be used is noticed before the story begins.
+func tryEngine(ctx context.Context, o drillFlags, dir string) error {
+	line, err := o.engine.Apart(stagecmd.DrillPlace(dir)).Open(ctx, &holdfast.Options{TTL: o.ttl})
+	if err != nil {
+		return remote.EngineError(o.engine, err)
+	}
+	defer func() { _ = line.Close(context.WithoutCancel(ctx)) }()
+	lock, err := line.Efficiency.TryAcquire(ctx, o.lockIn(dir))
+	switch {
+	case err == nil:
+		return lock.Release(ctx)
+	case exit.Code(err) == exit.Unreachable:
+		return remote.EngineError(o.engine, err)
+	}
+	return errors.Join(remote.EngineError(o.engine, err), stagecmd.ClearEngine(ctx, o.engine, dir))
+}

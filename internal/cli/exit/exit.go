@@ -1,0 +1,104 @@
+// Package exit maps errors to exit codes and to messages for the shell user.
+package exit
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+
+	"holdfast/driver"
+)
+
+// The exit codes, the same for every subcommand. They follow sysexits.h where
+// it has a word for the case, and the shell for 126 to 128+n.
+const (
+	OK            = 0
+	Failure       = 1  // refused, or failed for a reason without a code
+	Usage         = 64 // EX_USAGE
+	Missing       = 66 // EX_NOINPUT: no such lock or session
+	Unreachable   = 69 // EX_UNAVAILABLE: no server reachable
+	Conflict      = 75 // EX_TEMPFAIL: not acquired
+	Permanent     = 78 // EX_CONFIG: a server that fails so at each start
+	Lost          = 79 // the lock was lost while the command ran
+	Unmet         = 80 // sim: nothing violated, but a situation was never met
+	TokenEnded    = 81 // a token whose grant has ended
+	TokenForeign  = 82 // a token that the service did not mint, or sign
+	NotExecutable = 126
+	NotFound      = 127
+	Signal        = 128 // + signal number
+)
+
+// Help lists the exit codes of most commands.
+const Help = `Exit codes:
+  0        done
+  1        refused, or failed for another reason; stderr says why
+  64       bad usage: flags, names, configuration
+  66       no such lock or session
+  69       no server reachable`
+
+// ListenerHelp lists the exit codes of commands that listen until they are stopped.
+const ListenerHelp = `Exit codes:
+  0        stopped as asked
+  1        it cannot start, or has failed; stderr says why
+  64       bad usage: flags
+  128+13   nobody reads its output`
+
+// A codedError ends the program with a code of its own. Its text is for a
+// person: what is wrong, what is allowed, what to do.
+type codedError struct {
+	code int
+	err  error
+}
+
+func (e *codedError) Error() string { return e.err.Error() }
+func (e *codedError) Unwrap() error { return e.err }
+
+// Usagef is an error of usage: exit code 64.
+func Usagef(format string, args ...any) error {
+	return &codedError{Usage, fmt.Errorf(format, args...)}
+}
+
+// WithCode gives err the exit code; nil stays nil.
+func WithCode(code int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &codedError{code, err}
+}
+
+// Code is the code with which the program ends after err.
+func Code(err error) int {
+	if err == nil {
+		return OK
+	}
+	if e, ok := errors.AsType[*codedError](err); ok {
+		return e.code
+	}
+	switch driver.KindOf(err) {
+	case driver.Invalid:
+		return Usage
+	case driver.NotFound:
+		return Missing
+	case driver.Unavailable, driver.Overloaded:
+		return Unreachable
+	case driver.Busy, driver.HeldByYou, driver.Closed, driver.Limit:
+		return Conflict
+	}
+	return Failure
+}
+
+// ErrSilent ends the program without a word: the command has said what there
+// is to say.
+var ErrSilent = errors.New("")
+
+// OutputError is how a command ends that could not print where it serves: nobody
+// can use it, so it stops.
+func OutputError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, syscall.EPIPE):
+		return WithCode(Signal+int(syscall.SIGPIPE), errors.New("nobody reads the output; stopped, and nothing is left behind"))
+	}
+	return WithCode(Failure, fmt.Errorf("the address cannot be printed: %w", err))
+}

@@ -1,0 +1,51 @@
+package gatecmd
+
+import (
+	"log/slog"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+	"holdfast/server/tlsfiles"
+)
+
+// gateReports are the flags that say where a gate reports what it refuses.
+type gateReports struct {
+	to    string
+	files tlsfiles.Files
+}
+
+func (g *gateReports) register(f *pflag.FlagSet) {
+	f.StringVar(&g.to, "report-to", "", "`host:port,…` of the lock service, to be told of refused tokens (default: nobody is told)")
+	f.StringVar(&g.files.CA, "report-ca", "", "PEM `file` with the CA that signed the lock service's certificate, or "+tlsfiles.SystemCA+"; with it, reports go by TLS")
+	f.StringVar(&g.files.Cert, "report-cert", "", "PEM `file` with the certificate to show to the lock service, if it wants one")
+	f.StringVar(&g.files.Key, "report-key", "", "PEM `file` with the key of --report-cert")
+}
+
+// open returns a reporter that looks for the service in the background; nil if
+// nobody is to be told.
+func (g *gateReports) open(log *slog.Logger) (*cluster.Reporter, error) {
+	switch {
+	case g.to == "" && g.files.IsZero():
+		return nil, nil
+	case g.to == "":
+		return nil, exit.Usagef("--report-to is missing: want host:port of the lock service, to which --report-ca and --report-cert belong")
+	case (g.files.Cert == "") != (g.files.Key == "") || g.files.Cert != "" && g.files.CA == "":
+		return nil, exit.Usagef("--report-cert, --report-key and --report-ca go together: want all of them, or the CA alone")
+	}
+	o := &cluster.Options{Host: remote.HostName(), Logger: log}
+	if !g.files.IsZero() {
+		set, err := tlsfiles.Open(g.files, tlsfiles.Options{Role: tlsfiles.Client, Logger: log})
+		if err != nil {
+			return nil, exit.WithCode(exit.Usage, err)
+		}
+		o.TLSNow = set.Client
+	}
+	r, err := cluster.NewReporter(g.to, o)
+	if err != nil {
+		return nil, exit.Usagef("--report-to: %w", exit.Explain(err))
+	}
+	return r, nil
+}

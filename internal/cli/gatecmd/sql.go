@@ -1,0 +1,167 @@
+package gatecmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/spf13/cobra"
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+)
+
+func gateSQLCmd() *cobra.Command {
+	return flags.Group("sql", "Have PostgreSQL refuse writes to a table without a current token", gateSQLInstallCmd(), gateSQLUninstallCmd())
+}
+
+// guardFlags say which table of which database.
+type guardFlags struct {
+	table, schema string
+	print         bool
+}
+
+func addGuardFlags(cmd *cobra.Command) *guardFlags {
+	o := &guardFlags{}
+	f := cmd.Flags()
+	f.String("dsn", "", "`address` of the database, as the table's owner: postgres://user@host/database (default $"+flags.EnvName("dsn")+")")
+	f.StringVar(&o.table, "table", "", "`NAME` of the table, with its schema if need be (required)")
+	f.StringVar(&o.schema, "schema", sqlgate.DefaultSchema, "the schema with the gate's own tables")
+	flags.AddBool(f, &o.print, "print", "print the migration, for psql, and change nothing")
+	return o
+}
+
+// run prints what text returns, or has apply change the database.
+func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply func(context.Context, *pgx.ConnConfig) error, done string) error {
+	if o.table == "" {
+		return exit.Usagef("--table is missing: want the name of a table")
+	}
+	migration, err := text()
+	if err != nil {
+		return exit.Usagef("%w", err)
+	}
+	if o.print {
+		_, err := fmt.Fprint(cmd.OutOrStdout(), migration)
+		return err
+	}
+	dsn := flags.ValueOrEnv(cmd, "dsn")
+	if dsn == "" {
+		return exit.Usagef("--dsn is missing: want postgres://user@host/database, or --print to see the migration only")
+	}
+	config, err := pgx.ParseConfig(dsn)
+	if err != nil {
+		return exit.Usagef("--dsn: %w", err)
+	}
+	config.RuntimeParams["application_name"] = "holdfast gate sql"
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	defer cancel()
+	if err := apply(ctx, config); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "table %s of database %s %s\n", output.Printable(o.table), output.Printable(config.Database), done)
+	return err
+}
+
+func gateSQLInstallCmd() *cobra.Command {
+	config := sqlgate.Config{Name: "postgres", Bound: remote.CallTimeout, Logger: gateopen.DiscardLogger()}
+	slots := 1
+	var rows sqlgate.Rows
+	cmd := &cobra.Command{
+		Use:   "install --dsn DSN --table TABLE --lock NAME",
+		Short: "Guard a table: from then on a write needs a current token",
+		Long: `Puts triggers on a table of PostgreSQL. From then on INSERT, UPDATE, DELETE,
+MERGE, COPY and TRUNCATE are refused in every transaction that carries no current
+token of the lock, whatever program sends them. The Go library's gate carries its
+own; every other program says, in plain SQL:
+
+  CALL holdfast.holdfast_arm('TOKEN');      once, after it has acquired the lock
+  BEGIN;
+  SELECT holdfast.holdfast_carry('TOKEN');  first in each transaction
+
+With --row-token and --lock-template each row is a resource of its own, with a
+lock of its own, and keeps the highest token that has written it in a column. It
+needs no arming. Lower tokens are refused; so are DELETE and TRUNCATE, which would
+lose a mark.
+
+Make sure that all writers do so before you install it. It can be installed again
+at any time, and taken away by 'holdfast gate sql uninstall'. The owner of the
+table and superusers can take the triggers away too: let programs use another
+role.
+
+` + exit.Help,
+		Example: "  holdfast gate sql install --dsn postgres://owner@localhost/shop --table invoice --lock invoices\n" +
+			"  holdfast gate sql install --table invoice --lock invoices --print >guard.sql\n" +
+			"  holdfast gate sql install --table account --row-token fence --lock-template 'account/{id}' --print",
+		Args: flags.ExactArgs(),
+	}
+	o := addGuardFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock whose tokens may write (required, unless each row has its own)")
+	f.Var(flags.Int(&slots, 1, gateopen.MaxSlots), "slots", "how many permits the lock has")
+	flags.AddBool(f, &config.AllowShared, "shared", "let shared tokens write too")
+	f.StringVar(&rows.Token, "row-token", "", "guard each row by itself, with its mark in this `COLUMN`; added if there is none")
+	f.StringVar(&rows.Lock, "lock-template", "", "the `NAME` of a row's lock, with columns in braces: account/{id}")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if rows != (sqlgate.Rows{}) {
+			return o.installRows(cmd, rows)
+		}
+		if err := flags.CheckLockName(config.Lock); err != nil {
+			return fmt.Errorf("--lock: %w", err)
+		}
+		config.Schema, config.Slots = o.schema, uint32(slots)
+		text := func() (string, error) { return sqlgate.GuardTableSQL(config, o.table) }
+		return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
+			db := stdlib.OpenDB(*to)
+			defer db.Close()
+			return sqlgate.GuardTable(ctx, db, config, o.table)
+		}, "is guarded by lock "+output.Quote(config.Lock))
+	}
+	return cmd
+}
+
+// installRows guards the rows of a table one by one.
+func (o *guardFlags) installRows(cmd *cobra.Command, rows sqlgate.Rows) error {
+	for _, name := range []string{"lock", "slots", "shared"} {
+		if cmd.Flags().Changed(name) {
+			return exit.Usagef("--%s is for a table with one lock: with --row-token each row has its own, of one exclusive holder", name)
+		}
+	}
+	if rows.Token == "" || rows.Lock == "" {
+		return exit.Usagef("--row-token and --lock-template go together: want a column for the token, and a name as account/{id}")
+	}
+	text := func() (string, error) { return sqlgate.GuardRowsSQL(o.schema, o.table, rows) }
+	return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
+		db := stdlib.OpenDB(*to)
+		defer db.Close()
+		return sqlgate.GuardRows(ctx, db, o.schema, o.table, rows)
+	}, "is guarded row by row, by locks "+output.Quote(rows.Lock))
+}
+
+func gateSQLUninstallCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "uninstall --dsn DSN --table TABLE",
+		Short: "Take the guard of a table away",
+		Long: `Takes away the triggers that 'holdfast gate sql install' has put on a table. What
+the gate remembers stays, and so do the guards of other tables. It does no harm
+where there is no guard.
+
+` + exit.Help,
+		Example: "  holdfast gate sql uninstall --dsn postgres://owner@localhost/shop --table invoice",
+		Args:    flags.ExactArgs(),
+	}
+	o := addGuardFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		text := func() (string, error) { return sqlgate.UnguardTableSQL(o.schema, o.table) }
+		return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
+			db := stdlib.OpenDB(*to)
+			defer db.Close()
+			return sqlgate.UnguardTable(ctx, db, o.schema, o.table)
+		}, "is not guarded")
+	}
+	return cmd
+}

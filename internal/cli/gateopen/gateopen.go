@@ -1,0 +1,122 @@
+// Package gateopen opens a gate given by flags or by a KIND=PLACE argument.
+package gateopen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+
+	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+)
+
+// An Gate is a gate as an operator's command needs it.
+type Gate interface {
+	Arm(ctx context.Context, t fence.Token) error
+	Show(ctx context.Context) (fence.State, error)
+	Move(ctx context.Context, m fence.Move) error
+}
+
+// A Config says where a gate is, and which one it is there.
+type Config struct {
+	Place      string // what the flag of the kind says: a path, a DSN, an address
+	schema     string // PostgreSQL; empty: the default one
+	Lock       string
+	Slots      uint32 // of the lock; 0: as one
+	TrustLocks bool   // files: locks hold there, though the gate does not know it
+	// Sign gives the signed form of tokens that are sent to the gate; nil: they
+	// stay plain.
+	Sign func(ctx context.Context, t fence.Token) (string, error)
+}
+
+// MaxSlots is the most permits that a gate can be told its lock has.
+const MaxSlots = 1 << 20
+
+// A gateKind is a kind of resource whose gates are opened from flags.
+type gateKind struct {
+	name string
+	flag string // which of --path, --dsn and --endpoint says where it is
+	want string // what that flag wants, for a person
+	// open opens a gate that is there already, and makes none: if there is
+	// none it returns an error that wraps errNoGate. Closing frees what the
+	// gate uses.
+	open func(ctx context.Context, p Config) (g Gate, closing func(), err error)
+}
+
+var kinds = []gateKind{
+	{name: "file", flag: pathFlag, open: openFile, want: "the guarded `file`"},
+	{name: "http", flag: pathFlag, open: OpenHTTP, want: "the `file` that a holdfast gate http which runs has as --marks, or as --control"},
+	{name: "mariadb", flag: DSNFlag, open: openMariaDB, want: "mysql://user:password@host:port/database"},
+	{name: "postgres", flag: DSNFlag, open: openPostgres, want: "postgres://user@host/database, or host=… dbname=…"},
+	{name: "redis", flag: DSNFlag, open: openRedis, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
+	{name: "s3", flag: endpointFlag, open: openS3, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; the credentials are those that AWS's own tools use"},
+	{name: "sqlite", flag: pathFlag, open: openSQLite, want: "the `file` of the database"},
+}
+
+// errNoGate: the resource was found, and is not guarded for this lock.
+var errNoGate = errors.New("there is no gate")
+
+// The flags that say where a gate is. A DSN may come from the environment: it
+// may hold a password, which everybody could read in an argument.
+const (
+	pathFlag     = "path"
+	DSNFlag      = "dsn"
+	endpointFlag = "endpoint"
+)
+
+func kindNames() []string {
+	var names []string
+	for _, k := range kinds {
+		names = append(names, k.name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// kindOf finds a kind by its name.
+func kindOf(name string) (gateKind, error) {
+	i := slices.IndexFunc(kinds, func(k gateKind) bool { return k.name == name })
+	if i < 0 {
+		return gateKind{}, exit.Usagef("there is no kind of gate %q: want one of %s", name, strings.Join(kindNames(), ", "))
+	}
+	return kinds[i], nil
+}
+
+// openAt opens the gate at a place, and says what is wrong with it.
+func (k gateKind) openAt(ctx context.Context, p Config) (Gate, func(), error) {
+	switch {
+	case p.Place == "":
+		return nil, nil, exit.Usagef("--%s is missing: want %s", k.flag, k.want)
+	case p.schema != "" && k.name != "postgres":
+		return nil, nil, exit.Usagef("--schema is for --kind postgres, and the gate is one of %s", k.name)
+	case p.TrustLocks && k.name != "file":
+		return nil, nil, exit.Usagef("--trust-locks is for --kind file, and the gate is one of %s", k.name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	g, closing, err := k.open(ctx, p)
+	switch {
+	case errors.Is(err, errNoGate) || errors.Is(err, os.ErrNotExist):
+		return nil, nil, exit.WithCode(exit.Missing, fmt.Errorf("no %s gate for lock %s: %w", k.name, output.Quote(p.Lock), err))
+	case errors.Is(err, fence.ErrMalformed):
+		return nil, nil, exit.WithCode(exit.Usage, err)
+	}
+	return g, closing, err
+}
+
+// DiscardLogger is the logger of a gate whose every error is printed anyway.
+func DiscardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// label names a gate in messages. It omits a DSN, which may contain a password.
+func (k gateKind) label(place string) string {
+	if k.flag == DSNFlag {
+		return k.name
+	}
+	return output.Label(k.name + " " + place)
+}

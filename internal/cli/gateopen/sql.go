@@ -1,0 +1,111 @@
+package gateopen
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+	_ "modernc.org/sqlite" // registers the driver
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/lab/stage"
+)
+
+func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
+	if _, err := os.Stat(p.Place); err != nil {
+		return nil, nil, err
+	}
+	path, err := filepath.Abs(p.Place)
+	if err != nil {
+		return nil, nil, err
+	}
+	place := url.URL{Path: path}
+	db, err := sql.Open("sqlite", "file:"+place.EscapedPath()+"?mode=rw")
+	if err != nil {
+		return nil, nil, err
+	}
+	var there bool
+	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM main.holdfast_gate WHERE lock = ?)`, p.Lock).Scan(&there)
+	if err != nil && strings.Contains(err.Error(), "no such table") {
+		err = nil
+	}
+	if err == nil && !there {
+		err = fmt.Errorf("%w in %s", errNoGate, p.Place)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	g, err := sqlgate.New(ctx, db, sqlgate.Config{Lock: p.Lock, Dialect: sqlgate.SQLite, Name: "sqlite", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return g, func() { db.Close() }, nil
+}
+
+func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
+	config, err := pgx.ParseConfig(p.Place)
+	if err != nil {
+		return nil, nil, exit.Usagef("--dsn: %w", err)
+	}
+	config.RuntimeParams["application_name"] = "holdfast gate"
+	schema := p.schema
+	if schema == "" {
+		schema = sqlgate.DefaultSchema
+	}
+	db := stdlib.OpenDB(*config)
+	var there bool
+	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pgx.Identifier{schema, "holdfast_gate"}.Sanitize()+` WHERE lock = $1)`, p.Lock).Scan(&there)
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && (refused.Code == "42P01" || refused.Code == "3F000") {
+		err = nil // no such table, or schema
+	}
+	if err == nil && !there {
+		err = fmt.Errorf("%w in schema %s of database %s", errNoGate, schema, config.Database)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	g, err := sqlgate.NewPostgres(ctx, db, sqlgate.Config{Lock: p.Lock, Schema: p.schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return g, func() { db.Close() }, nil
+}
+
+func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
+	config, err := stage.ParseMariaDB(p.Place)
+	if err != nil {
+		return nil, nil, exit.Usagef("--dsn: %w", err)
+	}
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, nil, exit.Usagef("--dsn: %w", err)
+	}
+	db := sql.OpenDB(connector)
+	var there bool
+	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM holdfast_gate WHERE lock_name = ?)`, p.Lock).Scan(&there)
+	const noSuchTable = 1146
+	if refused, ok := errors.AsType[*mysql.MySQLError](err); ok && refused.Number == noSuchTable {
+		err = nil
+	}
+	if err == nil && !there {
+		err = fmt.Errorf("%w in database %s", errNoGate, config.DBName)
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	g, err := sqlgate.NewMariaDB(ctx, db, sqlgate.Config{Lock: p.Lock, Name: "mariadb", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return g, func() { db.Close() }, nil
+}

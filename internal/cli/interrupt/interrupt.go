@@ -1,0 +1,108 @@
+// Package interrupt cancels a command's context on a signal or a closed output.
+package interrupt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+)
+
+// NotifyWithCode returns a context that ends when the program is asked to end, by
+// a signal or by end; its cause carries the exit code.
+func NotifyWithCode(parent context.Context) (ctx context.Context, end context.CancelCauseFunc, stop func()) {
+	ctx, end = context.WithCancelCause(parent)
+	// That a reader has left is told by the error of the write. The signal,
+	// which would end the program before it has cleared up, also comes for the
+	// pipe to a worker that has just ended, and for sockets.
+	signal.Ignore(syscall.SIGPIPE)
+	asked := make(chan os.Signal, 1)
+	signal.Notify(asked, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	go func() {
+		select {
+		case sig := <-asked:
+			number, _ := sig.(syscall.Signal)
+			end(exit.WithCode(exit.Signal+int(number), fmt.Errorf("ended by %s; nothing is left behind", output.SignalName(number))))
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, end, func() {
+		signal.Stop(asked)
+		end(nil)
+	}
+}
+
+// CancelWriter is where the story goes. When nobody takes it any more, the drill
+// ends.
+type CancelWriter struct {
+	io.Writer
+	Cancel context.CancelCauseFunc
+}
+
+// Write implements io.Writer.
+func (l CancelWriter) Write(b []byte) (int, error) {
+	n, err := l.Writer.Write(b)
+	switch {
+	case errors.Is(err, syscall.EPIPE):
+		l.Cancel(exit.OutputError(err))
+	case err != nil:
+		l.Cancel(exit.WithCode(exit.Failure, fmt.Errorf("the story cannot be printed: %w; nothing is left behind", err)))
+	}
+	return n, err
+}
+
+// Sleep waits for d, or for ctx.
+func Sleep(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
+}
+
+// Notify returns a context that ends with the first signal that asks this
+// process to end, and what tells which one it was (0: none). After stop, no
+// further signal is taken, and none that was taken is left out.
+func Notify(ctx context.Context) (_ context.Context, first func() syscall.Signal, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	c := make(chan os.Signal, 4)
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
+		if !signal.Ignored(s) {
+			signal.Notify(c, s)
+		}
+	}
+	took := make(chan struct{})
+	go func() {
+		defer close(took)
+		if s, ok := <-c; ok {
+			cancel(SignalError{s.(syscall.Signal)})
+		}
+	}()
+	first = func() syscall.Signal {
+		if e, ok := errors.AsType[SignalError](context.Cause(ctx)); ok {
+			return e.Signal
+		}
+		return 0
+	}
+	stop = sync.OnceFunc(func() {
+		signal.Stop(c)
+		close(c) // nothing is sent to it any more
+		<-took
+	})
+	return ctx, first, stop
+}
+
+// SignalError is a signal as the cause of an end.
+type SignalError struct{ syscall.Signal }
+
+// Error returns the signal's name.
+func (e SignalError) Error() string { return output.SignalName(e.Signal) }

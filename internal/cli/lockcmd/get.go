@@ -1,0 +1,118 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+)
+
+// queuePlaces is how much of a queue lock get shows.
+const queuePlaces = 1000
+
+func lockGetCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "get NAME",
+		Short: "Show one lock: who holds it, since when, who waits, and how to free it",
+		Long: `Shows the holders of a lock with the grant's number and token, the last renewal,
+the queue with its places, and the command that would take the lock back. A
+lock that is free, open and without a value does not exist: exit code 66.
+
+` + exit.Help,
+		Args: flags.ExactArgs("NAME"),
+	}
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := flags.CheckLockName(args[0]); err != nil {
+			return err
+		}
+		servers, err := remote.Servers(cmd)
+		if err != nil {
+			return err
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+		defer cancel()
+		l, err := client.Get(ctx, args[0], cluster.GetOptions{QueueLimit: queuePlaces})
+		if remote.IsNotFound(err) {
+			return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: nobody holds it or waits for it, and it has no value", args[0]))
+		}
+		if err != nil {
+			return err
+		}
+		if *format == flags.FormatJSON {
+			return output.JSON(cmd.OutOrStdout(), render.ToLockJSON(l, servers))
+		}
+		return printLock(cmd.OutOrStdout(), l, servers)
+	}
+	return cmd
+}
+
+// printLock shows a lock to a person.
+func printLock(w io.Writer, l *cluster.Lock, servers string) error {
+	p := &output.Page{W: w}
+	p.Line("lock", output.Quote(l.Name))
+	if l.Limit > 1 {
+		p.Line("permits", fmt.Sprintf("%d of %d in use", len(l.Holders), l.Limit))
+	}
+	if l.Sealed {
+		p.Line("sealed", "a holder was revoked: nobody joins this shared run, who comes waits until its last holder has gone")
+	}
+	if l.Closed {
+		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at %s", l.ClosedCause, output.Duration(l.OpensIn), time.Now().Add(l.OpensIn).Format(time.DateTime)))
+	}
+	if l.HasValue {
+		p.Line("value", output.Value(l.Value))
+	}
+	if len(l.Holders) == 0 {
+		p.Line("held by", "nobody")
+	}
+	for _, h := range l.Holders {
+		printHolder(p, l.Name, h, servers)
+	}
+	p.Line("waiting", output.Number(uint64(l.Waiters)))
+	for _, q := range l.Queue {
+		mode := ""
+		if q.Shared {
+			mode = ", shared"
+		}
+		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
+			output.HolderName(q.Label, q.Host, q.SessionID), q.SessionID, output.Duration(q.Waited), mode))
+	}
+	if rest := l.Waiters - len(l.Queue); rest > 0 {
+		p.Line("  …", fmt.Sprintf("and %d more", rest))
+	}
+	return p.Err
+}
+
+func printHolder(p *output.Page, name string, h cluster.Holder, servers string) {
+	mode := "exclusive"
+	if h.Shared {
+		mode = "shared"
+	}
+	p.Line("held by", output.HolderName(h.Label, h.Host, h.SessionID)+", "+mode)
+	p.Line("  label", output.Printable(h.Label))
+	p.Line("  host", output.Printable(h.Host))
+	p.Line("  session", output.Number(h.SessionID))
+	p.Line("  grant", output.Number(h.Grant))
+	p.Line("  token", h.Token.String())
+	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h.Held).Format(time.DateTime), output.Duration(h.Held)))
+	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
+	if h.Revoked {
+		p.Line("  revoked", fmt.Sprintf("%s, by %s: free when the holder has stopped, or its lease has run out", h.RevokeWhy, output.Printable(h.RevokeBy)))
+	}
+	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers))
+}

@@ -1,0 +1,72 @@
+package lockcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+)
+
+func lockListCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list [PREFIX]",
+		Short: "List the locks that are held, waited for, closed or have a value",
+		Long: `Lists locks in the order of their names, those that begin with PREFIX if it is
+given. A lock that is free, open and without a value does not exist, and is not
+listed. -o json prints one object a line.
+
+` + exit.Help,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return flags.ExactArgs("[PREFIX]")(cmd, args)
+			}
+			return nil
+		},
+	}
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		prefix := ""
+		if len(args) == 1 && args[0] != "" {
+			prefix = args[0]
+			if err := flags.CheckLockName(prefix); err != nil {
+				return err
+			}
+		}
+		return listLocks(cmd, prefix, *format)
+	}
+	return cmd
+}
+
+func listLocks(cmd *cobra.Command, prefix, format string) error {
+	client, err := remote.Dial(cmd)
+	if err != nil {
+		return err
+	}
+	defer remote.Close(client)
+	servers, err := remote.Servers(cmd)
+	if err != nil {
+		return err
+	}
+	out := cmd.OutOrStdout()
+	var rows [][]string
+	for l, err := range client.List(cmd.Context(), prefix, cluster.ListOptions{PageSize: 1000}) {
+		if err != nil {
+			return err
+		}
+		if format == flags.FormatJSON {
+			if err := output.JSON(out, render.ToLockJSON(l, servers)); err != nil {
+				return err
+			}
+			continue
+		}
+		rows = append(rows, render.LockRow(l))
+	}
+	if format == flags.FormatJSON {
+		return nil
+	}
+	return output.Table(out, []string{"NAME", "STATE", "GRANT", "HOLDER", "HELD", "RENEWED", "WAITERS"}, rows)
+}

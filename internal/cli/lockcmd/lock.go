@@ -1,0 +1,16 @@
+// Package lockcmd implements "holdfast lock".
+package lockcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/remote"
+)
+
+// New returns the lock command.
+func New() *cobra.Command {
+	cmd := flags.Group("lock", "Look at locks, and take one back", lockListCmd(), lockGetCmd(), lockWatchCmd(), lockRevokeCmd())
+	remote.AddServerFlags(cmd)
+	return cmd
+}

@@ -1,0 +1,125 @@
+// Package remote connects a command to the lock service or to another engine.
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/user"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/diag"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
+)
+
+// CallTimeout bounds what an operator's command waits for an answer, and
+// searchTimeout how long it looks for a server.
+const (
+	CallTimeout   = 10 * time.Second
+	searchTimeout = 2 * time.Second
+)
+
+// Dial connects an operator's command to the service.
+func Dial(cmd *cobra.Command) (*cluster.Client, error) { return DialWith(cmd, nil) }
+
+// DialWith is dial with another way to open connections.
+func DialWith(cmd *cobra.Command, open func(ctx context.Context, network, address string) (net.Conn, error)) (*cluster.Client, error) {
+	servers, err := Servers(cmd)
+	if err != nil {
+		return nil, err
+	}
+	secure, err := TLSConfig(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	token, err := operatorToken(cmd)
+	if err != nil {
+		return nil, err
+	}
+	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
+		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, TLSNow: secure, OperatorToken: token,
+	})
+	if err != nil {
+		return nil, Unreachable(servers, err)
+	}
+	return c, nil
+}
+
+// Unreachable says which servers were tried and how to name others.
+func Unreachable(servers string, err error) error {
+	switch exit.Code(err) {
+	case exit.Usage, exit.Conflict:
+		return exit.Explain(err)
+	}
+	if errors.Is(err, holdfast.ErrInvalid) {
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	}
+	return exit.WithCode(exit.Unreachable, fmt.Errorf("no lock service reachable at %s: %w; start one with 'holdfast serve', or name it with --server or %s",
+		servers, oneLine{exit.Explain(err)}, EnvServer))
+}
+
+// oneLine joins the lines of an error's text.
+type oneLine struct{ error }
+
+func (e oneLine) Error() string {
+	return strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ").Replace(e.error.Error())
+}
+func (e oneLine) Unwrap() error { return e.error }
+
+// HostName is this machine's name, for people.
+func HostName() string {
+	h, err := os.Hostname()
+	if err != nil {
+		return ""
+	}
+	return output.Label(h)
+}
+
+// UserName is who runs this process, for people and the audit.
+func UserName() string {
+	if u, err := user.Current(); err == nil {
+		return output.Label(u.Username)
+	}
+	return "uid " + strconv.Itoa(os.Getuid())
+}
+
+// OperatorName says who does an operator's call.
+func OperatorName() string { return output.Label(UserName() + "@" + HostName()) }
+
+// IsNotFound reports whether the service does not know what was asked for.
+func IsNotFound(err error) bool { return driver.KindOf(err) == driver.NotFound }
+
+// Close ends the client's connection. An operator's command opened no
+// session, so there is nothing to wait for.
+func Close(c *cluster.Client) { _ = c.Close(context.Background()) }
+
+// MemberStatus asks one member, and nobody else.
+func MemberStatus(cmd *cobra.Command, ctx context.Context, m cluster.Member, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
+	st, err := ServerStatus(cmd, ctx, m.ClientAddr, o)
+	if err == nil && st.NodeID != m.ID {
+		return nil, fmt.Errorf("node %s answers at its address", output.MemberID(st.NodeID))
+	}
+	return st, err
+}
+
+// ServerStatus asks the server at one address.
+func ServerStatus(cmd *cobra.Command, ctx context.Context, address string, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
+	if address == "" {
+		return nil, errors.New("its address for clients is not known")
+	}
+	secure, err := TLSConfig(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	return cluster.StatusOf(ctx, address, &cluster.Options{OpenTimeout: searchTimeout, TLSNow: secure}, o)
+}

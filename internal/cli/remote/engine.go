@@ -1,0 +1,95 @@
+package remote
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/foreign"
+)
+
+// AddEngineFlag adds --engine to cmd.
+func AddEngineFlag(cmd *cobra.Command) {
+	cmd.Flags().String("engine", "", "`address` of another lock system than 'holdfast serve': "+strings.Join(foreign.Forms, ", ")+" (default $"+flags.EnvEngine+")")
+	var begins []cobra.Completion
+	for _, form := range foreign.Forms {
+		scheme, _, _ := strings.Cut(form, "HOST")
+		begins = append(begins, scheme)
+	}
+	complete := cobra.FixedCompletions(begins, cobra.ShellCompDirectiveNoSpace|cobra.ShellCompDirectiveNoFileComp)
+	if err := cmd.RegisterFlagCompletionFunc("engine", complete); err != nil {
+		panic(err) // the flag is there
+	}
+}
+
+// ownOnly are the flags for which there is only our own server, and why.
+var ownOnly = []struct{ flag, why string }{
+	{"server", "it names a server of Holdfast's own"},
+	{"shared", "only Holdfast's own server has shared holders"},
+	{"limit", "only Holdfast's own server has permits"},
+	{"once-per", "only Holdfast's own server closes a lock for a period"},
+	{"retry-failed", "only Holdfast's own server closes a lock for a period"},
+	{"max-hold", "only Holdfast's own server ends a hold after a time; timeout(1) can end the command"},
+	{"value", "only Holdfast's own server publishes a value with a lock"},
+	{"share-session", "only Holdfast's own server signs tokens"},
+	{"prefer", "only Holdfast's own server tells a primary that another asks for the office"},
+	{"show", "only Holdfast's own server tells who is in office"},
+	{"follow", "only Holdfast's own server tells who is in office"},
+	{"nodes", "it founds a cluster of Holdfast's own"},
+	{"kill-leader", "it kills a server of Holdfast's own"},
+}
+
+// Engine is the lock system that a command shall use instead of our own server;
+// nil: none. What is said on the command line counts more than the environment.
+func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, error) {
+	from, text := "--engine", cmd.Flag("engine").Value.String()
+	if !cmd.Flag("engine").Changed {
+		from, text = flags.EnvEngine, os.Getenv(flags.EnvEngine)
+		if text == "" || flags.Changed(cmd, "server") {
+			return nil, nil
+		}
+		if cmd.Flag("server") != nil && os.Getenv(EnvServer) != "" {
+			return nil, exit.Usagef("%s and %s are both set, and name two lock systems: unset one, or say --engine or --server", flags.EnvEngine, EnvServer)
+		}
+	}
+	system, err := foreign.Parse(text, secure)
+	if err != nil {
+		return nil, exit.Usagef("%s: %w", from, err)
+	}
+	for _, o := range ownOnly {
+		if flags.Changed(cmd, o.flag) {
+			return nil, exit.Usagef("--%s does not go with %s: %s", o.flag, from, o.why)
+		}
+	}
+	return system, nil
+}
+
+// EngineError gives an error of another lock system its exit code, and says what
+// to do.
+func EngineError(system *foreign.System, err error) error {
+	code := exit.Code(err)
+	switch {
+	case errors.Is(err, holdfast.ErrInvalid):
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case code == exit.Unreachable:
+		why := system.Trouble()
+		switch {
+		case why != nil && !errors.Is(why, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, io.EOF):
+			why = errors.New("nothing came in time; if it wants TLS or a certificate, give --ca or --cert")
+		default:
+			why = exit.Explain(err)
+		}
+		return exit.WithCode(code, fmt.Errorf("%s at %s does not answer: %w; check that it runs, and the address in --engine or %s", system.Name, system, oneLine{why}, flags.EnvEngine))
+	}
+	return exit.WithCode(code, fmt.Errorf("%s at %s: %w", system.Name, system, oneLine{exit.Explain(err)}))
+}

@@ -1,0 +1,46 @@
+package remote
+
+import (
+	"crypto/tls"
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/internal/cli/diag"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/server/tlsfiles"
+)
+
+// AddTLSFlags adds --ca, --cert and --key to a command and, below it, to its
+// children.
+func AddTLSFlags(cmd *cobra.Command) {
+	fs := cmd.PersistentFlags()
+	for _, f := range []struct{ name, usage string }{
+		{"ca", "speak TLS; PEM `file` with the CA that signed the server's certificate, or \"system\" for those that this machine trusts"},
+		{"cert", "PEM `file` with the certificate to show to the server"},
+		{"key", "PEM `file` with the key of --cert"},
+	} {
+		fs.String(f.name, "", f.usage+" (default $"+flags.EnvName(f.name)+")")
+	}
+}
+
+// TLSConfig is how a command speaks to servers: nil means without TLS. What is
+// worth a word later on, such as files that were replaced and cannot be used,
+// goes to say.
+func TLSConfig(cmd *cobra.Command, say func(format string, args ...any)) (func() *tls.Config, error) {
+	f := tlsfiles.Files{Cert: flags.ValueOrEnv(cmd, "cert"), Key: flags.ValueOrEnv(cmd, "key"), CA: flags.ValueOrEnv(cmd, "ca")}
+	switch {
+	case f.IsZero():
+		return nil, nil
+	case f.CA == "":
+		return nil, exit.Usagef("--cert and --key are given without --ca: give the file with the CA that signed the server's certificate, or --ca %s", tlsfiles.SystemCA)
+	case (f.Cert == "") != (f.Key == ""):
+		return nil, exit.Usagef("of --cert and --key only one is given: give both, or neither")
+	}
+	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client, Logger: slog.New(diag.Handler{Printf: say})})
+	if err != nil {
+		return nil, exit.WithCode(exit.Usage, err)
+	}
+	return set.Client, nil
+}

@@ -1,0 +1,111 @@
+package runcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/elect"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/interrupt"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+)
+
+// PrimaryJSON is what --show prints. Field names are stable, as in lock_json.go.
+type PrimaryJSON struct {
+	Election    string  `json:"election"`
+	Primary     bool    `json:"primary"` // somebody is in office
+	Label       string  `json:"label,omitempty"`
+	Host        string  `json:"host,omitempty"`
+	Token       string  `json:"token,omitempty"`
+	TokenNumber string  `json:"token_number,omitempty"`
+	Value       *[]byte `json:"value,omitempty"` // base64
+}
+
+// showPrimary prints who is in office, once or with each change.
+func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
+	name, err := checkShow(cmd, args)
+	if err != nil {
+		return err
+	}
+	line := &remote.OutageReporter{W: cmd.ErrOrStderr(), Silent: !f.follow}
+	client, err := remote.DialWith(cmd, line.Dial)
+	if err != nil {
+		return err
+	}
+	defer remote.Close(client)
+	defer line.Stop()
+	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
+	defer stop()
+	if !f.follow {
+		bounded, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+		defer cancel()
+		ctx = bounded
+	}
+	for p, err := range elect.Observe(ctx, client.Board(), name) {
+		switch {
+		case err != nil && f.follow && interrupted() != 0:
+			return nil
+		case err != nil:
+			return exit.Explain(err)
+		case f.follow:
+			if err := printChange(cmd.OutOrStdout(), name, p, *f.format); err != nil {
+				return exit.WithCode(exit.Failure, err)
+			}
+			continue
+		case p.None():
+			return exit.WithCode(exit.Missing, fmt.Errorf("nobody is in office in election %q", name))
+		}
+		return printPrimary(cmd.OutOrStdout(), name, p, *f.format)
+	}
+	return nil
+}
+
+func toPrimaryJSON(name string, p elect.Primary) PrimaryJSON {
+	out := PrimaryJSON{Election: name}
+	if !p.None() {
+		out = PrimaryJSON{
+			Election: name, Primary: true, Label: p.Label, Host: p.Host,
+			Token: p.Token.String(), TokenNumber: output.Number(p.Token.Number), Value: output.OptionalBytes(p.Value != nil, p.Value),
+		}
+	}
+	return out
+}
+
+// printPrimary shows the one in office.
+func printPrimary(w io.Writer, name string, p elect.Primary, format string) error {
+	if format == flags.FormatJSON {
+		return output.JSON(w, toPrimaryJSON(name, p))
+	}
+	out := &output.Page{W: w}
+	out.Line("election", output.Quote(name))
+	out.Line("primary", output.HolderText(p.Label, p.Host, "unnamed"))
+	out.Line("token", p.Token.String())
+	if p.Value != nil {
+		out.Line("value", output.Value(p.Value))
+	}
+	return out.Err
+}
+
+// printChange shows one change on one line.
+func printChange(w io.Writer, name string, p elect.Primary, format string) error {
+	if format == flags.FormatJSON {
+		return output.JSON(w, toPrimaryJSON(name, p))
+	}
+	var b strings.Builder
+	if p.None() {
+		b.WriteString("nobody")
+	} else {
+		fmt.Fprintf(&b, "%d  %s", p.Token.Number, output.HolderText(p.Label, p.Host, "unnamed"))
+		if p.Value != nil {
+			fmt.Fprintf(&b, "  value %s", output.Value(p.Value))
+		}
+	}
+	_, err := fmt.Fprintln(w, b.String())
+	return err
+}

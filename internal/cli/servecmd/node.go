@@ -1,0 +1,46 @@
+package servecmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"holdfast/internal/cli/buildinfo"
+	"holdfast/internal/cli/exit"
+	"holdfast/server"
+)
+
+// A runningServer is what serve needs of a server.
+type runningServer interface {
+	Addr() string
+	// Beat rises as long as the node is at work.
+	Beat() uint64
+	// Wait returns when the server has stopped: nil if it was asked to.
+	Wait() error
+	Stop(ctx context.Context) error
+}
+
+// endCode is the exit code of a server that cannot start, or has failed.
+func endCode(err error) int {
+	if server.Lasting(err) {
+		return exit.Permanent
+	}
+	return exit.Failure
+}
+
+// startServer starts a server with the settings.
+func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runningServer, error) {
+	if info, err := os.Stat(s.data); err == nil && !info.IsDir() {
+		return nil, exit.Usagef("--data %s is not a directory", s.data)
+	}
+	srv, err := server.Start(ctx, server.Config{
+		Listen: s.listen, TLS: s.tls.Files(),
+		OperatorTokenFile: s.tls.tokens, OperatorCertNames: s.tls.operatorNames(), Dir: s.data, Insecure: s.insecure, SequencerKeys: s.sequencerKeys(), Pprof: s.pprof,
+		Cluster: s.cluster.config(), MaxSessions: s.maxSessions, SnapshotEntries: uint64(s.snapshotEvery), Logger: log, Version: buildinfo.Read().Version,
+	})
+	if err != nil {
+		return nil, exit.WithCode(endCode(err), fmt.Errorf("starting the server: %w", err))
+	}
+	return srv, nil
+}

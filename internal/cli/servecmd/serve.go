@@ -1,0 +1,180 @@
+// Package servecmd implements "holdfast serve" and "holdfast dev".
+package servecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/daemon"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/interrupt"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+)
+
+// serveSettings are what a server needs to know, from flags, environment or
+// file.
+type serveSettings struct {
+	data, listen    string
+	log             daemon.LogFlags
+	pprof, insecure bool
+	maxSessions     int
+	snapshotEvery   int    // entries; 0: the server's default
+	keys            string // files that tokens are signed with, a list with commas
+	tls             tlsSettings
+	cluster         clusterSettings
+}
+
+const (
+	defaultData        = "./holdfast-data"
+	defaultMaxSessions = 100_000
+	highestMaxSessions = 10_000_000
+
+	defaultSnapshotEvery = 100_000
+	lowestSnapshotEvery  = 100
+	highestSnapshotEvery = 10_000_000
+)
+
+func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
+	s.listen, s.maxSessions = listen, defaultMaxSessions
+	fs.Var(flags.ListenAddress(&s.listen), "listen", "`host:port` to listen on; port 0 picks a free one")
+	s.log.Register(fs)
+	flags.AddBool(fs, &s.pprof, "pprof", "serve Go's profiles under /debug/pprof/")
+	flags.AddBool(fs, &s.insecure, "insecure", "allow to listen, without TLS, where others than this machine can connect")
+	fs.StringVar(&s.keys, "sequencer-key", "", "PEM `file,…` with Ed25519 private keys: the first signs the tokens of holders who ask for it, and all are published")
+	fs.Var(flags.Int(&s.maxSessions, 1, highestMaxSessions), "max-sessions", "sessions beyond this number are refused")
+}
+
+// NewServe returns the serve command.
+func NewServe() *cobra.Command {
+	s := &serveSettings{snapshotEvery: defaultSnapshotEvery}
+	var config string
+	cmd := &cobra.Command{
+		Use:   "serve",
+		Short: "Run the lock service",
+		Long: `Runs one node of the lock service. Alone it needs no flags.
+
+Each setting comes from its flag, else from the environment (HOLDFAST_DATA,
+HOLDFAST_LISTEN, HOLDFAST_LOG_LEVEL, …; an empty variable counts as not set),
+else from the YAML file that --config names, whose keys are the flags' names.
+
+With --cert and --key the port speaks TLS, and may be reached by others; with
+--ca clients must show a certificate too. The files are read again when they
+change; see docs/certificates.md. With --operator-token-file or
+--operator-cert-name only operators may take locks from others and the like,
+and not everybody on this machine. With --sequencer-key holders can have their
+tokens signed, for gates that want proof.
+
+Several nodes are one cluster: each is started with its --name and the same
+--initial-cluster, a list of all names with the addresses that --peer-listen
+opens. The cluster is founded when all of them have answered, and not before;
+later each node finds the others by itself, also one that has moved; if all
+have, the list must say where to. A node that stops hands leadership over first.
+
+SIGTERM and SIGINT stop it cleanly; a second one stops it at once. What was
+acknowledged survives both, and kill -9.
+
+` + serveExitTable,
+		Args: flags.ExactArgs(),
+	}
+	cmd.Flags().StringVar(&s.data, "data", defaultData, "`directory` of the node's data; created if missing")
+	cmd.Flags().StringVar(&config, "config", "", "YAML `file` with settings")
+	cmd.Flags().Var(flags.Int(&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery), "snapshot-every", "`entries` of the log after which a snapshot is written; 64 MiB of log are enough for one, too")
+	s.register(cmd.Flags(), remote.DefaultServer)
+	s.tls.register(cmd.Flags())
+	s.cluster.register(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := layerConfig(cmd.Flags(), os.LookupEnv); err != nil {
+			return err
+		}
+		return serve(cmd, s, func(w io.Writer, address string) error {
+			_, err := fmt.Fprintf(w, "holdfast: serving on %s, data in %s\n", address, output.Printable(s.data))
+			return exit.OutputError(err)
+		})
+	}
+	return cmd
+}
+
+// sequencerKeys are the parts of --sequencer-key.
+func (s *serveSettings) sequencerKeys() []string {
+	if s.keys == "" {
+		return nil
+	}
+	return strings.Split(s.keys, ",")
+}
+
+// check refuses settings that are each allowed, but not together.
+func (s *serveSettings) check() error {
+	if err := s.tls.check(); err != nil {
+		return err
+	}
+	if err := s.cluster.check(s.listen, s.insecure); err != nil {
+		return err
+	}
+	if slices.Contains(s.sequencerKeys(), "") {
+		return exit.Usagef("--sequencer-key %q has an empty part: want FILE, or several separated by commas", s.keys)
+	}
+	if daemon.IsPublic(s.listen) && !s.insecure && s.tls.Cert == "" {
+		return exit.Usagef("--listen %s: without TLS only this machine may connect: want --cert and --key, a loopback address such as %s, or --insecure if you accept that whoever reads the network can take locks over",
+			s.listen, remote.DefaultServer)
+	}
+	return nil
+}
+
+// serve runs a server until a signal or its own failure ends it, or ready
+// fails, which is called when it can be used.
+func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, address string) error) error {
+	if err := s.check(); err != nil {
+		return err
+	}
+	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
+	defer stop()
+	log := daemon.NewLogger(cmd.ErrOrStderr(), s.log)
+	warnOfUnknownEnv(log, cmd.Flags(), os.Environ())
+	srv, err := startServer(ctx, s, log)
+	if err != nil {
+		if interrupted() != 0 {
+			return nil
+		}
+		return err
+	}
+	notes := daemon.NewNotifier(log)
+	defer notes.Close()
+	told := ready(cmd.OutOrStdout(), srv.Addr())
+	if told == nil {
+		notes.Ready(srv.Addr(), srv.Beat)
+		ended := make(chan error, 1)
+		go func() { ended <- srv.Wait() }()
+		select {
+		case <-ctx.Done():
+		case err := <-ended:
+			return exit.WithCode(endCode(err), fmt.Errorf("the server has failed: %w", err))
+		}
+		log.Info("stopping", "reason", context.Cause(ctx).Error(), "at_most", daemon.StopTimeout.String())
+	}
+	notes.Stopping()
+	stop() // a second signal has its usual effect
+	end, cancel := context.WithTimeout(context.Background(), daemon.StopTimeout)
+	defer cancel()
+	if err := srv.Stop(end); err != nil {
+		return exit.WithCode(exit.Failure, fmt.Errorf("stopping: %w", err))
+	}
+	log.Info("stopped")
+	return told
+}
+
+const serveExitTable = `Exit codes:
+  0        stopped as asked
+  1        it cannot start, or has failed; stderr says why
+  64       bad usage: flags, environment, configuration file
+  78       it fails so at each start until somebody acts, and stderr says how:
+           its data are another node's, damaged or of a newer release, it was
+           removed from its cluster, or is to found one where there is one`

@@ -1,0 +1,50 @@
+package servecmd
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"holdfast/internal/cli/daemon"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+)
+
+// tlsSettings are the settings of serve for who may talk to it, and how.
+type tlsSettings struct {
+	daemon.TLSFlags
+	// tokens is a file, certNames a list with commas.
+	tokens, certNames string
+}
+
+func (s *tlsSettings) register(fs *pflag.FlagSet) {
+	s.TLSFlags.Register(fs)
+	fs.StringVar(&s.tokens, remote.TokenFileFlag, "", "`file` with lines NAME:TOKEN: who shows one of the tokens is an operator (default: whoever is on this machine)")
+	fs.StringVar(&s.certNames, "operator-cert-name", "", "`name,…` in the certificates of clients that are operators; needs --ca")
+}
+
+func (s *tlsSettings) check() error {
+	if err := s.TLSFlags.Check(); err != nil || s.certNames == "" {
+		return err
+	}
+	if s.CA == "" {
+		return exit.Usagef("--operator-cert-name is given without --ca: clients show no certificates then; give --cert, --key and --ca, too")
+	}
+	if slices.Contains(s.operatorNames(), "") {
+		return exit.Usagef("--operator-cert-name %q has an empty part: want NAME, or several separated by commas", s.certNames)
+	}
+	return nil
+}
+
+// operatorNames are the parts of --operator-cert-name.
+func (s *tlsSettings) operatorNames() []string {
+	if s.certNames == "" {
+		return nil
+	}
+	names := strings.Split(s.certNames, ",")
+	for i := range names {
+		names[i] = strings.TrimSpace(names[i])
+	}
+	return names
+}

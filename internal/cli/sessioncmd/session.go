@@ -1,0 +1,110 @@
+// Package sessioncmd implements "holdfast session".
+package sessioncmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/engine/cluster"
+	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+	"holdfast/wire"
+)
+
+func sessionEndCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "end ID",
+		Short: "End another's session: all that it holds and waits for is free",
+		Long: `Ends the session with this ID, as 'holdfast session list' shows it. All that it
+holds is free at once, whatever its owner is doing: only a gate stops its late
+writes. To take back a single lock, and let the holder stop first, use
+'holdfast lock revoke'.
+
+` + exit.Help,
+		Args: flags.ExactArgs("ID"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, ok := wire.ParseID(args[0])
+			if !ok || id == 0 || id > fence.MaxNumber {
+				return exit.Usagef("session ID %q: want a number, as 'holdfast session list' shows it", args[0])
+			}
+			client, err := remote.Dial(cmd)
+			if err != nil {
+				return err
+			}
+			defer remote.Close(client)
+			ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+			defer cancel()
+			err = client.ExpelSession(ctx, id, remote.OperatorName())
+			if remote.IsNotFound(err) {
+				return exit.WithCode(exit.Missing, fmt.Errorf("no session %d: it has ended, or never was; see 'holdfast session list'", id))
+			}
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "session %d ended\n", id)
+			return err
+		},
+	}
+	remote.AddOperatorFlag(cmd)
+	return cmd
+}
+
+func sessionListCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the sessions of clients, with what they hold and wait for",
+		Long: `Lists all sessions in the order of their IDs. -o json prints one object a line.
+
+` + exit.Help,
+		Args: flags.ExactArgs(),
+	}
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		var rows [][]string
+		for s, err := range client.Sessions(cmd.Context(), cluster.ListOptions{PageSize: 1000}) {
+			if err != nil {
+				return err
+			}
+			if *format == flags.FormatJSON {
+				if err := output.JSON(cmd.OutOrStdout(), render.ToSessionJSON(s)); err != nil {
+					return err
+				}
+				continue
+			}
+			state := "detached"
+			if s.Attached {
+				state = "attached"
+			}
+			if s.Suspected {
+				state += ", silent"
+			}
+			rows = append(rows, []string{
+				output.Number(s.ID), s.Label, s.Host, state, output.Duration(s.TTL), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age),
+				render.LockNames(s.Holds), render.LockNames(s.WaitsFor),
+			})
+		}
+		if *format == flags.FormatJSON {
+			return nil
+		}
+		return output.Table(cmd.OutOrStdout(), []string{"ID", "LABEL", "HOST", "STATE", "TTL", "LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows)
+	}
+	return cmd
+}
+
+// New returns the session command.
+func New() *cobra.Command {
+	cmd := flags.Group("session", "Look at sessions, and end one", sessionListCmd(), sessionEndCmd())
+	remote.AddServerFlags(cmd)
+	return cmd
+}

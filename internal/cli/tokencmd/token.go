@@ -1,0 +1,194 @@
+// Package tokencmd implements "holdfast token" and "holdfast sequencer".
+package tokencmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+	"holdfast/fence"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+)
+
+const tokenExitTable = `
+  81       the token is not current any more: its grant has ended`
+
+// NewSequencer returns the sequencer command.
+func NewSequencer() *cobra.Command {
+	var token, audience string
+	cmd := &cobra.Command{
+		Use:   "sequencer NAME --token N",
+		Short: "Have the token of a held lock signed, for gates that want proof",
+		Long: `Prints the signed form of a token (a sequencer) of the lock NAME. Offer it where a
+gate asks for it, in place of the token:
+
+  holdfast run invoices --share-session -- sh -c '
+    T=$(holdfast sequencer invoices --token "$HOLDFAST_TOKEN" --audience shop)
+    curl -X POST -H "Fencing-Token: $T" …'
+
+Only the holder can have it signed: ` + flags.EnvSession + ` must have the session's ID
+and secret, as ID.SECRET. Under 'holdfast run --share-session', and elect, it has.
+
+A sequencer can arm a gate for ten minutes, and is good for longer where it has.
+
+` + exit.Help + tokenExitTable,
+		Args: flags.ExactArgs("NAME"),
+	}
+	cmd.Flags().StringVar(&token, "token", "", "the token, or its number `N` (required)")
+	cmd.Flags().StringVar(&audience, "audience", "", "`name` of the gate that it is for, as the gate is configured")
+	remote.AddServerFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := flags.CheckLockName(args[0]); err != nil {
+			return err
+		}
+		proof := os.Getenv(flags.EnvSession)
+		if proof == "" {
+			return exit.Usagef("%s is not set: want ID.SECRET of the session that holds the lock; 'holdfast run --share-session' sets it for its command", flags.EnvSession)
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+		defer cancel()
+		t, err := heldToken(ctx, client, args[0], token)
+		if err != nil {
+			return err
+		}
+		text, err := client.SequencerFor(ctx, proof, t, audience)
+		if kind := driver.KindOf(err); kind == driver.NotHeld || kind == driver.SessionLost {
+			return exit.WithCode(exit.TokenEnded, err)
+		}
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
+		return err
+	}
+	return cmd
+}
+
+// heldToken reads --token: a token, or the number of one that a present holder
+// of the lock has.
+func heldToken(ctx context.Context, client *cluster.Client, name, text string) (fence.Token, error) {
+	t, err := fence.ParseToken(text)
+	number, numberErr := strconv.ParseUint(text, 10, 63)
+	switch {
+	case err == nil && t.Lock != name:
+		return t, exit.Usagef("--token is one of lock %q, not of %q", t.Lock, name)
+	case err == nil:
+		return t, nil
+	case numberErr != nil || number == 0:
+		return t, exit.Usagef("--token %q: want a token or its number, as 'holdfast lock get %s' shows them", text, output.ShellQuote(name))
+	}
+	l, err := client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+	if err != nil && !remote.IsNotFound(err) {
+		return t, err
+	}
+	if l != nil {
+		for _, h := range l.Holders {
+			if h.Token.Number == number || h.Grant == number {
+				return h.Token, nil
+			}
+		}
+	}
+	return t, exit.WithCode(exit.TokenEnded, fmt.Errorf("nobody holds lock %q with token number %d (any more)", name, number))
+}
+
+// NewToken returns the token command.
+func NewToken() *cobra.Command {
+	cmd := flags.Group("token", "Ask whether a fencing token is current", tokenCheckCmd())
+	remote.AddServerFlags(cmd)
+	return cmd
+}
+
+// A CheckedJSON is what token check -o json prints.
+type CheckedJSON struct {
+	State    string             `json:"state"` // current, ended, foreign or untrusted
+	Token    string             `json:"token,omitempty"`
+	Audience string             `json:"audience,omitempty"`
+	Expired  bool               `json:"expired,omitempty"` // it raises no mark any more
+	Holder   *render.HolderJSON `json:"holder,omitempty"`
+	Note     string             `json:"note,omitempty"`
+}
+
+func tokenCheckCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check TOKEN",
+		Short: "Say whether a token, signed or not, is that of a present holder",
+		Long: `Asks the lock service whether TOKEN is that of a present holder. It may be the
+token itself (33@…) or its signed form.
+
+The answer is about the moment of the question. It does not replace a gate: the
+lock can be lost right after it.
+
+` + exit.Help + tokenExitTable + `
+  82       it is none of this service: another one minted it, or somebody made it up
+  (0: it is current)`,
+		Args: flags.ExactArgs("TOKEN"),
+	}
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		servers, err := remote.Servers(cmd)
+		if err != nil {
+			return err
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+		defer cancel()
+		c, err := client.CheckToken(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		end := checkedEnd(c)
+		if *format == flags.FormatJSON {
+			out := CheckedJSON{State: string(c.State), Audience: c.Audience, Expired: c.Expired, Note: c.Note}
+			if !c.Token.IsZero() {
+				out.Token = c.Token.String()
+			}
+			if c.Holder != nil {
+				out.Holder = new(render.ToHolderJSON(c.Token.Lock, *c.Holder, servers))
+			}
+			if end != nil {
+				end = exit.WithCode(exit.Code(end), exit.ErrSilent)
+			}
+			return errors.Join(output.JSON(cmd.OutOrStdout(), out), end)
+		}
+		if end != nil {
+			return end
+		}
+		h := c.Holder
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "current: lock %s is held by %s for %s (token number %d)\n", output.Quote(c.Token.Lock), output.HolderName(h.Label, h.Host, h.SessionID), output.Duration(h.Held), c.Token.Number)
+		if err == nil && c.Expired {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "its signature has expired: it is good at gates that have seen it, and raises no mark")
+		}
+		return err
+	}
+	return cmd
+}
+
+// checkedEnd is how token check ends: nil for a token that is current.
+func checkedEnd(c *cluster.TokenCheck) error {
+	switch c.State {
+	case cluster.TokenCurrent:
+		return nil
+	case cluster.TokenEnded:
+		return exit.WithCode(exit.TokenEnded, fmt.Errorf("token %d of lock %q is not current: its grant has ended; %s", c.Token.Number, c.Token.Lock, c.Note))
+	}
+	return exit.WithCode(exit.TokenForeign, fmt.Errorf("the token is none of this service: %s", c.Note))
+}

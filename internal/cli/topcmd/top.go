@@ -1,0 +1,369 @@
+// Package topcmd implements "holdfast top".
+package topcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
+	"holdfast/internal/tty"
+)
+
+// topFlags are the settings of top.
+type topFlags struct {
+	prefix   string
+	sort     string
+	interval time.Duration
+	limit    int
+	format   string // "" if it was not asked for
+}
+
+const topHelp = `Shows locks with their holders and queues, sessions, and members of the service,
+and keeps the picture up to date until q is pressed. What it shows changes with
+the service's events, at most twice a second, and else every --interval.
+
+  1 2 3, tab    locks, sessions, members
+  up, down, page up, page down, home, end
+  enter         all of the chosen lock or session: its holders and its queue
+  s             order by name, by waiters, by age
+  /             only locks that begin with a prefix, and who holds or awaits them
+  q             quit
+
+By name, only what is on the screen is asked for. Any other order looks at the
+first 10,000 locks (or sessions), and says so if there are more: narrow it with
+a prefix. Rates are over the last ten seconds. NO_COLOR is respected.
+
+Where standard output is no terminal, or a dumb one, it prints everything once,
+as text; -o json prints one object.`
+
+// New returns the top command.
+func New() *cobra.Command {
+	f := topFlags{sort: byName.String(), interval: 2 * time.Second, limit: 1000}
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Watch locks, waits, sessions and members on the terminal",
+		Long:  topHelp + "\n\n" + exit.Help + "\n  128+1    the terminal has gone",
+		Args:  flags.ExactArgs(),
+	}
+	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only locks that begin with `PREFIX`")
+	cmd.Flags().Var(flags.Choice(&f.sort, byName.String(), byWaits.String(), byAge.String()), "sort", "the order of locks to begin with")
+	cmd.Flags().Var(flags.Duration(&f.interval, 500*time.Millisecond, time.Hour), "interval", "how often to look when nothing happens")
+	cmd.Flags().Var(flags.Int(&f.limit, 1, 100_000), "limit", "printed once: at most so many locks, and so many sessions")
+	cmd.Flags().VarP(flags.Choice(&f.format, flags.FormatText, flags.FormatJSON), "output", "o", "print once, in this format")
+	remote.AddServerFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if f.prefix != "" {
+			if err := flags.CheckLockName(f.prefix); err != nil {
+				return err
+			}
+		}
+		if f.format == "" {
+			if t := liveTerminal(cmd.OutOrStdout()); t != nil {
+				defer t.close()
+				return topLive(cmd, &f, t)
+			}
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		return topOnce(cmd, client, &f)
+	}
+	return cmd
+}
+
+// A Snapshot is what top prints once. Each list is as of its own moment.
+type Snapshot struct {
+	Time              string               `json:"time"`
+	Server            topServer            `json:"server"`
+	Members           []render.MemberJSON  `json:"members"`
+	Locks             []render.LockJSON    `json:"locks"`
+	LocksTruncated    bool                 `json:"locks_truncated"` // there are more than --limit
+	Sessions          []render.SessionJSON `json:"sessions"`
+	SessionsTruncated bool                 `json:"sessions_truncated"`
+}
+
+// topServer is what the server says of itself.
+type topServer struct {
+	Address      string `json:"address"`
+	Version      string `json:"version"`
+	Domain       string `json:"domain"`
+	Incarnation  string `json:"incarnation"`
+	NodeID       string `json:"node_id"`
+	Role         string `json:"role"`
+	LeaderID     string `json:"leader_id"` // "" if not known
+	Term         string `json:"term"`
+	AppliedIndex string `json:"applied_index"`
+	Revision     string `json:"revision"`
+	Epoch        uint32 `json:"epoch"`
+	LastNumber   string `json:"last_number"`
+	ClockMS      int64  `json:"clock_ms"` // of the log
+	Ready        bool   `json:"ready"`
+	NotReady     string `json:"not_ready,omitempty"`
+	Sessions     uint64 `json:"sessions"`
+	Locks        uint64 `json:"locks"`
+}
+
+func toTopServer(s *cluster.Status) topServer {
+	out := topServer{
+		Address: s.Server, Version: s.Version, Domain: s.Domain.String(), Incarnation: s.Incarnation,
+		NodeID: output.MemberID(s.NodeID), Role: s.Role, Term: output.Number(s.Term),
+		AppliedIndex: output.Number(s.AppliedIndex), Revision: output.Number(s.Revision), Epoch: s.Epoch,
+		LastNumber: output.Number(s.LastNumber), ClockMS: output.Millis(s.Clock), Ready: s.Ready, NotReady: s.NotReady,
+		Sessions: s.Sessions, Locks: s.Locks,
+	}
+	if s.LeaderID != 0 {
+		out.LeaderID = output.MemberID(s.LeaderID)
+	}
+	return out
+}
+
+// topMembers is what the server that was asked says of the members.
+func topMembers(seen *cluster.ClusterStatus) []render.MemberJSON {
+	out := []render.MemberJSON{}
+	for _, m := range seen.Members {
+		j := render.ToMemberJSON(m, seen.LeaderID)
+		if m.ID == seen.NodeID {
+			j.Ready, j.Why, j.AppliedIndex, j.Release = new(seen.Ready), seen.NotReady, output.Number(seen.Applied), seen.Version
+		}
+		out = append(out, j)
+	}
+	return out
+}
+
+// memberRow is one member: name, role, state, how far its log is, how many
+// entries that is behind, and its addresses.
+func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
+	state, log, behind := "", "", ""
+	switch {
+	case m.ID == seen.NodeID && !seen.Ready:
+		state = "not ready: " + seen.NotReady
+	case m.ID == seen.NodeID:
+		state = "ready"
+	case m.Known && m.ReceivesSnapshot:
+		state = "receives a snapshot"
+	case m.Known && !m.Reached:
+		state = "NOT REACHED by the leader"
+	case m.Known:
+		state = "reached"
+	default:
+		state = "not known while nobody leads"
+	}
+	switch {
+	case m.ID == seen.NodeID:
+		log, behind = output.Number(seen.Applied), output.Number(seen.Commit-min(seen.Applied, seen.Commit))
+	case m.Known:
+		log, behind = output.Number(m.Match), output.Number(seen.Commit-min(m.Match, seen.Commit))
+	}
+	return []string{render.MemberName(*m), render.MemberRole(*m, seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
+}
+
+// topOnce prints the picture of now.
+func topOnce(cmd *cobra.Command, client *cluster.Client, f *topFlags) error {
+	servers, err := remote.Servers(cmd)
+	if err != nil {
+		return err
+	}
+	status, err := client.Status(cmd.Context())
+	if err != nil {
+		return err
+	}
+	o := cluster.ListOptions{PageSize: topPageSize, AllowStale: !status.Ready}
+	seen, err := members(cmd.Context(), client, status, func(ctx context.Context, address string) (*cluster.ClusterStatus, error) {
+		return remote.ServerStatus(cmd, ctx, address, cluster.ClusterStatusOptions{})
+	})
+	if err != nil {
+		return err
+	}
+	locks, moreLocks, err := firstLocks(cmd.Context(), client, f, o)
+	if err != nil {
+		return err
+	}
+	sessions, moreSessions, err := firstSessions(cmd.Context(), client, f, o)
+	if err != nil {
+		return err
+	}
+	if f.format != flags.FormatJSON {
+		return printTop(cmd.OutOrStdout(), status, seen, locks, sessions, moreLocks, moreSessions)
+	}
+	p := Snapshot{
+		Time: time.Now().Format(time.RFC3339Nano), Server: toTopServer(status), Members: topMembers(seen),
+		Locks: []render.LockJSON{}, LocksTruncated: moreLocks, Sessions: []render.SessionJSON{}, SessionsTruncated: moreSessions,
+	}
+	for _, l := range locks {
+		p.Locks = append(p.Locks, render.ToLockJSON(l, servers))
+	}
+	for _, s := range sessions {
+		p.Sessions = append(p.Sessions, render.ToSessionJSON(s))
+	}
+	return output.JSON(cmd.OutOrStdout(), p)
+}
+
+// firstLocks reads the first locks in the wanted order, with their queues, and
+// reports whether there are more.
+func firstLocks(ctx context.Context, client *cluster.Client, f *topFlags, o cluster.ListOptions) (locks []*cluster.Lock, more bool, err error) {
+	if f.sort == byName.String() {
+		for l, err := range client.List(ctx, f.prefix, o) {
+			if err != nil {
+				return nil, false, err
+			}
+			if len(locks) == f.limit {
+				more = true
+				break
+			}
+			locks = append(locks, l)
+		}
+	} else {
+		a := topAnswer{query: topQuery{sort: sortNamed(f.sort), prefix: f.prefix, rows: f.limit}}
+		if err := a.readLocks(ctx, client, o); err != nil {
+			return nil, false, err
+		}
+		locks = a.locks[:min(len(a.locks), f.limit)]
+		more = a.partly || len(locks) < a.scanned
+	}
+	return locks, more, addQueues(ctx, client, locks, o.AllowStale)
+}
+
+// queueReaders is how many queues are asked for at a time.
+const queueReaders = 8
+
+// addQueues asks for the queues of those locks for which somebody waits. One
+// that has become free in the meantime stays as it was.
+func addQueues(ctx context.Context, client *cluster.Client, locks []*cluster.Lock, stale bool) error {
+	var readers sync.WaitGroup
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	turns := make(chan struct{}, queueReaders)
+	for i, l := range locks {
+		if l.Waiters == 0 {
+			continue
+		}
+		turns <- struct{}{}
+		readers.Go(func() {
+			defer func() { <-turns }()
+			got, err := client.Get(ctx, l.Name, cluster.GetOptions{QueueLimit: topPageSize, AllowStale: stale})
+			switch {
+			case err == nil:
+				locks[i] = got
+			case !remote.IsNotFound(err):
+				cancel(err)
+			}
+		})
+	}
+	readers.Wait()
+	return context.Cause(ctx)
+}
+
+func sortNamed(name string) topSort {
+	for s := range topSorts {
+		if s.String() == name {
+			return s
+		}
+	}
+	return byName
+}
+
+func firstSessions(ctx context.Context, client *cluster.Client, f *topFlags, o cluster.ListOptions) (sessions []*cluster.Session, more bool, err error) {
+	for s, err := range client.Sessions(ctx, o) {
+		if err != nil {
+			return nil, false, err
+		}
+		if !touches(s, f.prefix) {
+			continue
+		}
+		if len(sessions) == f.limit {
+			return sessions, true, nil
+		}
+		sessions = append(sessions, s)
+	}
+	return sessions, false, nil
+}
+
+// printTop is the picture as text.
+func printTop(w io.Writer, s *cluster.Status, seen *cluster.ClusterStatus, locks []*cluster.Lock, sessions []*cluster.Session, moreLocks, moreSessions bool) error {
+	state := "ready"
+	if !s.Ready {
+		state = "not ready: " + output.Printable(s.NotReady)
+	}
+	if _, err := fmt.Fprintf(w, "server %s, %s, %s, term %d, applied %d, revision %d, %d sessions, %d locks\n\n",
+		s.Server, output.Printable(s.Role), state, s.Term, s.AppliedIndex, s.Revision, s.Sessions, s.Locks); err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, l := range locks {
+		rows = append(rows, append(render.LockRow(l), waitersText(l)))
+	}
+	if err := output.Table(w, []string{"LOCK", "STATE", "GRANT", "HOLDER", "HELD", "RENEWED", "WAITERS", "FIRST OF THEM"}, rows); err != nil {
+		return err
+	}
+	if err := moreText(w, moreLocks, "locks"); err != nil {
+		return err
+	}
+	rows = nil
+	for _, s := range sessions {
+		rows = append(rows, []string{output.Number(s.ID), output.HolderText(s.Label, s.Host, ""), sessionState(s), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age), render.LockNames(s.Holds), render.LockNames(s.WaitsFor)})
+	}
+	fmt.Fprintln(w)
+	if err := output.Table(w, []string{"SESSION", "OF", "STATE", "TTL LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows); err != nil {
+		return err
+	}
+	if err := moreText(w, moreSessions, "sessions"); err != nil {
+		return err
+	}
+	rows = nil
+	for i := range seen.Members {
+		rows = append(rows, memberRow(seen, &seen.Members[i]))
+	}
+	fmt.Fprintln(w)
+	return output.Table(w, []string{"MEMBER", "ROLE", "STATE", "LOG", "BEHIND", "CLIENTS", "PEERS"}, rows)
+}
+
+func moreText(w io.Writer, more bool, what string) error {
+	if !more {
+		return nil
+	}
+	_, err := fmt.Fprintf(w, "… and more %s: raise --limit, or narrow it with --prefix\n", what)
+	return err
+}
+
+// waitersText names the head of a queue.
+func waitersText(l *cluster.Lock) string {
+	if len(l.Queue) == 0 {
+		return ""
+	}
+	q := l.Queue[0]
+	return output.HolderName(q.Label, q.Host, q.SessionID) + " for " + output.Duration(q.Waited)
+}
+
+func sessionState(s *cluster.Session) string {
+	state := "detached"
+	if s.Attached {
+		state = "attached"
+	}
+	if s.Suspected {
+		state += ", silent"
+	}
+	return state
+}
+
+// liveTerminal is the terminal on which a live picture can be shown: standard
+// output, if it is one that can do more than print lines.
+func liveTerminal(w io.Writer) *topTerminal {
+	out, ok := w.(*os.File)
+	if kind := os.Getenv("TERM"); !ok || !tty.IsTerminal(int(out.Fd())) || kind == "" || kind == "dumb" {
+		return nil
+	}
+	return openTopTerminal(out)
+}

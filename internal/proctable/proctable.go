@@ -1,0 +1,149 @@
+// Package proctable reads the process table.
+package proctable
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"holdfast/internal/cli/output"
+)
+
+// A Process is one line of the process table.
+type Process struct {
+	PID     int    `json:"pid"`
+	Command string `json:"command"`
+	Parent  int
+	Group   int
+	state   byte // 'Z' and 'X' are dead
+}
+
+// Dead reports whether the process has exited.
+func (p Process) Dead() bool { return p.state == 'Z' || p.state == 'X' || p.state == 'x' }
+
+// IsStopped reports whether a process is stopped by a signal.
+func IsStopped(pid int) bool {
+	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	if err != nil {
+		return false
+	}
+	p, ok := ParseStat(pid, stat)
+	return ok && p.state == 'T'
+}
+
+// List reads the process table. A process that ends meanwhile is left
+// out; one that starts meanwhile may be.
+func List() ([]Process, error) {
+	dir, err := os.Open("/proc")
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(-1)
+	if err != nil {
+		return nil, err
+	}
+	var all []Process
+	for _, name := range names {
+		pid, err := strconv.Atoi(name)
+		if err != nil {
+			continue
+		}
+		stat, err := os.ReadFile("/proc/" + name + "/stat")
+		if err != nil {
+			continue
+		}
+		if p, ok := ParseStat(pid, stat); ok {
+			all = append(all, p)
+		}
+	}
+	return all, nil
+}
+
+// ParseStat reads what is needed of /proc/PID/stat. The command's name stands
+// in parentheses and may itself hold any byte, so the last one counts.
+func ParseStat(pid int, stat []byte) (Process, bool) {
+	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+	if open < 0 || end < open {
+		return Process{}, false
+	}
+	fields := strings.Fields(string(stat[end+1:]))
+	if len(fields) < 3 {
+		return Process{}, false
+	}
+	ppid, err1 := strconv.Atoi(fields[1])
+	pgrp, err2 := strconv.Atoi(fields[2])
+	if err1 != nil || err2 != nil || len(fields[0]) != 1 {
+		return Process{}, false
+	}
+	return Process{PID: pid, Command: string(stat[open+1 : end]), Parent: ppid, Group: pgrp, state: fields[0][0]}, true
+}
+
+// GroupMembers are the living processes of a process group.
+func GroupMembers(all []Process, pgid int) []Process {
+	var in []Process
+	for _, p := range all {
+		if p.Group == pgid && !p.Dead() {
+			in = append(in, p)
+		}
+	}
+	return in
+}
+
+// Descendants are the living processes below pid, dead ones in between
+// included in the search.
+func Descendants(all []Process, pid int) []Process {
+	children := map[int][]Process{}
+	for _, p := range all {
+		children[p.Parent] = append(children[p.Parent], p)
+	}
+	var found []Process
+	todo := []int{pid}
+	seen := map[int]bool{pid: true}
+	for len(todo) > 0 {
+		next := todo[0]
+		todo = todo[1:]
+		for _, p := range children[next] {
+			if seen[p.PID] {
+				continue // the table changed while it was read
+			}
+			seen[p.PID] = true
+			todo = append(todo, p.PID)
+			if !p.Dead() {
+				found = append(found, p)
+			}
+		}
+	}
+	return found
+}
+
+// most processes that a report names.
+const maxReported = 20
+
+// WithCommandLines fills in the full command lines, of at most maxReported processes.
+func WithCommandLines(ps []Process) []Process {
+	if len(ps) > maxReported {
+		ps = ps[:maxReported]
+	}
+	for i := range ps {
+		line, err := os.ReadFile("/proc/" + strconv.Itoa(ps[i].PID) + "/cmdline")
+		if err == nil && len(line) > 0 {
+			ps[i].Command = string(bytes.ReplaceAll(bytes.TrimRight(line, "\x00"), []byte{0}, []byte{' '}))
+		}
+		if len(ps[i].Command) > 200 {
+			ps[i].Command = strings.ToValidUTF8(ps[i].Command[:200], "") + "…"
+		}
+	}
+	return ps
+}
+
+// Format says in one line which processes they are.
+func Format(ps []Process) string {
+	var parts []string
+	for _, p := range ps {
+		parts = append(parts, fmt.Sprintf("%d (%s)", p.PID, output.Printable(p.Command)))
+	}
+	return strings.Join(parts, ", ")
+}

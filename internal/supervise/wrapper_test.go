@@ -1,0 +1,66 @@
+package supervise
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Once the guardian has sent SIGTERM, the wrapper's own schedule stands too: a
+// guardian that is stopped from then on must not win the command more time.
+func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(pair[1])
+	l := &renewedLease{ttl: 10 * time.Second}
+	w := &Wrapper{Cmd: Command{Grace: time.Second}, Lease: l, Say: func(string, ...any) {}}
+	if w.line, err = newLine(pair[0]); err != nil {
+		t.Fatal(err)
+	}
+	defer w.line.file.Close()
+	w.extend()
+	before := w.backup.killAt
+	if before == 0 {
+		t.Fatal("no schedule")
+	}
+	l.ttl = 20 * time.Second
+	w.extend()
+	if w.backup.killAt <= before {
+		t.Fatal("a renewal does not count")
+	}
+	before = w.backup.killAt
+	w.reported(report{Event: reportTermed})
+	l.ttl = 30 * time.Second
+	w.extend()
+	if w.backup.killAt != before || w.told != before {
+		t.Errorf("the end was moved by %v after SIGTERM", w.backup.killAt-before)
+	}
+}
+
+// A renewedLease always has its full TTL left.
+type renewedLease struct{ ttl time.Duration }
+
+func (l *renewedLease) Deadline() time.Duration  { return l.ttl }
+func (l *renewedLease) Context() context.Context { return context.Background() }
+
+// Of two holders that die at once the first to close its write end must be
+// heard, and the kernel closes from the highest number down.
+func TestTieClosesWriteEndsFirst(t *testing.T) {
+	t.Parallel()
+	tie, err := newTie()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		for _, fd := range []int{tie.wrapperRead, tie.wrapperWrite, tie.guardianRead, tie.guardianWrite} {
+			unix.Close(fd)
+		}
+	}()
+	if tie.wrapperWrite < tie.wrapperRead || tie.guardianWrite < tie.guardianRead {
+		t.Errorf("%+v: a write end lies below a read end", tie)
+	}
+}
