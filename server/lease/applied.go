@@ -172,6 +172,9 @@ func (m *Machine) forget(s *session) {
 	s.due.drop()
 	s.byTTL.drop()
 	delete(m.sessions, s.id)
+	if m.contacts != nil {
+		m.contacts.Delete(contact{id: s.id})
+	}
 }
 
 func (m *Machine) followGrants(st *core.State, numbers []uint64) {

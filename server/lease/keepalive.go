@@ -120,6 +120,7 @@ func (m *Machine) hear(s *session, arrived Instant) {
 		return
 	}
 	s.heard, s.heardAt, s.heardClock = true, arrived, m.time.at(arrived)
+	m.indexContact(s)
 }
 
 // settle answers the pending keepalives that were confirmed.

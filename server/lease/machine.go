@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/btree"
+
 	"holdfast/server/core"
 )
 
@@ -91,6 +93,7 @@ type Machine struct {
 	sessions map[core.SessionID]*session
 	grants   map[uint64]*grant
 	closings map[string]*closing
+	contacts *btree.BTreeG[contact] // for views; nil until the first one
 
 	silence   timerHeap // unsuspected sessions, by the clock of their suspicion
 	expiry    timerHeap // suspected sessions, by since + T

@@ -122,7 +122,7 @@ func (l *loop) Read(h replica.Handle) {
 	l.lease.Confirmed(r.upTo)
 	for _, v := range r.views {
 		l.n.beat.Add(1)
-		v.run(l.reading(false))
+		v.run(l.reading(false, v.detach))
 	}
 }
 
@@ -224,27 +224,22 @@ func (l *loop) pulse(id core.SessionID) Pulse {
 }
 
 // reading is what a View sees now.
-func (l *loop) reading(stale bool) Reading {
+func (l *loop) reading(stale, detach bool) Reading {
 	st, now := l.m.State(), l.n.now()
+	if detach {
+		st = st.Clone()
+	}
+	leases := l.lease.View(now)
 	r := Reading{
-		State: st,
-		Term:  l.m.Role().Term,
-		Info:  ReadInfo{Stale: stale, Index: st.Index()},
-		Clock: max(st.Clock(), l.lease.Clock(now)),
-		Heard: func(id core.SessionID) (time.Duration, bool) { return l.lease.Heard(now, id) },
+		State:   st,
+		Term:    l.m.Role().Term,
+		Info:    ReadInfo{Stale: stale, Index: st.Index()},
+		Clock:   max(st.Clock(), l.lease.Clock(now)),
+		Heard:   leases.Heard,
+		TTLLeft: func(id core.SessionID) time.Duration { return leases.TTLLeft(st, id) },
 	}
 	if stale && !l.leading {
 		r.Info.Age = now - l.heardAt
-	}
-	r.TTLLeft = func(id core.SessionID) time.Duration {
-		t, ok := st.SessionTiming(id)
-		if !ok {
-			return 0
-		}
-		if left, known := l.lease.TTLLeft(now, st, id); known {
-			return min(max(0, left), t.TTL)
-		}
-		return t.TTL
 	}
 	return r
 }

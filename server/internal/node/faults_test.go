@@ -353,7 +353,11 @@ func TestWatchdogOfTheLoop(t *testing.T) {
 	case <-time.After(patience):
 		t.Error("a hung loop is not noticed")
 	}
+	if ready, _ := n.Ready(); ready || !Hung(n.Node) {
+		t.Errorf("with a hung loop: ready %v, hung %v", ready, Hung(n.Node))
+	}
 	close(free)
+	testwait.Until(t, "the node is ready again", func() bool { return n.Status().Ready && !Hung(n.Node) })
 }
 
 func TestStop(t *testing.T) {

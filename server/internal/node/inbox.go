@@ -150,8 +150,8 @@ func (n *Node) Keepalive(session core.SessionID, sink func(Pulse)) {
 
 // viewing is one call of [Node.View].
 type viewing struct {
-	stale bool
-	fn    func(Reading)
+	stale, detach bool
+	fn            func(Reading)
 	// state goes from 0 to 1 when the loop runs fn, or to 2 when the caller
 	// gave up before that.
 	state atomic.Int32
@@ -182,7 +182,18 @@ func (n *Node) View(ctx context.Context, stale bool, fn func(Reading)) error {
 // ViewUrgent is View; urgent is for what must be read before something urgent can be
 // submitted.
 func ViewUrgent(ctx context.Context, n *Node, stale, urgent bool, fn func(Reading)) error {
-	v := &viewing{stale: stale, fn: fn, done: make(chan error, 1)}
+	return n.view(ctx, &viewing{stale: stale, fn: fn}, urgent)
+}
+
+// Read returns an immutable Reading that any goroutine may use and keep. It
+// costs the loop constant time. Freshness and errors are as for [Node.View].
+func Read(ctx context.Context, n *Node, stale bool) (r Reading, err error) {
+	err = n.view(ctx, &viewing{stale: stale, detach: true, fn: func(got Reading) { r = got }}, false)
+	return r, err
+}
+
+func (n *Node) view(ctx context.Context, v *viewing, urgent bool) error {
+	v.done = make(chan error, 1)
 	n.in.put(request{view: v}, urgent)
 	select {
 	case err := <-v.done:

@@ -190,6 +190,10 @@ func (l *loop) tick() {
 	if !l.health.silent {
 		l.m.Tick()
 	}
+	if l.m.Role().Elected {
+		l.heardAt = l.n.now()
+	}
+	l.n.noQuorum.Store(l.n.now()-l.heardAt > 4*electionTicks*l.n.cfg.Tick)
 	l.tickMembers()
 	l.watchOverdue()
 	every := spaceEvery
@@ -279,7 +283,7 @@ func (l *loop) accept(r *request, isUrgent bool) {
 		l.pulses[l.nextPulse] = keepalive{r.session, r.pulse}
 		l.lease.Keepalive(l.nextPulse, r.session, r.arrived)
 	case r.view != nil && r.view.stale && l.m.State().Index() > 0:
-		r.view.run(l.reading(true))
+		r.view.run(l.reading(true, r.view.detach))
 	case !l.leading:
 		r.answer(l.notLeader())
 	case r.ask != nil:

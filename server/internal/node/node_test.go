@@ -293,3 +293,22 @@ func (b *logBuffer) String() string {
 	defer b.mu.Unlock()
 	return b.buf.String()
 }
+
+func TestReadIsImmutable(t *testing.T) {
+	n := startTestNode(t, nil)
+	a := n.open("a", time.Hour)
+	r, err := Read(t.Context(), n.Node, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ago, heard := r.Heard(a)
+	left := r.TTLLeft(a)
+	if !heard || left <= 0 || left > time.Hour || NoQuorum(n.Node) {
+		t.Fatalf("heard %v, %v left, no quorum %v", heard, left, NoQuorum(n.Node))
+	}
+	n.keepalive(a)
+	n.do(core.End{ID: a})
+	if again, heard := r.Heard(a); !heard || again != ago || r.TTLLeft(a) != left || !r.State.HasSession(a) {
+		t.Errorf("the reading changed: heard %v ago (%v), %v left", again, heard, r.TTLLeft(a))
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 	"holdfast/server/store"
@@ -41,6 +42,7 @@ func TestNodeWithoutQuorum(t *testing.T) {
 	if ok, why := n.Ready(); ok || why != "no leader is elected" {
 		t.Errorf("ready %v, %q", ok, why)
 	}
+	testwait.Until(t, "the node reports the missing quorum", func() bool { return NoQuorum(node) })
 	notLeader := func(what string, err error) {
 		t.Helper()
 		if _, ok := errors.AsType[*NotLeaderError](err); !ok {

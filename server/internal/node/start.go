@@ -33,9 +33,10 @@ type Node struct {
 
 	identity identity
 
-	status atomic.Pointer[Status]
-	beat   atomic.Uint64 // counts the loop's steps: it moves
-	led    chan struct{} // closed when the node first leads, or knows who does
+	status         atomic.Pointer[Status]
+	beat           atomic.Uint64 // counts the loop's steps: it moves
+	hung, noQuorum atomic.Bool
+	led            chan struct{} // closed when the node first leads, or knows who does
 
 	stopping chan struct{} // closed by Stop
 	stopOnce sync.Once
@@ -135,7 +136,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	l.publish()
 	go l.run()
-	go n.watchLoop()
+	go n.detectHang()
 	select {
 	case <-n.led:
 	case <-n.done:
@@ -267,15 +268,6 @@ func newLoop(n *Node, s *store.Store) (*loop, error) {
 	return startLoop(n, s.Meta().NodeID, m, st), nil
 }
 
-// Status says what the node is doing, as of its loop's last turn.
-func (n *Node) Status() Status { return *n.status.Load() }
-
-// Ready reports whether the node can serve, and if not, why not.
-func (n *Node) Ready() (bool, string) {
-	s := n.status.Load()
-	return s.Ready, s.Reason
-}
-
 // Stop ends the node cleanly: new requests get [ErrStopped], the entry in
 // flight is finished, the store is flushed and closed. If ctx ends first Stop
 // returns its error, and the node ends as soon as its disk lets it. Stop may
@@ -334,37 +326,3 @@ func (n *Node) drain(number uint64) {
 	}
 	done()
 }
-
-// hangChecks is how many looks without a turn of the loop mean that it hangs.
-const hangChecks = 10
-
-// watchLoop calls OnHang when the loop stops turning. It counts its own looks
-// rather than time, so that a process that was stopped or asleep as a whole is
-// not taken for one that hangs.
-func (n *Node) watchLoop() {
-	every := time.Second
-	if n.cfg.hooks.HangCheck > 0 {
-		every = n.cfg.hooks.HangCheck
-	}
-	t := time.NewTicker(every)
-	defer t.Stop()
-	seen, misses := n.beat.Load(), 0
-	for {
-		select {
-		case <-n.done:
-			return
-		case <-t.C:
-		}
-		if now := n.beat.Load(); now != seen {
-			seen, misses = now, 0
-			continue
-		}
-		if misses++; misses == hangChecks {
-			n.cfg.OnHang(fmt.Sprintf("the node's loop has not moved for %v", hangChecks*every))
-			return
-		}
-	}
-}
-
-// Beat returns a counter that rises while the loop makes progress.
-func Beat(n *Node) uint64 { return n.beat.Load() }

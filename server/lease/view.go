@@ -1,0 +1,73 @@
+package lease
+
+import (
+	"time"
+
+	"github.com/google/btree"
+
+	"holdfast/server/core"
+)
+
+// contact is the last time that the leader heard from a session.
+type contact struct {
+	id    core.SessionID
+	at    Instant
+	clock core.Clock
+}
+
+// View is an immutable record of when each session was last heard. Any
+// goroutine may read it while the machine continues.
+type View struct {
+	contacts    *btree.BTreeG[contact] // nil if the machine did not lead
+	now         Instant
+	clock, base core.Clock
+}
+
+// View returns the view at now. The first call of a leadership term indexes
+// the sessions; later calls take constant time.
+func (m *Machine) View(now Instant) View {
+	if !m.leading {
+		return View{}
+	}
+	if m.contacts == nil {
+		m.contacts = btree.NewG(8, func(a, b contact) bool { return a.id < b.id })
+		for _, s := range m.sessions { // the tree does not depend on the order
+			m.indexContact(s)
+		}
+	}
+	return View{m.contacts.Clone(), now, m.time.at(now), m.time.base}
+}
+
+func (m *Machine) indexContact(s *session) {
+	if m.contacts != nil && s.heard {
+		m.contacts.ReplaceOrInsert(contact{s.id, s.heardAt, s.heardClock})
+	}
+}
+
+// Heard is [Machine.Heard] at the instant of the view.
+func (v View) Heard(id core.SessionID) (ago time.Duration, ok bool) {
+	if v.contacts == nil {
+		return 0, false
+	}
+	c, ok := v.contacts.Get(contact{id: id})
+	if !ok {
+		return 0, false
+	}
+	return max(0, v.now-c.at), true
+}
+
+// TTLLeft returns how long a session of st lives if it stays silent: 0 for an
+// unknown session, and the full TTL if the machine did not lead.
+func (v View) TTLLeft(st *core.State, id core.SessionID) time.Duration {
+	t, ok := st.SessionTiming(id)
+	if !ok || v.contacts == nil {
+		return t.TTL
+	}
+	from := v.base
+	if t.Suspected {
+		from = t.Since
+	} else if c, heard := v.contacts.Get(contact{id: id}); heard {
+		from = c.clock
+	}
+	return min(max(time.Duration(from-v.clock)+t.TTL, 0), t.TTL)
+}
