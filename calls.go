@@ -2,19 +2,20 @@ package holdfast
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/ctxerr"
 	"holdfast/internal/watchdog"
 )
 
 // outcome is what one call brought, beside what the machine must know.
 type outcome struct {
-	err   error
-	grant driver.Grant
+	err     error
+	grant   driver.Grant
+	aborted bool // the machine gave the call up
 }
 
 // start makes one call on a goroutine that ends with it. It is called with
@@ -46,6 +47,7 @@ func (s *session) start(a watchdog.Action) {
 		defer cancel()
 		began := time.Now()
 		r, o := s.call(ctx, a, w)
+		o.aborted = ctx.Err() == context.Canceled
 		s.settle(a, r, o, time.Since(began))
 	}()
 }
@@ -135,6 +137,9 @@ func (s *session) settle(a watchdog.Action, r watchdog.Reply, o outcome, took ti
 	case watchdog.CallAcquire:
 		if w := s.mu.waiters[a.Request]; w != nil {
 			w.last = ranInto(o.err)
+			if o.err != nil && !o.aborted {
+				w.failure.Store(new(w.last))
+			}
 		}
 	case watchdog.CallRelease:
 		if h := s.mu.handles[a.Grant]; h != nil {
@@ -162,15 +167,10 @@ func (s *session) settle(a watchdog.Action, r watchdog.Reply, o outcome, took ti
 // ranInto is what a call ran into, without the end of the call's own context,
 // which must not be taken for that of the caller's.
 func ranInto(err error) error {
-	switch {
-	case errors.Is(err, context.Canceled): // the machine gave the call up
-		return errNoAnswer
-	case !errors.Is(err, context.DeadlineExceeded):
-		return err
-	case err.Error() == context.DeadlineExceeded.Error():
+	if err != nil && (err.Error() == context.Canceled.Error() || err.Error() == context.DeadlineExceeded.Error()) {
 		return errNoAnswer
 	}
-	return &driver.Error{Kind: driver.KindOf(err), Outcome: driver.OutcomeOf(err), Msg: err.Error()}
+	return ctxerr.Hide(err)
 }
 
 // left is how long the lease is good for; s.mu is held.

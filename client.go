@@ -17,6 +17,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/ctxerr"
 )
 
 // client opens sessions on a driver, one at a time, and hands requests to the
@@ -114,7 +115,8 @@ func (c *client) acquire(ctx context.Context, op, name string, try bool, o acqui
 		case errors.Is(err, ErrLockerClosed):
 			return nil, wrap(op, name, ErrLockerClosed, nil)
 		case err != nil && ctx.Err() != nil:
-			return nil, wrap(op, name, nil, err)
+			kind, err := interrupted(ctx, err)
+			return nil, wrap(op, name, kind, err)
 		case err != nil:
 			return nil, wrap(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
 		}
@@ -147,16 +149,30 @@ func endOf(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
+// interrupted returns the kind and the error of an acquire that ctx ended. A
+// deadline also reports what the time was spent on; a cancellation is its own cause.
+func interrupted(ctx context.Context, obstacle error) (kind, err error) {
+	switch {
+	case ctx.Err() != context.DeadlineExceeded:
+		return nil, endOf(ctx)
+	case obstacle == ErrBusy:
+		return ErrBusy, endOf(ctx)
+	}
+	return cmp.Or(kindOf(obstacle), ErrUnavailable), fmt.Errorf("%w: %w", endOf(ctx), obstacle)
+}
+
 // opening is one search for a session, shared by all that need it.
 type opening struct {
 	done    chan struct{}
 	s       *session
 	err     error
-	waiting int // guarded by client.mu
+	last    error // why the last attempt failed; guarded by client.mu
+	waiting int   // guarded by client.mu
 	cancel  context.CancelFunc
 }
 
-// session returns the current session, or opens one.
+// session returns the current session, or opens one. If ctx ends first, the error
+// says why no session was open by then.
 func (c *client) session(ctx context.Context) (*session, error) {
 	c.mu.Lock()
 	if c.mu.closed {
@@ -178,16 +194,26 @@ func (c *client) session(ctx context.Context) (*session, error) {
 	case <-op.done:
 		return op.s, op.err
 	case <-ctx.Done():
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if op.waiting--; op.waiting == 0 {
-			op.cancel()
-			if c.mu.opening == op {
-				c.mu.opening = nil
-			}
-		}
-		return nil, endOf(ctx)
 	}
+	c.mu.Lock()
+	op.waiting--
+	abandoned, last := op.waiting == 0, op.last
+	if abandoned {
+		op.cancel()
+		if c.mu.opening == op {
+			c.mu.opening = nil
+		}
+	}
+	c.mu.Unlock()
+	if abandoned && last == nil && ctx.Err() == context.DeadlineExceeded {
+		// An engine that retries by itself reports its failure when it is cancelled.
+		select {
+		case <-op.done:
+			last = op.last
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+	return nil, cmp.Or(last, errNoAnswer)
 }
 
 // startOpening is called with c.mu held.
@@ -197,7 +223,7 @@ func (c *client) startOpening() *opening {
 	go func() {
 		defer close(op.done)
 		defer cancel()
-		s, err := c.open(ctx)
+		s, err := c.open(ctx, op)
 		c.mu.Lock()
 		mine := c.mu.opening == op
 		if mine {
@@ -228,7 +254,7 @@ func (c *client) startOpening() *opening {
 }
 
 // open asks until a session is open, the time is up, or asking is no use.
-func (c *client) open(ctx context.Context) (*session, error) {
+func (c *client) open(ctx context.Context, op *opening) (*session, error) {
 	req := driver.OpenRequest{TTL: c.o.TTL, Label: c.o.Label, Host: c.o.Host}
 	pause := min(c.o.KeepaliveInterval/4, 100*time.Millisecond)
 	for {
@@ -242,9 +268,14 @@ func (c *client) open(ctx context.Context) (*session, error) {
 			return nil, err
 		}
 		c.o.Logger.Debug("no session yet", "error", err)
+		c.mu.Lock()
+		if op.last == nil || ctx.Err() == nil { // an attempt that was cut short says less
+			op.last = ctxerr.Hide(err)
+		}
+		c.mu.Unlock()
 		select {
 		case <-ctx.Done():
-			return nil, err
+			return nil, op.last
 		case <-time.After(pause/2 + rand.N(pause/2+1)):
 			pause = min(2*pause, time.Second)
 		}

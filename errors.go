@@ -34,7 +34,7 @@ var (
 
 	// While a lock is asked for:
 
-	// ErrBusy: held, and the call was not to wait.
+	// ErrBusy: held, and the call was not to wait or its deadline passed.
 	ErrBusy = errors.New("lock is busy")
 	// ErrHeldByYou: held by this very locker; there is no re-entrance.
 	ErrHeldByYou = errors.New("lock is held by you")
@@ -143,6 +143,9 @@ func advise(op string, kind error) string {
 	case ErrOverloaded:
 		return "try again later"
 	case ErrBusy:
+		if op == "acquire" {
+			return "wait longer, or try again later"
+		}
 		return "wait with Acquire, or try again later"
 	case ErrHeldByYou:
 		return "release it first: there is no re-entrance"

@@ -61,7 +61,10 @@ func (l *FencedLocker) Efficiency() *EfficiencyLocker {
 // Errors: [ErrUnavailable], [ErrOverloaded], [ErrClosed], [ErrLimit],
 // [ErrSessionLost] (the session ended while the request stood in the queue),
 // [ErrSuperseded] and [*ArmError], [ErrLockerClosed], [ErrInvalid], or the
-// cause of ctx.
+// cause of ctx. An error at the deadline of ctx matches context.DeadlineExceeded
+// and also the reason for the wait: [ErrBusy], or [ErrUnavailable] or
+// [ErrOverloaded] with the engine's last failure. The locker's own timeouts do not
+// match context.DeadlineExceeded.
 func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
 	return l.c.grant(ctx, "acquire", name, false, opts)
 }

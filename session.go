@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -55,7 +56,8 @@ type waiter struct {
 	values    context.Context // carries the values of the caller's context only
 	begun     watchdog.Instant
 	try       bool
-	queued    atomic.Bool // the service said that it waits
+	queued    atomic.Bool           // the service said that it waits
+	failure   atomic.Pointer[error] // the last failed attempt since the service said so
 
 	done    chan struct{} // closed with the answer: one of h and err is set
 	settled chan struct{} // closed when nothing is held or queued by it
@@ -69,6 +71,7 @@ type waiter struct {
 // stands notes that the service said that w stands in the queue. The engine may
 // hold a lock of its own, so nothing is waited for.
 func (w *waiter) stands() {
+	w.failure.Store(nil)
 	if w.queued.Swap(true) || w.inQueue == nil {
 		return
 	}
@@ -307,17 +310,32 @@ func (s *session) await(ctx context.Context, w *waiter) (*handle, error) {
 	case <-ctx.Done():
 		s.abandon(w)
 		if w.h == nil {
-			s.awaitSettled(w)
-			w.kind = nil
-			return nil, endOf(ctx)
+			var err error
+			w.kind, err = interrupted(ctx, s.obstacle(w, s.awaitSettled(w)))
+			return nil, err
 		}
 	}
 	if w.h != nil && ctx.Err() != nil {
 		_ = w.h.release(ctx, nil) // if not confirmed, it goes on in the background
-		w.kind = nil
-		return nil, endOf(ctx)
+		var err error
+		w.kind, err = interrupted(ctx, s.obstacle(w, true))
+		return nil, err
 	}
 	return w.h, w.err
+}
+
+// obstacle returns what kept an abandoned request from being granted. responsive
+// says whether the service confirmed its cancellation.
+func (s *session) obstacle(w *waiter, responsive bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if failure := w.failure.Load(); failure != nil {
+		return *failure
+	}
+	if w.queued.Load() && responsive {
+		return ErrBusy
+	}
+	return cmp.Or(s.mu.pulses, w.last, errNoAnswer)
 }
 
 // abandon: nobody waits for w any more. It may have been answered just before.
@@ -331,15 +349,18 @@ func (s *session) abandon(w *waiter) {
 	s.perform(s.mu.m.Abandon(s.now(), w.id), outcome{})
 }
 
-// awaitSettled gives the service a moment to confirm the cancel.
-func (s *session) awaitSettled(w *waiter) {
+// awaitSettled gives the service a moment to confirm the cancel, and reports
+// whether it did.
+func (s *session) awaitSettled(w *waiter) bool {
 	bound := time.NewTimer(min(s.c.o.CallTimeout, time.Second))
 	defer bound.Stop()
 	select {
 	case <-w.settled:
 	case <-s.finished:
 	case <-bound.C:
+		return false
 	}
+	return true
 }
 
 // kill ends all calls: the driver is about to be closed. It returns why the

@@ -159,7 +159,11 @@ func (m *Machine) turnRequest(now Moment, lane int, acts []Action) []Action {
 	case q.try:
 		return m.settleAcquire(now, c, Reply{}, acts)
 	}
-	m.changeRequest(lane, func(q *request) { q.call, q.callAt, q.retryAt = 0, 0, now.At }) // no failure: it waits
+	// The call waited for a whole TTL without an error, so any earlier outage is over.
+	m.changeRequest(lane, func(q *request) {
+		q.call, q.callAt, q.retryAt = 0, 0, now.At
+		q.failing, q.failingAt, q.failures = false, 0, 0
+	})
 	return acts
 }
 
