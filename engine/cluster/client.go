@@ -1,13 +1,16 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"time"
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/ctxerr"
 )
 
 // A Client is one process's line to the lock service: one connection, one
@@ -32,7 +35,8 @@ type Client struct {
 // who leads. A nil o means all defaults.
 //
 // It returns when a server has answered, or with an error that says for each
-// one why not, when ctx ends or OpenTimeout has passed. An address or an
+// one why not, when ctx ends or OpenTimeout has passed; at once if the TLS
+// settings fit none of them. It matches [holdfast.ErrUnavailable]. An address or an
 // option that cannot work is refused before anything is sent, with an error of
 // kind [driver.Invalid] or one that wraps [holdfast.ErrInvalid].
 func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
@@ -48,14 +52,30 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{link: l, locker: locker, presence: newPresence(l, o), refusals: newRefusals(l, o.host()), timeout: o.searchTimeout()}
-	go l.connectLoop()
-	search, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	if _, err := l.stream(search, nil); err != nil {
+	if err := l.firstConnection(ctx, c.timeout); err != nil {
 		l.close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// firstConnection starts the link and waits until it is connected.
+func (l *link) firstConnection(ctx context.Context, timeout time.Duration) error {
+	search, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	search, l.onMismatch = context.WithCancelCause(search)
+	go l.connectLoop()
+	_, err := l.stream(search, nil)
+	if err == nil {
+		return nil
+	}
+	if cause := context.Cause(search); errors.As(cause, new(tlsMismatch)) {
+		err = cause
+	}
+	if ctx.Err() == nil {
+		err = ctxerr.Hide(err)
+	}
+	return &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: err.Error(), Err: errors.Join(err, holdfast.ErrUnavailable)}
 }
 
 // link returns a line to the service that is not open yet.
@@ -68,6 +88,9 @@ func (o *Options) link(endpoints string) (*link, error) {
 		return nil, err
 	}
 	l := newLink(list, o.dialer(), o.tls(), o.logger())
+	if o.Resolver != nil || o.Dialer == nil {
+		l.book.resolve = cmp.Or(o.Resolver, net.DefaultResolver).LookupHost
+	}
 	l.token = o.OperatorToken
 	if o.directEvery > 0 {
 		l.directEvery = o.directEvery

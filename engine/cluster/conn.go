@@ -19,10 +19,11 @@ import (
 // conn is one connection to one server. It never dials again: when it breaks,
 // the link makes another one, so that a dead line is never used twice.
 type conn struct {
-	addr string // the endpoint as it was configured or told
-	raw  net.Conn
-	http *http.ClientConn
-	rpc  holdfastv1connect.LockServiceClient
+	addr     string // the endpoint as it was configured or told
+	resolved string // the address of it that was dialed
+	raw      net.Conn
+	http     *http.ClientConn
+	rpc      holdfastv1connect.LockServiceClient
 
 	mu struct {
 		sync.Mutex
@@ -43,12 +44,12 @@ func dialConn(ctx context.Context, addr string, dial dialFunc, tlsConfig *tls.Co
 	}
 	c, err := newConn(ctx, addr, raw, tlsConfig, token)
 	if err != nil {
-		return nil, explainTLS(ctx, addr, dial, tlsConfig, err)
+		return nil, classifyTLS(ctx, addr, dial, tlsConfig, err)
 	}
 	_, err = c.rpc.GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
 	if err != nil && !answered(err) {
 		c.close()
-		return nil, explainTLS(ctx, addr, dial, tlsConfig, fmt.Errorf("connected, but no lock service answered: %w", err))
+		return nil, classifyTLS(ctx, addr, dial, tlsConfig, fmt.Errorf("connected, but no lock service answered: %w", err))
 	}
 	return c, nil
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -19,13 +18,16 @@ import (
 // backing off only while nothing useful comes of it.
 func (l *link) connectLoop() {
 	defer close(l.ended)
+	defer l.book.lookups.Wait()
+	for _, endpoint := range l.endpoints {
+		l.book.refresh(endpoint)
+	}
 	back := backoff{l: l}
 	at := search{l: l, next: rand.IntN(len(l.endpoints)), absent: make(map[string]time.Time)}
 	for l.ctx.Err() == nil {
-		c, unreached, err := at.connect()
-		if err != nil {
-			back.wait(l.ctx, false)
-			continue
+		c, unreached := at.connect(&back)
+		if c == nil {
+			return
 		}
 		st, began := newStream(l, c), time.Now()
 		st.unreached = unreached
@@ -46,6 +48,7 @@ func (l *link) connectLoop() {
 		}
 		if errors.Is(why, errSilent) || wire.RemoteOf(why) != nil {
 			at.next++ // it is there, and of no use now
+			l.book.demote(c.resolved)
 		}
 		if hint != "" && hint != c.addr && !at.isAbsent(hint) && back.hop(len(l.endpoints)) {
 			continue
@@ -121,41 +124,52 @@ func (s *search) candidates(hint string) []string {
 	return append(here, gone...)
 }
 
-// connect tries the candidates and returns the first connection to a lock
-// service, and the leader that was named and could not be reached, if it is
-// another one. The error names each server and why it did not answer.
-func (s *search) connect() (c *conn, unreached string, err error) {
+// connect tries the candidates, round after round, and returns the first connection
+// to a lock service; nil if the link is closed first. unreached is the leader that
+// was named, if the connection is to another server.
+func (s *search) connect(back *backoff) (c *conn, unreached string) {
 	l := s.l
 	l.mu.Lock()
 	hint := l.mu.hint
 	l.mu.hint = ""
 	l.mu.Unlock()
-	candidates := s.candidates(hint)
-	timeout := l.attemptTimeout(len(candidates))
-	var failures []error
-	for _, addr := range candidates {
-		began := time.Now()
-		ctx, cancel := context.WithTimeout(l.ctx, timeout)
-		c, err := dialConn(ctx, addr, l.dial, l.tls(), l.token)
-		cancel()
-		if err == nil {
-			delete(s.absent, addr)
-			if i := slices.Index(l.endpoints, addr); i >= 0 {
-				s.next = i // where a broken line is sought again first
-			}
-			if addr != hint {
-				unreached = hint
-			}
-			return c, unreached, nil
-		}
-		if l.ctx.Err() != nil {
-			return nil, "", l.ctx.Err()
-		}
-		s.missed(addr, time.Since(began))
-		failures = append(failures, fmt.Errorf("%s: %w", addr, err))
-		l.failed(errors.Join(failures...)) // for those whose time ends meanwhile
+	a := l.newAttempts(l.ctx)
+	for s.round(a, hint); a.ctx.Err() == nil; s.round(a, hint) {
+		hint = ""
+		back.wait(a.ctx, false)
 	}
-	return nil, "", errors.Join(failures...)
+	if c = a.finish(); c == nil {
+		return nil, ""
+	}
+	delete(s.absent, c.addr)
+	if i := slices.Index(l.endpoints, c.addr); i >= 0 {
+		s.next = i // tried first when this connection breaks
+	}
+	if c.addr == hint {
+		return c, ""
+	}
+	return c, hint
+}
+
+// round tries each candidate once, and records on the link why each failed.
+func (s *search) round(a *attempts, hint string) {
+	candidates := s.candidates(hint)
+	wait := s.l.attemptTimeout(len(candidates))
+	var failures []error
+	for _, endpoint := range candidates {
+		began := time.Now()
+		if a.ctx.Err() == nil {
+			failures = append(failures, a.try(endpoint, wait)...)
+		}
+		if a.ctx.Err() != nil {
+			return
+		}
+		s.missed(endpoint, time.Since(began))
+		s.l.failed(errors.Join(failures...)) // for callers whose time ends meanwhile
+	}
+	if allTLSMismatches(failures) && s.l.onMismatch != nil {
+		s.l.onMismatch(errors.Join(failures...))
+	}
 }
 
 // directEvery is how often a client whose stream is passed on looks whether the
@@ -191,8 +205,10 @@ func (l *link) goDirect(st *stream) {
 func (l *link) leads(ctx context.Context, addr string) (leads, known bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxAttempt)
 	defer cancel()
-	c, err := dialConn(ctx, addr, l.dial, l.tls(), l.token)
-	if err != nil {
+	a := l.newAttempts(ctx)
+	a.try(addr, maxAttempt)
+	c := a.finish()
+	if c == nil {
 		return false, false
 	}
 	defer c.close()

@@ -26,6 +26,7 @@ import (
 type link struct {
 	endpoints []string
 	dial      dialFunc
+	book      addressBook
 	tls       func() *tls.Config // nil from it: without TLS
 	token     string             // an operator's; "" for none
 	log       *slog.Logger
@@ -36,6 +37,7 @@ type link struct {
 	ended chan struct{} // closed when the connect loop has returned
 
 	directEvery time.Duration // how often [link.goDirect] looks
+	onMismatch  func(error)   // called when TLS settings rule out every server; may be nil
 
 	mu struct {
 		sync.Mutex
@@ -58,6 +60,7 @@ func newLink(endpoints []string, dial dialFunc, tlsNow func() *tls.Config, log *
 	}
 	l := &link{endpoints: endpoints, dial: dial, tls: tlsNow, log: log, ended: make(chan struct{}), directEvery: directEvery}
 	l.ctx, l.stop = context.WithCancel(context.Background())
+	l.book.ctx = l.ctx
 	_, _ = rand.Read(l.instance[:]) // never fails
 	l.mu.changed = make(chan struct{})
 	l.mu.opens = make(map[*call]struct{})
@@ -317,8 +320,8 @@ func (l *link) silence() time.Duration {
 	return min(limit<<min(l.mu.silences, 4), maxSilence)
 }
 
-// attemptTimeout bounds one try to reach one server, so that the next one is
-// tried while the leases still hold.
+// attemptTimeout is how long one server is awaited before the next one is tried
+// too, while the leases still hold.
 func (l *link) attemptTimeout(candidates int) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -55,6 +55,10 @@ type Options struct {
 	// Dialer opens connections; nil means a [net.Dialer]. It is for tests and
 	// for tunnels.
 	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
+	// Resolver looks up the servers' names; every address of a name is a
+	// candidate for failover. nil means [net.DefaultResolver], unless Dialer is
+	// set: then names go to Dialer unresolved.
+	Resolver *net.Resolver
 	// OnPulse, if not nil, is called after each keepalive is settled.
 	OnPulse func(holdfast.PulseInfo)
 

@@ -11,6 +11,20 @@ import (
 	"time"
 )
 
+// A tlsMismatch is a failure to connect that repeats until one side's TLS settings
+// or certificates change.
+type tlsMismatch struct{ error }
+
+func (e tlsMismatch) Unwrap() error { return e.error }
+
+// classifyTLS marks the failures that explainTLS can explain.
+func classifyTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Config, err error) error {
+	if explained := explainTLS(ctx, addr, dial, own, err); explained != err {
+		return tlsMismatch{explained}
+	}
+	return err
+}
+
 // explainTLS says what to do about a connection that failed because the two
 // sides do not agree on TLS; any other error is as it was.
 func explainTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Config, err error) error {
