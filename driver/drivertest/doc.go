@@ -2,7 +2,7 @@
 // fencing tokens is done when [Fenced] passes, one without when [Efficiency]
 // does. No case can be skipped; a difference between engines is a type, so
 // engines whose operators can take grants back also pass [Revocable], and those
-// that have servers pass [Outages] or [EfficiencyOutages].
+// that have servers pass [Outages] or [EfficiencyOutages], and [Endpoints].
 //
 // [Capabilities] measures what an engine claims for the table of docs/engines.md;
 // make engines-table writes it.

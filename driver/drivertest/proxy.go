@@ -58,6 +58,10 @@ func NewProxy(t testing.TB, target string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return newProxyOn(t, l, target)
+}
+
+func newProxyOn(t testing.TB, l net.Listener, target string) *Proxy {
 	p := &Proxy{t: t, target: target, listener: l}
 	p.mu.changed = make(chan struct{})
 	p.mu.pairs = make(map[*pair]struct{})
@@ -68,6 +72,8 @@ func NewProxy(t testing.TB, target string) *Proxy {
 
 // Addr is the address to dial instead of the server's.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
+
+func (p *Proxy) ip() string { return p.listener.Addr().(*net.TCPAddr).IP.String() }
 
 // Connections is how many connections were accepted so far, and how many of
 // them are open.
