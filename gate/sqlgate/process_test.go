@@ -20,8 +20,6 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
 )
 
 // This test binary is also the other process: with childEnv set it does what
@@ -32,23 +30,18 @@ const (
 	childToken = "SQLGATE_TEST_TOKEN"
 )
 
-func TestMain(m *testing.M) {
-	if path := os.Getenv(childEnv); path != "" {
-		run := child
-		switch {
-		case strings.HasPrefix(path, "postgres://"):
-			run = childOnPostgres
-		case strings.HasPrefix(path, "root@"):
-			run = childOnMariaDB
-		}
-		if err := run(path, os.Getenv(childDo), os.Getenv(childToken)); err != nil {
-			fmt.Println("refused", err)
-			os.Exit(1)
-		}
-		fmt.Println("done")
-		os.Exit(0)
+// runIfChild calls run and exits if this process is a child.
+func runIfChild(run func(database, do, token string) error) {
+	database := os.Getenv(childEnv)
+	if database == "" {
+		return
 	}
-	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
+	if err := run(database, os.Getenv(childDo), os.Getenv(childToken)); err != nil {
+		fmt.Println("refused", err)
+		os.Exit(1)
+	}
+	fmt.Println("done")
+	os.Exit(0)
 }
 
 // dieT is the T of a child: it has nobody to tell but its parent.
