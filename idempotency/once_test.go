@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -17,37 +16,37 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
-	_ "modernc.org/sqlite"             // the driver "sqlite"
+	_ "modernc.org/sqlite" // the driver "sqlite"
 
 	"holdfast/idempotency"
-	"holdfast/internal/testserver/pgtest"
 )
-
-func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 
 // quiet keeps what is logged out of the tests' output.
 var quiet = slog.New(slog.DiscardHandler)
 
-// databases are where keys can be kept. Each call of the function opens the same
-// database anew, as another process would.
+// backends create an empty database each. Integration builds add PostgreSQL.
+var backends = map[string]func(*testing.T) (driver, dsn string){
+	"SQLite": func(t *testing.T) (string, string) {
+		return "sqlite", "file:" + filepath.Join(t.TempDir(), "keys.db") + "?_pragma=busy_timeout(20000)"
+	},
+}
+
+// databases runs a test on every backend. Each call of open connects to the
+// same database, as another process would.
 func databases(t *testing.T, test func(t *testing.T, open func() *sql.DB)) {
-	opener := func(t *testing.T, driver, dsn string) func() *sql.DB {
-		return func() *sql.DB {
-			db, err := sql.Open(driver, dsn)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { db.Close() })
-			return db
-		}
+	for name, create := range backends {
+		t.Run(name, func(t *testing.T) {
+			driver, dsn := create(t)
+			test(t, func() *sql.DB {
+				db, err := sql.Open(driver, dsn)
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { db.Close() })
+				return db
+			})
+		})
 	}
-	t.Run("SQLite", func(t *testing.T) {
-		test(t, opener(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "keys.db")+"?_pragma=busy_timeout(20000)"))
-	})
-	t.Run("PostgreSQL", func(t *testing.T) {
-		test(t, opener(t, "pgx", pgtest.Shared(t).Database(t)))
-	})
 }
 
 // serve starts an API with the keys of db.

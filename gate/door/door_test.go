@@ -11,11 +11,10 @@ import (
 	"testing"
 	"time"
 
+	_ "modernc.org/sqlite"
+
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/testserver/pgtest"
-
-	_ "modernc.org/sqlite"
 )
 
 func token(n uint64) fence.Token {
@@ -241,5 +240,5 @@ func TestMain(m *testing.M) {
 	if path := os.Getenv(childEnv); path != "" {
 		child(path)
 	}
-	os.Exit(pgtest.Main(m))
+	os.Exit(runTests(m))
 }

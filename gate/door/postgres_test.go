@@ -1,3 +1,5 @@
+//go:build integration
+
 package door_test
 
 import (
@@ -14,15 +16,19 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testwait"
 )
 
-const (
-	// short is how long a process goes on without the database where a test
-	// waits for that.
-	short = time.Second
-	// patience is for what must come at last.
-	patience = 2 * time.Minute
-)
+func init() {
+	runTests = pgtest.Main
+	backends["PostgreSQL"] = backend{
+		create: func(t *testing.T) string { return pgtest.Shared(t).Database(t) },
+		open: func(t *testing.T, dsn string) (*door.Marks, error) {
+			return postgresMarks(t, dsn, door.PostgresOptions{})
+		},
+		silence: short,
+	}
+}
 
 func openDB(t *testing.T, dsn string) *sql.DB {
 	t.Helper()
@@ -34,15 +40,10 @@ func openDB(t *testing.T, dsn string) *sql.DB {
 	return db
 }
 
-func quiet(o door.PostgresOptions) door.PostgresOptions {
-	o.Logger = slog.New(slog.DiscardHandler)
-	return o
-}
-
 // postgresMarks opens marks as a process does.
 func postgresMarks(t *testing.T, dsn string, o door.PostgresOptions) (*door.Marks, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	m, err := door.PostgresMarks(ctx, openDB(t, dsn), quiet(o))
 	if err == nil {
@@ -84,17 +85,6 @@ type teller func()
 func (tell teller) Write(line []byte) (int, error) {
 	tell()
 	return len(line), nil
-}
-
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for deadline := time.Now().Add(patience); !is(); <-again.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("still not: %s", what)
-		}
-	}
 }
 
 func TestPostgresMarksRefuse(t *testing.T) {
@@ -179,7 +169,7 @@ func TestCasebookC73_SessionDiesUnnoticed(t *testing.T) {
 		_, err := blocker.ExecContext(t.Context(), `SELECT pg_advisory_lock((x'68640000'::bigint << 32) | 'holdfast.holdfast_door_run'::regclass::oid::bigint)`)
 		granted <- err
 	}()
-	eventually(t, "a waiter for the lock", func() bool {
+	testwait.Until(t, "a waiter for the lock", func() bool {
 		var n int
 		if err := openDB(t, dsn).QueryRow(`SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted`).Scan(&n); err != nil {
 			t.Fatal(err)
@@ -204,7 +194,7 @@ func TestCasebookC73_SessionDiesUnnoticed(t *testing.T) {
 		`ALTER TABLE holdfast.holdfast_door_mark ENABLE ALWAYS TRIGGER holdfast_door_keep`)
 	blocker.Close()
 	execute(t, dsn, endSession) // of the blocker, which is in its pool
-	eventually(t, "the token of before goes in again", func() bool {
+	testwait.Until(t, "the token of before goes in again", func() bool {
 		again, err := d.Enter(t.Context(), token(5))
 		if err == nil {
 			again.Leave()
@@ -264,19 +254,19 @@ func TestPostgresMarksAreTaken(t *testing.T) {
 	t.Parallel()
 	dsn := pgtest.Shared(t).Database(t)
 	p := startChild(t, dsn)
-	p.stop()
+	p.Pause()
 	execute(t, dsn, endSession)
 	m := mustPostgres(t, dsn)
 	d := newDoor(t, door.Config{Marks: m, MaxRequest: time.Millisecond, Bound: time.Minute})
 	if err := d.Arm(t.Context(), token(6)); err != nil {
 		t.Fatal(err)
 	}
-	p.ask() // it reads that as soon as it goes on
-	p.goOn()
-	if said := p.line(); !strings.Contains(said, "again ") || strings.Contains(said, "<nil>") {
+	p.Send("") // it reads that as soon as it goes on
+	p.Resume()
+	if said := p.Line(""); !strings.Contains(said, "again ") || strings.Contains(said, "<nil>") {
 		t.Errorf("the process that lost its marks while it was stopped let a request in: %q", said)
 	}
-	if said := p.line(); said != "taken" {
+	if said := p.Line(""); said != "taken" {
 		t.Errorf("the process does not know that its marks were taken: %q", said)
 	}
 }
@@ -306,5 +296,39 @@ func TestCasebookC72_AdvisoryLockThroughAPooler(t *testing.T) {
 		if m, err := postgresMarks(t, through, door.PostgresOptions{}); !errors.Is(err, door.ErrCannotFence) {
 			t.Errorf("a second process through a pooler by session: %v, %v; want ErrCannotFence", m, err)
 		}
+	}
+}
+
+// A standby takes the marks when the process that has them dies.
+func TestPostgresStandby(t *testing.T) {
+	t.Parallel()
+	dsn := pgtest.Shared(t).Database(t)
+	p := startChild(t, dsn)
+	waiting := make(chan struct{})
+	type result struct {
+		m   *door.Marks
+		err error
+	}
+	got := make(chan result, 1)
+	go func() {
+		o := quiet(door.PostgresOptions{Standby: true})
+		o.Logger = telling(waiting)
+		m, err := door.PostgresMarks(t.Context(), openDB(t, dsn), o)
+		got <- result{m, err}
+	}()
+	<-waiting
+	select {
+	case r := <-got:
+		t.Fatalf("the standby has the marks while another process lives: %v", r.err)
+	default:
+	}
+	p.Kill()
+	r := <-got
+	if r.err != nil {
+		t.Fatal(r.err)
+	}
+	defer r.m.Close(context.Background())
+	if _, err := newDoor(t, door.Config{Marks: r.m, MaxRequest: time.Hour}).Enter(t.Context(), token(4)); fence.KindOf(err) != fence.KindStale {
+		t.Errorf("a token below the mark of the killed process got %v", err)
 	}
 }

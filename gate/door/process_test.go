@@ -6,18 +6,17 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io"
+	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testchild"
+	"holdfast/internal/testwait"
 )
 
 const childEnv = "HOLDFAST_DOOR_TEST_MARKS"
@@ -66,66 +65,36 @@ func childMarks(ctx context.Context, at string) (*door.Marks, error) {
 	return door.SQLiteMarks(ctx, db)
 }
 
-// process is a child, with a request inside.
-type process struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	stdin io.Writer
-	out   *bufio.Reader
-}
-
-func startChild(t *testing.T, at string) *process {
+// startChild starts a process that has admitted a request.
+func startChild(t *testing.T, at string) *testchild.Process {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), childEnv+"="+at)
-	stdin, err := cmd.StdinPipe() // ends the child with this process
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	p := &process{t, cmd, stdin, bufio.NewReader(out)}
-	t.Cleanup(p.kill)
-	if said := p.line(); said != "inside <nil>" {
-		t.Fatalf("the child said %q", said)
-	}
+	p := testchild.Start(t, childEnv+"="+at)
+	p.Line("inside <nil>")
 	return p
 }
 
-func (p *process) line() string {
-	p.t.Helper()
-	said, err := p.out.ReadString('\n')
-	if err != nil {
-		p.t.Fatalf("the child said %q, %v", said, err)
-	}
-	return strings.TrimSpace(said)
+// A backend is a place for durable marks.
+type backend struct {
+	create  func(*testing.T) (at string)
+	open    func(*testing.T, string) (*door.Marks, error)
+	silence time.Duration // how long a process admits requests after losing its lock
 }
 
-func (p *process) ask() { _, _ = io.WriteString(p.stdin, "\n") } // it shows in line
-
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
-}
-
-// stop stops the child, and waits until it has stopped.
-func (p *process) stop() {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		p.t.Fatal(err)
+// Integration builds add PostgreSQL to backends, and its cleanup to runTests.
+var (
+	backends = map[string]backend{
+		"SQLite": {func(t *testing.T) string { return filepath.Join(t.TempDir(), "marks.db") }, open, 0},
 	}
-	var status syscall.WaitStatus
-	if _, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
-		p.t.Fatalf("the child does not stop: %v, %v", status, err)
-	}
-}
+	runTests = (*testing.M).Run
+)
 
-func (p *process) goOn() { _ = p.cmd.Process.Signal(syscall.SIGCONT) } // it shows in line
+// short is the silence limit in tests that wait for it to pass.
+const short = time.Second
+
+func quiet(o door.PostgresOptions) door.PostgresOptions {
+	o.Logger = slog.New(slog.DiscardHandler)
+	return o
+}
 
 // While a process runs, no other guards the same resource, and neither while it is
 // stopped. After it was killed, its mark is there, and the next raise waits until
@@ -133,39 +102,31 @@ func (p *process) goOn() { _ = p.cmd.Process.Signal(syscall.SIGCONT) } // it sho
 func TestProcessIsKilled(t *testing.T) {
 	t.Parallel()
 	const most = 300 * time.Millisecond
-	for name, c := range map[string]struct {
-		at      string
-		open    func(*testing.T, string) (*door.Marks, error)
-		silence time.Duration // in which it may still let requests in, after it has lost its lock
-	}{
-		"SQLite": {filepath.Join(t.TempDir(), "marks.db"), open, 0},
-		"PostgreSQL": {pgtest.Shared(t).Database(t), func(t *testing.T, dsn string) (*door.Marks, error) {
-			return postgresMarks(t, dsn, door.PostgresOptions{})
-		}, short},
-	} {
+	for name, c := range backends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := startChild(t, c.at)
+			at := c.create(t)
+			p := startChild(t, at)
 			refused := func(state string) {
-				if m, err := c.open(t, c.at); !errors.Is(err, door.ErrCannotFence) {
+				if m, err := c.open(t, at); !errors.Is(err, door.ErrCannotFence) {
 					t.Fatalf("while the first process %s, a second one opened the marks: %v, %v", state, m, err)
 				}
 			}
 			refused("runs")
-			p.stop()
+			p.Pause()
 			for long := time.Now().Add(c.silence * 3 / 2); ; { // it lets nobody in by now
 				refused("is stopped")
 				if time.Now().After(long) {
 					break
 				}
 			}
-			p.kill()
+			p.Kill()
 			var m *door.Marks
 			var opening time.Time
-			eventually(t, "the killed process's lock is free", func() (ok bool) {
+			testwait.Until(t, "the killed process's lock is free", func() (ok bool) {
 				var err error
 				opening = time.Now()
-				m, err = c.open(t, c.at)
+				m, err = c.open(t, at)
 				return err == nil
 			})
 			t.Cleanup(func() { _ = m.Close(context.Background()) })
@@ -183,39 +144,5 @@ func TestProcessIsKilled(t *testing.T) {
 				t.Errorf("the mark rose %v after the start, and a request may last %v", took, most)
 			}
 		})
-	}
-}
-
-// A standby takes the marks when the process that has them dies.
-func TestPostgresStandby(t *testing.T) {
-	t.Parallel()
-	dsn := pgtest.Shared(t).Database(t)
-	p := startChild(t, dsn)
-	waiting := make(chan struct{})
-	type result struct {
-		m   *door.Marks
-		err error
-	}
-	got := make(chan result, 1)
-	go func() {
-		o := quiet(door.PostgresOptions{Standby: true})
-		o.Logger = telling(waiting)
-		m, err := door.PostgresMarks(t.Context(), openDB(t, dsn), o)
-		got <- result{m, err}
-	}()
-	<-waiting
-	select {
-	case r := <-got:
-		t.Fatalf("the standby has the marks while another process lives: %v", r.err)
-	default:
-	}
-	p.kill()
-	r := <-got
-	if r.err != nil {
-		t.Fatal(r.err)
-	}
-	defer r.m.Close(context.Background())
-	if _, err := newDoor(t, door.Config{Marks: r.m, MaxRequest: time.Hour}).Enter(t.Context(), token(4)); fence.KindOf(err) != fence.KindStale {
-		t.Errorf("a token below the mark of the killed process got %v", err)
 	}
 }

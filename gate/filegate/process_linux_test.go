@@ -1,15 +1,11 @@
 package filegate_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -22,6 +18,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/filegate"
+	"holdfast/internal/testchild"
 )
 
 // This test binary is also the other process: with childPath set it does what
@@ -46,17 +43,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// stopHere stops this process as an operator or a debugger would, and returns
-// when it goes on. (The kernel stops a process's threads one by one, so the
-// calling one waits, lest it run on for a moment.)
-func stopHere() {
-	goOn := make(chan os.Signal, 1)
-	signal.Notify(goOn, syscall.SIGCONT)
-	defer signal.Stop(goOn)
-	_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-	<-goOn
-}
-
 // child arms the gate, reads, and writes. It stops at the point that childStop
 // names, and kills itself at the point with the number in childDie.
 func child(path string) error {
@@ -75,7 +61,7 @@ func child(path string) error {
 			select {}
 		}
 		if armed && point == os.Getenv(childStop) {
-			stopHere()
+			testchild.PauseSelf()
 		}
 	})
 	g, err := filegate.New(ctx, filegate.Config{Path: path, Lock: token.Lock, Bound: 20 * time.Second, Logger: slog.New(slog.DiscardHandler)})
@@ -92,7 +78,7 @@ func child(path string) error {
 			if _, err := u.Old(); err != nil {
 				return err
 			}
-			stopHere()
+			testchild.PauseSelf()
 		}
 		if os.Getenv(childDo) == "remove" {
 			u.Remove()
@@ -102,63 +88,9 @@ func child(path string) error {
 	})
 }
 
-// process is a child that a test has started.
-type process struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	out *bufio.Reader
-}
-
-func start(t *testing.T, path string, token fence.Token, settings ...string) *process {
+func start(t *testing.T, path string, token fence.Token, settings ...string) *testchild.Process {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(append(os.Environ(), childPath+"="+path, childToken+"="+token.String()), settings...)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // a stopped process dies of it too
-		_, _ = io.Copy(io.Discard, out)
-		_ = cmd.Wait()
-	})
-	return &process{t: t, cmd: cmd, out: bufio.NewReader(out)}
-}
-
-func (p *process) line(want string) string {
-	p.t.Helper()
-	line, err := p.out.ReadString('\n')
-	if err != nil || !strings.HasPrefix(line, want) {
-		p.t.Fatalf("the child said %q, %v; want %q", line, err, want)
-	}
-	return strings.TrimSpace(line)
-}
-
-// awaitStopped returns when the kernel says that the child is stopped.
-func (p *process) awaitStopped() {
-	p.t.Helper()
-	var status syscall.WaitStatus
-	for {
-		_, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-		if errors.Is(err, syscall.EINTR) {
-			continue
-		}
-		if err != nil || !status.Stopped() {
-			p.t.Fatalf("waiting for the child to stop: %v, status %#x", err, status)
-		}
-		return
-	}
-}
-
-func (p *process) signal(s os.Signal) {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
+	return testchild.Start(t, append(settings, childPath+"="+path, childToken+"="+token.String())...)
 }
 
 // shop is the parent's side: a file and a gate of its own.
@@ -219,16 +151,16 @@ func TestCasebookC53_PausedOwnerTouchesNothingOfTheNext(t *testing.T) {
 					t.Fatal(err)
 				}
 				a := start(t, s.path, token(33), childDo+"="+do, childStop+"="+stop)
-				a.line("armed")
-				a.awaitStopped()
+				a.Line("armed")
+				a.WaitPaused()
 				if err := s.gate.Arm(t.Context(), token(34)); err != nil {
 					t.Fatalf("Arm while the older holder is stopped: %v", err)
 				}
 				if err := s.write(34, "by 34"); err != nil {
 					t.Fatalf("Write while the older holder is stopped: %v", err)
 				}
-				a.signal(syscall.SIGCONT)
-				if said := a.line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
+				a.Resume()
+				if said := a.Line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
 					t.Fatalf("the late one got %q; want stale, with 33 and 34", said)
 				}
 				s.wantValues("by 33", "by 34")
@@ -247,8 +179,8 @@ func TestCasebookC53_AgeIsNoDeath(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/killed=%t", stop, killed), func(t *testing.T) {
 				s := newShop(t)
 				a := start(t, s.path, token(33), childStop+"="+stop)
-				a.line("armed")
-				a.awaitStopped()
+				a.Line("armed")
+				a.WaitPaused()
 				s.age()
 				s.gate.SetBound(200 * time.Millisecond)
 				began := time.Now()
@@ -257,19 +189,18 @@ func TestCasebookC53_AgeIsNoDeath(t *testing.T) {
 					t.Errorf("Arm took %v, want about 200ms", took)
 				}
 				var undrained *fence.UndrainedError
-				if !errors.As(err, &undrained) || !strings.Contains(undrained.By, fmt.Sprintf("process %d ", a.cmd.Process.Pid)) ||
+				if !errors.As(err, &undrained) || !strings.Contains(undrained.By, fmt.Sprintf("process %d ", a.Pid())) ||
 					!strings.Contains(undrained.By, "stopped") || !strings.Contains(undrained.By, "token 33") {
-					t.Fatalf("Arm got %v; want *fence.UndrainedError that names process %d, that it is stopped, and token 33", err, a.cmd.Process.Pid)
+					t.Fatalf("Arm got %v; want *fence.UndrainedError that names process %d, that it is stopped, and token 33", err, a.Pid())
 				}
 				s.gate.SetBound(20 * time.Second)
 				want := []string{"child", "by 34"}
 				if killed {
-					a.signal(syscall.SIGKILL)
-					_ = a.cmd.Wait()
+					a.Kill()
 					want = want[1:]
 				} else {
-					a.signal(syscall.SIGCONT)
-					a.line("done") // it was admitted, and nobody newer was
+					a.Resume()
+					a.Line("done") // it was admitted, and nobody newer was
 				}
 				if err := s.write(34, "by 34"); err != nil {
 					t.Fatal(err)
@@ -321,14 +252,10 @@ func TestCasebookC53_KilledBeforeEachSystemCall(t *testing.T) {
 		for die := 1; ; die++ {
 			s, had := prepared(t, fresh)
 			a := start(t, s.path, token(34), childDie+"="+strconv.Itoa(die))
-			said, err := io.ReadAll(a.out)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_ = a.cmd.Wait()
-			last := strings.TrimSpace(string(said))
+			said := a.Wait()
+			last := strings.TrimSpace(said)
 			last = last[strings.LastIndex(last, "\n")+1:]
-			s.afterDeath(last, had, strings.Contains(string(said), "armed"))
+			s.afterDeath(last, had, strings.Contains(said, "armed"))
 			if last == "done" {
 				break
 			}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package httpgate_test
 
 import (
@@ -7,10 +9,8 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +18,7 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testserver/process"
 )
 
 // nginx starts a real one in front of upstream, with nothing set but what it
@@ -29,48 +30,35 @@ func nginx(t *testing.T, upstream, extra string) *http.Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	config, socket, logs := filepath.Join(dir, "conf"), filepath.Join(dir, "s"), filepath.Join(dir, "log")
-	text := fmt.Sprintf(`daemon off; master_process off; pid %[1]s/pid; error_log %[2]s;
+	config, socket := filepath.Join(dir, "conf"), filepath.Join(dir, "s")
+	text := fmt.Sprintf(`daemon off; master_process off; pid %[1]s/pid; error_log stderr;
 events {}
 http {
 	access_log off;
 	client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/c;
-	server { listen unix:%[3]s; location / { proxy_pass %[4]s; %[5]s } }
+	server { listen unix:%[2]s; location / { proxy_pass %[3]s; %[4]s } }
 }
-`, dir, logs, socket, upstream, extra)
+`, dir, socket, upstream, extra)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("nginx", "-p", dir, "-e", logs, "-c", config)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	program, err := process.Find("nginx", "nginx-light")
+	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
-	})
+	server := &process.Process{Args: []string{program, "-p", dir, "-e", "stderr", "-c", config}}
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = server.Stop() })
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}
-	for deadline := time.Now().Add(time.Minute); ; {
+	if err := server.Await("its socket", func() bool {
 		conn, err := dial(t.Context(), "", "")
-		if err == nil {
-			conn.Close()
-			break
-		}
-		select {
-		case err := <-ended:
-			ended <- err
-			said, _ := os.ReadFile(logs)
-			t.Fatalf("nginx ended: %v\n%s", err, said)
-		case <-time.After(5 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("nginx does not listen: %v", err)
-		}
+		return err == nil && conn.Close() == nil
+	}); err != nil {
+		t.Fatal(err)
 	}
 	transport := &http.Transport{DialContext: dial}
 	t.Cleanup(transport.CloseIdleConnections)

@@ -16,6 +16,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testwait"
 )
 
 // newProxy serves a proxy before upstream, with the gate's endpoint.
@@ -253,10 +254,11 @@ func wantUndrained(t *testing.T, err error) {
 // armEventually arms once what is in the way has ended.
 func armEventually(t *testing.T, s *httptest.Server, n uint64) {
 	t.Helper()
-	err := arm(t, s, n)
-	for errors.Is(err, fence.ErrUndrained) && t.Context().Err() == nil {
+	var err error
+	testwait.Until(t, "older requests to end", func() bool {
 		err = arm(t, s, n)
-	}
+		return !errors.Is(err, fence.ErrUndrained)
+	})
 	if err != nil {
 		t.Fatalf("Arm, after everything has ended, got %v", err)
 	}

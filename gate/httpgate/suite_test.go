@@ -14,17 +14,15 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
+
+	_ "modernc.org/sqlite"
 
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testserver/pgtest"
-
-	_ "modernc.org/sqlite"
 )
 
 // quiet keeps refusals out of the tests' output.
@@ -205,32 +203,6 @@ func openMarks(t fencetest.T, path string) *door.Marks {
 	return marks
 }
 
-// onPostgres gives each resource a schema of its own.
-func onPostgres(t *testing.T) fencetest.Harness {
-	db, err := sql.Open("pgx", pgtest.Shared(t).Database(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	var schemas atomic.Int64
-	return fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 10, New: func(t fencetest.T) fencetest.Resource {
-		marks, err := door.PostgresMarks(context.Background(), db, door.PostgresOptions{Schema: fmt.Sprintf("suite_%d", schemas.Add(1)), Logger: quiet})
-		if err != nil {
-			t.Fatalf("open the marks: %v", err)
-		}
-		t.Cleanup(func() {
-			if err := marks.Close(context.Background()); err != nil {
-				t.Errorf("close the marks: %v", err)
-			}
-		})
-		return newAPI(t, marks)
-	}}
-}
-
 func TestGate(t *testing.T) { fencetest.Run(t, onMemory()) }
 
 func TestGateWithMarksInSQLite(t *testing.T) { fencetest.Run(t, onSQLite()) }
-
-func TestGateWithMarksInPostgreSQL(t *testing.T) { fencetest.Run(t, onPostgres(t)) }
-
-func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }

@@ -1,16 +1,18 @@
+//go:build integration
+
 package redisgate_test
 
 import (
 	"net"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"holdfast/gate/redisgate"
 	"holdfast/internal/port"
 	"holdfast/internal/testserver/redistest"
-
-	"github.com/redis/go-redis/v9"
+	"holdfast/internal/testwait"
 )
 
 // startCluster starts two nodes, the first of which has all slots.
@@ -29,7 +31,7 @@ func startCluster(t *testing.T) (whole *redis.ClusterClient, nodes [2]*redis.Cli
 	}
 	say(t, nodes[0], "CLUSTER", "MEET", host, port, buses[1])
 	for _, node := range nodes {
-		await(t, "the nodes are one cluster", func() bool {
+		testwait.Until(t, "the nodes are one cluster", func() bool {
 			info := node.ClusterInfo(t.Context()).Val()
 			return strings.Contains(info, "cluster_state:ok") && strings.Contains(info, "cluster_known_nodes:2")
 		})
@@ -43,20 +45,6 @@ func say(t *testing.T, node *redis.Client, words ...any) {
 	t.Helper()
 	if err := node.Do(t.Context(), words...).Err(); err != nil {
 		t.Fatalf("%v: %v", words, err)
-	}
-}
-
-func await(t *testing.T, what string, happened func() bool) {
-	t.Helper()
-	late := time.After(time.Minute)
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		select {
-		case <-late:
-			t.Fatalf("not within a minute: %s", what)
-		case <-again.C:
-		}
 	}
 }
 
@@ -85,7 +73,7 @@ func TestCluster(t *testing.T) {
 	say(t, from, "MIGRATE", host, port, "", 0, 60000, "KEYS", own, own+":done")
 	written := make(chan error, 1)
 	go func() { written <- do(t, g, 5, incr) }()
-	await(t, "the write meets half of the keys", func() bool {
+	testwait.Until(t, "the write meets half of the keys", func() bool {
 		for _, node := range nodes {
 			if strings.Contains(node.Info(t.Context(), "errorstats").Val(), "errorstat_TRYAGAIN") {
 				return true

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build integration && unix
 
 package s3gate_test
 

@@ -1,24 +1,23 @@
+//go:build integration
+
 package s3gate_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"holdfast/fence/fencetest"
 	"holdfast/internal/port"
-
-	"github.com/minio/minio-go/v7"
+	"holdfast/internal/testserver/process"
 )
 
 // versity is a second S3 server, which has nothing in common with the first: it
@@ -51,13 +50,16 @@ func newVersity(t testing.TB) func(fencetest.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var addr string
-	for range 5 { // the port may be taken by somebody else in the last moment
-		if addr, err = startVersity(t, program); err == nil {
-			break
-		}
+	addr := port.For(t)
+	server := &process.Process{Args: []string{program, "--port", addr, "--access", accessKey, "--secret", secretKey, "--region", region, "--quiet", "posix", t.TempDir()}}
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
 	}
-	if err != nil {
+	t.Cleanup(func() { _ = server.Stop() })
+	if err := server.Await("its port", func() bool {
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	}); err != nil {
 		t.Fatal(err)
 	}
 	var buckets atomic.Int64
@@ -68,47 +70,5 @@ func newVersity(t testing.TB) func(fencetest.T) string {
 			t.Fatalf("the bucket: %v", err)
 		}
 		return where
-	}
-}
-
-// startVersity starts the server. It ends with the test, and with this process.
-func startVersity(t testing.TB, program string) (addr string, err error) {
-	addr = port.For(t)
-	var log bytes.Buffer
-	server := exec.Command(program, "--port", addr, "--access", accessKey, "--secret", secretKey, "--region", region, "--quiet", "posix", t.TempDir())
-	server.Stdout, server.Stderr = &log, &log
-	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, ended := make(chan error), make(chan struct{})
-	go func() {
-		// The parent-death signal comes when this thread ends, so it stays.
-		runtime.LockOSThread()
-		err := server.Start()
-		started <- err
-		if err == nil {
-			_ = server.Wait()
-			close(ended)
-		}
-	}()
-	if err := <-started; err != nil {
-		return "", err
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		<-ended
-	})
-	again, patience := time.NewTicker(20*time.Millisecond), time.NewTimer(time.Minute)
-	defer again.Stop()
-	defer patience.Stop()
-	for {
-		if c, err := net.Dial("tcp", addr); err == nil {
-			return addr, c.Close()
-		}
-		select {
-		case <-ended:
-			return "", fmt.Errorf("versitygw ended at once:\n%s", log.String())
-		case <-patience.C:
-			return "", fmt.Errorf("versitygw does not listen on %s", addr)
-		case <-again.C:
-		}
 	}
 }

@@ -4,7 +4,6 @@ package pair
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/testchild"
 )
 
 // A process is a writer as its parent sees it.
@@ -93,17 +93,7 @@ func (p *process) stop() error {
 	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	for {
-		var status syscall.WaitStatus
-		_, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-		if errors.Is(err, syscall.EINTR) {
-			continue
-		}
-		if err != nil || !status.Stopped() {
-			return fmt.Errorf("a writer that was to stop: %w, status %#x", err, status)
-		}
-		return nil
-	}
+	return testchild.WaitStopped(p.cmd.Process.Pid)
 }
 
 func (p *process) wake() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
