@@ -1,3 +1,5 @@
+//go:build integration
+
 package elect_test
 
 import (
@@ -17,6 +19,7 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/internal/port"
+	"holdfast/internal/testwait"
 	"holdfast/server"
 )
 
@@ -198,7 +201,7 @@ func (a *arena) enter(name string) {
 // all waits until everybody stands.
 func (a *arena) all(rivals map[string]*rival) {
 	a.Helper()
-	a.eventually("everybody to stand", func() bool {
+	testwait.Until(a, "everybody to stand", func() bool {
 		for _, r := range rivals {
 			if !r.Standing().Stands() {
 				return false
@@ -209,20 +212,6 @@ func (a *arena) all(rivals map[string]*rival) {
 	for name, r := range rivals {
 		if err := r.Check(); err != nil {
 			a.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-func (a *arena) eventually(what string, ok func() bool) {
-	a.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(patience)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			a.Fatalf("waited in vain for %s", what)
 		}
 	}
 }
@@ -277,7 +266,7 @@ func TestCasebookC32_RealService(t *testing.T) {
 	}, nothing, true)
 	change("service away for longer than the lease", func(*rival) {
 		a.stop()
-		a.eventually("everybody to hear of it", func() bool {
+		testwait.Until(a, "everybody to hear of it", func() bool {
 			for _, r := range rivals {
 				if r.Standing().Stands() {
 					return false
@@ -336,7 +325,7 @@ func TestPreferredOnRealService(t *testing.T) {
 	rivals := map[string]*rival{"a": a.rival("a", false), "b": a.rival("b", false)}
 	first := a.primary("")
 	rivals["p"] = a.rival("p", true)
-	a.eventually("the preferred one in office", func() bool { return rivals["p"].Standing().State == elect.InOffice })
+	testwait.Until(a, "the preferred one in office", func() bool { return rivals["p"].Standing().State == elect.InOffice })
 	a.all(rivals)
 	for name, r := range rivals {
 		want := uint64(0)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -15,6 +17,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
+	"holdfast/internal/testwait"
 )
 
 // followers are the nodes that run and do not lead.
@@ -39,7 +42,7 @@ func (h *held) pause(n *fleetNode, limit time.Duration, what string) {
 	kill(n.cmd.Process.Pid, unix.SIGSTOP)
 	n.paused = true
 	began, from := time.Now(), h.load.grants.Load()
-	within(t, limit+patience, "the pause of "+n.name()+", with grants", func() bool {
+	testwait.Within(t, limit+patience, "the pause of "+n.name()+", with grants", func() bool {
 		return time.Since(began) > limit && h.load.grants.Load() > from+10 || len(h.load.fails) > 0
 	})
 	kill(n.cmd.Process.Pid, unix.SIGCONT)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -17,9 +19,6 @@ import (
 	"holdfast/internal/port"
 )
 
-// soakVariable asks, with any value, for the long forms of tests; make soak
-// sets it.
-const soakVariable = "HOLDFAST_SOAK"
 
 // rounds is how often the server is killed.
 func rounds() int {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -17,6 +19,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/port"
+	"holdfast/internal/testwait"
 )
 
 // A valve is a line to a port that lets so many bytes of each connection
@@ -220,7 +223,7 @@ func (h *held) outrun(n *fleetNode, round int) {
 	h.p.kill(n)
 	h.fill(round)
 	lead := h.p.leader()
-	within(t, 4*patience, "a log beyond its reach", func() bool { return len(h.load.fails) > 0 || lead.applied() > from+outOfReach })
+	testwait.Within(t, 4*patience, "a log beyond its reach", func() bool { return len(h.load.fails) > 0 || lead.applied() > from+outOfReach })
 }
 
 // A follower that was away for longer than the others keep their log is sent a

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,9 +47,12 @@ func TestLockWatchOverRestarts(t *testing.T) {
 	}
 	eventually(t, "the watch", func() bool {
 		run(t, 0, s.on(), "run", "w", "--", "true")
-		return len(grants()) > 0
+		return len(grants()) > 0 && all.stdout.String() != ""
 	})
-	for range 2 {
+	// Let the watch catch up, so that the counts below are exact.
+	last := strings.TrimSpace(run(t, 0, s.on(), "run", "w", "--", "printenv", "HOLDFAST_TOKEN_NUMBER").stdout.String())
+	eventually(t, "the last grant", func() bool { return slices.Contains(grants(), last) })
+	for restarts := range 2 {
 		before := len(grants())
 		kill(s.cmd.Process.Pid, unix.SIGKILL)
 		s.wait()
@@ -58,6 +62,10 @@ func TestLockWatchOverRestarts(t *testing.T) {
 		eventually(t, "one more grant in the watch", func() bool { return len(grants()) > before })
 		if got := len(grants()); got != before+1 {
 			t.Fatalf("%d grants in the watch, want %d", got, before+1)
+		}
+		// Outages in quick succession are reported as one.
+		for _, p := range []*program{watch, all} {
+			eventually(t, "the reconnection", func() bool { return strings.Count(p.stderr.String(), "connected to") > restarts })
 		}
 	}
 	events := watched(t, watch)

@@ -16,12 +16,18 @@ import (
 	"time"
 
 	"holdfast/internal/proctable"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testwait"
 )
 
 // binaryVariable makes the test binary be holdfast: it then holds the same
 // code with the same main, and the tests start it as a process of its own.
 const binaryVariable = "HOLDFAST_TEST_IS_HOLDFAST"
+
+// soakVariable selects the long forms of tests.
+const soakVariable = "HOLDFAST_SOAK"
+
+// withServers runs the tests. Integration tests replace it to stop shared servers.
+var withServers = func(run func() int) int { return run() }
 
 func TestMain(m *testing.M) {
 	if os.Getenv("HOLDFAST_PAIR_WRITER") != "" {
@@ -49,7 +55,7 @@ func TestMain(m *testing.M) {
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
 		_ = parallel.Value.Set("3")
 	}
-	os.Exit(racesOfPrograms(func() int { return mariatest.Main(m.Run) }))
+	os.Exit(racesOfPrograms(func() int { return withServers(m.Run) }))
 }
 
 // heedSignals keeps what the tests start from ignoring signals only because the
@@ -74,28 +80,9 @@ func binary(t *testing.T) string {
 
 // patience is how long a test waits for what must come. It is no measure of
 // anything: machines are slow.
-const patience = time.Minute
+const patience = testwait.Timeout
 
-// eventually polls until ok says so.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	within(t, patience, what, ok)
-}
-
-func within(t *testing.T, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(limit); ; {
-		began := time.Now()
-		if ok() {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("within %v: %s did not come to be", limit, what)
-		}
-		// Whoever looks by starting a program leaves the others half of the time.
-		<-time.After(max(5*time.Millisecond, time.Since(began)))
-	}
-}
+var eventually = testwait.Until
 
 // A program is a started holdfast.
 type program struct {
@@ -207,27 +194,13 @@ func (p *program) expect(code int) *program {
 func (p *program) says(texts ...string) *program {
 	p.t.Helper()
 	for _, text := range texts {
-		if !p.willSay(text) {
+		said := func() bool { return strings.Contains(p.stderr.String(), text) }
+		eventually(p.t, text+" on stderr", func() bool { return p.ended() || said() })
+		if !said() {
 			p.t.Errorf("holdfast %q: stderr %q, want it to say %q", p.cmd.Args[1:], p.stderr, text)
 		}
 	}
 	return p
-}
-
-// willSay waits until stderr has a text, or nothing more can come.
-func (p *program) willSay(text string) bool {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); <-tick.C {
-		ended := p.ended()
-		if strings.Contains(p.stderr.String(), text) {
-			return true
-		}
-		if ended {
-			return false
-		}
-	}
-	return false
 }
 
 // run runs holdfast to its end and checks the exit code.
@@ -282,4 +255,20 @@ func gone(t *testing.T, pids ...int) {
 	for _, pid := range pids {
 		eventually(t, fmt.Sprintf("the end of process %d", pid), func() bool { return !alive(pid) })
 	}
+}
+
+// groupOf lists the processes of a name below pid.
+func groupOf(t *testing.T, pid int, name string) []proctable.Process {
+	t.Helper()
+	all, err := proctable.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var found []proctable.Process
+	for _, p := range proctable.Descendants(all, pid) {
+		if p.Command == name {
+			found = append(found, p)
+		}
+	}
+	return found
 }

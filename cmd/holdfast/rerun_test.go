@@ -1,58 +1,14 @@
 package main
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
 )
-
-// C60: two hosts whose clocks differ start the same job each period: plain run
-// runs it twice, --once-per once.
-//
-// It is not parallel to the other tests: a run that starts late by more than a
-// tenth of the period is what --once-per does not promise to handle.
-func TestCasebookC60_OncePerPeriod(t *testing.T) {
-	const period, periods = 4 * time.Second, 3
-	s := dev(t)
-	dir := t.TempDir()
-	plain, once := filepath.Join(dir, "plain"), filepath.Join(dir, "once")
-	origin := time.Now().Add(300 * time.Millisecond)
-	var hosts sync.WaitGroup
-	for host, skew := range []time.Duration{0, period / 8} {
-		hosts.Go(func() {
-			for i := range periods {
-				alarm := time.NewTimer(time.Until(origin.Add(time.Duration(i)*period + skew)))
-				<-alarm.C
-				job := func(log string, flags ...string) *program {
-					line := fmt.Sprintf(`echo "host %d period %d" >>"$1"`, host, i)
-					return start(t, s.on(), append(append([]string{"run", filepath.Base(log)}, flags...), "--", "sh", "-c", line, "x", log)...)
-				}
-				a, b := job(once, "--once-per", period.String()), job(plain)
-				if code := a.wait(); code == exit.Conflict {
-					a.says("is closed", "it opens in")
-				}
-				b.expect(0)
-			}
-		})
-	}
-	hosts.Wait()
-	if got := strings.Count(readFile(plain), "\n"); got != 2*periods {
-		t.Errorf("plain run: %d runs in %d periods, want one for each host", got, periods)
-	}
-	text := readFile(once)
-	for i := range periods {
-		if got := strings.Count(text, fmt.Sprintf("period %d\n", i)); got != 1 {
-			t.Errorf("--once-per: %d runs in period %d, want 1; all: %q", got, i, text)
-		}
-	}
-}
 
 // C60: --retry-failed allows another run after a failure, which says so; a
 // success closes the lock, also for those who wait.

@@ -2,15 +2,11 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"io"
-	"net"
 	"os"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -109,77 +105,6 @@ func (s *service) free(t *testing.T, name string) {
 	})
 }
 
-// A wire is a TCP line to a service that can be cut: nothing passes any more,
-// and nobody is told.
-type cable struct {
-	addr string
-	mu   struct {
-		sync.Mutex
-		cut   chan struct{}
-		isCut bool
-	}
-}
-
-func newCable(t *testing.T, to string) *cable {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cable{addr: l.Addr().String()}
-	c.mu.cut = make(chan struct{})
-	t.Cleanup(func() {
-		c.cut()
-		l.Close()
-	})
-	go func() {
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", to)
-			if err != nil {
-				near.Close()
-				continue
-			}
-			t.Cleanup(func() { near.Close(); far.Close() })
-			go c.carry(far, near)
-			go c.carry(near, far)
-		}
-	}()
-	return c
-}
-
-// carry copies until the cable is cut, and then swallows.
-func (c *cable) carry(to, from net.Conn) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buf)
-		select {
-		case <-c.mu.cut:
-			_, _ = io.Copy(io.Discard, from)
-			return
-		default:
-		}
-		if _, werr := to.Write(buf[:n]); err != nil || werr != nil {
-			to.Close()
-			return
-		}
-	}
-}
-
-func (c *cable) cut() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.mu.isCut {
-		c.mu.isCut = true
-		close(c.mu.cut)
-	}
-}
-
-func (c *cable) on() []string { return []string{remote.EnvServer + "=" + c.addr} }
-
 // create makes an empty file that a command waits for.
 func create(t *testing.T, path string) {
 	t.Helper()
@@ -190,16 +115,5 @@ func create(t *testing.T, path string) {
 
 // untilFile is a line of shell that waits for a file without a busy loop.
 const untilFile = `until [ -e "$1" ]; do read -t 0.02 _ <>/dev/null || :; sleep 0.02; done; `
-
-// stamp reads nanoseconds since 1970 from a file.
-func stamp(t *testing.T, path string) time.Time {
-	t.Helper()
-	var ns int64
-	text := strings.TrimSpace(readFile(path))
-	if err := json.Unmarshal([]byte(text), &ns); err != nil {
-		t.Fatalf("%s: %q is no time stamp: %v", path, text, err)
-	}
-	return time.Unix(0, ns)
-}
 
 func kill(pid int, s syscall.Signal) { _ = unix.Kill(pid, s) }

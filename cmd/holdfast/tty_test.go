@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -13,7 +15,6 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/proctable"
 )
 
 // A screen is a program on a terminal of its own.
@@ -125,22 +126,6 @@ func TestTerminalInterrupt(t *testing.T) {
 	if got := readFile(count); got != "INT\n" {
 		t.Errorf("the command saw %q, want one interrupt", got)
 	}
-}
-
-// groupOf lists the processes of a name below pid.
-func groupOf(t *testing.T, pid int, name string) []proctable.Process {
-	t.Helper()
-	all, err := proctable.List()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var found []proctable.Process
-	for _, p := range proctable.Descendants(all, pid) {
-		if p.Command == name {
-			found = append(found, p)
-		}
-	}
-	return found
 }
 
 // Ctrl-Z without anybody who could continue the job does not strand it, as it

@@ -195,65 +195,6 @@ func TestArgumentsTooLong(t *testing.T) {
 	}
 }
 
-// The schedule is kept by the guardian, and by the wrapper if the guardian is
-// stopped.
-func TestScheduleIsKeptByEither(t *testing.T) {
-	t.Parallel()
-	for name, stopped := range map[string]string{"both": "", "guardian stopped": "guardian", "wrapper stopped": "wrapper"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			began := time.Now()
-			p, pids := family(t, func(argv ...string) *program {
-				// None of the family heeds SIGTERM.
-				return start(t, nil, append([]string{fakeRunCommand, "4s", "500ms", "1ms", "sh", "-c", `trap '' TERM; exec "$@"`, "x"}, argv...)...)
-			})
-			guard := guardOf(t, p.cmd.Process.Pid)
-			switch stopped {
-			case "guardian":
-				unix.Kill(guard, unix.SIGSTOP)
-				t.Cleanup(func() { unix.Kill(guard, unix.SIGKILL) })
-			case "wrapper":
-				unix.Kill(p.cmd.Process.Pid, unix.SIGSTOP)
-			}
-			gone(t, pids...)
-			// A wrapper that relied on the guardian alone would take two more
-			// seconds to find that it does not answer.
-			if took := time.Since(began); took > 4*time.Second+1900*time.Millisecond {
-				t.Errorf("the group ended after %v, want at the deadline of 4s", took)
-			}
-			if stopped == "wrapper" {
-				unix.Kill(p.cmd.Process.Pid, unix.SIGCONT)
-			}
-			p.expect(exit.Lost).says("lost:")
-		})
-	}
-}
-
-// A command that ignores SIGTERM is killed at the deadline, and one that is
-// stopped gets to act on SIGTERM.
-func TestTermThenKill(t *testing.T) {
-	t.Parallel()
-	t.Run("ignored", func(t *testing.T) {
-		t.Parallel()
-		began := time.Now()
-		start(t, nil, fakeRunCommand, "3s", "500ms", "1ms", "sh", "-c", `trap '' TERM; while :; do sleep 0.05; done`).
-			expect(exit.Lost).says("SIGTERM")
-		if took := time.Since(began); took < 2900*time.Millisecond {
-			t.Errorf("killed after %v, want not before the deadline of 3s", took)
-		}
-	})
-	t.Run("stopped", func(t *testing.T) {
-		t.Parallel()
-		mark := filepath.Join(t.TempDir(), "mark")
-		// It has 3 s to set its trap: SIGTERM comes a grace before the deadline.
-		start(t, nil, fakeRunCommand, "8s", "5s", "1ms", "sh", "-c", `trap 'echo bye >"$1"; exit 3' TERM; kill -STOP $$; while :; do sleep 0.05; done`, "x", mark).
-			expect(exit.Lost)
-		if readFile(mark) != "bye\n" {
-			t.Error("the stopped command could not act on SIGTERM")
-		}
-	})
-}
-
 // C55: a process that left the group is reported, with its ID and command.
 func TestSurvivorsAreReported(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,276 @@
+//go:build integration
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
+)
+
+// C55: all of the group is ended, also what the shell started; what left the
+// group is reported.
+func TestCasebookC55_WholeGroupEnds(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	dir := t.TempDir()
+	files := []string{filepath.Join(dir, "shell"), filepath.Join(dir, "worker"), filepath.Join(dir, "left"), filepath.Join(dir, "term")}
+	script := `echo $$ >"$1"
+		setsid sh -c 'echo $$ >"$1"; exec sleep 1055' x "$3" &
+		sh -c 'trap "date +%s%N >\"$2\"" TERM; echo $$ >"$1"; while :; do sleep 0.02; done' x "$2" "$4" &
+		wait; wait; wait`
+	p := start(t, s.on(), "run", "c55", "--ttl", "6s", "--grace", "700ms", "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
+	shell, worker, left := pidFrom(t, files[0]), pidFrom(t, files[1]), pidFrom(t, files[2])
+	t.Cleanup(func() { kill(left, unix.SIGKILL) })
+	h := s.holds(t, "c55")
+	run(t, 0, s.on(), "session", "end", h.Session)
+	p.expect(exit.Lost).says("c55", "session", fmt.Sprintf("%d (sleep 1055)", left))
+	ended := time.Now()
+	if alive(shell) || alive(worker) {
+		t.Error("processes of the group are alive after the wrapper ended")
+	}
+	if !alive(left) {
+		t.Error("the process that left the group was killed")
+	}
+	// The worker ignores SIGTERM in effect, so it had the whole grace.
+	if grace := ended.Sub(stamp(t, files[3])); grace < 600*time.Millisecond || grace > 3*time.Second {
+		t.Errorf("from SIGTERM to the end it took %v, want the grace of 700ms", grace)
+	}
+}
+
+// C56: a node that is cut off ends its command before the next one starts.
+func TestCasebookC56_EndsBeforeTheNextBegins(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for _, c := range []struct {
+		name       string
+		ttl, grace time.Duration
+		ends       bool // at SIGTERM
+	}{
+		{"ends at SIGTERM", 3 * time.Second, time.Second, true},
+		{"ignores SIGTERM", 3 * time.Second, time.Second, false},
+		{"short grace", 2 * time.Second, 100 * time.Millisecond, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			term, last, second := filepath.Join(dir, "term"), filepath.Join(dir, "last"), filepath.Join(dir, "second")
+			line := newCable(t, s.addr)
+			name := "c56/" + strings.ReplaceAll(c.name, " ", "-")
+			onTerm := ""
+			if c.ends {
+				onTerm = "; exit 0"
+			}
+			first := start(t, line.on(), "run", name, "--ttl", c.ttl.String(), "--grace", c.grace.String(), "--",
+				"bash", "-c", `trap 'date +%s%N >"$1"`+onTerm+`' TERM; while :; do date +%s%N >"$2.new" && mv "$2.new" "$2"; read -t 0.01 _ <>/dev/null || :; done`, "x", term, last)
+			s.holds(t, name)
+			eventually(t, "the first command", func() bool { return readFile(last) != "" })
+			next := start(t, s.on(), "run", name, "--ttl", "15s", "--", "sh", "-c", `date +%s%N >"$1"`, "x", second)
+			eventually(t, "the second in the queue", func() bool { l, _ := s.lock(t, name); return l.Waiters == 1 })
+			cut := time.Now()
+			line.cut()
+			first.expect(exit.Lost).says(name)
+			next.expect(0)
+			// What was renewed last before the cut is not known to the test,
+			// only that it was at most one keepalive before.
+			margin := c.ttl / 10
+			keepalive := (c.ttl - margin - c.grace) / 3
+			deadline := cut.Add(c.ttl - margin)
+			const slow = 500 * time.Millisecond
+			if c.grace >= time.Second { // else there may be no time to act on it
+				if at := stamp(t, term); at.Before(deadline.Add(-c.grace-keepalive-slow)) || at.After(deadline.Add(-c.grace+slow)) {
+					t.Errorf("SIGTERM came %v after the cut, want up to %v before %v", at.Sub(cut), keepalive, c.ttl-margin-c.grace)
+				}
+			}
+			if at := stamp(t, last); at.After(cut.Add(c.ttl)) {
+				t.Errorf("the first command was alive %v after the cut, want less than %v", at.Sub(cut), c.ttl)
+			}
+			if a, b := stamp(t, last), stamp(t, second); !a.Before(b) {
+				t.Errorf("the second command began %v before the first one's last breath", a.Sub(b))
+			}
+		})
+	}
+}
+
+// C58: whatever kills holdfast run kills its command, and the lock is free
+// within the TTL.
+func TestCasebookC58_KilledWrapper(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for _, victim := range []string{"wrapper", "guardian", "both"} {
+		t.Run(victim, func(t *testing.T) {
+			t.Parallel()
+			name := "c58/" + victim
+			p, pids := family(t, func(argv ...string) *program {
+				return start(t, s.on(), append([]string{"run", name, "--ttl", "2s", "--grace", "200ms", "--"}, argv...)...)
+			})
+			s.holds(t, name)
+			guard := guardOf(t, p.cmd.Process.Pid)
+			began := time.Now()
+			if victim != "guardian" {
+				kill(p.cmd.Process.Pid, unix.SIGKILL)
+			}
+			if victim != "wrapper" {
+				kill(guard, unix.SIGKILL)
+			}
+			gone(t, pids...)
+			s.free(t, name)
+			if took := time.Since(began); took > 2*time.Second+1500*time.Millisecond {
+				t.Errorf("the lock was free after %v, want within the TTL of 2s", took)
+			}
+			if victim == "guardian" {
+				p.expect(137).says("guardian")
+			}
+		})
+	}
+}
+
+// C34: a maximum hold ends a command that is stuck; without one, the time that
+// a lock is held is shown.
+func TestCasebookC34_MaximumHold(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	p := start(t, s.on(), "run", "c34", "--ttl", "5s", "--grace", "300ms", "--max-hold", "1s", "--", "sh", "-c", "trap '' TERM; while :; do sleep 0.05; done")
+	h := s.holds(t, "c34")
+	eventually(t, "the time held", func() bool {
+		l, ok := s.lock(t, "c34")
+		return ok && len(l.Holders) == 1 && l.Holders[0].HeldMS > h.HeldMS
+	})
+	p.expect(exit.Lost).says("c34", "maximum hold")
+	if _, ok := s.lock(t, "c34"); ok {
+		t.Error("the lock is not free")
+	}
+}
+
+func TestCasebookC57_Unreachable(t *testing.T) {
+	t.Parallel()
+	nobody := []string{remote.EnvServer + "=127.0.0.1:1"}
+	for _, args := range [][]string{
+		{"run", "a", "--wait", "300ms", "--", "true"}, {"run", "a", "--no-wait", "--", "true"},
+		{"lock", "get", "a"}, {"lock", "list"}, {"lock", "revoke", "a", "--token", "1"}, {"lock", "watch"},
+		{"session", "list"}, {"session", "end", "1"},
+	} {
+		p := start(t, nobody, args...)
+		t.Cleanup(func() { p.expect(exit.Unreachable).says("127.0.0.1:1", "holdfast serve") })
+	}
+}
+
+// C60: two hosts whose clocks differ start the same job each period: plain run
+// runs it twice, --once-per once.
+//
+// It is not parallel to the other tests: a run that starts late by more than a
+// tenth of the period is what --once-per does not promise to handle.
+func TestCasebookC60_OncePerPeriod(t *testing.T) {
+	const period, periods = 4 * time.Second, 3
+	s := dev(t)
+	dir := t.TempDir()
+	plain, once := filepath.Join(dir, "plain"), filepath.Join(dir, "once")
+	origin := time.Now().Add(300 * time.Millisecond)
+	var hosts sync.WaitGroup
+	for host, skew := range []time.Duration{0, period / 8} {
+		hosts.Go(func() {
+			for i := range periods {
+				alarm := time.NewTimer(time.Until(origin.Add(time.Duration(i)*period + skew)))
+				<-alarm.C
+				job := func(log string, flags ...string) *program {
+					line := fmt.Sprintf(`echo "host %d period %d" >>"$1"`, host, i)
+					return start(t, s.on(), append(append([]string{"run", filepath.Base(log)}, flags...), "--", "sh", "-c", line, "x", log)...)
+				}
+				a, b := job(once, "--once-per", period.String()), job(plain)
+				if code := a.wait(); code == exit.Conflict {
+					a.says("is closed", "it opens in")
+				}
+				b.expect(0)
+			}
+		})
+	}
+	hosts.Wait()
+	if got := strings.Count(readFile(plain), "\n"); got != 2*periods {
+		t.Errorf("plain run: %d runs in %d periods, want one for each host", got, periods)
+	}
+	text := readFile(once)
+	for i := range periods {
+		if got := strings.Count(text, fmt.Sprintf("period %d\n", i)); got != 1 {
+			t.Errorf("--once-per: %d runs in period %d, want 1; all: %q", got, i, text)
+		}
+	}
+}
+
+// The schedule is kept by the guardian, and by the wrapper if the guardian is
+// stopped.
+func TestScheduleIsKeptByEither(t *testing.T) {
+	t.Parallel()
+	for name, stopped := range map[string]string{"both": "", "guardian stopped": "guardian", "wrapper stopped": "wrapper"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			began := time.Now()
+			p, pids := family(t, func(argv ...string) *program {
+				// None of the family heeds SIGTERM.
+				return start(t, nil, append([]string{fakeRunCommand, "4s", "500ms", "1ms", "sh", "-c", `trap '' TERM; exec "$@"`, "x"}, argv...)...)
+			})
+			guard := guardOf(t, p.cmd.Process.Pid)
+			switch stopped {
+			case "guardian":
+				unix.Kill(guard, unix.SIGSTOP)
+				t.Cleanup(func() { unix.Kill(guard, unix.SIGKILL) })
+			case "wrapper":
+				unix.Kill(p.cmd.Process.Pid, unix.SIGSTOP)
+			}
+			gone(t, pids...)
+			// A wrapper that relied on the guardian alone would take two more
+			// seconds to find that it does not answer.
+			if took := time.Since(began); took > 4*time.Second+1900*time.Millisecond {
+				t.Errorf("the group ended after %v, want at the deadline of 4s", took)
+			}
+			if stopped == "wrapper" {
+				unix.Kill(p.cmd.Process.Pid, unix.SIGCONT)
+			}
+			p.expect(exit.Lost).says("lost:")
+		})
+	}
+}
+
+// A command that ignores SIGTERM is killed at the deadline, and one that is
+// stopped gets to act on SIGTERM.
+func TestTermThenKill(t *testing.T) {
+	t.Parallel()
+	t.Run("ignored", func(t *testing.T) {
+		t.Parallel()
+		began := time.Now()
+		start(t, nil, fakeRunCommand, "3s", "500ms", "1ms", "sh", "-c", `trap '' TERM; while :; do sleep 0.05; done`).
+			expect(exit.Lost).says("SIGTERM")
+		if took := time.Since(began); took < 2900*time.Millisecond {
+			t.Errorf("killed after %v, want not before the deadline of 3s", took)
+		}
+	})
+	t.Run("stopped", func(t *testing.T) {
+		t.Parallel()
+		mark := filepath.Join(t.TempDir(), "mark")
+		// It has 3 s to set its trap: SIGTERM comes a grace before the deadline.
+		start(t, nil, fakeRunCommand, "8s", "5s", "1ms", "sh", "-c", `trap 'echo bye >"$1"; exit 3' TERM; kill -STOP $$; while :; do sleep 0.05; done`, "x", mark).
+			expect(exit.Lost)
+		if readFile(mark) != "bye\n" {
+			t.Error("the stopped command could not act on SIGTERM")
+		}
+	})
+}
+
+// stamp reads nanoseconds since 1970 from a file.
+func stamp(t *testing.T, path string) time.Time {
+	t.Helper()
+	var ns int64
+	text := strings.TrimSpace(readFile(path))
+	if err := json.Unmarshal([]byte(text), &ns); err != nil {
+		t.Fatalf("%s: %q is no time stamp: %v", path, text, err)
+	}
+	return time.Unix(0, ns)
+}
