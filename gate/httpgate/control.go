@@ -175,7 +175,11 @@ func (g *Remote) Move(ctx context.Context, m fence.Move) error {
 	if err != nil {
 		return err
 	}
-	return resp.Body.Close()
+	defer resp.Body.Close()
+	if err := confirmed(resp); err != nil {
+		return fmt.Errorf("gate %s: not moved at %s: %w", g.guard.Gate, g.control, err)
+	}
+	return nil
 }
 
 func (g *Remote) operate(ctx context.Context, method string, body []byte) (*http.Response, error) {

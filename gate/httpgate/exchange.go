@@ -1,16 +1,12 @@
 package httpgate
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"net/http"
-	"net/http/httptrace"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"holdfast/gate/door"
@@ -19,17 +15,17 @@ import (
 // An exchange is one guarded request of a [Proxy] on its way to the upstream
 // and back, with a context that does not end with the client's.
 type exchange struct {
+	proxy  *Proxy
 	visit  *door.Visit
-	client *http.ResponseController
-	grace  time.Duration // for a client that does not take its answer
-	max    time.Duration
-	once   http.RoundTripper
-	log    *slog.Logger
+	upload *upload
 	cancel context.CancelCauseFunc
 	ctx    context.Context
-	// sent is set once there is a connection: from then on the upstream may
-	// have something of the request.
-	sent atomic.Bool
+	// conn is nil as long as the upstream can have received nothing.
+	conn *upstreamConn
+	// answered is set when the response proves that the request is finished.
+	answered bool
+	// responded is set when a response has ended, whatever it proves.
+	responded bool
 	// unanswered says, for people, why there is no whole answer if there is none.
 	unanswered string
 
@@ -44,19 +40,21 @@ type exchange struct {
 		hurried bool
 		// answering: what comes now is for the client to take.
 		answering bool
-		answered  bool
 		// written: no byte of the request will go to the upstream any more.
 		written bool
 	}
 	stop func() // see door.Visit.OnLost
 }
 
-func newExchange(r *http.Request, p *Proxy, v *door.Visit, client *http.ResponseController, grace time.Duration) *exchange {
-	x := &exchange{visit: v, client: client, grace: grace, max: p.max, once: p.once, log: p.log}
-	x.ctx, x.cancel = context.WithCancelCause(context.WithoutCancel(r.Context()))
+var errOver = errors.New("the time that a request may last is over")
+
+func newExchange(ctx context.Context, p *Proxy, v *door.Visit, up *upload) *exchange {
+	x := &exchange{proxy: p, visit: v, upload: up}
+	x.ctx, x.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	x.mu.last = time.Now()
-	x.mu.over = time.AfterFunc(x.max, func() { x.cancel(errOver) })
+	x.mu.over = time.AfterFunc(x.proxy.max, func() { x.cancel(errOver) })
 	x.stop = v.OnLost(x.lost)
+	v.OnOvertaken(x.hurry)
 	return x
 }
 
@@ -70,75 +68,32 @@ func (x *exchange) lost() {
 	}
 }
 
-// request is r as the upstream shall get it, with the part of its body that was
-// read ahead.
-func (x *exchange) request(r *http.Request, head []byte, rest *body) *http.Request {
-	var socket interface{ SetLinger(sec int) error }
-	r = r.WithContext(httptrace.WithClientTrace(x.ctx, &httptrace.ClientTrace{
-		GotConn: func(info httptrace.GotConnInfo) {
-			x.sent.Store(true)
-			x.wrote()
-			conn := info.Conn
-			if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
-				conn = secure.NetConn()
-			}
-			// If it is cut off, what the kernel still has of the request
-			// must not arrive later.
-			if socket, _ = conn.(*net.TCPConn); socket != nil {
-				_ = socket.SetLinger(0)
-			}
-		},
-		WroteRequest: func(httptrace.WroteRequestInfo) {
-			x.wrote()
-			x.mu.Lock()
-			defer x.mu.Unlock()
-			x.mu.written = true
-		},
-		GotFirstResponseByte: func() {
-			if socket != nil {
-				_ = socket.SetLinger(-1) // as usual: it has arrived
-			}
-		},
-	}))
-	r.Body = struct {
-		io.Reader
-		io.Closer
-	}{upward{io.MultiReader(bytes.NewReader(head), rest), x}, rest}
-	return r
-}
-
-// upward notes when a byte goes to the upstream.
-type upward struct {
-	io.Reader
-	x *exchange
-}
-
-func (u upward) Read(p []byte) (int, error) {
-	n, err := u.Reader.Read(p)
-	if n > 0 {
-		u.x.wrote()
-	}
-	return n, err
+// wroteAll is called when the whole request has been sent.
+func (x *exchange) wroteAll() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.written = true
 }
 
 func (x *exchange) wrote() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.mu.last = time.Now()
-	x.mu.over.Reset(x.max)
+	x.mu.over.Reset(x.proxy.max)
 }
 
 func (x *exchange) read() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !x.mu.hurried {
-		x.mu.over.Reset(x.max)
+		x.mu.over.Reset(x.proxy.max)
 	}
 }
 
 // hurry is called when a newer holder waits: a client that does not take the
 // answer is not waited for.
 func (x *exchange) hurry() {
+	x.upload.client.hurry()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.mu.hurried = true
@@ -160,64 +115,92 @@ func (x *exchange) answers() {
 
 // limit is called with mu held. An error says that the server knows no
 // deadlines: then its own are the bound.
-func (x *exchange) limit() { _ = x.client.SetWriteDeadline(time.Now().Add(x.grace)) }
+func (x *exchange) limit() {
+	_ = x.upload.client.conn.SetWriteDeadline(time.Now().Add(x.upload.client.grace))
+}
 
 // RoundTrip sends the request, once.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer x.answers()
-	resp, err := x.once.RoundTrip(r)
-	if err == nil && resp.StatusCode == http.StatusSwitchingProtocols {
-		resp.Body.Close()
-		err = errors.New("it answers with another protocol")
+	var err error
+	if x.conn, err = x.proxy.dial(x.ctx, x.wrote); err != nil {
+		return nil, err
 	}
+	resp, err := x.conn.roundTrip(r, x.wroteAll)
 	if err != nil {
+		err = cmp.Or(context.Cause(x.ctx), err)
 		x.unanswered = err.Error()
 		return nil, err
 	}
-	whole := false
+	a := &answer{body: resp.Body, x: x, success: resp.StatusCode < http.StatusMultipleChoices}
 	switch {
-	case gaveUp(resp.StatusCode):
-		x.unanswered = "it answered " + resp.Status + ", as proxies do that got no answer"
+	case inconclusive(resp.StatusCode):
+		x.unanswered = "it answered " + resp.Status + ", after which its work may continue"
 	case resp.Body != http.NoBody && resp.ContentLength < 0 && len(resp.TransferEncoding) == 0:
 		x.unanswered = "its answer has no length, so the end looks like that of a server that was killed"
 	default:
-		whole = true
+		a.final = true
 		x.unanswered = "its answer broke off"
 	}
-	resp.Body = &answer{resp.Body, x, whole}
+	if resp.Body == http.NoBody { // the header is the end of the response
+		return resp, a.finish()
+	}
+	resp.Body = a
 	return resp, nil
 }
 
-// gaveUp reports whether an answer comes from another proxy on the way, which has
-// none from the server itself (rule E1). 520 to 527 are those of a large network.
-func gaveUp(status int) bool {
-	return status == http.StatusBadGateway || status == http.StatusGatewayTimeout || status >= 520 && status <= 527
+// inconclusive reports whether work on a request may continue after a response
+// with this status: it was queued, or a time-out handler or a gateway responded
+// in place of the application (rule E1).
+func inconclusive(status int) bool {
+	const clientClosedRequest = 499
+	return status == http.StatusAccepted || status == http.StatusRequestTimeout || status == clientClosedRequest || status >= http.StatusBadGateway
 }
 
-// An answer is the body of the upstream's answer. It is read to its end,
-// whether the client takes it or not.
+// An answer is the body of the upstream's response. It is read to its end even
+// if the client has gone.
 type answer struct {
-	io.ReadCloser
-	x     *exchange
-	whole bool // the server's own, and its end can be told from a broken connection
+	body    io.Reader
+	x       *exchange
+	success bool
+	final   bool // its end proves that the request is finished
+	err     error
 }
 
-func (a *answer) Read(p []byte) (int, error) {
-	n, err := a.ReadCloser.Read(p)
-	switch {
-	case err == io.EOF && a.whole:
-		a.x.mu.Lock()
-		a.x.mu.answered = true
-		a.x.mu.Unlock()
-	case err == nil:
-		a.x.read()
+func (a *answer) Read(p []byte) (n int, _ error) {
+	if a.err != nil {
+		return 0, a.err
 	}
-	return n, err
+	switch n, a.err = a.body.Read(p); a.err {
+	case nil:
+		a.x.read()
+	case io.EOF:
+		if err := a.finish(); err != nil {
+			n, a.err = 0, err
+		}
+	}
+	return n, a.err
+}
+
+// finish is called at the end of the response. An upstream that reports success
+// may still be reading, so the client sees the end only after the upload.
+func (a *answer) finish() error {
+	a.x.responded = true
+	if a.success {
+		early := !a.x.upload.complete.Load()
+		sent, err := a.x.conn.awaitUpload()
+		if err != nil || early && sent {
+			a.x.unanswered = "it answered before it had the whole request"
+			return err
+		}
+	}
+	a.x.answered = a.final
+	return nil
 }
 
 func (a *answer) Close() error {
 	_, _ = io.Copy(io.Discard, a) // what is wrong shows as no answer
-	return a.ReadCloser.Close()
+	return nil
 }
 
 // end is called when nothing more is done for the request. Without an answer
@@ -225,31 +208,22 @@ func (a *answer) Close() error {
 func (x *exchange) end() {
 	x.visit.OnOvertaken(func() {}) // the connection is the next request's
 	x.stop()
+	if x.conn != nil {
+		x.conn.close(x.responded)
+	}
 	x.mu.Lock()
 	x.mu.over.Stop()
-	hurried, answered, left := x.mu.hurried, x.mu.answered, time.Until(x.mu.last.Add(x.max))
+	hurried, left := x.mu.hurried, time.Until(x.mu.last.Add(x.proxy.max))
 	x.mu.Unlock()
 	x.cancel(nil)
 	if hurried {
-		_ = x.client.SetWriteDeadline(time.Time{})
+		_ = x.upload.client.conn.SetWriteDeadline(time.Time{})
 	}
-	if answered || !x.sent.Load() || left <= 0 {
+	if x.answered || x.conn == nil || left <= 0 {
 		x.visit.Leave()
 		return
 	}
-	x.log.Warn("a request went to the upstream and got no whole answer: until it must be over, no newer token gets in",
+	x.proxy.log.Warn("a request went to the upstream and got no whole answer: until it must be over, no newer token gets in",
 		"why", x.unanswered, "token", x.visit.Token().String(), "left", left.Round(time.Millisecond).String())
 	time.AfterFunc(left, x.visit.Leave)
-}
-
-// maxAhead is how much of a body is read before its request goes in.
-const maxAhead = 256 << 10
-
-func readAhead(b io.Reader) ([]byte, error) {
-	var head bytes.Buffer
-	_, err := io.CopyN(&head, b, maxAhead)
-	if err == io.EOF {
-		err = nil
-	}
-	return head.Bytes(), err
 }

@@ -1,6 +1,7 @@
 package httpgate
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,7 +28,8 @@ const (
 var errUpgrade = errors.New("the gate cannot guard a connection that is upgraded: who holds it could write for ever; send single requests")
 
 // ErrUnanswered is wrapped when a [Proxy] has sent a request on and got no whole
-// answer: it may have taken effect or not.
+// answer, or when the HTTP client repeated a request and the repeat was refused:
+// it may have taken effect or not.
 var ErrUnanswered = errors.New("no answer from the server behind the gate")
 
 // errUnreachable: nothing was sent.
@@ -116,15 +118,16 @@ func Refusal(resp *http.Response) error {
 		return nil
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProblem))
+	var p Problem
+	if resp.Header.Get(RefusedHeader) == kindUnanswered {
+		_ = json.Unmarshal(text, &p) // the outcome is unknown with or without details
+		return fmt.Errorf("%w: %s", ErrUnanswered, cmp.Or(p.Detail, resp.Status))
+	}
 	if err != nil {
 		return fmt.Errorf("refused by the gate (%s), and its answer was cut off: %w", resp.Status, err)
 	}
-	var p Problem
 	if err := json.Unmarshal(text, &p); err != nil {
 		return fmt.Errorf("%w (%s), and its answer makes no sense: %w", fence.ErrRefused, resp.Status, err)
-	}
-	if p.Kind == kindUnanswered {
-		return fmt.Errorf("%w: %s", ErrUnanswered, p.Detail)
 	}
 	return p.Err()
 }

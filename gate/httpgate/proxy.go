@@ -1,9 +1,11 @@
 package httpgate
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -43,11 +45,17 @@ type ProxyConfig struct {
 //
 // What it sends on does not end with the client. A request stays inside until
 // the upstream's answer has ended; without one, until MaxRequest has passed
-// since its last byte was sent, for a broken connection is no answer, and neither
-// is the 502 or 504 of another proxy on the way (rule E1).
+// since its last byte was sent, for a broken connection is no answer (rule E1).
+// Neither is a status after which the work may continue: 202, 408, 499, or 502
+// and above.
+//
+// The upstream receives the request's target, headers, body and trailers
+// unchanged, apart from hop-by-hop and forwarding headers. A request that cannot
+// be forwarded that way is refused with status 400.
 //
 // A request goes in once its body is there, up to 256 KiB of it, so that a slow
-// or stopped client holds nobody up. Of a longer one the rest is cut off when a
+// or stopped client holds nobody up. A body of unknown length is awaited for one
+// second. Whatever has not arrived by then is streamed, and is cut off when a
 // newer holder has waited for a quarter of the door's bound; what the upstream
 // makes of a torn request is then known after MaxRequest.
 type Proxy struct {
@@ -56,11 +64,8 @@ type Proxy struct {
 	host   bool // the client's
 	target *url.URL
 	log    *slog.Logger
-	// plain is for requests that are not guarded.
-	plain httputil.ReverseProxy
-	// once makes a new connection for each request. On a used one, a request
-	// may be lost or sent twice, and nobody knows whether the first is at work.
-	once *http.Transport
+	tls    *tls.Config
+	pool   *http.Transport // for requests that are not guarded
 }
 
 // NewProxy returns a proxy. The error wraps [fence.ErrMalformed] if c breaks a
@@ -77,21 +82,15 @@ func NewProxy(c ProxyConfig) (*Proxy, error) {
 		c.Logger = slog.Default()
 	}
 	p := &Proxy{max: c.MaxRequest, reads: c.Reads, host: c.KeepHost, target: u, log: c.Logger}
-	transport := func(idle int) *http.Transport {
-		return &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
-			TLSClientConfig:     c.TLS,
-			TLSHandshakeTimeout: 10 * time.Second,
-			TLSNextProto:        map[string]func(string, *tls.Conn) http.RoundTripper{}, // HTTP/1.1 only
-			MaxIdleConnsPerHost: idle,
-			IdleConnTimeout:     time.Minute,
-			DisableCompression:  true, // the answer goes on as it is
-		}
-	}
-	p.once = transport(-1)
-	p.plain = p.reverse(transport(100))
-	p.plain.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
-		http.Error(w, errUnreachable.Error()+": "+err.Error(), http.StatusBadGateway)
+	p.tls = cmp.Or(c.TLS, &tls.Config{}).Clone()
+	p.tls.NextProtos = nil // HTTP/1.1 only
+	p.pool = &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		TLSClientConfig:     p.tls,
+		TLSHandshakeTimeout: dialTimeout,
+		MaxIdleConnsPerHost: 100,
+		IdleConnTimeout:     time.Minute,
+		DisableCompression:  true, // responses are forwarded as they are
 	}
 	return p, nil
 }
@@ -99,44 +98,16 @@ func NewProxy(c ProxyConfig) (*Proxy, error) {
 // Upstream returns the host, perhaps with a port, that requests are sent to.
 func (p *Proxy) Upstream() string { return p.target.Host }
 
-func (p *Proxy) reverse(t http.RoundTripper) httputil.ReverseProxy {
-	return httputil.ReverseProxy{
-		Transport: t,
-		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(p.target)
-			if p.host {
-				r.Out.Host = r.In.Host
-			}
-			forwarded(r)
-			r.Out.Header.Del("Expect") // this server has answered it
-		},
-		ErrorLog: slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
-	}
-}
-
-// forwarded tells the upstream who asked, and how. What a proxy before this one has
-// said of that stays, as without a gate; the address that it came from is added.
-func forwarded(r *httputil.ProxyRequest) {
-	r.Out.Header["X-Forwarded-For"] = r.In.Header["X-Forwarded-For"]
-	r.SetXForwarded()
-	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-		if said := r.In.Header[name]; said != nil {
-			r.Out.Header[name] = said
-		}
-	}
-}
-
 // Guard returns the handler that lets requests through d to the upstream. Its
 // answers are those of the function [Guard], and two more: see [Problem].
 func (p *Proxy) Guard(d *door.Door) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r, ok := single(r)
-		if !ok {
+		if _, ok := single(r); !ok {
 			refuse(w, d, errUpgrade)
 			return
 		}
 		if p.passes(r) {
-			p.plain.ServeHTTP(w, r)
+			p.forwardRead(w, r)
 			return
 		}
 		p.forward(w, r, d)
@@ -147,8 +118,8 @@ func (p *Proxy) Guard(d *door.Door) http.Handler {
 // refuses all that writes.
 func (p *Proxy) Rest() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r, ok := single(r); ok && p.passes(r) {
-			p.plain.ServeHTTP(w, r)
+		if _, ok := single(r); ok && p.passes(r) {
+			p.forwardRead(w, r)
 			return
 		}
 		http.Error(w, "no gate is for this path, so that nothing may be written there", http.StatusForbidden)
@@ -174,34 +145,75 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, d *door.Door) {
 		refuse(w, d, err)
 		return
 	}
-	in := &body{ReadCloser: r.Body, conn: http.NewResponseController(w), grace: d.Bound() / 4}
-	head, err := readAhead(in)
-	if err != nil {
-		http.Error(w, "the request's body ends too early: "+err.Error(), http.StatusBadRequest)
+	out, up, ok := p.receive(w, r, d.Bound()/4)
+	if !ok {
 		return
 	}
+	defer up.client.end()
 	visit, err := d.Enter(ctx, t)
 	if err != nil {
+		up.beforeResponse(w)
 		refuse(w, d, err)
 		return
 	}
-	x := newExchange(r, p, visit, in.conn, in.grace)
+	x := newExchange(r.Context(), p, visit, up)
 	defer x.end()
-	defer in.end()
-	visit.OnOvertaken(func() {
-		in.hurry()
-		x.hurry()
-	})
-	out := p.reverse(x)
-	out.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, err error) {
-		if x.sent.Load() {
+	p.relay(w, out.WithContext(x.ctx), up, x, func(err error) {
+		if x.conn != nil {
 			err = fmt.Errorf("%w: it may have taken effect or not: %w", ErrUnanswered, err)
 		} else {
 			err = fmt.Errorf("%w, so nothing was sent: %w", errUnreachable, err)
 		}
 		refuse(w, d, err)
-	}
-	out.ServeHTTP(w, x.request(r, head, in))
+	})
 }
 
-var errOver = errors.New("the time that a request may last is over")
+// forwardRead forwards a request that needs no token.
+func (p *Proxy) forwardRead(w http.ResponseWriter, r *http.Request) {
+	if out, up, ok := p.receive(w, r, 0); ok {
+		p.relay(w, out, up, p.pool, func(err error) {
+			http.Error(w, errUnreachable.Error()+": "+err.Error(), http.StatusBadGateway)
+		})
+	}
+}
+
+// receive reads the start of r's body and returns the request to forward. If
+// there is none, it responds with 400. grace is the time that the client gets
+// once a newer holder waits.
+func (p *Proxy) receive(w http.ResponseWriter, r *http.Request, grace time.Duration) (out *http.Request, up *upload, ok bool) {
+	up = newUpload(w, r)
+	up.client.grace = grace
+	out, _ = single(new(*r))
+	target, err := p.upstreamURL(r.URL)
+	if err = errors.Join(err, checkConnection(out.Header)); err == nil {
+		err = up.readAhead()
+	}
+	if err != nil {
+		http.Error(w, "the gate cannot forward this request: "+err.Error(), http.StatusBadRequest)
+		return nil, nil, false
+	}
+	out.URL, out.Body, out.Trailer = target, io.NopCloser(up), up.trailer
+	return out, up, true
+}
+
+// relay sends r through transport and copies the response to w, or calls fail.
+func (p *Proxy) relay(w http.ResponseWriter, r *http.Request, up *upload, transport http.RoundTripper, fail func(error)) {
+	proxy := httputil.ReverseProxy{
+		Transport:     transport,
+		Rewrite:       p.rewrite,
+		FlushInterval: 10 * time.Millisecond, // responses with a length may be streams too
+		ErrorLog:      slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
+		ModifyResponse: func(*http.Response) error {
+			up.beforeResponse(w)
+			if h := w.Header(); h["Content-Type"] == nil {
+				h["Content-Type"] = nil // with the key present, the server guesses no type
+			}
+			return nil
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			up.beforeResponse(w)
+			fail(err)
+		},
+	}
+	proxy.ServeHTTP(w, r)
+}

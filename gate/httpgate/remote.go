@@ -7,7 +7,9 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"holdfast/fence"
@@ -99,11 +101,32 @@ func (g *Remote) Arm(ctx context.Context, t fence.Token) error {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusNoContent {
-		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
-		return fmt.Errorf("gate %s: not armed: %s from %s: %q: is httpgate.Endpoint served there?", g.guard.Gate, resp.Status, g.arm, text)
+	if err := confirmed(resp); err != nil {
+		return fmt.Errorf("gate %s: not armed at %s: %w: is httpgate.Endpoint served there?", g.guard.Gate, g.arm, err)
 	}
 	return nil
+}
+
+// confirmed returns an error unless resp is the 204 with which a gate confirms a POST.
+func confirmed(resp *http.Response) error {
+	if r := resp.Request; r != nil && r.Method != http.MethodPost {
+		return fmt.Errorf("redirected to %s %s", r.Method, r.URL.Redacted())
+	}
+	if resp.StatusCode != http.StatusNoContent {
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
+		return fmt.Errorf("%s: %q", resp.Status, text)
+	}
+	return nil
+}
+
+// redirects counts the redirects before resp that passed the request on unprocessed.
+func redirects(resp *http.Response) (n int32) {
+	for r := resp.Request; r != nil && r.Response != nil; r = r.Response.Request {
+		if s := r.Response.StatusCode; s == http.StatusTemporaryRedirect || s == http.StatusPermanentRedirect {
+			n++
+		}
+	}
+	return n
 }
 
 // Do sends req with t and returns the response, whose body the caller closes.
@@ -134,12 +157,18 @@ func (g *Remote) send(t fence.Token, req *http.Request, use fence.Use) (*http.Re
 		return nil, err
 	}
 	req.Header.Set(Header, text)
-	resp, err := g.client.Do(req)
+	var attempts atomic.Int32
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { attempts.Add(1) }}
+	resp, err := g.client.Do(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
 	if err != nil {
 		return nil, fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
 	if err := Refusal(resp); err != nil {
 		resp.Body.Close()
+		if use == fence.ToWrite && !safe(req.Method) && attempts.Load() > 1+redirects(resp) {
+			// Not wrapped: a refusal promises that nothing was written.
+			err = fmt.Errorf("%w: the first attempt may have taken effect, and a later one failed: %s", ErrUnanswered, err.Error())
+		}
 		return nil, err
 	}
 	return resp, nil
