@@ -62,8 +62,9 @@ type Config struct {
 	// pins it.
 	Domain fence.Domain
 	// Bound is how long Arm, Do and Move wait for an answer of the store that
-	// settles them. Keep it below the time in which a lease must be handed
-	// on. Default DefaultBound.
+	// settles them. Reading and writing the object have one bound each, which
+	// restarts for every 256 KiB transferred. Keep it below the time in which a
+	// lease must be handed on. Default DefaultBound.
 	Bound time.Duration
 	// Reporter is told of every refusal. Default: nobody.
 	Reporter fence.Reporter

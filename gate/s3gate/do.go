@@ -56,7 +56,8 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, fn func(context.Context, *
 func (g *Gate) begin(ctx context.Context, t fence.Token) (version, error) {
 	was, err := g.arm(ctx, t, fence.ToWrite)
 	if err == nil && was.etag == "" { // just raised
-		was, err = g.load(ctx)
+		was, err = g.loadBounded(ctx)
+		err = g.unsettled(t, err)
 	}
 	g.tell(ctx, fence.ToWrite, t, err)
 	return was, err
@@ -65,12 +66,12 @@ func (g *Gate) begin(ctx context.Context, t fence.Token) (version, error) {
 // finish judges t for the last time and puts what next makes of the object. If
 // another write comes first, next is called again with what that has left.
 func (g *Gate) finish(ctx context.Context, t fence.Token, was version, next func(envelope) (envelope, error)) error {
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
+	bounded, cancel := g.withBound(context.WithoutCancel(ctx))
 	defer cancel()
 	first := true
 	_, err := g.change(bounded, was, func(e envelope) (envelope, error) {
 		verdict, err := fence.Judge(g.guard, e.active, e.mark(t.Domain, t.Slot), t, fence.ToWrite)
-		if err == nil && !first {
+		if err == nil && (!first || len(e.payload) >= progressStep) {
 			err = g.overtaken(bounded, t)
 		}
 		first = false

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/s3gate/internal/streaming"
 )
 
 // envelopeVersion begins an envelope. A later version has another.
@@ -41,6 +42,8 @@ type envelope struct {
 	writes  []string     // never empty in a store
 	origin  string       // the write that brought the payload; "": there is none
 	payload []byte
+
+	metadata streaming.Metadata // stored beside the bytes
 }
 
 func (e envelope) mark(d fence.Domain, slot uint32) fence.Token {
@@ -80,7 +83,8 @@ func (e envelope) empty() envelope {
 	return e
 }
 
-func (e envelope) encode() []byte {
+// header returns all that precedes the payload.
+func (e envelope) header() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s\nlock %s\n", envelopeVersion, strconv.Quote(e.lock))
 	if e.active != (fence.Domain{}) {
@@ -96,19 +100,18 @@ func (e envelope) encode() []byte {
 		fmt.Fprintf(&b, "payload %s %d\n", e.origin, len(e.payload))
 	}
 	b.WriteByte('\n')
-	b.Write(e.payload)
 	return b.Bytes()
 }
 
 var errNoEnvelope = errors.New("it is a plain object, not an envelope of a gate")
 
-// decode reads what encode wrote, and nothing else.
+// decode reads a header and its payload, and nothing else.
 func decode(body []byte) (e envelope, err error) {
 	header, payload, ok := bytes.Cut(body, []byte("\n\n"))
-	lines := strings.Split(string(header), "\n")
-	if !ok || !strings.HasPrefix(lines[0], "holdfast s3gate ") {
+	if !ok || !bytes.HasPrefix(header, []byte("holdfast s3gate ")) {
 		return e, errNoEnvelope
 	}
+	lines := strings.Split(string(header), "\n")
 	if lines[0] != envelopeVersion {
 		return e, fmt.Errorf("it begins with %.40q, want %q: another version of the gate wrote it", lines[0], envelopeVersion)
 	}
@@ -135,7 +138,7 @@ func decode(body []byte) (e envelope, err error) {
 		}
 	}
 	e.payload = payload
-	if len(e.writes) == 0 || !bytes.Equal(e.encode(), body) {
+	if len(e.writes) == 0 || !bytes.HasPrefix(body, e.header()) {
 		return e, errors.New("it is not as the gate writes it: it was changed or cut")
 	}
 	return e, nil

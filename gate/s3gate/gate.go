@@ -39,17 +39,19 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 	g := &Gate{store: c.Store, key: c.Key, guard: fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared},
 		bound: c.Bound, self: self(), log: c.Logger}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
+	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	if err := probe(bounded, c.Store, c.Key); err != nil {
 		return nil, fmt.Errorf("gate %s: %w", c.Name, err)
 	}
-	if err := g.create(bounded, c.Adopt); err != nil {
+	if err := g.create(ctx, c.Adopt); err != nil {
 		return nil, err
 	}
 	if c.Domain == (fence.Domain{}) {
 		return g, nil
 	}
+	bounded, cancel = g.withBound(ctx)
+	defer cancel()
 	_, err = g.change(bounded, version{}, func(e envelope) (envelope, error) {
 		if e.active == c.Domain {
 			return e, nil
@@ -69,20 +71,27 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 // create has an envelope at the gate's key. Afterwards a missing object is
 // damage, never a first use: otherwise whoever deletes it would open the gate.
 func (g *Gate) create(ctx context.Context, adopt bool) error {
-	for w := newWait(); ; {
+	ctx, cancel := g.withBound(ctx)
+	defer cancel()
+	for w, exists := newWait(), false; ; {
 		e := envelope{lock: g.guard.Lock}.next()
-		body, etag, err := g.store.Get(ctx, g.key)
+		body, etag, metadata, err := g.getObject(ctx)
 		if err == nil {
 			_, err := g.open(body)
 			if !adopt || !errors.Is(err, errNoEnvelope) {
 				return err
 			}
 			e = e.holding(body)
+			e.metadata = metadata
+			if err := g.checkSize(e); err != nil {
+				return err
+			}
 		}
-		if err == nil || answerOf(err) == missing {
-			if err = g.store.Put(ctx, g.key, e.encode(), etag); err == nil {
+		if err == nil || answerOf(err) == missing || mayBeMissing(err) && !exists {
+			if _, err = g.putObject(ctx, e, etag); err == nil {
 				return nil
 			}
+			exists = answerOf(err) == refused
 		}
 		// Whatever became of the put, the object says it.
 		if answerOf(err) == failed || w.wait(ctx) != nil {
@@ -130,7 +139,11 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, 
 	if ctx.Err() != nil {
 		return version{}, fmt.Errorf("gate %s: %w", g.guard.Gate, context.Cause(ctx))
 	}
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
+	was, err := g.loadBounded(ctx)
+	if err != nil {
+		return was, g.unsettled(t, err)
+	}
+	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	lost := -1
 	raise := func(e envelope) (envelope, error) {
@@ -143,7 +156,7 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, 
 		}
 		return e.raised(t, g.self).next(), nil
 	}
-	v, err := g.change(bounded, version{}, raise)
+	v, err := g.change(bounded, was, raise)
 	for errors.Is(err, errBuried) { // whoever raised the mark: what it is now decides
 		v, err = g.change(bounded, version{}, raise)
 	}
@@ -162,9 +175,7 @@ func (g *Gate) unsettled(t fence.Token, err error) error {
 // Show returns what the gate remembers: the marks, when each last rose, and
 // the active domain.
 func (g *Gate) Show(ctx context.Context) (fence.State, error) {
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
-	defer cancel()
-	v, err := g.load(bounded)
+	v, err := g.loadBounded(ctx)
 	return fence.State{Guard: g.guard, Active: v.active, Marks: v.marks}, err
 }
 
@@ -172,7 +183,7 @@ func (g *Gate) Show(ctx context.Context) (fence.State, error) {
 // (see [fence.Move]). It is logged. After an error that wraps
 // [ErrOutcomeUnknown], look with Show.
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
+	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	_, err := g.change(bounded, version{}, func(e envelope) (envelope, error) {
 		if err := fence.JudgeMove(fence.State{Guard: g.guard, Active: e.active, Marks: e.marks}, m); err != nil {

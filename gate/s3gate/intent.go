@@ -10,7 +10,8 @@ import (
 // A raise that lost against another write leaves word of it in an object beside
 // the guarded one, and a writer that lost looks there: so a crowd of writers
 // drains instead of starving the raise (E5). It is for liveness only. The mark
-// decides, and it costs nothing while nobody is in the way.
+// decides, and it costs nothing while nobody is in the way. The writer of a large
+// object always looks: with a faster link than the next holder, it never loses.
 
 func (g *Gate) intentKey(slot uint32) string {
 	return g.key + ".holdfast-intent-" + strconv.FormatUint(uint64(slot), 10)
@@ -19,7 +20,7 @@ func (g *Gate) intentKey(slot uint32) string {
 // announce leaves word that t is being armed. If it fails, it is left out.
 func (g *Gate) announce(ctx context.Context, t fence.Token) {
 	body, etag, err := g.store.Get(ctx, g.intentKey(t.Slot))
-	if err != nil && answerOf(err) != missing {
+	if err != nil && !mayBeMissing(err) {
 		return
 	}
 	if was, err := fence.ParseToken(string(body)); err == nil && was.Domain == t.Domain && was.Number >= t.Number {

@@ -151,3 +151,27 @@ func TestBehindACache(t *testing.T) {
 	}
 	wantPayload(t, s, "new")
 }
+
+// A put may be in flight while its repeat, by the gate or by the client, is
+// forbidden. That is no proof that nothing will be written.
+func TestForbiddenRepeatIsUnknown(t *testing.T) {
+	t.Parallel()
+	eachClient(t, func(t *testing.T, connect connector) {
+		var f fault
+		var d delayed
+		s := connect(t, serve(t, f.before))
+		g := open(t, s)
+		if err := put(t.Context(), g, 1, "first"); err != nil {
+			t.Fatal(err)
+		}
+		f.set(1, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			f.set(1, answer(http.StatusForbidden, "AccessDenied"))
+			d.keep(w, r, next)
+		})
+		if err := put(t.Context(), g, 1, "late"); !errors.Is(err, s3gate.ErrOutcomeUnknown) {
+			t.Errorf("Do got %v; want ErrOutcomeUnknown", err)
+		}
+		d.serve()
+		wantPayload(t, s, "late")
+	})
+}

@@ -105,7 +105,7 @@ func (c *Contents) Get(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("prefix %q has no object %q: %w", c.key, name, fs.ErrNotExist)
 	}
 	held, _, err := c.store.Get(ctx, c.key+b.Key)
-	if answerOf(err) != missing {
+	if !mayBeMissing(err) {
 		return held, err
 	}
 	now, later := ReadPrefix(ctx, c.store, c.key)
@@ -113,6 +113,9 @@ func (c *Contents) Get(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("object %q of prefix %q is not there: %w", name, c.key, errors.Join(err, later))
 	}
 	if now.manifest.Objects[name] == b {
+		if answerOf(err) != missing {
+			return nil, err
+		}
 		return nil, fmt.Errorf("%w: prefix %q: somebody removed the body of object %q: write it again: %w", fence.ErrRecord, c.key, name, err)
 	}
 	return nil, fmt.Errorf("object %q of prefix %q: %w: read the prefix again", name, c.key, ErrChanged)

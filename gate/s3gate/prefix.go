@@ -49,9 +49,7 @@ func NewPrefix(ctx context.Context, c Config) (*Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
-	defer cancel()
-	v, err := g.load(bounded)
+	v, err := g.loadBounded(ctx)
 	if err == nil {
 		_, err = contentsOf(g.store, g.key, v.envelope)
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http/httptrace"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"holdfast/fence"
@@ -35,10 +37,11 @@ func (g *Gate) open(body []byte) (envelope, error) {
 // load reads the object, and asks again until the store has answered.
 func (g *Gate) load(ctx context.Context) (v version, err error) {
 	for w := newWait(); ; {
-		body, etag, err := g.store.Get(ctx, g.key)
+		body, etag, metadata, err := g.getObject(ctx)
 		switch answerOf(err) {
 		case done:
 			e, err := g.open(body)
+			e.metadata = metadata
 			return version{e, etag}, err
 		case missing:
 			return v, fmt.Errorf("%w: gate %s: there is no object %q: somebody removed it, and its marks with it: %w", fence.ErrRecord, g.guard.Gate, g.key, err)
@@ -49,6 +52,25 @@ func (g *Gate) load(ctx context.Context) (v version, err error) {
 			return v, g.late(ctx, "the store, which does not answer", err)
 		}
 	}
+}
+
+// loadBounded is load with a bound of its own.
+func (g *Gate) loadBounded(ctx context.Context) (version, error) {
+	ctx, cancel := g.withBound(ctx)
+	defer cancel()
+	return g.load(ctx)
+}
+
+// checkSize refuses a new payload that makes the object too large.
+func (g *Gate) checkSize(e envelope) error {
+	limit := maxStored
+	if e.origin == e.writes[0] {
+		limit = MaxObject
+	}
+	if size := len(e.header()) + len(e.payload); size > limit {
+		return fmt.Errorf("%w: gate %s: the object would have %d bytes: at most %d", fence.ErrMalformed, g.guard.Gate, size, limit)
+	}
+	return nil
 }
 
 // An unsettledError ends a call whose time was up.
@@ -72,7 +94,7 @@ var errBuried = fmt.Errorf("more than %d writes came after it", mostWrites-1)
 // change replaces the object by what next makes of it, and returns what is
 // there then. It begins with was, or with what it reads if was is empty, and
 // starts again whenever another write came first. An envelope without a new
-// name is no change. A version that it put itself has no ETag.
+// name is no change. A version that it put itself may have no ETag.
 func (g *Gate) change(ctx context.Context, was version, next func(envelope) (envelope, error)) (version, error) {
 	for {
 		if ctx.Err() != nil {
@@ -108,14 +130,15 @@ func (g *Gate) change(ctx context.Context, was version, next func(envelope) (env
 // at most one of all these puts can take effect, for no later version has the
 // ETag of was.
 func (g *Gate) replace(ctx context.Context, was version, e envelope) (now version, ours bool, err error) {
-	body := e.encode()
-	if len(body) > MaxObject {
-		return was, false, fmt.Errorf("%w: gate %s: the object would have %d bytes: at most %d", fence.ErrMalformed, g.guard.Gate, len(body), MaxObject)
+	if err := g.checkSize(e); err != nil {
+		return was, false, err
 	}
-	for w := newWait(); ; {
-		sent := g.store.Put(ctx, g.key, body, was.etag)
+	var requests atomic.Int32 // includes the client's own retries
+	counting := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { requests.Add(1) }})
+	for w, repeat := newWait(), false; ; repeat = true {
+		etag, sent := g.putObject(counting, e, was.etag)
 		if sent == nil {
-			return version{envelope: e}, true, nil
+			return version{e, etag}, true, nil
 		}
 		now, err := g.load(ctx)
 		if err != nil {
@@ -125,15 +148,20 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		if slices.Contains(now.writes, e.writes[0]) {
 			return now, true, nil
 		}
+		at := slices.Index(now.writes, was.writes[0])
 		if answerOf(sent) == failed {
+			if at <= 0 && (repeat || requests.Load() > 1) { // only the last attempt is known to have failed
+				sent = fmt.Errorf("%w: %w", ErrOutcomeUnknown, sent)
+			}
 			return now, false, fmt.Errorf("gate %s: cannot write object %q: %w", g.guard.Gate, g.key, sent)
 		}
-		switch at := slices.Index(now.writes, was.writes[0]); {
+		switch {
 		case at > 0:
 			return now, false, nil
 		case at < 0:
 			return now, false, fmt.Errorf("gate %s: %w: %w: %w", g.guard.Gate, ErrOutcomeUnknown, errBuried, sent)
 		}
+		was.etag = now.etag // the same version, as a get names it
 		if w.wait(ctx) != nil {
 			return now, false, g.late(ctx, "the store, which does not write", fmt.Errorf("%w: %w", ErrOutcomeUnknown, sent))
 		}

@@ -1,6 +1,7 @@
 package s3gate
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -46,13 +47,34 @@ func (e *AnswerError) Error() string {
 // Unwrap returns the client's error.
 func (e *AnswerError) Unwrap() error { return e.Err }
 
-// ReadBody reads an object for a [Store], up to [MaxObject].
-func ReadBody(r io.Reader) ([]byte, error) {
-	body, err := io.ReadAll(io.LimitReader(r, MaxObject+1))
-	if err == nil && len(body) > MaxObject {
+// maxStored leaves room for the marks that arming adds to the largest object.
+const maxStored = MaxObject + 1<<20
+
+// ReadBody reads an object for a [Store]: up to [MaxObject], and 1 MiB more for
+// what arming adds to its header.
+func ReadBody(r io.Reader) ([]byte, error) { return readBody(r, 0) }
+
+// readBody allocates only once if size is right.
+func readBody(r io.Reader, size int64) (body []byte, err error) {
+	r = io.LimitReader(r, maxStored+1)
+	if size <= 0 {
+		body, err = io.ReadAll(r)
+	} else if size <= maxStored {
+		b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+		_, err = b.ReadFrom(r)
+		body = b.Bytes()
+	}
+	if size > maxStored || len(body) > maxStored {
 		err = &AnswerError{http.StatusRequestEntityTooLarge, "EntityTooLarge", fmt.Errorf("the object has more than %d bytes", MaxObject)}
 	}
 	return body, err
+}
+
+// mayBeMissing reports whether a get may have failed because there is no such
+// object. AWS says so with 403 to a caller without s3:ListBucket.
+func mayBeMissing(err error) bool {
+	e, ok := errors.AsType[*AnswerError](err)
+	return answerOf(err) == missing || ok && e.Status == http.StatusForbidden && e.Code == "AccessDenied"
 }
 
 // An answer is what an error of a store means to a gate.

@@ -40,7 +40,7 @@ const mostFound = 100_000
 // It returns how many bodies it has removed, and how many wait for a later sweep.
 func (p *Prefix) Sweep(ctx context.Context, keep time.Duration) (removed, waiting int, err error) {
 	g := p.gate
-	bounded, cancel := context.WithTimeout(ctx, g.bound)
+	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	v, err := g.load(bounded)
 	if err != nil {

@@ -4,15 +4,17 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"iter"
 	"strings"
-
-	"holdfast/gate/s3gate"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go"
+
+	"holdfast/gate/s3gate"
+	"holdfast/gate/s3gate/internal/streaming"
 )
 
 type store struct {
@@ -23,25 +25,59 @@ type store struct {
 // New returns the store of a bucket. The client may retry as it likes.
 func New(client *s3.Client, bucket string) s3gate.Store { return store{client, bucket} }
 
+var _ streaming.Store = store{}
+
 func (s store) Get(ctx context.Context, key string) (body []byte, etag string, err error) {
-	o, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: &key})
+	o, err := s.Download(ctx, key)
 	if err != nil {
-		return nil, "", answer(err)
+		return nil, "", err
 	}
 	defer o.Body.Close()
 	body, err = s3gate.ReadBody(o.Body)
-	return body, strings.Trim(aws.ToString(o.ETag), `"`), err
+	return body, o.ETag, err
 }
 
 func (s store) Put(ctx context.Context, key string, body []byte, etag string) error {
-	in := &s3.PutObjectInput{Bucket: &s.bucket, Key: &key, Body: bytes.NewReader(body), ContentLength: aws.Int64(int64(len(body)))}
+	_, err := s.Upload(ctx, key, io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))), etag, streaming.Metadata{})
+	return err
+}
+
+func (s store) Download(ctx context.Context, key string) (streaming.Object, error) {
+	o, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: &key})
+	if err != nil {
+		return streaming.Object{}, answer(err)
+	}
+	return streaming.Object{Body: o.Body, Size: aws.ToInt64(o.ContentLength), ETag: unquote(o.ETag), Metadata: streaming.Metadata{
+		ContentType: aws.ToString(o.ContentType), ContentDisposition: aws.ToString(o.ContentDisposition),
+		ContentLanguage: aws.ToString(o.ContentLanguage), CacheControl: aws.ToString(o.CacheControl), User: o.Metadata,
+	}}, nil
+}
+
+func unquote(etag *string) string { return strings.Trim(aws.ToString(etag), `"`) }
+
+func optional(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+func (s store) Upload(ctx context.Context, key string, body *io.SectionReader, etag string, m streaming.Metadata) (string, error) {
+	in := &s3.PutObjectInput{
+		Bucket: &s.bucket, Key: &key, Body: body, ContentLength: aws.Int64(body.Size()),
+		ContentType: optional(m.ContentType), ContentDisposition: optional(m.ContentDisposition),
+		ContentLanguage: optional(m.ContentLanguage), CacheControl: optional(m.CacheControl), Metadata: m.User,
+	}
 	if etag == "" {
 		in.IfNoneMatch = aws.String("*")
 	} else {
 		in.IfMatch = aws.String(`"` + etag + `"`)
 	}
-	_, err := s.client.PutObject(ctx, in)
-	return answer(err)
+	out, err := s.client.PutObject(ctx, in)
+	if err != nil {
+		return "", answer(err)
+	}
+	return unquote(out.ETag), nil
 }
 
 func (s store) Delete(ctx context.Context, key string) error {

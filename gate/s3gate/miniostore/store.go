@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"iter"
 
-	"holdfast/gate/s3gate"
-
 	"github.com/minio/minio-go/v7"
+
+	"holdfast/gate/s3gate"
+	"holdfast/gate/s3gate/internal/streaming"
 )
 
 type store struct {
@@ -21,27 +23,52 @@ func New(client *minio.Client, bucket string) s3gate.Store {
 	return store{minio.Core{Client: client}, bucket}
 }
 
+var _ streaming.Store = store{}
+
 func (s store) Get(ctx context.Context, key string) (body []byte, etag string, err error) {
-	r, info, _, err := s.client.GetObject(ctx, s.bucket, key, minio.GetObjectOptions{})
+	o, err := s.Download(ctx, key)
 	if err != nil {
-		return nil, "", answer(err)
+		return nil, "", err
 	}
-	defer r.Close()
-	body, err = s3gate.ReadBody(r)
-	return body, info.ETag, err
+	defer o.Body.Close()
+	body, err = s3gate.ReadBody(o.Body)
+	return body, o.ETag, err
 }
 
 func (s store) Put(ctx context.Context, key string, body []byte, etag string) error {
-	o := minio.PutObjectOptions{ContentType: "application/octet-stream", DisableMultipart: true}
+	_, err := s.Upload(ctx, key, io.NewSectionReader(bytes.NewReader(body), 0, int64(len(body))), etag, streaming.Metadata{})
+	return err
+}
+
+func (s store) Download(ctx context.Context, key string) (streaming.Object, error) {
+	r, info, h, err := s.client.GetObject(ctx, s.bucket, key, minio.GetObjectOptions{})
+	if err != nil {
+		return streaming.Object{}, answer(err)
+	}
+	m := streaming.Metadata{
+		ContentType: info.ContentType, ContentDisposition: h.Get("Content-Disposition"), ContentLanguage: h.Get("Content-Language"),
+		CacheControl: h.Get("Cache-Control"), User: map[string]string{},
+	}
+	for name, value := range info.UserMetadata {
+		m.User["X-Amz-Meta-"+name] = value // without the prefix, the client rejects names such as Expires
+	}
+	return streaming.Object{Body: r, Size: info.Size, ETag: info.ETag, Metadata: m}, nil
+}
+
+func (s store) Upload(ctx context.Context, key string, body *io.SectionReader, etag string, m streaming.Metadata) (string, error) {
+	o := minio.PutObjectOptions{
+		ContentType: m.ContentType, ContentDisposition: m.ContentDisposition, ContentLanguage: m.ContentLanguage,
+		CacheControl: m.CacheControl, UserMetadata: m.User, DisableMultipart: true,
+	}
 	// The client signs bodies as a stream, and states no length if that is empty.
-	o.DisableContentSha256 = len(body) == 0
+	o.DisableContentSha256 = body.Size() == 0
 	if etag == "" {
 		o.SetMatchETagExcept("*")
 	} else {
 		o.SetMatchETag(etag)
 	}
-	_, err := s.client.Client.PutObject(ctx, s.bucket, key, bytes.NewReader(body), int64(len(body)), o)
-	return answer(err)
+	info, err := s.client.Client.PutObject(ctx, s.bucket, key, body, body.Size(), o)
+	return info.ETag, answer(err)
 }
 
 func (s store) Delete(ctx context.Context, key string) error {
