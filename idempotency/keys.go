@@ -2,6 +2,7 @@ package idempotency
 
 import (
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"encoding/json"
 	"fmt"
@@ -71,8 +72,18 @@ func patient(ctx context.Context, do func() error) error {
 	}
 }
 
-// A key is a row's name.
-type key struct{ owner, name string }
+// A key names a row, on behalf of one request.
+type key struct {
+	owner, name string
+	// claim is unique to the request. It stands in the header column until there
+	// is an answer, so that a late or repeated DELETE spares other requests' rows.
+	claim string
+}
+
+// newClaim returns a claim, in the form of a header without values.
+func newClaim() string { return `{"` + rand.Text() + `":[]}` }
+
+const releaseClaim = `DELETE FROM holdfast_idempotency WHERE owner = $1 AND name = $2 AND header = $3 AND status IS NULL`
 
 // An entry is what is remembered of a key.
 type entry struct {
@@ -95,11 +106,15 @@ func (k *Keys) begin(ctx context.Context, id key, request string) (mine bool, e 
 	defer cancel()
 	var res sql.Result
 	err = patient(ctx, func() error {
-		res, err = k.db.ExecContext(ctx, `INSERT INTO holdfast_idempotency (owner, name, request, begun_at) VALUES ($1, $2, $3, $4) ON CONFLICT (owner, name) DO NOTHING`,
-			id.owner, id.name, request, time.Now().Unix())
+		res, err = k.db.ExecContext(ctx, `INSERT INTO holdfast_idempotency (owner, name, request, begun_at, header) VALUES ($1, $2, $3, $4, $5) ON CONFLICT (owner, name) DO NOTHING`,
+			id.owner, id.name, request, time.Now().Unix(), id.claim)
 		return err
 	})
 	if err != nil {
+		// Only the reply may have been lost.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastFor)
+		defer cancel()
+		_, _ = k.db.ExecContext(ctx, releaseClaim, id.owner, id.name, id.claim)
 		return false, e, err
 	}
 	if n, err := res.RowsAffected(); err != nil || n == 1 {
@@ -139,7 +154,7 @@ ON CONFLICT (owner, name) DO UPDATE SET status = excluded.status, header = exclu
 
 // forget lets the next request under the key run.
 func (k *Keys) forget(ctx context.Context, id key) error {
-	return k.lasting(ctx, `DELETE FROM holdfast_idempotency WHERE owner = $1 AND name = $2 AND status IS NULL`, id.owner, id.name)
+	return k.lasting(ctx, releaseClaim, id.owner, id.name, id.claim)
 }
 
 // lasting carries out a statement that may take effect twice, and tries again

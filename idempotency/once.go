@@ -56,6 +56,9 @@ type Options struct {
 // next try should run. Answers are held in memory and kept whole, without
 // cookies; let them be small.
 //
+// A gate may be outside or inside Once. Its refusals, which have the header
+// Fencing-Refused, are not remembered, so the next holder's request runs.
+//
 // If the process dies inside the handler, or the handler panics, nobody knows what
 // took effect, and the key stays at 409 until a person has looked and has deleted
 // its row, or has filled in the answer (the table holdfast_idempotency).
@@ -111,7 +114,7 @@ func (o *Options) read(w http.ResponseWriter, r *http.Request) (id key, request 
 	if len(given) != 1 || given[0] == "" || len(given[0]) > MaxKey || !utf8.ValidString(given[0]) {
 		return id, "", &refusal{http.StatusBadRequest, fmt.Sprintf("want one header %s of 1 to %d bytes of UTF-8, the same at each try of one operation", Header, MaxKey)}
 	}
-	id.name = given[0]
+	id.name, id.claim = given[0], newClaim()
 	if o.Owner != nil {
 		id.owner = o.Owner(r)
 	}
@@ -138,7 +141,7 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 	kept.header = maps.Clone(a.header)
 	kept.header.Del("Set-Cookie") // it is for this caller alone
 	var err error
-	if undone {
+	if undone || refusedByGate(a.header) {
 		err = keys.forget(ctx, id)
 	} else {
 		err = keys.finish(ctx, id, request, &kept)
@@ -147,6 +150,12 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 		o.Logger.ErrorContext(ctx, "an answer was not remembered: whoever asks again is told that there is none", "key", id.name, "status", a.status, "error", err)
 	}
 	a.write(w)
+}
+
+// refusedByGate reports whether a gate kept the request from its handler.
+func refusedByGate(h http.Header) bool {
+	kind := h.Get("Fencing-Refused")
+	return kind != "" && kind != "unanswered" && kind != "overtaken" // these two may have taken effect
 }
 
 type undoneKey struct{}

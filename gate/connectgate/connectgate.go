@@ -128,6 +128,7 @@ func enter(ctx context.Context, d *door.Door, h http.Header) (*door.Visit, error
 func refusal(d *door.Door, err error) error {
 	code, text, info := rpcdoor.Describe(d, err)
 	out := connect.NewError(connect.Code(code), errors.New(text))
+	out.Meta().Set("Fencing-Refused", d.Answer(err).Kind) // as httpgate does, for middleware such as idempotency.Once
 	detail, err := connect.NewErrorDetail(info)
 	if err != nil {
 		return errors.Join(out, err)
