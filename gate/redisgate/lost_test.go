@@ -217,3 +217,34 @@ func TestSilentServer(t *testing.T) {
 		t.Errorf("without a server Do got %v; want fence.ErrUndrained, or ErrOutcomeUnknown", err)
 	}
 }
+
+// An error in reply to a repeated step says nothing about the first attempt.
+func TestLostAnswerThenError(t *testing.T) {
+	for name, command := range map[string][]any{
+		"the right is withdrawn": {"ACL", "SETUSER", "default", "-evalsha"},
+		"the record is damaged":  {"HDEL", redisgate.DefaultKey("invoices"), "version"},
+	} {
+		g, l, direct := lossy(t, time.Minute)
+		l.next(func(pass, _ func()) {
+			pass()
+			if err := direct.Do(t.Context(), command...).Err(); err != nil {
+				t.Error(err)
+			}
+		})
+		if err := do(t, g, 5, incr); !errors.Is(err, redisgate.ErrOutcomeUnknown) {
+			t.Errorf("%s: Do got %v; want ErrOutcomeUnknown", name, err)
+		}
+		wantValue(t, direct, "n", "2")
+	}
+}
+
+// Redis rolls nothing back, so a script that cannot record its outcome must fail
+// before it runs the commands.
+func TestScriptFailsBeforeItWrites(t *testing.T) {
+	g, _, direct := lossy(t, time.Minute)
+	say(t, direct, "ACL", "SETUSER", "default", "-hset")
+	if err := do(t, g, 5, incr); err == nil {
+		t.Error("Do succeeded without the right to record its outcome")
+	}
+	wantValue(t, direct, "n", "1")
+}

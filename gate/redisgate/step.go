@@ -58,8 +58,8 @@ var (
 )
 
 // run has the server do s, once however often it must be sent, and keeps the
-// record that comes back. After errSilent and after an error of the server s did
-// not run.
+// record that comes back. After an error s did not run, unless the error wraps
+// ErrOutcomeUnknown.
 func (g *Gate) run(ctx context.Context, s step) (a answer, err error) {
 	args := append([]any{strconv.Itoa(2 + len(s.keys)), g.key, g.key + ":done"}, s.keys...)
 	args = append(args, s.judged, rand.Text(), len(s.changes)/2)
@@ -74,6 +74,8 @@ func (g *Gate) run(ctx context.Context, s step) (a answer, err error) {
 			if reply, err = g.send(ctx, args); err == nil {
 				if a, err = g.read(reply); err == nil && maybe && !a.ran {
 					err = errOvertaken
+				} else if err != nil && (maybe || a.ran) {
+					err = unknown(err)
 				}
 				return a, err
 			}
@@ -82,16 +84,21 @@ func (g *Gate) run(ctx context.Context, s step) (a answer, err error) {
 			err = context.Cause(ctx)
 		}
 		if refused(err) && !passing(err) {
+			if maybe {
+				err = unknown(err)
+			}
 			return a, err
 		}
 		if errors.Is(err, redis.ErrClosed) || !rest(ctx, pause) {
 			if maybe {
-				return a, fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+				return a, unknown(err)
 			}
 			return a, fmt.Errorf("%w: %w", errSilent, err)
 		}
 	}
 }
+
+func unknown(err error) error { return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err) }
 
 func rest(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)

@@ -22,6 +22,10 @@ if not outcome then
 	if version ~= judged then
 		return {'changed', '', redis.call('HGETALL', record)}
 	end
+	-- Nothing is rolled back, so fail before the first write.
+	if not redis.acl_check_cmd('HSET', outcomes, step, '') then
+		return redis.error_reply('NOPERM the gate needs the right to HSET ' .. outcomes)
+	end
 	local changes = tonumber(take())
 	if changes > 0 or redis.call('HLEN', outcomes) >= 100 then
 		version = step
