@@ -55,9 +55,10 @@ ALTER TABLE @.holdfast_door_run ENABLE ALWAYS TRIGGER holdfast_door_keep_all;
 `
 
 const (
-	// postgresReady counts the triggers, which are made last.
+	// postgresReady counts the triggers, which are made last. After pg_restore
+	// --disable-triggers they are enabled without ALWAYS.
 	postgresReady = `SELECT count(*) FROM pg_trigger AS t JOIN pg_class AS c ON c.oid = t.tgrelid JOIN pg_namespace AS n ON n.oid = c.relnamespace
-WHERE n.nspname = $1 AND c.relname IN ('holdfast_door_run', 'holdfast_door', 'holdfast_door_mark') AND t.tgname LIKE 'holdfast\_door\_keep%' AND t.tgenabled = 'A'`
+WHERE n.nspname = $1 AND c.relname IN ('holdfast_door_run', 'holdfast_door', 'holdfast_door_mark') AND t.tgname LIKE 'holdfast\_door\_keep%' AND t.tgenabled IN ('A', 'O')`
 	postgresTriggers = 6
 	// postgresCreating keeps processes that create the tables apart.
 	postgresCreating = `SELECT pg_advisory_xact_lock(x'6864000000000001'::bigint)`

@@ -332,3 +332,19 @@ func TestPostgresStandby(t *testing.T) {
 		t.Errorf("a token below the mark of the killed process got %v", err)
 	}
 }
+
+// pg_restore --disable-triggers enables triggers again, but without ALWAYS.
+func TestPostgresMarksAfterRestore(t *testing.T) {
+	t.Parallel()
+	dsn := pgtest.Shared(t).Database(t)
+	m := mustPostgres(t, dsn)
+	mustEnter(t, newDoor(t, door.Config{Marks: m, MaxRequest: time.Hour}), 5).Leave()
+	if err := m.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	execute(t, dsn, endSession, `ALTER TABLE holdfast.holdfast_door_mark ENABLE TRIGGER ALL`)
+	d := newDoor(t, door.Config{Marks: mustPostgres(t, dsn), MaxRequest: time.Hour})
+	if err := d.Arm(t.Context(), token(4)); fence.KindOf(err) != fence.KindStale {
+		t.Errorf("a token below the restored mark got %v", err)
+	}
+}

@@ -103,7 +103,9 @@ func (s *sqliteStore) open(ctx context.Context) (unclean bool, err error) {
 func (s *sqliteStore) inTransaction(ctx context.Context, do func(*sql.Tx) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	tx, err := s.conn.BeginTx(ctx, nil)
+	// database/sql may close the connection of a canceled transaction, which
+	// would release the file's lock.
+	tx, err := s.conn.BeginTx(context.WithoutCancel(ctx), nil)
 	if err != nil {
 		return err
 	}
