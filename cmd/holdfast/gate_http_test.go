@@ -17,7 +17,6 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
-	"holdfast/fence"
 	"holdfast/gate/httpgate"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gatecmd"
@@ -86,10 +85,6 @@ func (p *gateProxy) send(t *testing.T, method, path, token string) (status int, 
 	}
 	defer resp.Body.Close()
 	return resp.StatusCode, resp.Header.Get(httpgate.RefusedHeader)
-}
-
-func gateToken(lock string, n uint64) fence.Token {
-	return fence.Token{Domain: fence.Domain{7}, Incarnation: 1, Lock: lock, Mode: fence.Exclusive, Number: n}
 }
 
 // A grant of a real service arms the proxy, and the holder before is refused.

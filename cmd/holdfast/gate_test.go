@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"net/http"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
 	"github.com/minio/minio-go/v7"
 	"github.com/redis/go-redis/v9"
 
@@ -296,4 +298,35 @@ func TestCommandsOfOneProcess(t *testing.T) {
 		})
 	}
 	running.Wait()
+}
+
+func TestGateInitAndArmOnServers(t *testing.T) {
+	t.Parallel()
+	postgres, err := pgtest.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer postgres.Stop()
+	checkInitAndArm(t, "--kind", "postgres", "--dsn", postgres.DSN("postgres"))
+	checkInitAndArm(t, "--kind", "postgres", "--dsn", postgres.DSN("postgres"), "--schema", "other")
+	maria := mariatest.Shared(t)
+	config, err := mysql.ParseDSN(maria.Database(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkInitAndArm(t, "--kind", "mariadb", "--dsn", maria.URL(config.DBName))
+	checkInitAndArm(t, "--kind", "redis", "--dsn", "redis://"+redistest.Start(t).Addr)
+	checkInitAndArm(t, guardedAPI(t, initLock).flags...)
+	bucket, _ := drillBucket(t)
+	checkInitAndArm(t, "--kind", "s3", "--endpoint", bucket+"/new")
+
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, bucket+"/plain", strings.NewReader("{}"))
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	plain := []string{"--kind", "s3", "--endpoint", bucket + "/plain", "--lock", initLock}
+	wantGate(t, exit.Failure, "--adopt", plain, "init")
+	wantGate(t, exit.OK, "is ready", plain, "init", "--adopt")
 }

@@ -23,7 +23,7 @@ type version struct {
 func (g *Gate) open(body []byte) (envelope, error) {
 	e, err := decode(body)
 	if errors.Is(err, errNoEnvelope) {
-		return e, fmt.Errorf("%w: gate %s: object %q: %w: set Adopt to take it over, once its readers know envelopes", fence.ErrRecord, g.guard.Gate, g.key, err)
+		return e, fmt.Errorf("%w: gate %s: object %q: %w: set Adopt (holdfast gate init --adopt) to take it over, once its readers know envelopes", fence.ErrRecord, g.guard.Gate, g.key, err)
 	}
 	if err != nil {
 		return e, fmt.Errorf("%w: gate %s: object %q: %w", fence.ErrRecord, g.guard.Gate, g.key, err)

@@ -62,7 +62,8 @@ That succeeds only when no older request can still take effect. So the proxy mus
 know when one is over: it has its answer from the API, or --upstream-max-request
 has passed since it was sent. State there the longest time for which the API goes
 on with a request, also when the connection is gone. After this proxy was killed, no
-newer token gets in for that time.
+newer token gets in for that time. The proxy also waits that long after a status
+that leaves work running: 202, 408, 499, or 502 and above.
 
 With --report-to the lock service is told which tokens are refused, so that
 'holdfast refusals' shows them; no request ever waits for that.

@@ -44,6 +44,9 @@ func gateWants(flag string) string {
 			wants = append(wants, k.name+": "+k.want)
 		}
 	}
+	if flag == endpointFlag {
+		wants = append(wants, "http: the gate's URL, to arm it")
+	}
 	slices.Sort(wants)
 	usage := strings.Join(wants, "; ")
 	if flag == DSNFlag {
@@ -60,6 +63,9 @@ func (o *Flags) Open(cmd *cobra.Command) (Gate, func(), error) {
 	k, err := kindOf(o.kind)
 	if err != nil {
 		return nil, nil, err
+	}
+	if k.name == "http" && isURL(cmd.Flag(endpointFlag).Value.String()) {
+		k.flag = endpointFlag
 	}
 	for _, flag := range []string{pathFlag, DSNFlag, endpointFlag} {
 		if flag != k.flag && cmd.Flags().Changed(flag) {

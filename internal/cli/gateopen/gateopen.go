@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/internal/cli/exit"
@@ -16,7 +18,7 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// An Gate is a gate as an operator's command needs it.
+// A Gate is a gate as an operator's command needs it.
 type Gate interface {
 	Arm(ctx context.Context, t fence.Token) error
 	Show(ctx context.Context) (fence.State, error)
@@ -30,6 +32,8 @@ type Config struct {
 	Lock       string
 	Slots      uint32 // of the lock; 0: as one
 	TrustLocks bool   // files: locks hold there, though the gate does not know it
+	Create     bool   // create the gate if the resource has none
+	Adopt      bool   // S3, with Create: take over a plain object
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.
 	Sign func(ctx context.Context, t fence.Token) (string, error)
@@ -43,15 +47,14 @@ type gateKind struct {
 	name string
 	flag string // which of --path, --dsn and --endpoint says where it is
 	want string // what that flag wants, for a person
-	// open opens a gate that is there already, and makes none: if there is
-	// none it returns an error that wraps errNoGate. Closing frees what the
-	// gate uses.
+	// open opens a gate. If there is none and p.Create is not set, the error
+	// wraps errNoGate. Closing frees what the gate uses.
 	open func(ctx context.Context, p Config) (g Gate, closing func(), err error)
 }
 
 var kinds = []gateKind{
 	{name: "file", flag: pathFlag, open: openFile, want: "the guarded `file`"},
-	{name: "http", flag: pathFlag, open: OpenHTTP, want: "the `file` that a holdfast gate http which runs has as --marks, or as --control"},
+	{name: "http", flag: pathFlag, open: OpenHTTP, want: "the `file` that a holdfast gate http which runs has as --marks, or as --control; to arm, also the gate's URL"},
 	{name: "mariadb", flag: DSNFlag, open: openMariaDB, want: "mysql://user:password@host:port/database"},
 	{name: "postgres", flag: DSNFlag, open: openPostgres, want: "postgres://user@host/database, or host=… dbname=…"},
 	{name: "redis", flag: DSNFlag, open: openRedis, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
@@ -97,12 +100,20 @@ func (k gateKind) openAt(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, exit.Usagef("--schema is for --kind postgres, and the gate is one of %s", k.name)
 	case p.TrustLocks && k.name != "file":
 		return nil, nil, exit.Usagef("--trust-locks is for --kind file, and the gate is one of %s", k.name)
+	case p.Adopt && k.name != "s3":
+		return nil, nil, exit.Usagef("--adopt is for --kind s3, not %s", k.name)
 	}
-	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-	defer cancel()
+	if k.name != "s3" { // that gate downloads its object, and bounds its own waits
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, remote.CallTimeout)
+		defer cancel()
+	}
 	g, closing, err := k.open(ctx, p)
 	switch {
 	case errors.Is(err, errNoGate) || errors.Is(err, os.ErrNotExist):
+		if !p.Create && k.name != "http" {
+			err = fmt.Errorf("%w; create it with 'holdfast gate init'", err)
+		}
 		return nil, nil, exit.WithCode(exit.Missing, fmt.Errorf("no %s gate for lock %s: %w", k.name, output.Quote(p.Lock), err))
 	case errors.Is(err, fence.ErrMalformed):
 		return nil, nil, exit.WithCode(exit.Usage, err)
@@ -118,5 +129,26 @@ func (k gateKind) label(place string) string {
 	if k.flag == DSNFlag {
 		return k.name
 	}
+	if u, err := url.Parse(place); err == nil && u.User != nil {
+		place = u.Redacted()
+	}
 	return output.Label(k.name + " " + place)
+}
+
+// Arm arms g with t. While an earlier holder's write may still take effect, it
+// tries again until wait has passed; the error then has the code exit.Conflict.
+func Arm(ctx context.Context, g Gate, t fence.Token, wait time.Duration) error {
+	for deadline := time.Now().Add(wait); ; {
+		err := g.Arm(ctx, t)
+		if !errors.Is(err, fence.ErrUndrained) {
+			return err
+		}
+		if ctx.Err() != nil || !time.Now().Before(deadline) {
+			return exit.WithCode(exit.Conflict, err)
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
 }

@@ -25,7 +25,7 @@ func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, err
 	}
 	there, err := client.Exists(ctx, key).Result()
-	if err == nil && there == 0 {
+	if err == nil && there == 0 && !p.Create {
 		err = fmt.Errorf("%w at key %s", errNoGate, output.Quote(key))
 	}
 	if err != nil {

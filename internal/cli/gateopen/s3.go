@@ -2,7 +2,6 @@ package gateopen
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
 )
 
 func openS3(ctx context.Context, p Config) (Gate, func(), error) {
@@ -34,14 +34,20 @@ func openS3(ctx context.Context, p Config) (Gate, func(), error) {
 	if err != nil {
 		return nil, nil, exit.Usagef("--endpoint: %w", err)
 	}
-	store := miniostore.New(client, bucket)
-	if _, _, err := store.Get(ctx, key); err != nil {
-		if answer, ok := errors.AsType[*s3gate.AnswerError](err); ok && answer.Status == http.StatusNotFound {
-			err = fmt.Errorf("%w at %s: %w", errNoGate, p.Place, err)
+	if !p.Create {
+		ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+		defer cancel()
+		_, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
+		switch status := minio.ToErrorResponse(err).StatusCode; {
+		case status == http.StatusNotFound:
+			return nil, nil, fmt.Errorf("%w at %s", errNoGate, at.Redacted())
+		case status == http.StatusForbidden:
+			return nil, nil, fmt.Errorf("read %s: access denied; check the credentials, or create a missing gate with 'holdfast gate init'", at.Redacted())
+		case err != nil:
+			return nil, nil, err
 		}
-		return nil, nil, err
 	}
-	g, err := s3gate.New(ctx, s3gate.Config{Store: store, Key: key, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: key, Adopt: p.Adopt, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -22,7 +22,11 @@ import (
 )
 
 func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
-	if _, err := os.Stat(p.Place); err != nil {
+	mustExist, options := p.Place, "?mode=rw"
+	if p.Create {
+		mustExist, options = filepath.Dir(p.Place), "?mode=rwc&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+	}
+	if _, err := os.Stat(mustExist); err != nil {
 		return nil, nil, err
 	}
 	path, err := filepath.Abs(p.Place)
@@ -30,7 +34,7 @@ func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, err
 	}
 	place := url.URL{Path: path}
-	db, err := sql.Open("sqlite", "file:"+place.EscapedPath()+"?mode=rw")
+	db, err := sql.Open("sqlite", "file:"+place.EscapedPath()+options)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -39,7 +43,7 @@ func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
 	if err != nil && strings.Contains(err.Error(), "no such table") {
 		err = nil
 	}
-	if err == nil && !there {
+	if err == nil && !there && !p.Create {
 		err = fmt.Errorf("%w in %s", errNoGate, p.Place)
 	}
 	if err != nil {
@@ -68,7 +72,7 @@ func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && (refused.Code == "42P01" || refused.Code == "3F000") {
 		err = nil // no such table, or schema
 	}
-	if err == nil && !there {
+	if err == nil && !there && !p.Create {
 		err = fmt.Errorf("%w in schema %s of database %s", errNoGate, schema, config.Database)
 	}
 	if err != nil {
@@ -97,7 +101,7 @@ func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
 	if refused, ok := errors.AsType[*mysql.MySQLError](err); ok && refused.Number == noSuchTable {
 		err = nil
 	}
-	if err == nil && !there {
+	if err == nil && !there && !p.Create {
 		err = fmt.Errorf("%w in database %s", errNoGate, config.DBName)
 	}
 	if err != nil {
