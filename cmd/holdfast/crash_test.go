@@ -19,7 +19,6 @@ import (
 	"holdfast/internal/port"
 )
 
-
 // rounds is how often the server is killed.
 func rounds() int {
 	if os.Getenv(soakVariable) != "" {

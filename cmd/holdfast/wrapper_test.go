@@ -33,21 +33,19 @@ func fakeRun(args []string) int {
 			panic(err)
 		}
 	}
-	path, err := supervise.LookPath(args[3], os.Getenv("PATH"))
+	path, err := supervise.LookPath(args[3])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return exit.Code(err)
+		return err.(*supervise.ExecError).Code
 	}
 	l := &fakeLease{start: time.Now(), ttl: d[0], renewals: d[2]}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	time.AfterFunc(l.Deadline(), l.expire)
 	tell := diag.NewAsyncWriter(os.Stderr)
-	w := &supervise.Wrapper{
-		Cmd:   supervise.Command{Path: path, Argv: args[3:], Env: os.Environ(), Grace: d[1]},
-		Lease: l, Say: tell.Printf,
-	}
-	w.Catch()
-	end := w.Run()
+	end := supervise.Run(supervise.Command{
+		Path: path, Args: args[3:], Env: os.Environ(), Grace: d[1],
+		Lease: l, Signals: supervise.Notify(), Logf: tell.Printf, Explain: error.Error,
+	})
 	tell.Printf("survivors: %s", proctable.Format(end.Survivors))
 	if end.Lost != nil {
 		tell.Printf("lost: %v", end.Lost)
@@ -57,7 +55,7 @@ func fakeRun(args []string) int {
 		tell.Printf("error: %v", end.Err)
 		end.Code = exit.Failure
 		if e, ok := errors.AsType[*supervise.ExecError](end.Err); ok {
-			end.Code = e.ExitCode()
+			end.Code = e.Code
 		}
 	}
 	tell.Close()

@@ -7,11 +7,9 @@ import (
 	"os"
 	"strconv"
 	"strings"
-
-	"holdfast/internal/cli/output"
 )
 
-// A Process is one line of the process table.
+// A Process is one entry of the process table.
 type Process struct {
 	PID     int    `json:"pid"`
 	Command string `json:"command"`
@@ -33,8 +31,7 @@ func IsStopped(pid int) bool {
 	return ok && p.state == 'T'
 }
 
-// List reads the process table. A process that ends meanwhile is left
-// out; one that starts meanwhile may be.
+// List reads the process table. It may miss processes that start or exit meanwhile.
 func List() ([]Process, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -62,8 +59,7 @@ func List() ([]Process, error) {
 	return all, nil
 }
 
-// ParseStat reads what is needed of /proc/PID/stat. The command's name stands
-// in parentheses and may itself hold any byte, so the last one counts.
+// ParseStat parses /proc/PID/stat. The name in parentheses may contain any byte.
 func ParseStat(pid int, stat []byte) (Process, bool) {
 	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
 	if open < 0 || end < open {
@@ -119,7 +115,6 @@ func Descendants(all []Process, pid int) []Process {
 	return found
 }
 
-// most processes that a report names.
 const maxReported = 20
 
 // WithCommandLines fills in the full command lines, of at most maxReported processes.
@@ -139,11 +134,11 @@ func WithCommandLines(ps []Process) []Process {
 	return ps
 }
 
-// Format says in one line which processes they are.
+// Format lists processes on one line. It does not escape their command lines.
 func Format(ps []Process) string {
 	var parts []string
 	for _, p := range ps {
-		parts = append(parts, fmt.Sprintf("%d (%s)", p.PID, output.Printable(p.Command)))
+		parts = append(parts, fmt.Sprintf("%d (%s)", p.PID, strings.Join(strings.Fields(p.Command), " ")))
 	}
 	return strings.Join(parts, ", ")
 }

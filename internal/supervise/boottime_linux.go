@@ -16,9 +16,8 @@ func bootNow() instant {
 	return time.Duration(ts.Nano())
 }
 
-// A bootTimer fires at an instant of the boot-time clock. A timer of package
-// time would stand still while the machine is suspended, and a group would
-// outlive its lease by that long after the machine wakes up.
+// A bootTimer fires at an instant of the boot-time clock. Go's timers pause while the
+// machine is suspended, which would let a command outlive its lease.
 type bootTimer struct {
 	C    <-chan struct{}
 	file *os.File

@@ -11,73 +11,45 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
 	"holdfast/internal/proctable"
 	"holdfast/internal/tty"
 )
 
-// A guardian is the process between the wrapper (holdfast run) and the child
-// (the user's command):
-//
-//	wrapper ── holds the lease, forwards signals, owns the terminal
-//	└─ guardian ── in a group of its own; follows the schedule; reaps
-//	   └─ child ── leads a group of its own, which everything it starts is in
-//
-// How the group ends, whoever dies (PROTOCOL F2, casebook C58):
-//   - the wrapper dies: the kernel kills the group through the tie; the
-//     guardian also sees the end of its line, or its parent-death signal, kills
-//     the group, and names those that left it;
-//   - the guardian dies: the kernel kills the group through the tie, and the
-//     child by its parent-death signal; the wrapper adopts and reaps;
-//   - both die, in any order or at once: the tie, see type tie;
-//   - the wrapper is stopped: the guardian follows the schedule that it was
-//     told last; the guardian is stopped: the wrapper does (see wrapper.go).
-//
-// The child stays a zombie until its group is empty: that keeps its number
-// from being given to another group, so a signal to the group is never sent to
-// strangers.
+// A guardian is the command's parent, and the subreaper of all its descendants. It
+// leaves the exited command a zombie until the end, so that the kernel cannot give the
+// group's ID to unrelated processes.
 type guardian struct {
-	line   *guardLine
+	conn   *conn
 	parent int // the wrapper
 	pgid   int // the child, and its group
-	stub   int // descriptor to the stub: the word, then exec's error or end
+	stub   int // socket to the stub
 	grace  time.Duration
 
-	lease schedule // told by the wrapper
+	lease schedule // set by the wrapper
 	drain schedule // for those that outlive the child in its group
-	asked schedule // once the group was asked to end, whatever the lease says
+	stop  schedule // once the group was asked to end, whatever the lease says
 
-	execs    chan int // gets exec's error number, 0 for none; nil once it is known
-	orphaned bool     // the wrapper is gone
-	exited   instant  // of the child itself; 0: it lives
-	told     bool     // lingering was reported
-	denied   bool     // that the group may not be signalled was reported
-	done     bool
+	execs     chan int // gets exec's error number, 0 for none; nil once it is known
+	orphaned  bool     // the wrapper is gone
+	exited    instant  // when the command exited, or 0
+	lingering bool     // reportLingering was sent
+	denied    bool     // reportDenied was sent
+	done      bool
 }
 
-// guardMain is the guardian process.
-func guardMain(args []string) int {
-	if len(args) < 4 {
-		fmt.Fprintln(os.Stderr, "holdfast: this subcommand is started by 'holdfast run' only")
-		return exit.Usage
-	}
-	fds, err := adoptFDs(args[0])
-	grace, err2 := time.ParseDuration(args[1])
-	if err != nil || err2 != nil || len(fds) != 3 {
-		fmt.Fprintln(os.Stderr, "holdfast: this subcommand is started by 'holdfast run' only")
-		return exit.Usage
-	}
-	var name [16]byte
-	copy(name[:15], "holdfast-guard")
-	_ = setProcessName(&name)
-	l, err := newLine(fds[0])
+// guardianName is the guardian's name in the process table.
+const guardianName = "holdfast-guard"
+
+func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
+	_ = os.WriteFile("/proc/self/comm", []byte(guardianName), 0)
+	l, err := newConn(fds[0])
 	if err != nil {
-		return exit.Failure
+		return 1
 	}
-	g := &guardian{line: l, parent: unix.Getppid(), grace: grace}
-	if err := g.start(args[2], args[3:], fds[1]); err != nil {
+	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace}
+	if err := g.start(path, argv, fds[1]); err != nil {
 		g.failed(err)
-		return exit.Failure
+		return 1
 	}
 	dropStdio()
 	return g.run()
@@ -85,7 +57,7 @@ func guardMain(args []string) int {
 
 // start forks the stub as leader of its own group, and ties the group to the
 // wrapper's life.
-func (g *guardian) start(path string, argv []string, tieRead int) error {
+func (g *guardian) start(path string, argv []string, lifelineFD int) error {
 	// Orphans of the child come to the guardian: it can name those that left
 	// the group, and no zombie keeps a group alive.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
@@ -102,16 +74,15 @@ func (g *guardian) start(path string, argv []string, tieRead int) error {
 		return err
 	}
 	g.stub = pair[0]
-	if err := armTie(tieRead, g.pgid); err != nil {
+	if err := killOnClose(lifelineFD, g.pgid); err != nil {
 		unix.Close(g.stub) // the stub ends by itself
 		return err
 	}
 	return nil
 }
 
-// caught are the signals that must not end the guardian: they are meant for
-// the wrapper, which forwards them, or come from the terminal. They are caught
-// and not ignored, because the child would inherit that.
+// caught lists signals that must not end the guardian. They are caught rather than
+// ignored, because the command would inherit an ignored signal.
 var caught = []os.Signal{
 	unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
 	unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE, unix.SIGALRM, unix.SIGWINCH, unix.SIGCHLD,
@@ -123,16 +94,16 @@ func (g *guardian) run() int {
 	timer, err := newBootTimer()
 	if err != nil {
 		g.failed(err)
-		return exit.Failure // the stub dies with its parent
+		return 1 // the stub dies with its parent
 	}
 	defer timer.close()
 	orders := make(chan order, 16)
-	go receive(g.line.file, orders)
+	go receive(g.conn.file, orders)
 	changes := make(chan childChange, 16)
-	go followChild(g.pgid, changes)
+	go watchChild(g.pgid, changes)
 	sweep := time.NewTicker(20 * time.Millisecond)
 	defer sweep.Stop()
-	g.line.send(report{Event: reportStarted, PID: g.pgid, At: bootNow()})
+	g.conn.send(report{Event: reportStarted, PID: g.pgid})
 	for !g.done {
 		var sweeps <-chan time.Time
 		if g.exited != 0 {
@@ -145,29 +116,29 @@ func (g *guardian) run() int {
 				orders = nil
 				break
 			}
-			g.obey(o)
+			g.handleOrder(o)
 		case errno := <-g.execs:
 			g.execDone(errno)
 		case c := <-changes:
-			g.changed(c)
+			g.handleChange(c)
 		case s := <-signals:
-			g.signalled(s)
+			g.handleSignal(s)
 		case <-timer.C:
 		case <-sweeps:
 			g.sweep()
 		}
-		timer.set(g.act(bootNow()))
+		timer.set(g.enforce(bootNow()))
 	}
 	if !g.orphaned {
-		for range orders { // the wrapper has the last word
+		for range orders { // wait for the wrapper to close the socket
 		}
 	}
-	return exit.OK
+	return 0
 }
 
-func (g *guardian) obey(o order) {
+func (g *guardian) handleOrder(o order) {
 	switch o.Op {
-	case orderGo:
+	case orderExec:
 		_, _ = unix.Write(g.stub, []byte{1})
 		g.execs = make(chan int, 1)
 		go readErrno(g.stub, g.execs)
@@ -178,12 +149,12 @@ func (g *guardian) obey(o order) {
 	case orderSignal:
 		g.kill(syscall.Signal(o.Signal))
 	case orderKill:
-		g.asked.killBy(o.KillAt)
+		g.stop.killBy(o.KillAt)
 	}
 }
 
-// readErrno tells what the stub says of exec: its error number, or, when exec
-// closes the line, 0.
+// readErrno sends the stub's exec error, or 0 when a successful exec closes the
+// socket.
 func readErrno(stub int, to chan<- int) {
 	var errno [1]byte
 	if n, _ := readRetry(stub, errno[:]); n == 1 {
@@ -193,7 +164,7 @@ func readErrno(stub int, to chan<- int) {
 	to <- 0
 }
 
-// orphan: the wrapper is gone, and with it the renewals.
+// orphan kills the command because the wrapper, which renews the lease, is gone.
 func (g *guardian) orphan() {
 	if g.orphaned {
 		return
@@ -202,7 +173,7 @@ func (g *guardian) orphan() {
 	g.kill(unix.SIGKILL)
 }
 
-func (g *guardian) signalled(s os.Signal) {
+func (g *guardian) handleSignal(s os.Signal) {
 	switch {
 	case unix.Getppid() != g.parent:
 		g.orphan()
@@ -215,15 +186,15 @@ func (g *guardian) execDone(errno int) {
 	g.execs = nil
 	unix.Close(g.stub)
 	if errno != 0 {
-		g.line.send(report{Event: reportExecFailed, Errno: errno})
+		g.conn.send(report{Event: reportExecFailed, Errno: errno})
 		return
 	}
-	g.line.send(report{Event: reportRunning, At: bootNow()})
+	g.conn.send(report{Event: reportRunning})
 }
 
-func (g *guardian) changed(c childChange) {
+func (g *guardian) handleChange(c childChange) {
 	if c.stopped {
-		g.line.send(report{Event: reportStopped, Signal: c.status, At: bootNow()})
+		g.conn.send(report{Event: reportStopped, Signal: c.status})
 		return
 	}
 	if g.execs != nil {
@@ -231,43 +202,39 @@ func (g *guardian) changed(c childChange) {
 	}
 	g.exited = bootNow()
 	g.drain.extend(g.exited+g.grace, g.exited+2*g.grace)
-	r := report{Event: reportExited, At: g.exited}
+	r := report{Event: reportExited}
 	if c.signalled {
 		r.Signal = c.status
 	} else {
 		r.Code = c.status
 	}
-	g.line.send(r)
+	g.conn.send(r)
 	g.sweep()
 }
 
-// act sends what is due, and says when something is due next.
-func (g *guardian) act(now instant) instant {
+// enforce sends the signals that are due and returns the next due time.
+func (g *guardian) enforce(now instant) instant {
 	if g.done {
 		return 0
 	}
 	term, kill, next := g.lease.due(now)
 	drainTerm, drainKill, drainNext := g.drain.due(now)
-	_, askedKill, askedNext := g.asked.due(now)
+	_, stopKill, stopNext := g.stop.due(now)
 	if term || drainTerm {
 		g.kill(unix.SIGTERM)
 		// A stopped process acts on SIGTERM only once it is continued.
 		g.kill(unix.SIGCONT)
 	}
 	if term {
-		g.line.send(report{Event: reportTermed, At: now})
+		g.conn.send(report{Event: reportTermed})
 	}
-	if kill || drainKill || askedKill {
+	if kill || drainKill || stopKill {
 		g.kill(unix.SIGKILL)
 	}
-	if kill {
-		g.line.send(report{Event: reportKilled, At: now})
-	}
-	return sooner(next, sooner(drainNext, askedNext))
+	return earliest(next, earliest(drainNext, stopNext))
 }
 
-// lingerNotice is how long others of the group may outlive the child before
-// that is worth a line.
+// lingerNotice is how long processes may outlive the command before they are reported.
 const lingerNotice = 250 * time.Millisecond
 
 // sweep looks whether the group is empty once the child has ended. Those that
@@ -280,9 +247,9 @@ func (g *guardian) sweep() {
 	left := proctable.GroupMembers(all, g.pgid)
 	if len(left) > 0 {
 		// What was ended together with the child may take a moment to die.
-		if !g.told && bootNow() >= g.exited+min(g.grace, lingerNotice) {
-			g.told = true
-			g.line.send(report{Event: reportLingering, Processes: proctable.WithCommandLines(left), Grace: g.grace})
+		if !g.lingering && bootNow() >= g.exited+min(g.grace, lingerNotice) {
+			g.lingering = true
+			g.conn.send(report{Event: reportLingering, Processes: proctable.WithCommandLines(left)})
 		}
 		if g.orphaned {
 			g.kill(unix.SIGKILL) // one may have been forked meanwhile
@@ -294,7 +261,7 @@ func (g *guardian) sweep() {
 	g.reap()
 	var status unix.WaitStatus
 	_, _ = unix.Wait4(g.pgid, &status, unix.WNOHANG, nil)
-	g.line.send(report{Event: reportEnded, Processes: outside, At: bootNow()})
+	g.conn.send(report{Event: reportEnded, Processes: outside})
 	if g.orphaned && len(outside) > 0 {
 		tty.WithoutTTOU(func() {
 			fmt.Fprintf(os.Stderr, "holdfast: the wrapper died; its command was killed, but these processes had left its group and live on: %s\n", proctable.Format(outside))
@@ -309,18 +276,18 @@ func (g *guardian) kill(s syscall.Signal) {
 	}
 	if unix.Kill(-g.pgid, s) == unix.EPERM && !g.denied {
 		g.denied = true
-		g.line.send(report{Event: reportDenied, Signal: int(s)})
+		g.conn.send(report{Event: reportDenied, Signal: int(s)})
 	}
 }
 
-// failed tells why nothing was started. The guardian ends after it.
+// failed reports why nothing was started. The guardian must exit afterwards.
 func (g *guardian) failed(err error) {
 	errno, _ := errors.AsType[syscall.Errno](err)
-	g.line.send(report{Event: reportFailed, Errno: int(errno), Reason: err.Error()})
-	g.line.finish()
+	g.conn.send(report{Event: reportFailed, Errno: int(errno), Reason: err.Error()})
+	g.conn.finish()
 }
 
-// reap collects dead orphans, but not the child: see type guardian.
+// reap collects exited orphans, but not the command itself.
 func (g *guardian) reap() {
 	for _, pid := range ownChildren() {
 		if pid != g.pgid {

@@ -1,132 +1,123 @@
 package supervise
 
 import (
-	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/internal/cli/exit"
 )
 
-// SearchPath is where commands are looked for: in PATH, else where execvp(3)
-// looks when there is no PATH, as under env -i.
-func SearchPath() string {
-	if path, ok := os.LookupEnv("PATH"); ok {
-		return path
-	}
-	return "/bin:/usr/bin"
-}
+// The shell's exit codes, and EX_USAGE.
+const (
+	codeUsage         = 64
+	codeNotExecutable = 126
+	codeNotFound      = 127
+	codeSignal        = 128 // plus the signal's number
+)
 
-// LookPath looks a command up as execvp(3) would, and checks that it can be
-// executed, before a lock is asked for: with --once-per, a run that fails to
-// start would close the lock for the whole period.
-func LookPath(name, pathVar string) (string, error) {
-	if name == "" {
-		return "", exit.WithCode(exit.NotFound, errors.New("the command's name is empty: want a program after --"))
-	}
-	if strings.ContainsRune(name, '/') {
-		return name, checkCommand(name, name)
-	}
-	var denied error
-	for dir := range strings.SplitSeq(pathVar, ":") {
-		if dir == "" {
-			dir = "."
-		}
-		path := dir + "/" + name
-		err := checkCommand(name, path)
-		if err == nil {
-			return path, nil
-		}
-		if exit.Code(err) == exit.NotExecutable && denied == nil {
-			denied = err
-		}
-	}
-	if denied != nil {
-		return "", denied
-	}
-	return "", exit.WithCode(exit.NotFound, fmt.Errorf("command %q not found in PATH; nothing was acquired", name))
-}
-
-// checkCommand says whether path can be executed.
-func checkCommand(name, path string) error {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR):
-		return exit.WithCode(exit.NotFound, fmt.Errorf("command %q not found; nothing was acquired", name))
-	case err != nil:
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: %w; nothing was acquired", name, err))
-	case info.IsDir():
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: %s is a directory; nothing was acquired", name, path))
-	case unix.Faccessat(unix.AT_FDCWD, path, unix.X_OK, unix.AT_EACCESS) != nil || info.Mode()&0o111 == 0:
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: no execute permission on %s; nothing was acquired", name, path))
-	case !info.Mode().IsRegular():
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: %s is not a regular file; nothing was acquired", name, path))
-	}
-	return checkInterpreter(name, path)
-}
-
-// checkInterpreter follows the first line of a script, which execve(2) would.
-// A file that cannot be read may still be a program.
-func checkInterpreter(name, path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil
-	}
-	defer file.Close()
-	first, err := bufio.NewReaderSize(file, 256).ReadSlice('\n')
-	if err != nil && len(first) == 0 {
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: %s is empty; nothing was acquired", name, path))
-	}
-	rest, isScript := strings.CutPrefix(string(first), "#!")
-	if !isScript {
-		return nil
-	}
-	fields := strings.Fields(rest)
-	if len(fields) == 0 {
-		return exit.WithCode(exit.NotExecutable, fmt.Errorf("command %q cannot be executed: the first line of %s names no interpreter; nothing was acquired", name, path))
-	}
-	if info, err := os.Stat(fields[0]); err != nil || info.IsDir() {
-		return exit.WithCode(exit.NotFound, fmt.Errorf("command %q cannot be executed: its interpreter %q is not found; nothing was acquired", name, fields[0]))
-	}
-	return nil
-}
-
-// startError names the command for an error of starting the processes around
-// it that is the command line's own fault.
-func startError(path string, errno int, err error) error {
-	if syscall.Errno(errno) == unix.E2BIG {
-		return &ExecError{path: path, errno: unix.E2BIG}
-	}
-	return err
-}
-
-// An ExecError says why a command could not be executed.
+// An ExecError reports why a command cannot be executed.
 type ExecError struct {
-	path  string
-	errno syscall.Errno
+	Code int // 126 or 127, as a shell reports it
+	text string
 }
 
 // Error implements error.
-func (e *ExecError) Error() string {
-	switch e.errno {
-	case unix.ENOEXEC:
-		return fmt.Sprintf("%s is not executable: it is neither a program nor a script that names its interpreter (#!); run it as: sh %s", e.path, e.path)
-	case unix.E2BIG:
-		return fmt.Sprintf("%s: the arguments and the environment are too long for the system", e.path)
-	}
-	return fmt.Sprintf("%s cannot be executed: %v", e.path, e.errno)
+func (e *ExecError) Error() string { return e.text }
+
+func execErrorf(code int, name, format string, args ...any) *ExecError {
+	return &ExecError{Code: code, text: fmt.Sprintf("command %q ", name) + fmt.Sprintf(format, args...)}
 }
 
-// ExitCode returns the code that a shell would use.
-func (e *ExecError) ExitCode() int {
-	if e.errno == unix.ENOENT {
-		return exit.NotFound
+// execFailure explains an error number of execve(2).
+func execFailure(path string, errno syscall.Errno) *ExecError {
+	switch errno {
+	case unix.ENOEXEC:
+		return execErrorf(codeNotExecutable, path, "is not executable: it is neither a program for this machine nor a script that begins with #!")
+	case unix.E2BIG:
+		return execErrorf(codeNotExecutable, path, "cannot be executed: the arguments and the environment are too long for the system")
+	case unix.ENOENT:
+		return execErrorf(codeNotFound, path, "cannot be executed: the file, its interpreter or its dynamic loader is not found")
 	}
-	return exit.NotExecutable
+	return execErrorf(codeNotExecutable, path, "cannot be executed: %v", errno)
+}
+
+// LookPath finds a command as execvp(3) does. It returns an *ExecError for the
+// failures that can be foreseen, so that no lock is acquired in vain.
+func LookPath(name string) (string, error) {
+	if name == "" {
+		return "", &ExecError{Code: codeNotFound, text: "the command's name is empty: want a program after --"}
+	}
+	if strings.ContainsRune(name, '/') {
+		if err := checkFile(name); err != nil {
+			return "", err
+		}
+		return name, nil
+	}
+	dirs, ok := os.LookupEnv("PATH")
+	if !ok {
+		dirs = "/bin:/usr/bin"
+	}
+	var first *ExecError // of a file that exists
+	for dir := range strings.SplitSeq(dirs, ":") {
+		path := cmp.Or(dir, ".") + "/" + name
+		if _, err := os.Stat(path); isMissing(err) {
+			continue
+		}
+		err := checkFile(path)
+		if err == nil {
+			return path, nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return "", cmp.Or(first, execErrorf(codeNotFound, name, "not found in PATH"))
+}
+
+func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) }
+
+func checkFile(path string) *ExecError {
+	info, err := os.Stat(path)
+	switch {
+	case isMissing(err):
+		return execErrorf(codeNotFound, path, "not found")
+	case err != nil:
+		return execErrorf(codeNotExecutable, path, "cannot be executed: %v", err)
+	case info.IsDir():
+		return execErrorf(codeNotExecutable, path, "is a directory")
+	case unix.Faccessat(unix.AT_FDCWD, path, unix.X_OK, unix.AT_EACCESS) != nil || info.Mode()&0o111 == 0:
+		return execErrorf(codeNotExecutable, path, "has no execute permission")
+	case !info.Mode().IsRegular():
+		return execErrorf(codeNotExecutable, path, "is not a regular file")
+	}
+	return checkInterpreter(path)
+}
+
+// checkInterpreter reads the first line of a script as execve(2) does.
+func checkInterpreter(path string) *ExecError {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil // a program need not be readable
+	}
+	defer file.Close()
+	head, _ := io.ReadAll(io.LimitReader(file, 256))
+	line, _, _ := strings.Cut(string(head), "\n")
+	rest, isScript := strings.CutPrefix(line, "#!")
+	fields := strings.Fields(rest)
+	switch {
+	case len(head) == 0:
+		return execErrorf(codeNotExecutable, path, "is empty")
+	case !isScript:
+		return nil
+	case len(fields) == 0:
+		return execErrorf(codeNotExecutable, path, "names no interpreter after #!")
+	}
+	if info, err := os.Stat(fields[0]); err != nil || info.IsDir() {
+		return execErrorf(codeNotFound, path, "cannot be executed: its interpreter %q is not found", fields[0])
+	}
+	return nil
 }

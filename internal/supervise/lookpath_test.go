@@ -1,11 +1,10 @@
 package supervise
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
-
-	"holdfast/internal/cli/exit"
 )
 
 // Without PATH, as under env -i, commands are found where execvp(3) finds
@@ -19,13 +18,14 @@ func TestCommandsAreFoundWithoutAPath(t *testing.T) {
 	t.Setenv("PATH", "")
 	find := func(name, want string, code int) {
 		t.Helper()
-		if path, err := LookPath(name, SearchPath()); path != want || exit.Code(err) != code {
+		path, err := LookPath(name)
+		if e, failed := errors.AsType[*ExecError](err); path != want || failed != (code != 0) || failed && e.Code != code {
 			t.Errorf("%s: %q, %v; want %q", name, path, err, want)
 		}
 	}
 	find("truth", "./truth", 0)
-	find("true", "", exit.NotFound)
+	find("true", "", codeNotFound)
 	os.Unsetenv("PATH")
-	find("truth", "", exit.NotFound)
+	find("truth", "", codeNotFound)
 	find("true", "/bin/true", 0)
 }

@@ -4,14 +4,13 @@ import (
 	"encoding/json"
 	"io"
 	"os"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/proctable"
 )
 
-// An order is what the wrapper tells the guardian.
+// An order is a message from the wrapper to the guardian.
 type order struct {
 	Op orderKind
 	// TermAt and KillAt go with orderExtend, KillAt with orderEnd and orderKill.
@@ -23,14 +22,14 @@ type order struct {
 type orderKind string
 
 const (
-	orderGo     orderKind = "go"     // become the command
+	orderExec   orderKind = "go"     // become the command
 	orderExtend orderKind = "extend" // the lease was renewed: schedule.extend
 	orderEnd    orderKind = "end"    // the lock is lost: schedule.end from now on
 	orderSignal orderKind = "signal" // forward Signal to the group
 	orderKill   orderKind = "kill"   // it was asked to end: schedule.killBy
 )
 
-// A report is what the guardian tells the wrapper.
+// A report is a message from the guardian to the wrapper.
 type report struct {
 	Event     reportKind
 	PID       int                 // started: the child, and its process group
@@ -38,9 +37,7 @@ type report struct {
 	Reason    string              // failed
 	Signal    int                 // stopped; exited by a signal; denied
 	Code      int                 // exited
-	At        instant             // when the guardian saw it
 	Processes []proctable.Process // lingering: in the group; ended: outside of it
-	Grace     time.Duration       // lingering: until SIGTERM
 }
 
 type reportKind string
@@ -51,30 +48,29 @@ const (
 	reportExecFailed reportKind = "exec-failed"
 	reportStopped    reportKind = "stopped"
 	reportTermed     reportKind = "termed"    // SIGTERM sent: the lease
-	reportKilled     reportKind = "killed"    // SIGKILL sent: the lease
 	reportExited     reportKind = "exited"    // the child itself
 	reportLingering  reportKind = "lingering" // others of its group live on
 	reportEnded      reportKind = "ended"     // the whole group
-	reportDenied     reportKind = "denied"    // nobody of the group may be signalled
+	reportDenied     reportKind = "denied"    // no permission to signal
 	reportFailed     reportKind = "failed"    // nothing was started
 )
 
-// A guardLine is one end of the stream between wrapper and guardian.
-type guardLine struct {
+// A conn is one end of the socket between the wrapper and the guardian.
+type conn struct {
 	file *os.File
 	out  chan any
 	quit chan struct{} // closed when nobody reads any more
 	sent chan struct{} // closed when everything before finish was written
 }
 
-// lineBacklog is how many messages may wait for a side that does not read.
-const lineBacklog = 1024
+// connBacklog is how many messages may wait for a side that does not read.
+const connBacklog = 1024
 
-func newLine(fd int) (*guardLine, error) {
+func newConn(fd int) (*conn, error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
 		return nil, os.NewSyscallError("fcntl", err)
 	}
-	l := &guardLine{file: os.NewFile(uintptr(fd), "guardian line"), out: make(chan any, lineBacklog), quit: make(chan struct{}), sent: make(chan struct{})}
+	l := &conn{file: os.NewFile(uintptr(fd), "guardian socket"), out: make(chan any, connBacklog), quit: make(chan struct{}), sent: make(chan struct{})}
 	go func() {
 		defer close(l.sent)
 		enc := json.NewEncoder(l.file)
@@ -84,7 +80,7 @@ func newLine(fd int) (*guardLine, error) {
 				if !ok {
 					return
 				}
-				_ = enc.Encode(msg) // the reading side finds out that the line broke
+				_ = enc.Encode(msg) // receive notices a broken socket
 			case <-l.quit:
 				return
 			}
@@ -93,10 +89,9 @@ func newLine(fd int) (*guardLine, error) {
 	return l, nil
 }
 
-// send sends one message, in order, and never waits: the other side may be
-// stopped, and a stopped guardian must not keep the wrapper from killing the
-// group itself. What a stopped side does not take is dropped in the end.
-func (l *guardLine) send(msg any) {
+// send queues a message, or drops it if the queue is full. It never blocks: a stopped
+// peer must not keep this process from killing the command.
+func (l *conn) send(msg any) {
 	select {
 	case l.out <- msg:
 	default:
@@ -104,18 +99,18 @@ func (l *guardLine) send(msg any) {
 }
 
 // finish waits until everything was written. send must not be called after it.
-func (l *guardLine) finish() {
+func (l *conn) finish() {
 	close(l.out)
 	<-l.sent
 }
 
-// close ends the line. What is sent after it goes nowhere.
-func (l *guardLine) close() {
+// close closes the socket. Later messages are dropped.
+func (l *conn) close() {
 	l.file.Close()
 	close(l.quit)
 }
 
-// receive passes each message of the stream on until it ends.
+// receive decodes messages into a channel, which it closes at the end of the stream.
 func receive[T any](r io.Reader, to chan<- T) {
 	dec := json.NewDecoder(r)
 	for {

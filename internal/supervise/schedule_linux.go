@@ -32,8 +32,7 @@ func (s *schedule) extend(termAt, killAt instant) {
 	s.termAt, s.killAt, s.set = min(termAt, killAt), killAt, true
 }
 
-// end ends the group from now on: SIGTERM is due at now, SIGKILL at killAt or
-// earlier if it was due earlier.
+// end schedules SIGTERM at now and SIGKILL no later than killAt.
 func (s *schedule) end(now, killAt instant) {
 	if !s.set || killAt < s.killAt {
 		s.killAt = killAt
@@ -44,17 +43,15 @@ func (s *schedule) end(now, killAt instant) {
 	s.set = true
 }
 
-// sooner is the earlier of two instants, of which 0 is never.
-func sooner(a, b instant) instant {
+// earliest is the earlier of two instants, of which 0 is never.
+func earliest(a, b instant) instant {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}
 	return a
 }
 
-// killBy ends the group at killAt, or earlier if that was said before, without
-// a SIGTERM: the group was asked to end by another signal, or by another
-// schedule.
+// killBy schedules SIGKILL, without SIGTERM, no later than killAt.
 func (s *schedule) killBy(killAt instant) {
 	if !s.set || killAt < s.killAt {
 		s.killAt = killAt
@@ -62,7 +59,7 @@ func (s *schedule) killBy(killAt instant) {
 	s.termed, s.set = true, true
 }
 
-// due says what must be sent now, and when to ask again (0: never).
+// due returns the signals to send now and the next due time (0: never).
 func (s *schedule) due(now instant) (term, kill bool, next instant) {
 	if !s.set || s.killed {
 		return false, false, 0

@@ -12,16 +12,15 @@ import (
 	"holdfast/internal/proctable"
 )
 
-// A childChange says that the child was stopped, or has ended.
+// A childChange reports that the command stopped or exited.
 type childChange struct {
 	stopped   bool
 	signalled bool // ended by a signal
 	status    int  // the exit code, or the signal
 }
 
-// followChild tells each change of the child's state, the last one its end. It
-// leaves the ended child a zombie.
-func followChild(pid int, to chan<- childChange) {
+// watchChild sends the child's state changes until it exits. It does not reap it.
+func watchChild(pid int, to chan<- childChange) {
 	for {
 		code, status, err := waitid(pid, unix.WEXITED|unix.WSTOPPED|unix.WNOWAIT)
 		switch {
@@ -91,9 +90,4 @@ func ownChildren() []int {
 		}
 	}
 	return pids
-}
-
-// setProcessName sets what ps and /proc show as the process's short name.
-func setProcessName(name *[16]byte) error {
-	return unix.Prctl(unix.PR_SET_NAME, uintptr(unsafe.Pointer(name)), 0, 0, 0)
 }

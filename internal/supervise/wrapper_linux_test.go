@@ -17,11 +17,11 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 	}
 	defer unix.Close(pair[1])
 	l := &renewedLease{ttl: 10 * time.Second}
-	w := &Wrapper{Cmd: Command{Grace: time.Second}, Lease: l, Say: func(string, ...any) {}}
-	if w.line, err = newLine(pair[0]); err != nil {
+	w := &wrapper{cmd: Command{Grace: time.Second, Lease: l, Logf: t.Logf}}
+	if w.conn, err = newConn(pair[0]); err != nil {
 		t.Fatal(err)
 	}
-	defer w.line.file.Close()
+	defer w.conn.file.Close()
 	w.extend()
 	before := w.backup.killAt
 	if before == 0 {
@@ -33,10 +33,10 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 		t.Fatal("a renewal does not count")
 	}
 	before = w.backup.killAt
-	w.reported(report{Event: reportTermed})
+	w.handleReport(report{Event: reportTermed})
 	l.ttl = 30 * time.Second
 	w.extend()
-	if w.backup.killAt != before || w.told != before {
+	if w.backup.killAt != before || w.deadline != before {
 		t.Errorf("the end was moved by %v after SIGTERM", w.backup.killAt-before)
 	}
 }
@@ -51,16 +51,16 @@ func (l *renewedLease) Context() context.Context { return context.Background() }
 // heard, and the kernel closes from the highest number down.
 func TestTieClosesWriteEndsFirst(t *testing.T) {
 	t.Parallel()
-	tie, err := newTie()
+	lifeline, err := newLifeline()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, fd := range []int{tie.wrapperRead, tie.wrapperWrite, tie.guardianRead, tie.guardianWrite} {
+		for _, fd := range []int{lifeline.wrapperRead, lifeline.wrapperWrite, lifeline.guardianRead, lifeline.guardianWrite} {
 			unix.Close(fd)
 		}
 	}()
-	if tie.wrapperWrite < tie.wrapperRead || tie.guardianWrite < tie.guardianRead {
-		t.Errorf("%+v: a write end lies below a read end", tie)
+	if lifeline.wrapperWrite < lifeline.wrapperRead || lifeline.guardianWrite < lifeline.guardianRead {
+		t.Errorf("%+v: a write end lies below a read end", lifeline)
 	}
 }

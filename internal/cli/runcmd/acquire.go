@@ -16,56 +16,50 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/foreign"
-	"holdfast/internal/supervise"
 )
 
-// An acquisition is how a run comes to its lock.
+// An acquisition is one run's effort to get its lock.
 type acquisition struct {
 	*runRequest
-	client *cluster.Client // nil on another lock system
-	line   *foreign.Line   // nil on our own server
+	conn   *foreign.Line // nil on our own server
 	last   *lastRefusal
 	opened uint64 // sessions, before the present try
-	say    func(format string, args ...any)
 }
 
-// dial connects. That has a time-out of its own: --wait is for the lock.
-func (r *runRequest) dial(ctx context.Context, w *supervise.Wrapper) (*acquisition, error) {
-	a := &acquisition{runRequest: r, last: &lastRefusal{}, say: w.Say}
+// dial connects. It has its own timeout: --wait applies to the lock only.
+func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
+	a := &acquisition{runRequest: r, last: &lastRefusal{}}
 	var err error
 	if r.system != nil {
-		a.line, err = r.connectForeign(ctx, w.Renewed, a.last)
+		a.conn, err = r.connectEngine(ctx, a.last)
 	} else {
-		a.client, err = r.connect(ctx, w.Renewed, a.last, nil)
+		a.client, err = r.connect(ctx, a.last, nil)
 	}
-	if err != nil {
-		return nil, err
-	}
-	return a, nil
+	return a, err
 }
 
-// close gives up whatever is left, and the connection.
+// close ends the session and closes the connection.
 func (a *acquisition) close() {
-	if a.line != nil {
-		_ = a.line.Close(context.Background())
+	if a.conn != nil {
+		_ = a.conn.Close(context.Background())
 		return
 	}
 	_ = a.client.Close(context.Background())
 }
 
-// ask asks for the lock once.
-func (a *acquisition) ask(ctx context.Context, try bool) (lock heldLock, err error) {
+// attempt asks for the lock once.
+func (a *acquisition) attempt(ctx context.Context, try bool) (lock heldLock, err error) {
 	switch {
-	case a.line == nil:
+	case a.conn == nil:
 		lock, err = a.client.Acquire(ctx, a.name, a.acquire)
-	case a.line.Fenced != nil && try:
-		lock, err = a.line.Fenced.TryAcquire(ctx, a.name)
-	case a.line.Fenced != nil:
-		lock, err = a.line.Fenced.Acquire(ctx, a.name)
+	case a.conn.Fenced != nil && try:
+		lock, err = a.conn.Fenced.TryAcquire(ctx, a.name)
+	case a.conn.Fenced != nil:
+		lock, err = a.conn.Fenced.Acquire(ctx, a.name)
 	case try:
-		lock, err = a.line.Efficiency.TryAcquire(ctx, a.name)
+		lock, err = a.conn.Efficiency.TryAcquire(ctx, a.name)
 	default:
-		lock, err = a.line.Efficiency.Acquire(ctx, a.name)
+		lock, err = a.conn.Efficiency.Acquire(ctx, a.name)
 	}
 	if err != nil {
 		return nil, err // no nil pointer in the interface
@@ -77,9 +71,8 @@ func (a *acquisition) ask(ctx context.Context, try bool) (lock heldLock, err err
 // another.
 const requeuePause = 100 * time.Millisecond
 
-// get acquires the lock, or says why not and who has it. The end of a session
-// that only waits takes nothing from the command, so it is not final: run
-// queues again, at the tail, as long as --wait lets it.
+// get acquires the lock. If the waiting session is lost, it queues again until --wait
+// expires.
 func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	wait, cancel := ctx, context.CancelFunc(func() {})
 	if a.wait > 0 {
@@ -91,30 +84,30 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 		if a.client != nil {
 			a.opened = a.client.Locker().Stats().Sessions
 		}
-		lock, err := a.ask(wait, a.acquire.Try)
+		lock, err := a.attempt(wait, a.acquire.Try)
 		switch {
 		case err == nil:
 			return lock, nil
 		case ctx.Err() != nil:
 			return nil, err // a signal
-		case a.line != nil && wait.Err() != nil:
-			return a.lookOnce(ctx)
+		case a.conn != nil && wait.Err() != nil:
+			return a.finalAttempt(ctx)
 		case !errors.Is(err, holdfast.ErrSessionLost):
 			return nil, a.refused(wait, err)
 		}
-		a.say("%s; asking again in a new session, at the end of the queue", exit.Message(err))
+		a.stderr.Printf("%s; asking again in a new session, at the end of the queue", exit.Message(err))
 		interrupt.Sleep(wait, requeuePause)
 	}
 }
 
-// refused gives an answer that is final its exit code.
+// refused adds the exit code to a final error.
 func (a *acquisition) refused(wait context.Context, err error) error {
 	switch {
 	case errors.Is(err, holdfast.ErrClosed):
 		return exit.WithCode(a.conflictCode, a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
-	case errors.Is(err, holdfast.ErrUnavailable) && a.line != nil:
+	case errors.Is(err, holdfast.ErrUnavailable) && a.conn != nil:
 		return remote.EngineError(a.system, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
 		return remote.Unreachable(a.servers, err)
@@ -127,28 +120,28 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 	return exit.Explain(err)
 }
 
-// lookOnce ends a wait that ran out on another lock system. These say who holds a
-// lock to nobody but who tries to take it; if it is free by now, it is run's.
-func (a *acquisition) lookOnce(ctx context.Context) (heldLock, error) {
+// finalAttempt ends an expired wait on another engine. Those name the holder only in
+// reply to an attempt, which may also succeed.
+func (a *acquisition) finalAttempt(ctx context.Context) (heldLock, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*holdfast.DefaultOpenTimeout)
 	defer cancel()
 	for {
-		lock, err := a.ask(ctx, true)
+		lock, err := a.attempt(ctx, true)
 		switch {
 		case err == nil:
 			return lock, nil
 		case errors.Is(err, holdfast.ErrHeldByYou): // what waited is not cancelled yet
 			interrupt.Sleep(ctx, requeuePause)
 		case errors.Is(err, holdfast.ErrBusy), ctx.Err() != nil:
-			return nil, exit.WithCode(a.conflictCode, fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, holderIn(err)))
+			return nil, exit.WithCode(a.conflictCode, fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
 		default:
 			return nil, a.refused(ctx, err)
 		}
 	}
 }
 
-// holderIn says who has the lock, as far as the answer of another lock system does.
-func holderIn(err error) string {
+// describeHolder describes the holder named in another engine's error.
+func describeHolder(err error) string {
 	e, ok := errors.AsType[*driver.Error](err)
 	switch {
 	case !ok:
@@ -160,29 +153,29 @@ func holderIn(err error) string {
 		output.HolderText(e.Holder.Label, e.Holder.Host, "session "+e.Holder.Session), e.Holder.Held.Round(time.Millisecond), e.Holder.GrantNumber, e.Waiters)
 }
 
-// timedOut says what stood in the way of a wait that ran out.
+// timedOut explains why --wait expired.
 func (a *acquisition) timedOut() error {
-	vain := fmt.Sprintf("lock %q was not granted within %v", a.name, a.wait)
+	timeout := fmt.Sprintf("lock %q was not granted within %v", a.name, a.wait)
 	if err := a.last.take(); err != nil && a.client.Locker().Stats().Sessions == a.opened {
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s: %w; try again later", vain, err))
+		return exit.WithCode(a.conflictCode, fmt.Errorf("%s: %w; try again later", timeout, err))
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	l, err := a.client.Get(ctx, a.name, cluster.GetOptions{})
 	switch {
 	case driver.KindOf(err) == driver.Unavailable:
-		return remote.Unreachable(a.servers, fmt.Errorf("%s, and now: %w", vain, err))
+		return remote.Unreachable(a.servers, fmt.Errorf("%s, and now: %w", timeout, err))
 	case err != nil && !remote.IsNotFound(err):
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s, and now: %w", vain, err))
+		return exit.WithCode(a.conflictCode, fmt.Errorf("%s, and now: %w", timeout, err))
 	case err != nil || len(l.Holders) == 0:
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; nobody holds it now: give --wait more time", vain))
+		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; nobody holds it now: give --wait more time", timeout))
 	}
 	h := l.Holders[0]
 	return exit.WithCode(a.conflictCode, fmt.Errorf("%s: it is held by %s for %v (grant %d), %d waiting; see 'holdfast lock get %s'",
-		vain, output.HolderName(h.Label, h.Host, h.SessionID), h.Held.Round(time.Millisecond), h.Grant, l.Waiters, output.ShellQuote(a.name)))
+		timeout, output.HolderName(h.Label, h.Host, h.SessionID), h.Held.Round(time.Millisecond), h.Grant, l.Waiters, output.ShellQuote(a.name)))
 }
 
-// closed says that the lock is closed, why, and when it opens.
+// closed explains why the lock is closed and when it opens.
 func (a *acquisition) closed(err error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -199,9 +192,8 @@ func (a *acquisition) closed(err error) error {
 	return fmt.Errorf("lock %q is closed: %s; see when it opens with 'holdfast lock get %s'", a.name, why, output.ShellQuote(a.name))
 }
 
-// lastRefusal is a log that keeps one thing: why the last session that was
-// asked for was refused. The locker tries again by itself, and so the error of
-// a wait that ran out says only that it did.
+// lastRefusal is a log handler that remembers why the service last refused a session.
+// The locker retries internally and does not return that error.
 type lastRefusal struct {
 	mu  sync.Mutex
 	err error

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -26,166 +25,145 @@ import (
 	"holdfast/internal/tty"
 )
 
-// An electRequest is what the command line of elect asks for.
-type electRequest struct {
-	guarded
-	flags electFlags
-	path  string // of the command
+// A campaign is this process's participation in an election.
+type campaign struct {
+	job
+	flags  electFlags
+	began  time.Time
+	cancel context.CancelFunc // ends the campaign
+
+	mu       sync.Mutex
+	elector  candidate      // nil until a server was found
+	why      error          // why no server was found
+	joined   bool           // has been primary or queued
+	fatal    error          // a permanent error that ended the campaign
+	signals  chan os.Signal // to the running command, or nil
+	stopping bool           // this process was asked to exit
 }
 
-// An electRun is one process that stands.
-type electRun struct {
-	*electRequest
-	tell    *diag.AsyncWriter
-	renewed chan struct{} // gets a value after each renewal
-	began   time.Time
-	cancel  context.CancelFunc // stands no more
-	client  *cluster.Client    // set before the first time in office; nil on another lock system
-
-	mu      sync.Mutex
-	elector candidate          // nil until a server was found
-	why     error              // none was found
-	stood   bool               // in office or in the queue, at some time; see hasStood
-	denied  error              // another lock system never let it in
-	wrapper *supervise.Wrapper // of the command that runs; nil if none does
-	ending  syscall.Signal     // asked this process to end; 0: none did
-}
-
-// A candidate is an elector of either species.
+// A candidate is a fenced or an efficiency elector.
 type candidate interface {
 	Standing() elect.Standing
 	Check() error
 }
 
-// run stands until a signal, or the command's end, says that it is enough.
-func (r *electRequest) run(ctx context.Context) error {
+// run campaigns until a signal or the command's exit ends the process.
+func (r *campaign) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	e := &electRun{
-		electRequest: r, tell: diag.NewAsyncWriter(os.Stderr), renewed: make(chan struct{}, 1),
-		began: time.Now(), cancel: cancel, why: errors.New("no server was found yet"),
-	}
-	defer e.tell.Close()
-	r.tlsSay.become(e.tell.Printf)
+	r.cancel = cancel
 	if r.flags.health != "" {
-		if err := e.serveHealth(r.flags.health); err != nil {
+		if err := r.serveHealth(r.flags.health); err != nil {
 			return err
 		}
 	}
-	caught := &supervise.Wrapper{}
-	caught.Catch()
-	go e.dispatch(caught.Signals)
+	go r.dispatch(supervise.Notify())
 	if r.system != nil {
-		return e.standForeign(ctx)
+		return r.campaignOnEngine(ctx)
 	}
-	line := &remote.OutageReporter{W: e.tell}
-	client, err := dialled(ctx, e, func() (*cluster.Client, error) {
-		return r.guarded.connect(ctx, e.renewed, slog.DiscardHandler, line.Dial)
+	conn := &remote.OutageReporter{W: r.stderr}
+	client, err := dialUntilReachable(ctx, r, func() (*cluster.Client, error) {
+		return r.job.connect(ctx, slog.DiscardHandler, conn.Dial)
 	})
-	if err != nil {
-		return e.result(err)
-	}
-	defer func() { _ = client.Close(context.Background()) }()
-	defer line.Stop()
-	e.client = client
-	o := e.options()
-	o.Board, o.Value, o.Prefer = client.Board(), r.value, r.flags.prefer
-	return e.stand(ctx, client.Locker(), o)
-}
-
-// options are those of every candidate.
-func (r *electRun) options() *elect.Options {
-	return &elect.Options{
-		Rest: r.flags.rest, Tolerance: 2 * r.guarded.options.TTL, StopOnReturn: r.flags.stopOnSuccess, StopOnFailure: r.flags.stopOnFailure,
-		Logger: slog.New(diag.Handler{Printf: (&onceSay{tell: r.tell.Printf}).say}),
-	}
-}
-
-// standForeign stands on another lock system than our own server.
-func (r *electRun) standForeign(ctx context.Context) error {
-	line, err := dialled(ctx, r, func() (*foreign.Line, error) { return r.connectForeign(ctx, r.renewed, slog.DiscardHandler) })
 	if err != nil {
 		return r.result(err)
 	}
-	defer func() { _ = line.Close(context.Background()) }()
+	defer func() { _ = client.Close(context.Background()) }()
+	defer conn.Stop()
+	r.client = client
 	o := r.options()
-	o.Logger = slog.New(awayHandler{diag.Handler{Printf: (&onceSay{tell: r.tell.Printf}).say}, r})
-	if line.Fenced != nil {
-		return r.stand(ctx, line.Fenced, o)
+	o.Board, o.Value, o.Prefer = client.Board(), r.value, r.flags.prefer
+	return r.campaignFenced(ctx, client.Locker(), o)
+}
+
+func (r *campaign) options() *elect.Options {
+	return &elect.Options{
+		Rest: r.flags.rest, Tolerance: 2 * r.job.options.TTL, StopOnReturn: r.flags.stopOnSuccess, StopOnFailure: r.flags.stopOnFailure,
+		Logger: slog.New(diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}),
 	}
-	elector, err := elect.NewEfficiencyElector(line.Efficiency, r.name, o)
+}
+
+func (r *campaign) campaignOnEngine(ctx context.Context) error {
+	conn, err := dialUntilReachable(ctx, r, func() (*foreign.Line, error) { return r.connectEngine(ctx, slog.DiscardHandler) })
+	if err != nil {
+		return r.result(err)
+	}
+	defer func() { _ = conn.Close(context.Background()) }()
+	o := r.options()
+	o.Logger = slog.New(engineLogHandler{diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}, r})
+	if conn.Fenced != nil {
+		return r.campaignFenced(ctx, conn.Fenced, o)
+	}
+	elector, err := elect.NewEfficiencyElector(conn.Efficiency, r.name, o)
 	if err != nil {
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
-	r.stands(elector)
-	return r.result(elector.Run(ctx, func(ctx context.Context, h *holdfast.Hold) error { return r.office(ctx, h) }))
+	r.setElector(elector)
+	return r.result(elector.Run(ctx, func(ctx context.Context, h *holdfast.Hold) error { return r.runTerm(ctx, h) }))
 }
 
-// stand stands where there are tokens.
-func (r *electRun) stand(ctx context.Context, locker *holdfast.FencedLocker, o *elect.Options) error {
+func (r *campaign) campaignFenced(ctx context.Context, locker *holdfast.FencedLocker, o *elect.Options) error {
 	elector, err := elect.New(locker, r.name, o)
 	if err != nil {
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
-	r.stands(elector)
-	return r.result(elector.Run(ctx, func(ctx context.Context, g *holdfast.Grant) error { return r.office(ctx, g) }))
+	r.setElector(elector)
+	return r.result(elector.Run(ctx, func(ctx context.Context, g *holdfast.Grant) error { return r.runTerm(ctx, g) }))
 }
 
-// stands has probes ask the elector.
-func (r *electRun) stands(c candidate) {
+// setElector makes the elector visible to the health probes.
+func (r *campaign) setElector(c candidate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.elector = c
 }
 
-// hasStood reports whether this candidate was ever in office or in the queue. It is
-// asked after each try that failed, before the next one.
-func (r *electRun) hasStood() bool {
-	now, _ := r.standing()
+// hasJoined reports whether this candidate was ever primary or queued. It is called
+// after each failed attempt.
+func (r *campaign) hasJoined() bool {
+	now, _ := r.status()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stood = r.stood || now.Stands() || now.Offices > 0
-	return r.stood
+	r.joined = r.joined || now.Stands() || now.Offices > 0
+	return r.joined
 }
 
-// deny ends a candidate that never stood: a wrong password is not put right by
-// asking again.
-func (r *electRun) deny(err error) {
+// abort ends the campaign with an error that retrying cannot fix.
+func (r *campaign) abort(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.denied = err
+	r.fatal = err
 	r.cancel()
 }
 
-// result turns the end of standing into the program's own.
-func (r *electRun) result(err error) error {
+// result converts the elector's error to the program's.
+func (r *campaign) result(err error) error {
 	r.mu.Lock()
-	ending, denied := r.ending, r.denied
+	stopping, fatal := r.stopping, r.fatal
 	r.mu.Unlock()
 	switch {
-	case err == nil || ending != 0:
+	case err == nil || stopping:
 		return nil
-	case denied != nil:
-		return denied
+	case fatal != nil:
+		return fatal
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
 	return err
 }
 
-// dialPause spaces the searches for a server before the first was found.
 const dialPause = time.Second
 
-// dialled finds a server, however long that takes: a machine that starts before
-// the service must not have to be told to try again.
-func dialled[C any](ctx context.Context, r *electRun, connect func() (C, error)) (C, error) {
-	once := onceSay{tell: r.tell.Printf}
+// dialUntilReachable retries without limit, because a candidate may boot before the
+// service.
+func dialUntilReachable[C any](ctx context.Context, r *campaign, connect func() (C, error)) (C, error) {
+	once := dedupPrinter{next: r.stderr.Printf}
 	for {
 		client, err := connect()
 		if err == nil || ctx.Err() != nil || exit.Code(err) != exit.Unreachable {
 			return client, err
 		}
-		once.say("%s; trying again until one answers", exit.Message(err))
+		once.printf("%s; trying again until one answers", exit.Message(err))
 		r.mu.Lock()
 		r.why = err
 		r.mu.Unlock()
@@ -193,8 +171,8 @@ func dialled[C any](ctx context.Context, r *electRun, connect func() (C, error))
 	}
 }
 
-// standing is how this candidate stands, and the error of its check.
-func (r *electRun) standing() (elect.Standing, error) {
+// status returns the candidate's state and the result of its health check.
+func (r *campaign) status() (elect.Standing, error) {
 	r.mu.Lock()
 	elector, why := r.elector, r.why
 	r.mu.Unlock()
@@ -205,25 +183,23 @@ func (r *electRun) standing() (elect.Standing, error) {
 	return elector.Standing(), elector.Check()
 }
 
-// dispatch hands signals to the command that runs, and ends the process if they
-// ask for it.
-func (r *electRun) dispatch(signals <-chan os.Signal) {
+// dispatch forwards signals to the running command and notes stop signals.
+func (r *campaign) dispatch(signals <-chan os.Signal) {
 	for s := range signals {
 		r.mu.Lock()
-		w := r.wrapper
-		switch s {
-		case unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM:
-			r.ending = s.(syscall.Signal)
-			if w == nil {
+		command := r.signals
+		if supervise.IsStopSignal(s) {
+			r.stopping = true
+			if command == nil {
 				r.cancel()
 			}
 		}
 		r.mu.Unlock()
 		switch {
-		case w != nil:
+		case command != nil:
 			select {
-			case w.Signals <- s:
-			default: // it does not take them
+			case command <- s:
+			default: // the queue is full
 			}
 		case s == unix.SIGTSTP:
 			tty.StopSelf()
@@ -231,118 +207,84 @@ func (r *electRun) dispatch(signals <-chan os.Signal) {
 	}
 }
 
-// errEnding: this process was asked to end.
-var errEnding = errors.New("asked to end")
+var errStopping = errors.New("asked to end")
 
-// start makes w the command that runs, unless this process is to end.
-func (r *electRun) start(w *supervise.Wrapper) bool {
+// route directs signals to a command, or to none, and reports whether this process
+// is to exit. interrupted passes on a Ctrl-C, which reaches only the command.
+func (r *campaign) route(signals chan os.Signal, interrupted bool) (stopping bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ending != 0 {
-		return false
-	}
-	r.wrapper = w
-	return true
-}
-
-// ended notes that no command runs, and reports whether this process is to end:
-// a signal asked for it, or somebody at the terminal, whose Ctrl-C reaches the
-// command alone.
-func (r *electRun) ended(w *supervise.Wrapper) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.wrapper = nil
-	if w.WantTTY && w.Exited != nil && w.End.Lost == nil {
-		switch s := syscall.Signal(w.Exited.Signal); s {
-		case unix.SIGINT, unix.SIGQUIT:
-			r.ending = s
-		}
-	}
-	if r.ending != 0 {
+	r.signals, r.stopping = signals, r.stopping || interrupted
+	if r.stopping {
 		r.cancel()
 	}
-	return r.ending != 0
+	return r.stopping
 }
 
-// tenure is what the wrapper must know of a time in office: the lease is the
-// grant's, and the command is also ended when the office is to be handed over.
-type tenure struct {
+// A term is the lease of one term as primary. Its context also ends on a handover.
+type term struct {
 	heldLock
 	ctx context.Context
 }
 
 // Context implements lease.
-func (t tenure) Context() context.Context { return t.ctx }
+func (t term) Context() context.Context { return t.ctx }
 
-// office runs the command for one time in office.
-func (r *electRun) office(ctx context.Context, lock heldLock) error {
-	env, err := r.environment(r.client, lock)
-	if err != nil {
-		return err
-	}
-	w := &supervise.Wrapper{
-		Cmd:   supervise.Command{Path: r.path, Argv: r.argv, Env: env, Grace: r.grace},
-		Lease: tenure{lock, ctx}, Renewed: r.renewed, Again: true, Say: r.tell.Printf,
-		Signals: make(chan os.Signal, 32),
-	}
-	if !r.start(w) {
-		return errEnding
+// runTerm runs the command for one term as primary.
+func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
+	signals := make(chan os.Signal, 32)
+	if r.route(signals, false) {
+		return errStopping
 	}
 	token := "without a token"
 	if grant, fenced := lock.(*holdfast.Grant); fenced {
 		token = "token " + output.Number(grant.Token().Number)
 	}
-	r.tell.Printf("in office in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
-	end := w.Run()
-	ending := r.ended(w)
-	w.ReportSurvivors(end)
+	r.stderr.Printf("in office in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
+	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true})
 	switch {
-	case ending:
-		return errEnding
+	case r.route(nil, end.Interrupted):
+		return errStopping
 	case end.Err != nil:
-		r.tell.Printf("%s", exit.Message(end.Err))
-		code := exit.Failure
-		if e, ok := errors.AsType[*supervise.ExecError](end.Err); ok {
-			code = e.ExitCode()
-		}
-		return exit.WithCode(code, exit.ErrSilent)
+		r.stderr.Printf("%s", exit.Message(end.Err))
+		return exit.WithCode(exit.Code(startError(end.Err)), exit.ErrSilent)
 	case end.Lost != nil:
-		r.tell.Printf("left office; standing again")
+		r.stderr.Printf("left office; standing again")
 		// The lease may have been renewed after all, but the command is gone.
 		return fmt.Errorf("%w: %w", holdfast.ErrLost, end.Lost)
 	case end.Code != 0:
-		r.tell.Printf("the command ended with exit code %d", end.Code)
+		r.stderr.Printf("the command ended with exit code %d", end.Code)
 		return exit.WithCode(end.Code, exit.ErrSilent)
 	}
-	r.tell.Printf("the command ended with exit code 0")
+	r.stderr.Printf("the command ended with exit code 0")
 	return nil
 }
 
-// A onceSay leaves out what it said last.
-type onceSay struct {
+// A dedupPrinter drops a message that repeats the previous one.
+type dedupPrinter struct {
 	mu   sync.Mutex
 	last string
-	tell func(format string, args ...any)
+	next func(format string, args ...any)
 }
 
-func (o *onceSay) say(format string, args ...any) {
+func (o *dedupPrinter) printf(format string, args ...any) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if text := fmt.Sprintf(format, args...); text != o.last {
 		o.last = text
-		o.tell("%s", text)
+		o.next("%s", text)
 	}
 }
 
-// awayHandler is a diag.Handler that names another lock system when that does not
-// answer, or does not let a candidate in.
-type awayHandler struct {
+// engineLogHandler explains the elector's errors when another engine is unreachable or
+// denies access.
+type engineLogHandler struct {
 	diag.Handler
-	run *electRun
+	run *campaign
 }
 
 // Handle implements slog.Handler.
-func (h awayHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h engineLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	var failed error
 	r.Attrs(func(a slog.Attr) bool {
 		if err, ok := a.Value.Any().(error); ok {
@@ -350,14 +292,14 @@ func (h awayHandler) Handle(ctx context.Context, r slog.Record) error {
 		}
 		return true
 	})
-	stood := h.run.hasStood()
+	joined := h.run.hasJoined()
 	switch driver.KindOf(failed) {
 	case driver.Unavailable:
 		h.Printf("%s; trying again until it does", exit.Message(remote.EngineError(h.run.system, failed)))
 	case driver.Denied:
 		err := remote.EngineError(h.run.system, failed)
-		if !stood {
-			h.run.deny(err)
+		if !joined {
+			h.run.abort(err)
 			return nil
 		}
 		h.Printf("%s; trying again", exit.Message(err))
@@ -368,4 +310,4 @@ func (h awayHandler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 // WithAttrs changes nothing.
-func (h awayHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+func (h engineLogHandler) WithAttrs([]slog.Attr) slog.Handler { return h }

@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"errors"
 	"strings"
 	"time"
 
@@ -8,20 +9,18 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/fence"
+	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/supervise"
 )
 
-// maxElection is the longest name of an election: the service's candidates
-// know a second lock by it, with this much added.
+// maxElection leaves room for the suffix of the lock that a preferred candidate holds.
 const maxElection = fence.MaxLockName - len("/preferred")
 
-// electFlags are the flags of elect as they stand on the command line.
 type electFlags struct {
-	guardedFlags
+	jobFlags
 	prefer, stopOnSuccess, stopOnFailure bool
 	rest                                 time.Duration
 	health                               string
@@ -97,7 +96,9 @@ func NewElect() *cobra.Command {
 			if f.show {
 				return f.showPrimary(cmd, args)
 			}
-			r, err := f.request(cmd, args)
+			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
+			defer stderr.Close()
+			r, err := f.request(cmd, args, stderr)
 			if err != nil {
 				return err
 			}
@@ -110,7 +111,7 @@ func NewElect() *cobra.Command {
 
 func (f *electFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	f.guardedFlags.register(cmd)
+	f.jobFlags.register(cmd)
 	fs.Lookup("value").Usage = "`text` to publish while in office, at most 4096 bytes"
 	fs.Lookup("label").Usage = "who stands, for people, at most 256 bytes (default: user and command)"
 	flags.AddBool(fs, &f.prefer, "prefer", "the candidate that should be in office: others hand over to it")
@@ -124,9 +125,9 @@ func (f *electFlags) register(cmd *cobra.Command) {
 	fs.Lookup("output").Usage = "with --show: what to print"
 }
 
-// request checks the whole command line. Nothing is sent before it is right.
-func (f *electFlags) request(cmd *cobra.Command, args []string) (*electRequest, error) {
-	g, err := f.guardedFlags.request(cmd, args)
+// request validates the command line without contacting a server.
+func (f *electFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*campaign, error) {
+	g, err := f.jobFlags.request(cmd, args, stderr)
 	if err != nil {
 		return nil, err
 	}
@@ -143,11 +144,8 @@ func (f *electFlags) request(cmd *cobra.Command, args []string) (*electRequest, 
 			return nil, exit.Usagef("--health-listen: %w", err)
 		}
 	}
-	r := &electRequest{guarded: g, flags: *f}
-	if r.path, err = supervise.LookPath(g.argv[0], supervise.SearchPath()); err != nil {
-		return nil, err
-	}
-	return r, nil
+	r := &campaign{job: g, flags: *f, began: time.Now(), why: errors.New("no server was found yet")}
+	return r, r.findCommand()
 }
 
 func checkElection(name string) error {

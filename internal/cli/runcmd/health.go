@@ -12,22 +12,21 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// HealthJSON is what the probes answer. Field names are stable.
+// HealthJSON is the response of the probes. Field names are stable.
 type HealthJSON struct {
 	Election    string `json:"election"`
-	Standing    bool   `json:"standing"` // in office or in the queue
+	Standing    bool   `json:"standing"` // primary or queued
 	Primary     bool   `json:"primary"`
 	State       string `json:"state"`
 	StateMS     int64  `json:"state_ms"`         // how long
-	OutMS       int64  `json:"out_ms,omitempty"` // how long neither in office nor in the queue
-	Why         string `json:"why,omitempty"`    // it does not stand
+	OutMS       int64  `json:"out_ms,omitempty"` // how long neither primary nor queued
+	Why         string `json:"why,omitempty"`    // it is not campaigning
 	TokenNumber string `json:"token_number,omitempty"`
-	Offices     string `json:"offices"` // times in office so far
+	Offices     string `json:"offices"` // terms as primary so far
 }
 
-// serveHealth answers probes until the process ends. Nothing that a prober
-// does holds a candidate up.
-func (r *electRun) serveHealth(address string) error {
+// serveHealth serves the probes in the background until the process exits.
+func (r *campaign) serveHealth(address string) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return exit.WithCode(exit.Failure, fmt.Errorf("--health-listen: %w", err))
@@ -35,7 +34,7 @@ func (r *electRun) serveHealth(address string) error {
 	mux := http.NewServeMux()
 	answer := func(ok func(elect.Standing, error) bool) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
-			s, err := r.standing()
+			s, err := r.status()
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("Cache-Control", "no-store")
 			if !ok(s, err) {
@@ -49,10 +48,10 @@ func (r *electRun) serveHealth(address string) error {
 	srv := &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10}
 	go func() {
 		if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			r.tell.Printf("--health-listen: %v", err)
+			r.stderr.Printf("--health-listen: %v", err)
 		}
 	}()
-	r.tell.Printf("probes are answered at http://%s/standing and /primary", l.Addr())
+	r.stderr.Printf("probes are answered at http://%s/standing and /primary", l.Addr())
 	return nil
 }
 

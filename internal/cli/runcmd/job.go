@@ -3,13 +3,14 @@ package runcmd
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,25 +26,27 @@ import (
 	"holdfast/internal/supervise"
 )
 
-// A guarded is a command that is run under a lock, as run and elect ask for it.
-type guarded struct {
-	name    string
-	argv    []string
-	servers string
-	tls     func() *tls.Config // nil: without TLS
-	tlsSay  *lateSay           // what tls says
-	system  *foreign.System    // nil: our own server
-	options holdfast.Options   // of the lease
-	grace   time.Duration
-	value   []byte // to publish; nil for none
-	label   string
-	// shareSession puts the session's proof into the command's environment.
+// A job is a command to run under a lock: what run and elect have in common.
+type job struct {
+	name         string
+	argv         []string
+	path         string // of the executable
+	servers      string
+	tls          func() *tls.Config // nil: no TLS
+	system       *foreign.System    // nil: a Holdfast server
+	options      holdfast.Options
+	grace        time.Duration
+	value        []byte // to publish, or nil
+	label        string
 	shareSession bool
+
+	stderr  *diag.AsyncWriter
+	renewed chan struct{}   // receives after each renewal
+	client  *cluster.Client // nil until connected, and with another engine
 }
 
-// guardedFlags are the flags that run and elect have in common, as they stand
-// on the command line.
-type guardedFlags struct {
+// jobFlags holds the flags that run and elect share.
+type jobFlags struct {
 	ttl, grace   time.Duration
 	value, label string
 	shareSession bool
@@ -55,7 +58,7 @@ func durationFlag(cmd *cobra.Command, d *time.Duration, name string, min, max ti
 	cmd.Flags().Var(flags.Duration(d, min, max), name, usage)
 }
 
-func (f *guardedFlags) register(cmd *cobra.Command) {
+func (f *jobFlags) register(cmd *cobra.Command) {
 	durationFlag(cmd, &f.ttl, "ttl", holdfast.MinTTL, holdfast.MaxTTL, "how long the lock outlives its last renewal, 1s to 24h (default 15s)")
 	durationFlag(cmd, &f.grace, "grace", time.Millisecond, 0, "time between SIGTERM and SIGKILL, at most half of --ttl (default: the smaller of 5s and ttl/3)")
 	cmd.Flags().StringVar(&f.value, "value", "", "`text` to publish with the lock while it is held, at most 4096 bytes")
@@ -83,113 +86,70 @@ func splitCommand(cmd *cobra.Command, args []string) (name string, argv []string
 	return args[0], args[dash:], flags.CheckLockName(args[0])
 }
 
-// request checks the command line as far as run and elect have it in common.
-func (f *guardedFlags) request(cmd *cobra.Command, args []string) (g guarded, err error) {
-	if g.name, g.argv, err = splitCommand(cmd, args); err != nil {
-		return g, err
+// request validates the shared flags and arguments.
+func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (j job, err error) {
+	if j.name, j.argv, err = splitCommand(cmd, args); err != nil {
+		return j, err
 	}
 	switch {
 	case len(f.value) > maxValue:
-		return g, exit.Usagef("--value has %d bytes: want at most %d", len(f.value), maxValue)
+		return j, exit.Usagef("--value has %d bytes: want at most %d", len(f.value), maxValue)
 	case len(f.label) > holdfast.MaxLabel:
-		return g, exit.Usagef("--label has %d bytes: want at most %d", len(f.label), holdfast.MaxLabel)
+		return j, exit.Usagef("--label has %d bytes: want at most %d", len(f.label), holdfast.MaxLabel)
 	case f.label != output.Label(f.label):
-		return g, exit.Usagef("--label %q: want UTF-8 without control characters", f.label)
+		return j, exit.Usagef("--label %q: want UTF-8 without control characters", f.label)
 	}
-	if g.options, g.grace, err = holdfast.RunTiming(f.ttl, f.grace); err != nil {
-		return g, exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
+	if j.options, j.grace, err = holdfast.RunTiming(f.ttl, f.grace); err != nil {
+		return j, exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
 	}
-	g.tlsSay = &lateSay{say: diag.Printer(cmd)}
-	if g.tls, err = remote.TLSConfig(cmd, g.tlsSay.now); err != nil {
-		return g, err
+	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
+	if j.tls, err = remote.TLSConfig(cmd, stderr.Printf); err != nil {
+		return j, err
 	}
-	if g.system, err = remote.Engine(cmd, g.tls); err != nil {
-		return g, err
+	if j.system, err = remote.Engine(cmd, j.tls); err != nil {
+		return j, err
 	}
-	if g.system != nil && f.fencing && !g.system.Fenced {
-		return g, exit.Usagef("--require-fencing: %s has no fencing tokens, so nothing could refuse a late write; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or, where a double run only costs work, leave --require-fencing out", g.system.Name)
+	if j.system != nil && f.fencing && !j.system.Fenced {
+		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so nothing could refuse a late write; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or, where a double run only costs work, leave --require-fencing out", j.system.Name)
 	}
-	if g.servers, err = remote.Servers(cmd); err != nil {
-		return g, err
+	if j.servers, err = remote.Servers(cmd); err != nil {
+		return j, err
 	}
-	g.shareSession = f.shareSession
+	j.shareSession = f.shareSession
 	if cmd.Flags().Changed("value") {
-		g.value = []byte(f.value)
+		j.value = []byte(f.value)
 	}
-	if g.label = f.label; g.label == "" {
-		g.label = output.Label(remote.UserName() + ": " + filepath.Base(g.argv[0]))
+	if j.label = f.label; j.label == "" {
+		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))
 	}
-	return g, nil
+	return j, nil
 }
 
-// environment is what the command gets. client is nil on another lock system.
-func (g *guarded) environment(client *cluster.Client, lock heldLock) ([]string, error) {
-	env := childEnv(os.Environ(), lock)
-	grant, fenced := lock.(*holdfast.Grant)
-	if !g.shareSession || !fenced {
-		return env, nil
-	}
-	proof, err := client.SessionProof(grant)
-	return append(env, flags.EnvSession+"="+proof), err
-}
-
-// A dialFunc opens a connection; nil stands for the usual way.
+// A dialFunc opens a connection; nil selects the default dialer.
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// connect dials the service with the settings of the lease. renewed gets a
-// value after each renewal.
-func (g *guarded) connect(ctx context.Context, renewed chan<- struct{}, log slog.Handler, open dialFunc) (*cluster.Client, error) {
-	client, err := cluster.Dial(ctx, g.servers, &cluster.Options{
-		TTL: g.options.TTL, Margin: g.options.Margin,
-		KeepaliveInterval: g.options.KeepaliveInterval, CallTimeout: g.options.CallTimeout,
-		Label: g.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: g.tls, Dialer: open, OnPulse: tellRenewals(renewed),
+// connect dials the Holdfast service.
+func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
+	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
+		TTL: j.options.TTL, Margin: j.options.Margin,
+		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout,
+		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, OnPulse: j.onKeepalive,
 	})
 	if err != nil {
-		return nil, remote.Unreachable(g.servers, err)
+		return nil, remote.Unreachable(j.servers, err)
 	}
 	return client, nil
 }
 
-// connectForeign is connect for another lock system.
-func (g *guarded) connectForeign(ctx context.Context, renewed chan<- struct{}, log slog.Handler) (*foreign.Line, error) {
-	o := g.options
-	o.Label, o.Host, o.Logger, o.OnPulse = g.label, remote.HostName(), slog.New(log), tellRenewals(renewed)
-	line, err := g.system.Open(ctx, &o)
+// connectEngine opens the engine given by --engine.
+func (j *job) connectEngine(ctx context.Context, log slog.Handler) (*foreign.Line, error) {
+	o := j.options
+	o.Label, o.Host, o.Logger, o.OnPulse = j.label, remote.HostName(), slog.New(log), j.onKeepalive
+	conn, err := j.system.Open(ctx, &o)
 	if err != nil {
-		return nil, remote.EngineError(g.system, err)
+		return nil, remote.EngineError(j.system, err)
 	}
-	return line, nil
-}
-
-func tellRenewals(renewed chan<- struct{}) func(holdfast.PulseInfo) {
-	return func(p holdfast.PulseInfo) {
-		if p.Err != nil {
-			return
-		}
-		select {
-		case renewed <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// lateSay speaks in one way, and from some moment on in another.
-type lateSay struct {
-	mu  sync.Mutex
-	say func(format string, args ...any)
-}
-
-func (l *lateSay) become(say func(format string, args ...any)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.say = say
-}
-
-func (l *lateSay) now(format string, args ...any) {
-	l.mu.Lock()
-	say := l.say
-	l.mu.Unlock()
-	say(format, args...)
+	return conn, nil
 }
 
 // A heldLock is a lock under which a command runs: a *holdfast.Grant, or, on a
@@ -198,4 +158,66 @@ type heldLock interface {
 	supervise.Lease
 	Lock() string
 	Release(ctx context.Context, opts ...holdfast.ReleaseOption) error
+}
+
+func (j *job) onKeepalive(p holdfast.PulseInfo) {
+	if p.Err == nil {
+		select {
+		case j.renewed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// findCommand checks that the command can be run here.
+func (j *job) findCommand() (err error) {
+	if err = supervise.Supported(); err == nil {
+		j.path, err = supervise.LookPath(j.argv[0])
+	}
+	if err != nil {
+		return startError(fmt.Errorf("%w; nothing was acquired", err))
+	}
+	return nil
+}
+
+// startError adds the exit code to the error of a command that never started.
+func startError(err error) error {
+	if e, ok := errors.AsType[*supervise.ExecError](err); ok {
+		return exit.WithCode(e.Code, err)
+	}
+	return exit.WithCode(exit.Failure, err)
+}
+
+// execute completes c with the job's settings and runs it under lock.
+func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
+	c.Path, c.Args, c.Env, c.Grace = j.path, j.argv, childEnv(os.Environ(), lock), j.grace
+	c.Renewed, c.Logf, c.Explain = j.renewed, j.stderr.Printf, exit.Message
+	if grant, fenced := lock.(*holdfast.Grant); fenced && j.shareSession {
+		proof, err := j.client.SessionProof(grant)
+		if err != nil {
+			return supervise.Result{Err: err}
+		}
+		c.Env = append(c.Env, flags.EnvSession+"="+proof)
+	}
+	return supervise.Run(c)
+}
+
+// childEnv returns env with the lock's variables in place of inherited ones.
+func childEnv(env []string, lock heldLock) []string {
+	values := []string{lock.Lock()}
+	if grant, fenced := lock.(*holdfast.Grant); fenced {
+		t := grant.Token()
+		values = append(values, t.String(), output.Number(t.Number))
+	}
+	out := make([]string, 0, len(env)+len(values))
+	for _, e := range env {
+		name, _, _ := strings.Cut(e, "=")
+		if name != flags.EnvSession && !slices.Contains(flags.EnvGrant, name) {
+			out = append(out, e)
+		}
+	}
+	for i, value := range values {
+		out = append(out, flags.EnvGrant[i]+"="+value)
+	}
+	return out
 }

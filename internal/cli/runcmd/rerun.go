@@ -10,10 +10,8 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// rerunNote looks whether an earlier run of this period was granted the lock
-// and did not end with success, as the service's recent events tell it. A
-// success would have closed the lock, so any earlier grant of the period is
-// one. It is for the log only: what cannot be learned in time is left out.
+// rerunNote describes an earlier, unsuccessful run of this period, if the recent
+// events show one. It is best effort, and only for the log.
 func (r *runRequest) rerunNote(client *cluster.Client, grant *holdfast.Grant) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
@@ -39,7 +37,7 @@ func (r *runRequest) rerunNote(client *cluster.Client, grant *holdfast.Grant) st
 	return earlierRun(events, grant.Token().Number, r.acquire.OncePer)
 }
 
-// reached reports whether the events tell of the grant.
+// reached reports whether events include the grant.
 func reached(events []cluster.Event, token uint64) bool {
 	for _, e := range events {
 		if e.Kind == "granted" && e.Token.Number >= token {
@@ -49,7 +47,7 @@ func reached(events []cluster.Event, token uint64) bool {
 	return false
 }
 
-// earlierRun says which run of the period before the grant did not succeed.
+// earlierRun describes the period's last run before the grant.
 func earlierRun(events []cluster.Event, token uint64, period time.Duration) string {
 	var now time.Duration
 	for _, e := range events {

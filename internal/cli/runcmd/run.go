@@ -3,11 +3,7 @@ package runcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,28 +15,28 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/proctable"
 	"holdfast/internal/supervise"
 )
 
-// Limits of run's own flags. The service has the last word.
+// Limits of run's flags. The service enforces the same ones.
 const (
 	maxValue  = 4096
 	maxPeriod = 400 * 24 * time.Hour
 	maxLimit  = 10_000
 )
 
-// A runRequest is what the command line of run asks for.
+// A runRequest is a validated command line of run.
 type runRequest struct {
-	guarded
+	job
 	acquire cluster.AcquireOptions
 	wait    time.Duration // 0: without limit
 
 	conflictCode int
 }
 
-// runFlags are the flags of run as they stand on the command line.
 type runFlags struct {
-	guardedFlags
+	jobFlags
 	wait, oncePer, maxHold      time.Duration
 	noWait, shared, retryFailed bool
 	limit, conflictCode         int
@@ -95,7 +91,9 @@ the resource.
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
   holdfast run billing --once-per 1h -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := f.request(cmd, args)
+			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
+			defer stderr.Close()
+			r, err := f.request(cmd, args, stderr)
 			if err != nil {
 				return err
 			}
@@ -108,7 +106,7 @@ the resource.
 
 func (f *runFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	f.guardedFlags.register(cmd)
+	f.jobFlags.register(cmd)
 	durationFlag(cmd, &f.wait, "wait", time.Millisecond, 0, "how long to wait for the lock, once a server answers (default: without limit)")
 	flags.AddBool(fs, &f.noWait, "no-wait", "do not wait: exit with 75 if the lock is held")
 	flags.AddBool(fs, &f.shared, "shared", "hold the lock beside other shared holders")
@@ -119,9 +117,9 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code instead of 75, 0 to 255")
 }
 
-// request checks the whole command line. Nothing is sent before it is right.
-func (f *runFlags) request(cmd *cobra.Command, args []string) (*runRequest, error) {
-	g, err := f.guardedFlags.request(cmd, args)
+// request validates the command line without contacting a server.
+func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (*runRequest, error) {
+	g, err := f.jobFlags.request(cmd, args, stderr)
 	if err != nil {
 		return nil, err
 	}
@@ -133,45 +131,34 @@ func (f *runFlags) request(cmd *cobra.Command, args []string) (*runRequest, erro
 	case f.retryFailed && !cmd.Flags().Changed("once-per"):
 		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD")
 	}
-	r := &runRequest{guarded: g, wait: f.wait, conflictCode: f.conflictCode}
+	r := &runRequest{job: g, wait: f.wait, conflictCode: f.conflictCode}
 	r.acquire = cluster.AcquireOptions{
 		Try: f.noWait, Shared: f.shared, OncePer: f.oncePer, RetryFailed: f.retryFailed, MaxHold: f.maxHold, Value: g.value,
 	}
 	if f.limit > 1 {
 		r.acquire.Limit = uint32(f.limit)
 	}
-	return r, nil
+	return r, r.findCommand()
 }
 
 // run acquires, runs the command under the lock, and releases.
 func (r *runRequest) run(ctx context.Context) error {
-	path, err := supervise.LookPath(r.argv[0], supervise.SearchPath())
-	if err != nil {
-		return err
-	}
 	ctx, interrupted, stop := interrupt.Notify(ctx)
 	defer stop()
-	w := &supervise.Wrapper{
-		Cmd: supervise.Command{Path: path, Argv: r.argv, Grace: r.grace}, Renewed: make(chan struct{}, 1),
-	}
-	tell := diag.NewAsyncWriter(os.Stderr)
-	defer tell.Close()
-	w.Say = tell.Printf
-	r.tlsSay.become(tell.Printf)
 	var lock heldLock
-	a, err := r.dial(ctx, w)
+	a, err := r.dial(ctx)
 	if err == nil {
 		defer a.close()
 		lock, err = a.get(ctx)
 	}
 	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed {
 		if note := r.rerunNote(a.client, grant); note != "" {
-			tell.Printf("%s", note)
+			r.stderr.Printf("%s", note)
 		}
 	}
 	// From here on signals are for the command. Whatever came before is not
 	// lost: it is looked at after the change.
-	w.Catch()
+	signals := supervise.Notify()
 	stop()
 	if s := interrupted(); s != 0 {
 		if lock != nil {
@@ -182,62 +169,34 @@ func (r *runRequest) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.guard(a.client, lock, w)
+	return r.finish(lock, r.execute(lock, supervise.Command{Lease: lock, Signals: signals}))
 }
 
-// guard runs the command under the lock and turns its end into run's own.
-func (r *runRequest) guard(client *cluster.Client, lock heldLock, w *supervise.Wrapper) error {
-	env, err := r.environment(client, lock)
-	if err != nil {
-		return errors.Join(err, lock.Release(context.Background(), holdfast.Failed()))
+// finish releases the lock and converts the command's result to run's.
+func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
+	if len(end.Survivors) > 0 {
+		r.stderr.Printf("these processes left the command's group and live on, without the lock: %s", proctable.Format(end.Survivors))
 	}
-	w.Lease, w.Cmd.Env = lock, env
-	end := w.Run()
-	w.ReportSurvivors(end)
 	failed := end.Err != nil || end.Lost != nil || end.Code != 0
 	var opts []holdfast.ReleaseOption
 	if failed {
 		opts = append(opts, holdfast.Failed())
 	}
 	if err := lock.Release(context.Background(), opts...); err != nil && end.Lost == nil {
-		w.Say("%s", exit.Message(err))
+		r.stderr.Printf("%s", exit.Message(err))
 	}
 	if failed && end.Lost == nil && r.acquire.RetryFailed {
-		w.Say("the command failed: lock %q stays open for another run in this period (--retry-failed)", r.name)
+		r.stderr.Printf("the command failed: lock %q stays open for another run in this period (--retry-failed)", r.name)
 	}
 	switch {
 	case end.Err != nil:
-		if e, ok := errors.AsType[*supervise.ExecError](end.Err); ok {
-			return exit.WithCode(e.ExitCode(), e)
-		}
-		return exit.WithCode(exit.Failure, end.Err)
+		return startError(end.Err)
 	case end.Lost != nil:
 		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran, which was ended (exit code %d): %w", r.name, end.Code, exit.LossCause(end.Lost)))
 	case end.Code != 0:
 		return exit.WithCode(end.Code, exit.ErrSilent)
 	}
 	return nil
-}
-
-// childEnv is the environment with the lock's variables set: of a lock without a
-// token the name alone, and none of another lock's stays.
-func childEnv(env []string, lock heldLock) []string {
-	values := []string{lock.Lock()}
-	if grant, fenced := lock.(*holdfast.Grant); fenced {
-		t := grant.Token()
-		values = append(values, t.String(), output.Number(t.Number))
-	}
-	out := make([]string, 0, len(env)+len(values))
-	for _, e := range env {
-		name, _, _ := strings.Cut(e, "=")
-		if name != flags.EnvSession && !slices.Contains(flags.EnvGrant, name) {
-			out = append(out, e)
-		}
-	}
-	for i, value := range values {
-		out = append(out, flags.EnvGrant[i]+"="+value)
-	}
-	return out
 }
 
 const runExitHelp = `Exit codes:

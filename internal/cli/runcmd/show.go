@@ -16,10 +16,10 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// PrimaryJSON is what --show prints. Field names are stable, as in lock_json.go.
+// PrimaryJSON is the output of --show. Field names are stable.
 type PrimaryJSON struct {
 	Election    string  `json:"election"`
-	Primary     bool    `json:"primary"` // somebody is in office
+	Primary     bool    `json:"primary"` // there is a primary
 	Label       string  `json:"label,omitempty"`
 	Host        string  `json:"host,omitempty"`
 	Token       string  `json:"token,omitempty"`
@@ -27,19 +27,19 @@ type PrimaryJSON struct {
 	Value       *[]byte `json:"value,omitempty"` // base64
 }
 
-// showPrimary prints who is in office, once or with each change.
+// showPrimary prints the primary, once or on each change.
 func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 	name, err := checkShow(cmd, args)
 	if err != nil {
 		return err
 	}
-	line := &remote.OutageReporter{W: cmd.ErrOrStderr(), Silent: !f.follow}
-	client, err := remote.DialWith(cmd, line.Dial)
+	conn := &remote.OutageReporter{W: cmd.ErrOrStderr(), Silent: !f.follow}
+	client, err := remote.DialWith(cmd, conn.Dial)
 	if err != nil {
 		return err
 	}
 	defer remote.Close(client)
-	defer line.Stop()
+	defer conn.Stop()
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
 	if !f.follow {
@@ -77,7 +77,6 @@ func toPrimaryJSON(name string, p elect.Primary) PrimaryJSON {
 	return out
 }
 
-// printPrimary shows the one in office.
 func printPrimary(w io.Writer, name string, p elect.Primary, format string) error {
 	if format == flags.FormatJSON {
 		return output.JSON(w, toPrimaryJSON(name, p))

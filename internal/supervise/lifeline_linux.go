@@ -1,0 +1,90 @@
+package supervise
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// A lifeline is two unused pipes. The wrapper and the guardian each hold the read end
+// of one, armed by killOnClose, and the write end of the other, so the kernel kills
+// the command's group when either dies. If both die at once, one write end must close
+// while its read end is open. The kernel releases a dying process's files from the
+// highest number down, so each write end is numbered above that process's read end.
+type lifeline struct {
+	wrapperRead, wrapperWrite   int
+	guardianRead, guardianWrite int
+}
+
+func newLifeline() (t lifeline, err error) {
+	defer func() {
+		if err != nil {
+			t.close()
+		}
+	}()
+	var a, b [2]int
+	if err := unix.Pipe2(a[:], unix.O_CLOEXEC); err != nil {
+		return t, os.NewSyscallError("pipe", err)
+	}
+	t.wrapperRead, t.guardianWrite = a[0], a[1]
+	if err := unix.Pipe2(b[:], unix.O_CLOEXEC); err != nil {
+		return t, os.NewSyscallError("pipe", err)
+	}
+	t.guardianRead, t.wrapperWrite = b[0], b[1]
+	high, err := raiseAbove(t.wrapperWrite, t.wrapperRead)
+	if err != nil {
+		return t, err
+	}
+	t.wrapperWrite = high
+	if high, err = raiseAbove(t.guardianWrite, t.guardianRead); err != nil {
+		return t, err
+	}
+	t.guardianWrite = high
+	return t, nil
+}
+
+// raiseAbove moves fd to a number above floor.
+func raiseAbove(fd, floor int) (int, error) {
+	if fd > floor {
+		return fd, nil
+	}
+	high, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, floor+1)
+	if err != nil {
+		return -1, os.NewSyscallError("fcntl", err)
+	}
+	unix.Close(fd)
+	return high, nil
+}
+
+// closeGuardianEnds closes this process's copies of the guardian's ends.
+func (t *lifeline) closeGuardianEnds() { closeAll(&t.guardianRead, &t.guardianWrite) }
+
+func (t *lifeline) close() {
+	closeAll(&t.wrapperRead, &t.wrapperWrite, &t.guardianRead, &t.guardianWrite)
+}
+
+// closeAll closes descriptors and forgets them; 0 is none.
+func closeAll(fds ...*int) {
+	for _, fd := range fds {
+		if *fd != 0 {
+			unix.Close(*fd)
+			*fd = 0
+		}
+	}
+}
+
+// killOnClose makes the kernel kill the group pgid when the other end of the pipe fd
+// closes. A later group with the same ID is not affected.
+func killOnClose(fd, pgid int) error {
+	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETOWN, -pgid); err != nil {
+		return os.NewSyscallError("fcntl F_SETOWN", err)
+	}
+	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETSIG, int(unix.SIGKILL)); err != nil {
+		return os.NewSyscallError("fcntl F_SETSIG", err)
+	}
+	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
+	if err == nil {
+		_, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags|unix.O_ASYNC)
+	}
+	return os.NewSyscallError("fcntl O_ASYNC", err)
+}
