@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"holdfast/server/core"
-	"holdfast/server/lease"
 	"holdfast/server/replica"
 )
 
@@ -83,8 +82,8 @@ func (j *judge) untold(s *server, m message) {
 	if s.flight == nil || s.flight.since > m.read {
 		return
 	}
-	for _, p := range s.flight.items {
-		r, ok := p.cmd.(core.Revoke)
+	for _, c := range s.flight.cmds {
+		r, ok := c.(core.Revoke)
 		if !ok || r.Now || r.Free {
 			continue
 		}
@@ -103,14 +102,8 @@ func (j *judge) stuck(s *server) {
 	if f := s.flight; f != nil && j.w.now-f.since > long {
 		j.object(Late, "%s has an entry in flight for %v, and is in office", s.name, j.w.now-f.since)
 	}
-	var oldest lease.Handle
-	for h, m := range s.pulses { // in any order: the lowest is taken
-		if j.w.now-m.read > long && (oldest == 0 || h < oldest) {
-			oldest = h
-		}
-	}
-	if oldest != 0 {
-		j.object(Late, "%s has had a keepalive for %v, and is in office", s.name, j.w.now-s.pulses[oldest].read)
+	if len(s.keepalives) > 0 && j.w.now-s.keepalives[0].read > long {
+		j.object(Late, "%s has had a keepalive for %v, and is in office", s.name, j.w.now-s.keepalives[0].read)
 	}
 }
 
@@ -124,7 +117,7 @@ func (j *judge) snapshotWritten(d *disk, index uint64) {
 // speaks checks that a server whose disk hangs says nothing (D2). It looks at its
 // disk at each turn, of which one comes with each tick.
 func (j *judge) speaks(s *server) {
-	if len(s.outstanding) == 0 || s.time()-s.outstanding[0] <= 2*s.diskLimit() {
+	if len(s.outstanding) == 0 || s.time()-s.outstanding[0] <= 2*s.loop.DiskTimeout() {
 		s.spoke = 0
 		return
 	}
@@ -151,10 +144,10 @@ func (j *judge) role(s *server, r replica.Role) {
 }
 
 // unknown notes what was in flight when leadership was lost.
-func (j *judge) unknown(items []proposal) {
+func (j *judge) unknown(cmds []core.Command) {
 	j.meet(UnknownOutcome)
-	for _, p := range items {
-		switch p.cmd.(type) {
+	for _, c := range cmds {
+		switch c.(type) {
 		case core.Expire:
 			j.meet(DeposedWithExpiry)
 		case core.Revoke:

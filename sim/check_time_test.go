@@ -135,12 +135,12 @@ func storiesOfServers() map[string]story {
 		}},
 		"an answer past a revoke in flight": {Untold, func(w *world, h *hold) {
 			s := w.leader()
-			s.flight = &flight{items: []proposal{{cmd: core.Revoke{Lock: h.lock.name, Grant: h.number}}}, since: w.now - time.Millisecond}
+			s.flight = &flight{cmds: []core.Command{core.Revoke{Lock: h.lock.name, Grant: h.number}}, since: w.now - time.Millisecond}
 			w.judge.untold(s, message{session: h.s.id, read: w.now})
 		}},
 		"an answer to a call from before it": {fine, func(w *world, h *hold) {
 			s := w.leader()
-			s.flight = &flight{items: []proposal{{cmd: core.Revoke{Lock: h.lock.name, Grant: h.number}}}, since: w.now}
+			s.flight = &flight{cmds: []core.Command{core.Revoke{Lock: h.lock.name, Grant: h.number}}, since: w.now}
 			w.judge.untold(s, message{session: h.s.id, read: w.now - time.Millisecond})
 		}},
 		"a node speaks while its disk hangs": {Speaks, func(w *world, _ *hold) {
@@ -226,14 +226,17 @@ func storiesOfGates() map[string]story {
 			d := w.servers[i].disk
 			d.says(noGrowth)
 			for range 5 {
-				w.judge.grows(d, job{since: d.refused + 1})
+				w.judge.grows(d, job{Submitted: d.refused + 1})
 			}
 		}},
 		"a node that was silent speaks again": {fine, func(w *world, _ *hold) {
 			s := w.leader()
-			s.outstanding = []time.Duration{s.time() - 20*time.Second}
+			s.disk.hung++
+			w.now += 2 * time.Second
+			s.turn() // submits a check of free space
+			w.now += 30 * time.Second
 			w.judge.speaks(s)
-			s.checkDisk()
+			s.turn()
 			w.now += time.Second
 			w.judge.speaks(s)
 		}},

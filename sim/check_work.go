@@ -46,7 +46,7 @@ func (j *judge) passes(s *server, m message) {
 // that has said that there is no room for them, and objects to the fifth: those
 // that were under way, or that it wrote while it led, are none of its making.
 func (j *judge) grows(d *disk, job job) {
-	if d.refused == 0 || job.since <= d.refused || d.s.m.Role().Elected {
+	if d.refused == 0 || job.Submitted <= d.refused || d.s.m.Role().Elected {
 		return
 	}
 	if d.wrote++; d.wrote == 5 {

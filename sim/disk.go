@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/internal/planted"
 	"holdfast/server/replica"
 )
@@ -82,17 +83,10 @@ type disk struct {
 }
 
 // A job is one call of the store.
-type job struct {
-	append   *replica.Append
-	snapshot *raftpb.Snapshot
-	probe    bool
-	space    bool
-	full     int           // the answer to space
-	merged   int           // how many before it are done with it
-	nothing  bool          // its end was told before it came
-	since    time.Duration // by the server's clock
-	err      error
-}
+type job = nodeloop.DiskJob
+
+// logReserve is the free space that the simulated log needs.
+const logReserve = 48 << 10
 
 // callKinds are calls of the store, one bit each.
 type callKinds uint8
@@ -109,15 +103,15 @@ const (
 // kinds are those of a call.
 func (d *disk) kinds(j job) callKinds {
 	switch {
-	case j.space:
+	case j.Op == nodeloop.OpSpace:
 		return 0
-	case j.probe:
+	case j.Op == nodeloop.OpProbe:
 		return probes
-	case j.snapshot != nil:
+	case j.Snapshot != nil:
 		return ownSnapshots
-	case j.append.Snapshot != nil:
+	case j.Append.Snapshot != nil:
 		return received
-	case d.syncs(j.append.HardState):
+	case d.syncs(j.Append.HardState):
 		return appends | votes
 	}
 	return appends
@@ -129,12 +123,10 @@ func (d *disk) syncs(hs *raftpb.HardState) bool {
 	return hs != nil && (hs.GetTerm() != d.soft.GetTerm() || hs.GetVote() != d.soft.GetVote())
 }
 
-// push hands a call over.
-func (d *disk) push(j job) {
-	switch {
-	case j.append != nil && planted.On("D1-append-before-sync"):
-		j = d.answerEarly(j)
-	case j.snapshot != nil && planted.On("D4-snapshot-beside-the-log"):
+// Submit implements nodeloop.Disk.
+func (d *disk) Submit(j job) {
+	d.s.outstanding = append(d.s.outstanding, j.Submitted)
+	if j.Snapshot != nil && planted.On("D4-snapshot-beside-the-log") {
 		d.write(j)
 		d.done = append(d.done, j)
 		d.s.wake()
@@ -144,20 +136,40 @@ func (d *disk) push(j job) {
 	d.work()
 }
 
+// Stage implements nodeloop.Disk.
+func (d *disk) Stage(view replica.View) {
+	d.s.in(between(d.rng, time.Millisecond, 20*time.Millisecond)+d.slow, func() {
+		if d.hung > 0 {
+			d.Stage(view)
+			return
+		}
+		j := job{Op: nodeloop.OpStage}
+		if j.Snapshot, j.Err = view.Encode(); j.Err == nil && d.full.level() == noSpace {
+			j.Err = errSpace
+		}
+		d.s.say("snapshot of %d", j.Snapshot.GetMetadata().GetIndex())
+		d.done = append(d.done, j)
+		d.s.wake()
+	})
+}
+
+// Completed implements nodeloop.Disk.
+func (d *disk) Completed() (done []job) {
+	done, d.done = d.done, nil
+	for _, j := range done {
+		if j.Op != nodeloop.OpStage {
+			d.s.outstanding = d.s.outstanding[1+j.Merged:]
+		}
+	}
+	return done
+}
+
 // work begins the next call. Batches that follow each other are one.
 func (d *disk) work() {
 	if d.busy || len(d.jobs) == 0 {
 		return
 	}
-	for len(d.jobs) > 1 && d.jobs[0].append != nil && d.jobs[1].append != nil {
-		joined, ok := d.jobs[0].append.Merge(*d.jobs[1].append)
-		if !ok {
-			break
-		}
-		merged := d.jobs[0].merged + 1
-		d.jobs = d.jobs[1:]
-		d.jobs[0].append, d.jobs[0].merged = &joined, merged
-	}
+	d.jobs = nodeloop.MergeAppends(d.jobs)
 	d.busy, d.lags = true, d.slow > 0
 	life := d.s.life
 	d.s.w.after(between(d.rng, 30*time.Microsecond, 500*time.Microsecond)+d.slow, func() { d.finish(life) })
@@ -176,26 +188,26 @@ func (d *disk) finish(life uint64) {
 	d.jobs = d.jobs[1:]
 	d.busy, d.lags = false, false
 	kinds := d.kinds(j)
-	if j.append != nil && len(j.append.Entries) > 0 {
+	if j.Append != nil && len(j.Append.Entries) > 0 {
 		d.s.w.judge.grows(d, j)
 	}
 	switch {
-	case j.space:
-		j.full = d.full.level()
-		d.says(j.full)
+	case j.Op == nodeloop.OpSpace:
+		j.Free, j.Reserve = [...]uint64{1 << 40, logReserve - 1, logReserve/2 - 1, 0}[d.full.level()], logReserve
+		d.says(d.full.level())
 	case d.broken:
-		j.err, kinds = errDisk, 0 // it is not made, so nothing of it is written
+		j.Err, kinds = errDisk, 0 // it is not made, so nothing of it is written
 	case d.fail&kinds != 0 && planted.On("D3-error-ignored"):
 		d.fail = 0
 		d.part(j)
 	case d.fail&kinds != 0:
-		d.fail, d.broken, j.err = 0, true, errDisk
-	case d.full.level() == noSpace && kinds&probes == 0 && (j.append == nil || len(j.append.Entries) > 0):
-		d.broken, j.err = true, errSpace
+		d.fail, d.broken, j.Err = 0, true, errDisk
+	case d.full.level() == noSpace && kinds&probes == 0 && (j.Append == nil || len(j.Append.Entries) > 0):
+		d.broken, j.Err = true, errSpace
 	default:
 		d.write(j)
 	}
-	if j.err != nil && kinds&appends != 0 {
+	if j.Err != nil && kinds&appends != 0 {
 		d.fails(j)
 	}
 	d.done = append(d.done, j)
@@ -215,7 +227,7 @@ func (d *disk) says(level int) {
 // fails writes what a call that failed may have written: into the page cache
 // alone, perhaps, from which the next start reads it.
 func (d *disk) fails(j job) {
-	if a := j.append; a.Snapshot == nil && len(a.Entries) > 0 {
+	if a := j.Append; a.Snapshot == nil && len(a.Entries) > 0 {
 		at := max(min(d.last(), a.Entries[0].GetIndex()-1), d.snap.GetMetadata().GetIndex())
 		if d.unsure == 0 || at < d.unsure {
 			d.unsure = at
@@ -237,8 +249,8 @@ func (d *disk) renew() {
 // write makes a call durable.
 func (d *disk) write(j job) {
 	switch {
-	case j.append != nil:
-		a := j.append
+	case j.Append != nil:
+		a := j.Append
 		sync := len(a.Entries) > 0 || a.Snapshot != nil || d.syncs(a.HardState)
 		if a.Snapshot != nil {
 			d.snap, d.entries = a.Snapshot, nil
@@ -250,8 +262,8 @@ func (d *disk) write(j job) {
 		if sync {
 			d.hard = d.soft
 		}
-	case j.snapshot != nil:
-		d.save(j.snapshot)
+	case j.Snapshot != nil:
+		d.save(j.Snapshot)
 	}
 }
 
@@ -295,7 +307,7 @@ func (d *disk) add(entries []*raftpb.Entry) {
 // part writes what a call that did not return may have written: a prefix. The
 // hard state stands behind the entries.
 func (d *disk) part(j job) {
-	a := j.append
+	a := j.Append
 	if a == nil || a.Snapshot != nil {
 		return
 	}

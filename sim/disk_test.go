@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/server/core"
 	"holdfast/server/replica"
 )
 
@@ -37,11 +36,11 @@ func entries(from, to uint64) (out []*raftpb.Entry) {
 // do makes one call, which fails if it is of the kinds.
 func do(d *disk, a replica.Append, fail callKinds) error {
 	d.fail = fail
-	d.jobs, d.busy = []job{{append: &a}}, true
+	d.jobs, d.busy = []job{{Append: &a}}, true
 	d.finish(d.s.life)
 	j := d.done[len(d.done)-1]
 	d.done = nil
-	return j.err
+	return j.Err
 }
 
 // A commit index without a sync may be lost with the machine, and is not lost
@@ -119,7 +118,7 @@ func TestPrefixOfWhatWasUnderWay(t *testing.T) {
 		d := aDisk(t)
 		d.rng = stream(uint64(n), "test")
 		for i := uint64(2); i < 8; i += 2 {
-			d.jobs = append(d.jobs, job{append: &replica.Append{Entries: entries(i, i+1)}})
+			d.jobs = append(d.jobs, job{Append: &replica.Append{Entries: entries(i, i+1)}})
 		}
 		d.crash(true)
 		left[d.last()] = true
@@ -133,34 +132,5 @@ func TestPrefixOfWhatWasUnderWay(t *testing.T) {
 		if !left[i] {
 			t.Errorf("the log never ends with %d", i)
 		}
-	}
-}
-
-// An entry holds no more than it may; what frees comes before what grows.
-func TestBoundsOfAnEntry(t *testing.T) {
-	d := aDisk(t)
-	s := d.s
-	s.up = false
-	s.w.EntryCommands, s.w.EntryEnds = 3, 10
-	s.boot()
-	of := func(cmds ...core.Command) (out []proposal) {
-		for _, c := range cmds {
-			out = append(out, proposal{cmd: c, quiet: true})
-		}
-		return out
-	}
-	s.first = of(core.Tick{})
-	s.urgent = of(core.Release{}, core.Release{})
-	s.ordinary = of(core.Open{}, core.Open{})
-	got := s.gather()
-	if len(got) != 3 || len(s.ordinary) != 2 || len(s.urgent) != 0 {
-		t.Errorf("%d in the entry, %d urgent and %d ordinary left", len(got), len(s.urgent), len(s.ordinary))
-	}
-	if got = s.gather(); len(got) != 2 || len(s.ordinary) != 0 {
-		t.Errorf("%d in the next entry, %d ordinary left", len(got), len(s.ordinary))
-	}
-	first := message{call: callCommand, cmd: core.Release{}}
-	if !first.urgent() || (message{call: callOpen, cmd: core.Open{}}).urgent() || !(message{call: callKeepalive}).urgent() {
-		t.Error("urgent is what frees or keeps alive, and nothing else")
 	}
 }

@@ -270,7 +270,7 @@ func (w *world) flap(r *rand.Rand, long time.Duration) {
 		}
 		if s := w.anyServer(r); s.up && s.still == 0 {
 			if s.leading {
-				s.handOver("a flap")
+				s.loop.HandOver("a flap")
 			} else {
 				s.m.Campaign()
 			}

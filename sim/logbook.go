@@ -137,7 +137,7 @@ func (j *judge) end() {
 	for _, s := range j.w.servers {
 		if s.up {
 			role := s.m.Role()
-			s.say("at the end: index %d, term %d, leader %d, silent %v, probed %v, %d calls of the disk under way, hung %d busy %v jobs %d broken %v done %d slow %v", s.m.State().Index(), role.Term, role.Leader, s.silent, s.probed, len(s.outstanding), s.disk.hung, s.disk.busy, len(s.disk.jobs), s.disk.broken, s.disk.slow)
+			s.say("at the end: index %d, term %d, leader %d, %d disk jobs, %+v", s.m.State().Index(), role.Term, role.Leader, len(s.outstanding), s.loop.Health())
 		}
 	}
 	if lead == nil {
@@ -174,4 +174,14 @@ func (j *judge) end() {
 		}
 	}
 	j.histories()
+}
+
+// changesMembers reports whether an entry changes the list of members.
+func changesMembers(cmds []core.Command) bool {
+	for _, c := range cmds {
+		if _, ok := c.(core.Members); ok {
+			return true
+		}
+	}
+	return false
 }

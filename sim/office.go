@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -53,7 +54,8 @@ func (j *judge) sampleOffice() {
 		o.leader, o.term, o.since, o.good, o.run, o.ran = lead, term, w.now, false, 0, false
 		o.offices++
 	}
-	runs := w.connected(lead) && !lead.slow && !lead.handing(lead.time())
+	h := lead.loop.Health()
+	runs := w.connected(lead) && !h.SlowDisk && (h.TransferAt == 0 || lead.time()-h.TransferAt >= nodeloop.ElectionTicks*w.Tick)
 	o.count(w, runs)
 	good := runs && w.now-o.since > max(w.TTL/8, 4*w.Tick)
 	if good && o.good {
@@ -125,7 +127,7 @@ func (w *world) allWork() bool {
 
 // works reports whether nothing keeps a server from doing its work now.
 func (s *server) works() bool {
-	return s.up && s.still == 0 && !s.silent && !s.low && s.disk.hung == 0 && s.disk.slow == 0 && !s.disk.lags && s.disk.fail == 0
+	return s.up && s.still == 0 && !s.silent && !s.loop.Health().LowSpace && s.disk.hung == 0 && s.disk.slow == 0 && !s.disk.lags && s.disk.fail == 0
 }
 
 // joined reports whether two servers reach each other at full speed.

@@ -6,108 +6,91 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/internal/planted"
+	"holdfast/server/core"
 	"holdfast/server/replica"
 )
 
-// A transfer is the end of a snapshot's way to a peer.
-type transfer struct {
-	to uint64
-	ok bool
+// Receive implements nodeloop.Peers.
+func (s *server) Receive() (e nodeloop.PeerEvents) {
+	e, s.events = s.events, e
+	return e
 }
 
-// takePeers looks at what came from other members.
-func (s *server) takePeers() {
-	messages, lost, sent := s.peers, s.lost, s.sent
-	s.peers, s.lost, s.sent = nil, nil, nil
-	for _, m := range messages {
-		s.step(m)
-	}
-	for _, id := range lost {
-		s.m.Unreachable(id)
-	}
-	for _, t := range sent {
-		s.m.SnapshotSent(t.to, t.ok)
-	}
-}
+// Peer implements nodeloop.Peers. Members report their status with each message.
+func (s *server) Peer(id uint64) nodeloop.PeerStatus { return s.peers[id] }
 
-// step hands one message to raft, unless the server must not hear it now.
-func (s *server) step(m replica.Message) {
-	switch t := m.GetType(); {
-	case t == raftpb.MsgTimeoutNow && (s.silent || s.stopping || s.low || s.leaving):
-	case t == raftpb.MsgApp && len(m.GetEntries()) > 0 && s.starved && !s.leading:
-	case t == raftpb.MsgSnap && s.starved:
-	default:
-		s.m.Step(m)
-	}
-}
+// Announce implements nodeloop.Peers. Simulated addresses never change.
+func (s *server) Announce(core.Member) {}
 
-// Send implements replica.Effects. A silent node sends nothing (D2).
+// Send implements nodeloop.Peers.
 func (s *server) Send(m replica.Message) {
 	snap := m.GetType() == raftpb.MsgSnap
 	to := s.w.reaches(s, m.GetTo())
-	if s.silent || s.failed != nil || to == nil {
+	if to == nil {
 		if snap {
-			s.sent = append(s.sent, transfer{m.GetTo(), false})
+			s.events.Snapshots = append(s.events.Snapshots, nodeloop.SnapshotReport{To: m.GetTo(), OK: false})
 		}
 		return
 	}
 	s.w.judge.speaks(s)
-	told := said{s.supports, s.unfit()}
+	told := nodeloop.PeerStatus{Supports: s.supports, Fit: !s.loop.Health().Unfit}
 	if snap {
 		s.sendSnapshot(m, to, told)
 		return
 	}
 	s.w.net.carry(betweenMembers, &s.process, &to.process, func() { s.deliver(m, to, told) }, s.alive(func() {
-		s.lost = append(s.lost, m.GetTo())
+		s.events.Unreachable = append(s.events.Unreachable, m.GetTo())
 		s.wake()
 	}))
 }
 
 // sendSnapshot sends one over a connection of its own. Every transfer ends in
 // a report, whatever becomes of it (D6).
-func (s *server) sendSnapshot(m replica.Message, to *server, told said) {
+func (s *server) sendSnapshot(m replica.Message, to *server, told nodeloop.PeerStatus) {
 	ended := false
 	report := func(ok bool) func() {
 		return s.alive(func() {
 			if !ended && !planted.On("D6-no-report") {
 				ended = true
-				s.sent = append(s.sent, transfer{m.GetTo(), ok})
+				s.events.Snapshots = append(s.events.Snapshots, nodeloop.SnapshotReport{To: m.GetTo(), OK: ok})
 				s.wake()
 			}
 		})
 	}
 	s.w.after(between(s.rng, 0, s.w.TTL/2), func() {
 		s.w.net.carry(transfers, &s.process, &to.process, func() {
-			ok := !to.starved && s.deliver(m, to, told)
+			ok := to.up && !to.loop.Health().DiskFull && s.deliver(m, to, told)
 			s.w.judge.meet(SnapshotSent)
 			s.w.net.carry(transfers, &to.process, &s.process, report(ok), nil)
 		}, report(false))
 	})
-	s.in(4*electionTicks*s.w.Tick, report(false))
+	s.in(4*nodeloop.ElectionTicks*s.w.Tick, report(false))
 }
 
 // deliver puts a message before a member, if that lets the sender in: the
 // handshake names the incarnation, who speaks and who is meant (D7), and what
 // each can apply (invariant 9).
-func (s *server) deliver(m replica.Message, to *server, told said) bool {
+func (s *server) deliver(m replica.Message, to *server, told nodeloop.PeerStatus) bool {
 	switch {
 	case !to.up || (to.id != m.GetTo() || to.inc != s.inc) && !planted.On("D7-no-handshake"):
 		return false
-	case told.supports < to.m.State().Version() || to.supports < s.m.State().Version():
+	case told.Supports < to.m.State().Version() || to.supports < s.m.State().Version():
 		return false
 	case to.m.State().WasRemoved(s.id):
 		life := s.life
 		s.w.net.carry(betweenMembers, &to.process, &s.process, func() {
 			if s.up && s.life == life {
-				s.fail(errRemoved)
+				s.events.RemovedBy = to.id
+				s.wake()
 			}
 		}, nil)
 		return false
 	}
 	s.w.judge.talks(s, to)
-	to.said[s.id] = told
-	to.peers = append(to.peers, m)
+	to.peers[s.id] = told
+	to.events.Messages = append(to.events.Messages, m)
 	to.wake()
 	return true
 }

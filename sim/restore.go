@@ -10,7 +10,6 @@ import (
 	"holdfast/internal/planted"
 	"holdfast/server/backup"
 	"holdfast/server/core"
-	"holdfast/server/replica"
 )
 
 // An image is a backup: the state at one instant.
@@ -28,7 +27,7 @@ var day = time.Date(2026, 11, 29, 0, 0, 0, 0, time.UTC)
 func (s *server) backUp(m message) {
 	var b bytes.Buffer
 	if err := s.m.State().Encode(&b); err != nil {
-		s.fail(&replica.HaltError{Err: err})
+		s.w.judge.object(Halted, "%s cannot encode a backup: %v", s.name, err)
 		return
 	}
 	s.reply(m, answer{image: &image{b.Bytes(), s.m.State().Index(), s.m.Role().Term}})

@@ -67,7 +67,7 @@ func Draw(seed uint64) Setup {
 		s.crowd()
 	}
 	s.EntryCommands, s.EntryEnds, s.Pending = pick(r, 2, 8, 1024, 1024), pick(r, 2, 10_000), pick(r, 16, 65_536, 65_536)
-	s.Release = core.SupportedVersion
+	s.Release = core.NewestVersion()
 	if r.IntN(3) == 0 {
 		s.Release = 1
 		s.Rates[Upgrade] = pick(r, 240, 900)

@@ -41,7 +41,7 @@ func (j *judge) keeps(s *server, bursts int) int {
 	}
 	// By its own clock it is more than half.
 	busy := len(j.audit.live) > 0 && j.audit.idle < since
-	if stood < window*7/10 || !s.leading || s.leadsSince > since || !busy || s.handed != 0 || s.successor() == 0 {
+	if stood < window*7/10 || !s.leading || s.leadsSince > since || !busy || s.loop.Health().TransferAt != 0 || s.loop.Successor() == 0 {
 		return 0
 	}
 	if bursts++; bursts == 5 {

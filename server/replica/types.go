@@ -64,7 +64,7 @@ func (a *Append) Decode() {
 		return
 	}
 	d := &decoded{}
-	d.state, d.err = core.DecodeAs(bytes.NewReader(a.Snapshot.GetData()), cmp.Or(a.supports, core.SupportedVersion))
+	d.state, d.err = core.DecodeAs(bytes.NewReader(a.Snapshot.GetData()), cmp.Or(a.supports, core.NewestVersion()))
 	a.decoded = d
 }
 

@@ -20,9 +20,6 @@ type Image struct {
 // before. While an image is kept, what the state changes costs memory twice.
 // The errors are those of [Node.View].
 func (n *Node) Image(ctx context.Context, stale bool) (Image, error) {
-	var i Image
-	err := n.View(ctx, stale, func(r Reading) {
-		i = Image{State: r.State.Clone(), Term: r.Term, Info: r.Info}
-	})
-	return i, err
+	r, err := Read(ctx, n, stale)
+	return Image{State: r.State, Term: r.Term, Info: r.Info}, err
 }

@@ -241,6 +241,8 @@ func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 	if err != nil || len(files) < 8 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
+	loopFiles, _ := filepath.Glob("../../../internal/nodeloop/*.go")
+	files = append(files, loopFiles...)
 	nows := 0
 	for _, name := range files {
 		if strings.HasSuffix(name, "_test.go") {

@@ -4,156 +4,103 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
+	"holdfast/internal/nodeloop"
 	"holdfast/server/replica"
 )
 
-// diskJob is one call of the store.
-type diskJob struct {
-	append   *replica.Append
-	snapshot *raftpb.Snapshot
-	probe    bool
-	space    bool
-	since    time.Duration // when the loop handed it over
-}
-
-// diskResult is a job that was done.
-type diskResult struct {
-	diskJob
-	err           error
-	took          time.Duration
-	free, reserve uint64 // for space
-}
-
-// disk is the one goroutine that calls the store (D1): a disk that hangs hangs
-// it, and the loop goes on and notices.
+// disk implements [nodeloop.Disk]. One goroutine calls the store, so a hung disk
+// blocks only that goroutine and the loop can notice.
 type disk struct {
-	store replica.Storage
-	wake  func() // tells the loop that there are results
-	now   func() time.Duration
-	work  chan struct{} // has room for one value: look at jobs
-	ended chan struct{}
+	store   replica.Storage
+	met     *nodeMetrics
+	now     func() time.Duration
+	wake    func()        // tells the loop that jobs have completed
+	work    chan struct{} // capacity 1; signals new jobs
+	workers sync.WaitGroup
+	failed  error // first write error; the store is not called after it
 
-	failed error // of a write; only the goroutine looks
-
-	mu struct {
-		sync.Mutex
-		jobs    []diskJob
-		results []diskResult
-		quit    bool
-		closed  error // of the store's Close
-	}
+	mu              sync.Mutex
+	jobs, completed []nodeloop.DiskJob
 }
 
-func startDisk(store replica.Storage, now func() time.Duration, wake func()) *disk {
-	d := &disk{store: store, wake: wake, now: now, work: make(chan struct{}, 1), ended: make(chan struct{})}
-	go d.run()
-	return d
+func (d *disk) start() {
+	d.work = make(chan struct{}, 1)
+	d.workers.Go(func() {
+		for range d.work {
+			for jobs := d.take(&d.jobs); len(jobs) > 0; jobs = jobs[1:] {
+				jobs = nodeloop.MergeAppends(jobs)
+				d.complete(d.run(jobs[0]))
+			}
+		}
+	})
 }
 
-// push hands a job over; it never waits.
-func (d *disk) push(j diskJob) {
+// close finishes all work and closes the store.
+func (d *disk) close() error {
+	close(d.work)
+	d.workers.Wait()
+	return d.store.Close()
+}
+
+func (d *disk) Submit(j nodeloop.DiskJob) {
 	d.mu.Lock()
-	d.mu.jobs = append(d.mu.jobs, j)
+	d.jobs = append(d.jobs, j)
 	d.mu.Unlock()
-	select {
-	case d.work <- struct{}{}:
-	default:
-	}
+	signal(d.work)
 }
 
-// results takes what was done since the last call, in order.
-func (d *disk) results() []diskResult {
+func (d *disk) Stage(view replica.View) {
+	d.workers.Go(func() {
+		j, began := nodeloop.DiskJob{Op: nodeloop.OpStage}, d.now()
+		if j.Snapshot, j.Err = view.Encode(); j.Err == nil {
+			encoded := d.now()
+			j.Err = d.store.StageSnapshot(j.Snapshot)
+			d.met.steps.WithLabelValues(stepEncode).Observe((encoded - began).Seconds())
+			d.met.steps.WithLabelValues(stepWrite).Observe((d.now() - encoded).Seconds())
+		}
+		d.complete(j)
+	})
+}
+
+func (d *disk) Completed() []nodeloop.DiskJob { return d.take(&d.completed) }
+
+func (d *disk) take(queue *[]nodeloop.DiskJob) (jobs []nodeloop.DiskJob) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := d.mu.results
-	d.mu.results = nil
-	return r
+	jobs, *queue = *queue, nil
+	return jobs
 }
 
-// close lets the goroutine finish its jobs, close the store, and end.
-func (d *disk) close() {
+func (d *disk) complete(j nodeloop.DiskJob) {
 	d.mu.Lock()
-	d.mu.quit = true
+	d.completed = append(d.completed, j)
 	d.mu.Unlock()
-	select {
-	case d.work <- struct{}{}:
-	default:
-	}
+	d.wake()
 }
 
-func (d *disk) run() {
-	defer close(d.ended)
-	for range d.work {
-		for {
-			d.mu.Lock()
-			jobs, quit := d.mu.jobs, d.mu.quit
-			d.mu.jobs = nil
-			d.mu.Unlock()
-			if len(jobs) == 0 {
-				if quit {
-					err := d.store.Close()
-					d.mu.Lock()
-					d.mu.closed = err
-					d.mu.Unlock()
-					return
-				}
-				break
-			}
-			d.do(jobs)
-			d.wake()
+func (d *disk) run(j nodeloop.DiskJob) nodeloop.DiskJob {
+	if j.Err = d.failed; j.Err != nil {
+		return j
+	}
+	switch j.Op {
+	case nodeloop.OpAppend:
+		began := d.now()
+		if j.Err = d.store.Append(j.Append.HardState, j.Append.Entries, j.Append.Snapshot); j.Err == nil {
+			d.met.writes.Observe((d.now() - began).Seconds())
+			j.Append.Decode() // a large received snapshot would stall the loop
 		}
-	}
-}
-
-// do runs jobs in order; batches that follow each other share one write.
-func (d *disk) do(jobs []diskJob) {
-	for i := 0; i < len(jobs); {
-		j, last := jobs[i], i
-		for j.append != nil && last+1 < len(jobs) && jobs[last+1].append != nil {
-			joined, ok := j.append.Merge(*jobs[last+1].append)
-			if !ok {
-				break
-			}
-			j.append, last = &joined, last+1
+	case nodeloop.OpSaveSnapshot:
+		if j.Err = d.store.SaveSnapshot(j.Snapshot); j.Err == nil {
+			d.met.snapshots.Inc()
 		}
-		r := d.call(j)
-		d.mu.Lock()
-		for k := i; k <= last; k++ {
-			if k < last { // answered with the one that has all of it
-				d.mu.results = append(d.mu.results, diskResult{diskJob: diskJob{since: jobs[k].since}, err: r.err})
-			} else {
-				d.mu.results = append(d.mu.results, r)
-			}
+	case nodeloop.OpProbe:
+		j.Err = d.store.Probe()
+	case nodeloop.OpSpace:
+		if j.Free, j.Reserve, j.Err = d.store.Space(); j.Err == nil {
+			d.met.free.Set(float64(j.Free))
 		}
-		d.mu.Unlock()
-		i = last + 1
+		return j
 	}
-}
-
-func (d *disk) call(j diskJob) diskResult {
-	r := diskResult{diskJob: j, err: d.failed}
-	if r.err != nil {
-		return r // D3: no further call
-	}
-	start := d.now()
-	switch {
-	case j.append != nil:
-		r.err = d.store.Append(j.append.HardState, j.append.Entries, j.append.Snapshot)
-	case j.snapshot != nil:
-		r.err = d.store.SaveSnapshot(j.snapshot)
-	case j.probe:
-		r.err = d.store.Probe()
-	case j.space:
-		r.free, r.reserve, r.err = d.store.Space()
-	}
-	r.took = d.now() - start
-	if j.append != nil && r.err == nil {
-		j.append.Decode() // a received snapshot: here, and not on the loop
-	}
-	if !j.space {
-		d.failed = r.err
-	}
-	return r
+	d.failed = j.Err
+	return j
 }

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -32,12 +33,17 @@ func TestReceivedSnapshotIsDecodedByTheDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := make(chan struct{}, 1)
-	d := startDisk(takesAll{}, func() time.Duration { return 1 }, func() { done <- struct{}{} })
-	d.push(diskJob{append: &replica.Append{Snapshot: snap}})
+	met, err := newNodeMetrics(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &disk{store: takesAll{}, met: met, now: func() time.Duration { return 1 }, wake: func() { done <- struct{}{} }}
+	d.start()
+	d.Submit(nodeloop.DiskJob{Append: &replica.Append{Snapshot: snap}})
 	<-done
 	snap.Data = nil // who decodes now finds nothing
-	for _, r := range d.results() {
-		if err := m.StorageDone(*r.append, nil); err != nil {
+	for _, r := range d.Completed() {
+		if err := m.StorageDone(*r.Append, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -45,5 +51,4 @@ func TestReceivedSnapshotIsDecodedByTheDisk(t *testing.T) {
 		t.Errorf("the state is not the received one: %x", m.State().Domain())
 	}
 	d.close()
-	<-d.ended
 }

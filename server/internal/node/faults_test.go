@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/internal/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
@@ -328,7 +329,7 @@ func TestOverload(t *testing.T) {
 
 func TestHugeCommand(t *testing.T) {
 	n := startTestNode(t, nil)
-	for _, cmd := range []core.Command{nil, core.Put{Lock: "v", Value: make([]byte, maxEntryBytes)}} {
+	for _, cmd := range []core.Command{nil, core.Put{Lock: "v", Value: make([]byte, nodeloop.MaxEntryBytes)}} {
 		if _, err := n.Do(context.Background(), cmd); !errors.Is(err, ErrOverloaded) {
 			t.Errorf("%T gets %v", cmd, err)
 		}
@@ -371,9 +372,7 @@ func TestStop(t *testing.T) {
 	s.door.Lock()
 	flying := n.acquire(a, 0, 2, "m")
 	testwait.Until(t, "the command is in flight", func() bool {
-		n.in.mu.Lock()
-		defer n.in.mu.Unlock()
-		return len(n.in.mu.ordinary) == 0
+		return Queued(n.Node) == 0
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Millisecond)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
@@ -138,7 +139,7 @@ type heard struct {
 
 // ask puts a question to all other founders at once.
 func (f *founding) ask(ctx context.Context, q peer.Question) []heard {
-	ctx, cancel := context.WithTimeout(ctx, max(2*electionTicks*f.cfg.Tick, 2*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, max(2*nodeloop.ElectionTicks*f.cfg.Tick, 2*time.Second))
 	defer cancel()
 	var all []heard
 	for _, x := range f.cfg.Peers.Founders {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -17,8 +18,8 @@ type Hooks struct {
 	HangCheck time.Duration
 	// SpaceEvery is how often the free space is looked at; 0 is the default.
 	SpaceEvery time.Duration
-	// loop is shown the node's loop before it runs.
-	loop func(*loop)
+	// loop may change the loop's configuration.
+	loop func(*nodeloop.Config)
 	// Supports is the newest cluster version that the node pretends to know;
 	// 0 is the real one.
 	Supports uint32
@@ -30,9 +31,6 @@ type Hooks struct {
 	// Founded is called when the founders have decided, before anything of it
 	// is written; an error ends the start.
 	Founded func() error
-	// lose tells which commands of the lease machine get lost on their way
-	// into the log.
-	lose func(core.Command) bool
 	// Dial replaces how other members are dialled.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Now replaces the monotonic clock.
@@ -46,14 +44,14 @@ func HooksOf(c *Config) *Hooks { return &c.hooks }
 func Queued(n *Node) int {
 	n.in.mu.Lock()
 	defer n.in.mu.Unlock()
-	return len(n.in.mu.urgent) + len(n.in.mu.ordinary) + len(n.in.mu.refused)
+	return n.in.queue.Len()
 }
 
 // LimitQueue changes the capacity of a running node's inbox, for tests.
 func LimitQueue(n *Node, limit int) {
 	n.in.mu.Lock()
 	defer n.in.mu.Unlock()
-	n.in.limit = limit
+	n.in.queue.Limit = limit
 }
 
 // ForgetEvents empties the cache of recent events, for tests.
@@ -62,10 +60,6 @@ func ForgetEvents(n *Node, current core.Revision) { n.hub.start(current) }
 // HandOver starts a leadership transfer if n leads and does not wait for the
 // result, for tests.
 func HandOver(ctx context.Context, n *Node) error {
-	return n.ask(ctx, true, func(l *loop, done func(error)) {
-		if l.leading {
-			l.handOver("a test")
-		}
-		done(nil)
-	})
+	_, err := call(ctx, n, true, func(l *nodeloop.Loop, done func(bool, error)) { done(l.HandOver("a test"), nil) })
+	return err
 }

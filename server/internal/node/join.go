@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
@@ -39,7 +40,7 @@ func join(ctx context.Context, cfg Config, me *identity) (*peer.Plan, error) {
 
 // round asks every address once.
 func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, max(2*electionTicks*j.cfg.Tick, 2*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, max(2*nodeloop.ElectionTicks*j.cfg.Tick, 2*time.Second))
 	defer cancel()
 	var reasons []string
 	for _, addr := range j.cfg.Peers.Join {
@@ -52,7 +53,7 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 			reasons = append(reasons, fmt.Sprintf("the node at %s belongs to no cluster itself", addr))
 			continue
 		case slices.Contains(a.Removed, j.me.facts.ID):
-			return nil, "", fmt.Errorf("%w, of which %s is a member: %s", ErrRemoved, addr, removedAdvice)
+			return nil, "", fmt.Errorf("%w, of which %s is a member: %s", ErrRemoved, addr, nodeloop.RemovedAdvice)
 		}
 		i := slices.IndexFunc(a.Members, func(m peer.Facts) bool { return m.ID == j.me.facts.ID })
 		if i < 0 {

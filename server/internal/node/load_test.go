@@ -76,9 +76,7 @@ func TestWorkIsNoHang(t *testing.T) {
 		})
 	}
 	testwait.Until(t, "all wait for one turn", func() bool {
-		n.in.mu.Lock()
-		defer n.in.mu.Unlock()
-		return len(n.in.mu.ordinary) == busy
+		return Queued(n.Node) == busy
 	})
 	close(release)
 	views.Wait()
@@ -111,5 +109,41 @@ func TestOpenAgainWhenFull(t *testing.T) {
 		case <-late.C:
 			t.Fatalf("%d of %d opens are answered after %v", i, opens, time.Since(begun))
 		}
+	}
+}
+
+// TestManySessionsEndInSeveralEntries: the work of one entry is bounded.
+func TestManySessionsEndInSeveralEntries(t *testing.T) {
+	n := startTestNode(t, nil)
+	const sessions, grants = 5, 4000
+	var ids []core.SessionID
+	for i := range sessions {
+		s := n.open(fmt.Sprint(i), time.Minute)
+		n.hold(s, grants, func(c *core.Acquire) { c.Lock = fmt.Sprintf("%d/%s", i, c.Lock) })
+		ids = append(ids, s)
+	}
+	before := n.settled().Applied
+	blocked, release := make(chan struct{}), make(chan struct{})
+	go n.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+	<-blocked
+	ended, order := make(chan Answer, sessions), make(chan core.SessionID, sessions)
+	for _, id := range ids {
+		n.Submit(core.End{ID: id}, func(a Answer) { order <- id; ended <- a })
+	}
+	close(release)
+	for i := range sessions {
+		if a := n.next(ended); a.Err != nil || a.Result.Status != core.Done {
+			t.Fatalf("end: %+v", a)
+		}
+		if id := <-order; id != ids[i] {
+			t.Errorf("end %d is that of session %d, want %d", i, id, ids[i])
+		}
+	}
+	var now uint64
+	if err := n.View(t.Context(), true, func(r Reading) { now = r.Info.Index }); err != nil {
+		t.Fatal(err)
+	}
+	if now-before < 3 {
+		t.Errorf("%d grants ended in %d entries, want 3 or more", sessions*grants, now-before)
 	}
 }

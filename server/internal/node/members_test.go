@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/internal/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
@@ -29,15 +30,7 @@ func TestHashAtAnEntry(t *testing.T) {
 		}
 		got <- fmt.Sprintf("%d %x", st.Index(), st.Hash())
 	}()
-	waiting := func() (waits bool) {
-		_ = n.ask(t.Context(), true, func(l *loop, done func(error)) { waits = len(l.members.passing) > 0; done(nil) })
-		return waits
-	}
-	for !waiting() {
-		if t.Context().Err() != nil {
-			t.Fatal("it never waits")
-		}
-	}
+	testwait.Until(t, "it waits", func() bool { return n.stateWaiterCount() > 0 })
 	want := ""
 	for i := range 10 {
 		n.do(core.Put{Lock: "v", Value: []byte{byte(i)}})
@@ -63,21 +56,22 @@ func TestHashAtAnEntry(t *testing.T) {
 // release that does not know it neither joins nor starts on the data.
 func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 	says := map[uint64]uint32{}
-	n := startTestNode(t, func(c *Config) { pretendNewer(c, says) })
+	n := startTestNode(t, nil)
 	ctx := t.Context()
 	member := core.Member{ID: 5, Name: "old", PeerAddr: "p:1", ClientAddr: "c:1"}
 	if err := n.ChangeMembers(ctx, replica.Change{Kind: replica.AddLearner, Member: member}); err != nil {
 		t.Fatal(err)
 	}
+	pretendNewer(&n.cfg, says)
+	n.restart()
 	turn := func(id uint64, v uint32) (version uint32) {
 		t.Helper()
-		if err := n.ask(ctx, true, func(l *loop, done func(error)) {
+		if _, err := call(ctx, n.Node, true, func(l *nodeloop.Loop, done func(any, error)) {
 			if v > 0 {
 				says[id] = v
 			}
-			l.members.raising = false
-			l.tickMembers()
-			done(nil)
+			l.Tick()
+			done(nil, nil)
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -87,10 +81,10 @@ func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 		}
 		return version
 	}
-	if v := turn(5, 0); v != core.SupportedVersion {
+	if v := turn(5, 0); v != core.NewestVersion() {
 		t.Fatalf("version %d while a member has not said what it knows", v)
 	}
-	if v := turn(5, 1); v != core.SupportedVersion {
+	if v := turn(5, 1); v != core.NewestVersion() {
 		t.Fatalf("version %d with a member that knows 1", v)
 	}
 	before := n.settled().Applied
@@ -118,7 +112,7 @@ func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 	n.start() // the newer one again
 }
 
-const newer = core.SupportedVersion + 1
+var newer = core.NewestVersion() + 1
 
 // pretendNewer makes a node a release that knows a newer cluster version, in
 // which the lock "new" can have a value. says is what the others know.
@@ -130,12 +124,24 @@ func pretendNewer(c *Config, says map[uint64]uint32) {
 		}
 		return 1
 	}
-	c.hooks.loop = func(l *loop) {
-		l.members.supports = func(id uint64) (uint32, bool) { v, ok := says[id]; return v, ok }
-		if members, _ := l.m.State().Members(); len(members) == 1 {
-			l.members.raising = true // until the second member is there
-		}
+	c.hooks.loop = func(c *nodeloop.Config) { c.Peers = versionedPeers{c.Peers, says} }
+}
+
+type versionedPeers struct {
+	nodeloop.Peers
+	supports map[uint64]uint32
+}
+
+func (p versionedPeers) Peer(id uint64) nodeloop.PeerStatus {
+	return nodeloop.PeerStatus{Supports: p.supports[id]}
+}
+
+func (n *testNode) stateWaiterCount() int {
+	count, err := call(n.t.Context(), n.Node, true, func(_ *nodeloop.Loop, done func(int, error)) { done(len(n.stateWaiters), nil) })
+	if err != nil {
+		n.t.Fatal(err)
 	}
+	return count
 }
 
 // TestRemovedNodeEnds: a node that learns that it was removed ends with a name
@@ -168,19 +174,13 @@ func TestEntriesThatNeverCome(t *testing.T) {
 	t.Parallel()
 	n := startTestNode(t, nil)
 	never := n.Status().Applied + 1_000_000
-	waiting := func() int {
-		k, err := question(t.Context(), n.Node, true, func(l *loop, done func(int, error)) { done(len(l.members.passing), nil) })
-		if err != nil {
-			t.Fatal(err)
-		}
-		return k
-	}
+	waiting := n.stateWaiterCount
 	gone, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
-	for range maxPassing {
+	for range maxStateWaiters {
 		all.Go(func() { _, _ = n.StateAt(gone, never) })
 	}
-	testwait.Until(t, "they wait", func() bool { return waiting() == maxPassing })
+	testwait.Until(t, "they wait", func() bool { return waiting() == maxStateWaiters })
 	if _, err := n.StateAt(t.Context(), never); !errors.Is(err, ErrOverloaded) {
 		t.Errorf("one too many: %v", err)
 	}

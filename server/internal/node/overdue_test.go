@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/internal/testwait"
 	"holdfast/server/core"
+	"holdfast/server/lease"
 )
 
 // A session whose end never gets into the log, for whatever reason, raises an
@@ -24,9 +27,13 @@ func TestCasebookC78_AlarmForSessionsThatDoNotEnd(t *testing.T) {
 	n := startTestNode(t, func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(log, nil))
 		c.Registerer = reg
-		c.hooks.lose = func(cmd core.Command) bool {
-			_, ok := cmd.(core.Expire)
-			return ok && broken.Load()
+		c.hooks.loop = func(c *nodeloop.Config) {
+			c.Observer.LeaseTurn = func(eff *lease.Effects) {
+				eff.Propose = slices.DeleteFunc(eff.Propose, func(cmd core.Command) bool {
+					_, ok := cmd.(core.Expire)
+					return ok && broken.Load()
+				})
+			}
 		}
 	})
 	begun := time.Now()

@@ -3,14 +3,13 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
@@ -28,7 +27,6 @@ type Node struct {
 	in    inbox
 	hub   hub
 	met   *nodeMetrics
-	box   peerBox
 	port  *peer.Port // nil: no port for members
 
 	identity identity
@@ -36,18 +34,19 @@ type Node struct {
 	status         atomic.Pointer[Status]
 	beat           atomic.Uint64 // counts the loop's steps: it moves
 	hung, noQuorum atomic.Bool
-	led            chan struct{} // closed when the node first leads, or knows who does
+	led            chan struct{} // signalled when a leader is known
 
 	stopping chan struct{} // closed by Stop
 	stopOnce sync.Once
 	done     chan struct{}
 	err      error // set before done is closed
 
-	drains struct {
-		sync.Mutex
-		fns  []func(done func())
-		away []func(*NotLeaderError)
-	}
+	leaders leaderWatch
+
+	// Used by the loop's goroutine only.
+	loop         *nodeloop.Loop
+	disk         *disk
+	stateWaiters []stateWaiter
 }
 
 // now is the node's monotonic clock (CLOCK_MONOTONIC since just before its
@@ -57,49 +56,6 @@ func (n *Node) now() time.Duration {
 		return n.cfg.hooks.Now()
 	}
 	return time.Since(n.start) + time.Second
-}
-
-// withDefaults fills in the documented defaults and refuses what is out of
-// range.
-func (c Config) withDefaults() (Config, error) {
-	if c.Dir == "" {
-		return c, errors.New("server: no data directory given")
-	}
-	for _, f := range []struct {
-		name    string
-		value   *int
-		initial int
-	}{{"MaxSessions", &c.MaxSessions, 100_000}, {"MaxPending", &c.MaxPending, 65_536}} {
-		if *f.value < 0 {
-			return c, fmt.Errorf("server: %s is %d: want 1 or more, or 0 for %d", f.name, *f.value, f.initial)
-		}
-		if *f.value == 0 {
-			*f.value = f.initial
-		}
-	}
-	if c.Tick == 0 {
-		c.Tick = 100 * time.Millisecond
-	}
-	if c.Tick < 10*time.Millisecond || c.Tick > 10*time.Second {
-		return c, fmt.Errorf("server: tick is %v: want 10ms – 10s", c.Tick)
-	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = 100_000
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 64 << 20
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	if c.OnHang == nil {
-		log := c.Logger
-		c.OnHang = func(reason string) {
-			log.Error("the process exits", "reason", reason)
-			os.Exit(70)
-		}
-	}
-	return c, nil
 }
 
 // startGrace is how long Start waits for a leader.
@@ -119,23 +75,17 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, start: time.Now(),
-		in:  inbox{signal: make(chan struct{}, 1), limit: cfg.MaxPending},
-		led: make(chan struct{}), stopping: make(chan struct{}), done: make(chan struct{}),
+		in:  inbox{signal: make(chan struct{}, 1), queue: nodeloop.Inbox{Limit: cfg.MaxPending}},
+		led: make(chan struct{}, 1), stopping: make(chan struct{}), done: make(chan struct{}),
 	}
 	if n.met, err = newNodeMetrics(cfg.Registerer); err != nil {
 		return nil, err
 	}
-	n.box.wake = n.in.wake
-	l, err := n.open(ctx)
-	if err != nil {
+	if err := n.open(ctx); err != nil {
 		n.met.unregister()
 		return nil, err
 	}
-	if cfg.hooks.loop != nil {
-		cfg.hooks.loop(l)
-	}
-	l.publish()
-	go l.run()
+	go n.run()
 	go n.detectHang()
 	select {
 	case <-n.led:
@@ -149,13 +99,13 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 
 // open opens the directory and the port for members, gives a new node its
 // first state, and puts the loop together.
-func (n *Node) open(ctx context.Context) (*loop, error) {
+func (n *Node) open(ctx context.Context) error {
 	s, err := store.Open(store.Options{Dir: n.cfg.Dir, Logger: n.cfg.Logger})
 	if err != nil {
 		closeListener(n.cfg)
-		return nil, err
+		return err
 	}
-	l, err := n.openWith(ctx, s)
+	err = n.openWith(ctx, s)
 	if err != nil {
 		if n.port != nil {
 			n.port.Close()
@@ -164,7 +114,7 @@ func (n *Node) open(ctx context.Context) (*loop, error) {
 		}
 		s.Close()
 	}
-	return l, err
+	return err
 }
 
 func closeListener(cfg Config) {
@@ -173,14 +123,14 @@ func closeListener(cfg Config) {
 	}
 }
 
-func (n *Node) openWith(ctx context.Context, s *store.Store) (*loop, error) {
+func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	p := n.cfg.Peers
 	me := &n.identity
 	me.facts = peer.Facts{ID: s.Meta().NodeID, Name: p.Name, ClientAddr: p.ClientAddr, PeerAddr: p.PeerAddr}
 	me.list, me.state = p.Founders, peer.IsNew
-	me.supports = cmp.Or(n.cfg.hooks.Supports, core.SupportedVersion)
+	me.supports = cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())
 	if err := checkJoin(n.cfg, s.Meta()); err != nil {
-		return nil, err
+		return err
 	}
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
@@ -188,21 +138,19 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) (*loop, error) {
 	n.port = openPort(n.cfg, me.answer)
 	if !s.Meta().Member {
 		if err := n.setUp(ctx, s); err != nil {
-			return nil, fmt.Errorf("setting up %s: %w", n.cfg.Dir, err)
+			return fmt.Errorf("setting up %s: %w", n.cfg.Dir, err)
 		}
 	}
-	l, err := newLoop(n, s)
+	m, err := n.newReplica(s)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	members, _ := l.m.State().Members()
+	members, _ := m.State().Members()
 	if err := checkMember(n.cfg, s.Meta().NodeID, members); err != nil {
-		return nil, err
+		return err
 	}
-	l.net.port = n.port
-	l.publish() // its own version is asked for by the lines
-	l.join(s.Meta().Incarnation, s.Meta().Group, l.ownName(members))
-	return l, nil
+	n.newLoop(s, m)
+	return nil
 }
 
 // setUp writes the first state of a new node: of a service of its own, or of
@@ -226,7 +174,7 @@ func (n *Node) setUp(ctx context.Context, s *store.Store) error {
 			return err
 		}
 	}
-	first, err := firstState(plan, min(core.SupportedVersion, cmp.Or(n.cfg.hooks.Supports, core.SupportedVersion)))
+	first, err := firstState(plan, min(core.NewestVersion(), cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())))
 	if err != nil {
 		return err
 	}
@@ -238,8 +186,8 @@ func (n *Node) setUp(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// newLoop puts the machines together from what the store held.
-func newLoop(n *Node, s *store.Store) (*loop, error) {
+// newReplica restores the replica from the store.
+func (n *Node) newReplica(s *store.Store) (*replica.Machine, error) {
 	found := s.Recovered()
 	first, err := firstOf(n.cfg.Dir, s.Meta(), found.Snapshot)
 	if err != nil {
@@ -258,14 +206,9 @@ func newLoop(n *Node, s *store.Store) (*loop, error) {
 		return nil, fmt.Errorf("%w: the snapshot in %s is of incarnation %016x, the directory of %016x: restore it from a backup", ErrSetup, n.cfg.Dir, got, s.Meta().Incarnation)
 	}
 	if m.Removed() {
-		return nil, fmt.Errorf("%w: %s", ErrRemoved, removedAdvice)
+		return nil, fmt.Errorf("%w: %s", ErrRemoved, nodeloop.RemovedAdvice)
 	}
-	var st replica.Storage = s
-	if n.cfg.hooks.Storage != nil {
-		st = n.cfg.hooks.Storage(st)
-	}
-	n.hub.start(m.State().Revision())
-	return startLoop(n, s.Meta().NodeID, m, st), nil
+	return m, nil
 }
 
 // Stop ends the node cleanly: new requests get [ErrStopped], the entry in
@@ -294,35 +237,4 @@ func (n *Node) Err() error {
 	default:
 		return nil
 	}
-}
-
-// OnDrain registers how to read what the connections hold. After a stall of
-// this process the loop calls fn, which must not block: fn sees to it that
-// every connection is read until it would block, that what was read is
-// submitted, and then calls done, from any goroutine (B9). Until done is
-// called nothing expires.
-func (n *Node) OnDrain(fn func(done func())) {
-	n.drains.Lock()
-	defer n.drains.Unlock()
-	n.drains.fns = append(n.drains.fns, fn)
-}
-
-// drain asks every registered function, and tells the loop when all are done
-// with the drain of this number.
-func (n *Node) drain(number uint64) {
-	n.drains.Lock()
-	fns := append([]func(func()){}, n.drains.fns...)
-	n.drains.Unlock()
-	var left atomic.Int64
-	left.Store(int64(len(fns)) + 1)
-	done := func() {
-		if left.Add(-1) == 0 {
-			n.in.put(request{drained: number}, true)
-		}
-	}
-	for _, fn := range fns {
-		var once sync.Once
-		fn(func() { once.Do(done) })
-	}
-	done()
 }

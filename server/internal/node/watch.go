@@ -78,7 +78,7 @@ func (h *hub) broadcast() {
 
 // read returns recent events after a revision. kept is false if they must be
 // asked from the state; with no events, wait is closed at the next change.
-func (h *hub) read(after core.Revision) (events []core.Event, kept bool, wait <-chan struct{}, err error) {
+func (h *hub) read(after core.Revision, limit int) (events []core.Event, kept bool, wait <-chan struct{}, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
@@ -101,7 +101,7 @@ func (h *hub) read(after core.Revision) (events []core.Event, kept bool, wait <-
 		}
 		return 0
 	})
-	to := min(from+watchBatch, len(h.mu.recent))
+	to := min(from+limit, len(h.mu.recent))
 	for to < len(h.mu.recent) && h.mu.recent[to].Revision == h.mu.recent[to-1].Revision {
 		to++
 	}
@@ -121,12 +121,12 @@ type Watch struct {
 // ErrPoisoned.
 func (n *Node) Watch(after core.Revision) (*Watch, error) {
 	w := &Watch{node: n, after: after}
-	_, kept, _, err := n.hub.read(after)
+	_, kept, _, err := n.hub.read(after, 1)
 	if err != nil {
 		return nil, err
 	}
 	if !kept {
-		if _, err := w.older(context.Background()); err != nil {
+		if _, err := w.older(context.Background(), 1); err != nil {
 			return nil, err
 		}
 	}
@@ -138,12 +138,18 @@ func (n *Node) Watch(after core.Revision) (*Watch, error) {
 // everything. A watcher that fell behind what is kept gets [ErrCompacted]:
 // it must load the state anew and watch from its revision.
 func (w *Watch) Next(ctx context.Context) ([]core.Event, core.Revision, error) {
+	return NextEvents(ctx, w, watchBatch)
+}
+
+// NextEvents is [Watch.Next] with at most limit events, unless one revision
+// alone has more.
+func NextEvents(ctx context.Context, w *Watch, limit int) ([]core.Event, core.Revision, error) {
 	for {
-		events, kept, wait, err := w.node.hub.read(w.after)
+		events, kept, wait, err := w.node.hub.read(w.after, limit)
 		if err == nil && !kept {
 			// This does not wait for anything to happen, so a caller that
 			// does not want to wait either gets its answer too.
-			events, err = w.older(context.WithoutCancel(ctx))
+			events, err = w.older(context.WithoutCancel(ctx), limit)
 		}
 		if err != nil {
 			return nil, w.after, err
@@ -164,16 +170,13 @@ func (w *Watch) Next(ctx context.Context) ([]core.Event, core.Revision, error) {
 }
 
 // older asks the state for events that are no longer in the hub.
-func (w *Watch) older(ctx context.Context) ([]core.Event, error) {
-	var events []core.Event
-	var ok bool
-	err := w.node.View(ctx, true, func(r Reading) {
-		events, ok = r.State.EventsAfter(w.after, watchBatch)
-	})
-	switch {
-	case err != nil:
+func (w *Watch) older(ctx context.Context, limit int) ([]core.Event, error) {
+	r, err := Read(ctx, w.node, true)
+	if err != nil {
 		return nil, err
-	case !ok:
+	}
+	events, ok := r.State.EventsAfter(w.after, limit)
+	if !ok {
 		return nil, fmt.Errorf("%w: revision %d", ErrCompacted, w.after)
 	}
 	return events, nil

@@ -155,16 +155,16 @@ func TestHubKeepsRevisionsWhole(t *testing.T) {
 		}
 	}
 	after := h.mu.after
-	if _, kept, _, _ := h.read(after - 1); kept {
+	if _, kept, _, _ := h.read(after-1, watchBatch); kept {
 		t.Error("what is gone is given out")
 	}
 	for after < rev {
-		events, kept, _, err := h.read(after)
+		events, kept, _, err := h.read(after, watchBatch)
 		if err != nil || !kept || len(events) == 0 || events[0].Revision != after+1 {
 			t.Fatalf("after %d: %d events, %v, %v", after, len(events), kept, err)
 		}
 		after = events[len(events)-1].Revision
-		if next, _, _, _ := h.read(after); len(next) > 0 && next[0].Revision == after {
+		if next, _, _, _ := h.read(after, watchBatch); len(next) > 0 && next[0].Revision == after {
 			t.Fatalf("revision %d was cut", after)
 		}
 	}

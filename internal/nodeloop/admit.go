@@ -1,0 +1,103 @@
+package nodeloop
+
+import (
+	"fmt"
+
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+)
+
+// accept answers a request or puts it in the queue where it waits.
+func (l *Loop) accept(r Request) {
+	l.cfg.Observer.Progress()
+	stale := r.Read != nil && r.Read.Stale
+	switch {
+	case r.rejected != nil:
+		l.refuse(r, r.rejected)
+	case r.Drained != 0:
+		if r.Drained == l.leases.lastDrain {
+			l.lease.Drained(l.now())
+		}
+	case l.stopping:
+		r.Fail(ErrStopped)
+	case r.Call != nil && r.Call.AnyRole:
+		r.Call.Run(l)
+	case l.isolated() && !stale:
+		r.Fail(l.notLeader())
+	case r.OnPulse != nil && len(l.leases.keepalives) >= 4*l.cfg.Pending:
+		l.refuse(r, queueFull(len(l.leases.keepalives)))
+	case r.Read != nil && l.reads.len() >= l.queueLimit(r):
+		l.refuse(r, queueFull(l.reads.len()))
+	case planted.On("C5-follower-vouches") && r.OnPulse != nil && !l.leading && l.State().HasSession(r.Session):
+		r.OnPulse(l.keepaliveResponse(r.Session))
+	case r.OnPulse != nil:
+		l.keepalive(r)
+	case stale && l.State().Index() > 0:
+		l.readReady(r.Read)
+	case !l.leading:
+		r.Fail(l.notLeader())
+	case r.Call != nil:
+		r.Call.Run(l)
+	case r.Read != nil:
+		l.reads.waiting = append(l.reads.waiting, r.Read)
+	default:
+		if err := l.admit(r); err != nil {
+			l.refuse(r, err)
+			return
+		}
+		l.proposals.add(proposal{r.Command, r.Audit, r.OnAnswer}, r.urgent())
+	}
+}
+
+func (l *Loop) refuse(r Request, err error) {
+	notify(l.cfg.Observer.Refused, err)
+	r.Fail(err)
+}
+
+func (l *Loop) queueLimit(r Request) int {
+	if r.urgent() {
+		return 2 * l.cfg.Pending
+	}
+	return l.cfg.Pending
+}
+
+// admit returns why a command cannot be queued, or nil.
+func (l *Loop) admit(r Request) error {
+	cmd, st, p := r.Command, l.State(), &l.proposals
+	if cmd == nil || size(cmd) > MaxEntryBytes {
+		return fmt.Errorf("%w: a command must not be larger than %d bytes", ErrOverloaded, MaxEntryBytes)
+	}
+	if need := l.cfg.VersionOf(cmd); need > st.Version() {
+		return fmt.Errorf("%w: it needs version %d, and the cluster is at %d until every member runs a release that knows %d (holdfast cluster status shows which do not)", ErrTooNew, need, st.Version(), need)
+	}
+	if queued := len(p.ordinary) + len(p.urgent); queued >= l.queueLimit(r) {
+		return queueFull(queued)
+	}
+	if l.disk.silent && !Urgent(cmd) {
+		return fmt.Errorf("%w: %s", ErrOverloaded, l.unhealthy())
+	}
+	// A repeated open finds its session by the secret and adds none.
+	if open, ok := cmd.(core.Open); ok && st.SessionCount()+p.opens >= l.cfg.Sessions && !st.HasSecret(open.SecretHash) {
+		return fmt.Errorf("%w: %d sessions are open, and no more are allowed (--max-sessions)", ErrOverloaded, st.SessionCount())
+	}
+	return l.admitStorage(cmd)
+}
+
+// notLeader returns the error that redirects a client.
+func (l *Loop) notLeader() error {
+	role := l.replica.Role()
+	e := &NotLeaderError{Term: role.Term}
+	switch {
+	case l.stopping:
+		return ErrStopped
+	case role.Leader != 0 && role.Leader != l.cfg.ID:
+		e.Leader, e.Addr = role.Leader, l.Member(role.Leader).ClientAddr
+	case l.disk.silent:
+		e.Reason = l.unhealthy()
+	case role.Elected:
+		e.Reason = "it was elected and is catching up with its log: try again"
+	default:
+		e.Reason = "no leader is elected yet: try again"
+	}
+	return e
+}

@@ -1,0 +1,169 @@
+package nodeloop
+
+import (
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// Disk runs storage operations asynchronously.
+type Disk interface {
+	// Submit queues a job. Jobs run one at a time, in order.
+	Submit(DiskJob)
+	// Stage encodes a snapshot and writes it to a temporary file, concurrently
+	// with the jobs. The outcome is reported as an OpStage job.
+	Stage(replica.View)
+	// Completed returns the jobs that finished since the last call.
+	Completed() []DiskJob
+}
+
+// DiskOp is a kind of storage operation.
+type DiskOp uint8
+
+// The storage operations; see [replica.Storage].
+const (
+	OpAppend DiskOp = iota
+	OpStage
+	OpSaveSnapshot
+	OpProbe
+	OpSpace
+)
+
+// DiskJob is one storage operation and, once completed, its result.
+type DiskJob struct {
+	Op        DiskOp
+	Append    *replica.Append
+	Snapshot  *raftpb.Snapshot // nil for an OpStage that failed to encode
+	Submitted time.Duration
+	Merged    int // number of later jobs that this one includes
+
+	Err           error
+	Free, Reserve uint64 // result of OpSpace
+}
+
+// MergeAppends joins the appends at the head of a queue, in place, so that they
+// share one write and sync.
+func MergeAppends(jobs []DiskJob) []DiskJob {
+	for len(jobs) > 1 && jobs[0].Op == OpAppend && jobs[1].Op == OpAppend {
+		joined, ok := jobs[0].Append.Merge(*jobs[1].Append)
+		if !ok {
+			break
+		}
+		jobs[1].Append, jobs[1].Merged = &joined, jobs[0].Merged+1
+		jobs = jobs[1:]
+	}
+	return jobs
+}
+
+// diskState tracks the jobs in progress and their latency.
+type diskState struct {
+	appends []DiskJob       // produced in this turn
+	pending []time.Duration // submission times of unfinished jobs
+	slow    time.Duration   // age of the oldest job if past the timeout, else 0
+	silent  bool            // a job took twice the timeout and no probe has succeeded since
+
+	// The smallest session TTL, with the time and session count of the scan.
+	minTTL, minTTLAt time.Duration
+	minTTLSessions   int
+}
+
+func (l *Loop) submit(j DiskJob) {
+	j.Submitted, j.Merged = l.now(), 0
+	l.disk.pending = append(l.disk.pending, j.Submitted)
+	l.cfg.Disk.Submit(j)
+}
+
+// flushAppends submits this turn's appends, normally as one job.
+func (l *Loop) flushAppends() {
+	for jobs := l.disk.appends; len(jobs) > 0; jobs = jobs[1:] {
+		jobs = MergeAppends(jobs)
+		a := jobs[0].Append
+		if a.Snapshot != nil {
+			l.snapshot.received = a.Snapshot.GetMetadata().GetIndex()
+		} else if planted.On("D1-append-before-sync") {
+			l.fail(l.replica.StorageDone(*a, effects{l}))
+		}
+		l.submit(jobs[0])
+	}
+	l.disk.appends = nil
+}
+
+func (l *Loop) collectDisk() {
+	for _, j := range l.cfg.Disk.Completed() {
+		if j.Op != OpStage {
+			l.disk.pending = l.disk.pending[1+j.Merged:]
+		}
+		switch {
+		case l.err != nil:
+		case j.Op == OpStage:
+			l.snapshotStaged(j)
+		case j.Op == OpSpace:
+			l.spaceMeasured(j)
+		case j.Err != nil:
+			l.fail(fmt.Errorf("%w: %w", ErrPoisoned, j.Err))
+		case j.Op == OpSaveSnapshot:
+			l.snapshotSaved(j)
+		case j.Op == OpProbe:
+			l.disk.silent = false
+			l.log.Info("the disk works again")
+		case j.Append.Snapshot != nil:
+			l.snapshotReceived(j)
+		case !planted.On("D1-append-before-sync"):
+			l.fail(l.replica.StorageDone(*j.Append, effects{l}))
+		}
+	}
+}
+
+// checkDiskLatency times the oldest job. Past the timeout a leader transfers
+// leadership. Past twice the timeout the node goes silent until a probe write
+// succeeds: it neither sends nor ticks, so the others elect a leader (D2).
+func (l *Loop) checkDiskLatency() {
+	d := &l.disk
+	d.slow = 0
+	if len(d.pending) == 0 {
+		if d.silent {
+			l.submit(DiskJob{Op: OpProbe})
+		}
+		return
+	}
+	age := l.now() - d.pending[0]
+	if age < minDiskTimeout || age <= l.DiskTimeout() {
+		return
+	}
+	d.slow = age
+	l.HandOver("a write to the disk hangs")
+	if age > 2*l.DiskTimeout() && !d.silent && !planted.On("D2-speaks-on") {
+		d.silent = true
+		l.log.Warn("a write hangs: the node is silent, and takes no new work, until the disk works", "for", age)
+	}
+}
+
+// minDiskTimeout spares a healthy disk the scan of sessions in DiskTimeout.
+const minDiskTimeout = core.MinTTL / 4
+
+// DiskTimeout returns how long a job may take: the smaller of the election
+// timeout and a quarter of the smallest TTL, and ten times that while a
+// snapshot is written.
+func (l *Loop) DiskTimeout() time.Duration {
+	d, now, st := &l.disk, l.now(), l.State()
+	if d.minTTLAt == 0 || now-d.minTTLAt >= time.Second || d.minTTLSessions != st.SessionCount() {
+		d.minTTL, d.minTTLAt, d.minTTLSessions = core.MaxTTL, now, st.SessionCount()
+		st.EachSessionTiming(func(t core.SessionTiming) bool {
+			d.minTTL = min(d.minTTL, t.TTL)
+			return true
+		})
+	}
+	timeout := min(l.electionTimeout(), d.minTTL/4)
+	if l.snapshot.busy || st.Index() < l.snapshot.received {
+		timeout *= 10
+	}
+	return timeout
+}
+
+// isolated reports whether the node is silent and another one could lead.
+func (l *Loop) isolated() bool { return l.disk.silent && !l.replica.Alone() }

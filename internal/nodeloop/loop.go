@@ -1,0 +1,199 @@
+package nodeloop
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/server/lease"
+	"holdfast/server/replica"
+)
+
+// maxPasses bounds how often one turn runs the state machines.
+const maxPasses = 4
+
+// Loop is the event loop of one member. It is not safe for concurrent use.
+type Loop struct {
+	cfg     Config
+	log     Logger
+	now     func() time.Duration
+	replica *replica.Machine
+	lease   *lease.Machine
+
+	leading    bool
+	lastHandle replica.Handle
+	changed    bool // the state machines need another pass
+
+	proposals proposals
+	reads     reads
+	leases    leases
+	disk      diskState
+	space     space
+	snapshot  snapshotState
+	members   membership
+	peers     peerState
+
+	leaving  bool          // the node is about to stop and must not lead
+	stopping bool          // requests are refused
+	stopBy   time.Duration // deadline of the current phase of a stop; 0 before Stop
+	err      error         // why the node failed
+}
+
+// New returns a loop that is ready for its first turn.
+func New(cfg Config) *Loop {
+	if cfg.VersionOf == nil {
+		cfg.VersionOf = core.VersionOf
+	}
+	if cfg.Observer.Progress == nil {
+		cfg.Observer.Progress = func() {}
+	}
+	l := &Loop{cfg: cfg, log: cfg.Log, now: cfg.Now, replica: cfg.Replica, lease: cfg.Lease}
+	l.proposals.waiters = map[waiterKey]func(Answer){}
+	l.leases.keepalives = map[lease.Handle]keepalive{}
+	l.members.changes = map[replica.Handle]func(error){}
+	l.members.addressErrors = map[uint64]string{}
+	l.sawLeader()
+	l.refreshMembers()
+	if l.replica.Alone() {
+		l.replica.Campaign()
+	}
+	return l
+}
+
+// State returns the applied state, which the next turn may change.
+func (l *Loop) State() *core.State { return l.replica.State() }
+
+// Tick advances Raft's clock and runs periodic work. A turn must follow.
+func (l *Loop) Tick() {
+	if !l.disk.silent {
+		l.replica.Tick()
+	}
+	l.peers.leaderlessTicks++
+	if l.replica.Role().Elected && !l.isolated() {
+		l.sawLeader()
+	}
+	l.tickMembers()
+	l.checkOverdue()
+}
+
+// Turn takes the pending input and does the work that it allows.
+func (l *Loop) Turn() {
+	l.cfg.Observer.Progress()
+	l.collectDisk()
+	l.receive()
+	l.advance()
+	for _, r := range l.cfg.Clients.Take() {
+		l.accept(r)
+	}
+	l.checkDiskLatency()
+	// A sole voter confirms its leadership at once, so a further pass can
+	// already answer keepalives.
+	for range maxPasses {
+		now := l.now()
+		l.changed = false
+		l.turnLease(now)
+		l.confirmLeadership(now)
+		l.propose(now)
+		l.advance()
+		if !l.changed || l.err != nil {
+			break
+		}
+	}
+	if l.err != nil {
+		return
+	}
+	l.flushAppends()
+	if !l.stopping {
+		l.checkSpace()
+		l.maybeSnapshot()
+	}
+	l.serveReads()
+	if l.stopBy != 0 && !l.stopping && (!l.replica.Role().Elected || l.now() >= l.stopBy) {
+		l.stopAdmitting()
+	}
+}
+
+// NextWake returns the latest time for the next turn; 0 if only input or a tick
+// needs one.
+func (l *Loop) NextWake() time.Duration {
+	if len(l.reads.ready) > 0 {
+		return l.now()
+	}
+	return l.leases.wakeAt
+}
+
+// Leave marks the node as about to stop. It reports whether a leadership
+// transfer is under way.
+func (l *Loop) Leave() bool {
+	l.leaving = true
+	return l.HandOver("this node stops")
+}
+
+// Stop begins a graceful stop: the node transfers leadership, then refuses
+// requests and finishes the entry in flight.
+func (l *Loop) Stop() {
+	if l.stopBy != 0 {
+		return
+	}
+	l.stopBy = l.now() + 2*l.electionTimeout()
+	if !l.Leave() {
+		l.stopAdmitting()
+	}
+}
+
+func (l *Loop) stopAdmitting() {
+	l.stopping, l.stopBy = true, l.now()+2*l.electionTimeout()
+	l.refuseQueued(ErrStopped)
+}
+
+// Done reports whether the loop has failed or finished stopping. A stop waits
+// for the local disk, but only for a limited time for peers.
+func (l *Loop) Done() bool {
+	return l.err != nil || l.stopping && len(l.disk.pending) == 0 && (l.proposals.inFlight == nil || l.now() >= l.stopBy)
+}
+
+// Err returns why the loop failed, or nil.
+func (l *Loop) Err() error { return l.err }
+
+// Close answers every request that the loop still holds, and returns the error
+// for those that it has not taken.
+func (l *Loop) Close() error {
+	err := ErrStopped
+	if errors.Is(l.err, ErrPoisoned) {
+		err = l.err
+	} else if l.err != nil {
+		err = fmt.Errorf("%w: %w", ErrStopped, l.err)
+	}
+	unknown := fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
+	l.stopping = true
+	l.failProposals(l.proposals.inFlight, unknown)
+	l.refuseQueued(err)
+	l.failWaiters(unknown)
+	l.finishTransfer(err)
+	failReads(l.reads.ready, err)
+	for _, h := range slices.Sorted(maps.Keys(l.members.changes)) {
+		l.finishChange(h, unknown)
+	}
+	for _, h := range slices.Sorted(maps.Keys(l.leases.keepalives)) {
+		l.leases.keepalives[h].reply(Pulse{Err: err})
+	}
+	return err
+}
+
+// fail ends the node if err is not nil.
+func (l *Loop) fail(err error) {
+	if err != nil && l.err == nil {
+		l.err = err
+		l.log.Error("the node ends", "error", err)
+	}
+}
+
+func (l *Loop) nextHandle() replica.Handle {
+	l.lastHandle++
+	return l.lastHandle
+}
+
+func (l *Loop) electionTimeout() time.Duration { return ElectionTicks * l.cfg.Tick }

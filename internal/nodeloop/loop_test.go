@@ -1,0 +1,179 @@
+package nodeloop
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/server/lease"
+	"holdfast/server/replica"
+)
+
+// testLoop is a sole voter in virtual time, with a disk that completes each job
+// by the next turn.
+type testLoop struct {
+	*Loop
+	Inbox
+	t         *testing.T
+	clock     time.Duration
+	completed []DiskJob
+	free      uint64
+}
+
+const testReserve = 48 << 20
+
+func newTestLoop(t *testing.T) *testLoop {
+	t.Helper()
+	first, err := replica.Bootstrap(core.New(core.Config{Version: core.NewestVersion(), Members: []core.Member{{ID: 1}}}), []uint64{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := replica.New(replica.Config{Group: 1, ID: 1, Snapshot: first})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &testLoop{t: t, clock: time.Second, Inbox: Inbox{Limit: 1 << 16}, free: 1 << 40}
+	n.Loop = New(Config{
+		ID: 1, Replica: m, Lease: lease.New(lease.Config{}), Tick: 100 * time.Millisecond,
+		Limits: Limits{
+			Sessions: 100, Pending: n.Limit, EntryCommands: MaxEntryCommands, EntryEnds: core.MaxPerSession,
+			SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 40, SpaceInterval: time.Second,
+		},
+		Now: func() time.Duration { return n.clock }, Disk: n, Peers: n, Clients: n, Log: slog.New(slog.DiscardHandler),
+	})
+	n.run()
+	return n
+}
+
+func (*testLoop) Drain(uint64)           {} // never finishes
+func (*testLoop) Send(replica.Message)   {}
+func (*testLoop) Announce(core.Member)   {}
+func (*testLoop) Receive() PeerEvents    { return PeerEvents{} }
+func (*testLoop) Peer(uint64) PeerStatus { return PeerStatus{} }
+
+func (n *testLoop) Submit(j DiskJob) {
+	j.Free, j.Reserve = n.free, testReserve
+	n.completed = append(n.completed, j)
+}
+
+func (n *testLoop) Stage(v replica.View) {
+	snap, err := v.Encode()
+	n.Submit(DiskJob{Op: OpStage, Snapshot: snap, Err: err})
+}
+
+func (n *testLoop) Completed() (jobs []DiskJob) {
+	jobs, n.completed = n.completed, nil
+	return jobs
+}
+
+// run turns the loop until it is idle.
+func (n *testLoop) run() {
+	n.clock += time.Microsecond
+	for n.Turn(); len(n.completed)+n.Len()+len(n.reads.ready) > 0; {
+		n.Turn()
+	}
+}
+
+// send submits a command and returns where its latest answer is stored.
+func (n *testLoop) send(cmd core.Command) *Answer {
+	a := new(Answer)
+	n.Put(Request{Command: cmd, OnAnswer: func(got Answer) { *a = got }})
+	return a
+}
+
+func (n *testLoop) try(cmd core.Command) Answer {
+	a := n.send(cmd)
+	n.run()
+	return *a
+}
+
+func (n *testLoop) do(cmd core.Command) core.Result {
+	n.t.Helper()
+	a := n.try(cmd)
+	if a.Err != nil || a.Result.Status == core.Refused || a.Result.Status == 0 {
+		n.t.Fatalf("%T: %v, %+v", cmd, a.Err, a.Result.Refusal)
+	}
+	return a.Result
+}
+
+func (n *testLoop) open(ttl time.Duration) core.SessionID {
+	id := core.SessionID(n.State().Index())
+	return n.do(core.Open{ID: id, SecretHash: sha256.Sum256(fmt.Append(nil, id)), TTL: ttl}).Session
+}
+
+func acquire(s core.SessionID, lane int, lock string) core.Acquire {
+	return core.Acquire{Session: s, Request: core.Request{Lane: uint32(lane), N: 1}, Lock: lock}
+}
+
+// When leadership is lost, a waiting acquire has an unknown outcome and a queued
+// command is refused. The node serves again once it leads.
+func TestDeposed(t *testing.T) {
+	n := newTestLoop(t)
+	a, b := n.open(time.Minute), n.open(time.Minute)
+	n.do(acquire(a, 0, "l"))
+	waiting := n.send(acquire(b, 0, "l"))
+	n.run()
+	queued := n.send(core.Put{Lock: "v"})
+	n.accept(n.Take()[0])
+	role := n.replica.Role()
+	effects{n.Loop}.Role(replica.Role{Term: role.Term + 1})
+	if !errors.Is(waiting.Err, ErrUnknownOutcome) || !errors.As(queued.Err, new(*NotLeaderError)) {
+		t.Errorf("the waiting acquire got %v, the queued command %v", waiting.Err, queued.Err)
+	}
+	effects{n.Loop}.Role(role)
+	again := n.send(acquire(b, 0, "l"))
+	if n.run(); again.Result.Status != core.Waiting {
+		t.Errorf("the resent acquire got %+v", again)
+	}
+	if n.do(core.End{ID: a}); again.Result.Status != core.Granted {
+		t.Errorf("after the holder ended, the resent acquire got %+v", again)
+	}
+}
+
+func TestKeepalivesGoBeforeReads(t *testing.T) {
+	n := newTestLoop(t)
+	s := n.open(time.Minute)
+	const flood = 20_000
+	served, before := 0, -1
+	for i := range flood {
+		n.Put(Request{Read: &Read{Stale: i%2 == 0, Done: func(_ Reading, err error) {
+			if err == nil {
+				served++
+			}
+		}}})
+	}
+	n.Put(Request{Session: s, Arrived: n.clock, OnPulse: func(Pulse) { before = served }})
+	if n.Turn(); before != 0 || served != readsPerTurn || n.NextWake() != n.clock {
+		t.Errorf("one turn served %d reads, %d before the keepalive; next turn in %v", served, before, n.NextWake()-n.clock)
+	}
+	if n.run(); served != flood {
+		t.Errorf("%d of %d reads were served", served, flood)
+	}
+}
+
+// The store rejects a snapshot older than its newest, which would end the node.
+func TestOwnSnapshotThatIsOvertaken(t *testing.T) {
+	n := newTestLoop(t)
+	n.open(time.Hour)
+	n.Stage(n.replica.View())
+	n.snapshot.busy, n.snapshot.received = true, n.State().Index()
+	if n.collectDisk(); n.snapshot.busy || len(n.disk.pending) > 0 {
+		t.Errorf("it went to the disk: busy %v, %d jobs", n.snapshot.busy, len(n.disk.pending))
+	}
+}
+
+func TestSnapshotDue(t *testing.T) {
+	cfg := Limits{SnapshotEntries: 1000, SnapshotBytes: 1}
+	for _, c := range []struct {
+		entries, bytes uint64
+		due            bool
+	}{{0, 0, false}, {0, 1, false}, {0, 1 << 40, false}, {1, 0, false}, {1, 1, true}, {1000, 0, true}} {
+		if got := cfg.snapshotDue(c.entries, c.bytes); got != c.due {
+			t.Errorf("%d entries, %d bytes: %v, want %v", c.entries, c.bytes, got, c.due)
+		}
+	}
+}

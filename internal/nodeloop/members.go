@@ -1,0 +1,187 @@
+package nodeloop
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// announceTicks is the interval at which a member announces changed addresses.
+const announceTicks = 5
+
+type membership struct {
+	list      []core.Member                  // as in the applied state
+	changes   map[replica.Handle]func(error) // proposed and not applied
+	upgrading bool                           // a new cluster version is queued or in flight
+
+	transfer   *transfer     // requested by an operator; nil if there is none
+	transferAt time.Duration // start of this leader's latest transfer, or 0
+
+	misaddressedTicks int
+	addressErrors     map[uint64]string // last one logged, by member
+}
+
+// Member returns the member with an ID, or the zero value.
+func (l *Loop) Member(id uint64) core.Member {
+	for _, m := range l.members.list {
+		if m.ID == id {
+			return m
+		}
+	}
+	return core.Member{}
+}
+
+func (l *Loop) refreshMembers() {
+	l.members.list, _ = l.State().Members()
+	notify(l.cfg.Observer.Members, l.State())
+	if l.replica.Removed() {
+		l.failRemoved("its log")
+	}
+}
+
+func (l *Loop) failRemoved(source string) {
+	l.fail(fmt.Errorf("%w (%s says so): %s", ErrRemoved, source, RemovedAdvice))
+}
+
+// ChangeMembers proposes a membership change and calls done with the outcome.
+func (l *Loop) ChangeMembers(c replica.Change, done func(error)) {
+	h := l.nextHandle()
+	if err := l.replica.ProposeChange(h, core.Header{Clock: l.lease.Clock(l.now())}, c); err != nil {
+		done(l.proposeError(err))
+		return
+	}
+	l.changed = true
+	l.members.changes[h] = func(err error) {
+		if err != nil || c.Kind != replica.Remove {
+			done(err)
+			return
+		}
+		// A crash of the last voter must not undo an acknowledged removal. The
+		// next entry makes the commit index durable.
+		l.proposals.add(proposal{cmd: core.Tick{}, reply: func(Answer) { done(nil) }}, true)
+	}
+}
+
+func (l *Loop) finishChange(h replica.Handle, err error) {
+	if done, ok := l.members.changes[h]; ok {
+		delete(l.members.changes, h)
+		done(err)
+	}
+}
+
+func (l *Loop) applyMembership(a replica.Applied) {
+	for i, c := range a.Entry.Commands {
+		if _, ok := c.(core.Members); !ok {
+			continue
+		}
+		if r := a.Did.Results[i]; r.Status == core.Refused {
+			l.fail(&replica.HaltError{Index: a.Entry.Index, Err: fmt.Errorf("the list of members after a change was refused: %s", r.Refusal.Msg)})
+			return
+		}
+		members, removed := l.State().Members()
+		names := make([]string, len(members))
+		for k, m := range members {
+			if names[k] = replica.Called(m); m.Learner {
+				names[k] += " (learner)"
+			}
+		}
+		l.log.Info("members changed", "members", names, "removed", len(removed))
+		l.refreshMembers()
+	}
+	l.finishChange(a.Proposal, nil)
+}
+
+// tickMembers corrects addresses, promotes learners that have caught up, and
+// raises the cluster version.
+func (l *Loop) tickMembers() {
+	if t := l.members.transfer; t != nil && l.now() >= t.deadline {
+		l.finishTransfer(fmt.Errorf("%w: %016x did not take it over in time: try again, or choose another", ErrNoTransfer, t.to))
+	}
+	if l.stopping {
+		return
+	}
+	l.checkOwnAddresses()
+	if !l.leading {
+		return
+	}
+	for _, m := range l.members.list {
+		if m.Learner && len(l.members.changes) == 0 {
+			l.ChangeMembers(replica.Change{Kind: replica.Promote, Member: m}, func(err error) {
+				if err == nil {
+					l.log.Info("a member has caught up and has a vote now", "member", replica.Called(m))
+				}
+			})
+		}
+	}
+	l.raiseVersion()
+}
+
+// supports returns the newest cluster version that a member can apply, or 0.
+func (l *Loop) supports(id uint64) uint32 {
+	if id == l.cfg.ID || planted.On("I9-raised-too-soon") || planted.On("D9-unknown-skipped") {
+		return l.State().Supports()
+	}
+	return l.cfg.Peers.Peer(id).Supports
+}
+
+// raiseVersion proposes the newest version that every member can apply.
+func (l *Loop) raiseVersion() {
+	newest := l.State().Supports()
+	for _, m := range l.members.list {
+		newest = min(newest, l.supports(m.ID))
+	}
+	if newest <= l.State().Version() || l.members.upgrading {
+		return
+	}
+	l.members.upgrading = true
+	l.proposals.add(proposal{cmd: core.SetVersion{Version: newest}, reply: func(a Answer) {
+		l.members.upgrading = false
+		if a.Err == nil && a.Result.Status == core.Done {
+			l.log.Info("every member can apply a newer cluster version: it is raised", "version", newest)
+		}
+	}}, true)
+}
+
+// withAddresses returns a member's entry with the addresses that it announced,
+// and whether the member list has something else.
+func (l *Loop) withAddresses(announced core.Member) (core.Member, bool) {
+	m := l.Member(announced.ID)
+	announced.Name, announced.Learner = cmp.Or(m.Name, announced.Name), m.Learner
+	return announced, m.ID != 0 && m != announced
+}
+
+// checkOwnAddresses corrects this node's entry in the member list. A follower
+// announces to all members, because at a new address it hears from no leader.
+func (l *Loop) checkOwnAddresses() {
+	want, differs := l.withAddresses(l.cfg.Self)
+	if !differs || l.cfg.Self.Name == "" {
+		return
+	}
+	if l.leading {
+		l.updateAddresses(want)
+	} else if l.members.misaddressedTicks++; l.members.misaddressedTicks%announceTicks == 1 {
+		l.cfg.Peers.Announce(want)
+	}
+}
+
+// updateAddresses proposes new addresses unless another change is in flight.
+// The member repeats its announcement until the list has them.
+func (l *Loop) updateAddresses(m core.Member) {
+	if len(l.members.changes) > 0 {
+		return
+	}
+	l.ChangeMembers(replica.Change{Kind: replica.Readdress, Member: m}, func(err error) {
+		attrs := []any{"member", replica.Called(m), "clients", m.ClientAddr, "members", m.PeerAddr}
+		if err == nil {
+			delete(l.members.addressErrors, m.ID)
+			l.log.Info("the addresses of a member are put right", attrs...)
+		} else if l.members.addressErrors[m.ID] != err.Error() {
+			l.members.addressErrors[m.ID] = err.Error()
+			l.log.Warn("the addresses of a member are not put right yet", append(attrs, "reason", err)...)
+		}
+	})
+}

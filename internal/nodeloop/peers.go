@@ -1,0 +1,90 @@
+package nodeloop
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// Peers is the transport to the other members.
+type Peers interface {
+	// Send sends or drops a message. Every snapshot ends in a [SnapshotReport].
+	Send(replica.Message)
+	// Receive returns what happened since the last call.
+	Receive() PeerEvents
+	// Peer returns what a member last reported about itself.
+	Peer(id uint64) PeerStatus
+	// Announce tells all members this node's addresses.
+	Announce(self core.Member)
+}
+
+// PeerStatus is what a member reports about itself.
+type PeerStatus struct {
+	Fit      bool   // connected and able to lead
+	Supports uint32 // newest cluster version that it can apply; 0 if unknown
+}
+
+// PeerEvents is the input from the transport for one turn.
+type PeerEvents struct {
+	Messages    []replica.Message
+	Unreachable []uint64 // members to which a message was dropped
+	Snapshots   []SnapshotReport
+	Announced   []core.Member
+	RemovedBy   uint64 // a member that says this node was removed, or 0
+}
+
+// SnapshotReport is the outcome of sending a snapshot.
+type SnapshotReport struct {
+	To uint64
+	OK bool
+}
+
+type peerState struct {
+	unsent          []SnapshotReport // snapshots dropped while the node was silent
+	leaderSeenAt    time.Duration
+	leaderlessTicks int
+}
+
+func (l *Loop) sawLeader() { l.peers.leaderSeenAt, l.peers.leaderlessTicks = l.now(), 0 }
+
+func (l *Loop) receive() {
+	in := l.cfg.Peers.Receive()
+	for _, m := range in.Messages {
+		l.cfg.Observer.Progress()
+		l.step(m)
+	}
+	for _, id := range in.Unreachable {
+		l.replica.Unreachable(id)
+	}
+	for _, s := range append(in.Snapshots, l.peers.unsent...) {
+		l.replica.SnapshotSent(s.To, s.OK)
+	}
+	l.peers.unsent = nil
+	for _, m := range in.Announced {
+		if want, differs := l.withAddresses(m); differs && m.ID != l.cfg.ID && l.leading && !l.stopping {
+			l.updateAddresses(want)
+		}
+	}
+	if in.RemovedBy != 0 {
+		l.failRemoved(cmp.Or(l.Member(in.RemovedBy).Name, fmt.Sprintf("%016x", in.RemovedBy)))
+	}
+}
+
+// step passes a message to Raft unless the node cannot act on it.
+func (l *Loop) step(m replica.Message) {
+	switch t := m.GetType(); {
+	case t == raftpb.MsgTimeoutNow && (l.disk.silent || l.space.low || l.leaving):
+		return // it would campaign at once, and must not lead
+	case (t == raftpb.MsgSnap || t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading) && l.space.full():
+		return
+	}
+	if m.GetFrom() == l.replica.Role().Leader {
+		l.sawLeader()
+	}
+	l.replica.Step(m)
+}

@@ -1,0 +1,177 @@
+package nodeloop
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// proposal is a command on its way into the log.
+type proposal struct {
+	cmd   core.Command
+	audit *core.Audit
+	reply func(Answer) // nil for the lease machine's commands
+}
+
+// waiterKey identifies an acquire in a lock's queue.
+type waiterKey struct {
+	session core.SessionID
+	request core.Request
+}
+
+// proposals holds the commands that have no final answer yet.
+type proposals struct {
+	lease, urgent, ordinary []proposal     // queues, by priority
+	inFlight                []proposal     // the one entry that is proposed and not applied
+	handle                  replica.Handle // of that entry
+	opens                   int            // session opens that are queued or in flight
+	waiters                 map[waiterKey]func(Answer)
+}
+
+func (q *proposals) add(p proposal, urgent bool) {
+	if _, ok := p.cmd.(core.Open); ok {
+		q.opens++
+	}
+	if urgent {
+		q.urgent = append(q.urgent, p)
+	} else {
+		q.ordinary = append(q.ordinary, p)
+	}
+}
+
+// answer gives a proposal its first answer.
+func (q *proposals) answer(p proposal, a Answer) {
+	if _, ok := p.cmd.(core.Open); ok {
+		q.opens--
+	}
+	if p.reply != nil {
+		p.reply(a)
+	}
+}
+
+// propose puts queued commands into one entry, unless one is in flight.
+func (l *Loop) propose(now time.Duration) {
+	q := &l.proposals
+	if q.inFlight != nil || !l.leading || l.stopping || l.transferring(now) {
+		return
+	}
+	items := l.nextBatch()
+	if len(items) == 0 {
+		return
+	}
+	cmds := make([]core.Command, len(items))
+	var fromLease, revokes []core.Command
+	for i, p := range items {
+		cmds[i] = p.cmd
+		if p.reply == nil {
+			fromLease = append(fromLease, p.cmd)
+		} else if _, ok := p.cmd.(core.Revoke); ok {
+			revokes = append(revokes, p.cmd)
+		}
+	}
+	q.handle = l.nextHandle()
+	if err := l.replica.Propose(q.handle, core.Header{Clock: l.lease.Clock(now)}, cmds); err != nil {
+		if !errors.Is(err, replica.ErrDropped) && !errors.Is(err, replica.ErrNotLeader) {
+			l.fail(err)
+		}
+		l.failProposals(items, l.proposeError(err))
+		l.lease.Dropped(fromLease)
+		return
+	}
+	q.inFlight = items
+	l.lease.Proposed(revokes)
+	notify(l.cfg.Observer.Proposed, cmds)
+	if planted.On("D1-grant-before-commit") {
+		st := l.State().Clone()
+		did, _ := st.Apply(core.Entry{Index: st.Index() + 1, Term: l.replica.Role().Term, Commands: cmds})
+		for i, r := range did.Results {
+			if r.Status == core.Granted {
+				items[i].reply(Answer{Result: r, Domain: st.Domain()})
+			}
+		}
+	}
+}
+
+// proposeError translates the replica's refusal to append.
+func (l *Loop) proposeError(err error) error {
+	switch {
+	case errors.Is(err, replica.ErrDropped):
+		return fmt.Errorf("%w: the log takes no more at the moment: try again", ErrOverloaded)
+	case errors.Is(err, replica.ErrNotLeader):
+		return l.notLeader()
+	}
+	return err
+}
+
+// settle removes and returns the entry in flight if it has the handle.
+func (l *Loop) settle(h replica.Handle, applied bool) (items []proposal) {
+	if q := &l.proposals; q.inFlight != nil && q.handle == h {
+		items, q.inFlight = q.inFlight, nil
+		notify(l.cfg.Observer.Settled, applied)
+	}
+	return items
+}
+
+// answerApplied answers the commands of an entry and the waits that it ended.
+func (l *Loop) answerApplied(a replica.Applied) {
+	q, domain := &l.proposals, l.State().Domain()
+	for i, p := range l.settle(a.Proposal, true) {
+		r := a.Did.Results[i]
+		// A resent acquire replaces the earlier call. A malformed one is another
+		// request under the same ID and must not disturb the waiter.
+		if c, ok := p.cmd.(core.Acquire); ok && (r.Status != core.Refused || r.Refusal.Reason != core.Malformed) {
+			key := waiterKey{c.Session, c.Request}
+			q.answerWaiter(key, Answer{Err: ErrReplaced})
+			if r.Status == core.Waiting {
+				q.waiters[key] = p.reply
+			}
+		}
+		q.answer(p, Answer{Result: r, Domain: domain})
+	}
+	for _, n := range a.Did.Notices {
+		q.answerWaiter(waiterKey{n.Session, n.Request}, Answer{Result: n.Result, Domain: domain})
+	}
+}
+
+func (q *proposals) answerWaiter(key waiterKey, a Answer) {
+	if reply, ok := q.waiters[key]; ok {
+		delete(q.waiters, key)
+		reply(a)
+	}
+}
+
+func (l *Loop) failProposals(items []proposal, err error) {
+	a := Answer{Err: err}
+	if planted.On("C4-unknown-is-no") && errors.Is(err, ErrUnknownOutcome) {
+		a = Answer{Result: core.Result{Status: core.Refused, Refusal: &core.Refusal{Reason: core.Busy}}}
+	}
+	for _, p := range items {
+		l.proposals.answer(p, a)
+	}
+}
+
+// refuseQueued fails the unproposed commands and the unconfirmed reads.
+func (l *Loop) refuseQueued(err error) {
+	q := &l.proposals
+	queued := slices.Concat(q.lease, q.urgent, q.ordinary)
+	q.lease, q.urgent, q.ordinary = nil, nil, nil
+	l.failProposals(queued, err)
+	failReads(slices.Concat(l.reads.waiting, l.reads.confirming), err)
+	l.reads = reads{ready: l.reads.ready}
+}
+
+// failWaiters fails the waiting acquires, in a deterministic order.
+func (l *Loop) failWaiters(err error) {
+	for _, key := range slices.SortedFunc(maps.Keys(l.proposals.waiters), func(a, b waiterKey) int {
+		return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.request.Lane, b.request.Lane), cmp.Compare(a.request.N, b.request.N))
+	}) {
+		l.proposals.answerWaiter(key, Answer{Err: err})
+	}
+}

@@ -1,0 +1,135 @@
+package nodeloop
+
+import (
+	"fmt"
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// Status is what a node says about itself.
+type Status struct {
+	NodeID      uint64
+	LeaderID    uint64 // 0: unknown
+	LeaderAddr  string // for clients; empty: unknown
+	Role        string // leader, follower, candidate
+	Term        uint64
+	Applied     uint64 // index
+	Domain      [16]byte
+	Incarnation uint64
+	Version     uint32 // cluster version
+	Epoch       uint16
+	LastNumber  uint64
+	Revision    core.Revision
+	Clock       core.Clock
+	Sessions    int
+	Locks       int
+	Ready       bool
+	Reason      string // why it is not ready
+}
+
+// MemberView is one member as a node sees it.
+type MemberView struct {
+	core.Member
+	// Progress is known to the leader only; elsewhere it is nil.
+	Progress *replica.Progress
+	Supports uint32 // newest cluster version that it can apply; 0: unknown
+}
+
+// ClusterView is the cluster as one node sees it.
+type ClusterView struct {
+	NodeID, Leader, Term, Applied, Commit uint64
+	Domain                                [16]byte
+	Incarnation                           uint64
+	Version, Supports                     uint32
+	Members                               []MemberView
+	Removed                               []uint64
+}
+
+// Health is what the driver reports to peers, probes and metrics.
+type Health struct {
+	Unfit              bool // the node should not lead
+	SlowDisk, Silent   bool
+	LowSpace, DiskFull bool
+	NoQuorum           bool          // no leader was heard for longer than an election takes
+	TransferAt         time.Duration // start of this leader's latest transfer, or 0
+	Overdue            int           // sessions that should have expired long ago
+}
+
+// Health returns the node's current health.
+func (l *Loop) Health() Health {
+	return Health{
+		Unfit:    l.space.low || l.disk.slow > 0 || l.disk.silent || l.stopping || l.leaving,
+		SlowDisk: l.disk.slow > 0, Silent: l.disk.silent,
+		LowSpace: l.space.low, DiskFull: l.space.full(),
+		NoQuorum: l.noQuorum(), TransferAt: l.members.transferAt, Overdue: l.leases.overdue,
+	}
+}
+
+func (l *Loop) noQuorum() bool { return l.peers.leaderlessTicks > 4*ElectionTicks }
+
+// unhealthy returns what is wrong with the node itself, or "".
+func (l *Loop) unhealthy() string {
+	switch {
+	case l.err != nil:
+		return l.err.Error()
+	case l.stopping:
+		return "stopping"
+	case l.disk.slow > 0:
+		return fmt.Sprintf("disk: a write has not returned for %v", l.disk.slow.Round(10*time.Millisecond))
+	case l.disk.silent:
+		return "disk: a write took too long, and a probe write has not returned"
+	case l.space.low:
+		return fmt.Sprintf("disk: %d MiB are free in the data directory's file system: free space until there are %d MiB", l.space.free>>20, l.space.reserve>>20)
+	}
+	return ""
+}
+
+// Status returns the node's current status.
+func (l *Loop) Status() Status {
+	role, st := l.replica.Role(), l.State()
+	s := Status{
+		NodeID: l.cfg.ID, LeaderID: role.Leader, LeaderAddr: l.Member(role.Leader).ClientAddr, Term: role.Term, Role: "follower",
+		Applied: st.Index(), Domain: st.Domain(), Incarnation: st.Incarnation(), Version: st.Version(),
+		Epoch: st.Epoch(), LastNumber: st.LastNumber(), Revision: st.Revision(), Clock: st.Clock(),
+		Sessions: st.SessionCount(), Locks: st.LockCount(), Reason: l.unhealthy(),
+	}
+	if l.leading {
+		s.Role = "leader"
+	} else if role.Leader == 0 {
+		s.Role = "candidate"
+	}
+	switch {
+	case s.Reason != "":
+	case !l.leading && role.Elected:
+		s.Reason = "starting: the log is being applied"
+	case st.Index() == 0:
+		s.Reason = "joining: the state has not been received yet"
+	case role.Leader == 0 || l.noQuorum():
+		s.Reason = "no leader is elected"
+	}
+	s.Ready = s.Reason == ""
+	return s
+}
+
+// Cluster returns the cluster as this node sees it.
+func (l *Loop) Cluster() ClusterView {
+	st, role := l.replica.State(), l.replica.Role()
+	v := ClusterView{
+		NodeID: l.cfg.ID, Leader: role.Leader, Term: role.Term, Applied: st.Index(), Commit: l.replica.Commit(),
+		Domain: st.Domain(), Incarnation: st.Incarnation(), Version: st.Version(), Supports: st.Supports(),
+	}
+	var members []core.Member
+	members, v.Removed = st.Members()
+	progress := l.replica.Progress()
+	for _, m := range members {
+		out := MemberView{Member: m}
+		if p, ok := progress[m.ID]; ok {
+			out.Progress = &p
+		}
+		out.Supports = l.supports(m.ID)
+		v.Members = append(v.Members, out)
+	}
+	return v
+}

@@ -1,0 +1,90 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Config says how a node is to run. The zero value of each field but Dir
+// is its documented default.
+type Config struct {
+	// Dir is the data directory. It is created, with mode 0700, if it does
+	// not exist. Only one process can use it at a time.
+	Dir string
+	// Tick is raft's unit of time: 10 ms – 10 s, default 100 ms. A heartbeat
+	// is one tick, an election timeout ten.
+	Tick time.Duration
+	// Logger gets what an operator should know; default slog.Default().
+	Logger *slog.Logger
+	// Registerer gets the node's metrics; nil for none.
+	Registerer prometheus.Registerer
+	// MaxSessions is how many sessions may be open, 1 or more; default
+	// 100,000. Beyond it an open is refused with [ErrOverloaded].
+	MaxSessions int
+	// MaxPending is how many submitted commands may wait for the loop, 1 or
+	// more; default 65,536. Beyond it new work is refused with
+	// [ErrOverloaded]; keepalives, releases, cancels and ends are taken up to
+	// twice that.
+	MaxPending int
+	// SnapshotEntries and SnapshotBytes say after how many entries or bytes
+	// of log a snapshot is taken, whichever comes first; defaults 100,000 and
+	// 64 MiB.
+	SnapshotEntries uint64
+	SnapshotBytes   uint64
+	// OnHang is called once, from a thread of its own, when the loop has not
+	// moved for ten seconds of this process's own time (D2). The default logs
+	// it and exits the process with code 70.
+	OnHang func(reason string)
+	// Peers is for a node that is one of several.
+	Peers PeerConfig
+
+	hooks Hooks // for tests of this package
+}
+
+// withDefaults fills in the documented defaults and refuses what is out of
+// range.
+func (c Config) withDefaults() (Config, error) {
+	if c.Dir == "" {
+		return c, errors.New("server: no data directory given")
+	}
+	for _, f := range []struct {
+		name    string
+		value   *int
+		initial int
+	}{{"MaxSessions", &c.MaxSessions, 100_000}, {"MaxPending", &c.MaxPending, 65_536}} {
+		if *f.value < 0 {
+			return c, fmt.Errorf("server: %s is %d: want 1 or more, or 0 for %d", f.name, *f.value, f.initial)
+		}
+		if *f.value == 0 {
+			*f.value = f.initial
+		}
+	}
+	if c.Tick == 0 {
+		c.Tick = 100 * time.Millisecond
+	}
+	if c.Tick < 10*time.Millisecond || c.Tick > 10*time.Second {
+		return c, fmt.Errorf("server: tick is %v: want 10ms – 10s", c.Tick)
+	}
+	if c.SnapshotEntries == 0 {
+		c.SnapshotEntries = 100_000
+	}
+	if c.SnapshotBytes == 0 {
+		c.SnapshotBytes = 64 << 20
+	}
+	if c.Logger == nil {
+		c.Logger = slog.Default()
+	}
+	if c.OnHang == nil {
+		log := c.Logger
+		c.OnHang = func(reason string) {
+			log.Error("the process exits", "reason", reason)
+			os.Exit(70)
+		}
+	}
+	return c, nil
+}

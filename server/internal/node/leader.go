@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"holdfast/internal/nodeloop"
+	"holdfast/server/replica"
+)
+
+// leaderWatch holds the subscribers of [Node.OnLeader].
+type leaderWatch struct {
+	mu          sync.Mutex
+	last        uint64
+	subscribers []func(*NotLeaderError)
+}
+
+// OnLeader registers who is told, on a goroutine of its own, each time this
+// node learns that another member leads than before; it may be this one.
+func (n *Node) OnLeader(fn func(*NotLeaderError)) {
+	n.leaders.mu.Lock()
+	defer n.leaders.mu.Unlock()
+	n.leaders.subscribers = append(n.leaders.subscribers, fn)
+}
+
+func (n *Node) roleChanged(r replica.Role) {
+	n.leaders.mu.Lock()
+	defer n.leaders.mu.Unlock()
+	if r.Leader != 0 && r.Leader != n.leaders.last {
+		for _, fn := range n.leaders.subscribers {
+			go fn(&NotLeaderError{Leader: r.Leader, Addr: n.loop.Member(r.Leader).ClientAddr, Term: r.Term})
+		}
+	}
+	n.leaders.last = r.Leader
+}
+
+// Redirect says who leads, if that is another member that clients can go to.
+func Redirect(n *Node) *NotLeaderError {
+	s := n.status.Load()
+	if s.LeaderAddr == "" || s.LeaderID == s.NodeID {
+		return nil
+	}
+	return &NotLeaderError{Leader: s.LeaderID, Addr: s.LeaderAddr, Term: s.Term}
+}
+
+// StepAside hands leadership over, if this node leads and another one can, and
+// waits until it is done, but not for long: it stops.
+func StepAside(ctx context.Context, n *Node) {
+	limit := 2 * nodeloop.ElectionTicks * n.cfg.Tick
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	begun, err := call(ctx, n, true, func(l *nodeloop.Loop, done func(bool, error)) { done(l.Leave(), nil) })
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for err == nil && begun && n.status.Load().Role == "leader" {
+		select {
+		case <-tick.C:
+		case <-n.done:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}

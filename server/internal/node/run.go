@@ -1,0 +1,138 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"holdfast/internal/nodeloop"
+	"holdfast/server/core"
+	"holdfast/server/lease"
+	"holdfast/server/replica"
+	"holdfast/server/store"
+)
+
+// spaceInterval is the time between checks of free disk space on an idle node.
+const spaceInterval = 5 * time.Second
+
+// newLoop connects a loop to the real clock, disk and peers.
+func (n *Node) newLoop(s *store.Store, m *replica.Machine) {
+	c, id, peers := n.cfg, s.Meta().NodeID, &transport{n: n}
+	n.disk = &disk{store: s, met: n.met, now: n.now, wake: n.in.wake}
+	if c.hooks.Storage != nil {
+		n.disk.store = c.hooks.Storage(s)
+	}
+	cfg := nodeloop.Config{
+		ID: id, Replica: m, Lease: lease.New(lease.Config{Tick: c.Tick}), Tick: c.Tick,
+		Limits: nodeloop.Limits{
+			Sessions: c.MaxSessions, Pending: c.MaxPending,
+			EntryCommands: nodeloop.MaxEntryCommands, EntryEnds: core.MaxPerSession,
+			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes,
+			SpaceInterval: cmp.Or(c.hooks.SpaceEvery, spaceInterval),
+		},
+		Now: n.now, Disk: n.disk, Peers: peers, Clients: &n.in, Log: n.log,
+		Observer: n.observer(peers), VersionOf: c.hooks.VersionOf,
+	}
+	if n.port != nil {
+		cfg.Self = core.Member{ID: id, Name: c.Peers.Name, ClientAddr: c.Peers.ClientAddr, PeerAddr: c.Peers.PeerAddr}
+	}
+	if c.hooks.loop != nil {
+		c.hooks.loop(&cfg)
+	}
+	n.loop = nodeloop.New(cfg)
+	n.hub.start(m.State().Revision())
+	n.publish() // peer handshakes read the status
+	peers.connect(s.Meta())
+}
+
+func (n *Node) observer(peers *transport) nodeloop.Observer {
+	return nodeloop.Observer{
+		Progress: func() { n.beat.Add(1) },
+		Refused:  func(error) { n.met.refused.Inc() },
+		Role:     n.roleChanged,
+		Members:  func(st *core.State) { peers.setMembers(st.Members()) },
+		Proposed: func(cmds []core.Command) {
+			n.met.entries.Inc()
+			n.met.commands.Add(float64(len(cmds)))
+		},
+		Applied: func(a replica.Applied) {
+			n.in.yield = a.Proposal != 0 && len(a.Entry.Commands) >= largeBatch
+			n.hub.publish(a.Did.Events)
+			n.offerState(n.loop.State())
+			for _, e := range a.Did.Events {
+				if e.Kind == core.EventEnded && e.Cause == core.CauseExpired {
+					n.met.expired.Inc()
+				}
+			}
+		},
+		Installed: func(st *core.State) {
+			n.hub.start(st.Revision())
+			n.offerState(st)
+		},
+	}
+}
+
+// run drives the loop until it stops or fails.
+func (n *Node) run() {
+	ticker, timer := time.NewTicker(n.cfg.Tick), time.NewTimer(time.Hour)
+	defer ticker.Stop()
+	defer timer.Stop()
+	n.disk.start()
+	for stopping := n.stopping; ; {
+		began := n.now()
+		n.loop.Turn()
+		n.publish()
+		n.met.turns.Observe((n.now() - began).Seconds())
+		if n.loop.Done() {
+			n.shutDown()
+			return
+		}
+		if at := n.loop.NextWake(); at != 0 {
+			timer.Reset(at - n.now())
+		}
+		select {
+		case <-n.in.signal:
+		case <-timer.C:
+		case <-ticker.C:
+			n.loop.Tick()
+		case <-stopping:
+			stopping = nil
+			n.loop.Stop()
+		}
+	}
+}
+
+// shutDown answers all remaining requests and closes the port and the store.
+func (n *Node) shutDown() {
+	reason := n.loop.Close()
+	n.in.close(reason)
+	n.offerState(nil)
+	n.hub.end(reason)
+	if n.port != nil {
+		n.port.Close()
+	}
+	n.err = n.loop.Err()
+	if err := n.disk.close(); err != nil && n.err == nil {
+		n.err = fmt.Errorf("%w: %w", ErrPoisoned, err)
+	}
+	n.met.unregister()
+	close(n.done)
+}
+
+// publish makes the loop's status visible to other goroutines and to peers.
+func (n *Node) publish() {
+	s, h := n.loop.Status(), n.loop.Health()
+	if old := n.status.Load(); old == nil || *old != s {
+		n.status.Store(new(s))
+		n.met.show(s)
+		if s.Role == "leader" || s.LeaderID != 0 && s.LeaderID != s.NodeID {
+			signal(n.led)
+		}
+	}
+	n.noQuorum.Store(h.NoQuorum)
+	n.met.overdue.Set(float64(h.Overdue))
+	if n.port != nil {
+		n.port.SetUnfit(h.Unfit)
+		n.port.SetNoRoom(h.DiskFull)
+	}
+}
