@@ -279,3 +279,17 @@ func TestTopHostileNames(t *testing.T) {
 	r.keys("q")
 	r.ends(0)
 }
+
+// An update does not repaint the rest of the screen.
+func TestChangedLinesOnly(t *testing.T) {
+	t.Parallel()
+	r := topOn(t, 100, 30, dev(t).on())
+	r.shows("[1 locks]", "connected", "q quit")
+	r.keys("/x")
+	r.shows("prefix: x_")
+	r.vt.mu.Lock()
+	defer r.vt.mu.Unlock()
+	if n := strings.Count(string(r.vt.raw), "members"); n != 1 {
+		t.Errorf("the tabs were painted %d times", n)
+	}
+}

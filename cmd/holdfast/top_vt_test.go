@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,6 +37,10 @@ type vt struct {
 	raw     []byte
 	paints  int // characters written
 }
+
+// vtIgnored matches sequences that change no cell: character sets, keypad and
+// keyboard modes, mouse reporting, the title stack and synchronized output.
+var vtIgnored = regexp.MustCompile(`^\x1b(\(B|[=>]|\]8;;\x1b\\|\[(\?(1|12|100[0-6]|2004|2026|9001)[hl]|2[23];[0-9;]+t|[<>][0-9;]*[mu]))`)
 
 func newVT(w, h int) *vt {
 	v := &vt{w: w, h: h}
@@ -78,6 +83,12 @@ func (v *vt) step(b []byte) int {
 		if len(b) < 3 {
 			return 0
 		}
+		if m := vtIgnored.Find(b); m != nil {
+			return len(m)
+		}
+		if b[1] == ']' && len(b) < 7 {
+			return 0
+		}
 		if b[1] != '[' {
 			v.strange = append(v.strange, string(b[:2]))
 			return 2
@@ -94,7 +105,13 @@ func (v *vt) step(b []byte) int {
 	case b[0] == '\r':
 		v.col = 0
 		return 1
+	case b[0] == '\b':
+		v.col = max(0, v.col-1)
+		return 1
 	case b[0] == '\n':
+		if v.row == v.h-1 {
+			v.cells = append(v.cells[1:], newVT(v.w, 1).cells...)
+		}
 		v.row = min(v.row+1, v.h-1)
 		return 1
 	case b[0] < 0x20 || b[0] == 0x7f:
@@ -137,6 +154,8 @@ func (v *vt) sequence(args string, final byte) {
 	switch {
 	case final == 'H' && len(n) == 2:
 		v.row, v.col = min(n[0], v.h)-1, min(n[1], v.w)-1
+	case final == 'H' && args == "":
+		v.row, v.col = 0, 0
 	case final == 'G':
 		v.col = min(n[0], v.w) - 1
 	case final == 'K' && (args == "" || args == "2"):
@@ -157,7 +176,6 @@ func (v *vt) sequence(args string, final byte) {
 		v.hidden = !on
 	case (final == 'h' || final == 'l') && args == "?7":
 		v.nowrap = !on
-	case (final == 'h' || final == 'l') && args == "?2026":
 	default:
 		v.strange = append(v.strange, "\x1b["+args+string(final))
 	}

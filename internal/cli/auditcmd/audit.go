@@ -2,105 +2,73 @@
 package auditcmd
 
 import (
-	"context"
+	"cmp"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
 )
 
-// maxAudits is how many records the service keeps.
-const maxAudits = 1000
+const auditHelp = `Shows the latest operator calls, oldest first: revoked and reopened locks, ended
+sessions, membership changes, backups, and denied calls. The replicated log keeps
+1000 records.
+
+A "begun" record is written before the call acts, and a second one gives the
+outcome; if that is missing, the node died during the call. Denied calls are
+recorded at most once a minute, with a count; the node's own log has each one.`
+
+const refusalsHelp = `Shows the tokens that gates refused most recently, oldest first. Most come from a
+process that lost its lock without noticing. OFFERED is the token's number, SEEN
+the highest that the gate had seen, and OFFERED FROM the client's address ("-" for
+the gate's own process).
+
+Gates report refusals only if configured to, and the service does not verify the
+reports. Identical refusals are counted together. The service keeps 1000, at most
+200 per reporting address.`
 
 // NewAudit returns the audit command.
 func NewAudit() *cobra.Command {
-	limit, following := 100, false
-	cmd := &cobra.Command{
-		Use:   "audit",
-		Short: "Show what operators have done, by which credential, and what came of it",
-		Long: `Shows the newest records of operators' calls, oldest first: locks taken back,
-sessions ended, members changed, backups taken, and calls that were denied. They
-are in the replicated log, so every node has them; the service keeps 1000.
-A record "begun" was made before anything was done; another one says how the
-call ended. If there is none, the node that did it died meanwhile. Of
-denied calls at most one a minute is recorded, with their number; each of them
-is in the log of the node that was asked.
-
---follow goes on with each further one, until interrupted (then it exits
-with 0). -o json prints one object a line.
-
-` + exit.Help,
-		Args: flags.ExactArgs(),
-	}
-	cmd.Flags().Var(flags.Int(&limit, 1, maxAudits), "limit", "how many to show at most, 1 to 1000")
-	flags.AddBool(cmd.Flags(), &following, "follow", "go on with each further one")
-	format := flags.AddOutput(cmd)
-	remote.AddServerFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		line := &remote.OutageReporter{W: cmd.ErrOrStderr()}
-		client, err := remote.DialWith(cmd, line.Dial)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		defer line.Stop()
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		records, revision, err := client.Audit(ctx, uint32(limit))
-		if err != nil {
-			return err
-		}
-		if err := printAudits(cmd.OutOrStdout(), records, *format, following); err != nil || !following {
-			return err
-		}
-		return remote.FollowEvents(cmd, client, revision, func(e *cluster.Event) error { return printAuditEvent(cmd.OutOrStdout(), e, *format) })
-	}
-	return cmd
-}
-
-// printAudits prints records: as a table, or one a line if more are to come.
-func printAudits(w io.Writer, records []cluster.AuditRecord, format string, more bool) error {
-	var rows [][]string
-	for i := range records {
-		r := &records[i]
-		switch {
-		case format == flags.FormatJSON:
-			if err := output.JSON(w, render.ToAuditJSON(r)); err != nil {
-				return err
+	return recordLog[cluster.AuditRecord, render.AuditJSON]{
+		fetch: (*cluster.Client).Audit, toJSON: render.ToAuditJSON,
+		fromEvent: func(e *cluster.Event) *cluster.AuditRecord {
+			if e.Audit == nil {
+				return nil
 			}
-		case more:
-			if err := printAudit(w, r); err != nil {
-				return err
+			return &cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit}
+		},
+		line: func(r *cluster.AuditRecord) string {
+			return fmt.Sprintf("%d  %s  by %s  %s", r.Revision, output.Time(r.Told), output.Printable(r.By), render.AuditText(&r.AuditCall))
+		},
+		header: []string{"TIME", "CALL", "ON", "BY", "CREDENTIAL", "FROM", "OUTCOME"},
+		row: func(r *cluster.AuditRecord) []string {
+			return []string{output.Time(r.Told), r.Call, r.On, r.By, r.Credential, r.Peer, render.OutcomeText(&r.AuditCall)}
+		},
+	}.command("audit", "Show operator calls, their credentials and outcomes", auditHelp)
+}
+
+// NewRefusals returns the refusals command.
+func NewRefusals() *cobra.Command {
+	return recordLog[cluster.RefusalRecord, render.RefusalJSON]{
+		fetch: (*cluster.Client).Refusals, toJSON: render.ToRefusalJSON,
+		fromEvent: func(e *cluster.Event) *cluster.RefusalRecord {
+			if e.Refused == nil {
+				return nil
 			}
-		default:
-			rows = append(rows, []string{output.Time(r.Told), r.Call, r.On, r.By, r.Credential, r.Peer, render.OutcomeText(&r.AuditCall)})
-		}
-	}
-	if format == flags.FormatJSON || more {
-		return nil
-	}
-	return output.Table(w, []string{"TIME", "CALL", "ON", "BY", "CREDENTIAL", "FROM", "OUTCOME"}, rows)
-}
-
-func printAudit(w io.Writer, r *cluster.AuditRecord) error {
-	_, err := fmt.Fprintf(w, "%d  %s  by %s  %s\n", r.Revision, output.Time(r.Told), output.Printable(r.By), render.AuditText(&r.AuditCall))
-	return err
-}
-
-func printAuditEvent(w io.Writer, e *cluster.Event, format string) error {
-	if e.Audit == nil {
-		return nil
-	}
-	r := &cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit}
-	if format == flags.FormatJSON {
-		return output.JSON(w, render.ToAuditJSON(r))
-	}
-	return printAudit(w, r)
+			return &cluster.RefusalRecord{Revision: e.Revision, Clock: e.Clock, RefusedToken: *e.Refused}
+		},
+		line: func(r *cluster.RefusalRecord) string {
+			return fmt.Sprintf("%d  %s  %s  %s", r.Revision, output.Time(r.Last), cmp.Or(output.Quote(r.Lock), "-"), render.RefusedText(&r.RefusedToken))
+		},
+		header: []string{"LAST", "LOCK", "KIND", "OFFERED", "SEEN", "TIMES", "GATE", "GATE IS", "OFFERED FROM"},
+		row: func(r *cluster.RefusalRecord) []string {
+			return []string{
+				output.Time(r.Last), cmp.Or(output.Quote(r.Lock), "-"), render.KindText(&r.RefusedToken),
+				render.NumberText(r.Offered), render.NumberText(r.Seen), output.Number(uint64(r.Count)),
+				cmp.Or(r.Gate, "-"), cmp.Or(r.Place, "-"), cmp.Or(r.From, "-"),
+			}
+		},
+	}.command("refusals", "Show the tokens that gates have refused", refusalsHelp)
 }

@@ -1,7 +1,6 @@
 package lockcmd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
@@ -71,32 +69,16 @@ one object a line.
 }
 
 func watchLocks(cmd *cobra.Command, o cluster.WatchOptions, format string) error {
-	line := &remote.OutageReporter{W: cmd.ErrOrStderr()}
-	client, err := remote.DialWith(cmd, line.Dial)
+	client, closeClient, err := remote.DialReporting(cmd, &remote.OutageReporter{W: cmd.ErrOrStderr()})
 	if err != nil {
 		return err
 	}
-	defer remote.Close(client)
-	defer line.Stop()
-	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
-	defer stop()
-	broken := false
-	for {
-		err := follow(ctx, cmd.OutOrStdout(), client, &o, format, func() { broken = false })
-		switch {
-		case interrupted() != 0:
-			return nil
-		case errors.Is(err, cluster.ErrCompacted):
-			return exit.WithCode(exit.Failure, fmt.Errorf("events after revision %s are no longer kept: look at the present state with 'holdfast lock list', and watch without --after", revisionText(o.After)))
-		case remote.IsPermanent(err):
-			return err
-		}
-		if !broken {
-			broken = true
-			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: the watch broke (%s); trying again\n", output.Printable(exit.Message(err)))
-		}
-		interrupt.Sleep(ctx, remote.WatchRetry)
+	defer closeClient()
+	err = remote.Follow(cmd, client, &o, func(e *cluster.Event) error { return printEvent(cmd.OutOrStdout(), e, format) })
+	if errors.Is(err, cluster.ErrCompacted) {
+		return exit.WithCode(exit.Failure, fmt.Errorf("events after revision %s are no longer kept: look at the present state with 'holdfast lock list', and watch without --after", revisionText(o.After)))
 	}
+	return err
 }
 
 func revisionText(r *uint64) string {
@@ -104,24 +86,6 @@ func revisionText(r *uint64) string {
 		return "now"
 	}
 	return output.Number(*r)
-}
-
-// follow prints events until the watch breaks, and keeps in o where it was.
-func follow(ctx context.Context, w io.Writer, client *cluster.Client, o *cluster.WatchOptions, format string, stands func()) error {
-	for batch, err := range client.Watch(ctx, *o) {
-		if err != nil {
-			return err
-		}
-		for i := range batch.Events {
-			if err := printEvent(w, &batch.Events[i], format); err != nil {
-				return exit.WithCode(exit.Failure, err)
-			}
-		}
-		revision := batch.Revision
-		o.After = &revision
-		stands()
-	}
-	return ctx.Err()
 }
 
 func printEvent(w io.Writer, e *cluster.Event, format string) error {

@@ -30,10 +30,16 @@ const (
 )
 
 // Dial connects an operator's command to the service.
-func Dial(cmd *cobra.Command) (*cluster.Client, error) { return DialWith(cmd, nil) }
+func Dial(cmd *cobra.Command) (*cluster.Client, error) { return dial(cmd, nil) }
 
-// DialWith is dial with another way to open connections.
-func DialWith(cmd *cobra.Command, open func(ctx context.Context, network, address string) (net.Conn, error)) (*cluster.Client, error) {
+// DialReporting is Dial for a long-running command whose outages o reports. The
+// returned function closes the client.
+func DialReporting(cmd *cobra.Command, o *OutageReporter) (*cluster.Client, func(), error) {
+	client, err := dial(cmd, o.Dial)
+	return client, func() { o.Stop(); Close(client) }, err
+}
+
+func dial(cmd *cobra.Command, open func(ctx context.Context, network, address string) (net.Conn, error)) (*cluster.Client, error) {
 	servers, err := Servers(cmd)
 	if err != nil {
 		return nil, err

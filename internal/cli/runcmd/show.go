@@ -34,12 +34,11 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	conn := &remote.OutageReporter{W: cmd.ErrOrStderr(), Silent: !f.follow}
-	client, err := remote.DialWith(cmd, conn.Dial)
+	client, closeClient, err := remote.DialReporting(cmd, conn)
 	if err != nil {
 		return err
 	}
-	defer remote.Close(client)
-	defer conn.Stop()
+	defer closeClient()
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
 	if !f.follow {

@@ -5,83 +5,52 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdamore/tcell/v2"
+	"github.com/rivo/uniseg"
+
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/output"
 )
 
-// Looks of a line, as the parameters of SGR. Colours are left out if there
-// shall be none; bold and reverse are no colours.
-const (
-	lookPlain = ""
-	lookHead  = "1"
-	lookRow   = "7"
-	lookBad   = "1;31"
-	lookGood  = "32"
-	lookDim   = "2"
+var (
+	stylePlain    = tcell.StyleDefault
+	styleHeader   = stylePlain.Bold(true)
+	styleSelected = stylePlain.Reverse(true)
+	styleError    = styleHeader.Foreground(tcell.ColorMaroon)
+	styleOK       = stylePlain.Foreground(tcell.ColorGreen)
+	styleDim      = stylePlain.Dim(true)
 )
 
-// A frame is a picture being drawn: a line for each row of the screen.
+// A frame draws rows from the top of the screen down.
 type frame struct {
-	w, h   int
-	colour bool
-	lines  []string
+	screen tcell.Screen
+	w, y   int
+	color  bool
 }
 
-// line adds a row of the screen, made of parts with one blank between them. A
-// part that follows something wide is put at its column, so that a terminal
-// that takes another width for it does not shift the rest.
-func (f *frame) line(look string, parts ...string) {
-	if len(f.lines) >= f.h {
-		return
+// line draws the next row, with one space between its parts.
+func (f *frame) line(style tcell.Style, parts ...string) {
+	if !f.color {
+		style = style.Foreground(tcell.ColorDefault)
 	}
-	var b strings.Builder
-	at, sure := 0, true
-	for i, p := range parts {
-		if i > 0 {
-			if p == "" {
-				continue
-			}
-			if at > 0 {
-				b.WriteByte(' ')
-				at++
-			}
+	// Each cell is set once per frame, or tcell would repaint it every time.
+	x := 0
+	for _, p := range parts {
+		if p != "" && x < f.w {
+			p = fit(p, min(Width(p)+1, f.w-x), false)
+			joined := max(0, Width(p)-uniseg.StringWidth(p)) // runes that share a cell
+			f.screen.PutStrStyled(x, f.y, p+strings.Repeat(" ", joined), style)
+			x += Width(p)
 		}
-		if at >= f.w {
-			break
-		}
-		if !sure {
-			fmt.Fprintf(&b, "\x1b[%dG", at+1)
-		}
-		if Width(p) > f.w-at {
-			p = cut(p, f.w-at)
-		}
-		b.WriteString(p)
-		at += Width(p)
-		sure = sure && isASCII(p)
 	}
-	f.lines = append(f.lines, f.dressed(look, b.String(), f.w-at))
+	f.screen.PutStrStyled(x, f.y, strings.Repeat(" ", f.w-x), style)
+	f.y++
 }
 
-// dressed gives a line its look, to the edge of the screen if that is seen.
-func (f *frame) dressed(look, text string, left int) string {
-	switch {
-	case look == lookPlain:
-		return text
-	case !f.colour && look == lookGood:
-		return text
-	case !f.colour && look == lookBad:
-		look = "1"
-	}
-	if look == lookRow {
-		text += strings.Repeat(" ", max(0, left))
-	}
-	return "\x1b[" + look + "m" + text + "\x1b[m"
-}
-
-// fill adds empty lines up to a row.
-func (f *frame) fill(to int) {
-	for len(f.lines) < min(to, f.h) {
-		f.lines = append(f.lines, "")
+// fill draws empty rows up to row.
+func (f *frame) fill(row int) {
+	for f.y < row {
+		f.line(stylePlain)
 	}
 }
 
@@ -89,7 +58,7 @@ func (f *frame) fill(to int) {
 type layout struct{ head, list, pane int }
 
 // layout divides h rows, and tells the model how many of the list it has.
-func (m *topModel) layout(h int) layout {
+func (m *model) layout(h int) layout {
 	l := layout{head: 3}
 	if h < 12 {
 		l.head = 1
@@ -97,23 +66,24 @@ func (m *topModel) layout(h int) layout {
 	room := max(0, h-l.head-3) // tabs, titles, keys
 	switch {
 	case m.view == viewMembers:
-	case m.tall:
+	case m.expanded:
 		l.pane = room + 1
 	case h >= 18:
 		l.pane = h / 4
 	}
 	l.list = max(0, room-l.pane)
 	m.rows, m.places = max(1, l.list), max(0, l.pane-2)
-	if m.tall {
+	if m.expanded {
 		m.rows = max(1, room)
 	}
-	m.settle()
+	m.clampCursor()
 	return l
 }
 
 // draw makes the picture of w columns and h rows.
-func (m *topModel) draw(w, h int, now time.Time, colour bool) []string {
-	f := &frame{w: w, h: h, colour: colour}
+func (m *model) draw(screen tcell.Screen, now time.Time, color bool) {
+	w, h := screen.Size()
+	f := &frame{screen: screen, w: w, color: color}
 	l := m.layout(h)
 	m.drawHead(f, l, now)
 	m.drawTabs(f)
@@ -126,55 +96,54 @@ func (m *topModel) draw(w, h int, now time.Time, colour bool) []string {
 	}
 	f.fill(h - 1)
 	m.drawFoot(f)
-	return f.lines
 }
 
-func (m *topModel) drawHead(f *frame, l layout, now time.Time) {
-	state, look := m.state(now)
+func (m *model) drawHead(f *frame, l layout, now time.Time) {
+	state, style := m.state(now)
 	s := m.answer.status
 	if l.head == 1 || s == nil {
-		f.line(look, state)
+		f.line(style, state)
 		if l.head > 1 {
 			f.fill(l.head)
 		}
 		return
 	}
-	f.line(lookHead, "holdfast "+m.line.server, output.Printable(s.Role), fmt.Sprintf("term %d  applied %d  revision %d", s.Term, s.AppliedIndex, s.Revision), "version "+shown(s.Version))
+	f.line(styleHeader, "holdfast "+m.line.server, output.Printable(s.Role), fmt.Sprintf("term %d  applied %d  revision %d", s.Term, s.AppliedIndex, s.Revision), "version "+sanitize(s.Version))
 	rates := fmt.Sprintf("grants %s/s  ends %s/s  expired %s/s  queued %s/s", rateText(m.rate.granted), rateText(m.rate.ended), rateText(m.rate.lapsed), rateText(m.rate.queued))
 	if m.rate.skipped {
 		rates += " (too much happened to count all of it)"
 	}
-	f.line(lookPlain, fmt.Sprintf("%d sessions  %d locks ", s.Sessions, s.Locks), rates)
-	f.line(look, state)
+	f.line(stylePlain, fmt.Sprintf("%d sessions  %d locks ", s.Sessions, s.Locks), rates)
+	f.line(style, state)
 }
 
-// newsFor is how long good news stays on the screen.
-const newsFor = 10 * time.Second
+// messageDuration is how long good news stays on the screen.
+const messageDuration = 10 * time.Second
 
 // state says how the service is, the worst first.
-func (m *topModel) state(now time.Time) (text, look string) {
+func (m *model) state(now time.Time) (string, tcell.Style) {
 	s := m.answer.status
 	old := ""
 	if m.has {
-		old = ", what is shown is " + tight(now.Sub(m.answer.at).Truncate(time.Second)) + " old"
+		old = ", what is shown is " + shortDuration(now.Sub(m.answer.at).Truncate(time.Second)) + " old"
 	}
 	switch {
 	case m.line.lost:
-		return fmt.Sprintf("CONNECTION LOST %s ago%s: %s", tight(now.Sub(m.line.since).Truncate(time.Second)), old, shown(m.line.text)), lookBad
+		return fmt.Sprintf("CONNECTION LOST %s ago%s: %s", shortDuration(now.Sub(m.line.since).Truncate(time.Second)), old, sanitize(m.line.text)), styleError
 	case m.fault != "":
-		return "NO ANSWER" + old + ": " + shown(strings.ReplaceAll(m.fault, "\n", "; ")), lookBad
+		return "NO ANSWER" + old + ": " + sanitize(strings.ReplaceAll(m.fault, "\n", "; ")), styleError
 	case s == nil:
-		return "asking " + m.line.server + " …", lookDim
-	case now.Sub(m.answer.at) > topPatience+time.Second && now.Sub(m.asked) < topPatience+time.Second && m.asked.After(m.answer.at):
-		return "waiting for an answer" + old, lookBad
+		return "asking " + m.line.server + " …", styleDim
+	case now.Sub(m.answer.at) > queryTimeout+time.Second && now.Sub(m.asked) < queryTimeout+time.Second && m.asked.After(m.answer.at):
+		return "waiting for an answer" + old, styleError
 	case !s.Ready:
-		return "NOT READY: " + shown(s.NotReady), lookBad
+		return "NOT READY: " + sanitize(s.NotReady), styleError
 	case m.answer.stale && s.Role != "leader":
-		return fmt.Sprintf("STALE: what this node knew %s ago", output.Duration(m.answer.age)), lookBad
-	case m.line.text != "" && now.Sub(m.line.since) < newsFor:
-		return shown(m.line.text), lookHead
+		return fmt.Sprintf("STALE: what this node knew %s ago", output.Duration(m.answer.age)), styleError
+	case m.line.text != "" && now.Sub(m.line.since) < messageDuration:
+		return sanitize(m.line.text), styleHeader
 	}
-	return "connected, " + m.answer.at.Format("15:04:05"), lookGood
+	return "connected, " + m.answer.at.Format("15:04:05"), styleOK
 }
 
 func rateText(r float64) string {
@@ -184,11 +153,11 @@ func rateText(r float64) string {
 	return fmt.Sprintf("%.1f", r)
 }
 
-func (m *topModel) drawTabs(f *frame) {
+func (m *model) drawTabs(f *frame) {
 	parts := make([]string, 0, 6)
 	for v, name := range [...]string{"locks", "sessions", "members"} {
 		text := fmt.Sprintf(" %d %s ", v+1, name)
-		if topView(v) == m.view {
+		if viewKind(v) == m.view {
 			text = fmt.Sprintf("[%d %s]", v+1, name)
 		}
 		parts = append(parts, text)
@@ -201,13 +170,13 @@ func (m *topModel) drawTabs(f *frame) {
 		parts = append(parts, "by "+order)
 	}
 	if m.prefix != "" && m.view != viewMembers {
-		parts = append(parts, "prefix "+quotedShown(m.prefix))
+		parts = append(parts, "prefix "+lockText(m.prefix))
 	}
-	f.line(lookHead, append(parts, m.place())...)
+	f.line(styleHeader, append(parts, m.place())...)
 }
 
 // place says which part of the list is on the screen.
-func (m *topModel) place() string {
+func (m *model) place() string {
 	keys := m.keys()
 	a := &m.answer
 	switch {
@@ -225,7 +194,7 @@ func (m *topModel) place() string {
 	return fmt.Sprintf("row %d of %d", m.cursor+1, len(keys))
 }
 
-func (m *topModel) drawList(f *frame, l layout) {
+func (m *model) drawList(f *frame, l layout) {
 	cols, rows := m.table()
 	widths := columnWidths(cols, f.w)
 	head := make([]string, 0, len(cols))
@@ -234,9 +203,9 @@ func (m *topModel) drawList(f *frame, l layout) {
 			head = append(head, fit(c.title, widths[i], c.right))
 		}
 	}
-	f.line(lookDim, head...)
+	f.line(styleDim, head...)
 	if len(rows) == 0 {
-		f.line(lookDim, m.emptyText())
+		f.line(styleDim, m.emptyText())
 		return
 	}
 	for i := m.offset; i < min(m.offset+l.list, len(rows)); i++ {
@@ -246,15 +215,15 @@ func (m *topModel) drawList(f *frame, l layout) {
 				parts = append(parts, fit(cell, widths[j], cols[j].right))
 			}
 		}
-		look := lookPlain
+		style := stylePlain
 		if i == m.cursor && m.view != viewMembers {
-			look = lookRow
+			style = styleSelected
 		}
-		f.line(look, parts...)
+		f.line(style, parts...)
 	}
 }
 
-func (m *topModel) emptyText() string {
+func (m *model) emptyText() string {
 	switch {
 	case !m.current():
 		return "asking …"
@@ -264,20 +233,20 @@ func (m *topModel) emptyText() string {
 	return "no lock is held, waited for or closed, and none has a value"
 }
 
-func (m *topModel) drawFoot(f *frame) {
+func (m *model) drawFoot(f *frame) {
 	switch {
 	case m.typing && m.note != "":
-		f.line(lookBad, "prefix: "+shown(string(m.typed)), "  "+shown(m.note))
+		f.line(styleError, "prefix: "+sanitize(string(m.typed)), "  "+sanitize(m.note))
 	case m.typing:
-		f.line(lookHead, "prefix: "+shown(string(m.typed))+"_", "  enter: show these  escape: leave it")
+		f.line(styleHeader, "prefix: "+sanitize(string(m.typed))+"_", "  enter: show these  escape: leave it")
 	default:
-		f.line(lookDim, "q quit  1-3 views  s order  / prefix  enter details  arrows move")
+		f.line(styleDim, "q quit  1-3 views  s order  / prefix  enter details  arrows move")
 	}
 }
 
 // drawPane shows the chosen row's details, down to a row of the screen.
-func (m *topModel) drawPane(f *frame, to int) {
-	if !m.current() || m.chosen == "" {
+func (m *model) drawPane(f *frame, to int) {
+	if !m.current() || m.selected == "" {
 		return
 	}
 	var lines []string
@@ -288,27 +257,27 @@ func (m *topModel) drawPane(f *frame, to int) {
 		lines = sessionDetails(m.answer.sessions[m.cursor])
 	}
 	for i, text := range lines {
-		look := lookPlain
+		style := stylePlain
 		if i == 0 {
-			look = lookHead
+			style = styleHeader
 		}
-		if room := to - len(f.lines); room <= 0 {
+		if room := to - f.y; room <= 0 {
 			return
 		} else if room == 1 && i < len(lines)-1 {
-			f.line(lookDim, fmt.Sprintf("… and %d more: enter", len(lines)-i))
+			f.line(styleDim, fmt.Sprintf("… and %d more: enter", len(lines)-i))
 			return
 		}
-		f.line(look, text)
+		f.line(style, text)
 	}
 }
 
 // lockDetails are the chosen lock's holders and queue.
-func (m *topModel) lockDetails() []string {
+func (m *model) lockDetails() []string {
 	l := m.answer.locks[m.cursor]
 	if d := m.answer.detail; d != nil && d.Name == l.Name {
 		l = d
 	}
-	head := "lock " + quotedShown(l.Name)
+	head := "lock " + lockText(l.Name)
 	if l.Limit > 1 {
 		head += fmt.Sprintf(", %d of %d permits taken", len(l.Holders), l.Limit)
 	}
@@ -316,23 +285,23 @@ func (m *topModel) lockDetails() []string {
 		head += ", closed for " + output.Duration(l.OpensIn) + " (" + l.ClosedCause + ")"
 	}
 	if l.HasValue {
-		head += ", value " + shown(output.Value(l.Value))
+		head += ", value " + sanitize(output.Value(l.Value))
 	}
 	out := []string{head}
 	for i := range l.Holders {
 		h := &l.Holders[i]
-		text := fmt.Sprintf("  held %s by %s, session %d, grant %d, TTL left %s, heard %s", output.Duration(h.Held), shownHolder(h.Label, h.Host, h.SessionID), h.SessionID, h.Grant, output.Duration(h.TTLLeft), output.Ago(h.LastHeard))
+		text := fmt.Sprintf("  held %s by %s, session %d, grant %d, TTL left %s, heard %s", output.Duration(h.Held), holderText(h.Label, h.Host, h.SessionID), h.SessionID, h.Grant, output.Duration(h.TTLLeft), output.Ago(h.LastHeard))
 		if h.Shared {
 			text += ", shared"
 		}
 		if h.Revoked {
-			text += ", REVOKED (" + h.RevokeWhy + ") by " + shown(h.RevokeBy)
+			text += ", REVOKED (" + h.RevokeWhy + ") by " + sanitize(h.RevokeBy)
 		}
 		out = append(out, text)
 	}
 	for i := range l.Queue {
 		q := &l.Queue[i]
-		text := fmt.Sprintf("  %d. waits %s: %s, session %d", q.Place, output.Duration(q.Waited), shownHolder(q.Label, q.Host, q.SessionID), q.SessionID)
+		text := fmt.Sprintf("  %d. waits %s: %s, session %d", q.Place, output.Duration(q.Waited), holderText(q.Label, q.Host, q.SessionID), q.SessionID)
 		if q.Shared {
 			text += ", shared"
 		}
@@ -346,18 +315,18 @@ func (m *topModel) lockDetails() []string {
 
 // sessionDetails are what the chosen session holds and waits for.
 func sessionDetails(s *cluster.Session) []string {
-	out := []string{fmt.Sprintf("session %d of %s, TTL %s, heard %s", s.ID, shownHolder(s.Label, s.Host, s.ID), output.Duration(s.TTL), output.Ago(s.LastHeard))}
+	out := []string{fmt.Sprintf("session %d of %s, TTL %s, heard %s", s.ID, holderText(s.Label, s.Host, s.ID), output.Duration(s.TTL), output.Ago(s.LastHeard))}
 	for _, name := range s.Holds {
-		out = append(out, "  holds "+quotedShown(name))
+		out = append(out, "  holds "+lockText(name))
 	}
 	for _, name := range s.WaitsFor {
-		out = append(out, "  waits for "+quotedShown(name))
+		out = append(out, "  waits for "+lockText(name))
 	}
 	return out
 }
 
-func quotedShown(name string) string { return shown(output.Quote(name)) }
+func lockText(name string) string { return sanitize(output.Quote(name)) }
 
-func shownHolder(label, host string, session uint64) string {
-	return shown(output.HolderName(label, host, session))
+func holderText(label, host string, session uint64) string {
+	return sanitize(output.HolderName(label, host, session))
 }

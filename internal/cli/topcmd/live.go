@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/gdamore/tcell/v2"
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/cluster"
@@ -19,33 +20,29 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// topPause is the least time between two looks at the service, whatever
+// minRefresh is the least time between two looks at the service, whatever
 // happens; after a look that took long it is several times that.
-const topPause = 500 * time.Millisecond
+const minRefresh = 500 * time.Millisecond
 
-// A topScreen is a live picture: one goroutine turns the model, and others, which
+// A display is a live picture: one goroutine turns the model, and others, which
 // touch nothing of it, read keys, ask the service and count events.
-type topScreen struct {
-	term   *topTerminal
+type display struct {
+	term   *terminal
 	client *cluster.Client
 	line   *remote.OutageReporter
-	model  *topModel
-	rates  *topRates
-	colour bool
+	model  *model
+	rates  *rateCounter
+	color  bool
 	every  time.Duration
 
 	leaderOf leaderAsker
 
-	shown   []string // what is on the terminal
-	queries chan topQuery
-	answers chan topAnswer
-	broken  chan error // a goroutine of ours failed
-	looking bool
-	looked  time.Time // when the last look came back
-	moved   bool      // events came since
+	queries   chan query
+	answers   chan response
+	fetching  bool
+	fetchedAt time.Time // when the last look came back
+	moved     bool      // events came since
 
-	workers sync.WaitGroup
-	quit    context.CancelFunc
 	unwatch context.CancelFunc
 	watched string
 }
@@ -53,59 +50,60 @@ type topScreen struct {
 // DrawHook is for tests: it is called before each picture.
 var DrawHook = func(view int) {}
 
-// topLive shows the picture until it is ended.
-func topLive(cmd *cobra.Command, f *topFlags, term *topTerminal) error {
+// runLive shows the picture until it is ended.
+func runLive(cmd *cobra.Command, f *options, term *terminal) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
 		return err
 	}
-	news := &topNews{}
-	line := &remote.OutageReporter{W: news}
-	cmd.SetErr(news) // whatever speaks from now on has no other place
-	client, err := remote.DialWith(cmd, line.Dial)
+	messages := &lastMessage{}
+	line := &remote.OutageReporter{W: messages}
+	cmd.SetErr(messages) // whatever speaks from now on has no other place
+	client, closeClient, err := remote.DialReporting(cmd, line)
 	if err != nil {
 		return err
 	}
-	defer remote.Close(client)
-	defer line.Stop()
-	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
+	defer closeClient()
+	ctx, _, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	ctx, quit := context.WithCancel(ctx)
-	s := &topScreen{
-		term: term, client: client, line: line, model: newTopModel(f), rates: newTopRates(time.Now()),
-		colour: os.Getenv("NO_COLOR") == "", every: f.interval, quit: quit,
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s := &display{
+		term: term, client: client, line: line, model: newModel(f), rates: newRateCounter(time.Now()),
+		color: os.Getenv("NO_COLOR") == "", every: f.interval,
 		leaderOf: func(ctx context.Context, address string) (*cluster.ClusterStatus, error) {
 			return remote.ServerStatus(cmd, ctx, address, cluster.ClusterStatusOptions{})
 		},
-		queries: make(chan topQuery, 1), answers: make(chan topAnswer, 1), broken: make(chan error, 4),
+		queries: make(chan query, 1), answers: make(chan response, 1),
 	}
 	s.model.line.server = servers
-	// The terminal comes first, even if this panics; the rest may take a while.
-	defer s.end()
-	err = s.run(ctx, news)
-	term.stop()
-	if interrupted() != 0 {
-		return nil
+	if err := term.Init(); err != nil {
+		return terminalGone(err)
 	}
-	return err
+	done := make(chan error, 1)
+	go func() { done <- s.run(ctx, messages) }()
+	select {
+	case err := <-done:
+		return terminalGone(err)
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-time.After(time.Second): // the terminal accepts no output
+		term.restoreModes()
+	}
+	return nil
 }
 
-// end gives the terminal back, and ends the goroutines.
-func (s *topScreen) end() {
-	s.term.stop()
-	s.quit()
-	s.workers.Wait()
-}
-
-// topNews takes what an outage says.
-type topNews struct {
+// lastMessage takes what an outage says.
+type lastMessage struct {
 	mu    sync.Mutex
 	text  string
 	since time.Time
 }
 
 // Write implements io.Writer.
-func (n *topNews) Write(p []byte) (int, error) {
+func (n *lastMessage) Write(p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.text, n.since = strings.TrimSpace(strings.TrimPrefix(string(p), "holdfast: ")), time.Now()
@@ -113,142 +111,125 @@ func (n *topNews) Write(p []byte) (int, error) {
 }
 
 // now is how the line stands.
-func (n *topNews) now(line *remote.OutageReporter, server string) topLine {
+func (n *lastMessage) now(line *remote.OutageReporter, server string) connStatus {
 	lost := line.IsDown()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return topLine{server: server, lost: lost, text: n.text, since: n.since}
+	return connStatus{server: server, lost: lost, text: n.text, since: n.since}
 }
 
-// goes starts a goroutine whose panic gives the terminal back first.
-func (s *topScreen) goes(fn func()) {
-	defer func() {
-		if r := recover(); r != nil {
-			select {
-			case s.broken <- fmt.Errorf("panic: %v\n%s", r, debug.Stack()):
-			default:
+// spawn starts a goroutine that restores the terminal before a panic is printed.
+func (s *display) spawn(fn func()) {
+	go func() {
+		defer func() {
+			if r := recover(); r != nil {
+				s.term.Fini()
+				panic(r)
 			}
-		}
+		}()
+		fn()
 	}()
-	fn()
 }
 
-func (s *topScreen) run(ctx context.Context, news *topNews) error {
+func (s *display) run(ctx context.Context, messages *lastMessage) error {
+	defer s.term.Fini()
 	signals := make(chan os.Signal, 8)
-	for _, sig := range []os.Signal{syscall.SIGWINCH, syscall.SIGCONT, syscall.SIGTSTP} {
+	for _, sig := range []os.Signal{syscall.SIGCONT, syscall.SIGTSTP} {
 		if !signal.Ignored(sig) {
 			signal.Notify(signals, sig)
 		}
 	}
 	defer signal.Stop(signals)
-	s.term.guard = s.goes
-	if err := s.term.start(); err != nil {
-		return unreadable(err)
-	}
-	s.workers.Go(func() { s.goes(func() { s.ask(ctx) }) })
+	events := make(chan tcell.Event)
+	go s.term.ChannelEvents(events, ctx.Done())
+	s.spawn(func() { s.serveQueries(ctx) })
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		s.watch(ctx)
-		s.model.line = news.now(s.line, s.model.line.server)
+		s.model.line = messages.now(s.line, s.model.line.server)
 		s.draw()
-		s.look()
+		s.fetch()
 		select {
 		case <-ctx.Done():
 			return nil
 		case sig := <-signals:
-			if err := s.signal(sig); err != nil {
-				return unreadable(err)
+			if err := s.term.handleSignal(sig); err != nil {
+				return err
 			}
-		case k := <-s.term.keys:
-			if k.name == "redraw" {
-				s.shown = nil
+		case event := <-events:
+			if err, ok := event.(*tcell.EventError); ok {
+				return err
 			}
-			if s.model.key(k) {
+			if key, ok := event.(*tcell.EventKey); ok && slices.ContainsFunc(keysOf(key), s.handleKey) {
 				return nil
 			}
 		case a := <-s.answers:
-			s.looking, s.looked = false, time.Now()
+			s.fetching, s.fetchedAt = false, time.Now()
 			s.model.take(a)
 		case <-s.rates.poke:
 			s.moved = true
 		case <-tick.C:
-		case err := <-s.term.gone:
-			return unreadable(err)
-		case err := <-s.broken:
-			s.term.stop()
-			panic(err)
 		}
 	}
 }
 
-// unreadable is how top ends whose terminal has gone.
-func unreadable(err error) error {
+func terminalGone(err error) error {
+	if err == nil {
+		return nil
+	}
 	return exit.WithCode(exit.Signal+int(syscall.SIGHUP), fmt.Errorf("the terminal has gone: %w", err))
 }
 
-// signal does what the terminal's signals say.
-func (s *topScreen) signal(sig os.Signal) error {
-	s.shown = nil
-	switch sig {
-	case syscall.SIGTSTP:
-		return s.term.suspend()
-	case syscall.SIGCONT:
-		return s.term.start()
+func (s *display) handleKey(k keypress) (quit bool) {
+	switch k.name {
+	case "redraw":
+		s.term.Sync()
+	case "suspend": // raw mode does not signal the foreground group itself
+		_ = syscall.Kill(0, syscall.SIGTSTP)
+	default:
+		return s.model.key(k)
 	}
-	return nil
+	return false
 }
 
-// draw brings what has changed to the terminal. A terminal that does not keep up
-// gets the next picture instead.
-func (s *topScreen) draw() {
+func (s *display) draw() {
 	DrawHook(int(s.model.view))
-	w, h := s.term.size()
-	s.model.layout(h)
-	if s.term.behind() {
-		return
-	}
 	now := time.Now()
 	s.model.rate = s.rates.rate(now)
-	lines := s.model.draw(w, h, now, s.colour)
-	if s.shown == nil {
-		s.term.write("\x1b[m\x1b[2J")
-	}
-	if text := changed(s.shown, lines); text != "" {
-		s.term.write(text)
-	}
-	s.shown = lines
+	s.model.draw(s.term, now, s.color)
+	s.term.Show()
 }
 
-// look asks the service if it is time to.
-func (s *topScreen) look() {
-	if s.looking {
+// fetch asks the service if it is time to.
+func (s *display) fetch() {
+	if s.fetching {
 		return
 	}
-	q, since := s.model.query(), time.Since(s.looked)
+	q, since := s.model.query(), time.Since(s.fetchedAt)
 	had := s.model.answer.query
 	due := s.every
 	switch {
 	case s.model.fault != "":
-		due = topPause
+		due = minRefresh
 	case !s.model.current() || q.detail != had.detail || q.places > had.places, q.sort == byName && q.rows != had.rows:
 		due = 0
 	case s.moved:
-		due = max(topPause, 5*s.model.answer.took)
+		due = max(minRefresh, 5*s.model.answer.took)
 	}
 	if since < due {
 		return
 	}
-	s.moved, s.looking, s.model.asked = false, true, time.Now()
+	s.moved, s.fetching, s.model.asked = false, true, time.Now()
 	s.queries <- q
 }
 
-// ask answers questions until ctx ends.
-func (s *topScreen) ask(ctx context.Context) {
+// serveQueries answers questions until ctx ends.
+func (s *display) serveQueries(ctx context.Context) {
 	for {
 		select {
 		case q := <-s.queries:
-			a := q.look(ctx, s.client, s.leaderOf)
+			a := q.fetch(ctx, s.client, s.leaderOf)
 			if ctx.Err() == nil {
 				s.answers <- a
 			}
@@ -259,7 +240,7 @@ func (s *topScreen) ask(ctx context.Context) {
 }
 
 // watch counts the events of the prefix that is shown.
-func (s *topScreen) watch(ctx context.Context) {
+func (s *display) watch(ctx context.Context) {
 	if s.unwatch != nil && s.watched == s.model.prefix {
 		return
 	}
@@ -270,5 +251,5 @@ func (s *topScreen) watch(ctx context.Context) {
 	ctx, s.unwatch = context.WithCancel(ctx)
 	s.watched = s.model.prefix
 	prefix := s.watched
-	s.workers.Go(func() { s.goes(func() { s.rates.follow(ctx, s.client, prefix) }) })
+	s.spawn(func() { s.rates.follow(ctx, s.client, prefix) })
 }

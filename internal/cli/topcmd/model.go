@@ -10,11 +10,11 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// A topModel is what the screen of top stands at: what was asked for, what came
+// A model is what the screen of top stands at: what was asked for, what came
 // back, and what was typed. It does no I/O and reads no clock.
-type topModel struct {
-	view   topView
-	sort   [topViews]topSort
+type model struct {
+	view   viewKind
+	sort   [viewCount]sortOrder
 	prefix string
 	pages  []string // by name: the pages up to the present one; the first is ""
 
@@ -22,51 +22,51 @@ type topModel struct {
 	typed  []rune
 	note   string // what is wrong with it
 
-	answer topAnswer // the last one that brought something
-	has    bool
-	fault  string // why the last look brought nothing
-	asked  time.Time
-	cursor int
-	chosen string   // the name of the row at the cursor
-	offset int      // the first row on the screen
-	toEnd  bool     // the cursor goes to the end of the page that is coming
-	ahead  []topKey // moves that wait for the page that is coming
-	tall   bool     // the chosen row's details take the whole screen
-	rows   int      // of the list that fit on the screen
-	places int      // of a queue, likewise
+	answer   response // the last one that brought something
+	has      bool
+	fault    string // why the last look brought nothing
+	asked    time.Time
+	cursor   int
+	selected string     // the name of the row at the cursor
+	offset   int        // the first row on the screen
+	toEnd    bool       // the cursor goes to the end of the page that is coming
+	ahead    []keypress // moves that wait for the page that is coming
+	expanded bool       // the chosen row's details take the whole screen
+	rows     int        // of the list that fit on the screen
+	places   int        // of a queue, likewise
 
-	line topLine
-	rate topRate
+	line connStatus
+	rate rateSample
 }
 
-// topLine is how the connection stands.
-type topLine struct {
+// connStatus is how the connection stands.
+type connStatus struct {
 	server string
 	lost   bool
 	text   string    // what happened to it last
 	since  time.Time // when
 }
 
-func newTopModel(f *topFlags) *topModel {
-	m := &topModel{prefix: f.prefix, pages: []string{""}, rows: 20, places: 20}
+func newModel(f *options) *model {
+	m := &model{prefix: f.prefix, pages: []string{""}, rows: 20, places: 20}
 	m.sort[viewLocks] = sortNamed(f.sort)
 	return m
 }
 
 // query is what the screen needs.
-func (m *topModel) query() topQuery {
-	q := topQuery{view: m.view, sort: m.sort[m.view], prefix: m.prefix, page: m.pages[len(m.pages)-1], rows: m.rows}
+func (m *model) query() query {
+	q := query{view: m.view, sort: m.sort[m.view], prefix: m.prefix, page: m.pages[len(m.pages)-1], rows: m.rows}
 	if m.view == viewLocks && m.places > 0 {
-		q.detail, q.places = m.chosen, m.places
+		q.detail, q.places = m.selected, m.places
 	}
 	return q
 }
 
 // current reports whether the answer is one to the present question.
-func (m *topModel) current() bool { return m.has && m.answer.query.sameList(m.query()) }
+func (m *model) current() bool { return m.has && m.answer.query.sameList(m.query()) }
 
 // take keeps an answer, and stays on the row that was chosen.
-func (m *topModel) take(a topAnswer) {
+func (m *model) take(a response) {
 	if a.err != nil {
 		m.fault = exit.Message(a.err)
 		return
@@ -77,16 +77,16 @@ func (m *topModel) take(a topAnswer) {
 	}
 	m.answer, m.has = a, true
 	if len(m.keys()) == 0 && len(m.pages) > 1 {
-		m.turn(m.pages[:1], false) // the page has become empty
+		m.turnPage(m.pages[:1], false) // the page has become empty
 		return
 	}
-	if i := slices.Index(m.keys(), m.chosen); i >= 0 && !m.toEnd {
+	if i := slices.Index(m.keys(), m.selected); i >= 0 && !m.toEnd {
 		m.cursor = i
 	}
 	if m.toEnd {
 		m.cursor, m.toEnd = len(m.keys())-1, false
 	}
-	m.settle()
+	m.clampCursor()
 	ahead := m.ahead
 	m.ahead = nil
 	for _, k := range ahead {
@@ -95,7 +95,7 @@ func (m *topModel) take(a topAnswer) {
 }
 
 // keys are the names of the list's rows.
-func (m *topModel) keys() (out []string) {
+func (m *model) keys() (out []string) {
 	if !m.current() {
 		return nil
 	}
@@ -116,15 +116,15 @@ func (m *topModel) keys() (out []string) {
 	return out
 }
 
-// settle keeps the cursor on a row, and that row on the screen.
-func (m *topModel) settle() {
+// clampCursor keeps the cursor on a row, and that row on the screen.
+func (m *model) clampCursor() {
 	keys := m.keys()
 	m.cursor = max(0, min(m.cursor, len(keys)-1))
 	if m.current() {
-		m.chosen = ""
+		m.selected = ""
 	}
 	if len(keys) > 0 {
-		m.chosen = keys[m.cursor]
+		m.selected = keys[m.cursor]
 	}
 	m.offset = max(0, min(m.offset, m.cursor, len(keys)-m.rows))
 	if m.cursor >= m.offset+m.rows {
@@ -132,19 +132,19 @@ func (m *topModel) settle() {
 	}
 }
 
-// turn goes to another page.
-func (m *topModel) turn(pages []string, toEnd bool) {
-	m.pages, m.toEnd, m.cursor, m.offset, m.chosen = pages, toEnd, 0, 0, ""
+// turnPage goes to another page.
+func (m *model) turnPage(pages []string, toEnd bool) {
+	m.pages, m.toEnd, m.cursor, m.offset, m.selected = pages, toEnd, 0, 0, ""
 }
 
 // fresh begins a list anew.
-func (m *topModel) fresh() {
-	m.turn([]string{""}, false)
-	m.tall, m.ahead = false, nil
+func (m *model) fresh() {
+	m.turnPage([]string{""}, false)
+	m.expanded, m.ahead = false, nil
 }
 
 // key does what a key says, and reports whether that is the end.
-func (m *topModel) key(k topKey) (quit bool) {
+func (m *model) key(k keypress) (quit bool) {
 	if k.name == "quit" {
 		return true
 	}
@@ -155,21 +155,21 @@ func (m *topModel) key(k topKey) (quit bool) {
 	switch {
 	case k.r == 'q' || k.r == 'Q':
 		return true
-	case k.r >= '1' && k.r < '1'+rune(topViews):
-		m.show(topView(k.r - '1'))
+	case k.r >= '1' && k.r < '1'+rune(viewCount):
+		m.show(viewKind(k.r - '1'))
 	case k.name == "tab":
-		m.show((m.view + 1) % topViews)
+		m.show((m.view + 1) % viewCount)
 	case k.name == "backtab":
-		m.show((m.view + topViews - 1) % topViews)
+		m.show((m.view + viewCount - 1) % viewCount)
 	case k.r == 's' && m.view != viewMembers:
-		m.sort[m.view] = (m.sort[m.view] + 1) % topSorts
+		m.sort[m.view] = (m.sort[m.view] + 1) % sortCount
 		m.fresh()
 	case k.r == '/':
 		m.typing, m.typed, m.note = true, []rune(m.prefix), ""
 	case k.name == "enter":
-		m.tall = !m.tall && m.view != viewMembers
-	case k.name == "escape" && m.tall:
-		m.tall = false
+		m.expanded = !m.expanded && m.view != viewMembers
+	case k.name == "escape" && m.expanded:
+		m.expanded = false
 	case k.name == "escape" && m.prefix != "":
 		m.prefix = ""
 		m.fresh()
@@ -179,7 +179,7 @@ func (m *topModel) key(k topKey) (quit bool) {
 	return false
 }
 
-func (m *topModel) show(v topView) {
+func (m *model) show(v viewKind) {
 	if v != m.view {
 		m.view = v
 		m.fresh()
@@ -190,7 +190,7 @@ func (m *topModel) show(v topView) {
 const maxAhead = 16
 
 // move moves the cursor, to another page if need be.
-func (m *topModel) move(k topKey) {
+func (m *model) move(k keypress) {
 	if !m.current() {
 		if len(m.ahead) < maxAhead {
 			m.ahead = append(m.ahead, k)
@@ -209,7 +209,7 @@ func (m *topModel) move(k topKey) {
 		to -= m.rows
 	case k.name == "home" || k.r == 'g':
 		if len(m.pages) > 1 {
-			m.turn(m.pages[:1], false)
+			m.turnPage(m.pages[:1], false)
 		}
 		to = 0
 	case k.name == "end" || k.r == 'G':
@@ -219,17 +219,17 @@ func (m *topModel) move(k topKey) {
 	}
 	switch {
 	case to >= len(m.keys()) && m.answer.next != "":
-		m.turn(append(slices.Clip(m.pages), m.answer.next), false)
+		m.turnPage(append(slices.Clip(m.pages), m.answer.next), false)
 	case to < 0 && m.cursor == 0 && len(m.pages) > 1:
-		m.turn(m.pages[:len(m.pages)-1], k.name == "up" || k.r == 'k')
+		m.turnPage(m.pages[:len(m.pages)-1], k.name == "up" || k.r == 'k')
 	default:
 		m.cursor = to
 	}
-	m.settle()
+	m.clampCursor()
 }
 
 // edit takes a key while a prefix is typed.
-func (m *topModel) edit(k topKey) {
+func (m *model) edit(k keypress) {
 	m.note = ""
 	switch k.name {
 	case "escape":

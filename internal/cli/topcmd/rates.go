@@ -18,8 +18,8 @@ const (
 	rateLocks   = 4096
 )
 
-// topRates counts events of the last seconds.
-type topRates struct {
+// rateCounter counts events of the last seconds.
+type rateCounter struct {
 	mu      sync.Mutex
 	began   time.Time
 	slots   [rateSeconds]topCounts
@@ -34,19 +34,19 @@ type topCounts struct {
 	byLock                         map[string]int
 }
 
-func newTopRates(now time.Time) *topRates {
-	return &topRates{began: now, poke: make(chan struct{}, 1)}
+func newRateCounter(now time.Time) *rateCounter {
+	return &rateCounter{began: now, poke: make(chan struct{}, 1)}
 }
 
 // reset begins anew: other locks are watched from now on.
-func (r *topRates) reset(now time.Time) {
+func (r *rateCounter) reset(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.began, r.skipped, r.slots = now, false, [rateSeconds]topCounts{}
 }
 
 // add counts events.
-func (r *topRates) add(now time.Time, events []cluster.Event) {
+func (r *rateCounter) add(now time.Time, events []cluster.Event) {
 	if len(events) == 0 {
 		return
 	}
@@ -75,26 +75,26 @@ func (r *topRates) add(now time.Time, events []cluster.Event) {
 	r.wake()
 }
 
-func (r *topRates) wake() {
+func (r *rateCounter) wake() {
 	select {
 	case r.poke <- struct{}{}:
 	default:
 	}
 }
 
-// topRate is what happened a second, over the last ten or since the start.
-type topRate struct {
+// rateSample is what happened a second, over the last ten or since the start.
+type rateSample struct {
 	granted, queued, ended, lapsed float64
 	byLock                         map[string]float64
 	skipped                        bool
 }
 
-func (r *topRates) rate(now time.Time) topRate {
+func (r *rateCounter) rate(now time.Time) rateSample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	span := min(now.Sub(r.began), (rateSeconds-1)*time.Second+time.Duration(now.Nanosecond()))
 	per := 1 / max(span.Seconds(), 1)
-	out := topRate{byLock: map[string]float64{}, skipped: r.skipped}
+	out := rateSample{byLock: map[string]float64{}, skipped: r.skipped}
 	for i := range r.slots {
 		s := &r.slots[i]
 		if now.Unix()-s.second >= rateSeconds {
@@ -113,7 +113,7 @@ func (r *topRates) rate(now time.Time) topRate {
 
 // follow counts the events of the locks with a prefix until ctx ends, over
 // every outage.
-func (r *topRates) follow(ctx context.Context, client *cluster.Client, prefix string) {
+func (r *rateCounter) follow(ctx context.Context, client *cluster.Client, prefix string) {
 	o := cluster.WatchOptions{Prefix: prefix}
 	for ctx.Err() == nil {
 		for batch, err := range client.Watch(ctx, o) {

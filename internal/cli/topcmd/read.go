@@ -15,38 +15,38 @@ import (
 // What one look at the service costs at most. Lists come by name; to order them
 // otherwise, the first topScan are read, and topKept are kept.
 const (
-	topScan     = 10_000
-	topKept     = 500
-	topPageSize = 1000
-	topPatience = 4 * time.Second // for one look
+	topScan      = 10_000
+	topKept      = 500
+	topPageSize  = 1000
+	queryTimeout = 4 * time.Second // for one look
 )
 
-// topView is what a screen shows.
-type topView int
+// viewKind is what a screen shows.
+type viewKind int
 
 const (
-	viewLocks topView = iota
+	viewLocks viewKind = iota
 	viewSessions
 	viewMembers
-	topViews
+	viewCount
 )
 
-// topSort is the order of a list.
-type topSort int
+// sortOrder is the order of a list.
+type sortOrder int
 
 const (
-	byName  topSort = iota // of sessions: by ID
-	byWaits                // most waiters, or waits, first
-	byAge                  // longest held, or oldest, first
-	topSorts
+	byName  sortOrder = iota // of sessions: by ID
+	byWaits                  // most waiters, or waits, first
+	byAge                    // longest held, or oldest, first
+	sortCount
 )
 
-func (s topSort) String() string { return [...]string{"name", "waiters", "age"}[s] }
+func (s sortOrder) String() string { return [...]string{"name", "waiters", "age"}[s] }
 
-// topQuery asks for what one screen shows.
-type topQuery struct {
-	view   topView
-	sort   topSort
+// query asks for what one screen shows.
+type query struct {
+	view   viewKind
+	sort   sortOrder
 	prefix string // of locks, and of what sessions hold and wait for
 	page   string // by name: the page to show, "" for the first
 	rows   int    // how many it shows
@@ -55,13 +55,13 @@ type topQuery struct {
 }
 
 // sameList reports whether both ask for the same list.
-func (q topQuery) sameList(o topQuery) bool {
+func (q query) sameList(o query) bool {
 	return q.view == o.view && q.sort == o.sort && q.prefix == o.prefix && q.page == o.page
 }
 
-// topAnswer is what one look at the service brought.
-type topAnswer struct {
-	query    topQuery
+// response is what one look at the service brought.
+type response struct {
+	query    query
 	at       time.Time
 	took     time.Duration
 	status   *cluster.Status
@@ -103,19 +103,19 @@ func members(ctx context.Context, client *cluster.Client, status *cluster.Status
 	return seen, nil
 }
 
-// look asks the service. It takes a bounded time.
-func (q topQuery) look(ctx context.Context, client *cluster.Client, leaderOf leaderAsker) topAnswer {
-	ctx, cancel := context.WithTimeout(ctx, topPatience)
+// fetch asks the service. It takes a bounded time.
+func (q query) fetch(ctx context.Context, client *cluster.Client, leaderOf leaderAsker) response {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	began := time.Now()
-	a := topAnswer{query: q}
+	a := response{query: q}
 	a.err = a.read(ctx, client, leaderOf)
 	a.at = time.Now()
 	a.took = a.at.Sub(began)
 	return a
 }
 
-func (a *topAnswer) read(ctx context.Context, client *cluster.Client, leaderOf leaderAsker) error {
+func (a *response) read(ctx context.Context, client *cluster.Client, leaderOf leaderAsker) error {
 	var err error
 	if a.status, err = client.Status(ctx); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (a *topAnswer) read(ctx context.Context, client *cluster.Client, leaderOf l
 	return err
 }
 
-func (a *topAnswer) readLocks(ctx context.Context, client *cluster.Client, o cluster.ListOptions) (err error) {
+func (a *response) readLocks(ctx context.Context, client *cluster.Client, o cluster.ListOptions) (err error) {
 	q := a.query
 	list := func(page string, o cluster.ListOptions) (cluster.Page[*cluster.Lock], error) {
 		return client.LockPage(ctx, q.prefix, page, o)
@@ -173,7 +173,7 @@ func heldLongest(l *cluster.Lock) time.Duration {
 	return longest
 }
 
-func (a *topAnswer) readSessions(ctx context.Context, client *cluster.Client, o cluster.ListOptions) (err error) {
+func (a *response) readSessions(ctx context.Context, client *cluster.Client, o cluster.ListOptions) (err error) {
 	q := a.query
 	list := func(page string, o cluster.ListOptions) (cluster.Page[*cluster.Session], error) {
 		return client.SessionPage(ctx, page, o)
@@ -200,7 +200,7 @@ func (a *topAnswer) readSessions(ctx context.Context, client *cluster.Client, o 
 
 // scan goes through the pages of a list, to topScan items, and returns the
 // first of those that count: topKept, or as many as are shown.
-func scan[T any](a *topAnswer, o cluster.ListOptions, list func(string, cluster.ListOptions) (cluster.Page[T], error), counts func(T) bool, order func(x, y T) int) ([]T, error) {
+func scan[T any](a *response, o cluster.ListOptions, list func(string, cluster.ListOptions) (cluster.Page[T], error), counts func(T) bool, order func(x, y T) int) ([]T, error) {
 	o.PageSize = topPageSize
 	var kept []T
 	keep := max(topKept, a.query.rows)
@@ -229,7 +229,7 @@ func scan[T any](a *topAnswer, o cluster.ListOptions, list func(string, cluster.
 }
 
 // fresh notes how fresh an answer is.
-func (a *topAnswer) fresh(r cluster.ReadInfo) {
+func (a *response) fresh(r cluster.ReadInfo) {
 	if r.Stale {
 		a.stale, a.age = true, max(a.age, r.Age)
 	}

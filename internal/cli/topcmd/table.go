@@ -2,8 +2,6 @@ package topcmd
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"holdfast/engine/cluster"
@@ -11,8 +9,8 @@ import (
 	"holdfast/internal/cli/render"
 )
 
-// A topColumn is one column of a list.
-type topColumn struct {
+// A column is one column of a list.
+type column struct {
 	title string
 	width int  // the least that is of use
 	grow  int  // its share of the room that is left
@@ -20,7 +18,7 @@ type topColumn struct {
 	right bool // numbers
 }
 
-var lockColumns = []topColumn{
+var lockColumns = []column{
 	{title: "LOCK", width: 12, grow: 3},
 	{title: "STATE", width: 8, drop: 3, grow: 1},
 	{title: "WAIT", width: 5, drop: 1, right: true},
@@ -32,7 +30,7 @@ var lockColumns = []topColumn{
 	{title: "HOLDER", width: 12, drop: 2, grow: 3},
 }
 
-var sessionColumns = []topColumn{
+var sessionColumns = []column{
 	{title: "SESSION", width: 9, right: true},
 	{title: "OF", width: 12, drop: 1, grow: 2},
 	{title: "STATE", width: 9, drop: 6, grow: 1},
@@ -43,7 +41,7 @@ var sessionColumns = []topColumn{
 	{title: "WAITS FOR", width: 10, drop: 2, grow: 2},
 }
 
-var memberColumns = []topColumn{
+var memberColumns = []column{
 	{title: "MEMBER", width: 10, grow: 1},
 	{title: "ROLE", width: 8, drop: 1},
 	{title: "STATE", width: 12, drop: 2, grow: 1},
@@ -54,7 +52,7 @@ var memberColumns = []topColumn{
 }
 
 // columnWidths divides w among columns; 0 is for one that has no room.
-func columnWidths(cols []topColumn, w int) []int {
+func columnWidths(cols []column, w int) []int {
 	widths := make([]int, len(cols))
 	room := w + 1
 	for i, c := range cols {
@@ -91,9 +89,9 @@ func columnWidths(cols []topColumn, w int) []int {
 }
 
 // table is the list as cells, ready for the screen.
-func (m *topModel) table() (cols []topColumn, rows [][]string) {
+func (m *model) table() (cols []column, rows [][]string) {
 	if !m.current() {
-		return [...][]topColumn{lockColumns, sessionColumns, memberColumns}[m.view], nil
+		return [...][]column{lockColumns, sessionColumns, memberColumns}[m.view], nil
 	}
 	switch m.view {
 	case viewSessions:
@@ -105,7 +103,7 @@ func (m *topModel) table() (cols []topColumn, rows [][]string) {
 		for i := range m.answer.cluster.Members {
 			row := memberRow(m.answer.cluster, &m.answer.cluster.Members[i])
 			for j := range row {
-				row[j] = shown(row[j])
+				row[j] = sanitize(row[j])
 			}
 			rows = append(rows, row)
 		}
@@ -117,10 +115,10 @@ func (m *topModel) table() (cols []topColumn, rows [][]string) {
 	return lockColumns, rows
 }
 
-func (m *topModel) lockCells(l *cluster.Lock) []string {
+func (m *model) lockCells(l *cluster.Lock) []string {
 	state, held, left, heard, grant, holder, rate := "free", "", "", "", "", "", ""
 	if l.Closed {
-		state = "closed " + tight(l.OpensIn)
+		state = "closed " + shortDuration(l.OpensIn)
 	}
 	if len(l.Holders) > 0 {
 		h := &l.Holders[0]
@@ -131,8 +129,8 @@ func (m *topModel) lockCells(l *cluster.Lock) []string {
 		case h.Shared:
 			state = "shared"
 		}
-		held, left, heard, grant = tight(heldLongest(l)), tight(h.TTLLeft), heardText(h), output.Number(h.Grant)
-		holder = shownHolder(h.Label, h.Host, h.SessionID)
+		held, left, heard, grant = shortDuration(heldLongest(l)), shortDuration(h.TTLLeft), heardText(h), output.Number(h.Grant)
+		holder = holderText(h.Label, h.Host, h.SessionID)
 		if more := len(l.Holders) - 1; more > 0 {
 			holder = "+" + output.Number(uint64(more)) + " " + holder
 		}
@@ -140,11 +138,11 @@ func (m *topModel) lockCells(l *cluster.Lock) []string {
 	if r := m.rate.byLock[l.Name]; r > 0 {
 		rate = rateText(r)
 	}
-	return []string{quotedShown(l.Name), state, output.Number(uint64(l.Waiters)), held, left, heard, rate, grant, holder}
+	return []string{lockText(l.Name), state, output.Number(uint64(l.Waiters)), held, left, heard, rate, grant, holder}
 }
 
-// tight is a duration in at most eight characters.
-func tight(d time.Duration) string {
+// shortDuration is a duration in at most eight characters.
+func shortDuration(d time.Duration) string {
 	switch {
 	case d >= 1000*time.Hour:
 		return fmt.Sprintf("%dd", d/(24*time.Hour))
@@ -160,48 +158,24 @@ func heardText(h *cluster.Holder) string {
 	if h.LastHeard == nil {
 		return "not yet"
 	}
-	return tight(*h.LastHeard)
+	return shortDuration(*h.LastHeard)
 }
 
 func sessionCells(s *cluster.Session) []string {
 	heard := "not yet"
 	if s.LastHeard != nil {
-		heard = tight(*s.LastHeard)
+		heard = shortDuration(*s.LastHeard)
 	}
 	return []string{
-		output.Number(s.ID), shown(output.HolderText(s.Label, s.Host, "")), sessionState(s), tight(s.TTLLeft), heard, tight(s.Age),
-		shownNames(s.Holds), shownNames(s.WaitsFor),
+		output.Number(s.ID), sanitize(output.HolderText(s.Label, s.Host, "")), sessionState(s), shortDuration(s.TTLLeft), heard, shortDuration(s.Age),
+		namesText(s.Holds), namesText(s.WaitsFor),
 	}
 }
 
-// shownNames begins with how many there are, if that is not plain to see.
-func shownNames(locks []string) string {
+// namesText begins with how many there are, if that is not plain to see.
+func namesText(locks []string) string {
 	if len(locks) < 2 {
-		return shown(render.LockNames(locks))
+		return sanitize(render.LockNames(locks))
 	}
-	return output.Number(uint64(len(locks))) + ": " + shown(render.LockNames(locks[:min(len(locks), 10)]))
-}
-
-// changed are the bytes that turn one picture into the next: lines that differ
-// are written over, with their rest cleared. The whole is shown at once by
-// terminals that know how.
-func changed(before, now []string) string {
-	var b strings.Builder
-	for i, line := range now {
-		if i < len(before) && before[i] == line {
-			continue
-		}
-		b.WriteString("\x1b[")
-		b.WriteString(output.Number(uint64(i + 1)))
-		b.WriteString(";1H")
-		if !isASCII(line) {
-			b.WriteString("\x1b[2K") // it may turn out narrower than thought
-		}
-		b.WriteString(line)
-		b.WriteString("\x1b[K")
-	}
-	if b.Len() == 0 || slices.Equal(before, now) {
-		return ""
-	}
-	return "\x1b[?2026h" + b.String() + "\x1b[?2026l"
+	return output.Number(uint64(len(locks))) + ": " + sanitize(render.LockNames(locks[:min(len(locks), 10)]))
 }

@@ -3,9 +3,8 @@ package topcmd
 import (
 	"fmt"
 	"strings"
-	"unicode"
 
-	"golang.org/x/text/width"
+	"github.com/rivo/uniseg"
 
 	"holdfast/internal/cli/output"
 )
@@ -14,13 +13,10 @@ import (
 // of them grow over the lines above and below.
 const maxMarks = 3
 
-// shown makes a text that somebody else chose safe for a screen of cells:
+// sanitize makes a text that somebody else chose safe for a screen of cells:
 // printable, and without what changes how wide its neighbours are.
-func shown(s string) string {
+func sanitize(s string) string {
 	s = output.Printable(s)
-	if isASCII(s) {
-		return s
-	}
 	var b strings.Builder
 	marks := maxMarks // none before the first letter
 	for _, r := range s {
@@ -53,24 +49,8 @@ func widens(r rune) bool {
 	return false
 }
 
-func isASCII(s string) bool {
-	return strings.IndexFunc(s, func(r rune) bool { return r >= 0x80 }) < 0
-}
-
-// RuneWidth is how many cells of the screen a character takes.
-func RuneWidth(r rune) int {
-	switch {
-	case r < 0x80:
-		return 1
-	case unicode.In(r, unicode.Mn, unicode.Me):
-		return 0
-	}
-	switch width.LookupRune(r).Kind() {
-	case width.EastAsianWide, width.EastAsianFullwidth:
-		return 2
-	}
-	return 1
-}
+// RuneWidth returns the number of terminal cells that r occupies.
+func RuneWidth(r rune) int { return uniseg.StringWidth(string(r)) }
 
 // Width returns the number of terminal cells that s occupies.
 func Width(s string) int {

@@ -1,12 +1,15 @@
 package topcmd
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
 	"testing/quick"
 	"time"
 	"unicode/utf8"
+
+	"github.com/gdamore/tcell/v2"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/output"
@@ -26,7 +29,7 @@ func TestShownAndFit(t *testing.T) {
 		"世":                               "世",
 		"👩\u200d🚀":                        "👩\\u200d🚀",
 	} {
-		if got := shown(in); got != want {
+		if got := sanitize(in); got != want {
 			t.Errorf("shown(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -47,7 +50,7 @@ func TestShownAnything(t *testing.T) {
 	t.Parallel()
 	whole := func(bytes []byte, text string, width uint16) bool {
 		w := int(width % 300)
-		got := fit(shown(string(bytes)+text), w, false)
+		got := fit(sanitize(string(bytes)+text), w, false)
 		return Width(got) == w && !strings.ContainsFunc(got, output.IsControl)
 	}
 	if err := quick.Check(whole, nil); err != nil {
@@ -55,59 +58,53 @@ func TestShownAnything(t *testing.T) {
 	}
 }
 
+// typed returns the keys that top receives for a terminal's input.
+func typed(input string) (keys []keypress) {
+	events := make(chan tcell.Event, 2*len(input)+2)
+	tcell.NewInputProcessor(events).ScanUTF8([]byte(input))
+	for len(events) > 0 {
+		if e, ok := (<-events).(*tcell.EventKey); ok {
+			keys = append(keys, keysOf(e)...)
+		}
+	}
+	return keys
+}
+
 func TestParseKeys(t *testing.T) {
 	t.Parallel()
-	names := func(in string) (out []string, rest string) {
-		keys, left := parseKeys([]byte(in))
-		for _, k := range keys {
-			if k.name == "" {
-				k.name = string(k.r)
-			}
-			out = append(out, k.name)
-		}
-		return out, string(left)
-	}
-	for _, c := range []struct{ in, want, rest string }{
-		{"qé世", "q é 世", ""},
-		{"\x1b[A\x1b[B\x1bOH\x1b[4~\x1b[5~\x1b[6~\x1b[Z", "up down home end pageup pagedown backtab", ""},
-		{"\x1b", "escape", ""},
-		{"\x1b[200~x\x1b[1;5A\x1b[?1u", "x", ""},
-		{"\r\n\t\x7f\x15\x0c\x00\x01", "enter enter tab erase kill redraw", ""},
-		{"a\xe4\xb8", "a", "\xe4\xb8"},
-		{"\xff\xfea", "a", ""},
-		{"\x1b[1", "", ""},
+	for input, want := range map[string]string{
+		"qé世": "q é 世",
+		"\x1b[A\x1b[B\x1bOH\x1b[4~\x1b[5~\x1b[6~\x1b[Z": "up down home end pageup pagedown backtab",
+		"\x1b1":                      "escape 1",
+		"\x1b[200~x\x1b[15~":         "x",
+		"\r\n\t\x7f\x15\x0c\x00\x01": "enter enter tab erase kill redraw",
+		"\x03\x04\x1c\x1a":           "quit quit quit suspend",
+		"\x1b[99;5u\x1b[122;5u":      "quit suspend", // extended keyboard protocol
 	} {
-		got, rest := names(c.in)
-		if strings.Join(got, " ") != c.want || rest != c.rest {
-			t.Errorf("%q is %q and %q, want %q and %q", c.in, got, rest, c.want, c.rest)
+		var got []string
+		for _, k := range typed(input) {
+			got = append(got, cmp.Or(k.name, string(k.r)))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%q is %q, want %q", input, got, want)
 		}
 	}
 }
 
-// Whatever a terminal sends, no more is kept for later than the beginning of one
-// character.
+// No input is delivered as a typed control character.
 func TestParseAnyKeys(t *testing.T) {
 	t.Parallel()
-	begun := []string{"\x1b", "\x1b[", "\x1b[0000", "\x1b[5~", ""}
-	short := func(texts []string, bytes [][]byte) bool {
-		var sent []byte
-		for i, b := range bytes {
-			sent = slices.Concat(sent, b, []byte(begun[len(b)%len(begun)]))
-			if i < len(texts) {
-				sent = append(sent, texts[i]...)
-			}
-		}
-		_, rest := parseKeys(sent)
-		return len(rest) < utf8.UTFMax
+	clean := func(input []byte) bool {
+		return !slices.ContainsFunc(typed(strings.ToValidUTF8(string(input), "")), func(k keypress) bool { return k.name == "" && k.r < ' ' })
 	}
-	if err := quick.Check(short, nil); err != nil {
+	if err := quick.Check(clean, nil); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestColumnWidths(t *testing.T) {
 	t.Parallel()
-	for _, cols := range [][]topColumn{lockColumns, sessionColumns, memberColumns} {
+	for _, cols := range [][]column{lockColumns, sessionColumns, memberColumns} {
 		for w := 1; w < 300; w++ {
 			widths := columnWidths(cols, w)
 			sum, n := -1, 0
@@ -130,7 +127,7 @@ func TestColumnWidths(t *testing.T) {
 func TestRates(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
-	r := newTopRates(at)
+	r := newRateCounter(at)
 	grant := func(lock string) cluster.Event { return cluster.Event{Kind: "granted", Lock: lock} }
 	for i := range 20 {
 		r.add(at.Add(time.Duration(i)*time.Second), []cluster.Event{grant("a"), grant("a"), grant("b"), {Kind: "queued", Lock: "a"}, {Kind: "released", Lock: "b", Cause: "expired"}})
@@ -145,19 +142,6 @@ func TestRates(t *testing.T) {
 	}
 	if r.reset(at); r.rate(at.Add(time.Second)).granted != 0 {
 		t.Error("reset keeps what was counted")
-	}
-}
-
-// Lines that did not change are not sent again.
-func TestChangedLinesOnly(t *testing.T) {
-	t.Parallel()
-	before := []string{"one", "two", "three"}
-	if got := changed(before, before); got != "" {
-		t.Errorf("nothing changed, and %q is sent", got)
-	}
-	got := changed(before, []string{"one", "2", "three"})
-	if strings.Contains(got, "one") || strings.Contains(got, "three") || !strings.Contains(got, "\x1b[2;1H2\x1b[K") {
-		t.Errorf("sent %q", got)
 	}
 }
 

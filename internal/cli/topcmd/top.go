@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
 
@@ -17,11 +16,10 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
-	"holdfast/internal/tty"
 )
 
-// topFlags are the settings of top.
-type topFlags struct {
+// options are the settings of top.
+type options struct {
 	prefix   string
 	sort     string
 	interval time.Duration
@@ -49,7 +47,7 @@ as text; -o json prints one object.`
 
 // New returns the top command.
 func New() *cobra.Command {
-	f := topFlags{sort: byName.String(), interval: 2 * time.Second, limit: 1000}
+	f := options{sort: byName.String(), interval: 2 * time.Second, limit: 1000}
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Watch locks, waits, sessions and members on the terminal",
@@ -69,9 +67,8 @@ func New() *cobra.Command {
 			}
 		}
 		if f.format == "" {
-			if t := liveTerminal(cmd.OutOrStdout()); t != nil {
-				defer t.close()
-				return topLive(cmd, &f, t)
+			if t := openTerminal(cmd.OutOrStdout()); t != nil {
+				return runLive(cmd, &f, t)
 			}
 		}
 		client, err := remote.Dial(cmd)
@@ -79,7 +76,7 @@ func New() *cobra.Command {
 			return err
 		}
 		defer remote.Close(client)
-		return topOnce(cmd, client, &f)
+		return printOnce(cmd, client, &f)
 	}
 	return cmd
 }
@@ -170,8 +167,8 @@ func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
 	return []string{render.MemberName(*m), render.MemberRole(*m, seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
 }
 
-// topOnce prints the picture of now.
-func topOnce(cmd *cobra.Command, client *cluster.Client, f *topFlags) error {
+// printOnce prints the picture of now.
+func printOnce(cmd *cobra.Command, client *cluster.Client, f *options) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
 		return err
@@ -213,7 +210,7 @@ func topOnce(cmd *cobra.Command, client *cluster.Client, f *topFlags) error {
 
 // firstLocks reads the first locks in the wanted order, with their queues, and
 // reports whether there are more.
-func firstLocks(ctx context.Context, client *cluster.Client, f *topFlags, o cluster.ListOptions) (locks []*cluster.Lock, more bool, err error) {
+func firstLocks(ctx context.Context, client *cluster.Client, f *options, o cluster.ListOptions) (locks []*cluster.Lock, more bool, err error) {
 	if f.sort == byName.String() {
 		for l, err := range client.List(ctx, f.prefix, o) {
 			if err != nil {
@@ -226,7 +223,7 @@ func firstLocks(ctx context.Context, client *cluster.Client, f *topFlags, o clus
 			locks = append(locks, l)
 		}
 	} else {
-		a := topAnswer{query: topQuery{sort: sortNamed(f.sort), prefix: f.prefix, rows: f.limit}}
+		a := response{query: query{sort: sortNamed(f.sort), prefix: f.prefix, rows: f.limit}}
 		if err := a.readLocks(ctx, client, o); err != nil {
 			return nil, false, err
 		}
@@ -266,8 +263,8 @@ func addQueues(ctx context.Context, client *cluster.Client, locks []*cluster.Loc
 	return context.Cause(ctx)
 }
 
-func sortNamed(name string) topSort {
-	for s := range topSorts {
+func sortNamed(name string) sortOrder {
+	for s := range sortCount {
 		if s.String() == name {
 			return s
 		}
@@ -275,7 +272,7 @@ func sortNamed(name string) topSort {
 	return byName
 }
 
-func firstSessions(ctx context.Context, client *cluster.Client, f *topFlags, o cluster.ListOptions) (sessions []*cluster.Session, more bool, err error) {
+func firstSessions(ctx context.Context, client *cluster.Client, f *options, o cluster.ListOptions) (sessions []*cluster.Session, more bool, err error) {
 	for s, err := range client.Sessions(ctx, o) {
 		if err != nil {
 			return nil, false, err
@@ -356,14 +353,4 @@ func sessionState(s *cluster.Session) string {
 		state += ", silent"
 	}
 	return state
-}
-
-// liveTerminal is the terminal on which a live picture can be shown: standard
-// output, if it is one that can do more than print lines.
-func liveTerminal(w io.Writer) *topTerminal {
-	out, ok := w.(*os.File)
-	if kind := os.Getenv("TERM"); !ok || !tty.IsTerminal(int(out.Fd())) || kind == "" || kind == "dumb" {
-		return nil
-	}
-	return openTopTerminal(out)
 }
