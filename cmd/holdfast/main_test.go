@@ -260,12 +260,8 @@ func gone(t *testing.T, pids ...int) {
 // groupOf lists the processes of a name below pid.
 func groupOf(t *testing.T, pid int, name string) []proctable.Process {
 	t.Helper()
-	all, err := proctable.List()
-	if err != nil {
-		t.Fatal(err)
-	}
 	var found []proctable.Process
-	for _, p := range proctable.Descendants(all, pid) {
+	for _, p := range proctable.Descendants(pid) {
 		if p.Command == name {
 			found = append(found, p)
 		}

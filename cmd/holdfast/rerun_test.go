@@ -31,7 +31,7 @@ func TestCasebookC60_RetryFailed(t *testing.T) {
 	third := run(t, 0, s.on(), job("true")...)
 	third.says("this is a rerun: grant "+h.Grant, "expired")
 	closed := run(t, exit.Conflict, s.on(), job("true")...)
-	closed.says("c60", "is closed", "it opens in", "at ")
+	closed.says("c60", "is closed", "it opens in", "at ", "holdfast lock reopen c60")
 	l, _ := s.lock(t, "c60")
 	if !l.Closed || l.ClosedCause != "once-per" || l.OpensInMS < 50*60*1000 || l.OpensInMS > 54*60*1000 {
 		t.Errorf("got %+v, want closed by once-per for 54 minutes", l)

@@ -128,6 +128,10 @@ func TestRunChecksTheCommandFirst(t *testing.T) {
 		{dir, exit.NotExecutable, "is a directory"},
 		{write("empty", "", 0o700), exit.NotExecutable, "is empty"},
 		{write("interpreter", "#!/no/such/interpreter\n", 0o700), exit.NotFound, `interpreter "/no/such/interpreter"`},
+		{write("crlf", "#!/bin/sh\r\n", 0o700), exit.NotFound, "CRLF"},
+		{"crlf", exit.NotFound, "CRLF"},
+		{write("env-crlf", "#!/usr/bin/env sh\r\n", 0o700), exit.NotFound, "CRLF"},
+		{write("env-missing", "#!/usr/bin/env no-such\n", 0o700), exit.NotFound, `interpreter "no-such"`},
 		{write("bare", "#!\n", 0o700), exit.NotExecutable, "names no interpreter"},
 	} {
 		code, _, stderr := execute("run", "a", "--", c.command)

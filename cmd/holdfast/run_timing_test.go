@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/proctable"
 )
 
 // C55: all of the group is ended, also what the shell started; what left the
@@ -33,13 +35,13 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	t.Cleanup(func() { kill(left, unix.SIGKILL) })
 	h := s.holds(t, "c55")
 	run(t, 0, s.on(), "session", "end", h.Session)
-	p.expect(exit.Lost).says("c55", "session", fmt.Sprintf("%d (sleep 1055)", left))
+	p.expect(exit.Lost).says("c55", "session")
 	ended := time.Now()
 	if alive(shell) || alive(worker) {
 		t.Error("processes of the group are alive after the wrapper ended")
 	}
-	if !alive(left) {
-		t.Error("the process that left the group was killed")
+	if alive(left) {
+		t.Error("the process that left the group survived")
 	}
 	// The worker ignores SIGTERM in effect, so it had the whole grace.
 	if grace := ended.Sub(stamp(t, files[3])); grace < 600*time.Millisecond || grace > 3*time.Second {
@@ -273,4 +275,42 @@ func stamp(t *testing.T, path string) time.Time {
 		t.Fatalf("%s: %q is no time stamp: %v", path, text, err)
 	}
 	return time.Unix(0, ns)
+}
+
+func TestDescendantsEndWhileOneSupervisorIsStopped(t *testing.T) {
+	t.Parallel()
+	for _, stopped := range []string{"wrapper", "guardian"} {
+		t.Run(stopped, func(t *testing.T) {
+			t.Parallel()
+			j := startDetached(t, nil, "fork", fakeRunCommand, "4s", "500ms", "1ms")
+			pid := j.cmd.Process.Pid
+			waitForDroppedStdin(t, pid)
+			if stopped == "guardian" {
+				pid = guardOf(t, pid)
+			}
+			kill(pid, unix.SIGSTOP)
+			eventually(t, "all descendants to exit", j.allExited)
+			kill(j.cmd.Process.Pid, unix.SIGCONT)
+			j.expect(exit.Lost)
+		})
+	}
+}
+
+// As PID 1, elect inherits the orphans of everything that enters its namespace.
+func TestElectAsInitReapsOrphans(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for waiters := range 2 { // the primary, then a standby
+		p := newProgram(t, s.on(), "elect", "e", "--", "sleep", "1000")
+		p.cmd.Path = "/usr/bin/env"
+		p.cmd.Args = append([]string{"env", "unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"}, p.cmd.Args...)
+		p.start()
+		eventually(t, "the candidate", func() bool { l, ok := s.lock(t, "e"); return ok && l.Waiters == waiters })
+		pid := proctable.Children(p.cmd.Process.Pid)[0]
+		enter := exec.Command("nsenter", "--target", fmt.Sprint(pid), "--user", "--preserve-credentials", "--pid", "sh", "-c", "sleep 0.1 & sleep 0.1 & sleep 0.1 &")
+		if out, err := enter.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		eventually(t, "no child but a guardian", func() bool { return len(proctable.Children(pid)) == 1-waiters })
+	}
 }

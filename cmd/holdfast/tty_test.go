@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/creack/pty"
@@ -202,18 +203,18 @@ func TestTerminalToStop(t *testing.T) {
 	s.exits(exit.Lost)
 }
 
+// SIGTSTP sent to the wrapper stops both processes, and SIGCONT continues both.
 func TestStopSelfIsContinued(t *testing.T) {
 	t.Parallel()
-	p := fake(t, "sh", "-c", `kill -TSTP $$; exit 8`)
-	// The wrapper stops with its command, if somebody can continue it.
-	eventually(t, "a stop or the end", func() bool {
-		select {
-		case <-p.done:
-			return true
-		default:
-			_ = unix.Kill(p.cmd.Process.Pid, unix.SIGCONT)
-			return false
-		}
-	})
-	p.expect(8)
+	file := filepath.Join(t.TempDir(), "pid")
+	p := newProgram(t, nil, fakeRunCommand, "1h", "2s", "24h", "sh", "-c", `echo $$ >"$0"; exec sleep 1000`, file)
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an orphaned group cannot stop
+	p.start()
+	pid := pidFrom(t, file)
+	p.signal(unix.SIGTSTP)
+	eventually(t, "both to stop", func() bool { return isStopped(pid) && isStopped(p.cmd.Process.Pid) })
+	p.signal(unix.SIGCONT)
+	eventually(t, "the command to continue", func() bool { return !isStopped(pid) })
+	p.signal(unix.SIGTERM)
+	p.expect(143)
 }

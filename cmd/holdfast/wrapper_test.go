@@ -197,7 +197,7 @@ func TestArgumentsTooLong(t *testing.T) {
 func TestSurvivorsAreReported(t *testing.T) {
 	t.Parallel()
 	pidFile := filepath.Join(t.TempDir(), "pid")
-	p := fake(t, "sh", "-c", `setsid sh -c 'echo $$ >"$1"; exec sleep 1003' x "$1" & while ! grep -qsx sleep "/proc/$(cat "$1" 2>/dev/null)/comm"; do sleep 0.01; done`, "x", pidFile)
+	p := fake(t, "sh", "-c", `setsid sh -c 'echo $$ >"$1"; exec sleep 1003' x "$1" & while ! grep -qsx sleep "/proc/$(cat "$1" 2>/dev/null)/comm"; do sleep 0.01; done; sleep 0.3`, "x", pidFile)
 	pid := pidFrom(t, pidFile)
 	t.Cleanup(func() { unix.Kill(pid, unix.SIGKILL) })
 	p.expect(0).says(fmt.Sprintf("survivors: %d (sleep 1003)", pid))
@@ -318,7 +318,7 @@ func ignored(t *testing.T, status string) (mask uint64) {
 func TestExecFailures(t *testing.T) {
 	t.Parallel()
 	bad := filepath.Join(t.TempDir(), "bad")
-	if err := os.WriteFile(bad, []byte("no program\n"), 0o700); err != nil {
+	if err := os.WriteFile(bad, []byte("no program\x00"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	fake(t, bad).expect(exit.NotExecutable).says("not executable", "#!")

@@ -3,6 +3,7 @@ package proctable
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -15,20 +16,24 @@ type Process struct {
 	Command string `json:"command"`
 	Parent  int
 	Group   int
-	state   byte // 'Z' and 'X' are dead
+	Session int
+	started string // clock ticks since boot
+	state   byte   // 'Z' and 'X' are dead
 }
 
 // Dead reports whether the process has exited.
 func (p Process) Dead() bool { return p.state == 'Z' || p.state == 'X' || p.state == 'x' }
 
-// IsStopped reports whether a process is stopped by a signal.
-func IsStopped(pid int) bool {
+// Stopped reports whether a signal has stopped the process.
+func (p Process) Stopped() bool { return p.state == 'T' }
+
+// Get returns the process with the given ID.
+func Get(pid int) (Process, bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return false
+	if err != nil || !Usable() {
+		return Process{}, false
 	}
-	p, ok := ParseStat(pid, stat)
-	return ok && p.state == 'T'
+	return ParseStat(pid, stat)
 }
 
 // List reads the process table. It may miss processes that start or exit meanwhile.
@@ -48,11 +53,7 @@ func List() ([]Process, error) {
 		if err != nil {
 			continue
 		}
-		stat, err := os.ReadFile("/proc/" + name + "/stat")
-		if err != nil {
-			continue
-		}
-		if p, ok := ParseStat(pid, stat); ok {
+		if p, ok := Get(pid); ok {
 			all = append(all, p)
 		}
 	}
@@ -66,15 +67,16 @@ func ParseStat(pid int, stat []byte) (Process, bool) {
 		return Process{}, false
 	}
 	fields := strings.Fields(string(stat[end+1:]))
-	if len(fields) < 3 {
+	if len(fields) < 20 {
 		return Process{}, false
 	}
 	ppid, err1 := strconv.Atoi(fields[1])
 	pgrp, err2 := strconv.Atoi(fields[2])
-	if err1 != nil || err2 != nil || len(fields[0]) != 1 {
+	session, err3 := strconv.Atoi(fields[3])
+	if errors.Join(err1, err2, err3) != nil || len(fields[0]) != 1 {
 		return Process{}, false
 	}
-	return Process{PID: pid, Command: string(stat[open+1 : end]), Parent: ppid, Group: pgrp, state: fields[0][0]}, true
+	return Process{PID: pid, Command: string(stat[open+1 : end]), Parent: ppid, Group: pgrp, Session: session, started: fields[19], state: fields[0][0]}, true
 }
 
 // GroupMembers are the living processes of a process group.
@@ -86,33 +88,6 @@ func GroupMembers(all []Process, pgid int) []Process {
 		}
 	}
 	return in
-}
-
-// Descendants are the living processes below pid, dead ones in between
-// included in the search.
-func Descendants(all []Process, pid int) []Process {
-	children := map[int][]Process{}
-	for _, p := range all {
-		children[p.Parent] = append(children[p.Parent], p)
-	}
-	var found []Process
-	todo := []int{pid}
-	seen := map[int]bool{pid: true}
-	for len(todo) > 0 {
-		next := todo[0]
-		todo = todo[1:]
-		for _, p := range children[next] {
-			if seen[p.PID] {
-				continue // the table changed while it was read
-			}
-			seen[p.PID] = true
-			todo = append(todo, p.PID)
-			if !p.Dead() {
-				found = append(found, p)
-			}
-		}
-	}
-	return found
 }
 
 const maxReported = 20

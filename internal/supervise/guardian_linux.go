@@ -2,7 +2,6 @@ package supervise
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"os/signal"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/proctable"
-	"holdfast/internal/tty"
 )
 
 // A guardian is the command's parent, and the subreaper of all its descendants. It
@@ -35,10 +33,12 @@ type guardian struct {
 	lingering bool     // reportLingering was sent
 	denied    bool     // reportDenied was sent
 	done      bool
-}
 
-// guardianName is the guardian's name in the process table.
-const guardianName = "holdfast-guard"
+	tripwires tripwires
+	endAll    bool // detached descendants must exit too
+	notified  bool // they were sent a stop signal
+	killing   bool // SIGKILL is repeated until all have exited
+}
 
 func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
 	_ = os.WriteFile("/proc/self/comm", []byte(guardianName), 0)
@@ -46,7 +46,7 @@ func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
 	if err != nil {
 		return 1
 	}
-	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace}
+	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace, tripwires: tripwires{}}
 	if err := g.start(path, argv, fds[1]); err != nil {
 		g.failed(err)
 		return 1
@@ -58,7 +58,7 @@ func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
 // start forks the stub as leader of its own group, and ties the group to the
 // wrapper's life.
 func (g *guardian) start(path string, argv []string, lifelineFD int) error {
-	// Orphans of the child come to the guardian: it can name those that left
+	// Orphans of the child come to the guardian: it can find those that left
 	// the group, and no zombie keeps a group alive.
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return os.NewSyscallError("prctl PR_SET_CHILD_SUBREAPER", err)
@@ -74,7 +74,7 @@ func (g *guardian) start(path string, argv []string, lifelineFD int) error {
 		return err
 	}
 	g.stub = pair[0]
-	if err := killOnClose(lifelineFD, g.pgid); err != nil {
+	if err := signalOnClose(lifelineFD, -g.pgid, unix.SIGKILL); err != nil {
 		unix.Close(g.stub) // the stub ends by itself
 		return err
 	}
@@ -85,7 +85,7 @@ func (g *guardian) start(path string, argv []string, lifelineFD int) error {
 // ignored, because the command would inherit an ignored signal.
 var caught = []os.Signal{
 	unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
-	unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE, unix.SIGALRM, unix.SIGWINCH, unix.SIGCHLD,
+	unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE, unix.SIGALRM, unix.SIGWINCH, unix.SIGCHLD, unix.SIGCONT,
 }
 
 func (g *guardian) run() int {
@@ -103,10 +103,12 @@ func (g *guardian) run() int {
 	go watchChild(g.pgid, changes)
 	sweep := time.NewTicker(20 * time.Millisecond)
 	defer sweep.Stop()
+	scan := time.NewTimer(scanInterval / 4)
+	defer scan.Stop()
 	g.conn.send(report{Event: reportStarted, PID: g.pgid})
 	for !g.done {
 		var sweeps <-chan time.Time
-		if g.exited != 0 {
+		if g.exited != 0 || g.killing {
 			sweeps = sweep.C
 		}
 		select {
@@ -124,6 +126,8 @@ func (g *guardian) run() int {
 		case s := <-signals:
 			g.handleSignal(s)
 		case <-timer.C:
+		case <-scan.C:
+			scan.Reset(g.tripwires.scan(g.pgid))
 		case <-sweeps:
 			g.sweep()
 		}
@@ -139,6 +143,7 @@ func (g *guardian) run() int {
 func (g *guardian) handleOrder(o order) {
 	switch o.Op {
 	case orderExec:
+		g.endAll = g.endAll || o.Service
 		_, _ = unix.Write(g.stub, []byte{1})
 		g.execs = make(chan int, 1)
 		go readErrno(g.stub, g.execs)
@@ -147,6 +152,7 @@ func (g *guardian) handleOrder(o order) {
 	case orderEnd:
 		g.lease.end(bootNow(), o.KillAt)
 	case orderSignal:
+		g.endAll = g.endAll || IsStopSignal(syscall.Signal(o.Signal))
 		g.kill(syscall.Signal(o.Signal))
 	case orderKill:
 		g.stop.killBy(o.KillAt)
@@ -169,16 +175,16 @@ func (g *guardian) orphan() {
 	if g.orphaned {
 		return
 	}
-	g.orphaned = true
+	g.orphaned, g.endAll = true, true
 	g.kill(unix.SIGKILL)
 }
 
 func (g *guardian) handleSignal(s os.Signal) {
-	switch {
-	case unix.Getppid() != g.parent:
+	if unix.Getppid() != g.parent {
 		g.orphan()
-	case s == unix.SIGCHLD:
-		g.reap()
+	}
+	if s == unix.SIGCHLD {
+		reapChildren(g.killing && g.endAll, g.pgid)
 	}
 }
 
@@ -209,6 +215,11 @@ func (g *guardian) handleChange(c childChange) {
 		r.Code = c.status
 	}
 	g.conn.send(r)
+	// Ctrl-C and kill(1) stop the command without passing through the wrapper.
+	g.endAll = g.endAll || c.signalled || IsStopSignal(syscall.Signal(c.status-codeSignal))
+	if g.endAll && !g.notified {
+		signalEach(detached(os.Getpid(), g.pgid), unix.SIGTERM)
+	}
 	g.sweep()
 }
 
@@ -220,6 +231,7 @@ func (g *guardian) enforce(now instant) instant {
 	term, kill, next := g.lease.due(now)
 	drainTerm, drainKill, drainNext := g.drain.due(now)
 	_, stopKill, stopNext := g.stop.due(now)
+	g.endAll = g.endAll || term
 	if term || drainTerm {
 		g.kill(unix.SIGTERM)
 		// A stopped process acts on SIGTERM only once it is continued.
@@ -237,44 +249,55 @@ func (g *guardian) enforce(now instant) instant {
 // lingerNotice is how long processes may outlive the command before they are reported.
 const lingerNotice = 250 * time.Millisecond
 
-// sweep looks whether the group is empty once the child has ended. Those that
-// outlive it get the grace to end by themselves, then SIGTERM, then SIGKILL.
+// sweep finishes once the command and the processes that must exit with it are gone.
 func (g *guardian) sweep() {
-	all, err := proctable.List()
-	if err != nil {
-		return // tried again with the next tick
+	if g.killing {
+		g.kill(unix.SIGKILL) // one may have been forked meanwhile
 	}
-	left := proctable.GroupMembers(all, g.pgid)
-	if len(left) > 0 {
-		// What was ended together with the child may take a moment to die.
-		if !g.lingering && bootNow() >= g.exited+min(g.grace, lingerNotice) {
-			g.lingering = true
-			g.conn.send(report{Event: reportLingering, Processes: proctable.WithCommandLines(left)})
-		}
-		if g.orphaned {
-			g.kill(unix.SIGKILL) // one may have been forked meanwhile
-		}
+	if g.exited == 0 {
+		return
+	}
+	var left []proctable.Process
+	waiting := reapChildren(false, g.pgid)
+	if waiting && g.endAll {
+		left = proctable.Descendants(os.Getpid())
+	} else if waiting {
+		all, err := proctable.List()
+		left = proctable.GroupMembers(all, g.pgid)
+		waiting = err != nil || len(left) > 0
+	}
+	if len(left) > 0 && !g.lingering && bootNow() >= g.exited+min(g.grace, lingerNotice) {
+		g.lingering = true
+		g.conn.send(report{Event: reportLingering, Processes: proctable.WithCommandLines(left)})
+	}
+	if waiting {
 		return
 	}
 	g.done = true
-	outside := proctable.WithCommandLines(proctable.Descendants(all, os.Getpid()))
-	g.reap()
-	var status unix.WaitStatus
-	_, _ = unix.Wait4(g.pgid, &status, unix.WNOHANG, nil)
-	g.conn.send(report{Event: reportEnded, Processes: outside})
-	if g.orphaned && len(outside) > 0 {
-		tty.WithoutTTOU(func() {
-			fmt.Fprintf(os.Stderr, "holdfast: the wrapper died; its command was killed, but these processes had left its group and live on: %s\n", proctable.Format(outside))
-		})
+	for group := range g.tripwires {
+		g.tripwires.remove(group)
 	}
+	_, _ = unix.Wait4(g.pgid, nil, unix.WNOHANG, nil)
+	g.conn.send(report{Event: reportEnded, Processes: proctable.WithCommandLines(proctable.Descendants(os.Getpid()))})
 }
 
-// kill signals the whole group. If all of it is dead that fails, and is as good.
+// kill signals the command's group. With endAll, terminating signals also go to
+// detached descendants; SIGHUP does not, because it often means "reload".
 func (g *guardian) kill(s syscall.Signal) {
 	if g.done {
 		return
 	}
-	if unix.Kill(-g.pgid, s) == unix.EPERM && !g.denied {
+	var others []proctable.Process
+	if g.endAll && IsStopSignal(s) && s != unix.SIGHUP {
+		others, g.notified = detached(os.Getpid(), g.pgid), true // before their parents exit
+	}
+	denied := unix.Kill(-g.pgid, s) == unix.EPERM
+	signalEach(others, s)
+	if s == unix.SIGKILL {
+		g.killing = true
+		denied = g.endAll && killTree(os.Getpid()) || denied
+	}
+	if denied && !g.denied {
 		g.denied = true
 		g.conn.send(report{Event: reportDenied, Signal: int(s)})
 	}
@@ -285,13 +308,4 @@ func (g *guardian) failed(err error) {
 	errno, _ := errors.AsType[syscall.Errno](err)
 	g.conn.send(report{Event: reportFailed, Errno: int(errno), Reason: err.Error()})
 	g.conn.finish()
-}
-
-// reap collects exited orphans, but not the command itself.
-func (g *guardian) reap() {
-	for _, pid := range ownChildren() {
-		if pid != g.pgid {
-			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil)
-		}
-	}
 }

@@ -2,12 +2,13 @@ package supervise
 
 import (
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
 // A lifeline is two unused pipes. The wrapper and the guardian each hold the read end
-// of one, armed by killOnClose, and the write end of the other, so the kernel kills
+// of one, armed by signalOnClose, and the write end of the other, so the kernel kills
 // the command's group when either dies. If both die at once, one write end must close
 // while its read end is open. The kernel releases a dying process's files from the
 // highest number down, so each write end is numbered above that process's read end.
@@ -73,13 +74,13 @@ func closeAll(fds ...*int) {
 	}
 }
 
-// killOnClose makes the kernel kill the group pgid when the other end of the pipe fd
-// closes. A later group with the same ID is not affected.
-func killOnClose(fd, pgid int) error {
-	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETOWN, -pgid); err != nil {
+// signalOnClose makes the kernel send s to target, a process or a negated group ID,
+// when the other end of the pipe fd closes. A later user of the ID is not affected.
+func signalOnClose(fd, target int, s syscall.Signal) error {
+	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETOWN, target); err != nil {
 		return os.NewSyscallError("fcntl F_SETOWN", err)
 	}
-	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETSIG, int(unix.SIGKILL)); err != nil {
+	if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETSIG, int(s)); err != nil {
 		return os.NewSyscallError("fcntl F_SETSIG", err)
 	}
 	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)

@@ -1,12 +1,14 @@
 package supervise
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -23,8 +25,9 @@ const (
 
 // An ExecError reports why a command cannot be executed.
 type ExecError struct {
-	Code int // 126 or 127, as a shell reports it
-	text string
+	Code      int  // 126 or 127, as a shell reports it
+	Transient bool // a retry may succeed
+	text      string
 }
 
 // Error implements error.
@@ -44,7 +47,9 @@ func execFailure(path string, errno syscall.Errno) *ExecError {
 	case unix.ENOENT:
 		return execErrorf(codeNotFound, path, "cannot be executed: the file, its interpreter or its dynamic loader is not found")
 	}
-	return execErrorf(codeNotExecutable, path, "cannot be executed: %v", errno)
+	err := execErrorf(codeNotExecutable, path, "cannot be executed: %v", errno)
+	err.Transient = errno == unix.ETXTBSY || errno == unix.ENOMEM || errno.Temporary()
+	return err
 }
 
 // LookPath finds a command as execvp(3) does. It returns an *ExecError for the
@@ -59,16 +64,8 @@ func LookPath(name string) (string, error) {
 		}
 		return name, nil
 	}
-	dirs, ok := os.LookupEnv("PATH")
-	if !ok {
-		dirs = "/bin:/usr/bin"
-	}
-	var first *ExecError // of a file that exists
-	for dir := range strings.SplitSeq(dirs, ":") {
-		path := cmp.Or(dir, ".") + "/" + name
-		if _, err := os.Stat(path); isMissing(err) {
-			continue
-		}
+	var first *ExecError
+	for _, path := range inPath(name) {
 		err := checkFile(path)
 		if err == nil {
 			return path, nil
@@ -107,17 +104,46 @@ func checkInterpreter(path string) *ExecError {
 	head, _ := io.ReadAll(io.LimitReader(file, 256))
 	line, _, _ := strings.Cut(string(head), "\n")
 	rest, isScript := strings.CutPrefix(line, "#!")
-	fields := strings.Fields(rest)
+	fields := strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == '\t' })
 	switch {
 	case len(head) == 0:
 		return execErrorf(codeNotExecutable, path, "is empty")
+	case !isScript && !bytes.Contains(head, []byte{0}) && !hasBinaryFormats():
+		return execFailure(path, unix.ENOEXEC)
 	case !isScript:
 		return nil
 	case len(fields) == 0:
 		return execErrorf(codeNotExecutable, path, "names no interpreter after #!")
+	case strings.HasSuffix(fields[0], "\r"), len(fields) == 2 && filepath.Base(fields[0]) == "env" && strings.HasSuffix(rest, "\r"):
+		return execErrorf(codeNotFound, path, "has Windows (CRLF) line endings, so its interpreter is not found: convert them to LF")
 	}
 	if info, err := os.Stat(fields[0]); err != nil || info.IsDir() {
 		return execErrorf(codeNotFound, path, "cannot be executed: its interpreter %q is not found", fields[0])
 	}
+	// env starts even if the real interpreter is missing, which would count as a run.
+	if len(fields) == 2 && filepath.Base(fields[0]) == "env" && !strings.ContainsAny(fields[1], "=/") && fields[1][0] != '-' && len(inPath(fields[1])) == 0 {
+		return execErrorf(codeNotFound, path, "cannot be executed: its interpreter %q is not found in PATH", fields[1])
+	}
 	return nil
+}
+
+// inPath returns the files of that name in the directories of PATH.
+func inPath(name string) (paths []string) {
+	dirs, ok := os.LookupEnv("PATH")
+	if !ok {
+		dirs = "/bin:/usr/bin"
+	}
+	for dir := range strings.SplitSeq(dirs, ":") {
+		path := cmp.Or(dir, ".") + "/" + name
+		if _, err := os.Stat(path); !isMissing(err) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// hasBinaryFormats reports whether binfmt_misc has handlers, which can run text files.
+func hasBinaryFormats() bool {
+	entries, _ := os.ReadDir("/proc/sys/fs/binfmt_misc")
+	return len(entries) > 2 // "register" and "status"
 }

@@ -17,6 +17,8 @@ type order struct {
 	TermAt, KillAt instant
 	// Signal goes with orderSignal.
 	Signal int
+	// Service goes with orderExec.
+	Service bool
 }
 
 type orderKind string

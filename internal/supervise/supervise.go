@@ -9,7 +9,8 @@
 //
 // The wrapper and the guardian follow the same schedule, so either can terminate
 // the command while the other is stopped. If either dies, the kernel kills the
-// command's process group (see lifeline).
+// command's process group (see lifeline) and the other kills the remaining
+// descendants.
 package supervise
 
 import (

@@ -1,15 +1,9 @@
 package supervise
 
 import (
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/internal/proctable"
 )
 
 // A childChange reports that the command stopped or exited.
@@ -60,34 +54,4 @@ func waitid(pid, options int) (code, status int, err error) {
 	const union = (8 + unsafe.Sizeof(uintptr(0))) / 4
 	code, status = int(info[2]), int(info[union+2])
 	return code, status, nil
-}
-
-// ownChildren lists the children of this process, adopted ones included.
-func ownChildren() []int {
-	files, _ := filepath.Glob("/proc/self/task/*/children")
-	var pids []int
-	for _, f := range files {
-		text, err := os.ReadFile(f)
-		if err != nil {
-			continue
-		}
-		for _, field := range strings.Fields(string(text)) {
-			if pid, err := strconv.Atoi(field); err == nil {
-				pids = append(pids, pid)
-			}
-		}
-	}
-	if len(files) > 0 {
-		return pids
-	}
-	all, err := proctable.List() // a kernel without that file
-	if err != nil {
-		return nil
-	}
-	for _, p := range all {
-		if p.Parent == os.Getpid() {
-			pids = append(pids, p.PID)
-		}
-	}
-	return pids
 }

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,17 +22,19 @@ type wrapper struct {
 	result Result
 	done   bool
 
-	conn     *conn
-	reports  chan report
-	gone     chan error // the guardian exited, or does not respond
-	lifeline lifeline
-	guardPID int
+	conn      *conn
+	reports   chan report
+	gone      chan error // the guardian exited, or does not respond
+	lifeline  lifeline
+	guardPID  int
+	unrelated []int // descendants from before the command, such as a shell's tee
 
 	pgid        int              // the command's group; 0 until it exists
 	running     bool             // exec succeeded
 	pending     []syscall.Signal // received before the command ran
 	exited      *report
 	term        *tty.Terminal
+	suspending  bool // SIGTSTP was forwarded
 	interactive bool // stdin and stdout are a terminal
 
 	backup   schedule // follows the guardian's, in case that is stopped
@@ -112,6 +115,12 @@ func (w *wrapper) start() (err error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return os.NewSyscallError("prctl PR_SET_CHILD_SUBREAPER", err)
 	}
+	if !proctable.Usable() {
+		w.cmd.Logf("warning: /proc belongs to another PID namespace, so only the command's process group can be ended; mount /proc in this namespace")
+	}
+	for _, p := range proctable.Descendants(os.Getpid()) {
+		w.unrelated = append(w.unrelated, p.PID)
+	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return os.NewSyscallError("socketpair", err)
@@ -127,9 +136,10 @@ func (w *wrapper) start() (err error) {
 	started := make(chan int, 1)
 	w.gone = make(chan error, 4)
 	go func() {
-		// The guardian's parent-death signal is tied to this thread.
+		// The guardian's parent-death signal, which wakes it even if it is
+		// stopped, is tied to this thread.
 		runtime.LockOSThread()
-		pid, err := spawnSelf(argv, w.cmd.Env, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}, fds...)
+		pid, err := spawnSelf(argv, w.cmd.Env, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGCONT}, fds...)
 		started <- pid
 		if err == nil {
 			err = waitFor(pid)
@@ -179,6 +189,7 @@ func (w *wrapper) forward(s syscall.Signal) {
 		return
 	}
 	w.conn.send(order{Op: orderSignal, Signal: int(s)})
+	w.suspending = w.suspending || s == unix.SIGTSTP
 	w.requestStop(s)
 }
 
@@ -219,10 +230,15 @@ func (w *wrapper) lose(cause error) {
 // enforceBackup sends the signals that the guardian missed, and returns the next due
 // time.
 func (w *wrapper) enforceBackup(now instant) instant {
+	if w.done {
+		return 0
+	}
 	term, kill, next := w.backup.due(now)
 	if term && !w.termed {
 		w.markTermed()
+		others := detached(w.guardPID, w.pgid)
 		w.killGroup(unix.SIGTERM)
+		signalEach(others, unix.SIGTERM)
 		w.killGroup(unix.SIGCONT)
 	}
 	if kill {
@@ -235,6 +251,8 @@ func (w *wrapper) enforceBackup(now instant) instant {
 // killAll kills the command on behalf of a guardian that may be stopped.
 func (w *wrapper) killAll() {
 	w.killGroup(unix.SIGKILL)
+	killTree(w.guardPID)
+	_ = unix.Kill(w.guardPID, unix.SIGCONT) // it repeats the kill
 	time.AfterFunc(2*time.Second, func() { w.gone <- errGuardStopped })
 }
 
@@ -284,10 +302,15 @@ func (w *wrapper) handleReport(r report) {
 		w.exited = &r
 	case reportLingering:
 		if w.result.Lost == nil {
-			w.cmd.Logf("the command ended, but others of its process group live on: %s; they get %v to end, then SIGTERM; the lock is held until then",
+			w.cmd.Logf("the command ended, but processes that it started live on: %s; they get %v to end, then SIGTERM; the lock is held until then",
 				proctable.Format(r.Processes), w.cmd.Grace)
 		}
 	case reportEnded:
+		if len(r.Processes) > 0 && (w.result.Lost != nil || w.stop.signal != 0) {
+			// The command exited before the guardian heard of the loss or the stop.
+			w.killDescendants()
+			r.Processes = nil
+		}
 		w.finish(r.Processes)
 	}
 }
@@ -295,7 +318,14 @@ func (w *wrapper) handleReport(r report) {
 // handleStarted lets the stub exec once everything that can terminate it is in place.
 func (w *wrapper) handleStarted(pgid int) {
 	w.pgid = pgid
-	if err := killOnClose(w.lifeline.wrapperRead, pgid); err != nil {
+	err := errors.Join(
+		signalOnClose(w.lifeline.wrapperRead, -pgid, unix.SIGKILL),
+		// A stopped wrapper must wake up to take over from a dead guardian.
+		signalOnClose(w.lifeline.wrapperWrite, os.Getpid(), unix.SIGCONT))
+	if lost := cmp.Or(context.Cause(w.cmd.Lease.Context()), w.result.Lost); lost != nil {
+		w.result.Lost, err = lost, errors.New("the command was not started: "+w.cmd.Explain(lost))
+	}
+	if err != nil {
 		w.result.Err = err
 		w.conn.file.Close() // the guardian ends, and the stub with it
 		return
@@ -303,7 +333,7 @@ func (w *wrapper) handleStarted(pgid int) {
 	if w.interactive {
 		w.term.Give(pgid)
 	}
-	w.conn.send(order{Op: orderExec})
+	w.conn.send(order{Op: orderExec, Service: w.cmd.Service})
 }
 
 // handleStopped does job control. A command that stopped for lack of the terminal gets
@@ -311,10 +341,10 @@ func (w *wrapper) handleStarted(pgid int) {
 // the command when it is continued itself.
 func (w *wrapper) handleStopped(s syscall.Signal) {
 	wants := s == unix.SIGTTIN || s == unix.SIGTTOU
-	switch {
+	switch p, _ := proctable.Get(w.pgid); {
 	case s == unix.SIGSTOP:
 		return // not job control; renewals continue
-	case !proctable.IsStopped(w.pgid):
+	case !p.Stopped():
 		return // a stale report
 	case wants && (w.term.Give(w.pgid) || w.term.IsForeground(w.pgid)):
 		w.conn.send(order{Op: orderSignal, Signal: int(unix.SIGCONT)})
@@ -323,6 +353,10 @@ func (w *wrapper) handleStopped(s syscall.Signal) {
 	if w.termed {
 		return // it is being ended, and must not wait for a shell
 	}
+	if !w.suspending && (w.term == nil || !wants && !w.interactive && !w.term.IsForeground(w.pgid)) {
+		return // not the terminal's job control, so no shell would continue the wrapper
+	}
+	w.suspending = false
 	gave := w.term.TakeBack()
 	before := time.Now()
 	tty.StopSelf()
@@ -377,8 +411,8 @@ func (w *wrapper) guardianGone(why error) {
 		w.cmd.Logf("the guardian process (pid %d) %v; killing the command", w.guardPID, why)
 	}
 	w.killGroup(unix.SIGKILL)
-	outside := w.reapGroup()
-	w.finish(outside)
+	w.killDescendants()
+	w.finish(nil)
 }
 
 // startError blames the command if its arguments kept a helper process from starting.
@@ -398,23 +432,12 @@ func (w *wrapper) drainReports() {
 	}
 }
 
-// reapGroup waits until no process of the group is left, and returns those
-// below the wrapper that are not of the group. It is called when the guardian
-// is dead, so that all of them are the wrapper's.
-func (w *wrapper) reapGroup() []proctable.Process {
+// killDescendants kills the guardian and all that the wrapper inherits from it, and
+// waits until they have exited.
+func (w *wrapper) killDescendants() {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for range tick.C {
-		for _, pid := range ownChildren() {
-			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil)
-		}
-		all, err := proctable.List()
-		if err != nil {
-			continue
-		}
-		if w.pgid == 0 || len(proctable.GroupMembers(all, w.pgid)) == 0 {
-			return proctable.WithCommandLines(proctable.Descendants(all, os.Getpid()))
-		}
+	for ; reapChildren(true, w.unrelated...); <-tick.C {
+		killTree(os.Getpid(), w.unrelated...)
 	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,7 +54,7 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 		return nil, err
 	}
 	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
-		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, TLSNow: secure, OperatorToken: token,
+		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, OperatorToken: token,
 	})
 	if err != nil {
 		return nil, Unreachable(servers, err)
@@ -70,8 +71,12 @@ func Unreachable(servers string, err error) error {
 	if errors.Is(err, holdfast.ErrInvalid) {
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	}
-	return exit.WithCode(exit.Unreachable, fmt.Errorf("no lock service reachable at %s: %w; start one with 'holdfast serve', or name it with --server or %s",
-		servers, oneLine{exit.Explain(err)}, EnvServer))
+	advice := "check the servers, the network and the address in"
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		advice = "start one with 'holdfast serve', or name it with"
+	}
+	return exit.WithCode(exit.Unreachable, fmt.Errorf("no lock service reachable at %s: %w; %s --server or %s",
+		servers, oneLine{exit.Explain(err)}, advice, EnvServer))
 }
 
 // oneLine joins the lines of an error's text.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -74,6 +75,9 @@ const requeuePause = 100 * time.Millisecond
 // get acquires the lock. If the waiting session is lost, it queues again until --wait
 // expires.
 func (a *acquisition) get(ctx context.Context) (heldLock, error) {
+	if err := a.checkNested(ctx, a.acquire.Shared, a.acquire.Try || a.wait > 0); err != nil {
+		return nil, err
+	}
 	wait, cancel := ctx, context.CancelFunc(func() {})
 	if a.wait > 0 {
 		wait, cancel = context.WithTimeout(ctx, a.wait)
@@ -107,6 +111,8 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 		return exit.WithCode(a.conflictCode, a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case wait.Err() != nil && a.client != nil:
+		return a.timedOut()
 	case errors.Is(err, holdfast.ErrUnavailable) && a.conn != nil:
 		return remote.EngineError(a.system, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
@@ -114,8 +120,6 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 	case errors.Is(err, holdfast.ErrBusy), errors.Is(err, holdfast.ErrHeldByYou),
 		errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
 		return exit.WithCode(a.conflictCode, exit.Explain(err))
-	case wait.Err() != nil:
-		return a.timedOut()
 	}
 	return exit.Explain(err)
 }
@@ -184,12 +188,20 @@ func (a *acquisition) closed(err error) error {
 		why += fmt.Sprintf(" (--once-per %v)", a.acquire.OncePer)
 	}
 	if l, err := a.client.Get(ctx, a.name, cluster.GetOptions{QueueLimit: 1}); err == nil && l.Closed && l.ClosedCause != "once-per" {
-		why = "its last holder did not give it back (" + l.ClosedCause + ")"
+		why = "its last holder did not release it (" + l.ClosedCause + ")"
 	}
 	if e, ok := errors.AsType[*holdfast.Error](err); ok && e.OpensIn > 0 {
-		return fmt.Errorf("lock %q is closed: %s; it opens in %v, at %s", a.name, why, e.OpensIn.Round(time.Millisecond), time.Now().Add(e.OpensIn).Format(time.DateTime))
+		why += fmt.Sprintf("; it opens in %v, at %s", e.OpensIn.Round(time.Millisecond), time.Now().Add(e.OpensIn).Format(time.DateTime))
 	}
-	return fmt.Errorf("lock %q is closed: %s; see when it opens with 'holdfast lock get %s'", a.name, why, output.ShellQuote(a.name))
+	return fmt.Errorf("lock %q is closed: %s; %s", a.name, why, a.reopenAdvice())
+}
+
+func (j *job) reopenAdvice() string {
+	command := "holdfast lock reopen "
+	if strings.HasPrefix(j.name, "-") {
+		command += "-- "
+	}
+	return "an operator can open it now with: " + command + output.ShellQuote(j.name)
 }
 
 // lastRefusal is a log handler that remembers why the service last refused a session.

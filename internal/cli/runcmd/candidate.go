@@ -1,6 +1,7 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ type campaign struct {
 	flags  electFlags
 	began  time.Time
 	cancel context.CancelFunc // ends the campaign
+	ran    bool               // the command has started before
 
 	mu       sync.Mutex
 	elector  candidate      // nil until a server was found
@@ -71,6 +73,9 @@ func (r *campaign) run(ctx context.Context) error {
 	defer func() { _ = client.Close(context.Background()) }()
 	defer conn.Stop()
 	r.client = client
+	if err := r.checkNested(ctx, false, false); err != nil {
+		return err
+	}
 	o := r.options()
 	o.Board, o.Value, o.Prefer = client.Board(), r.value, r.flags.prefer
 	return r.campaignFenced(ctx, client.Locker(), o)
@@ -89,6 +94,9 @@ func (r *campaign) campaignOnEngine(ctx context.Context) error {
 		return r.result(err)
 	}
 	defer func() { _ = conn.Close(context.Background()) }()
+	if err := r.checkNested(ctx, false, false); err != nil {
+		return err
+	}
 	o := r.options()
 	o.Logger = slog.New(engineLogHandler{diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}, r})
 	if conn.Fenced != nil {
@@ -232,6 +240,10 @@ func (t term) Context() context.Context { return t.ctx }
 
 // runTerm runs the command for one term as primary.
 func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
+	if err := r.arm(ctx, lock); err != nil {
+		r.stderr.Printf("%v", err)
+		return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
+	}
 	signals := make(chan os.Signal, 32)
 	if r.route(signals, false) {
 		return errStopping
@@ -242,10 +254,16 @@ func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
 	}
 	r.stderr.Printf("in office in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
 	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true})
+	r.ran = r.ran || end.Err == nil
+	execErr, _ := errors.AsType[*supervise.ExecError](end.Err)
 	switch {
 	case r.route(nil, end.Interrupted):
 		return errStopping
-	case end.Err != nil:
+	case execErr != nil && !execErr.Transient && !r.ran:
+		// A command that ran before may be in the middle of an upgrade, and is retried.
+		r.abort(startError(end.Err))
+		return end.Err
+	case end.Err != nil && end.Lost == nil:
 		r.stderr.Printf("%s", exit.Message(end.Err))
 		return exit.WithCode(exit.Code(startError(end.Err)), exit.ErrSilent)
 	case end.Lost != nil:

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/supervise"
 )
 
 // maxElection leaves room for the suffix of the lock that a preferred candidate holds.
@@ -28,57 +29,44 @@ type electFlags struct {
 	format                               *string
 }
 
-const electHelp = `Stands in the election NAME, and runs CMD whenever this candidate is in office.
-At most one candidate is: the primary. When it loses office, CMD is ended before
-the next primary's begins, and the candidate stands again: after an outage, a
-revoke, the end of its session, for ever. Each time in office starts CMD anew.
+const electHelp = `Joins the election NAME, and runs CMD whenever this candidate is the primary.
+When it stops being primary, CMD is ended before the next primary's starts, and
+the candidate campaigns again: after an outage, a revoke or the end of its
+session. Each term starts CMD again, with a new token. Linux only, except --show.
 
-CMD is kept as 'holdfast run' keeps it: in a process group of its own, which
-gets SIGTERM when office is lost or handed over, and SIGKILL after --grace or
-when the lease ends, whichever is first; SIGTERM is never taken back. If
-holdfast elect is killed, the group is killed. CMD gets HOLDFAST_LOCK,
-HOLDFAST_TOKEN (the fencing token, for a gate) and HOLDFAST_TOKEN_NUMBER in its
-environment; the token is another one each time.
+CMD is supervised as by 'holdfast run', with the same environment and limits. At
+the end of a term, CMD and all its descendants, daemons included, get SIGTERM,
+and SIGKILL after --grace or when the lease ends, whichever is first.
 
-If CMD ends by itself, holdfast elect leaves office, rests (--rest), so that
-others have a chance, and stands again; with --stop-on-success or
---stop-on-failure it ends instead.
+If CMD exits by itself, the candidate resigns, waits for --rest and campaigns
+again; with --stop-on-success or --stop-on-failure it exits instead.
 
---value is published while this candidate is in office: the address of the
-primary, say. 'holdfast elect NAME --show' prints who is in office and its
-value, and needs no command; --follow goes on with each change. What it prints
-may be old when it is read.
+--arm KIND=PLACE arms a gate at the start of each term. If that fails, CMD is not
+started, and the term counts as failed.
 
---prefer makes this the candidate that should be in office. When it has stood in
-the queue for 10s, the primary hands over: it ends its CMD, as above. A preferred
-candidate that left office because its CMD ended, or that was revoked, stands as
-any other from then on, so that office does not go to and fro.
+--value, such as the primary's address, is published during the term.
+'holdfast elect NAME --show' prints the primary and its value, which may be out of
+date when you read it; --follow prints each change.
 
---engine holds the election on a lock system that you run already, such as
-etcd://HOST,HOST,HOST; see 'holdfast run --help'. --value, --prefer and --show need
-'holdfast serve'. The two on Redis have no tokens, and may have two primaries for a
-while after a fail-over: --require-fencing refuses them.
+--prefer marks the candidate that should be primary. After it has queued for 10s,
+the primary hands over. It loses the preference when its CMD exits or its grant
+is revoked, so that the role does not flap.
 
-SIGHUP, SIGINT, SIGQUIT and SIGTERM end holdfast elect: the signal is forwarded
-to CMD, whose whole group is killed if it has not ended after --grace; then the
-next candidate begins. A second SIGINT, SIGQUIT or SIGTERM, half a second later
-or more, kills at once. Others (SIGUSR1, SIGUSR2, SIGWINCH) are only forwarded.
-On a terminal, Ctrl-C ends both. To make
-a primary step down and stand again, revoke its grant:
-'holdfast lock revoke NAME --token N'.
+--engine holds the election on a lock system that you already run; see
+'holdfast run --help'. --value, --prefer and --show need 'holdfast serve'. The two
+Redis engines have no tokens and may have two primaries after a failover;
+--require-fencing refuses them.
 
-Probes: --health-listen HOST:PORT serves over HTTP, for Kubernetes, load
-balancers and 'curl -f':
-  GET /standing   200 while this candidate is in office or in the queue, or has
-                  been out of both for less than twice --ttl; else, and until
-                  it first stands, 503
-  GET /primary    200 while it is in office; else 503
-Both tell, in one JSON object, the state, since when, and why it does not stand.
-A process that hangs answers neither, which a file could not show.
+SIGHUP, SIGINT, SIGQUIT and SIGTERM end holdfast elect: the signal is forwarded,
+and whatever still runs after --grace is killed. A second SIGINT, SIGQUIT or
+SIGTERM, at least half a second later, kills at once. SIGUSR1, SIGUSR2 and SIGWINCH
+are only forwarded. On a terminal, Ctrl-C ends both CMD and holdfast elect. To make
+a primary step down and campaign again: 'holdfast lock revoke NAME --token N'.
 
-What it cannot do: processes that are themselves stopped (SIGSTOP on holdfast
-elect and its guardian, a frozen container, a machine that sleeps) end nothing in
-time. Where a late write would do harm, give the token to a gate at the resource.
+--health-listen HOST:PORT serves two HTTP probes, which return the state as JSON:
+  GET /standing   200 while this candidate is primary or queued, or was so less
+                  than twice --ttl ago; else 503
+  GET /primary    200 while it is primary; else 503
 
 `
 
@@ -102,6 +90,12 @@ func NewElect() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			closeGates, err := r.openGates(cmd, &f.jobFlags, 1)
+			if err != nil {
+				return err
+			}
+			defer closeGates()
+			supervise.ReapIfInit()
 			return r.run(cmd.Context())
 		},
 	}
@@ -112,15 +106,15 @@ func NewElect() *cobra.Command {
 func (f *electFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	f.jobFlags.register(cmd)
-	fs.Lookup("value").Usage = "`text` to publish while in office, at most 4096 bytes"
-	fs.Lookup("label").Usage = "who stands, for people, at most 256 bytes (default: user and command)"
-	flags.AddBool(fs, &f.prefer, "prefer", "the candidate that should be in office: others hand over to it")
+	fs.Lookup("value").Usage = "`text` to publish while primary, at most 4096 bytes"
+	fs.Lookup("label").Usage = "the candidate's display name, at most 256 bytes (default: user and command)"
+	flags.AddBool(fs, &f.prefer, "prefer", "the candidate that should be primary: others hand over to it")
 	flags.AddBool(fs, &f.stopOnSuccess, "stop-on-success", "end when CMD ends by itself with 0")
 	flags.AddBool(fs, &f.stopOnFailure, "stop-on-failure", "end when CMD ends by itself with another code, with that code")
-	durationFlag(cmd, &f.rest, "rest", time.Millisecond, 0, "how long not to stand after CMD ended by itself, or a revoke (default 5s)")
+	durationFlag(cmd, &f.rest, "rest", time.Millisecond, 0, "pause before campaigning again after CMD exited or a revoke (default 5s)")
 	fs.StringVar(&f.health, "health-listen", "", "serve /standing and /primary at this `host:port`")
-	flags.AddBool(fs, &f.show, "show", "print who is in office, instead of standing")
-	flags.AddBool(fs, &f.follow, "follow", "with --show: go on with each change, until interrupted")
+	flags.AddBool(fs, &f.show, "show", "print the current primary without joining the election")
+	flags.AddBool(fs, &f.follow, "follow", "with --show: print each change, until interrupted")
 	f.format = flags.AddOutput(cmd)
 	fs.Lookup("output").Usage = "with --show: what to print"
 }
@@ -184,7 +178,7 @@ const electExitHelp = `Exit codes:
   n        the command ended with n (128+s by signal s), and --stop-on-failure
   1        failed for another reason; stderr says why
   64       bad usage; nothing was started
-  66       --show: nobody is in office
+  66       --show: there is no primary
   69       --show: no server reachable (a candidate waits until one is)
-  126      the command is not executable; nothing was acquired
-  127      the command was not found; nothing was acquired`
+  126      the command is not executable; nothing was started
+  127      the command was not found; nothing was started`

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/foreign"
@@ -39,6 +40,7 @@ type job struct {
 	value        []byte // to publish, or nil
 	label        string
 	shareSession bool
+	gates        []gateopen.Named
 
 	stderr  *diag.AsyncWriter
 	renewed chan struct{}   // receives after each renewal
@@ -51,6 +53,8 @@ type jobFlags struct {
 	value, label string
 	shareSession bool
 	fencing      bool
+	arm          []string
+	audience     string
 }
 
 // durationFlag adds a flag for a duration; max 0 is no limit.
@@ -65,6 +69,8 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.label, "label", "", "who holds the lock, for people, at most 256 bytes (default: user and command)")
 	flags.AddBool(cmd.Flags(), &f.shareSession, "share-session", "give the command "+flags.EnvSession+", by which it can have its token signed (holdfast sequencer), and also end the session")
 	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse a lock system without fencing tokens, before anything is done")
+	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; may be repeated")
+	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: have the token signed for the gate of this `name`")
 	remote.AddEngineFlag(cmd)
 	remote.AddServerFlags(cmd)
 }
@@ -133,7 +139,7 @@ func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cl
 	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
 		TTL: j.options.TTL, Margin: j.options.Margin,
 		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout,
-		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, OnPulse: j.onKeepalive,
+		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
 	})
 	if err != nil {
 		return nil, remote.Unreachable(j.servers, err)

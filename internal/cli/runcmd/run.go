@@ -42,52 +42,59 @@ type runFlags struct {
 	limit, conflictCode         int
 }
 
+const runHelp = `Runs CMD while holding the lock NAME, and ends CMD before the lock can pass to
+another holder. Linux only.
+
+CMD gets HOLDFAST_LOCK, HOLDFAST_TOKEN (the fencing token, for a gate) and
+HOLDFAST_TOKEN_NUMBER in its environment. Its arguments are passed unchanged;
+no shell is involved unless you name one: -- sh -c '…'.
+
+If the lease cannot be renewed, CMD and all its descendants get SIGTERM --grace
+before the deadline and SIGKILL at the deadline, whatever process group or
+session they are in. If holdfast run is killed, they are killed too. Only when
+CMD exits by itself do the daemons that it started keep running; they are listed.
+
+SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded
+once. After one of the first four, holdfast run waits for CMD without a limit,
+ends its remaining descendants, and then releases the lock. On a terminal,
+Ctrl-C and Ctrl-Z reach CMD directly.
+
+--arm KIND=PLACE arms a gate with the token before CMD starts, so that the
+resource refuses earlier holders. A missing gate is created. If arming fails,
+CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
+
+--once-per closes the lock, for all its users, for nine tenths of the period
+from the grant. A command that could not be started uses up no period.
+'holdfast lock reopen NAME' opens the lock early.
+
+--engine uses a lock system that you already run, instead of 'holdfast serve':
+  etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]
+  postgres://HOST:5432/DATABASE           redis://HOST:6379[/DB]
+  redlock://HOST,HOST,HOST,HOST,HOST[/DB]
+USER:PASSWORD@ may precede the hosts; other users can read arguments, so put such
+an address in HOLDFAST_ENGINE. --ca, --cert and --key apply to engines too. The
+two Redis engines have no fencing tokens; --require-fencing refuses them.
+
+The wait for the lock ends early if the service is unreachable, or refuses new
+work, for 5 s. If an operator ends the waiting session, run queues again. Locks
+are not reentrant: a nested run that would wait for its own parent is refused.
+
+Limits: nothing is ended while holdfast run and its guardian process are both
+paused (SIGSTOP, a frozen container, a sleeping machine). If both are killed at
+once, a process that has only just left CMD's group can survive. Unless it is
+root, holdfast cannot end another user's processes (sudo). Work handed to a daemon
+(docker, systemd-run, ssh) is no descendant. Where a late write would do harm,
+use a gate.
+
+`
+
 // NewRun returns the run command.
 func NewRun() *cobra.Command {
 	f := &runFlags{conflictCode: exit.Conflict, limit: 1}
 	cmd := &cobra.Command{
 		Use:   "run NAME [flags] -- CMD [ARG…]",
 		Short: "Run a command while holding a lock",
-		Long: `Runs CMD while holding the lock NAME, and ends CMD before the lock can pass to
-somebody else.
-
-CMD runs in a process group of its own. If the lease cannot be renewed, the
-whole group gets SIGTERM when the grace before the deadline begins, and SIGKILL
-at the deadline; SIGTERM is never taken back. The lock is released only after
-the command has ended. Processes that leave the group (setsid) are not ended,
-but reported. If holdfast run itself is killed, the group is killed.
-
-CMD gets HOLDFAST_LOCK, HOLDFAST_TOKEN (the fencing token, for a gate) and
-HOLDFAST_TOKEN_NUMBER in its environment. Its arguments reach it as they are;
-no shell is involved unless you name one: -- sh -c '…'.
-
---once-per closes the lock, for all who use it, for nine tenths of the period
-from the grant.
-
---engine uses a lock system that you run already, instead of 'holdfast serve':
-  etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]
-  postgres://HOST:5432/DATABASE           redis://HOST:6379[/DB]
-  redlock://HOST,HOST,HOST,HOST,HOST[/DB]
-with USER:PASSWORD@ before the hosts, if need be; arguments can be read by others,
-so an address with a password belongs in HOLDFAST_ENGINE. --ca, --cert and --key
-are for these systems, too. The two on Redis have no fencing tokens, so CMD gets
-none: --require-fencing refuses them.
-
-The wait for the lock ends early if the service cannot be reached, or refuses
-new work, for 5 s. If an operator ends the session that waits, run queues again.
-
-SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded
-to the group, once; holdfast run then waits for the command, however long that
-takes, and says so if it takes longer than --grace. On a terminal, Ctrl-C and
-Ctrl-Z reach the command as if it ran alone.
-
-What it cannot do: processes that are themselves stopped (SIGSTOP on holdfast
-run and its guardian, a frozen container, a machine that sleeps) end nothing in
-time. A command that becomes another user (sudo) cannot be ended by a holdfast
-that is not root. Where a late write would do harm, give the token to a gate at
-the resource.
-
-` + runExitHelp,
+		Long:  runHelp + runExitHelp,
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
   holdfast run billing --once-per 1h -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -97,6 +104,12 @@ the resource.
 			if err != nil {
 				return err
 			}
+			closeGates, err := r.openGates(cmd, &f.jobFlags, f.limit)
+			if err != nil {
+				return err
+			}
+			defer closeGates()
+			supervise.ReapIfInit()
 			return r.run(cmd.Context())
 		},
 	}
@@ -156,20 +169,33 @@ func (r *runRequest) run(ctx context.Context) error {
 			r.stderr.Printf("%s", note)
 		}
 	}
-	// From here on signals are for the command. Whatever came before is not
-	// lost: it is looked at after the change.
+	if err == nil {
+		err = exit.WithCode(exit.Failure, r.arm(ctx, lock))
+	}
+	// Later signals are for the command. The handlers overlap, so none is missed.
 	signals := supervise.Notify()
 	stop()
 	if s := interrupted(); s != 0 {
-		if lock != nil {
-			_ = lock.Release(context.Background(), holdfast.Failed())
+		err = exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; nothing stays held", output.SignalName(s)))
+	}
+	if err == nil {
+		end := r.execute(lock, supervise.Command{Lease: lock, Signals: signals})
+		if end.Err == nil {
+			return r.finish(lock, end)
 		}
-		return exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; nothing stays held", output.SignalName(s)))
+		if err = startError(end.Err); end.Lost != nil {
+			err = exit.WithCode(exit.Lost, err)
+		}
 	}
-	if err != nil {
-		return err
+	if lock != nil {
+		r.releaseUnused(lock)
 	}
-	return r.finish(lock, r.execute(lock, supervise.Command{Lease: lock, Signals: signals}))
+	return err
+}
+
+// releaseUnused releases a lock whose command never started.
+func (r *runRequest) releaseUnused(lock heldLock) {
+	_ = lock.Release(context.Background(), holdfast.Failed()) // if not, the lease expires
 }
 
 // finish releases the lock and converts the command's result to run's.
@@ -177,7 +203,7 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
 	if len(end.Survivors) > 0 {
 		r.stderr.Printf("these processes left the command's group and live on, without the lock: %s", proctable.Format(end.Survivors))
 	}
-	failed := end.Err != nil || end.Lost != nil || end.Code != 0
+	failed := end.Lost != nil || end.Code != 0
 	var opts []holdfast.ReleaseOption
 	if failed {
 		opts = append(opts, holdfast.Failed())
@@ -189,8 +215,6 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
 		r.stderr.Printf("the command failed: lock %q stays open for another run in this period (--retry-failed)", r.name)
 	}
 	switch {
-	case end.Err != nil:
-		return startError(end.Err)
 	case end.Lost != nil:
 		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran, which was ended (exit code %d): %w", r.name, end.Code, exit.LossCause(end.Lost)))
 	case end.Code != 0:
@@ -209,7 +233,7 @@ const runExitHelp = `Exit codes:
   79       the lock was lost while the command ran (lease ran out, revoked,
            session ended, maximum hold); the command was ended; the cause is
            on stderr
-  126      the command is not executable; nothing was acquired
-  127      the command was not found; nothing was acquired
+  126      the command is not executable; nothing was started
+  127      the command was not found; nothing was started
   128+n    holdfast itself was ended by signal n before the command started
-  1        failed for another reason before the command started`
+  1        arming or something else failed before the command started`

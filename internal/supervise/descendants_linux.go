@@ -1,0 +1,123 @@
+package supervise
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/internal/proctable"
+)
+
+// A descendant is detached if it is outside the command's process group, as under
+// timeout, su -c or setsid. It cannot leave the guardian's subtree, because the
+// guardian is a subreaper.
+
+// detached returns the processes below root that are outside the group pgid. It
+// omits the command of a nested wrapper, which forwards signals itself.
+func detached(root, pgid int) (found []proctable.Process) {
+	proctable.Walk(root, func(p proctable.Process) bool {
+		if p.Command == guardianName {
+			return false
+		}
+		if p.Group != pgid {
+			found = append(found, p)
+		}
+		return true
+	})
+	return found
+}
+
+// signalEach signals each process, and continues it in case it is stopped.
+func signalEach(processes []proctable.Process, s syscall.Signal) {
+	for _, p := range processes {
+		_ = p.Signal(s)
+		_ = p.Signal(unix.SIGCONT)
+	}
+}
+
+// inPrivateGroup reports whether the group of the descendant p was made by a
+// descendant. p could also have joined a group of the wrapper's session.
+func inPrivateGroup(p proctable.Process) bool {
+	session, _ := unix.Getsid(0)
+	return p.Group > 1 && (p.Group == p.PID || p.Session != session)
+}
+
+// killTree kills the processes below root, except the subtrees of spare, and
+// reports whether permission was denied. One pass can miss a process that is being
+// forked, so callers repeat it until root has no children.
+func killTree(root int, spare ...int) (denied bool) {
+	proctable.Walk(root, func(p proctable.Process) bool {
+		if slices.Contains(spare, p.PID) {
+			return false
+		}
+		err := p.Signal(unix.SIGKILL)
+		if err == nil && inPrivateGroup(p) {
+			_ = unix.Kill(-p.Group, unix.SIGKILL) // a fork cannot escape a group signal
+		}
+		denied = denied || errors.Is(err, unix.EPERM) && !p.Dead()
+		return true
+	})
+	return denied
+}
+
+// reapChildren collects the exited children other than spare, and reports whether
+// there were any, dead or alive. A child is listed until it is reaped, so false
+// proves that a subreaper has no other descendants. With kill it first kills each
+// child, quickly enough to catch a process that keeps forking and exiting.
+func reapChildren(kill bool, spare ...int) (found bool) {
+	for _, pid := range slices.Backward(proctable.Children(os.Getpid())) {
+		if slices.Contains(spare, pid) {
+			continue
+		}
+		if kill {
+			_ = unix.Kill(pid, unix.SIGKILL)
+		}
+		_, _ = unix.Wait4(pid, nil, unix.WNOHANG|unix.WALL, nil)
+		found = true
+	}
+	return found
+}
+
+const (
+	scanInterval = 100 * time.Millisecond
+	maxTripwires = 256 // two descriptors each
+)
+
+// tripwires makes the kernel kill detached groups if the guardian dies, for the
+// case that the wrapper is killed with it. It maps a group to a pipe whose ends
+// are both armed: whichever closes first triggers the other.
+type tripwires map[int][2]int
+
+// scan covers the groups that exist now, and returns the pause until the next scan.
+func (t tripwires) scan(pgid int) time.Duration {
+	began := time.Now()
+	for group := range t {
+		if unix.Kill(-group, 0) == unix.ESRCH {
+			t.remove(group)
+		}
+	}
+	for _, p := range detached(os.Getpid(), pgid) {
+		pipe, known := t[p.Group]
+		if known || !inPrivateGroup(p) || len(t) == maxTripwires || unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
+			continue
+		}
+		t[p.Group] = pipe
+		for _, fd := range pipe {
+			_ = signalOnClose(fd, -p.Group, unix.SIGKILL) // fails if the group is gone
+		}
+	}
+	return min(max(scanInterval, 100*time.Since(began)), 2*time.Second) // about 1% of a core
+}
+
+func (t tripwires) remove(group int) {
+	for _, fd := range t[group] {
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, 0) // clears O_ASYNC
+	}
+	unix.Close(t[group][0])
+	unix.Close(t[group][1])
+	delete(t, group)
+}
