@@ -2,10 +2,9 @@ package etcdtest
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/partition"
 	"holdfast/internal/testserver/process"
 )
 
@@ -25,17 +25,23 @@ type Cluster struct {
 	program string
 	dir     string
 	members []*member
-	free    func() // gives the ports back
+	peers   *partition.Network // nil if the members talk directly
+	free    func()             // gives the ports back
 }
 
 // member is one process, and how to start it again.
 type member struct {
 	addr, peer string // host and port, for clients and for members
+	advertised string // the URL that its peers dial
 	process.Process
 }
 
 // program has the go command build etcd, and returns where it is.
+// HOLDFAST_TEST_ETCD names another build to test against.
 var program = sync.OnceValues(func() (string, error) {
+	if path := os.Getenv("HOLDFAST_TEST_ETCD"); path != "" {
+		return path, nil
+	}
 	mod, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
 		return "", fmt.Errorf("etcdtest: go env GOMOD: %w", err)
@@ -52,21 +58,28 @@ var program = sync.OnceValues(func() (string, error) {
 })
 
 // Start starts a cluster with its data below dir, and waits until it answers.
-// The caller stops it.
-func Start(dir string) (*Cluster, error) {
+// Each member also gets the flags. The caller stops it.
+func Start(dir string, flags ...string) (*Cluster, error) { return start(dir, nil, flags) }
+
+// StartWithRelays is [Start] for a test that calls [Cluster.Isolate].
+func StartWithRelays(dir string, flags ...string) (*Cluster, error) {
+	return start(dir, partition.New(), flags)
+}
+
+func start(dir string, peers *partition.Network, flags []string) (*Cluster, error) {
 	path, err := program()
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{program: path, dir: filepath.Join(dir, "etcd")}
-	if err := c.start(); err != nil {
+	c := &Cluster{program: path, dir: filepath.Join(dir, "etcd"), peers: peers}
+	if err := c.start(flags); err != nil {
 		c.Stop()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *Cluster) start() error {
+func (c *Cluster) start(flags []string) error {
 	const size = 3
 	ports, free, err := port.Reserve(2 * size)
 	if err != nil {
@@ -77,21 +90,47 @@ func (c *Cluster) start() error {
 	for i := range size {
 		m := &member{addr: ports[2*i], peer: ports[2*i+1]}
 		c.members = append(c.members, m)
-		all = append(all, fmt.Sprintf("m%d=http://%s", i, m.peer))
+		addr := m.peer
+		if c.peers != nil {
+			if addr, err = c.peers.Relay(m.peer, i, c.sender); err != nil {
+				return err
+			}
+		}
+		m.advertised = "http://" + addr
+		all = append(all, fmt.Sprintf("m%d=%s", i, m.advertised))
 	}
 	for i, m := range c.members {
 		client, peer := "http://"+m.addr, "http://"+m.peer
 		m.Args = []string{
 			c.program, "--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(c.dir, fmt.Sprint("m", i)),
 			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", m.advertised,
 			"--initial-cluster", strings.Join(all, ","), "--unsafe-no-fsync", "--log-level", "warn",
 		}
+		m.Args = append(m.Args, flags...)
 		if err := m.Start(); err != nil {
 			return err
 		}
 	}
 	return c.ready()
+}
+
+// sender returns the member that names itself in the header of a peer request.
+func (c *Cluster) sender(request []byte) int {
+	return slices.IndexFunc(c.members, func(m *member) bool {
+		return bytes.Contains(request, []byte("X-Peerurls: "+m.advertised+"\r\n"))
+	})
+}
+
+// Isolate cuts a member from its peers until the test ends, and returns when the
+// others have a leader.
+func (c *Cluster) Isolate(t testing.TB, i int) {
+	t.Helper()
+	t.Cleanup(func() { c.Restart(t) })
+	c.peers.Isolate(t, i)
+	if err := c.members[i].Await("another leader", func() bool { return c.Leader(t) != i }); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // Endpoints are the addresses of all members, host and port.
@@ -152,6 +191,9 @@ func (c *Cluster) Restart(t testing.TB) {
 // Stop kills all members.
 func (c *Cluster) Stop() {
 	c.KillAll()
+	if c.peers != nil {
+		c.peers.Close()
+	}
 	if c.free != nil {
 		c.free()
 	}
@@ -164,13 +206,7 @@ func (c *Cluster) Leader(t testing.TB) int {
 	running := max(0, slices.IndexFunc(c.members, (*member).Running))
 	err := c.members[running].Await("a leader", func() bool {
 		for i, m := range c.members {
-			var s struct {
-				Header struct {
-					Member string `json:"member_id"`
-				}
-				Leader string
-			}
-			if ask(m, "/v3/maintenance/status", "{}", &s) && s.Leader == s.Header.Member {
+			if strings.Contains(get(m, "/metrics"), "\netcd_server_is_leader 1") {
 				leader = i
 				return true
 			}
@@ -186,26 +222,21 @@ func (c *Cluster) Leader(t testing.TB) int {
 // ready waits until every member can answer for the cluster.
 func (c *Cluster) ready() error {
 	for _, m := range c.members {
-		if err := m.Await("a read", func() bool { return ask(m, "/v3/kv/range", `{"key":"AA=="}`, new(any)) }); err != nil {
+		if err := m.Await("a read", func() bool { return strings.Contains(get(m, "/health"), `"health":"true"`) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ask makes a call to one member in JSON, and reports whether it answered.
-func ask(m *member, path, question string, answer any) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+m.addr+path, strings.NewReader(question))
+// get returns a page that needs no login, or "" if the member does not answer.
+func get(m *member, path string) string {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 5 * time.Second}
+	r, err := client.Get("http://" + m.addr + path)
 	if err != nil {
-		return false
-	}
-	line := &http.Transport{DisableKeepAlives: true}
-	r, err := (&http.Client{Transport: line}).Do(request)
-	if err != nil {
-		return false
+		return ""
 	}
 	defer r.Body.Close()
-	return r.StatusCode == http.StatusOK && json.NewDecoder(r.Body).Decode(answer) == nil
+	page, _ := io.ReadAll(r.Body)
+	return string(page)
 }

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,8 +37,18 @@ func Start(t testing.TB, settings ...string) *Server {
 	return launch(t, nil, settings)
 }
 
-// launch starts a server with more in its environment.
-func launch(t testing.TB, environment, settings []string) *Server {
+// StartSentinel starts a Sentinel that monitors nothing yet.
+func StartSentinel(t testing.TB) *Server {
+	t.Helper()
+	config := filepath.Join(t.TempDir(), "sentinel.conf")
+	if err := os.WriteFile(config, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return launch(t, nil, []string{"--sentinel"}, config)
+}
+
+// launch starts a server with more in its environment, and optionally a configuration file.
+func launch(t testing.TB, environment, settings []string, config ...string) *Server {
 	t.Helper()
 	path, err := process.Find("redis-server", "redis-server")
 	if err != nil {
@@ -45,7 +58,7 @@ func launch(t testing.TB, environment, settings []string) *Server {
 	_, number, _ := net.SplitHostPort(s.Addr)
 	args := append([]string{"--port", number, "--bind", "127.0.0.1", "--dir", t.TempDir(), "--save", "", "--appendonly", "no",
 		"--repl-diskless-sync-delay", "0"}, settings...)
-	s.server.Args, s.server.Env = append([]string{path}, args...), environment
+	s.server.Args, s.server.Env = slices.Concat([]string{path}, config, args), environment
 	t.Cleanup(s.Stop)
 	s.Restart()
 	return s

@@ -10,9 +10,11 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"holdfast/internal/port"
+	"holdfast/internal/testserver/partition"
 	"holdfast/internal/testserver/process"
 )
 
@@ -24,9 +26,10 @@ var jars = []string{"zookeeper.jar", "zookeeper-jute.jar", "slf4j-api.jar", "slf
 
 // An Ensemble is three ZooKeeper servers that elect a leader.
 type Ensemble struct {
-	All  []*Server
-	dir  string
-	free func() // gives the ports back
+	All   []*Server
+	dir   string
+	peers *partition.Network // nil if the servers talk directly
+	free  func()             // gives the ports back
 }
 
 // A Server is one member of an [Ensemble].
@@ -40,8 +43,17 @@ type Server struct {
 
 // Start makes an ensemble and returns when it has a leader. Each setting is a
 // line of its configuration ("maxSessionTimeout=20000"). The caller calls Stop.
-func Start(settings ...string) (*Ensemble, error) {
-	e := &Ensemble{}
+func Start(settings ...string) (*Ensemble, error) { return start(&Ensemble{}, settings) }
+
+// StartWithRelays is [Start] for a test that calls [Ensemble.Isolate].
+func StartWithRelays(settings ...string) (*Ensemble, error) {
+	return start(&Ensemble{peers: partition.New()}, settings)
+}
+
+// Isolate cuts a follower from the leader until the test ends.
+func (e *Ensemble) Isolate(t testing.TB, follower int) { e.peers.Isolate(t, follower) }
+
+func start(e *Ensemble, settings []string) (*Ensemble, error) {
 	var err error
 	if e.dir, err = (process.Account{}).TempDir("zktest-", false); err != nil {
 		return nil, err
@@ -70,11 +82,17 @@ func (e *Ensemble) start(settings []string) error {
 		"admin.enableServer=false", "4lw.commands.whitelist=*",
 	}, settings...)
 	for i := range members {
-		config = append(config, fmt.Sprintf("server.%d=127.0.0.1:%s:%s", i+1, ports[3*i], ports[3*i+1]))
-	}
-	for i := range members {
 		s := &Server{Addr: net.JoinHostPort("127.0.0.1", ports[3*i+2]), dir: filepath.Join(e.dir, strconv.Itoa(i+1))}
 		own := append([]string{"clientPortAddress=127.0.0.1", "clientPort=" + ports[3*i+2], "dataDir=" + s.dir}, config...)
+		for j := range members {
+			quorum := addrs[3*j]
+			if e.peers != nil && j != i {
+				if quorum, err = e.peers.Relay(quorum, j, func([]byte) int { return i }); err != nil {
+					return err
+				}
+			}
+			own = append(own, fmt.Sprintf("server.%d=%s:%s", j+1, quorum, ports[3*j+1]))
+		}
 		if err := os.Mkdir(s.dir, 0o700); err != nil {
 			return err
 		}
@@ -129,6 +147,9 @@ func (e *Ensemble) Leader() *Server {
 func (e *Ensemble) Stop() error {
 	for _, s := range e.All {
 		s.Kill()
+	}
+	if e.peers != nil {
+		e.peers.Close()
 	}
 	if e.free != nil {
 		e.free()
