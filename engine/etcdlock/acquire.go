@@ -24,10 +24,10 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		return driver.Grant{}, err
 	}
 	own, holds, err := s.enter(ctx, req, a.key, first)
+	if err == nil && !holds && req.Queued != nil {
+		req.Queued()
+	}
 	for err == nil && !holds {
-		if req.Queued != nil {
-			req.Queued()
-		}
 		var before place
 		if before, holds, err = s.look(ctx, req, own); err == nil && !holds {
 			err = s.await(ctx, req.Lock, a.key, before)
@@ -161,35 +161,6 @@ func (s *session) look(ctx context.Context, req driver.AcquireRequest, own *mvcc
 		return place{}, true, nil
 	}
 	return place{key: string(kvs[0].GetKey()), revision: r.Header.GetRevision()}, false, nil
-}
-
-// await returns nil when the place before has become free, or the request's own
-// key has gone, since the revision at which both were there. When etcd cannot
-// tell any more (its member lost the leader, the revision was compacted, the
-// line broke), it returns an error, and the caller asks again: the place is
-// kept (C40, C41).
-func (s *session) await(ctx context.Context, lock, own string, before place) *driver.Error {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	defer cancel()
-	since := []clientv3.OpOption{clientv3.WithRev(before.revision + 1), clientv3.WithFilterPut()}
-	freed := s.client.Watch(ctx, before.key, since...)
-	ended := s.client.Watch(ctx, own, since...)
-	for {
-		var r clientv3.WatchResponse
-		var open bool
-		select {
-		case r, open = <-freed:
-		case r, open = <-ended:
-		}
-		switch err := r.Err(); {
-		case err != nil:
-			return failure(lock, err)
-		case !open:
-			return &driver.Error{Kind: driver.Unavailable, Lock: lock, Msg: "etcd's client stopped watching", Err: ctx.Err()}
-		case len(r.Events) > 0:
-			return nil
-		}
-	}
 }
 
 // granted notes a grant, and makes its token.

@@ -22,6 +22,13 @@ func failure(lock string, err error) *driver.Error {
 		if errors.Is(said, rpctypes.ErrLeaseNotFound) {
 			return lostSession(lock)
 		}
+	case codes.InvalidArgument:
+		switch said {
+		case rpctypes.ErrUserEmpty:
+			e.Kind, e.Outcome, e.Msg = driver.Denied, driver.No, "etcd requires a user and password, and none was given"
+		case rpctypes.ErrAuthFailed:
+			e.Kind, e.Outcome = driver.Denied, driver.No
+		}
 	case codes.PermissionDenied:
 		e.Kind, e.Outcome = driver.Denied, driver.No
 	case codes.Unauthenticated:

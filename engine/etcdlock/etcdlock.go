@@ -7,16 +7,19 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/endpoint"
 )
 
-// New returns a locker on an etcd cluster (3.5.13 or later). Its keys are below
+// New returns a locker on an etcd cluster. Its keys are below
 // prefix, which ends with a slash; lockers with different prefixes do not see
 // each other's locks. A nil o means all defaults. etcd counts leases in
 // seconds, and has a least one that depends on its election time-out (2 s with
@@ -24,11 +27,12 @@ import (
 // for longer, and nobody less.
 //
 // The client stays the caller's, who closes it after the locker. It may be used
-// for anything else at the same time. Let it have all members as endpoints, so
-// that it can go on with another one, and times that fit the TTL: it sees a dead
-// line after DialKeepAliveTime + DialKeepAliveTimeout, which are endless unless
-// set, and by itself it waits longer and longer, up to two minutes, before it
-// dials a member again (grpc.WithConnectParams in DialOptions).
+// for anything else at the same time. Give it all members as endpoints: when a
+// request fails or is slow, the locker repeats it on other members, over
+// connections made with the client's settings. By default gRPC waits up to two
+// minutes before it redials a member; the example shortens that.
+//
+// An etcd older than 3.5.13 is refused at the first acquire.
 func New(client *clientv3.Client, prefix string, o *holdfast.Options) (*holdfast.FencedLocker, error) {
 	d, err := newDriver(client, prefix)
 	if err != nil {
@@ -45,34 +49,52 @@ func newDriver(client *clientv3.Client, prefix string) (driver.Fenced, error) {
 	case len(prefix) < 2 || !strings.HasSuffix(prefix, "/"):
 		return nil, fmt.Errorf("%w: prefix %q: want a name that ends with a slash, as \"holdfast/\"", holdfast.ErrInvalid, prefix)
 	}
-	return &engine{client: client, prefix: prefix}, nil
+	return &engine{router: newRouter(client), prefix: prefix, watchLock: make(chan struct{}, 1)}, nil
 }
 
 // engine is the driver on one client.
 type engine struct {
-	client *clientv3.Client
-	prefix string
+	router    *router
+	prefix    string
+	versionOK atomic.Bool
+
+	watchLock chan struct{} // guards watch
+	watch     *watchStream
 }
 
 // Fenced implements [driver.Fenced].
 func (e *engine) Fenced() {}
 
 // Close implements [driver.Driver]. The client is its owner's.
-func (e *engine) Close() error { return nil }
+func (e *engine) Close() error {
+	e.router.shared.close()
+	return nil
+}
 
 // Open implements [driver.Driver]. If the answer is lost, the lease that was
 // made has no key, and runs out.
 func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
-	line, err := e.lineage(ctx)
+	delay := endpoint.Delay(req.TTL)
+	line, err := e.lineage(ctx, delay)
+	if err == nil {
+		err = e.checkVersion(ctx, delay)
+	}
 	if err != nil {
 		return nil, err
 	}
 	seconds := int64((req.TTL + time.Second - 1) / time.Second)
-	lease, err := e.client.Grant(ctx, seconds)
-	if err != nil {
-		return nil, failure("", err)
+	lease, failed := call(ctx, e.router, delay, func(ctx context.Context, r *route) (*etcdserverpb.LeaseGrantResponse, error) {
+		return etcdserverpb.NewLeaseClient(r.conn).LeaseGrant(ctx, &etcdserverpb.LeaseGrantRequest{TTL: seconds})
+	}, nil)
+	if failed != nil {
+		return nil, failed
 	}
-	return newSession(e, line, lease.ID, req), nil
+	return newSession(e, line, clientv3.LeaseID(lease.GetID()), req), nil
+}
+
+// do runs an idempotent operation.
+func (e *engine) do(ctx context.Context, delay time.Duration, op clientv3.Op) (clientv3.OpResponse, *driver.Error) {
+	return call(ctx, e.router, delay, func(ctx context.Context, r *route) (clientv3.OpResponse, error) { return r.kv.Do(ctx, op) }, nil)
 }
 
 // lineage is which tokens a cluster mints.
@@ -85,27 +107,29 @@ type lineage struct {
 // lineage reads the cluster's lineage, and draws one if there is none. The
 // cluster's ID is part of the incarnation: a copy of the data in a cluster that
 // was founded in another way mints tokens that gates tell from the old ones.
-func (e *engine) lineage(ctx context.Context) (lineage, error) {
+func (e *engine) lineage(ctx context.Context, delay time.Duration) (lineage, error) {
 	key := e.prefix + "lineage"
-	r, err := e.client.Get(ctx, key)
-	if err != nil {
-		return lineage{}, failure("", err)
+	r, failed := e.do(ctx, delay, clientv3.OpGet(key))
+	if failed != nil {
+		return lineage{}, failed
 	}
-	kvs := r.Kvs
+	kvs := r.Get().Kvs
 	if len(kvs) == 0 {
 		var random [24]byte
 		_, _ = rand.Read(random[:]) // never fails
 		drawn := fence.Domain(random[:16]).String() + "." + fence.Incarnation(binary.BigEndian.Uint64(random[16:])).String()
-		t, err := e.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
-			Then(clientv3.OpPut(key, drawn), clientv3.OpGet(key)).Else(clientv3.OpGet(key)).Commit()
-		if err != nil {
-			return lineage{}, failure("", err)
+		missing, get := clientv3.Compare(clientv3.CreateRevision(key), "=", 0), clientv3.OpGet(key)
+		t, failed := e.do(ctx, delay, clientv3.OpTxn([]clientv3.Cmp{missing}, []clientv3.Op{clientv3.OpPut(key, drawn), get}, []clientv3.Op{get}))
+		if failed != nil {
+			return lineage{}, failed
 		}
-		kvs = t.Responses[len(t.Responses)-1].GetResponseRange().GetKvs()
+		responses := t.Txn().Responses
+		kvs = responses[len(responses)-1].GetResponseRange().GetKvs()
 	}
 	text := string(kvs[0].Value)
 	domain, incarnation, _ := strings.Cut(text, ".")
-	line := lineage{cluster: r.Header.GetClusterId()}
+	line := lineage{cluster: r.Get().Header.GetClusterId()}
+	var err error
 	line.domain, err = fence.ParseDomain(domain)
 	number, err2 := strconv.ParseUint(incarnation, 16, 64)
 	if err != nil || err2 != nil {

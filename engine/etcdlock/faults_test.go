@@ -14,10 +14,12 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/internal/testwait"
 )
 
 // steady are the options of a client that outlives whatever a test does to
@@ -131,21 +133,15 @@ func TestBrokenLines(t *testing.T) {
 	if writes < 20 {
 		t.Errorf("%d of 40 writes were made: the test tests nothing", writes)
 	}
-	end := time.Now().Add(time.Minute)
-	for len(shared.requests(t, t.Name())) > 0 {
-		if time.Now().After(end) {
-			t.Fatal("keys are left a minute after the end")
-		}
-		<-time.After(50 * time.Millisecond)
-	}
+	testwait.Until(t, "an empty queue", func() bool { return len(shared.requests(t, t.Name())) == 0 })
 }
 
 // withRights starts a cluster with authentication, in which the role "locks" may
 // read and write the locks, and returns how to log in: as root, as locker, who has
 // the role, or as stranger, who has none.
-func withRights(t *testing.T) (as func(user string) *clientv3.Client) {
+func withRights(t *testing.T, flags ...string) (as func(user string, options ...grpc.DialOption) *clientv3.Client) {
 	t.Helper()
-	w, ctx := newWorld(t), t.Context()
+	w, ctx := newWorld(t, append(flags, "--bcrypt-cost", "4")...), t.Context()
 	do := func(what string, err error) {
 		t.Helper()
 		if err != nil {
@@ -166,8 +162,8 @@ func withRights(t *testing.T) (as func(user string) *clientv3.Client) {
 	do("give the user the role", err)
 	_, err = c.AuthEnable(ctx)
 	do("turn authentication on", err)
-	return func(user string) *clientv3.Client {
-		client, err := clientv3.New(clientv3.Config{Endpoints: w.cluster.Endpoints(), Username: user, Password: "secret", Logger: zap.NewNop()})
+	return func(user string, options ...grpc.DialOption) *clientv3.Client {
+		client, err := clientv3.New(clientv3.Config{Endpoints: w.cluster.Endpoints(), Username: user, Password: "secret", Logger: zap.NewNop(), DialOptions: options})
 		do("log in", err)
 		t.Cleanup(func() { _ = client.Close() })
 		return client

@@ -63,8 +63,8 @@ type world struct {
 	client  *clientv3.Client
 }
 
-func start(dir string) (*world, error) {
-	c, err := etcdtest.Start(dir)
+func start(dir string, flags ...string) (*world, error) {
+	c, err := etcdtest.Start(dir, flags...)
 	if err != nil {
 		return nil, err
 	}
@@ -82,8 +82,8 @@ func (w *world) stop() {
 }
 
 // newWorld has a cluster of its own.
-func newWorld(t testing.TB) *world {
-	w, err := start(t.TempDir())
+func newWorld(t testing.TB, flags ...string) *world {
+	w, err := start(t.TempDir(), flags...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,9 +94,10 @@ func newWorld(t testing.TB) *world {
 // connect makes a client as the documentation of New asks for it.
 func connect(endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: endpoints, DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: time.Second,
+		Endpoints: endpoints, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second, Logger: zap.NewNop(),
+		// A static window stops the bandwidth pings, which a proxy would count as requests.
+		DialOptions: []grpc.DialOption{grpc.WithStaticConnWindowSize(1 << 20), grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: 5 * time.Second,
 		})},
 	})
 }

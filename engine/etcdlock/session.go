@@ -2,7 +2,6 @@ package etcdlock
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -13,10 +12,10 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/driver"
+	"holdfast/internal/endpoint"
 )
 
 // session is one lease.
@@ -24,7 +23,7 @@ type session struct {
 	*engine
 	line     lineage
 	lease    clientv3.LeaseID
-	leases   etcdserverpb.LeaseClient
+	delay    time.Duration // before a request is repeated on another member
 	about    about
 	patience time.Duration // of a step that waits for nobody: the next may meet another member
 	revision atomic.Int64  // the highest that etcd answered with
@@ -45,8 +44,8 @@ type about struct {
 
 func newSession(e *engine, line lineage, lease clientv3.LeaseID, req driver.OpenRequest) *session {
 	s := &session{
-		engine: e, line: line, lease: lease, leases: clientv3.RetryLeaseClient(e.client),
-		about: about{Label: req.Label, Host: req.Host}, patience: max(req.TTL/6, time.Second),
+		engine: e, line: line, lease: lease, delay: endpoint.Delay(req.TTL),
+		about: about{Label: req.Label, Host: req.Host}, patience: min(max(req.TTL/6, time.Second), maxStep),
 	}
 	s.mu.asked = make(map[uint32]*ask)
 	s.mu.held = make(map[string]*ask)
@@ -82,9 +81,10 @@ func (s *session) mark(id driver.RequestID) string {
 // revision of an answer is never below one that was known before the call.
 func (s *session) commit(ctx context.Context, lock string, t clientv3.Op) (*clientv3.TxnResponse, *driver.Error) {
 	known := s.revision.Load()
-	r, err := s.client.Do(ctx, t)
+	r, err := s.do(ctx, s.delay, t)
 	if err != nil {
-		return nil, failure(lock, err)
+		err.Lock = lock
+		return nil, err
 	}
 	now := r.Txn().Header
 	if now.GetRevision() < known || now.GetClusterId() != s.line.cluster {
@@ -103,33 +103,22 @@ func (s *session) step(ctx context.Context, lock string, t clientv3.Op) (*client
 	return s.commit(ctx, lock, t)
 }
 
-// Keepalive implements [driver.Session]. It makes one call, and no stream that
-// lives on: the closed channel of etcd's own loop says nothing about the lease
+// Keepalive implements [driver.Session]. It does not use the keepalive loop of
+// etcd's client: the closing of its channel says nothing about the lease
 // (C61), and that loop does not tell when its requests left.
 func (s *session) Keepalive(ctx context.Context) (driver.Pulse, error) {
-	r, err := s.renew(ctx)
+	r, err := call(ctx, s.router, s.delay, func(ctx context.Context, r *route) (*etcdserverpb.LeaseKeepAliveResponse, error) {
+		return r.renew(ctx, s.lease)
+	}, nil)
 	switch {
 	case err != nil:
-		return driver.Pulse{}, failure("", err)
+		return driver.Pulse{}, err
 	case r.GetTTL() <= 0:
 		return driver.Pulse{}, lostSession("")
 	case r.GetHeader().GetClusterId() != s.line.cluster:
 		return driver.Pulse{}, restored("")
 	}
 	return s.pulse(ctx)
-}
-
-func (s *session) renew(ctx context.Context) (*etcdserverpb.LeaseKeepAliveResponse, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	line, err := s.leases.LeaseKeepAlive(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := line.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(s.lease)}); err != nil {
-		return nil, err
-	}
-	return line.Recv()
 }
 
 // grantsALook is how many grants one transaction asks about; etcd allows 128
@@ -185,8 +174,11 @@ func (s *session) holds(key string) bool {
 
 // End implements [driver.Session].
 func (s *session) End(ctx context.Context) error {
-	if _, err := s.client.Revoke(ctx, s.lease); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		return failure("", err)
+	_, err := call(ctx, s.router, s.delay, func(ctx context.Context, r *route) (*etcdserverpb.LeaseRevokeResponse, error) {
+		return etcdserverpb.NewLeaseClient(r.conn).LeaseRevoke(ctx, &etcdserverpb.LeaseRevokeRequest{ID: int64(s.lease)})
+	}, nil)
+	if err != nil && err.Kind != driver.SessionLost {
+		return err
 	}
 	return nil
 }
