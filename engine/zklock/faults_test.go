@@ -15,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/internal/testserver/zktest"
+	"holdfast/internal/testwait"
 )
 
 // patience bounds what must happen at some time.
@@ -92,20 +93,6 @@ func release(t *testing.T, g *holdfast.Grant) {
 	}
 }
 
-func eventually(t *testing.T, what string, happened func() bool) {
-	t.Helper()
-	end := time.After(patience)
-	again := time.NewTicker(10 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		select {
-		case <-again.C:
-		case <-end:
-			t.Fatalf("not in %v: %s", patience, what)
-		}
-	}
-}
-
 // The servers apply a create and a delete whose answers are lost with the
 // connection: the node is found again, and keeps its place; the next acquire of
 // the process works.
@@ -118,10 +105,10 @@ func TestCasebookC63_LostAnswers(t *testing.T) {
 	first := a.must(t, lock)
 	b.each(func(p *drivertest.Proxy) { p.Stall(drivertest.ToClient) })
 	got := b.begin(t, lock)
-	eventually(t, "the node is there", func() bool { return w.Waiters(t, lock) == 1 })
+	testwait.Until(t, "the node is there", func() bool { return w.Waiters(t, lock) == 1 })
 	b.each(func(p *drivertest.Proxy) { p.Reset(); p.Restore() })
 	third := a.begin(t, lock)
-	eventually(t, "another waits behind it", func() bool { return w.Waiters(t, lock) == 2 })
+	testwait.Until(t, "another waits behind it", func() bool { return w.Waiters(t, lock) == 2 })
 	release(t, first)
 	second := <-got
 	if n := w.Waiters(t, lock); n != 1 {
@@ -194,7 +181,7 @@ func TestPlaceInTheQueueDeleted(t *testing.T) {
 	}()
 	<-queued
 	folder := w.op.e.folderOf(t.Name())
-	eventually(t, "it stands in the queue", func() bool { return w.Waiters(t, t.Name()) == 1 })
+	testwait.Until(t, "it stands in the queue", func() bool { return w.Waiters(t, t.Name()) == 1 })
 	queue, err := w.op.queue(w.op.ctx, folder, false)
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +216,7 @@ func TestCasebookC65_CounterAtItsEnd(t *testing.T) {
 	c := newClient(t, 20*time.Second, w.z.Servers...)
 	got := c.begin(t, lock) // its number is small, and it came last
 	for i := range nodes {
-		eventually(t, "it stands in the queue", func() bool { return w.Waiters(t, lock) == len(nodes)-i })
+		testwait.Until(t, "it stands in the queue", func() bool { return w.Waiters(t, lock) == len(nodes)-i })
 		queue, err := w.op.queue(w.op.ctx, folder, false)
 		if err != nil {
 			t.Fatal(err)
@@ -287,7 +274,7 @@ func TestResetsLeaveNothing(t *testing.T) {
 	close(stop)
 	resets.Wait()
 	release(t, newClient(t, 20*time.Second, w.z.Servers...).must(t, lock))
-	eventually(t, "the queue is empty", func() bool { return w.Waiters(t, lock) == 0 })
+	testwait.Until(t, "the queue is empty", func() bool { return w.Waiters(t, lock) == 0 })
 }
 
 // What comes of servers that die, on some that nobody shares.
@@ -382,7 +369,7 @@ func diesOnce(t *testing.T, e *zktest.Ensemble) bool {
 	}
 	w := world{Ensemble{Servers: others}, newOperator(t, Ensemble{Servers: others})}
 	got := newClient(t, patience, others...).begin(t, t.Name())
-	eventually(t, "another waits", func() bool { return w.Waiters(t, t.Name()) == 1 || g.State() == holdfast.StateLost })
+	testwait.Until(t, "another waits", func() bool { return w.Waiters(t, t.Name()) == 1 || g.State() == holdfast.StateLost })
 	for len(pulses) > 0 {
 		<-pulses
 	}

@@ -165,9 +165,9 @@ func (w *watch) stop() {
 	}
 }
 
-// do makes one request and waits for its answer. If ctx runs out of time and
-// nothing at all came in meanwhile, the line is taken for dead and ended.
-func (l *line) do(ctx context.Context, op int32, body func(message) message) (record, error) {
+// do makes one request and waits for its answer. The connection is closed if
+// nothing at all arrives on it for the time stall, or until the deadline of ctx.
+func (l *line) do(ctx context.Context, stall time.Duration, op int32, body func(message) message) (record, error) {
 	reply := make(chan answer, 1)
 	l.mu.Lock()
 	if l.mu.err != nil {
@@ -181,26 +181,45 @@ func (l *line) do(ctx context.Context, op int32, body func(message) message) (re
 	if err := l.send(body(newMessage(xid, op))); err != nil {
 		return record{}, err
 	}
-	select {
-	case a := <-reply:
-		return a.body, a.err
-	case <-l.gone:
+	check := time.NewTicker(stall)
+	defer check.Stop()
+	for {
 		select {
-		case a := <-reply: // it came before the end
+		case a := <-reply:
 			return a.body, a.err
-		default:
-			return record{}, l.err()
+		case <-l.gone:
+			select {
+			case a := <-reply: // it came before the end
+				return a.body, a.err
+			default:
+				return record{}, l.err()
+			}
+		case <-check.C:
+			heard = l.endIfSilent(heard)
+		case <-ctx.Done():
+			l.mu.Lock()
+			delete(l.mu.calls, xid)
+			l.mu.Unlock()
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				l.endIfSilent(heard)
+			}
+			return record{}, ctx.Err()
 		}
-	case <-ctx.Done():
-		l.mu.Lock()
-		delete(l.mu.calls, xid)
-		silent := l.mu.heard == heard
-		l.mu.Unlock()
-		if silent && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			l.end(errors.New("the server does not answer"))
-		}
-		return record{}, ctx.Err()
 	}
+}
+
+var errSilent = errors.New("the server does not answer")
+
+// endIfSilent closes the connection if the count of received frames is still
+// before. It returns the count.
+func (l *line) endIfSilent(before int) int {
+	l.mu.Lock()
+	heard := l.mu.heard
+	l.mu.Unlock()
+	if heard == before {
+		l.end(errSilent)
+	}
+	return heard
 }
 
 func (l *line) send(m message) error {

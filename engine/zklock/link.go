@@ -4,8 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"holdfast/internal/endpoint"
 )
 
 // errExpired says that the ensemble has ended the session.
@@ -15,17 +20,29 @@ var errExpired = errors.New("the session has ended in ZooKeeper")
 // live on for its timeout.
 var errClosed = errors.New("the session was given up")
 
+const (
+	// minDelay keeps handshakes from overlapping often: the one that the leader
+	// sees last takes the session, and the other connection must be replaced.
+	minDelay = 200 * time.Millisecond
+	// dialTimeout bounds one round of attempts to connect.
+	dialTimeout = 10 * time.Second
+)
+
 // A link is one ZooKeeper session over one line after the other. It connects
 // only while somebody wants to ask something: a connection extends the life of
 // the session as much as a keepalive does.
 type link struct {
 	e       *engine
+	ctx     context.Context // ends when the link is closed
+	cancel  context.CancelFunc
 	timeout time.Duration // asked for, then what the ensemble granted
-	attempt time.Duration // bounds one attempt to connect
-	first   int           // of the servers to ask
+	delay   time.Duration // before the next server is dialed too
+	stalls  atomic.Int32  // silent connections since the last keepalive
+	latency atomic.Int64  // of the last handshake or keepalive
 	expired func(error)   // called once the ensemble says that the session has ended
 
-	// Of the session. Only connect writes them, one call at a time.
+	// Only dial writes these, one call at a time.
+	first    int // the server to dial first
 	id       int64
 	password []byte
 
@@ -35,7 +52,6 @@ type link struct {
 		line    *line
 		since   time.Time     // when the server last heard of us for certain, or later
 		dialing chan struct{} // closed when the attempt that runs is over; nil if none does
-		tried   int           // attempts so far
 		failed  error         // why the last round of attempts failed
 		over    error         // the session has ended, or was closed
 	}
@@ -57,6 +73,10 @@ func (k *link) get(ctx context.Context) (*line, error) {
 			k.mu.Unlock()
 			return nil, errors.Join(ctx.Err(), failed)
 		case dialing == nil:
+			if l != nil && errors.Is(l.err(), errSilent) {
+				k.stalls.Add(1)
+				k.mu.line = nil
+			}
 			dialing = make(chan struct{})
 			k.mu.dialing = dialing
 			k.running.Go(func() { k.dial(dialing) })
@@ -69,30 +89,60 @@ func (k *link) get(ctx context.Context) (*line, error) {
 	}
 }
 
-// dial tries each server once. If none will do it waits a moment before it
-// says so, lest everybody asks without end.
+// stall is how long a server may be silent about a request before it is left. It
+// grows with each server that was left so, because all of them may be slow.
+func (k *link) stall() time.Duration {
+	return max(2*time.Second<<min(k.stalls.Load(), 5), 4*time.Duration(k.latency.Load()))
+}
+
+// A handshake is a connection on which a server has accepted the session.
+type handshake struct {
+	conn     net.Conn
+	server   string
+	began    time.Time
+	id       int64
+	password []byte
+	timeout  time.Duration
+}
+
+// dial races the servers. If none accepts the session it pauses before it says
+// so, which limits the rate of attempts.
 func (k *link) dial(over chan<- struct{}) {
-	var all []error
-	for range k.e.servers {
-		k.mu.Lock()
-		server := k.e.servers[(k.first+k.mu.tried)%len(k.e.servers)]
-		k.mu.tried++
-		k.mu.Unlock()
-		began := time.Now()
-		l, err := k.connect(server)
-		if err == nil || errors.Is(err, errExpired) {
-			k.dialed(over, l, began, err)
-			return
+	ctx, cancel := context.WithTimeout(k.ctx, dialTimeout)
+	defer cancel()
+	// A server that has seen less than this process hangs up.
+	request := make(message, 4, 64).int(0).long(k.e.seen.Load()).int(int32(k.timeout.Milliseconds())).long(k.id).bytes(k.password).bool(false).frame()
+	servers := slices.Concat(k.e.servers[k.first:], k.e.servers[:k.first])
+	h, err := endpoint.Find(ctx, servers, max(k.delay, 2*time.Duration(k.latency.Load())), func(ctx context.Context, a endpoint.Address) (handshake, error) {
+		h, err := k.e.connect(ctx, a, request)
+		switch {
+		case errors.Is(err, errExpired):
+			err = endpoint.Final(err)
+		case err != nil:
+			err = fmt.Errorf("%s: %w", a.Addr, err)
 		}
-		all = append(all, fmt.Errorf("%s: %w", server, err))
+		return h, err
+	}, func(h handshake) { _ = h.conn.Close() })
+	if err != nil {
+		k.latency.Store(0)
+		if !errors.Is(err, errExpired) {
+			err = fmt.Errorf("no ZooKeeper server accepts the session: %w", err)
+			select {
+			case <-time.After(k.delay / 4):
+			case <-ctx.Done():
+			}
+		}
+		k.dialed(over, nil, time.Time{}, err)
+		return
 	}
-	pause := time.NewTimer(k.attempt / 10)
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-k.e.life.Done():
+	if k.id == 0 {
+		k.id, k.password, k.timeout = h.id, h.password, h.timeout
 	}
-	k.dialed(over, nil, time.Time{}, fmt.Errorf("no ZooKeeper server will do: %w", errors.Join(all...)))
+	k.first = slices.Index(k.e.servers, h.server) + 1
+	k.latency.Store(int64(time.Since(h.began)))
+	l := newLine(h.conn)
+	k.running.Go(l.read)
+	k.dialed(over, l, h.began, nil)
 }
 
 func (k *link) dialed(over chan<- struct{}, l *line, began time.Time, err error) {
@@ -115,65 +165,46 @@ func (k *link) dialed(over chan<- struct{}, l *line, began time.Time, err error)
 	}
 }
 
-// connect opens a line and shows the session's password on it, or asks for a
-// new session. The leader itself answers that the session lives, and counts its
-// time from there.
-func (k *link) connect(server string) (*line, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), k.attempt)
-	defer cancel()
-	stop := context.AfterFunc(k.e.life, cancel)
-	defer stop()
-	conn, err := k.e.dial(ctx, "tcp", server)
+// connect sends a request to open or resume a session. The leader itself confirms
+// that the session lives, and counts its timeout from there. Then connect sends the
+// credentials; a server that refuses them closes the connection later.
+func (e *engine) connect(ctx context.Context, a endpoint.Address, request []byte) (h handshake, err error) {
+	began := time.Now()
+	conn, err := a.Dial(ctx, e.dial)
 	if err != nil {
-		return nil, err
+		return h, err
 	}
-	unwatch := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	l := newLine(conn)
-	if err := k.greet(l); err != nil {
-		unwatch()
-		_ = conn.Close()
-		return nil, err
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer func() {
+		if !stop() {
+			err = ctx.Err()
+		}
+		if err != nil {
+			_ = conn.Close()
+		}
+	}()
+	if _, err := conn.Write(request); err != nil {
+		return h, err
 	}
-	if !unwatch() {
-		return nil, ctx.Err()
-	}
-	k.running.Go(l.read)
-	return l, nil
-}
-
-// greet says how far this process has seen the ensemble come: a server that is
-// behind that hangs up, be it slow or restored from an old backup. Then it shows
-// the credentials; if they are refused, the line ends soon.
-func (k *link) greet(l *line) error {
-	m := make(message, 4, 64).int(0).long(k.e.seen.Load()).int(int32(k.timeout.Milliseconds()))
-	m = m.long(k.id).bytes(k.password).bool(false)
-	if _, err := l.conn.Write(m.frame()); err != nil {
-		return err
-	}
-	frame, err := readFrame(l.conn)
+	frame, err := readFrame(conn)
 	if err != nil {
-		return fmt.Errorf("%w (a server that does not serve hangs up, and so does one with less than this client has seen: it is slow, or was restored from a backup)", err)
+		return h, fmt.Errorf("%w (the server has no quorum, is behind this client, or was restored from a backup)", err)
 	}
 	r := record{rest: frame}
 	r.int() // the protocol's version
-	timeout, id, password := r.int(), r.long(), r.bytes()
+	h = handshake{conn: conn, server: a.Endpoint, began: began, timeout: time.Duration(r.int()) * time.Millisecond, id: r.long(), password: r.bytes()}
 	switch {
 	case r.short:
-		return errShort
-	case id == 0 || timeout <= 0:
-		return errExpired
+		return h, errShort
+	case h.id == 0 || h.timeout <= 0:
+		return h, errExpired
 	}
-	if k.id == 0 {
-		k.id, k.password = id, password
-		k.timeout = time.Duration(timeout) * time.Millisecond
-	}
-	for _, c := range k.e.credentials {
-		m := newMessage(xidAuth, opAuth).int(0).string(c.Scheme).string(c.Secret)
-		if _, err := l.conn.Write(m.frame()); err != nil {
-			return err // not errGone: nobody has asked anything on this line
+	for _, c := range e.credentials {
+		if _, err := conn.Write(newMessage(xidAuth, opAuth).int(0).string(c.Scheme).string(c.Secret).frame()); err != nil {
+			return h, err // not errGone: no request was sent on this connection
 		}
 	}
-	return nil
+	return h, nil
 }
 
 // do makes one request on the line of the moment.
@@ -189,13 +220,13 @@ func (k *link) do(ctx context.Context, op int32, body func(message) message) (re
 // request undone, and says so: then it is made again after a moment.
 func (k *link) on(ctx context.Context, l *line, op int32, body func(message) message) (record, error) {
 	for {
-		r, err := l.do(ctx, op, body)
+		r, err := l.do(ctx, k.stall(), op, body)
 		k.e.saw(l.seen())
 		if !errors.Is(err, codeThrottled) {
 			return r, err
 		}
 		select {
-		case <-time.After(k.attempt / 10):
+		case <-time.After(k.delay / 4):
 		case <-ctx.Done():
 			return r, err
 		}
@@ -218,6 +249,8 @@ func (k *link) touched(l *line, at time.Time) {
 	defer k.mu.Unlock()
 	if k.mu.line == l && at.After(k.mu.since) {
 		k.mu.since = at
+		k.stalls.Store(0)
+		k.latency.Store(int64(time.Since(at)))
 	}
 }
 
@@ -225,6 +258,7 @@ func (k *link) touched(l *line, at time.Time) {
 // was given before: errExpired if the ensemble has ended the session, else
 // errClosed.
 func (k *link) close(why error) {
+	defer k.cancel()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.over == nil {

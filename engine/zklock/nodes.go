@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"strings"
 )
 
 // create makes a node.
@@ -38,12 +39,15 @@ func (s *session) createAt(ctx context.Context, path string, text []byte, kind i
 		op = opCreateContainer
 	}
 	r, err := s.link.do(ctx, op, func(m message) message {
-		const all = 31 // permissions
-		m = m.string(path).bytes(text).int(1).int(all)
-		if len(s.e.credentials) > 0 {
-			m = m.string("auth").string("")
-		} else {
-			m = m.string("world").string("anyone")
+		const all, readAndCreate = 31, 5 // permissions
+		m = m.string(path).bytes(text)
+		switch {
+		case len(s.e.credentials) == 0:
+			m = m.int(1).int(all).string("world").string("anyone")
+		case strings.HasPrefix(s.e.root, path+"/"): // other users may put their roots here
+			m = m.int(2).int(all).string("auth").string("").int(readAndCreate).string("world").string("anyone")
+		default:
+			m = m.int(1).int(all).string("auth").string("")
 		}
 		return m.int(kind)
 	})

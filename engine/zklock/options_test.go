@@ -14,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testwait"
 )
 
 func requestID(lane uint32, n uint64) driver.RequestID { return driver.RequestID{Lane: lane, N: n} }
@@ -90,7 +91,7 @@ func TestRefusedCredentials(t *testing.T) {
 	if _, err := e.Open(t.Context(), driver.OpenRequest{TTL: 4 * time.Second}); driver.KindOf(err) != driver.Denied {
 		t.Errorf("open: %v, want denied", err)
 	}
-	eventually(t, "the session is given up", func() bool {
+	testwait.Until(t, "the session is given up", func() bool {
 		left := false
 		e.sessions.Range(func(any, any) bool { left = true; return false })
 		return !left
@@ -186,5 +187,33 @@ func TestNewLineage(t *testing.T) {
 	op.delete(t, z.Root+"/lineage")
 	if later := domain(); later == first {
 		t.Errorf("the domain %v outlived its node", later)
+	}
+}
+
+// The TTL that the refusal of a longer one recommends is accepted.
+func TestLongestTTL(t *testing.T) {
+	t.Parallel()
+	l, err := New(Ensemble{Servers: ensemble(t).Servers()}, &holdfast.Options{TTL: 72 * time.Second, OpenTimeout: patience})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close(t.Context())
+	if _, err := l.Acquire(t.Context(), t.Name()); err != nil {
+		t.Error(err)
+	}
+}
+
+// Users share the ancestors of their roots, and nothing else.
+func TestUsersShareAParent(t *testing.T) {
+	t.Parallel()
+	as := func(user string) operator {
+		return newOperator(t, Ensemble{Servers: ensemble(t).Servers(), Root: "/apps/locks/" + user, Credentials: []Credential{{"digest", user + ":secret"}}})
+	}
+	one, two := as("one"), as("two")
+	if _, err := two.children(t.Context(), one.e.root, false); !errors.Is(err, codeNoAuth) {
+		t.Errorf("listing another user's root: %v", err)
+	}
+	if _, err := two.link.do(t.Context(), opDelete, func(m message) message { return m.string(one.e.root).int(-1) }); !errors.Is(err, codeNoAuth) {
+		t.Errorf("deleting another user's root: %v", err)
 	}
 }

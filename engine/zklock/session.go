@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/endpoint"
 )
 
 // session implements [driver.Session]: one ZooKeeper session, which ends with
@@ -36,7 +37,8 @@ type session struct {
 func newSession(e *engine, req driver.OpenRequest, timeout time.Duration) *session {
 	s := &session{e: e, ttl: req.TTL, label: req.Label, host: req.Host}
 	s.life, s.kill = context.WithCancelCause(context.Background())
-	s.link = &link{first: rand.IntN(len(e.servers)), e: e, timeout: timeout, attempt: patienceOf(req.TTL), expired: s.expire}
+	s.link = &link{first: rand.IntN(len(e.servers)), e: e, timeout: timeout, delay: max(endpoint.Delay(req.TTL), minDelay), expired: s.expire}
+	s.link.ctx, s.link.cancel = context.WithCancel(e.life)
 	s.mu.heard = time.Now()
 	s.mu.lanes = make(map[uint32]*request)
 	s.mu.held = make(map[string]*request)
@@ -151,6 +153,9 @@ func (s *session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 	}
 	s.mu.Unlock()
 	var p driver.Pulse
+	// The lease is renewed: do not hold the answer back until it counts as missing.
+	ctx, cancel := context.WithTimeout(ctx, s.ttl/20)
+	defer cancel()
 	for _, r := range held {
 		select {
 		case <-r.looked:

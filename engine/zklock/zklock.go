@@ -16,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/endpoint"
 )
 
 // DefaultRoot is the node below which everything is stored.
@@ -31,9 +32,12 @@ type Ensemble struct {
 	Root string
 	// Credentials, if any, are shown on every connection. Nodes are then
 	// created for who has the same ones, and for nobody else; without
-	// credentials, for everybody.
+	// credentials, for everybody. Everybody may list the missing ancestors of
+	// Root that are created, and add nodes to them.
 	Credentials []Credential
-	// Dial opens connections, for TLS and for tunnels; nil means plain TCP.
+	// Dial opens connections, for TLS and for tunnels; nil means plain TCP. It
+	// gets an entry of Servers, and if that fails and the name has several
+	// addresses, each of them.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
@@ -78,7 +82,7 @@ func newEngine(z Ensemble) (*engine, error) {
 		}
 	}
 	if e.dial == nil {
-		e.dial = new(net.Dialer).DialContext
+		e.dial = endpoint.Dial
 	}
 	e.life, e.end = context.WithCancel(context.Background())
 	return e, nil
@@ -157,7 +161,7 @@ func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 	if e.life.Err() != nil {
 		return nil, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "the engine is closed"}
 	}
-	want := (req.TTL*5/3 + time.Millisecond).Truncate(time.Millisecond) // ZooKeeper counts in ms
+	want := (req.TTL*5/3 + time.Millisecond - 1).Truncate(time.Millisecond) // ZooKeeper counts in ms
 	s := newSession(e, req, want)
 	err := s.enroll(ctx)
 	if err == nil && s.link.timeout < want {
@@ -231,6 +235,3 @@ func (s *session) learn(ctx context.Context) (lineage, error) {
 	l.incarnation = fence.Incarnation(incarnation)
 	return l, nil
 }
-
-// patienceOf bounds one attempt to connect.
-func patienceOf(ttl time.Duration) time.Duration { return max(ttl/5, 500*time.Millisecond) }
