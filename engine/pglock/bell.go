@@ -17,7 +17,7 @@ const unheard = 100 * time.Millisecond
 // connection of its own, which belongs to no pool, from the first wait on.
 type bell struct {
 	channel string
-	line    func(context.Context) (*pgx.ConnConfig, error)
+	route   func() *route
 	open    context.Context // ends with the engine
 	once    sync.Once
 	running sync.WaitGroup
@@ -29,8 +29,8 @@ type bell struct {
 	}
 }
 
-func newBell(open context.Context, line func(context.Context) (*pgx.ConnConfig, error)) *bell {
-	b := &bell{channel: "holdfast_" + newID(), line: line, open: open}
+func newBell(open context.Context, current func() *route) *bell {
+	b := &bell{channel: "holdfast_" + newID(), route: current, open: open}
 	b.mu.waiters = make(map[chan struct{}]string)
 	return b
 }
@@ -109,13 +109,14 @@ func (b *bell) listen() {
 	}
 }
 
-// hear listens on one connection for as long as it lives. It reports whether
-// it makes no sense to try again.
+// hear listens on one connection for as long as it and its route live. It reports
+// whether it makes no sense to try again.
 func (b *bell) hear() (never bool) {
-	ctx, cancel := context.WithTimeout(b.open, 10*time.Second)
+	r := b.route()
+	ctx, cancel := context.WithTimeout(r.ctx, 10*time.Second)
 	defer cancel()
-	config, err := b.line(ctx)
-	if err != nil {
+	var config *pgx.ConnConfig
+	if withConn(ctx, r.db, func(c *pgx.Conn) error { config = c.Config(); return nil }) != nil {
 		return false
 	}
 	config.OnNotification = nil // else that of the pool's connection would get ours
@@ -141,7 +142,7 @@ func (b *bell) hear() (never bool) {
 	b.setHears(true)
 	defer b.setHears(false)
 	for {
-		n, err := conn.WaitForNotification(b.open)
+		n, err := conn.WaitForNotification(r.ctx)
 		if err != nil {
 			return false
 		}

@@ -8,9 +8,10 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast"
 	"holdfast/driver"
@@ -36,6 +37,10 @@ type Options struct {
 // until it is closed; the caller closes db after that. A nil o means all
 // defaults.
 //
+// If db names several hosts, or a name with several addresses, and does not reach
+// the primary, the locker opens a second pool to the primary. That pool has db's
+// connection settings and limit, but not its database/sql hooks.
+//
 // Of the connections that db may open (SetMaxOpenConns, before New), acquires use
 // two fifths, so that many of them cost no lock that is held. A pgxpool.Pool becomes a db
 // with stdlib.OpenDBFromPool, which does not know the pool's limit: set it again.
@@ -56,13 +61,17 @@ func New(ctx context.Context, db *sql.DB, o *Options) (*holdfast.FencedLocker, e
 
 // engine implements [driver.Fenced].
 type engine struct {
-	db     *sql.DB
+	db     *sql.DB // the caller's
 	schema string
 	bell   *bell
 	share  *share
 	leave  func()
 	open   context.Context // ends with the engine
 	end    context.CancelFunc
+
+	route     atomic.Pointer[route]
+	config    atomic.Pointer[pgconn.Config] // of db; nil until known
+	searching atomic.Bool
 }
 
 // Engine is [New] for those who make the locker themselves
@@ -76,12 +85,13 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 		return nil, fmt.Errorf("%w: pglock: schema is %q: want 1–63 of a-z, 0-9 and _, not a digit first, and not pg_…", holdfast.ErrInvalid, schema)
 	}
 	e := &engine{db: db, schema: schema}
+	e.open, e.end = context.WithCancel(context.Background())
 	if err := e.prepare(ctx); err != nil {
-		return nil, fmt.Errorf("pglock: %w", err)
+		e.end()
+		return nil, fmt.Errorf("pglock: %w", classifySetup(err))
 	}
 	e.share, e.leave = shareOf(db)
-	e.open, e.end = context.WithCancel(context.Background())
-	e.bell = newBell(e.open, e.line)
+	e.bell = newBell(e.open, e.route.Load)
 	return e, nil
 }
 
@@ -91,33 +101,46 @@ var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
 // before somebody else's commit.
 const installed = `EXISTS (SELECT FROM pg_tables WHERE schemaname = $1::text AND tablename = 'holdfast_lock_domain')`
 
-// prepare checks the database, and creates the tables if there are none.
-func (e *engine) prepare(ctx context.Context) error {
-	if _, err := e.line(ctx); err != nil {
-		return err
-	}
-	var number int
+// checkServer is the probe for the first route.
+func checkServer(ctx context.Context, conn *pgx.Conn) error {
+	var version int
 	var isolation, readOnly string
-	var there bool
-	err := e.db.QueryRowContext(ctx, `SELECT current_setting('server_version_num')::int, current_setting('default_transaction_isolation'),
-	current_setting('transaction_read_only'), `+installed, pgx.QueryExecModeExec, e.schema).Scan(&number, &isolation, &readOnly, &there)
+	err := conn.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('default_transaction_isolation'),
+	current_setting('transaction_read_only')`, pgx.QueryExecModeExec).Scan(&version, &isolation, &readOnly)
 	switch {
 	case err != nil:
 		return err
-	case number < 130000:
-		return fmt.Errorf("%w: the server's version is %d: want PostgreSQL 13 or newer", holdfast.ErrInvalid, number/10000)
+	case version < 130000:
+		return fmt.Errorf("%w: the server's version is %d: want PostgreSQL 13 or newer", holdfast.ErrInvalid, version/10000)
 	case readOnly != "off":
-		return fmt.Errorf("%w: the database cannot be written: connect to the primary (target_session_attrs=read-write)", holdfast.ErrInvalid)
+		return errReadOnly
 	case isolation != "read committed":
 		return fmt.Errorf("%w: transactions are at %s by default: want read committed (ALTER ROLE … SET default_transaction_isolation)", holdfast.ErrInvalid, isolation)
 	}
+	_, err = conn.Exec(ctx, `SELECT pg_control_system(), pg_walfile_name(pg_current_wal_lsn())`)
+	if inClass(err, "0A", "42", "55", "XX") {
+		return fmt.Errorf("%w: the server must allow pg_control_system, pg_current_wal_lsn and pg_walfile_name, or tokens could repeat after a failover: %w", holdfast.ErrInvalid, err)
+	}
+	return err
+}
+
+// prepare checks the database, and creates the tables if there are none.
+func (e *engine) prepare(ctx context.Context) error {
+	if err := e.connect(ctx); err != nil {
+		return err
+	}
+	db := e.route.Load().db
+	var there bool
+	if err := db.QueryRowContext(ctx, `SELECT `+installed, pgx.QueryExecModeExec, e.schema).Scan(&there); err != nil {
+		return err
+	}
 	if !there {
-		if err := e.install(ctx); err != nil {
+		if err := e.install(ctx, db); err != nil {
 			return fmt.Errorf("cannot create the tables of schema %s: %w", e.schema, err)
 		}
 	}
 	var version int
-	if err := e.db.QueryRowContext(ctx, inSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version); err != nil {
+	if err := db.QueryRowContext(ctx, inSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version); err != nil {
 		return err
 	}
 	if version != schemaVersion {
@@ -127,8 +150,8 @@ func (e *engine) prepare(ctx context.Context) error {
 }
 
 // install creates the tables, unless somebody else is quicker.
-func (e *engine) install(ctx context.Context) error {
-	tx, err := e.db.BeginTx(ctx, nil)
+func (e *engine) install(ctx context.Context, db *sql.DB) error {
+	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -146,24 +169,6 @@ func (e *engine) install(ctx context.Context) error {
 	return tx.Commit()
 }
 
-// line returns how the pool's connections are made.
-func (e *engine) line(ctx context.Context) (c *pgx.ConnConfig, err error) {
-	conn, err := e.db.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	err = conn.Raw(func(line any) error {
-		p, ok := line.(*stdlib.Conn)
-		if !ok {
-			return fmt.Errorf("%w: the database's driver is %T: want that of github.com/jackc/pgx/v5/stdlib", holdfast.ErrInvalid, e.db.Driver())
-		}
-		c = p.Conn().Config()
-		return nil
-	})
-	return c, err
-}
-
 // Fenced implements driver.Fenced.
 func (e *engine) Fenced() {}
 
@@ -179,7 +184,7 @@ func (e *engine) Close() error {
 func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
 	s := &session{e: e, id: newID(), ttl: req.TTL}
 	s.mu.requests = make(map[string]bool)
-	_, err := e.call(ctx, "open", s.id, req.TTL.Milliseconds(), e.bell.channel, req.Label, req.Host)
+	_, err := e.call(ctx, "open", false, s.id, req.TTL.Milliseconds(), e.bell.channel, req.Label, req.Host)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
 	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testwait"
 )
 
 const ttl = 4 * time.Second
@@ -51,18 +52,6 @@ func statements(t *testing.T, db *sql.DB, name string) func(texts ...string) {
 			if _, err := db.Exec(strings.ReplaceAll(text, "@", name)); err != nil {
 				t.Fatalf("%s: %v", text, err)
 			}
-		}
-	}
-}
-
-// eventually polls until ok, which must come at some time.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); !ok(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
 		}
 	}
 }
@@ -351,11 +340,11 @@ func TestLateAcquire(t *testing.T) {
 	if err := busy.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the late acquire waits for the next one, or was ended", func() bool { return count(`wait_event = 'transactionid'`) > 0 || count(`state = 'active'`) == 0 })
+	testwait.Until(t, "the late acquire waits for the next one, or was ended", func() bool { return count(`wait_event = 'transactionid'`) > 0 || count(`state = 'active'`) == 0 })
 	if err := next.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the late acquire has ended", func() bool { return count(`state = 'active'`) == 0 })
+	testwait.Until(t, "the late acquire has ended", func() bool { return count(`state = 'active'`) == 0 })
 	var held int
 	if err := db.QueryRow(`SELECT count(*) FROM holdfast.holdfast_lock_request WHERE n = 1 AND state <> 'over'`).Scan(&held); err != nil || held != 0 {
 		t.Errorf("the cancelled request holds or waits (%v)", err)
@@ -383,7 +372,7 @@ func TestGrantWaitsForTheStandby(t *testing.T) {
 	if _, err := f.db.Exec(`SELECT pg_reload_conf()`); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the server waits for a standby", func() bool {
+	testwait.Until(t, "the server waits for a standby", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		_, err := f.db.ExecContext(ctx, `SELECT pg_logical_emit_message(true, 'test', '')`) // writes to the log, and nothing else

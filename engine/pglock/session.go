@@ -53,8 +53,9 @@ type answer struct {
 }
 
 // call calls one of the schema's functions, in one round trip and in a
-// transaction of its own. It needs nothing to be prepared on the connection.
-func (e *engine) call(ctx context.Context, function string, args ...any) (a answer, err error) {
+// transaction of its own. It needs nothing to be prepared on the connection. For
+// repeated, see classify.
+func (e *engine) call(ctx context.Context, function string, repeated bool, args ...any) (a answer, err error) {
 	holes := make([]string, len(args))
 	for i, arg := range args {
 		kind := "bigint"
@@ -66,20 +67,25 @@ func (e *engine) call(ctx context.Context, function string, args ...any) (a answ
 		}
 		holes[i] = fmt.Sprintf("$%d::%s", i+1, kind)
 	}
-	query := inSchema(fmt.Sprintf("SELECT @.holdfast_lock_%s(%s)::text", function, strings.Join(holes, ", ")), e.schema)
+	query := inSchema(fmt.Sprintf("@.holdfast_lock_%s(%s)", function, strings.Join(holes, ", ")), e.schema)
 	leave, err := e.share.enter(ctx, function)
 	if err != nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for one of the pool's connections: %w", err)}
 	}
-	text, err := e.query(ctx, leave, query, append([]any{pgx.QueryExecModeExec}, args...))
+	r, err := e.query(ctx, leave, query, args)
 	if err != nil {
-		return a, classify(err, function != "open")
+		return a, classify(err, repeated)
 	}
-	if text == nil {
+	if r.text == nil {
 		return a, &driver.Error{Kind: driver.Unavailable, Msg: "the session ended while it was asked about"}
 	}
-	if err := json.Unmarshal([]byte(*text), &a); err != nil {
-		return a, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("holdfast_lock_%s answered %q: %w", function, *text, err)}
+	if err := json.Unmarshal([]byte(*r.text), &a); err != nil {
+		return a, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("holdfast_lock_%s answered %q: %w", function, *r.text, err)}
+	}
+	if a.State == "held" && !r.wrote {
+		// Another transaction made the grant during this look, and its wait for the
+		// standbys may have been canceled. The next call sees the grant and writes.
+		return e.call(ctx, function, true, args...)
 	}
 	if a.State == "lost" {
 		return a, &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the session does not exist (any more)"}
@@ -94,53 +100,35 @@ const late = 2 * time.Second
 // query returns when the statement has ended, or ctx. Every call may happen
 // after its caller has given it up: all are named, and can be made again. It calls
 // leave when the connection is free again.
-func (e *engine) query(ctx context.Context, leave func(), text string, args []any) (*string, error) {
-	type result struct {
-		text *string
-		err  error
-	}
-	ended := make(chan result, 1)
+func (e *engine) query(ctx context.Context, leave func(), text string, args []any) (result, error) {
+	var r result
+	ended := make(chan error, 1)
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(late)
 	}
 	inner, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(late))
-	closed := context.AfterFunc(e.open, cancel)
+	via := e.route.Load()
+	closed := context.AfterFunc(via.ctx, cancel)
 	go func() {
 		defer leave()
 		defer cancel()
 		defer closed()
-		var r result
-		r.err = e.db.QueryRowContext(inner, text, args...).Scan(&r.text)
-		ended <- r
+		defer time.AfterFunc(slowStatement, e.search).Stop()
+		err := withConn(inner, via.db, func(conn *pgx.Conn) (err error) {
+			r, err = commit(inner, conn, text, args)
+			return err
+		})
+		if err != nil && via.ctx.Err() == nil {
+			e.search()
+		}
+		ended <- err
 	}()
 	select {
-	case r := <-ended:
-		return r.text, r.err
+	case err := <-ended:
+		return r, err
 	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// classify says what an error means. A server that refuses a statement has
-// rolled it back; some refusals pass, and the call is made again. So is one that
-// may have been made before: what came of it then a refusal does not say.
-func classify(err error, again bool) error {
-	outcome := driver.No
-	if again {
-		outcome = driver.Unknown
-	}
-	var coded interface{ SQLState() string }
-	if !errors.As(err, &coded) || len(coded.SQLState()) != 5 {
-		return &driver.Error{Kind: driver.Unavailable, Err: err}
-	}
-	switch code := coded.SQLState(); code[:2] {
-	case "08", "25", "40", "53", "55", "57", "58", "XX":
-		return &driver.Error{Kind: driver.Unavailable, Err: err}
-	case "28", "42":
-		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("the database refuses the call; have the engine's tables been dropped, or rights withdrawn? %w", err)}
-	default:
-		return &driver.Error{Kind: driver.Internal, Outcome: outcome, Err: err}
+		return result{}, ctx.Err()
 	}
 }
 
@@ -151,7 +139,7 @@ func (s *session) Keepalive(ctx context.Context) (p driver.Pulse, err error) {
 	s.mu.Lock()
 	missing := maps.Clone(s.mu.requests)
 	s.mu.Unlock()
-	a, err := s.e.call(ctx, "keepalive", s.id)
+	a, err := s.e.call(ctx, "keepalive", true, s.id)
 	if err != nil {
 		return p, err
 	}
@@ -200,12 +188,18 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		return driver.Grant{}, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Err: err}
 	}
 	s.mu.Lock()
-	s.mu.requests[grantID(req.ID)] = s.mu.requests[grantID(req.ID)]
+	granted, repeated := s.mu.requests[grantID(req.ID)]
+	s.mu.requests[grantID(req.ID)] = granted
 	s.mu.Unlock()
 	rung, forget := s.e.bell.expect(s.id + "." + grantID(req.ID))
 	defer forget()
-	for {
-		a, err := s.ask(ctx, req)
+	for ; ; repeated = true {
+		a, err := s.ask(ctx, req, repeated)
+		if driver.OutcomeOf(err) == driver.No {
+			s.mu.Lock()
+			delete(s.mu.requests, grantID(req.ID))
+			s.mu.Unlock()
+		}
 		if err != nil {
 			return driver.Grant{}, about(err, req.Lock)
 		}
@@ -232,10 +226,10 @@ func checkName(lock string) error {
 }
 
 // ask is bounded, since a line may fall silent and its end never be told.
-func (s *session) ask(ctx context.Context, req driver.AcquireRequest) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(s.ttl/4, time.Second))
+func (s *session) ask(ctx context.Context, req driver.AcquireRequest, repeated bool) (answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, min(max(s.ttl/4, time.Second), 10*time.Second))
 	defer cancel()
-	return s.e.call(ctx, "acquire", s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
+	return s.e.call(ctx, "acquire", repeated, s.id, int64(req.ID.Lane), int64(req.ID.N), req.Lock, req.Try)
 }
 
 // about names the lock in an error.
@@ -309,7 +303,7 @@ func (s *session) Cancel(ctx context.Context, id driver.RequestID) error {
 	s.mu.Lock()
 	delete(s.mu.requests, grantID(id))
 	s.mu.Unlock()
-	_, err := s.e.call(ctx, "drop", s.id, int64(id.Lane), int64(id.N))
+	_, err := s.e.call(ctx, "drop", true, s.id, int64(id.Lane), int64(id.N))
 	return err
 }
 
@@ -324,6 +318,6 @@ func (s *session) Release(ctx context.Context, req driver.ReleaseRequest) error 
 
 // End implements driver.Session.
 func (s *session) End(ctx context.Context) error {
-	_, err := s.e.call(ctx, "end", s.id)
+	_, err := s.e.call(ctx, "end", true, s.id)
 	return err
 }

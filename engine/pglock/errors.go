@@ -1,0 +1,77 @@
+package pglock
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast"
+	"holdfast/driver"
+)
+
+// SQLSTATE codes.
+const (
+	protocolViolation   = "08P01"
+	readOnlyTransaction = "25006"
+)
+
+// sqlState returns the code of the server's error, or "" if err is not one.
+func sqlState(err error) string {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+func inClass(err error, classes ...string) bool {
+	code := sqlState(err)
+	return len(code) == 5 && slices.Contains(classes, code[:2])
+}
+
+// isDenied reports whether the server refuses the login, the database or the access.
+func isDenied(err error) bool {
+	if sqlState(err) == protocolViolation { // PgBouncer's code for all of its errors
+		return slices.ContainsFunc([]string{"authentication failed", "no such database", "no such user"}, func(text string) bool {
+			return strings.Contains(err.Error(), text)
+		})
+	}
+	return inClass(err, "28", "3D", "3F", "42")
+}
+
+// classify classifies the error of a call. A server that refuses a statement has
+// rolled it back, but if the call is repeated, an earlier copy may have committed.
+func classify(err error, repeated bool) error {
+	outcome := driver.No
+	if repeated {
+		outcome = driver.Unknown
+	}
+	switch {
+	case isDenied(err):
+		return &driver.Error{Kind: driver.Denied, Outcome: outcome, Err: fmt.Errorf("%w; check the login, and its rights on the engine's tables", err)}
+	case sqlState(err) == "", inClass(err, "08", "25", "40", "53", "55", "57", "58", "XX"):
+		return &driver.Error{Kind: driver.Unavailable, Err: err}
+	}
+	return &driver.Error{Kind: driver.Internal, Outcome: outcome, Err: err}
+}
+
+// A setupError is an error of [Engine] that also matches one of package holdfast.
+type setupError struct{ cause, kind error }
+
+// Error implements error.
+func (e setupError) Error() string { return e.cause.Error() }
+
+// Unwrap returns the cause and the kind.
+func (e setupError) Unwrap() []error { return []error{e.cause, e.kind} }
+
+func classifySetup(err error) error {
+	switch {
+	case errors.Is(err, holdfast.ErrInvalid):
+		return err
+	case isDenied(err):
+		return setupError{err, holdfast.ErrDenied}
+	}
+	return setupError{err, holdfast.ErrUnavailable}
+}

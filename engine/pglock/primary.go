@@ -1,0 +1,218 @@
+package pglock
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"holdfast"
+	"holdfast/internal/endpoint"
+)
+
+const (
+	// searchDelay is how long one server may take before the next is asked too.
+	searchDelay = 250 * time.Millisecond
+	// slowStatement is how long a statement may take before a search begins.
+	slowStatement = 500 * time.Millisecond
+	searchTimeout = 5 * time.Second
+)
+
+var errReadOnly = errors.New("the database cannot be written")
+
+// A route is the pool that statements use. Normally it is the caller's. But pgx
+// tries hosts strictly in order and takes the first that accepts the login, so
+// one standby or silent host can keep that pool from the primary. The engine then
+// opens a pool to the primary, with the same connection settings.
+type route struct {
+	db   *sql.DB
+	addr endpoint.Address // zero for the caller's pool
+	// ctx ends when the route is replaced, and with it the statements on it.
+	ctx   context.Context
+	close context.CancelFunc
+}
+
+// A probe fails if the engine cannot use a connection's server.
+type probe func(context.Context, *pgx.Conn) error
+
+// withConn calls f with a connection of db. It removes a connection to a standby
+// from the pool, which would otherwise hand it out again.
+func withConn(ctx context.Context, db *sql.DB, f func(*pgx.Conn) error) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	err = sql.ErrConnDone
+	_ = conn.Raw(func(raw any) error { // its result only tells the pool to discard
+		c, ok := raw.(*stdlib.Conn)
+		if !ok {
+			err = fmt.Errorf("%w: the database's driver is %T: want that of github.com/jackc/pgx/v5/stdlib", holdfast.ErrInvalid, db.Driver())
+			return nil
+		}
+		if err = f(c.Conn()); errors.Is(err, errReadOnly) || sqlState(err) == readOnlyTransaction {
+			_ = c.Conn().Close(ctx) // a pgxpool below db would keep it open
+		}
+		if c.Conn().IsClosed() {
+			return sqldriver.ErrBadConn
+		}
+		return nil
+	})
+	return err
+}
+
+// connect finds the first route. Errors that the user must correct end it at once.
+func (e *engine) connect(ctx context.Context) error {
+	var unreachable atomic.Bool
+	err := e.findPrimary(ctx, checkServer, func(err error) error {
+		if errors.Is(err, holdfast.ErrInvalid) || isDenied(err) {
+			return endpoint.Final(err)
+		}
+		if !errors.Is(err, errReadOnly) {
+			unreachable.Store(true)
+		}
+		return err
+	})
+	if errors.Is(err, errReadOnly) && !unreachable.Load() && ctx.Err() == nil {
+		return fmt.Errorf("%w: %w: name the primary in the connection string", holdfast.ErrInvalid, errReadOnly)
+	}
+	return err
+}
+
+// search looks for a better route in the background, if there can be one.
+func (e *engine) search() {
+	hosts := hostsOf(e.config.Load())
+	if len(hosts) == 1 && !endpoint.IsName(hosts[0]) || !e.searching.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		defer e.searching.Store(false)
+		ctx, cancel := context.WithTimeout(e.open, searchTimeout)
+		defer cancel()
+		// The row lock changes nothing but is logged, so this commit fails on a
+		// standby and hangs on a primary that has lost its synchronous standby.
+		write := inSchema(`SELECT @.holdfast_lock_durably() FROM @.holdfast_lock_domain FOR KEY SHARE`, e.schema)
+		_ = e.findPrimary(ctx, func(ctx context.Context, c *pgx.Conn) error { // the next failed statement searches again
+			_, err := c.Exec(ctx, write)
+			return err
+		}, func(err error) error { return err })
+	}()
+}
+
+// findPrimary switches to the first route that passes check. It prefers the
+// caller's pool. Each failure passes through failed.
+func (e *engine) findPrimary(ctx context.Context, check probe, failed func(error) error) error {
+	try := func(ctx context.Context, a endpoint.Address) (*route, error) {
+		r := e.newRoute(a)
+		if err := e.probe(ctx, r.db, check); err != nil {
+			r.close()
+			return nil, failed(err)
+		}
+		return r, nil
+	}
+	discard := func(r *route) { r.close() }
+	found, err := endpoint.Race(ctx, 2, searchDelay, func(ctx context.Context, i int) (*route, error) {
+		if i == 0 {
+			return try(ctx, endpoint.Address{})
+		}
+		if e.config.Load() == nil { // the error of a short attempt has the settings
+			short, cancel := context.WithTimeout(ctx, searchDelay/5)
+			_ = e.probe(short, e.db, func(context.Context, *pgx.Conn) error { return nil })
+			cancel()
+		}
+		hosts := hostsOf(e.config.Load())
+		return endpoint.Find(ctx, hosts, searchDelay, func(ctx context.Context, a endpoint.Address) (*route, error) {
+			if len(hosts) == 1 && !a.Resolved() {
+				return nil, endpoint.ErrNoAlternative // the same as the caller's pool
+			}
+			return try(ctx, a)
+		}, discard)
+	}, discard)
+	if err != nil {
+		return err
+	}
+	if old := e.route.Load(); old != nil && old.addr == found.addr {
+		found.close()
+	} else if e.route.Store(found); old != nil {
+		time.AfterFunc(time.Second, old.close) // its statements may only be slow
+	}
+	return nil
+}
+
+// probe runs check on db. It keeps the newest settings of the caller's pool, whose
+// password or certificate may change.
+func (e *engine) probe(ctx context.Context, db *sql.DB, check probe) error {
+	err := withConn(ctx, db, func(c *pgx.Conn) error {
+		if db == e.db {
+			e.config.Store(&c.Config().Config)
+		}
+		return check(ctx, c)
+	})
+	if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok && db == e.db {
+		e.config.Store(failed.Config)
+	}
+	return err
+}
+
+func (e *engine) newRoute(a endpoint.Address) *route {
+	r := &route{db: e.db, addr: a}
+	r.ctx, r.close = context.WithCancel(e.open)
+	if a == (endpoint.Address{}) {
+		return r
+	}
+	r.db = stdlib.OpenDB(pgx.ConnConfig{}, stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) error {
+		parsed, err := pgx.ParseConfig("sslmode=disable") // pgx accepts only a ConnConfig that it made
+		if err != nil {
+			return err
+		}
+		*c = *parsed
+		c.Config = *e.config.Load().Copy()
+		return restrict(&c.Config, a)
+	}))
+	r.db.SetMaxOpenConns(e.db.Stats().MaxOpenConnections)
+	context.AfterFunc(r.ctx, func() { r.db.Close() })
+	return r
+}
+
+// restrict makes c connect to a only.
+func restrict(c *pgconn.Config, a endpoint.Address) error {
+	ways := slices.DeleteFunc(targetsOf(c), func(f *pgconn.FallbackConfig) bool { return hostOf(f) != a.Endpoint })
+	if len(ways) == 0 {
+		return fmt.Errorf("%s is no longer one of the pool's hosts", a.Endpoint)
+	}
+	c.Host, c.Port, c.TLSConfig, c.Fallbacks = ways[0].Host, ways[0].Port, ways[0].TLSConfig, ways[1:]
+	c.OnNotification = nil // it belongs to the connection that c came from
+	if a.Resolved() {
+		c.LookupFunc = func(context.Context, string) ([]string, error) { return []string{a.Addr}, nil }
+	}
+	return nil
+}
+
+// targetsOf lists what pgx tries. A host appears twice if TLS is optional.
+func targetsOf(c *pgconn.Config) []*pgconn.FallbackConfig {
+	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
+}
+
+func hostOf(f *pgconn.FallbackConfig) string {
+	return net.JoinHostPort(f.Host, strconv.Itoa(int(f.Port)))
+}
+
+func hostsOf(c *pgconn.Config) (hosts []string) {
+	if c == nil {
+		return nil
+	}
+	for _, f := range targetsOf(c) {
+		hosts = append(hosts, hostOf(f))
+	}
+	return slices.Compact(hosts)
+}
