@@ -11,7 +11,8 @@
 //
 // A lock is a key, holdfast:lock:<name>, which ends a TTL after it was last
 // renewed. A user of the server needs the rights ~holdfast:* &holdfast:* +ping +info
-// +eval +get +set +del +exists +pttl +pexpire +publish +pubsub +subscribe +unsubscribe.
+// +eval +get +set +del +exists +pttl +pexpire +publish +pubsub +subscribe +unsubscribe,
+// and +select for a database other than 0.
 // The server must not evict keys (maxmemory-policy noeviction). Redis 7.0
 // was tried, no other. After a restore from a backup, locks that were held then come back, and
 // end within a TTL.

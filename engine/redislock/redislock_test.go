@@ -14,14 +14,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
 	"holdfast/internal/majority"
 	"holdfast/internal/testserver/redistest"
-
-	"github.com/redis/go-redis/v9"
+	"holdfast/internal/testwait"
 )
 
 // patience bounds what a loaded machine may take; nothing waits for its end.
@@ -53,20 +54,6 @@ func acquire(t *testing.T, s driver.Session) string {
 		t.Fatal(err)
 	}
 	return g.ID
-}
-
-func eventually(t *testing.T, what string, happened func() bool) {
-	t.Helper()
-	end := time.After(patience)
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		select {
-		case <-again.C:
-		case <-end:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
 }
 
 func locker(t *testing.T, client *redis.Client, ttl time.Duration) *holdfast.EfficiencyLocker {
@@ -182,7 +169,7 @@ func TestWaiterIsWokenByTheRelease(t *testing.T) {
 	grant := acquire(t, a)
 	got := make(chan error, 1)
 	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-	eventually(t, "the holder hears of the waiter", func() bool {
+	testwait.Until(t, "the holder hears of the waiter", func() bool {
 		p, err := a.Keepalive(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -214,7 +201,7 @@ func TestWaiterLooksAgainAfterABrokenLine(t *testing.T) {
 	acquire(t, a)
 	got := make(chan error, 1)
 	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-	eventually(t, "the waiter listens", func() bool { return client.PubSubNumSub(t.Context(), key).Val()[key] == 1 })
+	testwait.Until(t, "the waiter listens", func() bool { return client.PubSubNumSub(t.Context(), key).Val()[key] == 1 })
 	var cut *redis.IntCmd
 	_, err := client.TxPipelined(t.Context(), func(tx redis.Pipeliner) error { // at once, or the waiter may look in between
 		tx.Del(t.Context(), key) // tells nobody
@@ -259,7 +246,7 @@ func TestWaiterHearsThoughTheSubscriptionBreaks(t *testing.T) {
 			t.Fatal(err)
 		}
 		go func() { _, err := b.Acquire(t.Context(), req); got <- err }()
-		eventually(t, "the waiter listens for "+lock, func() bool {
+		testwait.Until(t, "the waiter listens for "+lock, func() bool {
 			channel := "holdfast:lock:" + lock
 			return direct.PubSubNumSub(t.Context(), channel).Val()[channel] == 1
 		})
@@ -307,7 +294,7 @@ func TestCasebookC26_LateRequestTakesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	line.Restore()
-	eventually(t, "the late request has arrived", func() bool { return ran(2) })
+	testwait.Until(t, "the late request has arrived", func() bool { return ran(2) })
 	if value := client.Get(t.Context(), key).Val(); value != "" {
 		t.Errorf("it took the lock: %q", value)
 	}
@@ -321,7 +308,7 @@ func TestKeyLivesAsLongAsTheLease(t *testing.T) {
 	line.Stall(drivertest.ToClient)
 	got := make(chan error, 1)
 	go func() { _, err := s.Acquire(t.Context(), first); got <- err }()
-	eventually(t, "the key is set", func() bool { return ran(1) })
+	testwait.Until(t, "the key is set", func() bool { return ran(1) })
 	if _, err := s.Keepalive(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -335,17 +322,17 @@ func TestKeyLivesAsLongAsTheLease(t *testing.T) {
 // The user of the documentation's rights can do all that the engine does.
 func TestRights(t *testing.T) {
 	server := redistest.Start(t)
-	rules := strings.Fields("ACL SETUSER locks on >secret resetchannels ~holdfast:* &holdfast:* +ping +info +eval +get +set +del +exists +pttl +pexpire +publish +pubsub +subscribe +unsubscribe")
+	rules := strings.Fields("ACL SETUSER locks on >secret resetchannels ~holdfast:* &holdfast:* +ping +info +eval +get +set +del +exists +pttl +pexpire +publish +pubsub +subscribe +unsubscribe +select")
 	if _, err := server.Do(rules...); err != nil {
 		t.Fatal(err)
 	}
-	client := redis.NewClient(&redis.Options{Addr: server.Addr, Username: "locks", Password: "secret"})
+	client := redis.NewClient(&redis.Options{Addr: server.Addr, Username: "locks", Password: "secret", DB: 1})
 	defer client.Close()
 	a, b := open(t, client, long), open(t, client, long)
 	grant := acquire(t, a)
 	got := make(chan error, 1)
 	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-	eventually(t, "the waiter listens", func() bool {
+	testwait.Until(t, "the waiter listens", func() bool {
 		p, err := a.Keepalive(t.Context())
 		return err == nil && len(p.Contended) == 1
 	})

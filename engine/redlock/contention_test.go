@@ -12,10 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"holdfast"
 	"holdfast/driver"
-
-	"github.com/redis/go-redis/v9"
+	"holdfast/internal/testwait"
 )
 
 // requests is how many scripts the servers have run.
@@ -57,8 +58,8 @@ func TestWaitersDoNotWakeEachOther(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all listen", func() bool { return clients[4].PubSubNumSub(t.Context(), key).Val()[key] == waiters })
-	eventually(t, "nobody asks for a while", func() bool {
+	testwait.Until(t, "all listen", func() bool { return clients[4].PubSubNumSub(t.Context(), key).Val()[key] == waiters })
+	testwait.Until(t, "nobody asks for a while", func() bool {
 		before := requests(t, clients)
 		<-time.After(200 * time.Millisecond)
 		return requests(t, clients) == before
@@ -102,7 +103,7 @@ func TestManyWaiters(t *testing.T) {
 					}
 				})
 			}
-			eventually(t, "all listen", func() bool { return clients[4].PubSubNumSub(t.Context(), key).Val()[key] == waiters })
+			testwait.Until(t, "all listen", func() bool { return clients[4].PubSubNumSub(t.Context(), key).Val()[key] == waiters })
 			<-time.After(50 * time.Millisecond)
 			before := requests(t, clients)
 			mu.Lock()

@@ -2,11 +2,12 @@ package redlock
 
 import (
 	"fmt"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
 
 	"holdfast"
 	"holdfast/internal/majority"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // most is how many servers a locker may have: each costs a request for each renewal.
@@ -21,19 +22,42 @@ const most = 15
 // [holdfast.ErrInvalid] if one of the servers that answer may evict keys, or if two
 // clients lead to the same server.
 func New(clients []*redis.Client, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
+	d, err := newDriver(clients)
+	if err != nil {
+		return nil, err
+	}
+	return holdfast.NewEfficiencyLocker(d, o)
+}
+
+// NewAssumingNoEviction is [New] for a managed service whose INFO omits the
+// maxmemory-policy: the caller states that it is noeviction. A server that reports
+// another policy is still refused.
+func NewAssumingNoEviction(clients []*redis.Client, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
+	d, err := newDriver(clients)
+	if err != nil {
+		return nil, err
+	}
+	d.AssumeNoEviction()
+	return holdfast.NewEfficiencyLocker(d, o)
+}
+
+// sentinelAddr is the Addr that go-redis gives every client of a Sentinel. Their
+// servers are told apart when a session opens.
+const sentinelAddr = "FailoverClient"
+
+func newDriver(clients []*redis.Client) (*majority.Driver, error) {
 	if n := len(clients); n < 3 || n > most || n%2 == 0 {
 		return nil, fmt.Errorf("%w: redlock: %d clients: give those of an odd number of independent servers, from 3 to %d (for one server there is engine/redislock)", holdfast.ErrInvalid, n, most)
 	}
-	seen := make(map[string]int)
 	for i, c := range clients {
 		if c == nil {
 			return nil, fmt.Errorf("%w: redlock: client %d is nil", holdfast.ErrInvalid, i+1)
 		}
 		addr := c.Options().Addr
-		if other, twice := seen[addr]; twice {
-			return nil, fmt.Errorf("%w: redlock: clients %d and %d are both for %s: each server counts once", holdfast.ErrInvalid, other, i+1, addr)
+		same := func(b *redis.Client) bool { return b == c || b.Options().Addr == addr && addr != sentinelAddr }
+		if other := slices.IndexFunc(clients[:i], same); other >= 0 {
+			return nil, fmt.Errorf("%w: redlock: clients %d and %d are both for %s: each server counts once", holdfast.ErrInvalid, other+1, i+1, addr)
 		}
-		seen[addr] = i + 1
 	}
-	return holdfast.NewEfficiencyLocker(majority.New(clients...), o)
+	return majority.New(clients...), nil
 }

@@ -15,14 +15,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redlock"
 	"holdfast/internal/majority"
 	"holdfast/internal/testserver/redistest"
-
-	"github.com/redis/go-redis/v9"
+	"holdfast/internal/testwait"
 )
 
 // patience bounds what a loaded machine may take; nothing waits for its end.
@@ -70,20 +71,6 @@ func locker(t *testing.T, w world, ttl time.Duration) *holdfast.EfficiencyLocker
 	return l
 }
 
-func eventually(t *testing.T, what string, happened func() bool) {
-	t.Helper()
-	end := time.After(patience)
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for !happened() {
-		select {
-		case <-again.C:
-		case <-end:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
-}
-
 // keepers returns the indexes of the servers that have the lock's key.
 func keepers(servers []*redistest.Server) (have []int) {
 	for i, s := range servers {
@@ -106,7 +93,7 @@ func thin[H any](t *testing.T, servers []*redistest.Server, hold func() H) H {
 	h := hold()
 	for _, s := range servers[3:] {
 		// Who has three does not wait for what the others say, and may ask them late.
-		eventually(t, "the server was asked", func() bool {
+		testwait.Until(t, "the server was asked", func() bool {
 			said, err := s.Do("INFO", "commandstats")
 			return err == nil && strings.Contains(said, "cmdstat_eval:")
 		})
@@ -139,12 +126,12 @@ func TestCasebookC67_RenewalTakesFreeServers(t *testing.T) {
 		return err == nil && len(keepers(servers)) == 5
 	}
 	servers[2].Restart()
-	eventually(t, "all servers have the lock, by renewals", renewed)
+	testwait.Until(t, "all servers have the lock, by renewals", renewed)
 	servers[2].Restart()
 	if _, err := b.TryAcquire(t.Context(), first.Lock); !errors.Is(err, holdfast.ErrBusy) {
 		t.Errorf("try of a lock that four of five have: %v, want ErrBusy", err)
 	}
-	eventually(t, "all servers have the lock again", renewed)
+	testwait.Until(t, "all servers have the lock again", renewed)
 }
 
 // A holder is told when another has most servers, or all have forgotten it; the lock
@@ -160,7 +147,7 @@ func TestCasebookC67_LostMajorityIsALoss(t *testing.T) {
 	}{{"taken", []string{"SET", key, "another's"}, 3, 5}, {"forgotten", []string{"DEL", key}, 5, 0}} {
 		a := open(t, w, long)
 		grant := acquire(t, a)
-		eventually(t, "all servers have the lock", func() bool { return len(keepers(servers)) == 5 })
+		testwait.Until(t, "all servers have the lock", func() bool { return len(keepers(servers)) == 5 })
 		for _, s := range servers[:c.on] {
 			if _, err := s.Do(c.command...); err != nil {
 				t.Fatal(err)
@@ -210,7 +197,7 @@ func TestCasebookC67_OneServerDown(t *testing.T) {
 			}
 			got := make(chan error, 1)
 			go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-			eventually(t, "the holder hears of the waiter", func() bool {
+			testwait.Until(t, "the holder hears of the waiter", func() bool {
 				p, err := a.Keepalive(t.Context())
 				return err == nil && len(p.Contended) == 1
 			})
@@ -263,7 +250,7 @@ func TestCasebookC67_PartIsGivenBack(t *testing.T) {
 	t.Parallel()
 	w, servers := start(t, 5)
 	waitsInVain(t, open(t, w, long), servers)
-	eventually(t, "only the other holder has keys", func() bool { return slices.Equal(keepers(servers), []int{3, 4, 5}) })
+	testwait.Until(t, "only the other holder has keys", func() bool { return slices.Equal(keepers(servers), []int{3, 4, 5}) })
 }
 
 // late keeps back one try to take a key, the next after next is set, until pass is
@@ -309,12 +296,12 @@ func latePart(t *testing.T, by time.Duration) {
 	}
 	late.next.Store(true)
 	waitsInVain(t, s, servers)
-	eventually(t, "only the other holder has keys", func() bool { return slices.Equal(keepers(servers), []int{3, 4, 5}) })
+	testwait.Until(t, "only the other holder has keys", func() bool { return slices.Equal(keepers(servers), []int{3, 4, 5}) })
 	<-time.After(by)
 	close(late.pass)
 	<-late.passed
 	for steady := 0; steady < 50; steady++ { // the server may not have come to it yet
-		eventually(t, "only the other holder has keys again", func() bool {
+		testwait.Until(t, "only the other holder has keys again", func() bool {
 			only := slices.Equal(keepers(servers), []int{3, 4, 5})
 			if !only {
 				steady = 0

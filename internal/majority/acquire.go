@@ -38,6 +38,11 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 			err = cmp.Or(err, s.giveBack(ctx, r))
 		}
 		switch {
+		case driver.OutcomeOf(err) == driver.No:
+			// Other servers, or a copy whose reply was lost, may have set the key. What
+			// cannot be deleted is not renewed, and expires.
+			_ = s.Cancel(ctx, r.id)
+			return driver.Grant{}, err
 		case err != nil:
 			return driver.Grant{}, err
 		case held:

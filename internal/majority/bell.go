@@ -3,6 +3,7 @@ package majority
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -12,8 +13,7 @@ import (
 // the driver is closed. While it is broken messages are lost, so once it is back
 // everybody is told that there may have been any.
 type bell struct {
-	client *redis.Client
-	closed <-chan struct{}
+	node *node
 
 	mu struct {
 		sync.Mutex
@@ -58,21 +58,51 @@ func (b *bell) leave(key string, e *ear) {
 	}
 }
 
+// run subscribes on each route of the node in turn.
 func (b *bell) run(changed <-chan struct{}) {
+	for {
+		r := b.node.route.Load()
+		b.subscribe(r, changed)
+		if b.node.route.Load() == r { // the driver or the client was closed
+			return
+		}
+		b.mu.Lock()
+		clear(b.mu.on)
+		for key := range b.mu.ears {
+			b.mu.look[key] = true
+		}
+		ring(b.mu.changed)
+		b.mu.Unlock()
+	}
+}
+
+func (b *bell) subscribe(r *route, changed <-chan struct{}) {
 	ctx := context.Background()
-	line := b.client.Subscribe(ctx)
-	defer line.Close()
+	line := r.client.Subscribe(ctx)
+	defer func() { go line.Close() }() // it blocks while a silent server is dialed
+	// Commands may still work on old connections while the name leads new ones to a
+	// silent address.
+	unconfirmed := time.AfterFunc(time.Second, func() {
+		ctx, cancel := context.WithTimeout(r.ctx, openBound)
+		defer cancel()
+		_, _ = b.node.findPrimary(ctx, false) // else waiters look when the key expires
+	})
+	defer unconfirmed.Stop()
+	unconfirmed.Stop() // until there is a subscription
 	heard := line.ChannelWithSubscriptions()
 	for {
 		select {
-		case <-b.closed:
+		case <-r.ctx.Done():
 			return
 		case <-changed:
 			// The line remembers what it is to listen to, also if it is
 			// broken now. If it breaks right then, it may come back without
 			// these, and has noted them only after that: so they are said again.
 			more, less := b.changes()
-			if len(more) > 0 && line.Subscribe(ctx, more...) != nil {
+			if len(more) > 0 {
+				unconfirmed.Reset(time.Second)
+			}
+			if len(more) > 0 && line.Subscribe(ctx, more...) != nil && r.ctx.Err() == nil {
 				_ = line.Subscribe(ctx, more...)
 			}
 			if len(less) > 0 {
@@ -84,6 +114,7 @@ func (b *bell) run(changed <-chan struct{}) {
 			}
 			switch m := m.(type) {
 			case *redis.Subscription:
+				unconfirmed.Stop()
 				b.tell(m.Channel, "")
 			case *redis.Message:
 				b.tell(m.Channel, m.Payload)

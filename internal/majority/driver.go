@@ -6,29 +6,34 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
-	"holdfast/driver"
-
 	"github.com/redis/go-redis/v9"
+
+	"holdfast/driver"
+	"holdfast/internal/endpoint"
 )
 
 // Driver is the driver of one client. Its grants have no tokens.
 type Driver struct {
-	nodes  []*node
-	all    []int // the indexes of nodes
-	most   int   // how many are more than half
-	closed chan struct{}
-	close  sync.Once
+	nodes []*node
+	all   []int // the indexes of nodes
+	most  int   // how many are more than half
+	close context.CancelFunc
+
+	assumeNoEviction bool
 }
 
 // New returns a driver whose locks are held by who has them on most of the
 // servers. The clients stay the caller's, who closes them after the driver.
 func New(clients ...*redis.Client) *Driver {
-	d := &Driver{most: len(clients)/2 + 1, closed: make(chan struct{})}
+	ctx, cancel := context.WithCancel(context.Background())
+	d := &Driver{most: len(clients)/2 + 1, close: cancel}
 	for i, c := range clients {
-		d.nodes = append(d.nodes, &node{client: c, bell: &bell{client: c, closed: d.closed}})
+		n := &node{ctx: ctx, given: c, addr: c.Options().Addr}
+		n.route.Store(n.newRoute(endpoint.Address{Endpoint: n.addr, Addr: n.addr}))
+		n.bell = &bell{node: n}
+		d.nodes = append(d.nodes, n)
 		d.all = append(d.all, i)
 	}
 	return d
@@ -39,13 +44,17 @@ func New(clients ...*redis.Client) *Driver {
 func (d *Driver) Replicated(replicas int) {
 	for _, n := range d.nodes {
 		n.replicas = replicas
-		n.confirming = make(chan struct{}, max(1, n.client.Options().PoolSize/2))
+		n.confirming = make(chan struct{}, max(1, n.given.Options().PoolSize/2))
 	}
 }
 
+// AssumeNoEviction accepts servers that do not report their maxmemory-policy. It is
+// called before the first session is opened.
+func (d *Driver) AssumeNoEviction() { d.assumeNoEviction = true }
+
 // Close stops listening for released locks.
 func (d *Driver) Close() error {
-	d.close.Do(func() { close(d.closed) })
+	d.close()
 	return nil
 }
 
@@ -59,7 +68,7 @@ const (
 // Open looks at the servers; nothing is stored before a lock is asked for. A
 // server that may evict keys is refused (C68), and so is one that is given twice.
 func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
-	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (about, error) { return n.about(ctx) })
+	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (map[string]string, error) { return n.findPrimary(ctx, true) })
 	if err != nil {
 		return nil, err
 	}
@@ -68,16 +77,21 @@ func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 		if a.err != nil {
 			continue
 		}
-		addr := d.nodes[a.node].client.Options().Addr
-		if a.said.policy != "noeviction" {
+		addr := d.nodes[a.node].addr
+		policy, run := a.said["maxmemory_policy"], a.said["run_id"]
+		if policy == "" && !d.assumeNoEviction {
 			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
-				"redis at %s may evict locks when its memory is full (maxmemory-policy is %q): set it to noeviction, or use a server of its own for locks", addr, a.said.policy)}
+				"redis at %s does not report its maxmemory-policy: if it is noeviction, add ?maxmemory-policy=noeviction to the address (in Go: redislock.AssumeNoEviction or redlock.NewAssumingNoEviction)", addr)}
 		}
-		if other, twice := seen[a.said.run]; twice {
+		if policy != "" && policy != "noeviction" {
 			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
-				"%s and %s are the same redis: each server counts once", d.nodes[other].client.Options().Addr, addr)}
+				"redis at %s may evict locks when its memory is full (maxmemory-policy is %q): set it to noeviction, or use a server of its own for locks", addr, policy)}
 		}
-		seen[a.said.run] = a.node
+		if other, twice := seen[run]; twice && run != "" {
+			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
+				"%s and %s are the same redis: each server counts once", d.nodes[other].addr, addr)}
+		}
+		seen[run] = a.node
 	}
 	var id [16]byte
 	rand.Read(id[:])
@@ -124,6 +138,7 @@ func ask[A any](ctx context.Context, d *Driver, bound, grace time.Duration, enou
 	}
 	var all []answer[A]
 	var errs []error
+	permanent := 0 // errors that a retry would meet again
 	var slow <-chan time.Time
 	began := time.Now()
 	for waiting := true; waiting && len(all) < len(d.nodes); {
@@ -131,7 +146,12 @@ func ask[A any](ctx context.Context, d *Driver, bound, grace time.Duration, enou
 		case a := <-came:
 			all = append(all, a)
 			if a.err != nil {
-				errs = append(errs, fmt.Errorf("redis at %s: %w", d.nodes[a.node].client.Options().Addr, a.err))
+				errs = append(errs, fmt.Errorf("redis at %s: %w", d.nodes[a.node].addr, a.err))
+				if kind := kindOf(a.err); kind != driver.Unavailable {
+					if permanent++; len(d.nodes)-permanent < d.most {
+						return all, &driver.Error{Kind: kind, Outcome: driver.No, Err: errors.Join(errs...)}
+					}
+				}
 			} else if len(all)-len(errs) == d.most {
 				slow = time.After(time.Since(began) + 2*moment + grace)
 			}
@@ -144,9 +164,7 @@ func ask[A any](ctx context.Context, d *Driver, bound, grace time.Duration, enou
 		}
 	}
 	if len(all)-len(errs) < d.most {
-		e := classify(errs[len(errs)-1])
-		e.Err = errors.Join(errs...)
-		return all, e
+		return all, unavailable(errors.Join(errs...))
 	}
 	return all, nil
 }

@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
-
-	"holdfast/driver"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -20,8 +17,17 @@ const lateness = time.Minute
 // takeScript sets the key KEYS[1] to ARGV[1], for ARGV[2] ms, if it is free or
 // has this value already, and says whose it is and for how long. For 0 ms it only
 // looks. KEYS[2] is the mark of a request that is over.
+//
+// It tests for the mark with a write, so that a replica refuses the script and does
+// not answer from stale data. It grants no lock that the user could not renew or
+// release, where the server can tell (Redis 7).
 const takeScript = `
-if redis.call('EXISTS', KEYS[2]) == 1 then return {'', 0} end
+if redis.acl_check_cmd then
+  for _, c in ipairs{{'get', KEYS[1]}, {'set', KEYS[1], ''}, {'del', KEYS[1]}, {'pexpire', KEYS[1], '1'}, {'publish', KEYS[1], ''}, {'pubsub', 'numsub'}} do
+    if not redis.acl_check_cmd(unpack(c)) then return redis.error_reply('NOPERM this user may not run ' .. c[1] .. ' for ' .. KEYS[1]) end
+  end
+end
+if redis.call('PEXPIRE', KEYS[2], ARGV[3]) == 1 then return {'', 0} end
 local value = redis.call('GET', KEYS[1])
 if value and value ~= ARGV[1] then return {value, redis.call('PTTL', KEYS[1])} end
 if ARGV[2] == '0' then return {value or '', 0} end
@@ -44,7 +50,8 @@ return said`
 
 // freeScript deletes the keys whose value begins as it should, and tells those who
 // wait which value that was. KEYS are pairs of a key and its mark; ARGV are pairs of
-// that beginning and of how many ms the mark is wanted for, or 0.
+// that beginning and of how many ms the mark is wanted for, or 0. A key that is
+// gone is deleted too, so that a replica which never had it reports no success.
 const freeScript = `
 for i = 1, #KEYS, 2 do
   if ARGV[i + 1] ~= '0' then redis.call('SET', KEYS[i + 1], '', 'PX', ARGV[i + 1]) end
@@ -52,13 +59,20 @@ for i = 1, #KEYS, 2 do
   if value and string.sub(value, 1, #ARGV[i]) == ARGV[i] then
     redis.call('DEL', KEYS[i])
     redis.call('PUBLISH', KEYS[i], value)
+  elseif not value then
+    redis.call('DEL', KEYS[i])
   end
 end
 return 0`
 
 // A node is one Redis server.
 type node struct {
-	client   *redis.Client
+	ctx       context.Context // ends with the driver
+	given     *redis.Client   // the caller's
+	addr      string
+	route     atomic.Pointer[route]
+	searching atomic.Bool
+
 	bell     *bell
 	replicas int         // how many must confirm that a key was set
 	silent   atomic.Bool // it did not answer in time, and has not since
@@ -86,9 +100,7 @@ func (n *node) eval(ctx context.Context, on line, script string, keys []string, 
 		words = append(words, key)
 	}
 	cmd := redis.NewCmd(ctx, append(words, args...)...)
-	if err := on.Process(ctx, single{cmd}); err == nil || refused(err) {
-		n.silent.Store(false)
-	}
+	n.process(ctx, on, cmd)
 	if _, isNumber := cmd.Val().(int64); isNumber {
 		return nil, cmd.Err()
 	}
@@ -115,7 +127,7 @@ var errReplicas = errors.New("not enough replicas confirmed in time that they ha
 // take tries to take the key, and if it gets it, has the replicas that are asked for
 // confirm that. They do so for what one connection has written.
 func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Duration) (owner, error) {
-	on := line(n.client)
+	on := line(n.client())
 	var conn *redis.Conn
 	if n.replicas > 0 {
 		select {
@@ -124,11 +136,11 @@ func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Durat
 		case <-ctx.Done():
 			return owner{}, ctx.Err()
 		}
-		conn = n.client.Conn()
+		conn = n.client().Conn()
 		defer conn.Close()
 		on = conn
 	}
-	said, err := n.eval(ctx, on, takeScript, []string{key, mark}, value, millis(ttl))
+	said, err := n.eval(ctx, on, takeScript, []string{key, mark}, value, millis(ttl), millis(lateness))
 	if err != nil {
 		return owner{}, err
 	}
@@ -148,55 +160,14 @@ func (n *node) take(ctx context.Context, key, mark, value string, ttl time.Durat
 
 func (n *node) extend(ctx context.Context, keys []string, values []any, ttl time.Duration) ([]any, error) {
 	if len(keys) == 0 {
-		return nil, n.client.Ping(ctx).Err()
+		ping := redis.NewCmd(ctx, "ping")
+		n.process(ctx, n.client(), ping)
+		return nil, ping.Err()
 	}
-	return n.eval(ctx, n.client, extendScript, keys, append([]any{millis(ttl)}, values...)...)
+	return n.eval(ctx, n.client(), extendScript, keys, append([]any{millis(ttl)}, values...)...)
 }
 
 // millis is a life as Redis takes it, never too short.
 func millis(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
-
-// about is what a server says about itself.
-type about struct {
-	run    string // names the running server
-	policy string // what it does when its memory is full
-}
-
-func (n *node) about(ctx context.Context) (about, error) {
-	text, err := n.client.Info(ctx).Result()
-	if err != nil {
-		return about{}, err
-	}
-	facts := map[string]string{}
-	for line := range strings.Lines(text) {
-		name, value, _ := strings.Cut(strings.TrimRight(line, "\r\n"), ":")
-		facts[name] = value
-	}
-	if facts["role"] != "master" {
-		return about{}, errReplica
-	}
-	return about{run: facts["run_id"], policy: facts["maxmemory_policy"]}, nil
-}
-
-var errReplica = errors.New("the server is a replica: connect to the primary")
-
-// refused reports whether err is the server's word, so that nothing ran.
-func refused(err error) bool {
-	_, said := errors.AsType[redis.Error](err)
-	return said
-}
-
-// classify says what an error of one server means for a call.
-func classify(err error) *driver.Error {
-	e := &driver.Error{Kind: driver.Unavailable, Err: err}
-	switch {
-	case !refused(err):
-	case redis.IsAuthError(err), redis.IsPermissionError(err):
-		e.Kind, e.Outcome = driver.Denied, driver.No
-	case strings.HasPrefix(err.Error(), "WRONGTYPE"), strings.HasPrefix(err.Error(), "MOVED"), strings.HasPrefix(err.Error(), "CROSSSLOT"):
-		e.Kind, e.Outcome = driver.Invalid, driver.No
-	}
-	return e
-}
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }

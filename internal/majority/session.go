@@ -197,7 +197,7 @@ func (s *session) sweep(ctx context.Context, all []*request) error {
 	}
 	s.mu.Unlock()
 	_, err := ask(ctx, s.d, bound(s.ttl), 0, nil, func(ctx context.Context, i int, n *node) ([]any, error) {
-		return n.eval(ctx, n.client, freeScript, keys, words[i]...)
+		return n.eval(ctx, n.client(), freeScript, keys, words[i]...)
 	})
 	return err
 }

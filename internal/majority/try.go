@@ -160,7 +160,7 @@ func (s *session) take(ctx context.Context, r *request, i int, value string) (ow
 
 // drop deletes what a try set on one server.
 func (s *session) drop(ctx context.Context, r *request, n *node, value string) error {
-	_, err := n.eval(ctx, n.client, freeScript, []string{r.key, r.mark}, value, 0)
+	_, err := n.eval(ctx, n.client(), freeScript, []string{r.key, r.mark}, value, 0)
 	return err
 }
 
