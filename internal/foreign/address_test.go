@@ -51,6 +51,7 @@ func TestBadAddresses(t *testing.T) {
 		"redis://a,b":                           "want one; several",
 		"redlock://a,b,c,d":                     "odd number",
 		"redlock://a":                           "odd number",
+		"redis://h?maxmemory-policy=lru":        "only option",
 		"redis://h/-1":                          "want its number",
 		"postgres://me:hun/ter@h/db":            "escaped",
 		"postgres://me:42/hunter@h":             "escaped", // a port, for all that can be seen

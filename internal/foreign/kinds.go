@@ -9,22 +9,27 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"holdfast"
 	"holdfast/engine/etcdlock"
 	"holdfast/engine/redislock"
 	"holdfast/engine/redlock"
 	"holdfast/engine/zklock"
+	"holdfast/internal/endpoint"
 )
 
 // init silences the Redis client's own log, which is one for the process and would
@@ -45,24 +50,79 @@ func parseEtcd(text string, secure func() *tls.Config) (*System, error) {
 	if (a.user == "") != (a.password == "") {
 		return nil, errors.New("of user and password only one is given: give both, or neither")
 	}
-	d := &dialler{secure: secure, protocols: []string{"h2"}}
+	d := &dialler{hosts: a.hosts, secure: secure, protocols: []string{"h2"}}
 	return &System{Name: "etcd", Fenced: true, shown: a.shown(), kind: &etcd{a, d}, dial: d}, nil
 }
 
-// connect makes a client that notices a dead member well before a lease ends, and
-// goes back to one that returns at once.
-func (e *etcd) connect(ctx context.Context) (*clientv3.Client, func() error, error) {
+// dialOptions make gRPC redial a member soon after it returns.
+func (e *etcd) dialOptions() []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return e.dial.open(ctx, "tcp", address) }),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: holdfast.DefaultOpenTimeout,
+		}),
+	}
+}
+
+// loginDelay is how long one member may take to check a password before the next is asked too.
+const loginDelay = 400 * time.Millisecond
+
+// raceLogins returns an interceptor that repeats a slow or failed login on the other
+// members. etcd's client logs in by itself, on whichever member is next.
+func (e *etcd) raceLogins() grpc.UnaryClientInterceptor {
+	type response = etcdserverpb.AuthenticateResponse
+	var last atomic.Pointer[endpoint.Address]
+	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		out, isLogin := reply.(*response)
+		if !isLogin {
+			return invoke(ctx, method, req, reply, cc, opts...)
+		}
+		login := func(ctx context.Context, a endpoint.Address) (*response, error) {
+			// The dialer speaks TLS, if any.
+			conn, err := grpc.NewClient("passthrough:///"+a.Addr, append(e.dialOptions(), grpc.WithAuthority(a.Endpoint), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+			if err != nil {
+				return nil, err
+			}
+			defer conn.Close()
+			r := new(response)
+			err = conn.Invoke(clientv3.WithRequireLeader(ctx), method, req, r)
+			switch rpctypes.Error(err) {
+			case nil:
+				last.Store(&a)
+			case rpctypes.ErrAuthFailed, rpctypes.ErrAuthNotEnabled:
+				err = endpoint.Final(err)
+			}
+			return r, err
+		}
+		r, err := endpoint.Race(ctx, 2, loginDelay, func(ctx context.Context, i int) (*response, error) {
+			if i == 1 {
+				return endpoint.Find(ctx, e.hosts, loginDelay, login, nil)
+			}
+			if a := last.Load(); a != nil {
+				return login(ctx, *a)
+			}
+			return nil, endpoint.ErrNoAlternative
+		}, nil)
+		switch code := status.Code(err); {
+		case err == nil:
+			out.Header, out.Token = r.Header, r.Token
+			return nil
+		case code == codes.InvalidArgument, code == codes.FailedPrecondition:
+			return cmp.Or(errors.Unwrap(err), err) // etcd's client compares the bare status
+		}
+		// No member answers: wait for one on the client's connection.
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+}
+
+// connect makes a client, and logs in within timeout if there is a user.
+func (e *etcd) connect(ctx context.Context, timeout time.Duration) (*clientv3.Client, func() error, error) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, end)
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: e.hosts, Username: e.user, Password: e.password, Context: life, Logger: zap.NewNop(),
-		DialTimeout: holdfast.DefaultOpenTimeout, DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second,
-		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return e.dial.open(ctx, "tcp", address) }),
-			grpc.WithConnectParams(grpc.ConnectParams{
-				Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}, MinConnectTimeout: time.Second,
-			}),
-		},
+		Endpoints: e.hosts, Username: e.user, Password: e.password, Context: life, Logger: zap.NewNop(), DialTimeout: timeout,
+		DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second, // gRPC pings no more often
+		DialOptions: append(e.dialOptions(), grpc.WithChainUnaryInterceptor(e.raceLogins())),
 	})
 	if err != nil {
 		end()
@@ -83,7 +143,7 @@ func (e *etcd) connect(ctx context.Context) (*clientv3.Client, func() error, err
 func (e *etcd) prefix(place string) string { return cmp.Or(place, e.path, "holdfast") + "/" }
 
 func (e *etcd) open(ctx context.Context, place string, o *holdfast.Options) (*Line, error) {
-	client, free, err := e.connect(ctx)
+	client, free, err := e.connect(ctx, cmp.Or(o.OpenTimeout, holdfast.DefaultOpenTimeout))
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +152,7 @@ func (e *etcd) open(ctx context.Context, place string, o *holdfast.Options) (*Li
 }
 
 func (e *etcd) clear(ctx context.Context, place string) error {
-	client, free, err := e.connect(ctx)
+	client, free, err := e.connect(ctx, holdfast.DefaultOpenTimeout)
 	if err != nil {
 		return err
 	}
@@ -108,7 +168,7 @@ func parseZooKeeper(text string, secure func() *tls.Config) (*System, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &dialler{secure: secure}
+	d := &dialler{hosts: a.hosts, secure: secure}
 	z := zklock.Ensemble{Servers: a.hosts, Dial: d.open}
 	if a.path != "" {
 		z.Root = "/" + a.path
@@ -132,9 +192,16 @@ func (z zookeeper) open(_ context.Context, _ string, o *holdfast.Options) (*Line
 func (z zookeeper) clear(context.Context, string) error { return nil }
 
 // redisServers are one Redis, or several that do not know each other.
-type redisServers []*redis.Options
+type redisServers struct {
+	servers    []*redis.Options
+	noEviction bool // the user states the policy of servers that do not report it
+}
 
 func parseRedis(text string, secure func() *tls.Config) (*System, error) {
+	text, noEviction := strings.CutSuffix(text, "?maxmemory-policy=noeviction")
+	if strings.Contains(text, "?maxmemory") {
+		return nil, errors.New("the only option is ?maxmemory-policy=noeviction")
+	}
 	a, err := split(text, "6379")
 	if err != nil {
 		return nil, err
@@ -157,17 +224,17 @@ func parseRedis(text string, secure func() *tls.Config) (*System, error) {
 			return nil, fmt.Errorf("database %q: want its number, such as 0", a.path)
 		}
 	}
-	d := &dialler{secure: secure}
-	var r redisServers
+	d := &dialler{hosts: a.hosts, secure: secure}
+	r := redisServers{noEviction: noEviction}
 	for _, host := range a.hosts {
-		r = append(r, &redis.Options{Addr: host, Username: a.user, Password: a.password, DB: db, Dialer: d.open})
+		r.servers = append(r.servers, &redis.Options{Addr: host, Username: a.user, Password: a.password, DB: db, Dialer: d.open})
 	}
 	return &System{Name: name, shown: a.shown(), kind: r, dial: d}, nil
 }
 
 func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*Line, error) {
 	var clients []*redis.Client
-	for _, server := range r {
+	for _, server := range r.servers {
 		clients = append(clients, redis.NewClient(server))
 	}
 	free := func() (err error) {
@@ -178,9 +245,14 @@ func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*L
 	}
 	var l *holdfast.EfficiencyLocker
 	var err error
-	if len(clients) == 1 {
+	switch {
+	case len(clients) == 1 && r.noEviction:
+		l, err = redislock.New(clients[0], o, redislock.AssumeNoEviction())
+	case len(clients) == 1:
 		l, err = redislock.New(clients[0], o)
-	} else {
+	case r.noEviction:
+		l, err = redlock.NewAssumingNoEviction(clients, o)
+	default:
 		l, err = redlock.New(clients, o)
 	}
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/pglock"
+	"holdfast/internal/endpoint"
 )
 
 // postgres is a database.
@@ -44,7 +45,7 @@ func parsePostgres(text string, secure func() *tls.Config) (*System, error) {
 		config.RuntimeParams["application_name"] = "holdfast"
 	}
 	d := &dialler{} // TLS begins later, after a greeting
-	config.DialFunc = d.open
+	config.DialFunc, config.LookupFunc = d.open, lookup
 	hosts := []string{hostOf(config.Host, config.Port)}
 	if secure != nil {
 		config.TLSConfig = &tls.Config{} // replaced for each connection
@@ -86,6 +87,16 @@ func cutByPassword(text string) bool {
 	return strings.Contains(rest, "@")
 }
 
+// lookup is pgx's resolver. pgx asks it several times for each connection.
+func lookup(ctx context.Context, host string) (ips []string, _ error) {
+	addrs, err := endpoint.Resolve(ctx, hostOf(host, 0))
+	for _, addr := range addrs {
+		ip, _, _ := net.SplitHostPort(addr)
+		ips = append(ips, ip)
+	}
+	return ips, err
+}
+
 func hostOf(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
@@ -116,7 +127,7 @@ func (p *postgres) connect() *sql.DB {
 func schema(place string) string { return strings.ReplaceAll(place, "-", "_") }
 
 func (p *postgres) open(ctx context.Context, place string, o *holdfast.Options) (*Line, error) {
-	ctx, cancel := context.WithTimeout(ctx, holdfast.DefaultOpenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.OpenTimeout, holdfast.DefaultOpenTimeout))
 	defer cancel()
 	db := p.connect()
 	l, err := pglock.New(ctx, db, &pglock.Options{Options: *o, Schema: schema(place)})
@@ -128,17 +139,16 @@ func explained(err error) error {
 	if err == nil || errors.Is(err, holdfast.ErrInvalid) {
 		return err
 	}
-	if said, ok := errors.AsType[*pgconn.PgError](err); ok {
-		switch said.Code[:min(2, len(said.Code))] {
-		case "28", "3D", "42": // who we are, the database's name, rights
-			return denied(fmt.Errorf("%s (SQLSTATE %s)", said.Message, said.Code))
-		}
+	if said, ok := errors.AsType[*pgconn.PgError](err); ok && errors.Is(err, holdfast.ErrDenied) {
+		return denied(fmt.Errorf("%s (SQLSTATE %s)", said.Message, said.Code))
 	}
 	return away(err)
 }
 
 func (p *postgres) clear(ctx context.Context, place string) error {
-	db := p.connect()
+	primary := postgres{p.config.Copy(), p.secure}
+	primary.config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	db := primary.connect()
 	_, err := db.ExecContext(ctx, `DROP SCHEMA IF EXISTS `+pgx.Identifier{schema(place)}.Sanitize()+` CASCADE`)
 	return errors.Join(err, db.Close())
 }

@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/endpoint"
 )
 
 // A System is a lock system that an address names. Nothing is sent before Open.
@@ -109,14 +110,14 @@ func (a *Apart) Clear(ctx context.Context) error { return a.system.kind.clear(ct
 type dialler struct {
 	secure    func() *tls.Config
 	protocols []string
+	hosts     []string              // of the address
 	trouble   atomic.Pointer[error] // nil: the last attempt went well
 }
 
 func (d *dialler) open(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	if d.secure == nil {
-		conn, err = new(net.Dialer).DialContext(ctx, network, address)
-	} else {
-		conn, err = (&tls.Dialer{Config: settings(d.secure, d.protocols...)}).DialContext(ctx, network, address)
+	conn, err = endpoint.Dial(ctx, network, address)
+	if err == nil && d.secure != nil {
+		conn, err = d.handshake(ctx, conn, address)
 	}
 	switch {
 	case err == nil:
@@ -125,6 +126,25 @@ func (d *dialler) open(ctx context.Context, network, address string) (conn net.C
 		d.trouble.Store(&err)
 	}
 	return conn, err
+}
+
+// handshake starts TLS. An engine may dial one address of a name, and the
+// certificate is verified for that name.
+func (d *dialler) handshake(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+	config := settings(d.secure, d.protocols...).Clone()
+	if config.ServerName == "" {
+		origin, ok := endpoint.Origin(d.hosts, address)
+		if !ok {
+			return nil, errors.Join(fmt.Errorf("no host resolves to %s any more", address), conn.Close())
+		}
+		config.ServerName, _, _ = net.SplitHostPort(origin)
+	}
+	secure := tls.Client(conn, config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secure, nil
 }
 
 // Trouble returns why the last attempt to connect failed, or nil if it did not.

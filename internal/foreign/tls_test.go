@@ -7,13 +7,13 @@ import (
 	"crypto/tls"
 	"database/sql"
 	"errors"
-	"io"
 	"net"
 	"strings"
 	"testing"
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/testserver/dnstest"
 	"holdfast/internal/testserver/pgtest"
 	"holdfast/internal/testserver/redistest"
 	"holdfast/server/tlsfiles/tlstest"
@@ -93,23 +93,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.Close() })
-	server := redistest.Start(t)
-	go func() {
-		for {
-			client, err := l.Accept()
-			if err != nil {
-				return
-			}
-			behind, err := net.Dial("tcp", server.Addr)
-			if err != nil {
-				client.Close()
-				continue
-			}
-			go func() { _, _ = io.Copy(behind, client); behind.Close() }()
-			go func() { _, _ = io.Copy(client, behind); client.Close() }()
-		}
-	}()
+	relay(t, l, redistest.Start(t).Addr, strings.Clone)
 	if s, err := take(t, "redis://"+l.Addr().String(), ca); err != nil || s.Trouble() != nil {
 		t.Error(err, s.Trouble())
 	}
@@ -117,4 +101,20 @@ func TestTLS(t *testing.T) {
 	if _, isAuthority := errors.AsType[*tls.CertificateVerificationError](s.Trouble()); err == nil || !isAuthority {
 		t.Errorf("a certificate of another CA: %v; %v", err, s.Trouble())
 	}
+}
+
+// The second address of a name is reached with a certificate for that name.
+func TestTLSToOneAddressOfAName(t *testing.T) {
+	t.Parallel()
+	ca, name := tlstest.NewCA(t, "ours"), dnstest.New(t, "127.0.0.2", "127.0.0.1")
+	pair, err := tls.X509KeyPair(ca.Issue(tlstest.Certificate{DNSNames: []string{name.Host}}))
+	check(t, err)
+	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}})
+	check(t, err)
+	_, port, _ := net.SplitHostPort(relay(t, l, redistest.Start(t).Addr, strings.Clone))
+	silent, err := net.Listen("tcp", "127.0.0.2:"+port)
+	check(t, err)
+	defer silent.Close()
+	_, err = take(t, "redis://"+name.Host+":"+port, ca)
+	check(t, err)
 }

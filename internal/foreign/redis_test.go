@@ -1,0 +1,183 @@
+//go:build integration
+
+package foreign
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"holdfast"
+	"holdfast/driver/drivertest"
+	"holdfast/engine/redislock"
+	"holdfast/engine/redlock"
+	"holdfast/internal/port"
+	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testwait"
+)
+
+func redisLibrary(t testing.TB, endpoints []string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
+	var clients []*redis.Client
+	for _, addr := range endpoints {
+		c := redis.NewClient(&redis.Options{Addr: addr})
+		t.Cleanup(func() { c.Close() })
+		clients = append(clients, c)
+	}
+	if len(clients) == 1 {
+		return redislock.New(clients[0], o)
+	}
+	return redlock.New(clients, o)
+}
+
+func command(t testing.TB, s *redistest.Server, words string) string {
+	t.Helper()
+	answer, err := s.Do(strings.Fields(words)...)
+	check(t, err)
+	return answer
+}
+
+// failover makes a primary and its replica swap roles. Clients stay connected.
+func failover(t testing.TB, primary *redistest.Server) {
+	says := func(text string) func() bool {
+		return func() bool { return strings.Contains(command(t, primary, "INFO replication"), text) }
+	}
+	testwait.Until(t, "a replica", says("state=online"))
+	command(t, primary, "FAILOVER")
+	testwait.Until(t, "the end of the failover", says("master_link_status:up"))
+}
+
+// detach makes a server the replica of a primary that does not exist.
+func detach(t testing.TB, s *redistest.Server) {
+	command(t, s, "REPLICAOF "+strings.Replace(port.For(t), ":", " ", 1))
+}
+
+func TestRedisEndpoints(t *testing.T) {
+	t.Parallel()
+	servers, primary := []*redistest.Server{redistest.Start(t), redistest.Start(t)}, 0
+	servers[1].Follow(servers[0])
+	drivertest.Endpoints(t, drivertest.Deployment{
+		Addrs: []string{servers[0].Addr, servers[1].Addr}, LeaderOnly: true, OneEndpoint: true,
+		Connectors: connectors("redis://%s", redisLibrary),
+		Leader:     func(testing.TB) int { return primary },
+		Demote: func(t testing.TB, i int) {
+			failover(t, servers[i])
+			primary = 1 - i
+		},
+		IsolateFollower: func(t testing.TB, i int) { detach(t, servers[i]) },
+	})
+}
+
+func TestRedlockEndpoints(t *testing.T) {
+	t.Parallel()
+	servers := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
+	drivertest.Endpoints(t, drivertest.Deployment{
+		Addrs:      []string{servers[0].Addr, servers[1].Addr, servers[2].Addr},
+		Connectors: connectors("redlock://%s", redisLibrary),
+		Demote:     func(t testing.TB, i int) { detach(t, servers[i]) },
+	})
+}
+
+// An address follows the primary, and the pool has connections to the old one.
+func TestRedisLeavesTheDemotedServer(t *testing.T) {
+	t.Parallel()
+	old, next := redistest.Start(t), redistest.Start(t)
+	next.Follow(old)
+	balancer := drivertest.NewProxy(t, old.Addr)
+	client := redis.NewClient(&redis.Options{Addr: balancer.Addr(), MinIdleConns: 10})
+	defer client.Close()
+	testwait.Until(t, "idle connections", func() bool { _, open := balancer.Connections(); return open >= 10 })
+	failover(t, old)
+	balancer.Retarget(next.Addr)
+	l, err := redislock.New(client, &holdfast.Options{OpenTimeout: 20 * time.Second})
+	check(t, err)
+	defer l.Close(t.Context())
+	check(t, l.Run(t.Context(), "a", func(context.Context, *holdfast.Hold) error { return nil }))
+}
+
+func TestRedisMistakes(t *testing.T) {
+	t.Parallel()
+	s := redistest.Start(t)
+	_, bus, _ := strings.Cut(port.For(t), ":")
+	wantRefusal(t, "redis://"+redistest.Start(t, "--cluster-enabled", "yes", "--cluster-port", bus).Addr, holdfast.ErrInvalid, "cluster mode")
+	wantRefusal(t, "redis://"+redistest.Start(t, "--rename-command", "EVAL", "").Addr, holdfast.ErrInvalid, "unknown command")
+	wantRefusal(t, "redis://"+s.Addr+"/99", holdfast.ErrInvalid, "DB index")
+	wantRefusal(t, "redis://nobody:secret@"+s.Addr, holdfast.ErrDenied, "WRONGPASS")
+	for _, right := range []string{"select", "info", "eval", "get", "set", "del", "pexpire", "publish", "pubsub"} {
+		command(t, s, "ACL SETUSER app on >secret ~* &* +@all -"+right)
+		wantRefusal(t, "redis://app:secret@"+s.Addr+"/1", holdfast.ErrDenied, right)
+	}
+	command(t, s, "LPUSH holdfast:lock:a x")
+	wantRefusal(t, "redis://"+s.Addr, holdfast.ErrInvalid, "WRONGTYPE")
+
+	other, silent := redistest.Start(t), drivertest.NewProxy(t, s.Addr)
+	silent.Cut()
+	wantRefusal(t, "redlock://"+s.Addr+","+other.Addr+","+silent.Addr()+"/99", holdfast.ErrInvalid, "DB index")
+	command(t, s, "CONFIG SET requirepass secret")
+	wantRefusal(t, "redis://"+s.Addr, holdfast.ErrDenied, "NOAUTH")
+}
+
+// managed returns an address of s at which INFO has neither policy nor run ID.
+func managed(t *testing.T, s *redistest.Server) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	hide := strings.NewReplacer("maxmemory_policy:", "xxxxxxxxx_xxxxxx:", "run_id:", "xxx_xx:")
+	return relay(t, l, s.Addr, hide.Replace)
+}
+
+// relay passes the connections of l on to a Redis, and edits each line of its replies.
+func relay(t *testing.T, l net.Listener, target string, edit func(string) string) string {
+	t.Cleanup(func() { l.Close() })
+	serve := func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		go func() { _, _ = io.Copy(server, client); server.Close() }()
+		for lines := bufio.NewReader(server); err == nil; {
+			var line string
+			line, err = lines.ReadString('\n')
+			_, _ = io.WriteString(client, edit(line))
+		}
+	}
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			go serve(client)
+		}
+	}()
+	return l.Addr().String()
+}
+
+func TestRedisHidesItsPolicy(t *testing.T) {
+	t.Parallel()
+	const vouch = "?maxmemory-policy=noeviction"
+	hosts := []string{managed(t, redistest.Start(t)), managed(t, redistest.Start(t)), managed(t, redistest.Start(t))}
+	for _, url := range []string{"redis://" + hosts[0], "redlock://" + strings.Join(hosts, ",") + "/1"} {
+		wantRefusal(t, url, holdfast.ErrInvalid, vouch)
+		check(t, lockOnce(t, url+vouch))
+	}
+	wantRefusal(t, "redis://"+redistest.Start(t, "--maxmemory-policy", "allkeys-lru").Addr+vouch, holdfast.ErrInvalid, "allkeys-lru")
+}
+
+func TestRedlockWithSentinelClients(t *testing.T) {
+	t.Parallel()
+	sentinel := redistest.StartSentinel(t)
+	var clients []*redis.Client
+	for _, name := range []string{"a", "b", "c"} {
+		command(t, sentinel, "SENTINEL MONITOR "+name+" "+strings.Replace(redistest.Start(t).Addr, ":", " ", 1)+" 1")
+		c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: name, SentinelAddrs: []string{sentinel.Addr}})
+		defer c.Close()
+		clients = append(clients, c)
+	}
+	l, err := redlock.New(clients, nil)
+	check(t, err)
+	defer l.Close(t.Context())
+	check(t, l.Run(t.Context(), "a", func(context.Context, *holdfast.Hold) error { return nil }))
+	wantRefusal(t, "redis://"+sentinel.Addr, holdfast.ErrInvalid, "Sentinel")
+}
