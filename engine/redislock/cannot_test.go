@@ -8,6 +8,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver/drivertest"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
 )
 
@@ -30,10 +31,10 @@ func TestCasebookC69_FailoverForgetsTheLock(t *testing.T) {
 	replication := drivertest.NewProxy(t, primary.Addr)
 	service := drivertest.NewProxy(t, primary.Addr) // the address that a fail-over moves
 	replica.Follow(&redistest.Server{Addr: replication.Addr()})
-	a, b := open(t, connect(t, service.Addr()), long), locker(t, connect(t, service.Addr()), long)
+	a, b := open(t, majoritytest.Connect(t, service.Addr()), long), locker(t, majoritytest.Connect(t, service.Addr()), long)
 
 	replication.Cut()
-	grant := acquire(t, a)
+	grant := majoritytest.Acquire(t, a)
 	primary.Stop()
 	replica.Promote()
 	service.Retarget(replica.Addr)
@@ -53,7 +54,7 @@ func TestCasebookC69_FailoverForgetsTheLock(t *testing.T) {
 // two clients hold it.
 func TestCasebookC38_ClockOfTheServerEndsLocks(t *testing.T) {
 	server := redistest.StartWithClock(t)
-	a, b := locker(t, connect(t, server.Addr), long), locker(t, connect(t, server.Addr), long)
+	a, b := locker(t, majoritytest.Connect(t, server.Addr), long), locker(t, majoritytest.Connect(t, server.Addr), long)
 	held, err := a.Acquire(t.Context(), "invoices")
 	if err != nil {
 		t.Fatal(err)

@@ -7,15 +7,16 @@ import (
 	"testing"
 
 	"holdfast/driver"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
 )
 
 // What a demoted server has, or lacks, says nothing about the primary.
 func TestReplicaDecidesNothing(t *testing.T) {
 	server, primary := redistest.Start(t), redistest.Start(t)
-	client := connect(t, server.Addr)
+	client := majoritytest.Connect(t, server.Addr)
 	a, b := open(t, client, long), open(t, client, long)
-	grant := acquire(t, a)
+	grant := majoritytest.Acquire(t, a)
 	if _, err := primary.Do("SET", "holdfast:lock:other", "somebody"); err != nil {
 		t.Fatal(err)
 	}

@@ -21,64 +21,37 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
 	"holdfast/internal/majority"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
 	"holdfast/internal/testwait"
 )
-
-// patience bounds what a loaded machine may take; nothing waits for its end.
-const patience = time.Minute
 
 // long is a TTL that no test lives to see the end of.
 const long = time.Hour
 
 func open(t *testing.T, client *redis.Client, ttl time.Duration) driver.Session {
-	t.Helper()
-	d := majority.New(client)
-	t.Cleanup(func() { d.Close() })
-	s, err := d.Open(t.Context(), driver.OpenRequest{TTL: ttl, Label: "nightly", Host: "db7"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
+	return majoritytest.Open(t, ttl, client)
 }
 
-// first is the request that the tests make.
-var first = driver.AcquireRequest{ID: driver.RequestID{N: 1}, Lock: "invoices"}
+var first = majoritytest.Request
 
-const key = "holdfast:lock:invoices"
-
-func acquire(t *testing.T, s driver.Session) string {
-	t.Helper()
-	g, err := s.Acquire(t.Context(), first)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return g.ID
-}
+const key = majoritytest.Key
 
 func locker(t *testing.T, client *redis.Client, ttl time.Duration) *holdfast.EfficiencyLocker {
 	t.Helper()
 	l, err := redislock.New(client, &holdfast.Options{TTL: ttl})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := l.Close(context.Background()); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	return l
+	return majoritytest.Manage(t, l, err)
 }
 
 // What comes back late from an owner whose key has ended touches no other's.
 func TestCasebookC66_OnlyTheOwnerExtendsAndDeletes(t *testing.T) {
-	client := connect(t, redistest.Start(t).Addr)
+	client := majoritytest.Connect(t, redistest.Start(t).Addr)
 	a, b := open(t, client, 10*time.Minute), open(t, client, long)
-	old := acquire(t, a)
+	old := majoritytest.Acquire(t, a)
 	if err := client.Del(t.Context(), key).Err(); err != nil { // as if it had run out
 		t.Fatal(err)
 	}
-	acquire(t, b)
+	majoritytest.Acquire(t, b)
 	now := client.Get(t.Context(), key).Val()
 	p, err := a.Keepalive(t.Context())
 	if err != nil || len(p.Revoked) != 1 || p.Revoked[0].Grant != old || !p.Revoked[0].Gone {
@@ -101,7 +74,7 @@ func TestCasebookC54_NoTokens(t *testing.T) {
 
 func TestCasebookC68_ServerThatEvictsIsRefused(t *testing.T) {
 	server := redistest.Start(t)
-	client := connect(t, server.Addr)
+	client := majoritytest.Connect(t, server.Addr)
 	l := locker(t, client, long)
 	for _, policy := range []string{"allkeys-lru", "allkeys-random", "volatile-lru", "volatile-ttl"} {
 		client.ConfigSet(t.Context(), "maxmemory-policy", policy)
@@ -117,7 +90,7 @@ func TestCasebookC68_ServerThatEvictsIsRefused(t *testing.T) {
 
 // A key that vanished is a lost lock, and does not come back by a renewal.
 func TestCasebookC68_EvictedKeyIsALoss(t *testing.T) {
-	client := connect(t, redistest.Start(t).Addr)
+	client := majoritytest.Connect(t, redistest.Start(t).Addr)
 	l := locker(t, client, 10*time.Second)
 	h, err := l.Acquire(t.Context(), "invoices")
 	if err != nil {
@@ -130,7 +103,7 @@ func TestCasebookC68_EvictedKeyIsALoss(t *testing.T) {
 	client.Del(t.Context(), key)
 	select {
 	case <-h.Context().Done():
-	case <-time.After(patience):
+	case <-time.After(testwait.Timeout):
 		t.Fatal("the holder was not told")
 	}
 	if lost := h.Cause(); lost == nil || !strings.Contains(lost.Error(), "redis, which has no such key any more") {
@@ -148,9 +121,9 @@ func TestCasebookC68_EvictedKeyIsALoss(t *testing.T) {
 }
 
 func TestOwnLockAndAnothers(t *testing.T) {
-	client := connect(t, redistest.Start(t).Addr)
+	client := majoritytest.Connect(t, redistest.Start(t).Addr)
 	a, b := open(t, client, long), open(t, client, long)
-	acquire(t, a)
+	majoritytest.Acquire(t, a)
 	second := first
 	second.ID.N, second.Try = 2, true
 	if _, err := a.Acquire(t.Context(), second); driver.KindOf(err) != driver.HeldByYou {
@@ -164,41 +137,16 @@ func TestOwnLockAndAnothers(t *testing.T) {
 // The holder hears that somebody waits, who gets the lock by a message: the
 // key's life is an hour.
 func TestWaiterIsWokenByTheRelease(t *testing.T) {
-	client := connect(t, redistest.Start(t).Addr)
+	client := majoritytest.Connect(t, redistest.Start(t).Addr)
 	a, b := open(t, client, long), open(t, client, long)
-	grant := acquire(t, a)
-	got := make(chan error, 1)
-	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-	testwait.Until(t, "the holder hears of the waiter", func() bool {
-		p, err := a.Keepalive(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return len(p.Contended) == 1 && p.Contended[0] == grant
-	})
-	if err := a.Release(t.Context(), driver.ReleaseRequest{Grant: grant}); err != nil {
-		t.Fatal(err)
-	}
-	woken(t, got)
-}
-
-func woken(t *testing.T, got <-chan error) {
-	t.Helper()
-	select {
-	case err := <-got:
-		if err != nil {
-			t.Error(err)
-		}
-	case <-time.After(patience):
-		t.Fatal("the waiter still waits")
-	}
+	majoritytest.HandOver(t, a, majoritytest.Acquire(t, a), b)
 }
 
 // A message that is sent while nobody can hear it is made up for.
 func TestWaiterLooksAgainAfterABrokenLine(t *testing.T) {
-	client := connect(t, redistest.Start(t).Addr)
+	client := majoritytest.Connect(t, redistest.Start(t).Addr)
 	a, b := open(t, client, long), open(t, client, long)
-	acquire(t, a)
+	majoritytest.Acquire(t, a)
 	got := make(chan error, 1)
 	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
 	testwait.Until(t, "the waiter listens", func() bool { return client.PubSubNumSub(t.Context(), key).Val()[key] == 1 })
@@ -211,7 +159,7 @@ func TestWaiterLooksAgainAfterABrokenLine(t *testing.T) {
 	if err != nil || cut.Val() != 1 {
 		t.Fatalf("%d lines were cut, %v", cut.Val(), err)
 	}
-	woken(t, got)
+	majoritytest.Granted(t, got)
 }
 
 // brittle is a connection that breaks once at a subscription.
@@ -236,7 +184,7 @@ func TestWaiterHearsThoughTheSubscriptionBreaks(t *testing.T) {
 		return brittle{c, &next}, err
 	}})
 	t.Cleanup(func() { client.Close() })
-	direct := connect(t, addr)
+	direct := majoritytest.Connect(t, addr)
 	a, b := open(t, direct, long), open(t, client, long)
 	got := make(chan error, 2)
 	for i, lock := range []string{"other", first.Lock} {
@@ -255,7 +203,7 @@ func TestWaiterHearsThoughTheSubscriptionBreaks(t *testing.T) {
 			if err := a.Release(t.Context(), driver.ReleaseRequest{Grant: g.ID}); err != nil {
 				t.Error(err)
 			}
-			woken(t, got)
+			majoritytest.Granted(t, got)
 		}()
 	}
 }
@@ -273,7 +221,7 @@ func firstLine(t *testing.T) (*redis.Client, *drivertest.Proxy, func(n int) bool
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}})
 	t.Cleanup(func() { client.Close() })
-	direct := connect(t, server.Addr)
+	direct := majoritytest.Connect(t, server.Addr)
 	return client, proxy, func(n int) bool {
 		return strings.Contains(direct.Info(t.Context(), "commandstats").Val(), fmt.Sprintf("cmdstat_eval:calls=%d,", n))
 	}
@@ -313,7 +261,7 @@ func TestKeyLivesAsLongAsTheLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	line.Restore()
-	woken(t, got)
+	majoritytest.Granted(t, got)
 	if !ran(2) {
 		t.Error("the key was not set again")
 	}
@@ -329,15 +277,5 @@ func TestRights(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: server.Addr, Username: "locks", Password: "secret", DB: 1})
 	defer client.Close()
 	a, b := open(t, client, long), open(t, client, long)
-	grant := acquire(t, a)
-	got := make(chan error, 1)
-	go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-	testwait.Until(t, "the waiter listens", func() bool {
-		p, err := a.Keepalive(t.Context())
-		return err == nil && len(p.Contended) == 1
-	})
-	if err := a.Release(t.Context(), driver.ReleaseRequest{Grant: grant}); err != nil {
-		t.Fatal(err)
-	}
-	woken(t, got)
+	majoritytest.HandOver(t, a, majoritytest.Acquire(t, a), b)
 }

@@ -11,12 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // With the option, a lock is granted when the replica has it. If the replica does not
@@ -26,7 +27,7 @@ func TestCasebookC69_ReplicasConfirm(t *testing.T) {
 	primary, replica := redistest.Start(t), redistest.Start(t)
 	replication := drivertest.NewProxy(t, primary.Addr)
 	replica.Follow(&redistest.Server{Addr: replication.Addr()})
-	l, err := redislock.New(connect(t, primary.Addr), &holdfast.Options{TTL: 2 * time.Second}, redislock.Replicas(1))
+	l, err := redislock.New(majoritytest.Connect(t, primary.Addr), &holdfast.Options{TTL: 2 * time.Second}, redislock.Replicas(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +66,7 @@ func TestCasebookC69_ReplicasConfirm(t *testing.T) {
 		t.Error(err)
 	}
 
-	if _, err := redislock.New(connect(t, primary.Addr), nil, redislock.Replicas(0)); !errors.Is(err, holdfast.ErrInvalid) {
+	if _, err := redislock.New(majoritytest.Connect(t, primary.Addr), nil, redislock.Replicas(0)); !errors.Is(err, holdfast.ErrInvalid) {
 		t.Errorf("no replicas: %v, want ErrInvalid", err)
 	}
 }

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testwait"
 )
 
 // What this engine cannot do is shown here, so that docs/engines.md can say it: if
@@ -17,7 +19,7 @@ import (
 
 // twoHolders has one client hold the lock on the first three of five servers,
 // lets one of these forget it, and has a second client ask for it.
-func twoHolders(t *testing.T, w world, servers []*redistest.Server, forget func()) {
+func twoHolders(t *testing.T, w majoritytest.World, servers []*redistest.Server, forget func()) {
 	t.Helper()
 	a, b := locker(t, w, long), locker(t, w, long)
 	one := thin(t, servers, func() *holdfast.Hold {
@@ -28,7 +30,7 @@ func twoHolders(t *testing.T, w world, servers []*redistest.Server, forget func(
 		return h
 	})
 	forget()
-	ctx, cancel := context.WithTimeout(t.Context(), patience) // the first one's lease is longer
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout) // the first one's lease is longer
 	defer cancel()
 	two, err := b.Acquire(ctx, first.Lock) // a try may be over before a slow server has answered
 	if err != nil {
@@ -43,7 +45,7 @@ func twoHolders(t *testing.T, w world, servers []*redistest.Server, forget func(
 // the lock to the two that did not have it: two clients hold it.
 func TestCasebookC67_EmptyRestartMakesTwoHolders(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	twoHolders(t, w, servers, servers[2].Restart)
 }
 
@@ -51,7 +53,7 @@ func TestCasebookC67_EmptyRestartMakesTwoHolders(t *testing.T) {
 // lock.
 func TestCasebookC38_ClockOfOneServerMakesTwoHolders(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	servers[2] = redistest.StartWithClock(t)
 	w[2] = servers[2].Addr
 	twoHolders(t, w, servers, func() { servers[2].SetAhead(2 * time.Hour) })

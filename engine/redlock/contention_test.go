@@ -16,6 +16,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testwait"
 )
 
@@ -41,8 +42,8 @@ const waiters = 10
 // back, but do not wake each other by that: soon nobody asks for anything.
 func TestWaitersDoNotWakeEachOther(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
-	clients := w.connect(t)
+	w, servers := majoritytest.Start(t, 5)
+	clients := w.Clients(t)
 	for _, s := range servers[2:] {
 		if _, err := s.Do("SET", key, "another's"); err != nil {
 			t.Fatal(err)
@@ -72,15 +73,15 @@ func TestWaitersDoNotWakeEachOther(t *testing.T) {
 // bounded number of requests for each. That is so if all ask the same server first,
 // and if each asks another.
 func TestManyWaiters(t *testing.T) {
-	for name, order := range map[string]func(w world, i int) world{
-		"one order":    func(w world, _ int) world { return w },
-		"other orders": func(w world, i int) world { return slices.Concat(w[i%5:], w[:i%5]) },
+	for name, order := range map[string]func(w majoritytest.World, i int) majoritytest.World{
+		"one order":    func(w majoritytest.World, _ int) majoritytest.World { return w },
+		"other orders": func(w majoritytest.World, i int) majoritytest.World { return slices.Concat(w[i%5:], w[:i%5]) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, _ := start(t, 5)
-			clients := w.connect(t)
+			w, _ := majoritytest.Start(t, 5)
+			clients := w.Clients(t)
 			holder := open(t, w, long)
-			grant := acquire(t, holder)
+			grant := majoritytest.Acquire(t, holder)
 			var all sync.WaitGroup
 			var mu sync.Mutex
 			released := time.Now()
@@ -127,14 +128,14 @@ func TestManyWaiters(t *testing.T) {
 // for it again and again.
 func TestWaiterOfADeadHolder(t *testing.T) {
 	t.Parallel()
-	w, _ := start(t, 5)
-	clients := w.connect(t)
+	w, _ := majoritytest.Start(t, 5)
+	clients := w.Clients(t)
 	ttl := 3 * time.Second
 	dead, next := open(t, w, ttl), open(t, w, ttl)
 	began := time.Now()
-	acquire(t, dead)
+	majoritytest.Acquire(t, dead)
 	before := requests(t, clients)
-	acquire(t, next)
+	majoritytest.Acquire(t, next)
 	if took := time.Since(began); took < ttl || took > 2*ttl {
 		t.Errorf("granted after %v, want after %v", took, ttl)
 	}
@@ -147,7 +148,7 @@ func TestWaiterOfADeadHolder(t *testing.T) {
 // lock: they do not keep each other from it.
 func TestManyTries(t *testing.T) {
 	const clients, rounds = 10, 20
-	w, _ := start(t, 5)
+	w, _ := majoritytest.Start(t, 5)
 	var lockers []*holdfast.EfficiencyLocker
 	for range clients {
 		l := locker(t, w, long)

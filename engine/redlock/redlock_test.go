@@ -22,53 +22,26 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redlock"
 	"holdfast/internal/majority"
+	"holdfast/internal/majority/majoritytest"
 	"holdfast/internal/testserver/redistest"
 	"holdfast/internal/testwait"
 )
 
-// patience bounds what a loaded machine may take; nothing waits for its end.
-const patience = time.Minute
-
 // long is a TTL that no test lives to see the end of.
 const long = time.Hour
 
-// first is the request that the tests make.
-var first = driver.AcquireRequest{ID: driver.RequestID{N: 1}, Lock: "invoices"}
+var first = majoritytest.Request
 
-const key = "holdfast:lock:invoices"
+const key = majoritytest.Key
 
-func open(t *testing.T, w world, ttl time.Duration) driver.Session {
-	t.Helper()
-	d := w.Driver(t)
-	t.Cleanup(func() { d.Close() })
-	s, err := d.Open(t.Context(), driver.OpenRequest{TTL: ttl})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
+func open(t *testing.T, w majoritytest.World, ttl time.Duration) driver.Session {
+	return majoritytest.Open(t, ttl, w.Clients(t)...)
 }
 
-func acquire(t *testing.T, s driver.Session) string {
+func locker(t *testing.T, w majoritytest.World, ttl time.Duration) *holdfast.EfficiencyLocker {
 	t.Helper()
-	g, err := s.Acquire(t.Context(), first)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return g.ID
-}
-
-func locker(t *testing.T, w world, ttl time.Duration) *holdfast.EfficiencyLocker {
-	t.Helper()
-	l, err := redlock.New(w.connect(t), &holdfast.Options{TTL: ttl})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := l.Close(context.Background()); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	return l
+	l, err := redlock.New(w.Clients(t), &holdfast.Options{TTL: ttl})
+	return majoritytest.Manage(t, l, err)
 }
 
 // keepers returns the indexes of the servers that have the lock's key.
@@ -111,11 +84,11 @@ func thin[H any](t *testing.T, servers []*redistest.Server, hold func() H) H {
 // that forgets costs nothing.
 func TestCasebookC67_RenewalTakesFreeServers(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	var a driver.Session
 	grant := thin(t, servers, func() string {
 		a = open(t, w, long)
-		return acquire(t, a)
+		return majoritytest.Acquire(t, a)
 	})
 	b := locker(t, w, long)
 	renewed := func() bool {
@@ -138,7 +111,7 @@ func TestCasebookC67_RenewalTakesFreeServers(t *testing.T) {
 // is not made again then.
 func TestCasebookC67_LostMajorityIsALoss(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	for _, c := range []struct {
 		what    string
 		command []string
@@ -146,7 +119,7 @@ func TestCasebookC67_LostMajorityIsALoss(t *testing.T) {
 		left    int // and so many have a key after the renewal
 	}{{"taken", []string{"SET", key, "another's"}, 3, 5}, {"forgotten", []string{"DEL", key}, 5, 0}} {
 		a := open(t, w, long)
-		grant := acquire(t, a)
+		grant := majoritytest.Acquire(t, a)
 		testwait.Until(t, "all servers have the lock", func() bool { return len(keepers(servers)) == 5 })
 		for _, s := range servers[:c.on] {
 			if _, err := s.Do(c.command...); err != nil {
@@ -154,7 +127,7 @@ func TestCasebookC67_LostMajorityIsALoss(t *testing.T) {
 			}
 		}
 		p, err := a.Keepalive(t.Context())
-		for end := time.Now().Add(patience); err != nil && time.Now().Before(end); { // a server was slow
+		for end := time.Now().Add(testwait.Timeout); err != nil && time.Now().Before(end); { // a server was slow
 			p, err = a.Keepalive(t.Context())
 		}
 		if err != nil || len(p.Revoked) != 1 || p.Revoked[0].Grant != grant || !p.Revoked[0].Gone {
@@ -180,11 +153,11 @@ func TestCasebookC67_OneServerDown(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		t.Run(fmt.Sprintf("hangs=%v", hangs), func(t *testing.T) {
 			t.Parallel()
-			w, servers := start(t, 5)
+			w, servers := majoritytest.Start(t, 5)
 			line := drivertest.NewProxy(t, servers[0].Addr)
 			w[0] = line.Addr()
 			a, b := open(t, w, long), open(t, w, long)
-			grant := acquire(t, a)
+			grant := majoritytest.Acquire(t, a)
 			if hangs {
 				line.Cut()
 			} else {
@@ -195,23 +168,7 @@ func TestCasebookC67_OneServerDown(t *testing.T) {
 					t.Errorf("keepalive: %+v, %v", p, err)
 				}
 			}
-			got := make(chan error, 1)
-			go func() { _, err := b.Acquire(t.Context(), first); got <- err }()
-			testwait.Until(t, "the holder hears of the waiter", func() bool {
-				p, err := a.Keepalive(t.Context())
-				return err == nil && len(p.Contended) == 1
-			})
-			if err := a.Release(t.Context(), driver.ReleaseRequest{Grant: grant}); err != nil {
-				t.Error(err)
-			}
-			select {
-			case err := <-got:
-				if err != nil {
-					t.Error(err)
-				}
-			case <-time.After(patience):
-				t.Fatal("the waiter still waits")
-			}
+			majoritytest.HandOver(t, a, grant, b)
 		})
 	}
 }
@@ -240,7 +197,7 @@ func waitsInVain(t *testing.T, s driver.Session, servers []*redistest.Server) {
 	t.Cleanup(func() { cancel(); <-ended })
 	select {
 	case <-waits:
-	case <-time.After(patience):
+	case <-time.After(testwait.Timeout):
 		t.Fatal("the engine does not say that the request waits")
 	}
 }
@@ -248,7 +205,7 @@ func waitsInVain(t *testing.T, s driver.Session, servers []*redistest.Server) {
 // Who waits does not keep the servers that it got while another has most.
 func TestCasebookC67_PartIsGivenBack(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	waitsInVain(t, open(t, w, long), servers)
 	testwait.Until(t, "only the other holder has keys", func() bool { return slices.Equal(keepers(servers), []int{3, 4, 5}) })
 }
@@ -282,10 +239,10 @@ func TestCasebookC67_LatePartIsGivenBack(t *testing.T) {
 }
 
 func latePart(t *testing.T, by time.Duration) {
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	late := &late{pass: make(chan struct{}), passed: make(chan struct{})}
-	clients := w.connect(t)
-	clients[0] = redis.NewClient(&redis.Options{Addr: w[0], ReadTimeout: patience, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	clients := w.Clients(t)
+	clients[0] = redis.NewClient(&redis.Options{Addr: w[0], ReadTimeout: testwait.Timeout, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return lateConn{c, late}, err
 	}})
@@ -315,7 +272,7 @@ func latePart(t *testing.T, by time.Duration) {
 // also where it arrives when it was given up long ago.
 func TestCasebookC67_NothingStaysOfAFailedAcquire(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 5)
+	w, servers := majoritytest.Start(t, 5)
 	var lines []*drivertest.Proxy
 	for i := range 3 {
 		lines = append(lines, drivertest.NewProxy(t, w[i]))
@@ -355,15 +312,15 @@ func warm(t *testing.T, l *holdfast.EfficiencyLocker) {
 
 func TestServersThatAreRefused(t *testing.T) {
 	t.Parallel()
-	w, servers := start(t, 3)
-	clients := w.connect(t)
+	w, servers := majoritytest.Start(t, 3)
+	clients := w.Clients(t)
 	for name, c := range map[string]struct {
 		clients []*redis.Client
 		want    string
 	}{
 		"none":       {nil, "0 clients"},
 		"one":        {clients[:1], "engine/redislock"},
-		"an even":    {append(w.connect(t), w.connect(t)[0]), "4 clients"},
+		"an even":    {append(w.Clients(t), w.Clients(t)[0]), "4 clients"},
 		"nil":        {[]*redis.Client{clients[0], nil, clients[1]}, "client 2 is nil"},
 		"same twice": {[]*redis.Client{clients[0], clients[1], clients[0]}, "clients 1 and 3"},
 	} {
@@ -376,7 +333,7 @@ func TestServersThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	twice := world{w[0], w[1], "localhost:" + port}
+	twice := majoritytest.World{w[0], w[1], "localhost:" + port}
 	if _, err := locker(t, twice, long).TryAcquire(t.Context(), "invoices"); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "are the same redis") {
 		t.Errorf("one server by two names: %v, want ErrInvalid", err)
 	}
