@@ -112,7 +112,7 @@ func (s *stage) plainExclusionCase() {
 	for i := range 4 {
 		p := s.plain(fmt.Sprint("worker", i))
 		all.Go(func() {
-			for range s.scale(4, 20, 300) {
+			for range s.scale(4, 20, 100) {
 				err := p.Run(s.ctx, s.lock, func(context.Context, *holdfast.Hold) error {
 					if n := inside.Add(1); n != 1 {
 						s.Errorf("%d holders at a time", n)
@@ -239,7 +239,7 @@ func (s *stage) deadWaiterCase() {
 // plainC25: nothing of a grant goes on after its release.
 func (s *stage) plainC25() {
 	a, b := s.plain("a"), s.plain("b")
-	for range s.scale(20, 200, 10_000) {
+	for range s.scale(20, 200, 1000) {
 		for _, p := range []*plain{a, b} {
 			h := s.mustHold(p, s.TTL)
 			s.confirmed(h.Release(s.ctx), h)

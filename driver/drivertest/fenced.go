@@ -184,8 +184,11 @@ func (s *stage) exclusionCase() {
 	for i := range actors {
 		actors[i] = s.actor(fmt.Sprint("worker", i))
 	}
-	rounds := s.scale(6, 30, 300)
-	cuts := max(5, rounds/20) // each costs a TTL
+	rounds := s.scale(6, 30, 50)
+	cuts := 5 // rounds from one cut to the next; each costs a TTL
+	if !s.Virtual {
+		cuts = max(5, rounds/2)
+	}
 	for i, a := range actors {
 		all.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(i), 1))

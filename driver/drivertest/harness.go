@@ -335,7 +335,7 @@ func (s *stage) free(lock string, bound time.Duration) fence.Token {
 	return g.Token()
 }
 
-// soakVariable asks, with any value, for the full sizes of the casebook.
+// soakVariable asks, with any value, for the long form.
 const soakVariable = "HOLDFAST_SOAK"
 
 // scale is a count for real time, for virtual time, where time costs nothing, or
@@ -343,6 +343,9 @@ const soakVariable = "HOLDFAST_SOAK"
 func (s *stage) scale(realTime, virtual, soak int) int {
 	switch {
 	case os.Getenv(soakVariable) != "":
+		if s.Virtual {
+			soak = max(soak, virtual)
+		}
 		s.Logf("the long form: %d rounds", soak)
 		return soak
 	case s.Virtual:

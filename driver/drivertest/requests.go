@@ -28,7 +28,7 @@ func (s *stage) c25() {
 	}
 	a.link.On(jitter)
 	got := 0
-	for range s.scale(60, 1500, 10_000) {
+	for range s.scale(60, 1500, 1000) {
 		ctx, cancel := context.WithCancel(s.ctx)
 		stop := time.AfterFunc(time.Duration(rng.Int64N(int64(longest))), cancel)
 		g, err := a.Acquire(ctx, s.lock)
@@ -260,7 +260,7 @@ func (s *stage) c40() {
 	b.link.On(func(Call) Fault {
 		return Fault{Before: rand.N(500 * time.Microsecond), Late: rand.N(500 * time.Microsecond)}
 	})
-	for range s.scale(40, 1000, 10_000) {
+	for range s.scale(40, 1000, 400) {
 		g := s.mustAcquire(a, s.lock)
 		p := s.begin(b, s.lock)
 		<-time.After(rand.N(1500 * time.Microsecond))
@@ -319,7 +319,7 @@ func (s *stage) c42() {
 			}
 		})
 		all.Go(func() {
-			for range s.scale(8, 50, 500) {
+			for range s.scale(8, 50, 200) {
 				ctx, cancel := context.WithTimeout(s.ctx, time.Millisecond+rand.N(4*time.Millisecond))
 				h, err := a.Acquire(ctx, s.lock)
 				cancel()

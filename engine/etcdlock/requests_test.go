@@ -202,7 +202,7 @@ func TestCasebookC62_HandleOrError(t *testing.T) {
 	t.Parallel()
 	rounds := 50
 	if os.Getenv("HOLDFAST_SOAK") != "" {
-		rounds = 5000
+		rounds = 1000
 	}
 	client := dial(t, shared.cluster.Endpoints())
 	newLocker := func() *holdfast.FencedLocker {

@@ -74,6 +74,16 @@ func newOperator(t testing.TB, z Ensemble) operator {
 	if err != nil {
 		t.Fatal(err)
 	}
+	go func() { // a test may outlast the TTL
+		for {
+			select {
+			case <-t.Context().Done():
+				return
+			case <-time.After(10 * time.Second):
+				_, _ = s.Keepalive(t.Context()) // the servers may be down
+			}
+		}
+	}()
 	t.Cleanup(func() {
 		if err := s.End(context.Background()); err != nil {
 			t.Error(err)
