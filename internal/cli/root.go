@@ -31,8 +31,7 @@ import (
 	"holdfast/internal/supervise"
 )
 
-// Execute runs one command line and returns the exit code. It prints an error
-// once, without a stack trace and without the usage text.
+// Execute runs one command line, prints its error if any, and returns the exit code.
 func Execute(args []string, stdout, stderr io.Writer) int {
 	if code, ok := supervise.HelperMain(args); ok {
 		return code

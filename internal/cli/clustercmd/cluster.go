@@ -28,11 +28,9 @@ func New() *cobra.Command {
 	return cmd
 }
 
-// memberID is how a member's ID is written.
 var memberID = regexp.MustCompile(`^[0-9a-f]{16}$`)
 
-// parseMember tells whether a word is a member's ID, as 'cluster status' shows
-// it, or a name.
+// parseMember reads a member's ID, as 'cluster status' shows it, or its name.
 func parseMember(word string) (name string, id uint64, err error) {
 	if memberID.MatchString(word) {
 		id, err = strconv.ParseUint(word, 16, 64)
@@ -68,7 +66,7 @@ rest itself. It is sent the log, and has a vote as soon as it has caught up:
 		if peer == "" {
 			return exit.Usagef("--peer HOST:PORT is missing: want the address of the new node's port for nodes, as its log shows it")
 		}
-		return tellOutcome(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
 			members, err := afterOtherChange(ctx, func() ([]cluster.Member, error) {
 				return client.AddMember(ctx, cluster.Member{Name: args[0], PeerAddr: peer}, remote.OperatorName())
 			})
@@ -101,7 +99,7 @@ leads, it hands leadership over first.
 		if err != nil {
 			return err
 		}
-		return tellOutcome(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
 			left, err := afterOtherChange(ctx, func() ([]cluster.Member, error) {
 				return client.RemoveMember(ctx, name, id, remote.OperatorName())
 			})
@@ -141,7 +139,7 @@ log. Sessions and locks are kept.
 				return err
 			}
 		}
-		return tellOutcome(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
+		return callAndPrint(cmd, *format, func(ctx context.Context, client *cluster.Client) (o outcome, err error) {
 			leader, err := client.TransferLeadership(ctx, name, id, remote.OperatorName())
 			o.text = render.MemberName(leader) + " leads"
 			o.json = struct {
@@ -154,15 +152,14 @@ log. Sessions and locks are kept.
 	return cmd
 }
 
-// An outcome is what a command has to tell, in both forms.
+// An outcome is a command's result, as text and as JSON.
 type outcome struct {
 	text string
 	json any
 }
 
-// tellOutcome makes one call of the service, and prints what came of it unless
-// it failed.
-func tellOutcome(cmd *cobra.Command, format string, call func(context.Context, *cluster.Client) (outcome, error)) error {
+// callAndPrint makes one call and prints its result.
+func callAndPrint(cmd *cobra.Command, format string, call func(context.Context, *cluster.Client) (outcome, error)) error {
 	client, err := remote.Dial(cmd)
 	if err != nil {
 		return err
@@ -181,9 +178,8 @@ func tellOutcome(cmd *cobra.Command, format string, call func(context.Context, *
 	return err
 }
 
-// afterOtherChange repeats a change of members while another one is under way:
-// most take a moment, such as that of a leader which tells its own address. One
-// that takes longer than ctx is told as it is.
+// afterOtherChange retries a membership change while another is pending, until ctx
+// ends.
 func afterOtherChange(ctx context.Context, change func() ([]cluster.Member, error)) ([]cluster.Member, error) {
 	again := time.NewTicker(200 * time.Millisecond)
 	defer again.Stop()

@@ -15,13 +15,11 @@ import (
 	"holdfast/internal/cli/render"
 )
 
-// compareAhead is how long after they are asked the members come to the entry
-// whose states are compared, at the pace that they had, try by try. A quiet
-// cluster stands at that entry; while it is at work, the question must come
-// first. A member waits for the entry for 5 s.
+// compareAhead is how far ahead, per attempt, the compared entry is chosen: in a busy
+// cluster the request must arrive before the entry. A member waits up to 5 s for it.
 var compareAhead = []time.Duration{0, time.Second / 2, time.Second, 2 * time.Second, 3 * time.Second, 2 * time.Second}
 
-// compare asks all that answered for the hash of their state as of one entry.
+// compare asks the reachable members for their state hashes at one log entry.
 func (s *survey) compare(cmd *cobra.Command) {
 	began, first := time.Now(), s.seen.Applied
 	for _, ahead := range compareAhead {
@@ -40,7 +38,7 @@ func (s *survey) compare(cmd *cobra.Command) {
 
 // furthest is the last entry that any member has applied.
 func (s *survey) furthest(cmd *cobra.Command) (index uint64, err error) {
-	s.each(cmd, func(ctx context.Context, m *surveyed) func() {
+	s.each(cmd, func(ctx context.Context, m *memberStatus) func() {
 		st, failed := remote.MemberStatus(cmd, ctx, m.at(), cluster.ClusterStatusOptions{})
 		return func() {
 			if failed != nil {
@@ -53,10 +51,9 @@ func (s *survey) furthest(cmd *cobra.Command) (index uint64, err error) {
 	return index, err
 }
 
-// hashes compares the states right after one entry; false if a member did not
-// tell it.
+// hashes compares the states after one entry; false means that a hash is missing.
 func (s *survey) hashes(cmd *cobra.Command, index uint64) bool {
-	s.each(cmd, func(ctx context.Context, m *surveyed) func() {
+	s.each(cmd, func(ctx context.Context, m *memberStatus) func() {
 		st, err := remote.MemberStatus(cmd, ctx, m.at(), cluster.ClusterStatusOptions{WithHash: true, HashIndex: index})
 		return func() {
 			if m.hash = ""; err == nil {
@@ -64,12 +61,12 @@ func (s *survey) hashes(cmd *cobra.Command, index uint64) bool {
 			}
 		}
 	})
-	return s.judge(index)
+	return s.checkHashes(index)
 }
 
-// each asks all that answered at once; what ask returns is called by one at a
-// time.
-func (s *survey) each(cmd *cobra.Command, ask func(ctx context.Context, m *surveyed) func()) {
+// each queries the reachable members in parallel and runs the returned functions
+// serially.
+func (s *survey) each(cmd *cobra.Command, ask func(ctx context.Context, m *memberStatus) func()) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
 	defer cancel()
 	var asked sync.WaitGroup
@@ -90,14 +87,14 @@ func (s *survey) each(cmd *cobra.Command, ask func(ctx context.Context, m *surve
 }
 
 // at is the member at the address at which it has answered.
-func (m *surveyed) at() cluster.Member {
+func (m *memberStatus) at() cluster.Member {
 	at := m.Member
 	at.ClientAddr = m.own.Server
 	return at
 }
 
-// judge looks at the hashes; false if one is missing.
-func (s *survey) judge(index uint64) bool {
+// checkHashes compares the hashes, and returns false if one is missing.
+func (s *survey) checkHashes(index uint64) bool {
 	first := ""
 	for _, m := range s.members {
 		switch {

@@ -47,22 +47,21 @@ entry of the log: they must be equal.
 	return cmd
 }
 
-// A survey is what the members say of themselves and of each other.
+// A survey holds the status that each member reports.
 type survey struct {
 	seen    *cluster.ClusterStatus // by the leader, if it was reached
-	members []surveyed
+	members []memberStatus
 	hashAt  uint64 // the entry whose states were compared; 0: none
 	differ  error  // the states are not equal
 }
 
-type surveyed struct {
+type memberStatus struct {
 	cluster.Member
 	own  *cluster.ClusterStatus // nil if it did not answer
 	err  error                  // why it did not
 	hash string
 }
 
-// surveyCluster asks everybody.
 func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 	client, err := remote.Dial(cmd)
 	if err != nil {
@@ -81,7 +80,7 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 			s.seen = st
 		}
 	}
-	s.members = make([]surveyed, len(s.seen.Members))
+	s.members = make([]memberStatus, len(s.seen.Members))
 	var asked sync.WaitGroup
 	for i, m := range s.seen.Members {
 		row := &s.members[i]
@@ -102,8 +101,7 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 	return s, nil
 }
 
-// state says how a member is, for people.
-func (m *surveyed) state() string {
+func (m *memberStatus) state() string {
 	switch {
 	case m.own == nil && m.Known && m.Reached:
 		return "only members reach it"

@@ -12,14 +12,14 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// Printer is how a command that has no other way speaks.
+// Printer returns a function that prints a sanitized message to cmd's stderr.
 func Printer(cmd *cobra.Command) func(format string, args ...any) {
 	return func(format string, args ...any) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", output.PrintableLines(fmt.Sprintf(format, args...)))
 	}
 }
 
-// Handler is a log whose warnings are for the person at the command.
+// Handler is a slog.Handler that shows warnings and errors to the user.
 type Handler struct {
 	Printf func(format string, args ...any)
 }
@@ -27,7 +27,7 @@ type Handler struct {
 // Enabled implements slog.Handler, as the other methods do.
 func (h Handler) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
 
-// Handle says the record on one line.
+// Handle prints the record on one line.
 func (h Handler) Handle(_ context.Context, r slog.Record) error {
 	var more []string
 	r.Attrs(func(a slog.Attr) bool {
@@ -38,8 +38,8 @@ func (h Handler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// WithAttrs and WithGroup change nothing: only the record's own are said.
+// WithAttrs ignores the attributes.
 func (h Handler) WithAttrs([]slog.Attr) slog.Handler { return h }
 
-// WithGroup is like WithAttrs.
+// WithGroup ignores the group.
 func (h Handler) WithGroup(string) slog.Handler { return h }

@@ -11,8 +11,8 @@ import (
 	"holdfast/lab/stage"
 )
 
-// report turns what a worker said into the story, and notes its writes.
-func (s *story) report(h heard) {
+// report prints a worker's message and records its writes.
+func (s *scenario) report(h workerMessage) {
 	e := Event{Event: h.said.Event, Worker: h.from.name, Token: tokenText(h.said.Token), Seen: tokenText(h.said.Seen)}
 	n, left := h.said.Token.Number, h.said.Left.Truncate(time.Millisecond)
 	switch h.said.Event {
@@ -57,7 +57,7 @@ func (s *story) report(h heard) {
 	s.out.tell(e)
 }
 
-// orNone is a text about a token's number, or what is said where there is none.
+// orNone returns the text about a token, or the fallback if there is no token.
 func orNone(n uint64, about, none string) string {
 	if n == 0 {
 		return none
@@ -72,7 +72,7 @@ func tokenText(t fence.Token) string {
 	return t.String()
 }
 
-func (s *story) note(h heard) string {
+func (s *scenario) note(h workerMessage) string {
 	s.writes = append(s.writes, attempt{
 		at: s.out.since(), worker: h.from.name, value: h.said.Value, offered: h.said.Token, seen: h.said.Seen,
 	})
@@ -85,9 +85,8 @@ func (s *story) note(h heard) string {
 	return fmt.Sprintf("writes %q", h.said.Value) + orNone(h.said.Token.Number, " with token %d; nobody asks for it", "; there is no token to ask for")
 }
 
-// judge compares what happened with what the theory says. It looks at the
-// ledger itself, not at what the workers said of it.
-func (s *story) judge(ctx context.Context) (bool, error) {
+// checkOutcome checks the outcome against the ledger itself, not the workers' reports.
+func (s *scenario) checkOutcome(ctx context.Context) (bool, error) {
 	lines, last, err := s.ledger.Lines(ctx)
 	if err != nil {
 		return false, err
@@ -122,11 +121,9 @@ func (s *story) judge(ctx context.Context) (bool, error) {
 	return v.Holds, nil
 }
 
-// compare returns how the writes differ from what each act must bring: in the
-// good day A's write; in each other act B's with the next number, then A's
-// late one, which lands with fencing off and is refused with it on. What the
-// acts saw themselves comes first.
-func (s *story) compare(lines []stage.Line, last stage.Invoice) (wrong []string) {
+// compare returns the deviations from the expected writes: A's in the normal run; in
+// each later phase B's, then A's late one, which only fencing refuses.
+func (s *scenario) compare(lines []stage.Line, last stage.Invoice) (wrong []string) {
 	wrong = slices.Clone(s.wrong)
 	miss := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
 	acts := 2

@@ -15,11 +15,11 @@ func drillToken(n uint64) fence.Token {
 // TestDrillCanFail holds the drill's own judgement: it must object to
 // everything that differs from the theory.
 func TestDrillCanFail(t *testing.T) {
-	a, b := &player{name: "A", value: "a"}, &player{name: "B", value: "b"}
-	write := func(w *player, n uint64) attempt {
+	a, b := &workerProcess{name: "A", value: "a"}, &workerProcess{name: "B", value: "b"}
+	write := func(w *workerProcess, n uint64) attempt {
 		return attempt{worker: w.name, value: w.value, offered: drillToken(n)}
 	}
-	refused := func(w *player, n, seen uint64) attempt {
+	refused := func(w *workerProcess, n, seen uint64) attempt {
 		t := write(w, n)
 		t.seen = drillToken(seen)
 		return t
@@ -31,7 +31,7 @@ func TestDrillCanFail(t *testing.T) {
 		fencing bool
 		writes  []attempt
 		lines   int
-		writer  *player
+		writer  *workerProcess
 		right   bool
 	}{
 		{"off as it must be", false, off, 3, a, true},
@@ -49,12 +49,12 @@ func TestDrillCanFail(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			s := &story{fencing: c.fencing, writes: c.writes, a: a, b: b}
+			s := &scenario{fencing: c.fencing, writes: c.writes, a: a, b: b}
 			wrong := s.compare(make([]stage.Line, c.lines), stage.Invoice{Worker: c.writer.name, Value: c.writer.value})
 			if (len(wrong) == 0) != c.right {
 				t.Errorf("compare found %q", wrong)
 			}
-			s.missed("the queue was lost")
+			s.recordDeviation("the queue was lost")
 			if lost := s.compare(make([]stage.Line, c.lines), stage.Invoice{Worker: c.writer.name, Value: c.writer.value}); len(lost) != len(wrong)+1 {
 				t.Errorf("with what an act saw it found %q", lost)
 			}
@@ -66,29 +66,29 @@ func TestDrillCanFail(t *testing.T) {
 // differs counts against the theory.
 func TestDrillJudgesItsCluster(t *testing.T) {
 	t.Parallel()
-	at := func(holder string, n uint64, queue ...string) sight { return sight{holder, drillToken(n), queue} }
+	at := func(holder string, n uint64, queue ...string) lockView { return lockView{holder, drillToken(n), queue} }
 	before := at("A", 5, "B", "C")
 	other := drillToken(5)
 	other.Incarnation++
 	for name, c := range map[string]struct {
-		after   sight
+		after   lockView
 		mayPass bool
 		right   bool
 	}{
 		"the same":                        {at("A", 5, "B", "C"), false, true},
 		"the queue moved on":              {at("B", 6, "C"), true, true},
 		"the queue moved on too soon":     {at("B", 6, "C"), false, false},
-		"the grant is lost":               {sight{}, true, false},
+		"the grant is lost":               {lockView{}, true, false},
 		"the number is used again":        {at("B", 5, "C"), true, false},
 		"a number is left out":            {at("B", 7, "C"), true, false},
 		"the queue is lost":               {at("A", 5), true, false},
 		"the queue's order is lost":       {at("A", 5, "C", "B"), true, false},
 		"another one passed the first":    {at("C", 6, "B"), true, false},
 		"who waits is lost, and it moved": {at("B", 6), true, false},
-		"another token with that number":  {sight{"A", other, []string{"B", "C"}}, true, false},
+		"another token with that number":  {lockView{"A", other, []string{"B", "C"}}, true, false},
 	} {
-		s := &story{}
-		if text := s.compareSights(before, c.after, c.mayPass); (len(s.wrong) == 0) != c.right || text == "" {
+		s := &scenario{}
+		if text := s.compareViews(before, c.after, c.mayPass); (len(s.wrong) == 0) != c.right || text == "" {
 			t.Errorf("%s: it says %q, and objects %q", name, text, s.wrong)
 		}
 	}
@@ -103,7 +103,7 @@ func TestDrillJudgesItsCluster(t *testing.T) {
 		{[]string{"x", "y", "x"}, false},
 		{[]string{"", "", ""}, false},
 	} {
-		s := &story{nodes: nodes}
+		s := &scenario{nodes: nodes}
 		if text := s.compareStates(c.hashes, 7); (len(s.wrong) == 0) != c.right || !strings.Contains(text, "entry 7") {
 			t.Errorf("%q: it says %q, and objects %q", c.hashes, text, s.wrong)
 		}

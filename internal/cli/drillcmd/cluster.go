@@ -19,12 +19,10 @@ import (
 	"holdfast/lab/stage"
 )
 
-// drillPatience bounds each thing that the drill waits for at its cluster: that
-// it is founded, that it elects, that a node catches up.
-const drillPatience = 60 * time.Second
+// clusterTimeout bounds each wait for bootstrap, an election or a node's catch-up.
+const clusterTimeout = 60 * time.Second
 
-// A drillCluster is the nodes that the drill is played on, each a process. It
-// tells nothing by itself.
+// A drillCluster is the drill's own cluster, with one process per node.
 type drillCluster struct {
 	nodes []*drillNode
 	free  func()                 // gives the ports back
@@ -38,9 +36,8 @@ type drillNode struct {
 	*stage.Node
 }
 
-// foundCluster starts n nodes with their data below dir, and waits until they
-// are a cluster.
-func foundCluster(ctx context.Context, n int, dir string) (*drillCluster, error) {
+// bootstrapCluster starts n nodes with their data under dir and waits for the bootstrap.
+func bootstrapCluster(ctx context.Context, n int, dir string) (*drillCluster, error) {
 	serve, err := stagecmd.SelfCommand("serve")
 	if err != nil {
 		return nil, err
@@ -84,7 +81,6 @@ func foundCluster(ctx context.Context, n int, dir string) (*drillCluster, error)
 	return c, nil
 }
 
-// kill ends all nodes.
 func (c *drillCluster) kill() {
 	for _, node := range c.nodes {
 		if node.Node != nil {
@@ -103,7 +99,7 @@ func (c *drillCluster) endpoints() string {
 	return strings.Join(all, ",")
 }
 
-// ask asks one node for what it says of the cluster, by itself.
+// ask returns the node's own view of the cluster.
 func (node *drillNode) ask(ctx context.Context, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
@@ -124,9 +120,9 @@ func (node *drillNode) ask(ctx context.Context, o cluster.ClusterStatusOptions) 
 	return st, nil
 }
 
-// until asks again and again, until ok; nodes that end meanwhile end it.
+// until polls a condition, and fails if a node exits.
 func (c *drillCluster) until(ctx context.Context, what string, ok func(ctx context.Context) bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, drillPatience, fmt.Errorf("%s did not come to be within %v", what, drillPatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, clusterTimeout, fmt.Errorf("%s did not come to be within %v", what, clusterTimeout))
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -162,8 +158,8 @@ func (c *drillCluster) leader(ctx context.Context, above uint64) (lead *drillNod
 	return lead, term, err
 }
 
-// caughtUp waits until a node is ready and has applied the log up to an entry,
-// and returns how far it has come.
+// caughtUp waits until a node is ready and has applied an entry, and returns its
+// index.
 func (c *drillCluster) caughtUp(ctx context.Context, node *drillNode, entry uint64) (applied uint64, err error) {
 	err = c.until(ctx, "node "+node.name+" with the whole log", func(ctx context.Context) bool {
 		st, err := node.ask(ctx, cluster.ClusterStatusOptions{})
@@ -209,7 +205,7 @@ func (c *drillCluster) names() string {
 	return strings.Join(all[:last], ", ") + " and " + all[last]
 }
 
-// commit is how far the log of the cluster is known to be common.
+// commit returns the cluster's commit index.
 func (c *drillCluster) commit(ctx context.Context) (uint64, error) {
 	lead, _, err := c.leader(ctx, 0)
 	if err != nil {
@@ -222,9 +218,8 @@ func (c *drillCluster) commit(ctx context.Context) (uint64, error) {
 	return st.Commit, nil
 }
 
-// giveTo hands leadership over to a node, however often somebody else takes it
-// meanwhile.
-func (c *drillCluster) giveTo(ctx context.Context, client *cluster.Client, node *drillNode) (term uint64, err error) {
+// transferLeadership transfers leadership to a node, and retries if another one wins.
+func (c *drillCluster) transferLeadership(ctx context.Context, client *cluster.Client, node *drillNode) (term uint64, err error) {
 	err = c.until(ctx, "node "+node.name+" as the leader", func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 		defer cancel()

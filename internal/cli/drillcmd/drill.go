@@ -24,23 +24,19 @@ import (
 	"holdfast/server"
 )
 
-// drillLock is the lock that the drill is about.
 const drillLock = "invoices"
 
-// The range of --ttl for the drill: the service's least TTL, and the most at
-// which the whole still takes about a minute.
+// The range of --ttl. At the maximum the drill takes about a minute.
 const (
 	drillMinTTL = time.Second
 	drillMaxTTL = 5 * time.Second
 )
 
-// drillWaiterTTL is B's TTL with --kill-leader: a waiter whose lease runs out
-// during an election gives up, and an election takes 1 to 2 s, and more on a
-// busy machine.
+// drillWaiterTTL is B's TTL with --kill-leader. It must outlast a slow election.
 const drillWaiterTTL = 15 * time.Second
 
-// errTheory means that what happened is not what the theory says.
-var errTheory = errors.New("drill: what happened is not what the theory says")
+// errUnexpected reports an unexpected outcome.
+var errUnexpected = errors.New("drill: what happened is not what the theory says")
 
 type drillFlags struct {
 	fencing string
@@ -67,7 +63,7 @@ const (
 	gateS3       = "s3"
 )
 
-// drillGates are these kinds, and what each ledger is, for people.
+// drillGates describes the ledger of each kind.
 var drillGates = map[string]string{
 	gateSQLite: "SQLite", gatePostgres: "PostgreSQL", gateMariaDB: "MariaDB", gateRedis: "a list in Redis", gateFile: "a file", gateHTTP: "an HTTP API", gateS3: "an object in S3",
 }
@@ -151,7 +147,7 @@ func New() *cobra.Command {
 			}
 			ctx, end, stop := interrupt.NotifyWithCode(cmd.Context())
 			defer stop()
-			err = runDrill(ctx, o, newTeller(interrupt.CancelWriter{Writer: cmd.OutOrStdout(), Cancel: end}, o.output == "json"))
+			err = runDrill(ctx, o, newReporter(interrupt.CancelWriter{Writer: cmd.OutOrStdout(), Cancel: end}, o.output == "json"))
 			if why := context.Cause(ctx); why != nil && !errors.Is(err, why) {
 				err = errors.Join(why, err)
 			}
@@ -230,8 +226,8 @@ func (o drillFlags) validatePlace() error {
 	return nil
 }
 
-// runDrill starts the service, plays what was asked, and leaves nothing.
-func runDrill(ctx context.Context, o drillFlags, out *teller) (err error) {
+// runDrill starts the service, runs the scenarios and cleans up.
+func runDrill(ctx context.Context, o drillFlags, out *reporter) (err error) {
 	// Workers and sweeper find the ledger's address there.
 	for variable, value := range map[string]string{stage.DSNVariable: o.dsn, stage.EndpointVariable: o.bucket} {
 		if err := setOrUnset(variable, value); err != nil {
@@ -247,7 +243,7 @@ func runDrill(ctx context.Context, o drillFlags, out *teller) (err error) {
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
-	play := story{flags: o, dir: dir, lock: o.lockIn(dir), worker: worker, out: out}
+	play := scenario{flags: o, dir: dir, lock: o.lockIn(dir), worker: worker, out: out}
 	out.opening(o, play.lock)
 	stop, err := play.findLocks(ctx)
 	if err != nil {
@@ -255,7 +251,7 @@ func runDrill(ctx context.Context, o drillFlags, out *teller) (err error) {
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	holds := true
-	for _, fencing := range o.plays() {
+	for _, fencing := range o.fencingModes() {
 		s := play
 		s.fencing = fencing
 		ok, err := s.play(ctx)
@@ -266,13 +262,13 @@ func runDrill(ctx context.Context, o drillFlags, out *teller) (err error) {
 	}
 	out.closing(o, holds)
 	if !holds {
-		return errTheory
+		return errUnexpected
 	}
 	return nil
 }
 
-// findLocks finds, or starts, the lock system that the drill is played on.
-func (s *story) findLocks(ctx context.Context) (stop func() error, err error) {
+// findLocks connects to the engine or starts a service.
+func (s *scenario) findLocks(ctx context.Context) (stop func() error, err error) {
 	if engine := s.flags.engine; engine != nil {
 		if err := tryEngine(ctx, s.flags, s.dir); err != nil {
 			return nil, err
@@ -302,11 +298,10 @@ func setOrUnset(variable, value string) error {
 	return os.Setenv(variable, value)
 }
 
-// drillService starts what the drill is played on: a service in this process,
-// or nodes with processes of their own.
-func drillService(ctx context.Context, o drillFlags, dir string, out *teller) (addrs string, nodes *drillCluster, stop func() error, err error) {
+// drillService starts an in-process server or a cluster of processes.
+func drillService(ctx context.Context, o drillFlags, dir string, out *reporter) (addrs string, nodes *drillCluster, stop func() error, err error) {
 	if o.nodes > 1 {
-		nodes, err := foundCluster(ctx, o.nodes, dir)
+		nodes, err := bootstrapCluster(ctx, o.nodes, dir)
 		if err != nil {
 			return "", nil, nil, err
 		}
@@ -332,8 +327,8 @@ func drillService(ctx context.Context, o drillFlags, dir string, out *teller) (a
 	}, nil
 }
 
-// plays are the stories to play: each without, or with fencing.
-func (o drillFlags) plays() []bool {
+// fencingModes returns the fencing setting of each scenario to run.
+func (o drillFlags) fencingModes() []bool {
 	switch {
 	case o.fencing == "off", o.engine != nil && !o.engine.Fenced:
 		return []bool{false}

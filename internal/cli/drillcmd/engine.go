@@ -17,8 +17,8 @@ import (
 	"holdfast/internal/foreign"
 )
 
-// drillEngine is the lock system that the drill is played on; nil: a service of its
-// own. Workers and sweeper find it in the environment.
+// drillEngine returns the engine of --engine, or nil, and exports it to child
+// processes.
 func drillEngine(cmd *cobra.Command) (*foreign.System, error) {
 	if flags.ValueOrEnv(cmd, "engine") == "" {
 		for _, name := range []string{"ca", "cert", "key"} {
@@ -44,8 +44,7 @@ func drillEngine(cmd *cobra.Command) (*foreign.System, error) {
 	return system, nil
 }
 
-// lockIn is the drill's lock. In a lock system of somebody else's it has a name that
-// nobody else uses.
+// lockIn returns the lock's name, which is unique on a user's own engine.
 func (o drillFlags) lockIn(dir string) string {
 	if o.engine == nil {
 		return drillLock
@@ -53,8 +52,7 @@ func (o drillFlags) lockIn(dir string) string {
 	return filepath.Base(dir) + "/" + drillLock
 }
 
-// tryEngine takes and gives back the drill's lock once, so that a system that cannot
-// be used is noticed before the story begins.
+// tryEngine acquires and releases the lock once, to report an unusable engine early.
 func tryEngine(ctx context.Context, o drillFlags, dir string) error {
 	line, err := o.engine.Apart(stagecmd.DrillPlace(dir)).Open(ctx, &holdfast.Options{TTL: o.ttl})
 	if err != nil {

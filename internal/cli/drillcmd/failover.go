@@ -14,14 +14,14 @@ import (
 	"holdfast/lab/stage"
 )
 
-// A sight is what the service says of the drill's lock.
-type sight struct {
+// A lockView is the lock's holder and queue, as the service reports them.
+type lockView struct {
 	holder string // "" if nobody holds it
 	token  fence.Token
 	queue  []string // in order
 }
 
-func (v sight) String() string {
+func (v lockView) String() string {
 	text := "nobody holds the lock"
 	if v.holder != "" {
 		text = fmt.Sprintf("%s holds token %d", v.holder, v.token.Number)
@@ -35,22 +35,20 @@ func (v sight) String() string {
 	return text + ", and there wait, in order, " + strings.Join(v.queue, ", ")
 }
 
-// same reports whether both sights are of the same grant and the same queue.
-func (v sight) same(w sight) bool {
+// same reports whether both views have the same grant and queue.
+func (v lockView) same(w lockView) bool {
 	return v.holder == w.holder && v.token == w.token && slices.Equal(v.queue, w.queue)
 }
 
-// passed reports whether w is what v becomes when the holder's lease runs out:
-// the first in the queue has the next number.
-func (v sight) passed(w sight) bool {
+// passed reports whether w follows from v when the lock passes to the first waiter.
+func (v lockView) passed(w lockView) bool {
 	return len(v.queue) > 0 && w.holder == v.queue[0] && w.token.Lock == v.token.Lock &&
 		w.token.Number == v.token.Number+1 && slices.Equal(v.queue[1:], w.queue)
 }
 
-// look asks the service for the lock; a cluster without a leader answers when
-// it has one.
-func (s *story) look(ctx context.Context) (v sight, err error) {
-	ctx, cancel := context.WithTimeout(ctx, drillPatience)
+// readLock reads the lock, and waits for a leader if necessary.
+func (s *scenario) readLock(ctx context.Context) (v lockView, err error) {
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	lock, err := s.watcher.Get(ctx, drillLock, cluster.GetOptions{})
 	var refused *driver.Error
@@ -71,19 +69,18 @@ func (s *story) look(ctx context.Context) (v sight, err error) {
 
 func whose(label string) string { return strings.TrimPrefix(label, "worker ") }
 
-// missed notes what is not as the theory says; the judge tells.
-func (s *story) missed(format string, args ...any) {
+// recordDeviation records a deviation from the expected outcome.
+func (s *scenario) recordDeviation(format string, args ...any) {
 	s.wrong = append(s.wrong, fmt.Sprintf(format, args...))
 }
 
-// killLeader kills the node that leads, while A stands still and B waits, and
-// looks at what the next leader knows.
-func (s *story) killLeader(ctx context.Context) error {
-	var before, after sight
+// killLeader kills the leader while A is paused and B waits, and checks its successor.
+func (s *scenario) killLeader(ctx context.Context) error {
+	var before, after lockView
 	var dead, lead *drillNode
 	var term uint64
 	err := s.meanwhile(ctx, func(ctx context.Context) (err error) {
-		if before, err = s.look(ctx); err == nil {
+		if before, err = s.readLock(ctx); err == nil {
 			dead, term, err = s.nodes.leader(ctx, 0)
 		}
 		return err
@@ -106,33 +103,31 @@ func (s *story) killLeader(ctx context.Context) error {
 	s.out.tell(Event{Event: "elected", Worker: lead.name,
 		Text: fmt.Sprintf("leads in term %d, %v after the kill; it gives each session a whole TTL from now on", term, time.Since(began).Round(10*time.Millisecond))})
 	err = s.meanwhile(ctx, func(ctx context.Context) (err error) {
-		after, err = s.look(ctx)
+		after, err = s.readLock(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	s.out.tell(Event{Event: "kept", Worker: lead.name, Token: tokenText(after.token), Text: s.compareSights(before, after, true)})
+	s.out.tell(Event{Event: "kept", Worker: lead.name, Token: tokenText(after.token), Text: s.compareViews(before, after, true)})
 	return nil
 }
 
-// compareSights tells what a node knows, after another one died or while it
-// leads again, and notes what was lost.
-func (s *story) compareSights(before, after sight, mayPass bool) string {
+// compareViews prints a new leader's view of the lock and records any loss.
+func (s *scenario) compareViews(before, after lockView, mayPass bool) string {
 	switch {
 	case before.same(after):
 		return fmt.Sprintf("knows what the dead leader knew: %s", after)
 	case mayPass && before.passed(after):
 		return fmt.Sprintf("the lease has run out meanwhile, and the queue has moved on: %s", after)
 	}
-	s.missed("before, %s; after, %s", before, after)
+	s.recordDeviation("before, %s; after, %s", before, after)
 	return fmt.Sprintf("DOES NOT KNOW what the dead leader knew: %s", after)
 }
 
-// together is the last act on a cluster: the dead node, if there is one,
-// comes back, and all nodes must have the same state while A holds the lock
-// and B waits. Then the node that was dead hands out the next token.
-func (s *story) together(ctx context.Context) error {
+// checkRecovery restarts the dead node, checks that all nodes agree while A holds the lock
+// and B waits, and has the restarted node issue the next token.
+func (s *scenario) checkRecovery(ctx context.Context) error {
 	if s.dead != nil {
 		s.out.enter("return", fmt.Sprintf("%s, which was killed, comes back", s.dead.name))
 	} else {
@@ -146,7 +141,7 @@ func (s *story) together(ctx context.Context) error {
 		return err
 	}
 	if s.dead != nil {
-		if err := s.revive(ctx); err != nil {
+		if err := s.restartNode(ctx); err != nil {
 			return err
 		}
 	}
@@ -154,7 +149,7 @@ func (s *story) together(ctx context.Context) error {
 		return err
 	}
 	if s.dead != nil {
-		if err := s.crown(ctx, sight{holder: "A", token: held.Token, queue: []string{"B"}}); err != nil {
+		if err := s.promoteRestarted(ctx, lockView{holder: "A", token: held.Token, queue: []string{"B"}}); err != nil {
 			return err
 		}
 	}
@@ -166,14 +161,14 @@ func (s *story) together(ctx context.Context) error {
 		return err
 	}
 	if next.Token.Number != held.Token.Number+1 {
-		s.missed("B's token %d is not one above A's %d", next.Token.Number, held.Token.Number)
+		s.recordDeviation("B's token %d is not one above A's %d", next.Token.Number, held.Token.Number)
 	}
 	_, err = s.step(ctx, s.b, stage.SaidReleased, stage.DoRelease)
 	return err
 }
 
-// revive starts the dead node again, with the data that it had.
-func (s *story) revive(ctx context.Context) error {
+// restartNode starts the dead node again, with the data that it had.
+func (s *scenario) restartNode(ctx context.Context) error {
 	var commit, applied uint64
 	err := s.meanwhile(ctx, func(ctx context.Context) (err error) {
 		commit, err = s.nodes.commit(ctx)
@@ -198,7 +193,7 @@ func (s *story) revive(ctx context.Context) error {
 }
 
 // agree compares the states of all nodes.
-func (s *story) agree(ctx context.Context) error {
+func (s *scenario) agree(ctx context.Context) error {
 	var hashes []string
 	var entry uint64
 	err := s.meanwhile(ctx, func(ctx context.Context) (err error) {
@@ -213,11 +208,11 @@ func (s *story) agree(ctx context.Context) error {
 }
 
 // compareStates tells whether all nodes have the same state.
-func (s *story) compareStates(hashes []string, entry uint64) string {
+func (s *scenario) compareStates(hashes []string, entry uint64) string {
 	if len(slices.Compact(slices.Clone(hashes))) == 1 && hashes[0] != "" {
 		return fmt.Sprintf("%s have the same state at entry %d: its hash is %.16s", s.nodes.names(), entry, hashes[0])
 	}
-	s.missed("the nodes have different states at entry %d", entry)
+	s.recordDeviation("the nodes have different states at entry %d", entry)
 	var each []string
 	for i, node := range s.nodes.nodes {
 		each = append(each, fmt.Sprintf("%s %.16s", node.name, hashes[i]))
@@ -225,13 +220,13 @@ func (s *story) compareStates(hashes []string, entry uint64) string {
 	return fmt.Sprintf("THE STATES DIFFER at entry %d: %s", entry, strings.Join(each, ", "))
 }
 
-// crown lets the node that was dead lead again: it goes on from its own log.
-func (s *story) crown(ctx context.Context, before sight) error {
+// promoteRestarted makes the restarted node the leader.
+func (s *scenario) promoteRestarted(ctx context.Context, before lockView) error {
 	var term uint64
-	var after sight
+	var after lockView
 	err := s.meanwhile(ctx, func(ctx context.Context) (err error) {
-		if term, err = s.nodes.giveTo(ctx, s.watcher, s.dead); err == nil {
-			after, err = s.look(ctx)
+		if term, err = s.nodes.transferLeadership(ctx, s.watcher, s.dead); err == nil {
+			after, err = s.readLock(ctx)
 		}
 		return err
 	})
@@ -240,7 +235,7 @@ func (s *story) crown(ctx context.Context, before sight) error {
 	}
 	text := fmt.Sprintf("leads in term %d, and knows: %s", term, after)
 	if !before.same(after) {
-		s.missed("before, %s; after, %s", before, after)
+		s.recordDeviation("before, %s; after, %s", before, after)
 		text = fmt.Sprintf("leads in term %d, and DOES NOT KNOW that %s: %s", term, before, after)
 	}
 	s.out.tell(Event{Event: "leads-again", Worker: s.dead.name, Token: tokenText(after.token), Text: text})

@@ -12,8 +12,7 @@ import (
 	"holdfast/internal/foreign"
 )
 
-// An Event is one thing that happened in the drill; with -o json each is one
-// line. Tokens and numbers are strings, as everywhere in JSON.
+// An Event is one line of drill -o json. Tokens and numbers are strings.
 type Event struct {
 	AtMS       int64    `json:"at_ms"` // since the drill began
 	Fencing    string   `json:"fencing,omitempty"`
@@ -33,28 +32,27 @@ type Event struct {
 	Text       string   `json:"text,omitempty"`
 }
 
-// A teller prints the drill: as a story, or as JSON. The story's goroutine
-// alone calls it.
-type teller struct {
+// A reporter prints the drill as text or JSON. It is not safe for concurrent use.
+type reporter struct {
 	w            io.Writer
 	json         bool
 	start        time.Time
 	fencing, act string
 }
 
-func newTeller(w io.Writer, asJSON bool) *teller {
-	return &teller{w: w, json: asJSON, start: time.Now()}
+func newReporter(w io.Writer, asJSON bool) *reporter {
+	return &reporter{w: w, json: asJSON, start: time.Now()}
 }
 
-func (t *teller) since() time.Duration { return time.Since(t.start) }
+func (t *reporter) since() time.Duration { return time.Since(t.start) }
 
-func (t *teller) line(format string, args ...any) {
+func (t *reporter) line(format string, args ...any) {
 	if !t.json {
 		fmt.Fprintf(t.w, format+"\n", args...)
 	}
 }
 
-func (t *teller) opening(o drillFlags, lock string) {
+func (t *reporter) opening(o drillFlags, lock string) {
 	patient := ""
 	if o.killLeader {
 		patient = fmt.Sprintf("; B's is %v, which outlasts an election", drillWaiterTTL)
@@ -62,26 +60,26 @@ func (t *teller) opening(o drillFlags, lock string) {
 	t.line("Holdfast drill: one lock %q, two workers, one ledger in %s. TTL %v%s.", lock, drillGates[o.gate], o.ttl, patient)
 }
 
-// service says where the service is.
-func (t *teller) service(addr string) {
+// service prints the service's address.
+func (t *reporter) service(addr string) {
 	t.tell(Event{Event: "service", Worker: "service", Text: fmt.Sprintf("lock service at %s, data in a temporary directory", addr)})
 }
 
-// engine says which lock system of somebody else's is used, and what it lacks.
-func (t *teller) engine(system *foreign.System) {
+// engine prints which engine is used, and what it lacks.
+func (t *reporter) engine(system *foreign.System) {
 	t.tell(Event{Event: "service", Worker: "service", Text: fmt.Sprintf("%s at %s; the lock has a name there that nobody else uses", system.Name, system)})
 	if !system.Fenced {
 		t.tell(Event{Event: "no-tokens", Worker: "service", Text: noTokens(system)})
 	}
 }
 
-// noTokens says why there is no story with fencing on.
+// noTokens explains why the fenced scenario is skipped.
 func noTokens(system *foreign.System) string {
 	return fmt.Sprintf("%s has no fencing tokens, so no gate could tell a late write from a right one: only the story without fencing can be played", system.Name)
 }
 
-// nodes says where the nodes of the service are, and who leads.
-func (t *teller) nodes(c *drillCluster, lead *drillNode, term uint64) {
+// nodes prints the nodes' addresses and the leader.
+func (t *reporter) nodes(c *drillCluster, lead *drillNode, term uint64) {
 	for _, node := range c.nodes {
 		t.tell(Event{Event: "node", Worker: node.name, PID: node.PID(),
 			Text: fmt.Sprintf("node of the lock service, pid %d, at %s, data in a temporary directory", node.PID(), node.addr)})
@@ -89,7 +87,7 @@ func (t *teller) nodes(c *drillCluster, lead *drillNode, term uint64) {
 	t.tell(Event{Event: "leader", Worker: lead.name, Text: fmt.Sprintf("leads in term %d", term)})
 }
 
-func (t *teller) begin(fencing bool) {
+func (t *reporter) begin(fencing bool) {
 	t.fencing, t.act = onOff(fencing), ""
 	if fencing {
 		t.line("\n=== Fencing ON: the ledger is written through a gate that remembers the highest token\n")
@@ -98,13 +96,13 @@ func (t *teller) begin(fencing bool) {
 	}
 }
 
-func (t *teller) enter(name, title string) {
+func (t *reporter) enter(name, title string) {
 	t.act = name
 	t.line("\n--- %s", title)
 }
 
 // tell prints one event.
-func (t *teller) tell(e Event) {
+func (t *reporter) tell(e Event) {
 	at := t.since()
 	if !t.json {
 		if e.Event == "verdict" {
@@ -132,7 +130,7 @@ func numberOf(text string) string {
 }
 
 // table prints every write that was tried.
-func (t *teller) table(writes []attempt) {
+func (t *reporter) table(writes []attempt) {
 	if t.json {
 		return // each write was an event of its own
 	}
@@ -157,15 +155,15 @@ func (t *teller) table(writes []attempt) {
 	tab.Flush()
 }
 
-// closing sums up.
-func (t *teller) closing(o drillFlags, holds bool) {
+// closing prints the summary.
+func (t *reporter) closing(o drillFlags, holds bool) {
 	t.fencing, t.act = "", ""
-	plays := o.plays()
+	fencingModes := o.fencingModes()
 	text := "The drill did not go as the theory says. That is a defect; please report it with this output."
 	switch {
-	case holds && len(plays) == 2:
+	case holds && len(fencingModes) == 2:
 		text = "Same workers, same pause, same lock service. The lock could not prevent the second holder; the gate made it harmless."
-	case holds && plays[0]:
+	case holds && fencingModes[0]:
 		text = "The lock could not prevent the second holder; the gate made it harmless."
 	case holds:
 		text = "Nothing malfunctioned, and yet the ledger is corrupted: a lease plus a pause equals two holders."

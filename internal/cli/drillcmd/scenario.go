@@ -14,9 +14,8 @@ import (
 	"holdfast/lab/stage"
 )
 
-// A story is one play: two fresh workers and a fresh ledger at the one lock
-// service.
-type story struct {
+// A scenario is one run with two new workers and a new ledger.
+type scenario struct {
 	flags   drillFlags
 	fencing bool
 	dir     string
@@ -24,30 +23,28 @@ type story struct {
 	addr    string          // "" with --engine
 	worker  []string        // how a worker's process is started
 	watcher *cluster.Client // nil with --engine
-	out     *teller
+	out     *reporter
 	nodes   *drillCluster // nil: the service is in this process
 	dead    *drillNode    // the node that was killed
 
-	a, b    *player
+	a, b    *workerProcess
 	ledger  *stage.Ledger
-	said    chan heard
+	said    chan workerMessage
 	service chan cluster.Event // expiries, as the service tells them
 	writes  []attempt
-	early   []heard  // told already, and not yet awaited
-	wrong   []string // what the acts saw that is not as the theory says
+	early   []workerMessage // told already, and not yet awaited
+	wrong   []string        // what the acts saw that is not as the theory says
 }
 
-// A player is one worker process of the play.
-type player struct {
+type workerProcess struct {
 	name, value string
 	queued      bool // it said so, and has not got the lock yet
 	holds       bool // it said so
 	*stage.Process
 }
 
-// A heard is one thing that a player said.
-type heard struct {
-	from *player
+type workerMessage struct {
+	from *workerProcess
 	said stage.Said
 }
 
@@ -62,11 +59,11 @@ type attempt struct {
 
 func (t attempt) refused() bool { return !t.seen.IsZero() }
 
-func (s *story) play(ctx context.Context) (ok bool, err error) {
+func (s *scenario) play(ctx context.Context) (ok bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.out.begin(s.fencing)
-	s.said = make(chan heard)
+	s.said = make(chan workerMessage)
 	s.service = make(chan cluster.Event)
 	place, remove, err := s.place(ctx)
 	if err != nil {
@@ -77,35 +74,34 @@ func (s *story) play(ctx context.Context) (ok bool, err error) {
 		return false, err
 	}
 	defer s.ledger.Close()
-	if s.a, err = s.hire(ctx, "A", s.flags.a, place); err != nil {
+	if s.a, err = s.startWorker(ctx, "A", s.flags.a, place); err != nil {
 		return false, err
 	}
 	defer s.a.Kill()
-	if s.b, err = s.hire(ctx, "B", s.flags.b, place); err != nil {
+	if s.b, err = s.startWorker(ctx, "B", s.flags.b, place); err != nil {
 		return false, err
 	}
 	defer s.b.Kill()
 	if s.watcher != nil {
 		go s.listen(ctx)
 	}
-	acts := []func(context.Context) error{s.goodDay, s.pausedBefore}
+	acts := []func(context.Context) error{s.normalRun, s.pausedBefore}
 	if s.fencing {
 		acts = append(acts, s.pausedInside)
 	}
 	if s.nodes != nil {
-		acts = append(acts, s.together)
+		acts = append(acts, s.checkRecovery)
 	}
 	for _, act := range acts {
 		if err := act(ctx); err != nil {
 			return false, err
 		}
 	}
-	return s.judge(ctx)
+	return s.checkOutcome(ctx)
 }
 
-// place makes room for the story's ledger. remove takes away what the removal
-// of the drill's directory does not.
-func (s *story) place(ctx context.Context) (place string, remove func() error, err error) {
+// place creates the ledger's storage. remove deletes what is outside the directory.
+func (s *scenario) place(ctx context.Context) (place string, remove func() error, err error) {
 	path := filepath.Join(s.dir, fmt.Sprintf("ledger-fencing-%t", s.fencing))
 	nothing := func() error { return nil }
 	switch s.flags.gate {
@@ -135,8 +131,8 @@ func (s *story) place(ctx context.Context) (place string, remove func() error, e
 	return path + ".sqlite", nothing, nil
 }
 
-// hire starts a worker process and waits until it is ready.
-func (s *story) hire(ctx context.Context, name, value, place string) (*player, error) {
+// startWorker starts a worker process and waits until it is ready.
+func (s *scenario) startWorker(ctx context.Context, name, value, place string) (*workerProcess, error) {
 	how := stage.Never
 	if s.fencing {
 		how = stage.Always
@@ -153,11 +149,11 @@ func (s *story) hire(ctx context.Context, name, value, place string) (*player, e
 	if err != nil {
 		return nil, err
 	}
-	p := &player{name: name, value: value, Process: process}
+	p := &workerProcess{name: name, value: value, Process: process}
 	go func() {
 		for said := range p.Said() {
 			select {
-			case s.said <- heard{p, said}:
+			case s.said <- workerMessage{p, said}:
 			case <-ctx.Done():
 			}
 		}
@@ -171,8 +167,8 @@ func (s *story) hire(ctx context.Context, name, value, place string) (*player, e
 	return p, nil
 }
 
-// listen passes on what the service tells of the lock.
-func (s *story) listen(ctx context.Context) {
+// listen forwards the lock's events.
+func (s *scenario) listen(ctx context.Context) {
 	for batch, err := range s.watcher.Watch(ctx, cluster.WatchOptions{Lock: drillLock}) {
 		if err != nil {
 			return // the play is over, or the service is gone: the workers tell
@@ -190,29 +186,28 @@ func (s *story) listen(ctx context.Context) {
 	}
 }
 
-// patience is how long the story waits for what must come.
-func (s *story) patience() time.Duration {
+// timeout is the timeout of each step.
+func (s *scenario) timeout() time.Duration {
 	if s.nodes != nil {
-		return 10*s.flags.ttl + drillPatience
+		return 10*s.flags.ttl + clusterTimeout
 	}
 	return 10*s.flags.ttl + 20*time.Second
 }
 
-// await tells what is heard until worker p says what; it fails when a worker
-// reports an error or ends, or when nothing comes for long.
-func (s *story) await(ctx context.Context, p *player, what ...string) (stage.Said, error) {
+// await prints messages until p sends what. It fails on a worker's error or a timeout.
+func (s *scenario) await(ctx context.Context, p *workerProcess, what ...string) (stage.Said, error) {
 	for i, h := range s.early {
 		if h.from == p && slices.Contains(what, h.said.Event) {
 			s.early = slices.Delete(s.early, i, i+1)
 			return h.said, nil
 		}
 	}
-	patience := time.NewTimer(s.patience())
-	defer patience.Stop()
+	timeout := time.NewTimer(s.timeout())
+	defer timeout.Stop()
 	for {
 		select {
 		case h := <-s.said:
-			if err := s.hear(h); err != nil {
+			if err := s.handleMessage(h); err != nil {
 				return stage.Said{}, err
 			}
 			if h.from == p && slices.Contains(what, h.said.Event) {
@@ -223,7 +218,7 @@ func (s *story) await(ctx context.Context, p *player, what ...string) (stage.Sai
 			}
 		case ev := <-s.service:
 			s.expired(ev)
-		case <-patience.C:
+		case <-timeout.C:
 			return stage.Said{}, fmt.Errorf("worker %s did not come to %q in time", p.name, what)
 		case <-ctx.Done():
 			return stage.Said{}, context.Cause(ctx)
@@ -231,9 +226,8 @@ func (s *story) await(ctx context.Context, p *player, what ...string) (stage.Sai
 	}
 }
 
-// meanwhile tells what is heard until do has returned. What a worker says
-// meanwhile can still be awaited.
-func (s *story) meanwhile(ctx context.Context, do func(ctx context.Context) error) error {
+// meanwhile prints messages until do returns. They can still be awaited afterwards.
+func (s *scenario) meanwhile(ctx context.Context, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -241,7 +235,7 @@ func (s *story) meanwhile(ctx context.Context, do func(ctx context.Context) erro
 	for {
 		select {
 		case h := <-s.said:
-			if err := s.hear(h); err != nil {
+			if err := s.handleMessage(h); err != nil {
 				cancel()
 				<-done
 				return err
@@ -258,17 +252,15 @@ func (s *story) meanwhile(ctx context.Context, do func(ctx context.Context) erro
 	}
 }
 
-// keep keeps what a player said before it was awaited, until the player is told
-// its next word.
-func (s *story) keep(h heard) {
+// keep buffers an early message until the worker's next command.
+func (s *scenario) keep(h workerMessage) {
 	if h.said.Event != stage.SaidPulse {
 		s.early = append(s.early, h)
 	}
 }
 
-// hear tells what a player said; it returns an error if that is none of the
-// story.
-func (s *story) hear(h heard) error {
+// handleMessage prints a worker's message, and returns an error if it is unexpected.
+func (s *scenario) handleMessage(h workerMessage) error {
 	switch h.said.Event {
 	case stage.SaidEnded:
 		return fmt.Errorf("before it was done: %s", h.said.Text)
@@ -279,23 +271,23 @@ func (s *story) hear(h heard) error {
 	return nil
 }
 
-// expired tells that the service has given a holder up.
-func (s *story) expired(ev cluster.Event) {
+// expired prints that a holder's lease has expired.
+func (s *scenario) expired(ev cluster.Event) {
 	s.out.tell(Event{Event: "expired", Worker: "service", Token: ev.Token.String(),
 		Text: fmt.Sprintf("has not heard of the holder of token %d for a whole TTL: the lease has run out", ev.Token.Number)})
 }
 
-// step tells worker p a word and awaits what it says.
-func (s *story) step(ctx context.Context, p *player, until, word string) (stage.Said, error) {
-	s.early = slices.DeleteFunc(s.early, func(h heard) bool { return h.from == p })
+// step sends p a command and awaits its reply.
+func (s *scenario) step(ctx context.Context, p *workerProcess, until, word string) (stage.Said, error) {
+	s.early = slices.DeleteFunc(s.early, func(h workerMessage) bool { return h.from == p })
 	if err := p.Tell(word); err != nil {
 		return stage.Said{}, err
 	}
 	return s.await(ctx, p, until)
 }
 
-// run lets worker p play the steps of one honest run up to its release.
-func (s *story) run(ctx context.Context, p *player) error {
+// run takes p through one normal run, up to its release.
+func (s *scenario) run(ctx context.Context, p *workerProcess) error {
 	steps := []struct{ until, word string }{
 		{stage.SaidRead, stage.DoRead},
 		{stage.SaidWrote, stage.DoWrite},
@@ -309,8 +301,8 @@ func (s *story) run(ctx context.Context, p *player) error {
 	return nil
 }
 
-// goodDay is the first act: A acquires, renews, writes, releases.
-func (s *story) goodDay(ctx context.Context) error {
+// normalRun is the first phase: A acquires, renews, writes and releases.
+func (s *scenario) normalRun(ctx context.Context) error {
 	s.out.enter("good-day", "A good day")
 	if _, err := s.step(ctx, s.a, stage.SaidAcquired, stage.DoAcquire); err != nil {
 		return err
@@ -323,8 +315,8 @@ func (s *story) goodDay(ctx context.Context) error {
 	return s.run(ctx, s.a)
 }
 
-// pausedBefore is the disaster: A is stopped when it is about to write.
-func (s *story) pausedBefore(ctx context.Context) error {
+// pausedBefore pauses A just before its write.
+func (s *scenario) pausedBefore(ctx context.Context) error {
 	title := "The disaster: A is paused just before its write"
 	if s.flags.killLeader {
 		title += ", and the leader is killed while B waits"
@@ -345,9 +337,8 @@ func (s *story) pausedBefore(ctx context.Context) error {
 	return s.wake(ctx)
 }
 
-// pausedInside is the last act: A is stopped inside the guarded step, after
-// its reads. The gate's door must not be held by it.
-func (s *story) pausedInside(ctx context.Context) error {
+// pausedInside pauses A inside the guarded step, where it must not block the gate.
+func (s *scenario) pausedInside(ctx context.Context) error {
 	s.out.enter("paused-inside", "The same, but A is paused inside the gate's guarded step, after its reads")
 	if _, err := s.step(ctx, s.a, stage.SaidAcquired, stage.DoAcquire); err != nil {
 		return err
@@ -362,9 +353,9 @@ func (s *story) pausedInside(ctx context.Context) error {
 	return s.wake(ctx)
 }
 
-// freezeAndReplace stops A for real and lets B do a whole run. If the leader is
-// to be killed, then while B waits: what must outlive it is the most just then.
-func (s *story) freezeAndReplace(ctx context.Context, kill bool) error {
+// freezeAndReplace stops A and lets B run. The leader, if it is to die, dies while B
+// waits.
+func (s *scenario) freezeAndReplace(ctx context.Context, kill bool) error {
 	if err := s.a.Freeze(ctx); err != nil {
 		return err
 	}
@@ -385,8 +376,8 @@ func (s *story) freezeAndReplace(ctx context.Context, kill bool) error {
 	return s.run(ctx, s.b)
 }
 
-// wake lets A go on with its next instruction: the write.
-func (s *story) wake(ctx context.Context) error {
+// wake resumes A, which then writes.
+func (s *scenario) wake(ctx context.Context) error {
 	if err := s.a.Tell(stage.DoGo); err != nil {
 		return err
 	}

@@ -9,8 +9,7 @@ import (
 	"holdfast/driver"
 )
 
-// The exit codes, the same for every subcommand. They follow sysexits.h where
-// it has a word for the case, and the shell for 126 to 128+n.
+// Exit codes of all subcommands. They follow sysexits.h, and the shell from 126 up.
 const (
 	OK            = 0
 	Failure       = 1  // refused, or failed for a reason without a code
@@ -43,8 +42,6 @@ const ListenerHelp = `Exit codes:
   64       bad usage: flags
   128+13   nobody reads its output`
 
-// A codedError ends the program with a code of its own. Its text is for a
-// person: what is wrong, what is allowed, what to do.
 type codedError struct {
 	code int
 	err  error
@@ -53,7 +50,7 @@ type codedError struct {
 func (e *codedError) Error() string { return e.err.Error() }
 func (e *codedError) Unwrap() error { return e.err }
 
-// Usagef is an error of usage: exit code 64.
+// Usagef returns an error with the exit code Usage.
 func Usagef(format string, args ...any) error {
 	return &codedError{Usage, fmt.Errorf(format, args...)}
 }
@@ -66,7 +63,7 @@ func WithCode(code int, err error) error {
 	return &codedError{code, err}
 }
 
-// Code is the code with which the program ends after err.
+// Code returns the exit code for err.
 func Code(err error) int {
 	if err == nil {
 		return OK
@@ -87,12 +84,10 @@ func Code(err error) int {
 	return Failure
 }
 
-// ErrSilent ends the program without a word: the command has said what there
-// is to say.
+// ErrSilent is an error that prints nothing, because the cause was reported already.
 var ErrSilent = errors.New("")
 
-// OutputError is how a command ends that could not print where it serves: nobody
-// can use it, so it stops.
+// OutputError converts the error of a server that could not print its address.
 func OutputError(err error) error {
 	switch {
 	case err == nil:

@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// rewordedError is an error with another text. The chain below stays.
+// rewordedError replaces the text of an error and keeps its chain.
 type rewordedError struct {
 	error
 	text string
@@ -19,8 +19,7 @@ type rewordedError struct {
 func (e *rewordedError) Error() string { return e.text }
 func (e *rewordedError) Unwrap() error { return e.error }
 
-// Explain words an error of the client library, whose texts advise programmers,
-// for somebody at a shell.
+// Explain rewords an error of the client library for a shell user.
 func Explain(err error) error {
 	if err == nil {
 		return nil
@@ -42,7 +41,6 @@ func Message(err error) string {
 	return err.Error()
 }
 
-// lossReason says why a lock was lost.
 func lossReason(l *holdfast.Lost) string {
 	text := l.Cause.String()
 	switch l.Cause {
@@ -66,7 +64,7 @@ func lossReason(l *holdfast.Lost) string {
 	return text
 }
 
-// LossCause is why the lease that ended a command was lost.
+// LossCause reduces the error of a lost lock to its reason.
 func LossCause(err error) error {
 	if l, ok := errors.AsType[*holdfast.Lost](err); ok {
 		return &rewordedError{err, lossReason(l)}

@@ -49,7 +49,7 @@ func CheckLockName(name string) error {
 	return nil
 }
 
-// ExactArgs asks for n arguments and names them.
+// ExactArgs requires one argument for each name.
 func ExactArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == len(names) {
@@ -74,7 +74,7 @@ func Group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// RequireSubcommand answers a group that was called without a known subcommand.
+// RequireSubcommand returns the usage error for a missing or unknown subcommand.
 func RequireSubcommand(cmd *cobra.Command, args []string) error {
 	var names []string
 	for _, sub := range cmd.Commands() {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// ValueOrEnv is what a flag says, else its variable.
+// ValueOrEnv returns a flag's value if it was set, or else its environment variable.
 func ValueOrEnv(cmd *cobra.Command, name string) string {
 	if f := cmd.Flag(name); f != nil && f.Changed {
 		return f.Value.String()
@@ -18,14 +18,12 @@ func ValueOrEnv(cmd *cobra.Command, name string) string {
 // EnvPrefix begins the name of each variable of holdfast.
 const EnvPrefix = "HOLDFAST_"
 
-// EnvName is the variable that sets a flag: HOLDFAST_LOG_LEVEL for
-// log-level.
+// EnvName returns a flag's environment variable: HOLDFAST_LOG_LEVEL for log-level.
 func EnvName(flag string) string {
 	return EnvPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// EnvEngine may hold an address with a password, which everybody could read
-// in an argument.
+// EnvEngine replaces --engine, and keeps a password out of the process list.
 const EnvEngine = "HOLDFAST_ENGINE"
 
 // Changed reports whether cmd has the flag and the command line set it.
@@ -34,9 +32,8 @@ func Changed(cmd *cobra.Command, name string) bool {
 	return f != nil && f.Changed
 }
 
-// EnvGrant tell the command of its lock.
+// EnvGrant lists the variables that describe a supervised command's lock.
 var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER"}
 
-// EnvSession holds a session's ID and secret: the proof that a token may be
-// signed.
+// EnvSession holds the session ID and secret that are needed to have a token signed.
 const EnvSession = "HOLDFAST_SESSION"

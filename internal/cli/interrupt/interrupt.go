@@ -16,13 +16,10 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// NotifyWithCode returns a context that ends when the program is asked to end, by
-// a signal or by end; its cause carries the exit code.
+// NotifyWithCode returns a context whose cause, after a stop signal, has an exit code.
 func NotifyWithCode(parent context.Context) (ctx context.Context, end context.CancelCauseFunc, stop func()) {
 	ctx, end = context.WithCancelCause(parent)
-	// That a reader has left is told by the error of the write. The signal,
-	// which would end the program before it has cleared up, also comes for the
-	// pipe to a worker that has just ended, and for sockets.
+	// SIGPIPE would skip the cleanup. CancelWriter notices a closed output.
 	signal.Ignore(syscall.SIGPIPE)
 	asked := make(chan os.Signal, 1)
 	signal.Notify(asked, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
@@ -40,8 +37,7 @@ func NotifyWithCode(parent context.Context) (ctx context.Context, end context.Ca
 	}
 }
 
-// CancelWriter is where the story goes. When nobody takes it any more, the drill
-// ends.
+// CancelWriter cancels a context when a write fails.
 type CancelWriter struct {
 	io.Writer
 	Cancel context.CancelCauseFunc
@@ -54,7 +50,7 @@ func (l CancelWriter) Write(b []byte) (int, error) {
 	case errors.Is(err, syscall.EPIPE):
 		l.Cancel(exit.OutputError(err))
 	case err != nil:
-		l.Cancel(exit.WithCode(exit.Failure, fmt.Errorf("the story cannot be printed: %w; nothing is left behind", err)))
+		l.Cancel(exit.WithCode(exit.Failure, fmt.Errorf("the output cannot be printed: %w; nothing is left behind", err)))
 	}
 	return n, err
 }
@@ -69,9 +65,8 @@ func Sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Notify returns a context that ends with the first signal that asks this
-// process to end, and what tells which one it was (0: none). After stop, no
-// further signal is taken, and none that was taken is left out.
+// Notify returns a context that the first stop signal cancels. first returns that
+// signal, or 0; its result is final once stop has returned.
 func Notify(ctx context.Context) (_ context.Context, first func() syscall.Signal, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	c := make(chan os.Signal, 4)
@@ -101,7 +96,7 @@ func Notify(ctx context.Context) (_ context.Context, first func() syscall.Signal
 	return ctx, first, stop
 }
 
-// SignalError is a signal as the cause of an end.
+// SignalError is the cause of a context that Notify canceled.
 type SignalError struct{ syscall.Signal }
 
 // Error returns the signal's name.

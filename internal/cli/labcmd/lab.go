@@ -77,7 +77,7 @@ no process and no file is left.
 	return cmd
 }
 
-// check refuses what lets others in without having been asked to.
+// check refuses a public address without --insecure.
 func (o labFlags) check(ctx context.Context) error {
 	host, _, err := net.SplitHostPort(o.listen)
 	if err != nil {
@@ -90,7 +90,7 @@ func (o labFlags) check(ctx context.Context) error {
 	return nil
 }
 
-// Config is what every lab that this program serves has in common.
+// Config returns the settings that lab and dev share.
 func Config(log *slog.Logger) (lab.Config, error) {
 	worker, err := stagecmd.SelfCommand(stagecmd.WorkerCommand)
 	if err != nil {

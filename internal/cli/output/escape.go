@@ -9,8 +9,7 @@ import (
 	"holdfast"
 )
 
-// Label makes a text fit for a label: valid, without control characters, at
-// most 256 bytes.
+// Label converts s to at most 256 bytes of valid UTF-8 without control characters.
 func Label(s string) string {
 	s = Escape(strings.ToValidUTF8(s, "\uFFFD"), IsControl)
 	for len(s) > holdfast.MaxLabel {
@@ -20,13 +19,11 @@ func Label(s string) string {
 	return s
 }
 
-// Printable makes a text that somebody else chose safe for a terminal, and
-// shows what cannot be seen: every character that is not printable becomes an
-// escape.
+// Printable makes untrusted text safe for a terminal by escaping unprintable
+// characters.
 func Printable(s string) string { return Escape(s, isHidden) }
 
-// Quote is printable for a name, which must not be taken for another: one that
-// needs escapes, or looks as if it were quoted, is quoted.
+// Quote quotes a name that needs escapes or looks quoted, so that it is unambiguous.
 func Quote(s string) string {
 	if strings.IndexFunc(s, isHidden) < 0 && !strings.HasPrefix(s, `"`) {
 		return s
@@ -34,7 +31,7 @@ func Quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// Escape writes the characters that must not be shown as escapes.
+// Escape replaces the characters for which must is true with Unicode escapes.
 func Escape(s string, must func(rune) bool) string {
 	if strings.IndexFunc(s, must) < 0 {
 		return s
@@ -53,8 +50,7 @@ func Escape(s string, must func(rune) bool) string {
 	return b.String()
 }
 
-// isHidden: control characters, those of zero width, marks of direction, and
-// blanks other than the space.
+// isHidden matches control, zero-width and directional characters, and unusual spaces.
 func isHidden(r rune) bool { return !strconv.IsPrint(r) }
 
 // IsControl reports whether r is a control, line-separating or bidirectional
@@ -64,8 +60,7 @@ func IsControl(r rune) bool {
 		(r >= '\u202a' && r <= '\u202e') || (r >= '\u2066' && r <= '\u2069')
 }
 
-// PrintableLines is printable, but keeps line ends, and the tabs by which
-// drivers indent their lines as blanks.
+// PrintableLines is Printable, but keeps newlines and turns leading tabs into spaces.
 func PrintableLines(s string) string {
 	lines := strings.Split(s, "\n")
 	for i := range lines {
@@ -75,9 +70,8 @@ func PrintableLines(s string) string {
 	return strings.Join(lines, "\n")
 }
 
-// ShellQuote makes s one word of a shell, so that a printed command can be
-// pasted. What cannot be seen, or would change how the line looks, is printed
-// by the shell itself; that drops newlines at the end, which no name has.
+// ShellQuote makes s one shell word. Unprintable characters are produced by printf,
+// which loses trailing newlines; lock names have none.
 func ShellQuote(s string) string {
 	plain := func(r rune) bool {
 		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:@%+,", r)

@@ -15,12 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HolderName says who a holder is, for people.
+// HolderName describes a holder by its label and host, or else by its session.
 func HolderName(label, host string, session uint64) string {
 	return HolderText(label, host, "session "+Number(session))
 }
 
-// HolderText is HolderName for one whose session has any name.
+// HolderText is HolderName with any text as the fallback.
 func HolderText(label, host, session string) string {
 	switch {
 	case label != "" && host != "":
@@ -53,7 +53,7 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 	return tw.Flush()
 }
 
-// Duration is a duration to three digits or so.
+// Duration formats d with about three significant digits.
 func Duration(d time.Duration) string {
 	switch {
 	case d >= time.Minute:
@@ -64,7 +64,7 @@ func Duration(d time.Duration) string {
 	return d.Round(time.Millisecond).String()
 }
 
-// Ago says how long ago something was; nil is not known.
+// Ago formats the time since a renewal; nil means that this leader has seen none.
 func Ago(d *time.Duration) string {
 	if d == nil {
 		return "not since this server leads"
@@ -72,7 +72,7 @@ func Ago(d *time.Duration) string {
 	return Duration(*d) + " ago"
 }
 
-// Value shows a value that may be anything.
+// Value formats a lock's value, in hexadecimal unless it is UTF-8.
 func Value(v []byte) string {
 	if utf8.Valid(v) {
 		return Printable(string(v))
@@ -83,7 +83,7 @@ func Value(v []byte) string {
 // Millis is a duration in JSON: a number of milliseconds.
 func Millis(d time.Duration) int64 { return d.Milliseconds() }
 
-// OptionalMillis is millis for one that may not be known.
+// OptionalMillis is Millis, but keeps nil.
 func OptionalMillis(d *time.Duration) *int64 {
 	if d == nil {
 		return nil
@@ -103,7 +103,7 @@ func Time(t time.Time) string {
 // MemberID formats the ID of a cluster member.
 func MemberID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
-// SignalName is a signal as people and kill(1) write it.
+// SignalName returns a name such as "SIGTERM".
 func SignalName(s syscall.Signal) string {
 	if name := unix.SignalName(s); name != "" {
 		return name
@@ -127,7 +127,7 @@ func (p *Page) Line(label, text string) {
 // Number formats n in decimal.
 func Number(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// OptionalNumber is number, or nothing for 0.
+// OptionalNumber is Number, but returns "" for 0.
 func OptionalNumber(n uint64) string {
 	if n == 0 {
 		return ""

@@ -23,8 +23,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// CallTimeout bounds what an operator's command waits for an answer, and
-// searchTimeout how long it looks for a server.
+// Time limits of one call, and of the search for a server.
 const (
 	CallTimeout   = 10 * time.Second
 	searchTimeout = 2 * time.Second
@@ -62,7 +61,7 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 	return c, nil
 }
 
-// Unreachable says which servers were tried and how to name others.
+// Unreachable adds the servers, advice and an exit code to a connection error.
 func Unreachable(servers string, err error) error {
 	switch exit.Code(err) {
 	case exit.Usage, exit.Conflict:
@@ -87,7 +86,7 @@ func (e oneLine) Error() string {
 }
 func (e oneLine) Unwrap() error { return e.error }
 
-// HostName is this machine's name, for people.
+// HostName returns this machine's name as a label.
 func HostName() string {
 	h, err := os.Hostname()
 	if err != nil {
@@ -96,7 +95,7 @@ func HostName() string {
 	return output.Label(h)
 }
 
-// UserName is who runs this process, for people and the audit.
+// UserName returns the current user's name as a label.
 func UserName() string {
 	if u, err := user.Current(); err == nil {
 		return output.Label(u.Username)
@@ -104,17 +103,16 @@ func UserName() string {
 	return "uid " + strconv.Itoa(os.Getuid())
 }
 
-// OperatorName says who does an operator's call.
+// OperatorName returns user@host, for audit records.
 func OperatorName() string { return output.Label(UserName() + "@" + HostName()) }
 
 // IsNotFound reports whether the service does not know what was asked for.
 func IsNotFound(err error) bool { return driver.KindOf(err) == driver.NotFound }
 
-// Close ends the client's connection. An operator's command opened no
-// session, so there is nothing to wait for.
+// Close closes a client that has no session to release.
 func Close(c *cluster.Client) { _ = c.Close(context.Background()) }
 
-// MemberStatus asks one member, and nobody else.
+// MemberStatus queries one member directly and checks its identity.
 func MemberStatus(cmd *cobra.Command, ctx context.Context, m cluster.Member, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
 	st, err := ServerStatus(cmd, ctx, m.ClientAddr, o)
 	if err == nil && st.NodeID != m.ID {

@@ -17,14 +17,12 @@ import (
 // TokenFileFlag is the name of the flag for an operator's token file.
 const TokenFileFlag = "operator-token-file"
 
-// AddOperatorFlag adds --operator-token-file to an operator's command and, below
-// it, to its children.
+// AddOperatorFlag adds --operator-token-file to cmd and its subcommands.
 func AddOperatorFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String(TokenFileFlag, "", "`file` with an operator's token, or with NAME:TOKEN, if the service wants one (default $"+flags.EnvName(TokenFileFlag)+")")
 }
 
-// operatorToken is the token of an operator's command; "" for any other, and
-// if none is given.
+// operatorToken returns the configured operator token, or "".
 func operatorToken(cmd *cobra.Command) (string, error) {
 	if cmd.Flag(TokenFileFlag) == nil {
 		return "", nil
@@ -71,8 +69,7 @@ func readToken(path string) (string, error) {
 	return token, nil
 }
 
-// ExplainDenied says what an operator's command can do about a call that was
-// denied.
+// ExplainDenied adds advice on credentials to an operator command's denied call.
 func ExplainDenied(cmd *cobra.Command, err error) error {
 	if err == nil || cmd.Flag(TokenFileFlag) == nil || driver.KindOf(err) != driver.Denied {
 		return err

@@ -12,20 +12,19 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// An OutageReporter tells a person that the line to the service broke, and that it
-// stands again. The client itself only tries again. It looks at the connections,
-// because nothing else of a quiet watch shows that nobody is there.
+// An OutageReporter prints when the service becomes unreachable and reachable again.
+// It tracks connections, because the client retries silently.
 type OutageReporter struct {
 	W io.Writer
 
 	mu        sync.Mutex
-	conns     int  // that stand
-	connected bool // one stood before
-	reported  bool // that none stands
-	Silent    bool // the command is about to end
+	conns     int  // open now
+	connected bool // a connection was open before
+	reported  bool // an outage is in progress
+	Silent    bool // print nothing
 }
 
-// Dial opens a connection, and looks at it from then on.
+// Dial opens a tracked connection.
 func (o *OutageReporter) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	o.mu.Lock()
@@ -40,18 +39,17 @@ func (o *OutageReporter) Dial(ctx context.Context, network, address string) (net
 	o.connected = true
 	c := &trackedConn{Conn: conn, o: o, address: address, since: time.Now()}
 	if o.reported {
-		// While nobody leads, the others are asked in turn, and soon left.
+		// Without a leader, the client tries each server only briefly.
 		time.AfterFunc(redirectWindow, c.reportRecovery)
 	}
 	return c, nil
 }
 
-// redirectWindow is the longest that a line stands which the client leaves because its
-// server only named the leader: less than any server may take to answer.
+// redirectWindow bounds the life of a connection that only learns the leader's
+// address.
 const redirectWindow = 400 * time.Millisecond
 
-// down tells once that no line stands; mu is held. Before the first one stood,
-// that is for the caller to say.
+// down reports an outage once, unless there never was a connection. mu must be held.
 func (o *OutageReporter) down(what string, err error) {
 	if o.Silent || o.reported || !o.connected || o.conns > 0 {
 		return
@@ -70,14 +68,13 @@ func (o *OutageReporter) IsDown() bool {
 	return o.reported
 }
 
-// Stop silences o: what follows is wanted.
+// Stop ends reporting, before the client is closed on purpose.
 func (o *OutageReporter) Stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.Silent = true
 }
 
-// trackedConn is a connection whose end is noticed.
 type trackedConn struct {
 	net.Conn
 	o       *OutageReporter
@@ -87,7 +84,7 @@ type trackedConn struct {
 	closed  bool // it ended; o.mu is held
 }
 
-// reportRecovery tells that a line is there again, if it still is.
+// reportRecovery reports the end of an outage if c is still open.
 func (c *trackedConn) reportRecovery() {
 	c.o.mu.Lock()
 	defer c.o.mu.Unlock()
@@ -125,7 +122,7 @@ func (c *trackedConn) ended(why error) {
 			return // a follower was asked, and named the leader
 		}
 		if ours || why == io.EOF {
-			why = nil // one side closed the line: no more to say
+			why = nil // an orderly close needs no detail
 		}
 		c.o.down("the server at "+c.address+" went away", why)
 	})

@@ -17,13 +17,13 @@ const (
 	maxServers    = 64
 )
 
-// AddServerFlags adds --server to a command and, below it, to its children.
+// AddServerFlags adds --server and the TLS flags to cmd and its subcommands.
 func AddServerFlags(cmd *cobra.Command) {
 	cmd.PersistentFlags().String("server", "", "`host:port,…` of the lock service (default $"+EnvServer+", else "+DefaultServer+")")
 	AddTLSFlags(cmd)
 }
 
-// Servers says which servers a command shall talk to, checked.
+// Servers returns the validated list of server addresses.
 func Servers(cmd *cobra.Command) (string, error) {
 	from, list := "--server", cmd.Flag("server").Value.String()
 	if !cmd.Flag("server").Changed {

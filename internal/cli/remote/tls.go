@@ -12,8 +12,7 @@ import (
 	"holdfast/server/tlsfiles"
 )
 
-// AddTLSFlags adds --ca, --cert and --key to a command and, below it, to its
-// children.
+// AddTLSFlags adds --ca, --cert and --key to cmd and its subcommands.
 func AddTLSFlags(cmd *cobra.Command) {
 	fs := cmd.PersistentFlags()
 	for _, f := range []struct{ name, usage string }{
@@ -25,10 +24,9 @@ func AddTLSFlags(cmd *cobra.Command) {
 	}
 }
 
-// TLSConfig is how a command speaks to servers: nil means without TLS. What is
-// worth a word later on, such as files that were replaced and cannot be used,
-// goes to say.
-func TLSConfig(cmd *cobra.Command, say func(format string, args ...any)) (func() *tls.Config, error) {
+// TLSConfig returns the source of cmd's TLS settings, or nil. Reload errors go to
+// logf.
+func TLSConfig(cmd *cobra.Command, logf func(format string, args ...any)) (func() *tls.Config, error) {
 	f := tlsfiles.Files{Cert: flags.ValueOrEnv(cmd, "cert"), Key: flags.ValueOrEnv(cmd, "key"), CA: flags.ValueOrEnv(cmd, "ca")}
 	switch {
 	case f.IsZero():
@@ -38,7 +36,7 @@ func TLSConfig(cmd *cobra.Command, say func(format string, args ...any)) (func()
 	case (f.Cert == "") != (f.Key == ""):
 		return nil, exit.Usagef("of --cert and --key only one is given: give both, or neither")
 	}
-	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client, Logger: slog.New(diag.Handler{Printf: say})})
+	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client, Logger: slog.New(diag.Handler{Printf: logf})})
 	if err != nil {
 		return nil, exit.WithCode(exit.Usage, err)
 	}

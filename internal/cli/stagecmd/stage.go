@@ -27,7 +27,7 @@ const (
 	SweeperCommand = "lab-sweeper" // DIR
 )
 
-// SelfCommand is how this very program is started as one of its subcommands.
+// SelfCommand returns the command line that runs a subcommand of this binary.
 func SelfCommand(name string) ([]string, error) {
 	self, err := stage.Self()
 	if err != nil {
@@ -92,9 +92,8 @@ func NewSweeper() *cobra.Command {
 	}
 }
 
-// DrillSchema is the schema in PostgreSQL, or database in MariaDB, of the drill with the
-// directory dir, and what it says of its owner: the sweeper, which knows the
-// directory only, removes it too.
+// DrillSchema derives a drill's SQL schema and its owner comment from its directory,
+// which is all that the sweeper knows.
 func DrillSchema(dir string) (schema, owner string) {
 	host, err := os.Hostname()
 	if err != nil {
@@ -103,7 +102,7 @@ func DrillSchema(dir string) (schema, owner string) {
 	return strings.ReplaceAll(filepath.Base(dir), "-", "_"), "holdfast drill in " + dir + " on " + host
 }
 
-// DrillKey begins all keys, in Redis or of objects, of the drill with the directory dir.
+// DrillKey returns the prefix of a drill's Redis keys and S3 objects.
 func DrillKey(dir string) string { return filepath.Base(dir) }
 
 // TempDir makes a temporary directory that is removed when the sweeper is
@@ -116,11 +115,10 @@ func TempDir(kind string) (dir string, sweeper *stage.Sweeper, err error) {
 	return stage.SweptDir(kind, exe)
 }
 
-// DrillPlace names what the drill with the directory dir has in another lock system.
+// DrillPlace returns a drill's namespace in another engine.
 func DrillPlace(dir string) string { return filepath.Base(dir) + "-locks" }
 
-// ClearEngine removes what the drill with the directory dir made in another lock
-// system.
+// ClearEngine removes a drill's records from another engine.
 func ClearEngine(ctx context.Context, system *foreign.System, dir string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
@@ -130,7 +128,7 @@ func ClearEngine(ctx context.Context, system *foreign.System, dir string) error 
 	return nil
 }
 
-// inheritedEngine is what a drill has told the processes that it starts.
+// inheritedEngine returns the engine that the parent drill exported, or nil.
 func inheritedEngine(cmd *cobra.Command) (*foreign.System, error) {
 	text := os.Getenv(flags.EnvEngine)
 	if text == "" {

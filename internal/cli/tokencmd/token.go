@@ -79,8 +79,7 @@ A sequencer can arm a gate for ten minutes, and is good for longer where it has.
 	return cmd
 }
 
-// heldToken reads --token: a token, or the number of one that a present holder
-// of the lock has.
+// heldToken parses --token: a token, or the token number of a current holder.
 func heldToken(ctx context.Context, client *cluster.Client, name, text string) (fence.Token, error) {
 	t, err := fence.ParseToken(text)
 	number, numberErr := strconv.ParseUint(text, 10, 63)
@@ -182,7 +181,7 @@ lock can be lost right after it.
 	return cmd
 }
 
-// checkedEnd is how token check ends: nil for a token that is current.
+// checkedEnd returns the exit status of token check: nil for a current token.
 func checkedEnd(c *cluster.TokenCheck) error {
 	switch c.State {
 	case cluster.TokenCurrent:

@@ -57,7 +57,7 @@ func (f *frame) fill(row int) {
 // layout divides the screen.
 type layout struct{ head, list, pane int }
 
-// layout divides h rows, and tells the model how many of the list it has.
+// layout divides h rows among the header, the list and the details.
 func (m *model) layout(h int) layout {
 	l := layout{head: 3}
 	if h < 12 {
@@ -80,7 +80,6 @@ func (m *model) layout(h int) layout {
 	return l
 }
 
-// draw makes the picture of w columns and h rows.
 func (m *model) draw(screen tcell.Screen, now time.Time, color bool) {
 	w, h := screen.Size()
 	f := &frame{screen: screen, w: w, color: color}
@@ -117,10 +116,10 @@ func (m *model) drawHead(f *frame, l layout, now time.Time) {
 	f.line(style, state)
 }
 
-// messageDuration is how long good news stays on the screen.
+// messageDuration is how long the reconnection message stays on the screen.
 const messageDuration = 10 * time.Second
 
-// state says how the service is, the worst first.
+// state returns the status line, which shows the most severe condition.
 func (m *model) state(now time.Time) (string, tcell.Style) {
 	s := m.answer.status
 	old := ""
@@ -244,7 +243,7 @@ func (m *model) drawFoot(f *frame) {
 	}
 }
 
-// drawPane shows the chosen row's details, down to a row of the screen.
+// drawPane draws the selected row's details, down to the given row.
 func (m *model) drawPane(f *frame, to int) {
 	if !m.current() || m.selected == "" {
 		return
@@ -271,7 +270,6 @@ func (m *model) drawPane(f *frame, to int) {
 	}
 }
 
-// lockDetails are the chosen lock's holders and queue.
 func (m *model) lockDetails() []string {
 	l := m.answer.locks[m.cursor]
 	if d := m.answer.detail; d != nil && d.Name == l.Name {
@@ -313,7 +311,6 @@ func (m *model) lockDetails() []string {
 	return out
 }
 
-// sessionDetails are what the chosen session holds and waits for.
 func sessionDetails(s *cluster.Session) []string {
 	out := []string{fmt.Sprintf("session %d of %s, TTL %s, heard %s", s.ID, holderText(s.Label, s.Host, s.ID), output.Duration(s.TTL), output.Ago(s.LastHeard))}
 	for _, name := range s.Holds {

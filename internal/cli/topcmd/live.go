@@ -20,12 +20,10 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// minRefresh is the least time between two looks at the service, whatever
-// happens; after a look that took long it is several times that.
+// minRefresh is the least time between two queries. It grows after a slow one.
 const minRefresh = 500 * time.Millisecond
 
-// A display is a live picture: one goroutine turns the model, and others, which
-// touch nothing of it, read keys, ask the service and count events.
+// A display is the live view. Only the goroutine in run touches the model.
 type display struct {
 	term   *terminal
 	client *cluster.Client
@@ -47,10 +45,9 @@ type display struct {
 	watched string
 }
 
-// DrawHook is for tests: it is called before each picture.
+// DrawHook is called before each frame, for tests.
 var DrawHook = func(view int) {}
 
-// runLive shows the picture until it is ended.
 func runLive(cmd *cobra.Command, f *options, term *terminal) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
@@ -95,7 +92,7 @@ func runLive(cmd *cobra.Command, f *options, term *terminal) error {
 	return nil
 }
 
-// lastMessage takes what an outage says.
+// lastMessage keeps the latest diagnostic message for the status line.
 type lastMessage struct {
 	mu    sync.Mutex
 	text  string
@@ -110,7 +107,6 @@ func (n *lastMessage) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// now is how the line stands.
 func (n *lastMessage) now(line *remote.OutageReporter, server string) connStatus {
 	lost := line.IsDown()
 	n.mu.Lock()
@@ -224,7 +220,6 @@ func (s *display) fetch() {
 	s.queries <- q
 }
 
-// serveQueries answers questions until ctx ends.
 func (s *display) serveQueries(ctx context.Context) {
 	for {
 		select {

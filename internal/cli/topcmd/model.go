@@ -10,8 +10,7 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// A model is what the screen of top stands at: what was asked for, what came
-// back, and what was typed. It does no I/O and reads no clock.
+// A model is the state of the live view. It does no I/O and reads no clock.
 type model struct {
 	view   viewKind
 	sort   [viewCount]sortOrder
@@ -39,7 +38,6 @@ type model struct {
 	rate rateSample
 }
 
-// connStatus is how the connection stands.
 type connStatus struct {
 	server string
 	lost   bool
@@ -62,10 +60,10 @@ func (m *model) query() query {
 	return q
 }
 
-// current reports whether the answer is one to the present question.
+// current reports whether the last response answers the current query.
 func (m *model) current() bool { return m.has && m.answer.query.sameList(m.query()) }
 
-// take keeps an answer, and stays on the row that was chosen.
+// take stores a response and keeps the selection.
 func (m *model) take(a response) {
 	if a.err != nil {
 		m.fault = exit.Message(a.err)
@@ -132,18 +130,16 @@ func (m *model) clampCursor() {
 	}
 }
 
-// turnPage goes to another page.
 func (m *model) turnPage(pages []string, toEnd bool) {
 	m.pages, m.toEnd, m.cursor, m.offset, m.selected = pages, toEnd, 0, 0, ""
 }
 
-// fresh begins a list anew.
+// fresh returns to the start of the list.
 func (m *model) fresh() {
 	m.turnPage([]string{""}, false)
 	m.expanded, m.ahead = false, nil
 }
 
-// key does what a key says, and reports whether that is the end.
 func (m *model) key(k keypress) (quit bool) {
 	if k.name == "quit" {
 		return true

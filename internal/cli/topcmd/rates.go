@@ -11,8 +11,7 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// rateSeconds is the time over which rates are taken, and rateLocks of how many
-// locks each second is kept.
+// The window of the rates, and how many locks are counted per second.
 const (
 	rateSeconds = 10
 	rateLocks   = 4096
@@ -22,13 +21,13 @@ const (
 type rateCounter struct {
 	mu      sync.Mutex
 	began   time.Time
-	slots   [rateSeconds]topCounts
+	slots   [rateSeconds]counts
 	skipped bool          // the service did not keep all events since
 	poke    chan struct{} // something happened
 }
 
-// topCounts are the events of one second.
-type topCounts struct {
+// counts are the events of one second.
+type counts struct {
 	second                         int64
 	granted, queued, ended, lapsed int
 	byLock                         map[string]int
@@ -38,14 +37,12 @@ func newRateCounter(now time.Time) *rateCounter {
 	return &rateCounter{began: now, poke: make(chan struct{}, 1)}
 }
 
-// reset begins anew: other locks are watched from now on.
 func (r *rateCounter) reset(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.began, r.skipped, r.slots = now, false, [rateSeconds]topCounts{}
+	r.began, r.skipped, r.slots = now, false, [rateSeconds]counts{}
 }
 
-// add counts events.
 func (r *rateCounter) add(now time.Time, events []cluster.Event) {
 	if len(events) == 0 {
 		return
@@ -53,7 +50,7 @@ func (r *rateCounter) add(now time.Time, events []cluster.Event) {
 	r.mu.Lock()
 	s := &r.slots[now.Unix()%rateSeconds]
 	if s.second != now.Unix() {
-		*s = topCounts{second: now.Unix(), byLock: map[string]int{}}
+		*s = counts{second: now.Unix(), byLock: map[string]int{}}
 	}
 	for i := range events {
 		switch e := &events[i]; e.Kind {
@@ -82,7 +79,7 @@ func (r *rateCounter) wake() {
 	}
 }
 
-// rateSample is what happened a second, over the last ten or since the start.
+// rateSample holds events per second, averaged over the window.
 type rateSample struct {
 	granted, queued, ended, lapsed float64
 	byLock                         map[string]float64
@@ -111,8 +108,7 @@ func (r *rateCounter) rate(now time.Time) rateSample {
 	return out
 }
 
-// follow counts the events of the locks with a prefix until ctx ends, over
-// every outage.
+// follow counts the events under prefix until ctx ends, across outages.
 func (r *rateCounter) follow(ctx context.Context, client *cluster.Client, prefix string) {
 	o := cluster.WatchOptions{Prefix: prefix}
 	for ctx.Err() == nil {

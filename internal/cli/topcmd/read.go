@@ -12,11 +12,10 @@ import (
 	"holdfast/internal/cli/render"
 )
 
-// What one look at the service costs at most. Lists come by name; to order them
-// otherwise, the first topScan are read, and topKept are kept.
+// The service lists by name. Other orders read maxScanned items and keep maxKept.
 const (
-	topScan      = 10_000
-	topKept      = 500
+	maxScanned   = 10_000
+	maxKept      = 500
 	topPageSize  = 1000
 	queryTimeout = 4 * time.Second // for one look
 )
@@ -59,7 +58,6 @@ func (q query) sameList(o query) bool {
 	return q.view == o.view && q.sort == o.sort && q.prefix == o.prefix && q.page == o.page
 }
 
-// response is what one look at the service brought.
 type response struct {
 	query    query
 	at       time.Time
@@ -80,9 +78,8 @@ type response struct {
 // A leaderAsker asks the leader, at its address, about the cluster.
 type leaderAsker func(ctx context.Context, address string) (*cluster.ClusterStatus, error)
 
-// members asks for the members: the server that is connected to, and the leader,
-// who alone knows how far each has come. A server that does not know the call
-// is one member, as far as it says.
+// members prefers the leader's view, which alone has each member's progress. A server
+// without that call counts as a single member.
 func members(ctx context.Context, client *cluster.Client, status *cluster.Status, leaderOf leaderAsker) (*cluster.ClusterStatus, error) {
 	seen, err := client.ClusterStatus(ctx, cluster.ClusterStatusOptions{})
 	switch {
@@ -164,7 +161,7 @@ func (a *response) readLocks(ctx context.Context, client *cluster.Client, o clus
 	return err
 }
 
-// heldLongest is how long the lock's oldest holder has it; -1 if it is free.
+// heldLongest returns the age of the lock's oldest grant, or -1 if it is free.
 func heldLongest(l *cluster.Lock) time.Duration {
 	longest := time.Duration(-1)
 	for i := range l.Holders {
@@ -198,12 +195,11 @@ func (a *response) readSessions(ctx context.Context, client *cluster.Client, o c
 	return err
 }
 
-// scan goes through the pages of a list, to topScan items, and returns the
-// first of those that count: topKept, or as many as are shown.
+// scan reads up to maxScanned items and returns the first matching ones in sort order.
 func scan[T any](a *response, o cluster.ListOptions, list func(string, cluster.ListOptions) (cluster.Page[T], error), counts func(T) bool, order func(x, y T) int) ([]T, error) {
 	o.PageSize = topPageSize
 	var kept []T
-	keep := max(topKept, a.query.rows)
+	keep := max(maxKept, a.query.rows)
 	for page := ""; ; {
 		p, err := list(page, o)
 		if err != nil {
@@ -221,7 +217,7 @@ func scan[T any](a *response, o cluster.ListOptions, list func(string, cluster.L
 			kept = kept[:keep]
 		}
 		a.scanned += len(p.Items)
-		if page = p.Next; page == "" || a.scanned >= topScan {
+		if page = p.Next; page == "" || a.scanned >= maxScanned {
 			a.partly = page != ""
 			return kept, nil
 		}

@@ -9,7 +9,6 @@ import (
 	"holdfast/internal/cli/render"
 )
 
-// A column is one column of a list.
 type column struct {
 	title string
 	width int  // the least that is of use
@@ -153,7 +152,7 @@ func shortDuration(d time.Duration) string {
 	return output.Duration(d)
 }
 
-// heardText is how long ago a holder was heard, briefly.
+// heardText formats the time since a holder's last renewal.
 func heardText(h *cluster.Holder) string {
 	if h.LastHeard == nil {
 		return "not yet"
@@ -172,7 +171,7 @@ func sessionCells(s *cluster.Session) []string {
 	}
 }
 
-// namesText begins with how many there are, if that is not plain to see.
+// namesText lists lock names, after their count if there are several.
 func namesText(locks []string) string {
 	if len(locks) < 2 {
 		return sanitize(render.LockNames(locks))

@@ -9,12 +9,10 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// maxMarks is how many combining marks one letter may carry on the screen; more
-// of them grow over the lines above and below.
+// maxMarks limits the combining marks per letter; more would overlap other rows.
 const maxMarks = 3
 
-// sanitize makes a text that somebody else chose safe for a screen of cells:
-// printable, and without what changes how wide its neighbours are.
+// sanitize escapes characters that are unprintable or change their neighbors' width.
 func sanitize(s string) string {
 	s = output.Printable(s)
 	var b strings.Builder
@@ -37,8 +35,7 @@ func sanitize(s string) string {
 	return b.String()
 }
 
-// widens: variation selectors, which change the width of the character before
-// them on some terminals, and letters that look like blanks.
+// widens matches variation selectors, and letters that look like spaces.
 func widens(r rune) bool {
 	switch {
 	case r >= 0xfe00 && r <= 0xfe0f, r >= 0xe0100 && r <= 0xe01ef:

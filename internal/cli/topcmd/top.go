@@ -18,7 +18,6 @@ import (
 	"holdfast/internal/cli/render"
 )
 
-// options are the settings of top.
 type options struct {
 	prefix   string
 	sort     string
@@ -81,10 +80,10 @@ func New() *cobra.Command {
 	return cmd
 }
 
-// A Snapshot is what top prints once. Each list is as of its own moment.
+// A Snapshot is the output of top -o json. Its lists are read at different times.
 type Snapshot struct {
 	Time              string               `json:"time"`
-	Server            topServer            `json:"server"`
+	Server            serverJSON           `json:"server"`
 	Members           []render.MemberJSON  `json:"members"`
 	Locks             []render.LockJSON    `json:"locks"`
 	LocksTruncated    bool                 `json:"locks_truncated"` // there are more than --limit
@@ -92,8 +91,7 @@ type Snapshot struct {
 	SessionsTruncated bool                 `json:"sessions_truncated"`
 }
 
-// topServer is what the server says of itself.
-type topServer struct {
+type serverJSON struct {
 	Address      string `json:"address"`
 	Version      string `json:"version"`
 	Domain       string `json:"domain"`
@@ -113,8 +111,8 @@ type topServer struct {
 	Locks        uint64 `json:"locks"`
 }
 
-func toTopServer(s *cluster.Status) topServer {
-	out := topServer{
+func toServerJSON(s *cluster.Status) serverJSON {
+	out := serverJSON{
 		Address: s.Server, Version: s.Version, Domain: s.Domain.String(), Incarnation: s.Incarnation,
 		NodeID: output.MemberID(s.NodeID), Role: s.Role, Term: output.Number(s.Term),
 		AppliedIndex: output.Number(s.AppliedIndex), Revision: output.Number(s.Revision), Epoch: s.Epoch,
@@ -127,8 +125,7 @@ func toTopServer(s *cluster.Status) topServer {
 	return out
 }
 
-// topMembers is what the server that was asked says of the members.
-func topMembers(seen *cluster.ClusterStatus) []render.MemberJSON {
+func membersJSON(seen *cluster.ClusterStatus) []render.MemberJSON {
 	out := []render.MemberJSON{}
 	for _, m := range seen.Members {
 		j := render.ToMemberJSON(m, seen.LeaderID)
@@ -140,8 +137,7 @@ func topMembers(seen *cluster.ClusterStatus) []render.MemberJSON {
 	return out
 }
 
-// memberRow is one member: name, role, state, how far its log is, how many
-// entries that is behind, and its addresses.
+// memberRow returns a member's cells, in the order of memberColumns.
 func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
 	state, log, behind := "", "", ""
 	switch {
@@ -167,7 +163,6 @@ func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
 	return []string{render.MemberName(*m), render.MemberRole(*m, seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
 }
 
-// printOnce prints the picture of now.
 func printOnce(cmd *cobra.Command, client *cluster.Client, f *options) error {
 	servers, err := remote.Servers(cmd)
 	if err != nil {
@@ -196,7 +191,7 @@ func printOnce(cmd *cobra.Command, client *cluster.Client, f *options) error {
 		return printTop(cmd.OutOrStdout(), status, seen, locks, sessions, moreLocks, moreSessions)
 	}
 	p := Snapshot{
-		Time: time.Now().Format(time.RFC3339Nano), Server: toTopServer(status), Members: topMembers(seen),
+		Time: time.Now().Format(time.RFC3339Nano), Server: toServerJSON(status), Members: membersJSON(seen),
 		Locks: []render.LockJSON{}, LocksTruncated: moreLocks, Sessions: []render.SessionJSON{}, SessionsTruncated: moreSessions,
 	}
 	for _, l := range locks {
@@ -208,8 +203,7 @@ func printOnce(cmd *cobra.Command, client *cluster.Client, f *options) error {
 	return output.JSON(cmd.OutOrStdout(), p)
 }
 
-// firstLocks reads the first locks in the wanted order, with their queues, and
-// reports whether there are more.
+// firstLocks reads the first locks with their queues, and reports whether more exist.
 func firstLocks(ctx context.Context, client *cluster.Client, f *options, o cluster.ListOptions) (locks []*cluster.Lock, more bool, err error) {
 	if f.sort == byName.String() {
 		for l, err := range client.List(ctx, f.prefix, o) {
@@ -236,8 +230,7 @@ func firstLocks(ctx context.Context, client *cluster.Client, f *options, o clust
 // queueReaders is how many queues are asked for at a time.
 const queueReaders = 8
 
-// addQueues asks for the queues of those locks for which somebody waits. One
-// that has become free in the meantime stays as it was.
+// addQueues fetches the queues of locks with waiters, skipping those freed meanwhile.
 func addQueues(ctx context.Context, client *cluster.Client, locks []*cluster.Lock, stale bool) error {
 	var readers sync.WaitGroup
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -288,7 +281,6 @@ func firstSessions(ctx context.Context, client *cluster.Client, f *options, o cl
 	return sessions, false, nil
 }
 
-// printTop is the picture as text.
 func printTop(w io.Writer, s *cluster.Status, seen *cluster.ClusterStatus, locks []*cluster.Lock, sessions []*cluster.Session, moreLocks, moreSessions bool) error {
 	state := "ready"
 	if !s.Ready {
