@@ -47,7 +47,7 @@ func Execute(args []string, stdout, stderr io.Writer) int {
 	err = remote.ExplainDenied(cmd, err)
 	if err != nil {
 		if text := err.Error(); text != "" {
-			fmt.Fprintf(stderr, "holdfast: %s\n", output.PrintableLines(text))
+			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", output.PrintableLines(text))
 		}
 	}
 	return exit.Code(err)

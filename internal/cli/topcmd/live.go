@@ -55,7 +55,8 @@ func runLive(cmd *cobra.Command, f *options, term *terminal) error {
 	}
 	messages := &lastMessage{}
 	line := &remote.OutageReporter{W: messages}
-	cmd.SetErr(messages) // whatever speaks from now on has no other place
+	defer cmd.SetErr(cmd.ErrOrStderr())
+	cmd.SetErr(messages) // warnings go to the status line
 	client, closeClient, err := remote.DialReporting(cmd, line)
 	if err != nil {
 		return err
