@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // A Gate guards data in one database for one lock. It keeps its marks in two
@@ -42,7 +43,7 @@ func New(ctx context.Context, db *sql.DB, c Config) (*Gate, error) {
 		return nil, err
 	}
 	g.busy = c.Dialect.busy
-	if err := c.Dialect.prepare(ctx, db, c.Lock, c.Bound); err != nil {
+	if err := opening.Do(ctx, db, c.Bound, func() error { return c.Dialect.prepare(ctx, db, c.Lock, c.Bound) }); err != nil {
 		return nil, fmt.Errorf("gate %s: %s: %w", c.Name, c.Dialect, err)
 	}
 	if err := g.pin(ctx, c.Domain); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // A MariaDB guards data in one database of MariaDB (10.6 or newer) for one
@@ -52,7 +53,7 @@ func NewMariaDB(ctx context.Context, db *sql.DB, c Config) (*MariaDB, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.prepare(ctx); err != nil {
+	if err := opening.Do(ctx, db, c.Bound, func() error { return g.prepare(ctx) }); err != nil {
 		return nil, fmt.Errorf("gate %s: MariaDB: %w", c.Name, err)
 	}
 	if err := g.pin(ctx, c.Domain); err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // A Postgres guards data in one PostgreSQL database (13 or newer) for one
@@ -58,7 +59,7 @@ func NewPostgres(ctx context.Context, db *sql.DB, c Config) (*Postgres, error) {
 	}
 	g.schema = schema
 	g.sql = newPostgresSQL(g.schema)
-	if err := g.prepare(ctx); err != nil {
+	if err := opening.Do(ctx, db, c.Bound, func() error { return g.prepare(ctx) }); err != nil {
 		return nil, fmt.Errorf("gate %s: PostgreSQL: %w", c.Name, err)
 	}
 	if err := g.pin(ctx, c.Domain); err != nil {

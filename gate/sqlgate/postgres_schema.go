@@ -293,7 +293,10 @@ func (g *Postgres) addLock(ctx context.Context, conn *sql.Conn) error {
 		var there bool
 		err := conn.QueryRowContext(ctx, g.sql.hasLock, lock).Scan(&there)
 		if err == nil && !there {
-			_, err = conn.ExecContext(ctx, g.sql.addLock, lock)
+			err = g.inTx(ctx, conn, func(tx *sql.Tx) error {
+				_, err := tx.ExecContext(ctx, g.sql.addLock, lock)
+				return err
+			})
 		}
 		if sqlState(err) == statePrivilege {
 			return cannot("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)

@@ -3,6 +3,7 @@ package sqlgate
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"time"
@@ -10,7 +11,17 @@ import (
 	"holdfast/fence"
 )
 
+// cannot returns an error that wraps ErrCannotFence, unless its cause is a timeout
+// or a lost connection: those say nothing about what the database can do.
 func cannot(format string, args ...any) error {
+	for _, arg := range args {
+		cause, _ := arg.(error)
+		for _, transient := range []error{context.DeadlineExceeded, context.Canceled, driver.ErrBadConn, sql.ErrConnDone, sql.ErrTxDone} {
+			if errors.Is(cause, transient) {
+				return fmt.Errorf("probe the database: %w", cause)
+			}
+		}
+	}
 	return fmt.Errorf("%w: "+format, append([]any{ErrCannotFence}, args...)...)
 }
 

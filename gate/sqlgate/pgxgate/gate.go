@@ -14,6 +14,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // A Gate is a [sqlgate.Postgres] on a pool of pgx. Its methods may be called by
@@ -36,12 +37,16 @@ func New(ctx context.Context, pool *pgxpool.Pool, c sqlgate.Config) (*Gate, erro
 		return nil, fmt.Errorf("%w: the pool has one connection, so a function that runs long would keep another holder from arming: allow two or more (pool_max_conns)", sqlgate.ErrCannotFence)
 	}
 	c.Name = cmp.Or(c.Name, "pgxgate")
-	db := stdlib.OpenDBFromPool(pool)
-	g, err := sqlgate.NewPostgres(ctx, db, c)
+	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), bound: cmp.Or(c.Bound, sqlgate.DefaultBound)}
+	// Each gate has its own sql.DB, so sqlgate cannot see that they share a pool.
+	err := opening.Do(ctx, pool, g.bound, func() (err error) {
+		g.Postgres, err = sqlgate.NewPostgres(ctx, g.db, c)
+		return err
+	})
 	if err != nil {
-		return nil, errors.Join(err, db.Close())
+		return nil, errors.Join(err, g.db.Close())
 	}
-	return &Gate{Postgres: g, pool: pool, db: db, bound: cmp.Or(c.Bound, sqlgate.DefaultBound)}, nil
+	return g, nil
 }
 
 // Close gives back what the gate has, which is not the pool.
