@@ -1,6 +1,7 @@
 package sqlgate
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -115,7 +116,8 @@ func (g *MariaDB) alter(ctx context.Context, conn *sql.Conn, text string) error 
 
 // change is alter, and returns that the record was not the one that was judged.
 func (g *MariaDB) change(ctx context.Context, conn *sql.Conn, text string) error {
-	return retry(ctx, mariaBusy, true, func() error {
+	var lost error // retry would hide it behind an earlier lock conflict
+	err := retry(ctx, mariaBusy, true, func() error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -123,8 +125,13 @@ func (g *MariaDB) change(ctx context.Context, conn *sql.Conn, text string) error
 		// told that it was not done. It answers at once, for it waits for nobody.
 		asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
 		defer cancel()
-		return exec(asking, conn, text)
+		err := exec(asking, conn, text)
+		if number, _ := mariaError(err); err != nil && number == 0 {
+			lost = fmt.Errorf("%w: %w", errNoCommitReply, err)
+		}
+		return err
 	})
+	return cmp.Or(lost, err)
 }
 
 // hindered turns an error of having waited too long into one that wraps
@@ -250,6 +257,9 @@ func (g *MariaDB) Move(ctx context.Context, m fence.Move) error {
 			err = g.change(bounded, conn, g.sql.move(s, m, g.self))
 			if _, state := mariaError(err); state == stateClosed {
 				continue // the record changed meanwhile: judge it again
+			}
+			if errors.Is(err, errNoCommitReply) {
+				return fmt.Errorf("gate %s: %w: %w", g.guard.Gate, ErrOutcomeUnknown, err)
 			}
 			if err != nil {
 				return g.hindered(ctx, m.Token, err)

@@ -69,7 +69,7 @@ func (g *MariaDB) do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn
 	if err != nil {
 		return err
 	}
-	var end Ending
+	var end mariaEnding
 	err = g.withConn(ctx, t, func(conn *sql.Conn) error {
 		var err error
 		end, err = g.attempt(ctx, conn, t, mark, isolation, fn)
@@ -109,9 +109,15 @@ func (g *MariaDB) ready(ctx context.Context, t fence.Token) (mark string, err er
 	return mark, err
 }
 
+// mariaEnding is an Ending and the server that ran the transaction.
+type mariaEnding struct {
+	Ending
+	server string
+}
+
 // attempt runs one transaction. It ended well if it came to Committing. The
 // error says that conn is of no use any more.
-func (g *MariaDB) attempt(ctx context.Context, conn *sql.Conn, t fence.Token, mark, isolation string, fn func(context.Context, *MariaTx) error) (end Ending, err error) {
+func (g *MariaDB) attempt(ctx context.Context, conn *sql.Conn, t fence.Token, mark, isolation string, fn func(context.Context, *MariaTx) error) (end mariaEnding, err error) {
 	end.Number = rand.Text()
 	defer func() { // also when fn panics
 		if end.At == Committing {
@@ -129,7 +135,7 @@ func (g *MariaDB) attempt(ctx context.Context, conn *sql.Conn, t fence.Token, ma
 	}()
 	bounded, cancel := context.WithTimeout(ctx, g.bound)
 	defer cancel()
-	if end.Err = exec(bounded, conn, g.sql.enter(end.Number, t, isolation, g.bound)); end.Err != nil {
+	if end.Err = conn.QueryRowContext(bounded, g.sql.enter(end.Number, t, isolation, g.bound)).Scan(&end.server); end.Err != nil {
 		return end, nil
 	}
 	end.At = Working
@@ -168,7 +174,7 @@ func (e Ending) uncertain() bool {
 }
 
 // explain finds out what a failed transaction means for t.
-func (g *MariaDB) explain(ctx context.Context, t fence.Token, end Ending) error {
+func (g *MariaDB) explain(ctx context.Context, t fence.Token, end mariaEnding) error {
 	number, state := mariaError(end.Err)
 	byFn := end.At == Working
 	switch {
@@ -177,7 +183,7 @@ func (g *MariaDB) explain(ctx context.Context, t fence.Token, end Ending) error 
 	case state == stateAstray:
 		return fmt.Errorf("gate %s: %w: a deadlock or another error ended it, and the function did not return that error: nothing was written: %w", g.guard.Gate, ErrTransaction, end.Err)
 	case end.uncertain():
-		committed, known := g.outcome(ctx, end.Number)
+		committed, known := g.outcome(ctx, end)
 		switch {
 		case !known:
 			return fmt.Errorf("gate %s: %w: %w", g.guard.Gate, ErrOutcomeUnknown, end.Err)
@@ -212,15 +218,17 @@ func (g *MariaDB) explain(ctx context.Context, t fence.Token, end Ending) error 
 }
 
 // outcome asks the server what became of a transaction; known is false if it
-// does not answer in time, or the transaction does not end.
-func (g *MariaDB) outcome(ctx context.Context, id string) (committed, known bool) {
+// does not answer in time, or the transaction does not end. A missing row proves
+// a rollback only on the server that ran it: a replica may receive the commit later.
+func (g *MariaDB) outcome(ctx context.Context, end mariaEnding) (committed, known bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(seconds(g.bound/2))*time.Second+g.bound)
 	defer cancel()
 	again := time.NewTicker(longestPause)
 	defer again.Stop()
 	for {
 		var rows int
-		if err := g.db.QueryRowContext(ctx, g.sql.outcome(id)).Scan(&rows); err == nil {
+		var server string
+		if err := g.db.QueryRowContext(ctx, g.sql.outcome(end.Number)).Scan(&rows, &server); err == nil && (rows > 0 || server == end.server) {
 			return rows > 0, true
 		}
 		select {

@@ -207,7 +207,7 @@ END`, q.at, q.lock, hexText(s.Active.String()), sum, changed, q.store(m.Token, b
 // and makes it one that writes, so that the server's limit for silent ones
 // holds. A deadlock ends the transaction: then the savepoint is gone, and with
 // autocommit off, what a function writes on has not been committed. The
-// session's limits are kept for restore.
+// session's limits are kept for restore. It returns mariaServer.
 func (q mariaSQL) enter(id string, t fence.Token, isolation string, bound time.Duration) string {
 	if isolation != "" {
 		isolation = "SET TRANSACTION ISOLATION LEVEL " + isolation + ";"
@@ -226,8 +226,12 @@ func (q mariaSQL) enter(id string, t fence.Token, isolation string, bound time.D
 	UPDATE %[3]sholdfast_gate_step SET id = '%[8]s', begun_at = UTC_TIMESTAMP() WHERE id = @holdfast_step;
 	IF ROW_COUNT() = 0 THEN INSERT INTO %[3]sholdfast_gate_step (id, begun_at) VALUES ('%[8]s', UTC_TIMESTAMP()); END IF;
 	SAVEPOINT holdfast_gate_step;
+	SELECT `+mariaServer+`;
 END`, seconds(bound/2), seconds(bound), q.at, q.ofToken(t), t.Number, changed, isolation, id)
 }
+
+// mariaServer tells a server from its replicas, and is the same after a restart.
+const mariaServer = `CONCAT_WS(' ', @@GLOBAL.server_id, @@hostname, @@port, @@datadir)`
 
 const restore = `SET SESSION idle_write_transaction_timeout = @holdfast_idle, innodb_lock_wait_timeout = @holdfast_row, lock_wait_timeout = @holdfast_table,
 		net_read_timeout = @holdfast_read, net_write_timeout = @holdfast_write, autocommit = 1;`
@@ -261,7 +265,7 @@ const abandon = `BEGIN NOT ATOMIC ROLLBACK; ` + restore + ` END`
 // outcome finds the row of step id if it was committed, and fails if its
 // transaction has not ended.
 func (q mariaSQL) outcome(id string) string {
-	return fmt.Sprintf(atOnce+`SELECT COUNT(*) FROM %sholdfast_gate_step WHERE id = '%s' LOCK IN SHARE MODE`, q.at, id)
+	return fmt.Sprintf(atOnce+`SELECT COUNT(*), `+mariaServer+` FROM %sholdfast_gate_step WHERE id = '%s' LOCK IN SHARE MODE`, q.at, id)
 }
 
 // seconds is d in the unit of the server's limits, and at least one.

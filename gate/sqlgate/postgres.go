@@ -110,19 +110,34 @@ func (g *Postgres) Arm(ctx context.Context, t fence.Token) error {
 // begins a transaction any more (E5); then it locks the mark, which waits for
 // those that are being committed, and judges again.
 func (g *Postgres) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fence.Use) error {
-	verdict, _, err := g.judge(ctx, conn, t, use)
-	if err != nil || verdict == fence.Accept {
+	verdict, r, err := g.judge(ctx, conn, t, use)
+	if verdict == fence.Raise {
+		err = g.supersede(ctx, conn, r.seen, t, use)
+	}
+	if err != nil || !r.synchronous {
 		return err
 	}
+	// An equal mark may be left by an attempt that gave up waiting for the standbys.
+	if err := g.awaitStandbys(ctx, conn, ""); err != nil {
+		return &fence.UndrainedError{Gate: g.guard.Gate, Offered: t, By: "synchronous replication", Err: err}
+	}
+	return nil
+}
+
+// supersede raises the mark from old to t and cleans up after old's transactions.
+func (g *Postgres) supersede(ctx context.Context, conn *sql.Conn, old, t fence.Token, use fence.Use) error {
 	bounded, cancel := context.WithTimeout(ctx, g.bound)
 	defer cancel()
 	if err := g.announce(bounded, conn, t); err != nil {
 		return g.hindered(ctx, conn, t, err, nil)
 	}
-	err = g.exclusively(ctx, conn, t, func(ctx context.Context, tx *sql.Tx) error {
+	err := g.exclusively(ctx, conn, t, func(ctx context.Context, tx *sql.Tx) error {
 		return g.raise(ctx, tx, t, use)
 	})
 	if err == nil {
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
+		defer cancel()
+		_, _ = conn.ExecContext(cleanup, g.sql.endStalled, old.String()) // this role may lack the right
 		g.sweep(ctx, conn)
 	}
 	return err
@@ -256,7 +271,7 @@ func (g *Postgres) state(ctx context.Context, q queryer) (s fence.State, err err
 // (see [fence.Move]). It is logged.
 func (g *Postgres) Move(ctx context.Context, m fence.Move) error {
 	err := g.withConn(ctx, m.Token, func(conn *sql.Conn) error {
-		return g.exclusively(ctx, conn, m.Token, func(ctx context.Context, tx *sql.Tx) error {
+		err := g.exclusively(ctx, conn, m.Token, func(ctx context.Context, tx *sql.Tx) error {
 			// Whoever raises or commits holds the gate's row shared.
 			if _, err := tx.ExecContext(ctx, g.sql.lockMove, g.guard.Lock); err != nil {
 				return err
@@ -274,6 +289,13 @@ func (g *Postgres) Move(ctx context.Context, m fence.Move) error {
 			_, err = tx.ExecContext(ctx, g.sql.activate, g.guard.Lock, m.To.String())
 			return err
 		})
+		if err == nil {
+			err = g.awaitStandbys(ctx, conn, "")
+		}
+		if errors.Is(err, errNoCommitReply) || errors.Is(err, errNotReplicated) {
+			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+		}
+		return err
 	})
 	g.tell(ctx, fence.ToMove, m.Token, err)
 	if err == nil {
@@ -322,14 +344,20 @@ func (g *Postgres) exclusively(ctx context.Context, conn *sql.Conn, t fence.Toke
 	bounded, cancel := context.WithTimeout(ctx, g.bound)
 	defer cancel()
 	var blockers func() []string
+	committing := false
 	err := g.inTx(bounded, conn, func(tx *sql.Tx) error {
 		var pid int
 		if err := tx.QueryRowContext(bounded, g.sql.limitDurably, serverLimit(bounded)).Scan(&pid); err != nil {
 			return err
 		}
 		blockers = g.watchBlockers(bounded, pid)
-		return do(bounded, tx)
+		err := do(bounded, tx)
+		committing = err == nil
+		return err
 	})
+	if committing && err != nil && uncertain(err) {
+		err = fmt.Errorf("%w: %w", errNoCommitReply, err)
+	}
 	return g.hindered(ctx, conn, t, err, blockers)
 }
 

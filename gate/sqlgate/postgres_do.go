@@ -29,7 +29,9 @@ import (
 //
 // After an error nothing was written, except after [ErrOutcomeUnknown]; when
 // the connection broke during the commit, Do asks the server what became of
-// the transaction. The error of fn is returned as it is, and joined with a
+// the transaction. The outcome is unknown if the server crashed or failed over
+// meanwhile, or if its synchronous standbys do not confirm the commit.
+// The error of fn is returned as it is, and joined with a
 // refusal if the server had ended the transaction and t is stale by now. A
 // refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. After a
 // serialization failure or a deadlock at the commit the error wraps
@@ -101,7 +103,7 @@ func (g *Postgres) judge(ctx context.Context, q queryer, t fence.Token, use fenc
 		token, intent sql.NullString
 		standby       bool
 	)
-	err := q.QueryRowContext(ctx, g.sql.load, g.guard.Lock, t.Domain.String(), int64(t.Slot)).Scan(&active, &number, &token, &intent, &standby, &r.guarded)
+	err := q.QueryRowContext(ctx, g.sql.load, g.guard.Lock, t.Domain.String(), int64(t.Slot)).Scan(&active, &number, &token, &intent, &standby, &r.guarded, &r.synchronous)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return fence.Refuse, r, g.damaged("the row of lock %q is gone", g.guard.Lock)

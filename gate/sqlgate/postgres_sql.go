@@ -14,6 +14,7 @@ type postgresSQL struct {
 	lockGate, lockMark, lockMove  string
 	insertMark, updateMark        string
 	enter, enterGuarded           string
+	barrier, endStalled           string
 	leave, sweep                  string
 	hasLock, addLock              string
 	probeTry, probeLock, probeSet string
@@ -42,10 +43,29 @@ func limit(setting, p string) string {
 	return fmt.Sprintf("set_config('%[1]s', CASE current_setting('%[1]s') WHEN '0' THEN %[2]s::text ELSE @.holdfast_gate_shorter('%[1]s', %[2]s::text) END, true)", setting, p)
 }
 
+// sessionKey is the advisory lock that marks the transactions of a token in
+// pg_locks. It is only ever taken shared, so it blocks nobody.
+func sessionKey(token string) string { return "hashtextextended('@.' || " + token + "::text, 0)" }
+
+func tagSession(token string) string {
+	return "pg_try_advisory_xact_lock_shared(" + sessionKey(token) + ")"
+}
+
+// endStalled is the rest of a SELECT that terminates the sessions of a superseded
+// token that wait for their client in the middle of a statement. They can no longer
+// commit, and no timeout releases their row locks: a backend that reads COPY data
+// is not idle and does not act on statement_timeout.
+func endStalled(token string) string {
+	return `pg_terminate_backend(a.pid) FROM pg_stat_get_activity(NULL) AS a
+	WHERE a.state = 'active' AND a.wait_event_type = 'Client' AND a.pid IN (
+		SELECT l.pid FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
+		WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.objsubid = 1 AND (l.classid::bigint << 32) | l.objid::bigint = ` + sessionKey(token) + `)`
+}
+
 var enter = `INSERT INTO @.holdfast_gate_step (lock, domain, slot, token)
 VALUES ($1, $2, $3, CASE WHEN EXISTS (SELECT FROM @.holdfast_gate_intent AS i WHERE i.lock = $1 AND i.domain = $2 AND i.slot = $3 AND i.number > $5)
 	THEN @.holdfast_gate_closed() ELSE $4 END)
-RETURNING pg_current_xact_id()::text, concat(` + limit("idle_in_transaction_session_timeout", "$6") + `, ` + limit("lock_timeout", "$7") + `, ` + limit("tcp_user_timeout", "$6")
+RETURNING ` + transactionSQL + `, concat(` + tagSession("$4") + `, ` + limit("idle_in_transaction_session_timeout", "$6") + `, ` + limit("lock_timeout", "$7") + `, ` + limit("tcp_user_timeout", "$6")
 
 // carried tells the triggers of guarded tables (see guardSchema) that the
 // transaction was judged.
@@ -55,7 +75,7 @@ const carried = `, set_config('holdfast.token', pg_current_xact_id()::text || ' 
 func newPostgresSQL(schema string) postgresSQL {
 	fill := func(text string) string { return inSchema(text, schema) }
 	return postgresSQL{
-		load: fill(`SELECT g.active, m.number, m.token, i.token, pg_is_in_recovery(), to_regprocedure('@.holdfast_guard()') IS NOT NULL
+		load: fill(`SELECT g.active, m.number, m.token, i.token, pg_is_in_recovery(), to_regprocedure('@.holdfast_guard()') IS NOT NULL, ` + hasSyncStandby + `
 FROM @.holdfast_gate AS g
 LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = g.lock AND m.domain = $2 AND m.slot = $3
 LEFT JOIN @.holdfast_gate_intent AS i ON i.lock = g.lock AND i.domain = $2 AND i.slot = $3
@@ -86,8 +106,11 @@ WHERE lock = $1 AND domain = $2 AND slot = $3`),
 		// committed its intent before, so late transactions end here.
 		enter:        fill(enter + `)`),
 		enterGuarded: fill(enter + carried + `)`),
-		leave:        fill(`SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = $1::text THEN '' ELSE @.holdfast_gate_astray() END`),
+		leave:        fill(`SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = split_part($1::text, ' ', 1) THEN '' ELSE @.holdfast_gate_astray() END`),
 		sweep:        fill(`DELETE FROM @.holdfast_gate_step WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_gate_step LIMIT 10000 FOR UPDATE SKIP LOCKED))`),
+
+		barrier:    fill(barrierSQL),
+		endStalled: fill("SELECT " + endStalled("$1")),
 
 		addLock:   fill(`INSERT INTO @.holdfast_gate (lock, active) VALUES ($1, '') ON CONFLICT DO NOTHING`),
 		hasLock:   fill(`SELECT EXISTS (SELECT FROM @.holdfast_gate WHERE lock = $1)`),

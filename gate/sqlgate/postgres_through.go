@@ -17,7 +17,8 @@ import (
 type Script struct {
 	// Enter is the first statement after BEGIN. It fails if a newer token was
 	// armed, queues the check at the commit, and sets the limits. It
-	// returns one row of two texts; the first is the transaction's number.
+	// returns one row of two texts; the first is the transaction's number, an
+	// opaque text for Leave and Ending.Number.
 	Enter     string
 	EnterArgs []any
 	// Leave is the last statement before COMMIT, and may be sent together with
@@ -94,9 +95,10 @@ func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.
 		return g.explain(ctx, t, end)
 	}
 	if g.written.Add(1)%sweepEvery == 0 {
-		g.sweep(ctx, g.db)
+		defer g.sweep(ctx, g.db)
 	}
-	return nil
+	_, err = g.outcome(ctx, end)
+	return err
 }
 
 // sweep deletes rows that have done their work. If it fails, the next does it.
@@ -151,12 +153,8 @@ func (g *Postgres) explain(ctx context.Context, t fence.Token, end Ending) error
 		return end.Err // no connection was free
 	}
 	if end.At == Committing && uncertain(end.Err) {
-		committed, known := g.outcome(ctx, end.Number)
-		switch {
-		case !known:
-			return fmt.Errorf("gate %s: %w: %w", g.guard.Gate, ErrOutcomeUnknown, end.Err)
-		case committed:
-			return nil
+		if committed, err := g.outcome(ctx, end); committed || err != nil {
+			return err
 		}
 	}
 	if state == stateNoToken {
@@ -215,41 +213,5 @@ func ofTransaction(err error) bool {
 		return true
 	default:
 		return strings.HasPrefix(s, "57P") || strings.HasPrefix(s, "08")
-	}
-}
-
-// uncertain reports whether a commit that failed with err may have happened:
-// the server did not say that it failed.
-func uncertain(err error) bool {
-	s := sqlState(err)
-	if s == "" {
-		return true
-	}
-	for _, class := range []string{"57P", "08", "58", "XX"} {
-		if strings.HasPrefix(s, class) {
-			return true
-		}
-	}
-	return false
-}
-
-// outcome asks the server what became of a transaction; known is false if it
-// does not answer in time.
-func (g *Postgres) outcome(ctx context.Context, xact string) (committed, known bool) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
-	defer cancel()
-	again := time.NewTicker(longestPause)
-	defer again.Stop()
-	for {
-		var status sql.NullString
-		err := g.db.QueryRowContext(ctx, `SELECT pg_xact_status($1::text::xid8)`, xact).Scan(&status)
-		if err == nil && status.String != "in progress" {
-			return status.String == "committed", status.Valid
-		}
-		select {
-		case <-ctx.Done():
-			return false, false
-		case <-again.C:
-		}
 	}
 }

@@ -56,6 +56,9 @@ func (g *Postgres) hindered(ctx context.Context, conn *sql.Conn, t fence.Token, 
 	if ctx.Err() != nil && !errors.Is(err, context.Cause(ctx)) {
 		err = fmt.Errorf("%w: %w", context.Cause(ctx), err)
 	}
+	if errors.Is(err, errNoCommitReply) {
+		return &fence.UndrainedError{Gate: g.guard.Gate, Offered: t, By: "the server's disk or synchronous replication", Err: err}
+	}
 	if len(by) == 0 {
 		by = []string{"a transaction that holds the mark"}
 	}

@@ -13,12 +13,13 @@ import (
 // A record is what the database keeps of a gate, as far as one token is
 // concerned.
 type record struct {
-	active   fence.Domain
-	writes   int64       // writes that passed the gate, to notice a change
-	seen     fence.Token // the mark; zero: none
-	raisedAt string
-	raisedBy string
-	guarded  bool // PostgreSQL: there may be guarded tables
+	active      fence.Domain
+	writes      int64       // writes that passed the gate, to notice a change
+	seen        fence.Token // the mark; zero: none
+	raisedAt    string
+	raisedBy    string
+	guarded     bool // PostgreSQL: there may be guarded tables
+	synchronous bool // PostgreSQL: there are synchronous standbys
 }
 
 const recordSQL = `SELECT g.active, g.writes, m.number, m.token, m.raised_at, m.raised_by

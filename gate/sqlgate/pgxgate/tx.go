@@ -1,8 +1,10 @@
 package pgxgate
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -162,10 +164,21 @@ func (tx *Tx) commit(ctx context.Context) sqlgate.Ending {
 	if end.Err == nil {
 		end.Err = closed
 	}
-	if server := (*pgconn.PgError)(nil); end.Err != nil && !errors.As(end.Err, &server) {
+	if end.Err != nil && !stopsBatch(end.Err) {
 		end.At = sqlgate.Committing // the server may have gone on to COMMIT
 	}
 	return end
+}
+
+// stopsBatch reports whether err proves that the server skipped the rest of a batch.
+// A fatal error does not: a pooler sends one of its own when it loses the server.
+func stopsBatch(err error) bool {
+	const idleTimeout = "25P03"
+	var server *pgconn.PgError
+	if !errors.As(err, &server) {
+		return false
+	}
+	return server.Code == idleTimeout || cmp.Or(server.SeverityUnlocalized, server.Severity) == "ERROR" && !strings.HasPrefix(server.Code, "08")
 }
 
 // rollback ends a transaction that was not committed. If it cannot, the pool
