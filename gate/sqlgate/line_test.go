@@ -17,9 +17,11 @@ import (
 // sends, and nothing says why.
 type line struct {
 	net.Listener
-	dsn         string
-	cut, refuse atomic.Bool
-	door        sync.RWMutex // held to stall
+	dsn    string
+	refuse atomic.Bool
+	port   atomic.Int64 // where new connections go
+	cuts   atomic.Int64
+	door   sync.RWMutex // held to stall
 }
 
 // newLine makes a line to the shop's database.
@@ -42,7 +44,8 @@ func lineTo(t *testing.T, port int) *line {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	p, to := &line{Listener: l}, fmt.Sprintf("127.0.0.1:%d", port)
+	p := &line{Listener: l}
+	p.port.Store(int64(port))
 	go func() {
 		for {
 			client, err := l.Accept()
@@ -53,17 +56,21 @@ func lineTo(t *testing.T, port int) *line {
 				client.Close()
 				continue
 			}
-			go p.carry(client, to)
+			go p.carry(client, fmt.Sprintf("127.0.0.1:%d", p.port.Load()))
 		}
 	}()
 	return p
 }
+
+// cut loses the next reply on every open connection, and closes it.
+func (p *line) cut() { p.cuts.Add(1) }
 
 func (p *line) stall() { p.door.Lock() }
 func (p *line) flow()  { p.door.Unlock() }
 
 func (p *line) carry(client net.Conn, to string) {
 	defer client.Close()
+	cuts := p.cuts.Load()
 	server, err := net.Dial("tcp", to)
 	if err != nil {
 		return
@@ -86,7 +93,7 @@ func (p *line) carry(client net.Conn, to string) {
 		n, err := server.Read(buffer)
 		p.door.RLock()
 		p.door.RUnlock() //lint:ignore SA2001 it waits while the line is stalled
-		if err != nil || p.cut.Load() {
+		if err != nil || p.cuts.Load() != cuts {
 			return
 		}
 		if _, err := client.Write(buffer[:n]); err != nil {

@@ -13,11 +13,8 @@ import (
 
 func TestMain(m *testing.M) {
 	runIfChild(func(database, do, token string) error {
-		switch {
-		case strings.HasPrefix(database, "postgres://"):
-			return childOnPostgres(database, do, token)
-		case strings.HasPrefix(database, "root@"):
-			return childOnMariaDB(database, do, token)
+		if strings.HasPrefix(database, "postgres://") || strings.HasPrefix(database, "root@") {
+			return childOnServer(database, do, token)
 		}
 		return child(database, do, token)
 	})

@@ -19,7 +19,7 @@ import (
 
 // mariaShop is a database of MariaDB and one gate on it.
 type mariaShop struct {
-	*testing.T
+	tester
 	*mariaResource
 	gate *sqlgate.MariaDB
 }
@@ -27,7 +27,7 @@ type mariaShop struct {
 func newMariaShop(t *testing.T) *mariaShop {
 	t.Helper()
 	r := newMaria(t, t)
-	s := &mariaShop{T: t, mariaResource: r}
+	s := &mariaShop{tester: tester{t, r.db}, mariaResource: r}
 	s.gate = s.another(r.pools[0])
 	return s
 }
@@ -48,29 +48,6 @@ func mariaConfig() sqlgate.Config {
 
 func (s *mariaShop) write(n uint64, value string) error {
 	return mariaGate{s.gate, s.mariaResource}.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
-}
-
-func (s *mariaShop) wantValues(want ...string) {
-	s.T.Helper()
-	var got []string
-	for _, e := range s.Ledger(s) {
-		got = append(got, e.Value)
-	}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		s.Fatalf("the ledger has %q, want %q", got, want)
-	}
-}
-
-func (s *mariaShop) exec(text string, args ...any) {
-	s.T.Helper()
-	if _, err := s.db.ExecContext(s.Context(), text, args...); err != nil {
-		s.Fatalf("%s: %v", text, err)
-	}
-}
-
-func mariaPut(ctx context.Context, tx *sqlgate.MariaTx, n uint64, value string) error {
-	_, err := tx.ExecContext(ctx, insertEntry, token(n).String(), value)
-	return err
 }
 
 // A checks and pauses, before it has written or after; B raises the mark,
@@ -94,7 +71,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevelOnMariaDB(t *testing.T) {
 						return err
 					}
 					if wrote {
-						if err := mariaPut(ctx, tx, older, "early"); err != nil {
+						if err := put(ctx, tx, older, "early"); err != nil {
 							return err
 						}
 					}
@@ -102,11 +79,11 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevelOnMariaDB(t *testing.T) {
 						return fmt.Errorf("arming while A is inside: %w", err)
 					}
 					if level != sql.LevelSerializable { // there, A has locked what it has read
-						if err := b.Do(ctx, token(newer), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return mariaPut(ctx, tx, newer, "lawful") }); err != nil {
+						if err := b.Do(ctx, token(newer), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, newer, "lawful") }); err != nil {
 							return fmt.Errorf("writing while A is inside: %w", err)
 						}
 					}
-					return mariaPut(ctx, tx, older, "late")
+					return put(ctx, tx, older, "late")
 				})
 				var stale *fence.StaleError
 				if !errors.As(err, &stale) || stale.Offered != token(older) || stale.Seen != token(newer) {
@@ -126,32 +103,8 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevelOnMariaDB(t *testing.T) {
 	}
 }
 
-// The check of the test above: with check and write as two statements, it
-// lands.
 func TestCasebookC47_WithoutTheGateItLandsOnMariaDB(t *testing.T) {
-	s := newMariaShop(t)
-	if err := s.gate.Arm(t.Context(), token(33)); err != nil {
-		t.Fatal(err)
-	}
-	tx, err := s.db.BeginTx(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.Rollback()
-	var mark int64
-	if err := tx.QueryRow(`SELECT number FROM holdfast_gate_mark`).Scan(&mark); err != nil || mark != 33 {
-		t.Fatalf("the mark is %d, %v", mark, err)
-	}
-	if err := s.write(34, "by 34"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := tx.Exec(insertEntry, token(33).String(), "late"); err != nil {
-		t.Fatal(err)
-	}
-	if err := tx.Commit(); err != nil {
-		t.Fatal(err)
-	}
-	s.wantValues("by 34", "late")
+	landsWithoutTheGate(t, onMariaDB(t))
 }
 
 // Each of these commits by itself what was written before, or may.
@@ -170,7 +123,7 @@ func TestMariaDBRefusesWhatCommitsByItself(t *testing.T) {
 	s.exec(`CREATE PROCEDURE ends() COMMIT`)
 	s.exec(`CREATE FUNCTION one() RETURNS int RETURN 1`)
 	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-		if err := mariaPut(ctx, tx, 33, "must not land"); err != nil {
+		if err := put(ctx, tx, 33, "must not land"); err != nil {
 			return err
 		}
 		for _, text := range mariaCommitting {
@@ -239,7 +192,7 @@ func TestMariaDBSwallowedDeadlock(t *testing.T) {
 		if err := <-waits; err != nil {
 			t.Errorf("the other got %v", err)
 		}
-		return mariaPut(ctx, tx, 33, "half")
+		return put(ctx, tx, 33, "half")
 	})
 	if !errors.Is(err, sqlgate.ErrTransaction) {
 		t.Errorf("Do got %v; want ErrTransaction", err)
@@ -250,37 +203,9 @@ func TestMariaDBSwallowedDeadlock(t *testing.T) {
 	}
 }
 
-// A client that is silent inside its transaction holds rows only until the
-// server ends it; the next holder's write to the same row gets through, and the
-// late one is told why.
 func TestMariaDBSilentClientIsEnded(t *testing.T) {
 	t.Parallel()
-	s := newMariaShop(t)
-	if err := s.write(33, "one"); err != nil {
-		t.Fatal(err)
-	}
-	change := func(ctx context.Context, tx *sqlgate.MariaTx) error {
-		_, err := tx.ExecContext(ctx, `UPDATE ledger SET token = ?, value = CONCAT(value, '+')`, token(34).String())
-		return err
-	}
-	b := s.another(s.pools[1])
-	s.gate.SetBound(time.Second)
-	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-		if err := change(ctx, tx); err != nil {
-			return err
-		}
-		if err := b.Do(ctx, token(34), nil, change); err != nil { // while this one is silent
-			return err
-		}
-		return mariaPut(ctx, tx, 33, "late")
-	})
-	if fence.KindOf(err) != fence.KindStale || !strings.Contains(err.Error(), "was ended") {
-		t.Errorf("the silent client got %v; want stale, and that its transaction was ended", err)
-	}
-	s.wantValues("one+")
-	if err := s.gate.Do(t.Context(), token(34), nil, change); err != nil {
-		t.Error(err)
-	}
+	silentClientIsEnded(t, onMariaDB(t))
 }
 
 // The limits are the transaction's own, and a shorter one of the user stays.
@@ -315,43 +240,12 @@ func TestMariaDBLimits(t *testing.T) {
 func TestMariaDBFunctionThatFails(t *testing.T) {
 	t.Parallel()
 	s := newMariaShop(t)
-	s.pools[0].SetMaxOpenConns(2)
-	mine, theirs := errors.New("mine"), &fence.StaleError{Gate: "another", Offered: token(1), Seen: token(2)}
-	for range 3 {
-		for _, want := range []error{mine, theirs} {
-			err := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-				return errors.Join(mariaPut(ctx, tx, 5, "must not land"), want)
-			})
-			if !errors.Is(err, want) {
-				t.Fatalf("Do got %v, want %v", err, want)
-			}
-		}
-		func() {
-			defer func() { _ = recover() }()
-			_ = s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-				_, _ = tx.QueryContext(ctx, `SELECT * FROM ledger`)
-				panic("function")
-			})
-		}()
-		ctx, cancel := context.WithCancel(t.Context())
-		err := s.gate.Do(ctx, token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-			defer cancel()
-			return mariaPut(ctx, tx, 5, "must not land")
-		})
-		if !errors.Is(err, context.Canceled) {
-			t.Fatalf("Do cancelled by its function got %v", err)
-		}
-		constraint := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return mariaPut(ctx, tx, 5, "fail") })
-		if constraint == nil || errors.Is(constraint, sqlgate.ErrTransaction) {
-			t.Fatalf("a broken constraint got %v", constraint)
-		}
-	}
-	s.wantValues()
+	functionFails(t, s.shared())
 	var kept *sqlgate.MariaTx
 	var stmt *sql.Stmt
 	err := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sqlgate.MariaTx) (err error) {
 		kept = tx
-		if err := mariaPut(ctx, tx, 5, "lands"); err != nil {
+		if err := put(ctx, tx, 5, "lands"); err != nil {
 			return err
 		}
 		if stmt, err = tx.PrepareContext(ctx, insertEntry); err != nil {
@@ -363,7 +257,7 @@ func TestMariaDBFunctionThatFails(t *testing.T) {
 	if err != nil {
 		t.Errorf("Do whose function leaves rows open got %v", err)
 	}
-	if err := mariaPut(t.Context(), kept, 5, "past the gate"); err == nil {
+	if err := put(t.Context(), kept, 5, "past the gate"); err == nil {
 		t.Error("a transaction can be used after its function returned")
 	}
 	if _, err := stmt.Exec(token(5).String(), "past the gate"); err == nil {

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,71 +15,11 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testserver/mariatest"
 )
 
-// held starts a write of n that stops after the last check and before the
-// commit. resume lets it go on and returns its answer.
-func (s *mariaShop) held(n uint64) (resume func() error) {
-	s.T.Helper()
-	there, goOn, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	open := sync.OnceFunc(func() { close(goOn) })
-	s.Cleanup(open)
-	s.gate.SetBetween(betweenOf)
-	go func() {
-		done <- mariaGate{s.gate, s.mariaResource}.Write(context.WithoutCancel(s.Context()), fencetest.Write{Token: token(n), Value: fmt.Sprint("held ", n), Final: func() {
-			close(there)
-			<-goOn
-		}})
-	}()
-	select {
-	case <-there:
-	case err := <-done:
-		s.Fatalf("the write did not come to its commit: %v", err)
-	}
-	return func() error {
-		open()
-		return <-done
-	}
-}
-
-// Whoever holds the mark within a commit that does not end makes Arm fail in
-// bounded time, and is named.
-func TestMariaDBArmIsBoundedAndNamesWhoBlocks(t *testing.T) {
-	s := newMariaShop(t)
-	if err := s.gate.Arm(t.Context(), token(33)); err != nil {
-		t.Fatal(err)
-	}
-	resume := s.held(33)
-	b := s.another(s.pools[1])
-	b.SetBound(2 * time.Second)
-	began := time.Now()
-	err := b.Arm(t.Context(), token(34))
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("Arm took %v, want about 2s", took)
-	}
-	var undrained *fence.UndrainedError
-	if !errors.As(err, &undrained) || !strings.Contains(undrained.By, "token 33") || !strings.Contains(undrained.By, "session ") {
-		t.Fatalf("Arm got %v; want *fence.UndrainedError that names token 33 and the session", err)
-	}
-	// The intent stands: nobody begins with the older token any more.
-	if err := s.write(33, "after the intent"); fence.KindOf(err) != fence.KindStale {
-		t.Errorf("a transaction of 33 that begins after the intent of 34 got %v; want stale", err)
-	}
-	state, err := b.Show(t.Context())
-	if err != nil || len(state.Marks) != 1 || state.Marks[0].Token != token(33) {
-		t.Errorf("the marks are %v, %v; want 33 only", state.Marks, err)
-	}
-	if err := resume(); err != nil {
-		t.Errorf("the write that was held, and was admitted before, got %v", err)
-	}
-	if err := b.Arm(t.Context(), token(34)); err != nil {
-		t.Error(err)
-	}
-	s.wantValues("held 33")
-}
+func TestMariaDBArmIsBoundedAndNamesWhoBlocks(t *testing.T) { armIsBounded(t, onMariaDB(t), "root@") }
 
 // An Arm whose time is over at any moment says whether the mark was raised, and
 // nothing of it goes on in the server.
@@ -106,105 +44,21 @@ func TestMariaDBArmThatIsCutShort(t *testing.T) {
 	}
 }
 
-// A crowd of sharers that never lets the mark go free, since each begins
-// before the last has ended, does not starve a raise.
 func TestMariaDBCrowdOfSharers(t *testing.T) {
 	t.Parallel()
-	s := newMariaShop(t)
-	const crowd = 10
-	shared := token(1)
-	shared.Mode = fence.Shared
-	config := mariaConfig()
-	config.AllowShared = true
-	var writing, all sync.WaitGroup
-	errs := make([]error, crowd)
-	for i := range crowd {
-		g, err := sqlgate.NewMariaDB(t.Context(), s.pools[i%2], config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		g.SetBetween(func(context.Context) string { return `DO SLEEP(0.05);` }) // with the mark locked
-		writing.Add(1)
-		all.Go(func() {
-			first := sync.OnceFunc(writing.Done)
-			defer first()
-			for errs[i] == nil {
-				errs[i] = g.Do(t.Context(), shared, nil, func(context.Context, *sqlgate.MariaTx) error { return nil })
-				first()
-			}
-		})
-	}
-	writing.Wait()
-	if err := s.another(s.pools[2]).Arm(t.Context(), token(2)); err != nil {
-		t.Errorf("Arm among the crowd: %v", err)
-	}
-	all.Wait()
-	for _, err := range errs {
-		if fence.KindOf(err) != fence.KindStale {
-			t.Errorf("one of the crowd got %v; want stale", err)
-		}
-	}
+	crowdOfSharers(context.WithValue(t.Context(), holdKey{}, `DO SLEEP(0.05);`), t, onMariaDB(t), `DO 0`)
 }
 
-// A session that is ended within its last step has written nothing, holds
-// nothing, and the gate knows it.
 func TestMariaDBKilledSession(t *testing.T) {
-	s := newMariaShop(t)
-	resume := s.held(33)
-	var id int
-	if err := s.db.QueryRow(`SELECT id FROM information_schema.PROCESSLIST WHERE state = 'User lock' AND db = DATABASE()`).Scan(&id); err != nil {
-		t.Fatal(err)
-	}
-	s.exec("KILL " + strconv.Itoa(id))
-	if err := resume(); err == nil || errors.Is(err, sqlgate.ErrOutcomeUnknown) || !strings.Contains(err.Error(), "nothing was written") {
-		t.Fatalf("the write whose session was ended got %v; want it known that nothing was written", err)
-	}
-	s.wantValues()
-	if err := s.another(s.pools[1]).Arm(t.Context(), token(34)); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.write(33, "late"); fence.KindOf(err) != fence.KindStale {
-		t.Errorf("the older token got %v; want stale", err)
-	}
+	s := onMariaDB(t)
+	killedSession(t, s, func() {
+		s.exec("KILL " + s.value(`SELECT id FROM information_schema.PROCESSLIST WHERE state = 'User lock' AND db = DATABASE()`))
+	})
 }
 
-// When the answer to the commit is lost, Do asks the server what became of it;
-// only if nobody answers the outcome is unknown.
 func TestMariaDBAnswerToTheCommitIsLost(t *testing.T) {
 	t.Parallel()
-	for _, back := range []bool{true, false} {
-		s := newMariaShop(t)
-		p := lineTo(t, mariatest.Shared(t).Port())
-		g := s.another(openMaria(t, fmt.Sprintf("root@tcp(%s)/%s", p.Addr(), path.Base(s.dsn))))
-		if err := g.Arm(t.Context(), token(33)); err != nil {
-			t.Fatal(err)
-		}
-		if !back {
-			g.SetBound(500 * time.Millisecond)
-		}
-		g.SetReached(func(context.Context, string) { // what is sent now arrives, and no answer does
-			p.refuse.Store(!back)
-			p.cut.Store(true)
-			if back {
-				go func() { // new connections work
-					for p.cut.Load() {
-						var n int
-						if s.db.QueryRow(`SELECT count(*) FROM ledger`).Scan(&n) != nil || n > 0 {
-							p.cut.Store(false)
-						}
-					}
-				}()
-			}
-		})
-		err := g.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return mariaPut(ctx, tx, 33, "v") })
-		if back && err != nil {
-			t.Errorf("the write was committed, and Do got %v", err)
-		}
-		if !back && !errors.Is(err, sqlgate.ErrOutcomeUnknown) {
-			t.Errorf("nobody answers, and Do got %v; want ErrOutcomeUnknown", err)
-		}
-		s.wantValues("v")
-	}
+	commitReplyIsLost(t, onMariaDB)
 }
 
 // After a crash of a server with a binary log, in the middle of many commits,
@@ -224,7 +78,7 @@ func TestMariaDBServerCrashes(t *testing.T) {
 	r := &mariaResource{dsn: server.Database(t)}
 	r.db = openMaria(t, r.dsn)
 	r.pools[0], r.pools[1] = openMaria(t, r.dsn), openMaria(t, r.dsn)
-	s := &mariaShop{T: t, mariaResource: r}
+	s := &mariaShop{tester: tester{t, r.db}, mariaResource: r}
 	s.exec(mariaLedger)
 	s.gate = s.another(r.pools[0])
 	if err := s.gate.Arm(t.Context(), token(33)); err != nil {

@@ -64,7 +64,7 @@ func TestMariaDBAnotherLanguage(t *testing.T) {
 	want(run(33, write), true, "")
 	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
 		want(run(34, arm[2:]), true, "")
-		return mariaPut(ctx, tx, 33, "late")
+		return put(ctx, tx, 33, "late")
 	})
 	if fence.KindOf(err) != fence.KindStale {
 		t.Errorf("the gate let a write in after the other program had armed: %v", err)

@@ -6,98 +6,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"path"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testserver/mariatest"
 )
 
-// childOnMariaDB is child on a database of MariaDB: it changes a row, so that it
-// holds a lock on it, stops where do says, and adds a line.
-func childOnMariaDB(dsn, do, text string) error {
-	ctx := context.Background()
-	token, err := fence.ParseToken(text)
-	if err != nil {
-		return err
-	}
-	g, err := sqlgate.NewMariaDB(ctx, openMaria(dieT{}, dsn), sqlgate.Config{Lock: token.Lock, Bound: 20 * time.Second, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		return err
-	}
-	g.SetBound(2 * time.Second)
-	g.SetReached(func(_ context.Context, point string) {
-		if point == do {
-			stopHere()
-		}
-	})
-	if err := g.Arm(ctx, token); err != nil {
-		return err
-	}
-	fmt.Println("armed")
-	return g.Do(ctx, token, nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-		if do == "before" {
-			stopHere()
-		}
-		if _, err := tx.ExecContext(ctx, `UPDATE ledger SET value = CONCAT(value, '!')`); err != nil {
-			return err
-		}
-		if do == "inside" {
-			stopHere()
-		}
-		_, err := tx.ExecContext(ctx, insertEntry, token.String(), "child")
-		return err
-	})
-}
-
-// A real process is stopped with a row locked; the next holder arms at once,
-// and writes to the same row as soon as the server has ended the silent one;
-// the late write is refused, with both numbers. Killed instead, it leaves
-// nothing.
 func TestCasebookC01_StoppedProcessOnMariaDB(t *testing.T) {
 	t.Parallel()
-	for _, where := range []string{"before", "inside", sqlgate.PointPlanned} {
-		for _, kill := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/kill=%t", where, kill), func(t *testing.T) {
-				t.Parallel()
-				s := newMariaShop(t)
-				if err := s.write(33, "by 33"); err != nil {
-					t.Fatal(err)
-				}
-				a := start(t, s.dsn, where, token(33))
-				a.line("armed")
-				a.awaitStopped()
-				s.gate.SetBound(time.Second) // the child's transaction may be silent for as long
-				if err := s.gate.Arm(t.Context(), token(34)); err != nil {
-					t.Fatalf("Arm while the older holder is stopped: %v", err)
-				}
-				s.gate.SetBound(20 * time.Second)
-				if kill {
-					a.signal(syscall.SIGKILL)
-				}
-				err := s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-					_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
-					return err
-				})
-				if err != nil {
-					t.Fatalf("Write to the row that the older holder had locked: %v", err)
-				}
-				if !kill {
-					a.signal(syscall.SIGCONT)
-					if said := a.line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
-						t.Fatalf("the late writer got %q; want stale, with 33 and 34", said)
-					}
-				}
-				s.wantValues("by 34")
-			})
-		}
-	}
+	stoppedProcess(t, onMariaDB, sqlgate.PointPlanned)
 }
 
 // A database that cannot fence is refused at construction, saying why.
@@ -126,7 +47,7 @@ func TestNewMariaDBProbesTheDatabase(t *testing.T) {
 	s.exec(`CREATE USER plain@'127.0.0.1' IDENTIFIED BY 'secret'`)
 	s.exec(`GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON ` + name + `.* TO plain@'127.0.0.1'`)
 	g := s.another(openMaria(t, fmt.Sprintf("plain:secret@tcp(127.0.0.1:%d)/%s", mariatest.Shared(t).Port(), name)))
-	if err := g.Do(t.Context(), token(1), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return mariaPut(ctx, tx, 1, "plain") }); err != nil {
+	if err := g.Do(t.Context(), token(1), nil, func(ctx context.Context, tx *sqlgate.MariaTx) error { return put(ctx, tx, 1, "plain") }); err != nil {
 		t.Error(err)
 	}
 }

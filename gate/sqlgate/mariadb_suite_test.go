@@ -5,7 +5,6 @@ package sqlgate_test
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -57,28 +56,8 @@ func newMaria(t *testing.T, f fencetest.T) *mariaResource {
 	return r
 }
 
-func (r *mariaResource) Ledger(t fencetest.T) (all []fencetest.Entry) {
-	t.Helper()
-	rows, err := r.db.Query(`SELECT token, value FROM ledger ORDER BY id`)
-	if err != nil {
-		t.Fatalf("read the ledger: %v", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var token, value string
-		if err := rows.Scan(&token, &value); err != nil {
-			t.Fatalf("read the ledger: %v", err)
-		}
-		parsed, err := fence.ParseToken(token)
-		if err != nil {
-			t.Fatalf("read the ledger: %v", err)
-		}
-		all = append(all, fencetest.Entry{Token: parsed, Value: value})
-	}
-	if err := rows.Err(); err != nil {
-		t.Fatalf("read the ledger: %v", err)
-	}
-	return all
+func (r *mariaResource) Ledger(t fencetest.T) []fencetest.Entry {
+	return (&resource{db: r.db}).Ledger(t)
 }
 
 func (r *mariaResource) Open(t fencetest.T, o fencetest.Options) (fencetest.Gate, error) {
@@ -130,7 +109,7 @@ func (g mariaGate) Write(ctx context.Context, w fencetest.Write) error {
 	go func() {
 		done <- g.write(context.WithValue(ctx, holdKey{}, `DO GET_LOCK('`+hold+`', 60); DO RELEASE_LOCK('`+hold+`');`), w)
 	}()
-	if err := awaitHeld(ctx, conn, done); err != nil {
+	if err := awaitHeld(ctx, conn, done, `SELECT EXISTS (SELECT 1 FROM information_schema.PROCESSLIST WHERE state = 'User lock' AND db = DATABASE())`); err != nil {
 		return err
 	}
 	w.Final()
@@ -138,26 +117,6 @@ func (g mariaGate) Write(ctx context.Context, w fencetest.Write) error {
 		return err
 	}
 	return <-done
-}
-
-// awaitHeld waits until another session of this database waits for a user lock.
-func awaitHeld(ctx context.Context, conn *sql.Conn, done <-chan error) error {
-	again := time.NewTicker(2 * time.Millisecond)
-	defer again.Stop()
-	for {
-		var waits bool
-		err := conn.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM information_schema.PROCESSLIST WHERE state = 'User lock' AND db = DATABASE())`).Scan(&waits)
-		if err != nil || waits {
-			return err
-		}
-		select {
-		case <-again.C:
-		case err := <-done:
-			return errors.Join(errors.New("the write ended before its last step"), err)
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 func (g mariaGate) write(ctx context.Context, w fencetest.Write) error {

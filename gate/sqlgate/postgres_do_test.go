@@ -20,7 +20,7 @@ import (
 
 // pgShop is a database of PostgreSQL and one gate on it.
 type pgShop struct {
-	*testing.T
+	tester
 	*pgResource
 	gate *sqlgate.Postgres
 }
@@ -28,7 +28,7 @@ type pgShop struct {
 func newPGShop(t *testing.T, options string) *pgShop {
 	t.Helper()
 	r := newPG(t, t, options)
-	s := &pgShop{T: t, pgResource: r}
+	s := &pgShop{tester: tester{t, r.db}, pgResource: r}
 	s.gate = s.another(r.pools[0])
 	return s
 }
@@ -62,29 +62,6 @@ func (s *pgShop) write(n uint64, value string) error {
 	return pgGate{Postgres: s.gate, resource: s.pgResource}.Write(s.Context(), fencetest.Write{Token: token(n), Value: value})
 }
 
-func (s *pgShop) wantValues(want ...string) {
-	s.T.Helper()
-	var got []string
-	for _, e := range s.Ledger(s) {
-		got = append(got, e.Value)
-	}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		s.Fatalf("the ledger has %q, want %q", got, want)
-	}
-}
-
-func (s *pgShop) exec(text string, args ...any) {
-	s.T.Helper()
-	if _, err := s.db.ExecContext(s.Context(), text, args...); err != nil {
-		s.Fatalf("%s: %v", text, err)
-	}
-}
-
-func put(ctx context.Context, tx *sql.Tx, n uint64, value string) error {
-	_, err := tx.ExecContext(ctx, `INSERT INTO ledger (token, value) VALUES ($1, $2)`, token(n).String(), value)
-	return err
-}
-
 var levels = []sql.IsolationLevel{sql.LevelDefault, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 
 // A checks and pauses, before it has written or after; B raises the mark,
@@ -105,15 +82,15 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevel(t *testing.T) {
 							return err
 						}
 					}
-					began := time.Now()
 					if err := b.Arm(ctx, token(34)); err != nil {
 						return fmt.Errorf("arming while A is inside: %w", err)
 					}
 					if err := b.Do(ctx, token(34), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 34, "by 34") }); err != nil {
 						return fmt.Errorf("writing while A is inside: %w", err)
 					}
-					if took := time.Since(began); took > 9*time.Second { // A is ended after 10 s
-						t.Errorf("B waited %v for A", took)
+					// This fails if B had to wait until the server ended A.
+					if _, err := tx.ExecContext(ctx, `SELECT 1`); err != nil && wrote {
+						t.Errorf("A after the write of B: %v", err)
 					}
 					return put(ctx, tx, 33, "late")
 				})
@@ -130,33 +107,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevel(t *testing.T) {
 	}
 }
 
-// The check of the test above: with check and write as two statements, it
-// lands.
-func TestCasebookC47_WithoutTheGateItLands(t *testing.T) {
-	s := newPGShop(t, "")
-	if err := s.gate.Arm(t.Context(), token(33)); err != nil {
-		t.Fatal(err)
-	}
-	tx, err := s.db.BeginTx(t.Context(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tx.Rollback()
-	var mark int64
-	if err := tx.QueryRow(`SELECT number FROM ` + s.schema + `.holdfast_gate_mark`).Scan(&mark); err != nil || mark != 33 {
-		t.Fatalf("the mark is %d, %v", mark, err)
-	}
-	if err := s.write(34, "by 34"); err != nil {
-		t.Fatal(err)
-	}
-	if err := put(t.Context(), tx, 33, "late"); err != nil {
-		t.Fatal(err)
-	}
-	if err := tx.Commit(); err != nil {
-		t.Fatal(err)
-	}
-	s.wantValues("by 34", "late")
-}
+func TestCasebookC47_WithoutTheGateItLands(t *testing.T) { landsWithoutTheGate(t, onPostgres(t)) }
 
 // A function that ends the transaction, or has a statement do it, gets nothing
 // past the gate: what it commits is checked, and what comes after is not
@@ -224,60 +175,21 @@ func TestPostgresFunctionThatEndsTheTransaction(t *testing.T) {
 	}
 }
 
-// A client that is silent inside its transaction holds rows only until the
-// server ends it; the next holder's write to the same row gets through, and the
-// late one is told why.
 func TestPostgresSilentClientIsEnded(t *testing.T) {
+	t.Parallel()
 	s := newPGShop(t, "")
-	if err := s.write(33, "one"); err != nil {
-		t.Fatal(err)
-	}
-	change := func(ctx context.Context, tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, `UPDATE ledger SET token = $1, value = value || '+'`, token(34).String())
-		return err
-	}
-	s.gate.SetBound(800 * time.Millisecond)
-	b := s.another(s.pools[1])
-	err := s.gate.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sql.Tx) error {
-		if err := change(ctx, tx); err != nil {
-			return err
-		}
-		if err := b.Do(ctx, token(34), nil, change); err != nil { // while this one is silent
-			return err
-		}
-		return put(ctx, tx, 33, "late")
-	})
-	if fence.KindOf(err) != fence.KindStale || !strings.Contains(err.Error(), "was ended") {
-		t.Errorf("the silent client got %v; want stale, and that its transaction was ended", err)
-	}
-	s.wantValues("one+")
+	silentClientIsEnded(t, s.shared())
 	// The same where no newer holder came.
-	err = s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
-		awaitEnd(t, s.db, tx)
+	err := s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
+		var pid int
+		s.must(tx.QueryRow(`SELECT pg_backend_pid()`).Scan(&pid))
+		s.await(`SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1)`, pid)
 		return nil
 	})
-	if err == nil || fence.KindOf(err) != fence.KindNone || !strings.Contains(err.Error(), "400ms") {
+	if err == nil || fence.KindOf(err) != fence.KindNone || !strings.Contains(err.Error(), "1s") {
 		t.Errorf("a silent client got %v; want the limit named", err)
 	}
-	if err := s.write(34, "goes on"); err != nil {
-		t.Error(err)
-	}
-}
-
-// awaitEnd waits until the server has ended the session of tx.
-func awaitEnd(t *testing.T, db *sql.DB, tx *sql.Tx) {
-	t.Helper()
-	var pid int
-	if err := tx.QueryRow(`SELECT pg_backend_pid()`).Scan(&pid); err != nil {
-		t.Fatal(err)
-	}
-	again := time.NewTicker(5 * time.Millisecond)
-	defer again.Stop()
-	for there := true; there; <-again.C {
-		if err := db.QueryRow(`SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1)`, pid).Scan(&there); err != nil {
-			t.Fatal(err)
-		}
-	}
+	s.must(s.write(34, "goes on"))
 }
 
 // The limits are the transaction's own, and a shorter one of the user stays.
@@ -338,37 +250,7 @@ func TestPostgresFunctionThatFails(t *testing.T) {
 }
 
 func functionThatFails(t *testing.T, s *pgShop) {
-	s.pools[0].SetMaxOpenConns(2)
-	mine, theirs := errors.New("mine"), &fence.StaleError{Gate: "another", Offered: token(1), Seen: token(2)}
-	for range 3 {
-		for _, want := range []error{mine, theirs} {
-			err := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sql.Tx) error {
-				return errors.Join(put(ctx, tx, 5, "must not land"), want)
-			})
-			if !errors.Is(err, want) {
-				t.Fatalf("Do got %v, want %v", err, want)
-			}
-		}
-		func() {
-			defer func() { _ = recover() }()
-			_ = s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sql.Tx) error {
-				_, _ = tx.QueryContext(ctx, `SELECT * FROM ledger`)
-				panic("function")
-			})
-		}()
-		ctx, cancel := context.WithCancel(t.Context())
-		err := s.gate.Do(ctx, token(5), nil, func(ctx context.Context, tx *sql.Tx) error {
-			cancel()
-			return nil
-		})
-		if !errors.Is(err, context.Canceled) {
-			t.Fatalf("Do cancelled by its function got %v", err)
-		}
-		constraint := s.gate.Do(t.Context(), token(5), nil, func(ctx context.Context, tx *sql.Tx) error { return put(ctx, tx, 5, "fail") })
-		if constraint == nil || errors.Is(constraint, sqlgate.ErrTransaction) {
-			t.Fatalf("a broken constraint got %v", constraint)
-		}
-	}
+	functionFails(t, s.shared())
 	if len(s.gate.Refusals()) != 0 {
 		t.Errorf("errors of the function were counted as refusals: %v", s.gate.Refusals())
 	}

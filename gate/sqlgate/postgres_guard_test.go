@@ -91,6 +91,7 @@ func TestGuardedTable(t *testing.T) {
 	defer conn.Close()
 	old, now := token(32), token(33)
 	turn := 0
+	hasMerge := s.value(`SHOW server_version_num`) >= "150000"
 	for name, c := range map[string]struct {
 		session string // what another client of the pool did before
 		first   string // how the transaction begins
@@ -110,6 +111,9 @@ func TestGuardedTable(t *testing.T) {
 		"current, written before it": {"", s.carry(now) + "; INSERT INTO part VALUES (7, 'x'); SAVEPOINT a; INSERT INTO part VALUES (8, 'x'); ROLLBACK TO a", fence.KindNone},
 	} {
 		for statement, text := range guardedWrites {
+			if statement == "merge" && !hasMerge {
+				continue
+			}
 			turn++
 			level := levels[turn%len(levels)]
 			if _, err := conn.ExecContext(t.Context(), c.session); err != nil {

@@ -7,10 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net/url"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,88 +16,9 @@ import (
 	"holdfast/gate/sqlgate/pgxgate"
 )
 
-// childOnPostgres is child on a database of PostgreSQL: it changes a row, so
-// that it holds a lock on it, stops where do says, and adds a line.
-func childOnPostgres(dsn, do, text string) error {
-	ctx := context.Background()
-	token, err := fence.ParseToken(text)
-	if err != nil {
-		return err
-	}
-	u, err := url.Parse(dsn)
-	if err != nil {
-		return err
-	}
-	g, err := sqlgate.NewPostgres(ctx, openPG(dieT{}, dsn), sqlgate.Config{
-		Lock: token.Lock, Schema: u.Query().Get("search_path"), Bound: 2 * time.Second, Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return err
-	}
-	g.SetReached(func(_ context.Context, point string) {
-		if point == do {
-			stopHere()
-		}
-	})
-	if err := g.Arm(ctx, token); err != nil {
-		return err
-	}
-	fmt.Println("armed")
-	return g.Do(ctx, token, nil, func(ctx context.Context, tx *sql.Tx) error {
-		if do == "before" {
-			stopHere()
-		}
-		if _, err := tx.ExecContext(ctx, `UPDATE ledger SET value = value || '!'`); err != nil {
-			return err
-		}
-		if do == "inside" {
-			stopHere()
-		}
-		_, err := tx.ExecContext(ctx, `INSERT INTO ledger (token, value) VALUES ($1, 'child')`, token.String())
-		return err
-	})
-}
-
-// A real process is stopped with a row locked; the next holder arms at once,
-// and writes to the same row as soon as the server has ended the silent one;
-// the late write is refused, with both numbers. Killed instead, it leaves
-// nothing.
 func TestCasebookC01_StoppedProcessOnPostgreSQL(t *testing.T) {
-	for _, where := range []string{"before", "inside", sqlgate.PointPlanned, sqlgate.PointUncommitted} {
-		for _, kill := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s/kill=%t", where, kill), func(t *testing.T) {
-				s := newPGShop(t, "")
-				if err := s.write(33, "by 33"); err != nil {
-					t.Fatal(err)
-				}
-				a := start(t, s.dsn, where, token(33))
-				a.line("armed")
-				a.awaitStopped()
-				s.gate.SetBound(time.Second) // the child's transaction may be silent for as long
-				if err := s.gate.Arm(t.Context(), token(34)); err != nil {
-					t.Fatalf("Arm while the older holder is stopped: %v", err)
-				}
-				s.gate.SetBound(20 * time.Second)
-				if kill {
-					a.signal(syscall.SIGKILL)
-				}
-				err := s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
-					_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
-					return err
-				})
-				if err != nil {
-					t.Fatalf("Write to the row that the older holder had locked: %v", err)
-				}
-				if !kill {
-					a.signal(syscall.SIGCONT)
-					if said := a.line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
-						t.Fatalf("the late writer got %q; want stale, with 33 and 34", said)
-					}
-				}
-				s.wantValues("by 34")
-			})
-		}
-	}
+	t.Parallel()
+	stoppedProcess(t, onPostgres, sqlgate.PointPlanned, sqlgate.PointUncommitted)
 }
 
 // A client that is stopped while the server sends it rows is not idle, and no

@@ -3,9 +3,7 @@
 package sqlgate_test
 
 import (
-	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -138,9 +136,7 @@ func TestGuardedRowsRace(t *testing.T) {
 			_, err := late.Exec(s.carry(rowToken("south/1", 33)) + `; ` + fmt.Sprintf(pay, 33))
 			done <- err
 		}()
-		if err := awaitLock(t.Context(), s.db, pid, done); err != nil {
-			t.Fatal(err)
-		}
+		s.await(`SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND NOT granted)`, pid)
 		if err := newer.Commit(); err != nil {
 			t.Fatal(err)
 		}
@@ -148,21 +144,6 @@ func TestGuardedRowsRace(t *testing.T) {
 			t.Errorf("at %s the late writer got %v; want it refused", level, err)
 		}
 	}
-}
-
-// awaitLock waits until session pid waits for a lock.
-func awaitLock(ctx context.Context, db *sql.DB, pid int, done chan error) error {
-	for waits := false; !waits; {
-		select {
-		case err := <-done:
-			return errors.Join(errors.New("it did not wait"), err)
-		default:
-		}
-		if err := db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_locks WHERE pid = $1 AND NOT granted)`, pid).Scan(&waits); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // What makes no sense is refused, and changes nothing.

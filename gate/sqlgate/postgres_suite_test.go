@@ -5,7 +5,6 @@ package sqlgate_test
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
@@ -85,29 +84,7 @@ func newPG(t *testing.T, f fencetest.T, options string) *pgResource {
 	return r
 }
 
-func (r *pgResource) Ledger(t fencetest.T) (all []fencetest.Entry) {
-	t.Helper()
-	rows, err := r.db.Query(`SELECT token, value FROM ledger ORDER BY id`)
-	if err != nil {
-		t.Fatalf("read the ledger: %v", err)
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var token, value string
-		if err := rows.Scan(&token, &value); err != nil {
-			t.Fatalf("read the ledger: %v", err)
-		}
-		parsed, err := fence.ParseToken(token)
-		if err != nil {
-			t.Fatalf("read the ledger: %v", err)
-		}
-		all = append(all, fencetest.Entry{Token: parsed, Value: value})
-	}
-	if err := rows.Err(); err != nil {
-		t.Fatalf("read the ledger: %v", err)
-	}
-	return all
-}
+func (r *pgResource) Ledger(t fencetest.T) []fencetest.Entry { return (&resource{db: r.db}).Ledger(t) }
 
 func (r *pgResource) Open(t fencetest.T, o fencetest.Options) (fencetest.Gate, error) {
 	t.Helper()
@@ -157,14 +134,8 @@ func (g pgGate) Write(ctx context.Context, w fencetest.Write) error {
 	}
 	done := make(chan error, 1)
 	go func() { done <- g.write(ctx, w, hold) }()
-	reached, cancel := context.WithCancelCause(ctx)
-	go func() {
-		err := <-done
-		cancel(fmt.Errorf("the write ended: %w", err))
-		done <- err
-	}()
-	if err := awaitWaiter(reached, conn, hold); err != nil {
-		return errors.Join(err, context.Cause(reached))
+	if err := awaitHeld(ctx, conn, done, `SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND (classid::bigint << 32) + objid::bigint = $1)`, hold); err != nil {
+		return err
 	}
 	w.Final()
 	if _, err := conn.ExecContext(context.WithoutCancel(ctx), `SELECT pg_advisory_unlock($1)`, hold); err != nil {
@@ -177,24 +148,6 @@ func fnvOf(s string) uint32 {
 	h := fnv.New32a()
 	h.Write([]byte(s))
 	return h.Sum32()
-}
-
-// awaitWaiter waits until another session waits for advisory lock hold.
-func awaitWaiter(ctx context.Context, conn *sql.Conn, hold int64) error {
-	again := time.NewTicker(2 * time.Millisecond)
-	defer again.Stop()
-	for {
-		var waits bool
-		err := conn.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND (classid::bigint << 32) + objid::bigint = $1)`, hold).Scan(&waits)
-		if err != nil || waits {
-			return err
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 func (g pgGate) write(ctx context.Context, w fencetest.Write, hold int64) error {

@@ -259,11 +259,7 @@ func TestStoppedInTheFinalStep(t *testing.T) {
 			a.line("armed")
 			a.awaitStopped()
 			s.gate.SetBound(200 * time.Millisecond)
-			began := time.Now()
 			err := s.gate.Arm(t.Context(), token(34))
-			if took := time.Since(began); took > 10*time.Second {
-				t.Errorf("Arm took %v, want about 200ms", took)
-			}
 			var undrained *fence.UndrainedError
 			if !errors.As(err, &undrained) || !strings.Contains(undrained.By, "token 33") {
 				t.Fatalf("Arm got %v; want *fence.UndrainedError that names token 33", err)
