@@ -49,7 +49,7 @@
 // tables past it is not. SQLite commits each attached file by itself, so keep
 // what is guarded in the main one. A database that was restored from its own
 // backup knows older marks: arm it with a fresh token before traffic, and look
-// at [Gate.Show]. The package imports package fence and nothing else of
+// at [Gate.Show]. Outside its own folder it imports only package fence of
 // ours. Start reading at [New], then [Gate.Do]; for PostgreSQL at
 // [NewPostgres], then postgres_schema.go and [Postgres.Do]; for MariaDB at
 // [NewMariaDB], then mariadb_sql.go and [MariaDB.Do].

@@ -180,7 +180,8 @@ func (d sqlite) probeWriters(ctx context.Context, other *sql.Conn) (err error) {
 		return errors.Join(cannot("two connections can write at the same time"), err)
 	}
 	if !d.busy(err) {
-		return cannot("a second writer is not made to wait: %w", err)
+		// A timeout counts here: in shared-cache mode the second writer blocks instead of failing.
+		return fmt.Errorf("%w: a second writer is not made to wait: %w", ErrCannotFence, err)
 	}
 	return nil
 }

@@ -319,3 +319,14 @@ func functionFails(t *testing.T, s serverShop) {
 	}
 	s.wantValues()
 }
+
+func TestManyGatesOnASmallServerPool(t *testing.T) {
+	t.Parallel()
+	for _, s := range []serverShop{onPostgres(t), onMariaDB(t)} {
+		s.pools[1].SetMaxOpenConns(2)
+		openMany(t, s.config, func(c sqlgate.Config) error {
+			_, err := s.open(s.pools[1], c)
+			return err
+		})
+	}
+}

@@ -23,7 +23,8 @@ type Cluster struct {
 	port    int
 	free    func() // gives the port back
 	options []string
-	onDisk  bool // not in memory, even where there is such a place
+	onDisk  bool     // not in memory, even where there is such a place
+	primary *Cluster // set for a replica
 	account process.Account
 	server  process.Process
 }
@@ -67,6 +68,9 @@ func (c *Cluster) create() error {
 	}
 	// SIGQUIT is PostgreSQL's immediate shutdown.
 	c.server = process.Process{Dir: c.dir, Account: c.account, StopSignal: syscall.SIGQUIT}
+	if c.primary != nil {
+		return c.copyPrimary()
+	}
 	c.server.Args = []string{initdb, "--no-sync", "-A", "trust", "-U", "postgres", "--locale=C", "-E", "UTF8", "-D", c.data()}
 	return c.server.Run()
 }
