@@ -83,6 +83,14 @@ func MakeDatabase(ctx context.Context, name, owner string) error {
 		return err
 	}
 	defer db.Close()
+	// MySQL would reject the statement below before the gate could explain itself.
+	var version string
+	if err := db.QueryRowContext(ctx, `SELECT VERSION()`).Scan(&version); err != nil {
+		return err
+	}
+	if !strings.Contains(version, "MariaDB") {
+		return fmt.Errorf("%w: server version %q is not MariaDB, and MySQL has no gate", sqlgate.ErrCannotFence, version)
+	}
 	_, err = db.ExecContext(ctx, fmt.Sprintf("CREATE DATABASE `%s` COMMENT %s", name, mariaQuote(owner)))
 	return err
 }
