@@ -3,6 +3,7 @@ package sqlgate
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -16,11 +17,19 @@ import (
 // [GuardTableSQL] says, after it has opened a gate by c, and so has probed that
 // db can fence. To call it again is harmless, and needed when a partition was
 // added, for TRUNCATE on that partition alone; another c.Lock replaces the first.
+// It also upgrades the functions that all guards of the schema share, and enables
+// their triggers again after a restore.
 //
 // It must run as the owner of the table. The owner and a superuser can take the
 // triggers away, or change the table's definition; nobody else passes them.
 func GuardTable(ctx context.Context, db *sql.DB, c Config, table string) error {
 	g, err := NewPostgres(ctx, db, c)
+	if errors.Is(err, fence.ErrRecord) {
+		schema, _ := quotedSchema(c.Schema) // NewPostgres has checked it
+		if err = migrate(ctx, db, inSchema(enableTriggers, schema)); err == nil {
+			g, err = NewPostgres(ctx, db, c)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -28,8 +37,11 @@ func GuardTable(ctx context.Context, db *sql.DB, c Config, table string) error {
 	if err != nil {
 		return err
 	}
-	if err := g.migrate(ctx, text); err != nil {
-		return fmt.Errorf("gate %s: table %s is not guarded: %w", g.guard.Gate, clip(table), err)
+	if err := migrate(ctx, db, text); err != nil {
+		if sqlState(err) == stateNoLock {
+			err = &fence.UndrainedError{Gate: g.guard.Gate, By: "a transaction that uses the table", Err: err}
+		}
+		return fmt.Errorf("gate %s: guard table %s: %w", g.guard.Gate, clip(table), err)
 	}
 	return nil
 }
@@ -48,7 +60,7 @@ func GuardTableSQL(c Config, table string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return transaction(gateText(schema) + text), nil
+	return transaction(text), nil
 }
 
 // gateText makes the gate's own tables if there are none.
@@ -102,7 +114,7 @@ func transaction(text string) string {
 // writers.
 const patient = "SET LOCAL lock_timeout = '3s';\n"
 
-// guardText is the migration without what the gate itself needs.
+// guardText is the migration of GuardTable.
 func guardText(schema string, guard fence.Guard, table string) (string, error) {
 	name, err := literal("table", table)
 	if err != nil {
@@ -112,11 +124,7 @@ func guardText(schema string, guard fence.Guard, table string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return guardFunctions(schema) + fmt.Sprintf("SELECT %s.holdfast_guard_install(%s, %s, %d, %t);\n", schema, name, lock, guard.Slots, guard.Shared), nil
-}
-
-func guardFunctions(schema string) string {
-	return fmt.Sprintf("SELECT pg_advisory_xact_lock(%d);%s", int64(createLock), inSchema(guardSchema+rowsSchema, schema))
+	return migration(schema, fmt.Sprintf("holdfast_guard_install(%s, %s, %d, %t)", name, lock, guard.Slots, guard.Shared)), nil
 }
 
 // literal quotes a text for the server, whatever standard_conforming_strings is.
@@ -129,16 +137,6 @@ func literal(what, text string) (string, error) {
 		quoted = " E" + strings.ReplaceAll(quoted, `\`, `\\`)
 	}
 	return quoted, nil
-}
-
-// migrate runs a text of several statements in one transaction.
-func (g *Postgres) migrate(ctx context.Context, text string) error {
-	return g.withConn(ctx, fence.Token{}, func(conn *sql.Conn) error {
-		return g.exclusively(ctx, conn, fence.Token{}, func(ctx context.Context, tx *sql.Tx) error {
-			_, err := tx.ExecContext(ctx, patient+text)
-			return err
-		})
-	})
 }
 
 // RefusalKind says why the server refused a write to a guarded table, or the

@@ -11,7 +11,8 @@ package sqlgate
 // judges the token as fence.Judge does, in the same order, queues the check at
 // the commit that Postgres.Do queues too (a row of holdfast_gate_step), and
 // notes in holdfast.admitted that it has. Both settings and the check go away
-// together when a savepoint is rolled back.
+// together when a savepoint is rolled back. commitSchema covers transactions
+// that write no guarded row.
 //
 // The check runs at PREPARE TRANSACTION as at COMMIT. The locks that it takes stay
 // with the prepared transaction, so that no newer token can be armed until that
@@ -67,13 +68,14 @@ BEGIN
 		RAISE EXCEPTION 'holdfast: malformed: "%" is not a fencing token: want NUMBER@DOMAIN.INCARNATION.MODESLOT.LOCK as the lock service printed it', left(offered, 64) USING ERRCODE = 'ZHF11';
 	END IF;
 	its_number := part.number; its_domain := part.domain; its_slot := part.slot;
-	SELECT g.active, c.slots, c.shared, m.number, m.token, i.number AS announced, i.token AS newer INTO kept
-	FROM @.holdfast_guard_lock AS c JOIN @.holdfast_gate AS g ON g.lock = c.lock
-	LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = c.lock AND m.domain = its_domain AND m.slot = its_slot
-	LEFT JOIN @.holdfast_gate_intent AS i ON i.lock = c.lock AND i.domain = its_domain AND i.slot = its_slot
-	WHERE c.lock = guarded;
-	IF NOT FOUND THEN
-		RAISE EXCEPTION 'holdfast: no table here is guarded by lock "%", or its row is gone: install the guard again', guarded USING ERRCODE = 'ZHF20';
+	SELECT g.active, coalesce(c.slots, 1) AS slots, coalesce(c.shared, false) AS shared, m.number, m.token, i.number AS announced, i.token AS newer INTO kept
+	FROM (SELECT guarded COLLATE "C" AS lock) AS k
+	LEFT JOIN @.holdfast_gate AS g ON g.lock = k.lock
+	LEFT JOIN @.holdfast_guard_lock AS c ON c.lock = k.lock
+	LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = k.lock AND m.domain = its_domain AND m.slot = its_slot
+	LEFT JOIN @.holdfast_gate_intent AS i ON i.lock = k.lock AND i.domain = its_domain AND i.slot = its_slot;
+	IF kept.active IS NULL AND NOT @.holdfast_guard_templated(guarded) THEN
+		RAISE EXCEPTION 'holdfast: this database has no gate for lock "%": acquire the lock that guards the data, or install a guard for this one', guarded USING ERRCODE = 'ZHF13';
 	ELSIF kept.active <> '' AND kept.active <> its_domain THEN
 		RAISE EXCEPTION 'holdfast: token % is of domain %, but this gate serves domain %: connect to the lock service of that domain, or have an operator move the gate', its_number, its_domain, kept.active USING ERRCODE = 'ZHF12';
 	ELSIF part.lock <> guarded THEN
@@ -107,21 +109,13 @@ DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	admitted text := coalesce(current_setting('holdfast.admitted', true), '');
 	own text := pg_current_xact_id()::text;
-	judged record;
-	place tid;
 BEGIN
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
 		USING ERRCODE = 'ZHF10', HINT = 'Acquire the lock, and begin the transaction with: SELECT @.holdfast_carry(''TOKEN''). A token that SET or SET LOCAL has set does not count: it may be left over from another client of the session.';
 	END IF;
 	IF admitted <> TG_ARGV[0] || ' ' || carried THEN
-		judged := @.holdfast_guard_judge(TG_ARGV[0], substr(carried, length(own) + 2), false);
-		IF judged.seen IS NULL THEN
-			RAISE EXCEPTION 'holdfast: the gate is not armed with token %: before the transaction, and before you read what it depends on, CALL @.holdfast_arm(''TOKEN'')', judged.its_number USING ERRCODE = 'ZHF19';
-		END IF;
-		-- The row has done its work once the check is queued.
-		INSERT INTO @.holdfast_gate_step AS s (lock, domain, slot, token) VALUES (TG_ARGV[0], judged.its_domain, judged.its_slot, judged.seen) RETURNING s.ctid INTO place;
-		DELETE FROM @.holdfast_gate_step AS s WHERE s.ctid = place;
+		PERFORM @.holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
 		PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
 	END IF;
 	IF TG_OP = 'DELETE' THEN
@@ -138,10 +132,14 @@ CREATE OR REPLACE FUNCTION @.holdfast_carry(token text, silence interval DEFAULT
 DECLARE
 	most text := ceil(extract(epoch FROM silence) * 1000)::bigint || 'ms';
 BEGIN
-	PERFORM set_config('holdfast.token', pg_current_xact_id()::text || ' ' || token, true),
+	IF coalesce(current_setting('holdfast.token', true), '') = '' THEN -- only the first token: the server's lock table is finite
+		PERFORM ` + tagSession("token") + `;
+	END IF;
+	PERFORM set_config('holdfast.token', concat(pg_current_xact_id(), ' ', token), true),
 		` + shorter("idle_in_transaction_session_timeout", "most") + `,
 		` + shorter("tcp_user_timeout", "most") + `,
 		` + shorter("lock_timeout", "'3s'") + `;
+	PERFORM @.holdfast_guard_defer();
 END
 $body$;
 
@@ -164,8 +162,11 @@ CREATE OR REPLACE FUNCTION @.holdfast_guard_raise(offered text) RETURNS void LAN
 DECLARE
 	its_lock text := @.holdfast_guard_name(substring(offered FROM '^[^.]*\.[^.]*\.[^.]*\.(.*)$'));
 	judged record := @.holdfast_guard_judge(its_lock, offered, true);
+	superseded text := (SELECT m.token FROM @.holdfast_gate_mark AS m
+		WHERE m.lock = its_lock AND m.domain = judged.its_domain AND m.slot = judged.its_slot AND m.number < judged.its_number);
 BEGIN
 	PERFORM ` + shorter("lock_timeout", "'3s'") + `, ` + durably + `;
+	INSERT INTO @.holdfast_gate (lock, active) VALUES (its_lock, '') ON CONFLICT DO NOTHING;
 	UPDATE @.holdfast_gate AS g SET active = judged.its_domain WHERE g.lock = its_lock AND g.active = '';
 	PERFORM FROM @.holdfast_gate AS g WHERE g.lock = its_lock FOR SHARE;
 	LOOP
@@ -173,26 +174,38 @@ BEGIN
 		judged := @.holdfast_guard_judge(its_lock, offered, true);
 		EXIT WHEN judged.seen IS NOT NULL;
 		INSERT INTO @.holdfast_gate_mark AS m (lock, domain, slot, number, token, raised_at, raised_by)
-		VALUES (its_lock, judged.its_domain, judged.its_slot, judged.its_number, offered, clock_timestamp(),
-			format('%s, session %s from %s', current_setting('application_name'), pg_backend_pid(), coalesce(host(inet_client_addr()), 'this host')))
+		VALUES (its_lock, judged.its_domain, judged.its_slot, judged.its_number, offered, clock_timestamp(), ` + sessionName + `)
 		ON CONFLICT (lock, domain, slot) DO UPDATE SET number = excluded.number, token = excluded.token, raised_at = excluded.raised_at, raised_by = excluded.raised_by
 		WHERE m.number < excluded.number;
 	END LOOP;
+	BEGIN
+		PERFORM ` + endStalled("superseded") + `;
+	EXCEPTION WHEN insufficient_privilege THEN
+		NULL; -- the mark is raised regardless
+	END;
 EXCEPTION WHEN lock_not_available THEN
 	RAISE EXCEPTION 'holdfast: token % is not armed: a transaction with an older one is being committed, and does not end: %', judged.its_number,
-		(SELECT string_agg(coalesce('session ' || l.pid, format('the prepared transaction "%s" (COMMIT PREPARED or ROLLBACK PREPARED ends it)', p.gid)), ', or ')
+		(SELECT string_agg(DISTINCT coalesce('session ' || l.pid, format('the prepared transaction "%s" (COMMIT PREPARED or ROLLBACK PREPARED ends it)', p.gid)), ', or ')
 		FROM pg_locks AS l LEFT JOIN (pg_locks AS x JOIN pg_prepared_xacts AS p ON p.transaction = x.transactionid)
 			ON l.pid IS NULL AND x.pid IS NULL AND x.virtualtransaction = l.virtualtransaction
-		WHERE l.relation = '@.holdfast_gate_mark'::regclass AND l.mode = 'RowShareLock' AND l.pid IS DISTINCT FROM pg_backend_pid())
+		WHERE l.relation = '@.holdfast_gate_mark'::regclass AND l.mode IN ('RowShareLock', 'RowExclusiveLock') AND l.pid IS DISTINCT FROM pg_backend_pid())
 	USING ERRCODE = 'lock_not_available', HINT = 'Arm again with the same token.';
 END
 $body$;
 CREATE OR REPLACE PROCEDURE @.holdfast_arm(token text) LANGUAGE plpgsql AS $body$
+DECLARE
+	its_lock text := (@.holdfast_guard_parse(token)).lock;
 BEGIN
-	IF @.holdfast_guard_announce(token) THEN
+	IF (@.holdfast_guard_judge(its_lock, token, true)).seen IS NULL THEN
+		COMMIT;
+		SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+		PERFORM @.holdfast_guard_announce(token);
 		COMMIT;
 		SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 		PERFORM @.holdfast_guard_raise(token);
+	ELSIF ` + hasSyncStandby + ` THEN
+		-- An earlier call may have given up waiting for the standbys. The row lock writes WAL, so this one waits.
+		PERFORM ` + durably + ` FROM @.holdfast_gate AS g WHERE g.lock = its_lock FOR KEY SHARE;
 	END IF;
 END
 $body$;
@@ -230,19 +243,36 @@ BEGIN
 	INSERT INTO @.holdfast_gate (lock, active) VALUES (its_lock, '') ON CONFLICT DO NOTHING;
 	INSERT INTO @.holdfast_guard_lock (lock, slots, shared) VALUES (its_lock, its_slots, may_share)
 	ON CONFLICT (lock) DO UPDATE SET slots = excluded.slots, shared = excluded.shared;
-	PERFORM @.holdfast_guard_remove(root);
+	PERFORM @.holdfast_guard_replace(root, its_lock);
 	PERFORM @.holdfast_guard_triggers(root, format('@.holdfast_guard(%L)', its_lock));
+END
+$body$;
+-- Removes a table's guard before another is installed, with a warning if its lock differs.
+CREATE OR REPLACE FUNCTION @.holdfast_guard_replace(root regclass, next_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	previous text := (SELECT CASE WHEN t.tgnargs = 0 THEN @.holdfast_guard_pattern(p.prosrc) ELSE convert_from(btrim(t.tgargs, decode('00', 'hex')), getdatabaseencoding()) END
+		FROM pg_trigger AS t JOIN pg_proc AS p ON p.oid = t.tgfoid WHERE t.tgrelid = root AND t.tgname = 'holdfast_guard');
+BEGIN
+	IF previous <> next_lock THEN
+		RAISE WARNING 'holdfast: this replaces the guard of table % by lock "%": a table has one guard; for several locks use a lock template', root, replace(previous, '%s', '{...}') USING ERRCODE = '01HF1';
+	END IF;
+	PERFORM @.holdfast_guard_remove(root);
 END
 $body$;
 CREATE OR REPLACE FUNCTION @.holdfast_guard_remove(root regclass) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	t record;
+	-- Found by its trigger: after a restore the OID in its name is not the table's.
+	generated regprocedure := (SELECT p.oid FROM pg_trigger AS g JOIN pg_proc AS p ON p.oid = g.tgfoid
+		WHERE g.tgrelid = root AND g.tgname = 'holdfast_guard' AND starts_with(p.proname, 'holdfast_row_'));
 BEGIN
 	FOR t IN SELECT * FROM @.holdfast_guard_family(root) LOOP
 		EXECUTE format('DROP TRIGGER IF EXISTS holdfast_guard ON %s', t.member);
 		EXECUTE format('DROP TRIGGER IF EXISTS holdfast_guard_all ON %s', t.member);
 	END LOOP;
-	EXECUTE format('DROP FUNCTION IF EXISTS @.holdfast_row_%s()', root::oid); -- of a table whose rows were guarded one by one
+	IF generated IS NOT NULL AND NOT EXISTS (SELECT FROM pg_trigger AS g WHERE g.tgfoid = generated) THEN
+		EXECUTE format('DROP FUNCTION %s', generated);
+	END IF;
 END
 $body$;
 `

@@ -35,6 +35,9 @@ func (g *Postgres) prepare(ctx context.Context) (err error) {
 	if err := g.addLock(ctx, writer); err != nil {
 		return err
 	}
+	if err := g.warnIfOutdated(ctx, writer); err != nil {
+		return err
+	}
 	other, err := g.connect(ctx)
 	if err != nil {
 		return err

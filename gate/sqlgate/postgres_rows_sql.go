@@ -1,11 +1,12 @@
 package sqlgate
 
-// rowsSchema is what guards the rows of a table one by one, beside guardSchema.
+// rowsSchema guards tables whose rows name their lock by a template.
 //
-// The mark is in the row, so the row's own lock keeps it until the transaction
-// has ended, and nothing is left to be checked at the commit. A trigger before an
-// UPDATE is given the newest version of the row; above READ COMMITTED, a row that
-// changed after the snapshot fails the statement.
+// The trigger checks that the carried token is for the row's lock; commitSchema
+// checks it against that lock's mark. With a token column the row keeps a mark too,
+// so that a stale write fails at once. A trigger before an UPDATE gets the newest
+// version of the row; above READ COMMITTED, a row that changed after the snapshot
+// fails the statement.
 //
 // Each table has a trigger function of its own, for PL/pgSQL cannot name a column
 // of a row that it learns of at run time, but at the price of planning each time.
@@ -17,16 +18,28 @@ DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	own text := pg_current_xact_id()::text;
 	offered text := substr(carried, length(own) + 2);
-	now record := @.holdfast_guard_parse(offered);
-	kept record := @.holdfast_guard_parse(seen);
 BEGIN
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: this row of table % is guarded by lock "%", and this transaction carries no fencing token', place, its_lock
 		USING ERRCODE = 'ZHF10', HINT = 'Acquire the lock, and before you write the row: SELECT @.holdfast_carry(''TOKEN'')';
-	ELSIF now.lock IS NULL THEN
+	END IF;
+	RETURN @.holdfast_guard_verdict(its_lock, seen, offered);
+END
+$body$;
+CREATE OR REPLACE FUNCTION @.holdfast_guard_verdict(its_lock text, seen text, offered text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	now record := @.holdfast_guard_parse(offered);
+	kept record;
+BEGIN
+	IF seen = offered THEN
+		kept := now;
+	ELSE
+		kept := @.holdfast_guard_parse(seen);
+	END IF;
+	IF now.lock IS NULL THEN
 		RAISE EXCEPTION 'holdfast: malformed: "%" is not a fencing token: want it as the lock service printed it', left(offered, 64) USING ERRCODE = 'ZHF11';
 	ELSIF seen IS NOT NULL AND kept.lock IS DISTINCT FROM its_lock THEN
-		RAISE EXCEPTION 'holdfast: the mark of this row of table % is damaged: "%" is no token of lock "%"', place, left(seen, 64), its_lock USING ERRCODE = 'ZHF20';
+		RAISE EXCEPTION 'holdfast: damaged mark: "%" is no token of lock "%"', left(seen, 64), its_lock USING ERRCODE = 'ZHF20';
 	ELSIF kept.domain <> now.domain THEN
 		RAISE EXCEPTION 'holdfast: token % is of domain %, but this row serves domain %: connect to the lock service of that domain', now.number, now.domain, kept.domain USING ERRCODE = 'ZHF12';
 	ELSIF now.lock <> its_lock THEN
@@ -52,34 +65,129 @@ BEGIN
 END
 $body$;
 
+-- The same for a row without a mark. The token is judged against itself, which leaves
+-- staleness and expiry to the commit check.
+CREATE OR REPLACE FUNCTION @.holdfast_guard_group(place regclass, its_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	offered text := split_part(current_setting('holdfast.token', true), ' ', 2);
+BEGIN
+	PERFORM @.holdfast_guard_row(place, its_lock, CASE WHEN (@.holdfast_guard_parse(offered)).lock = its_lock THEN offered END);
+END
+$body$;
+
+-- The format pattern in the source of a generated trigger function. The source is the only
+-- record of a template, so it survives a schema-only dump and goes away with the guard.
+CREATE OR REPLACE FUNCTION @.holdfast_guard_pattern(source text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	-- Lock names have no control characters, so one can stand for a doubled quote.
+	rest text := replace(substr(ltrim(split_part(source, '(TG_RELID, format(', 2), 'E'), 2), repeat(chr(39), 2), chr(1));
+BEGIN
+	RETURN replace(replace(split_part(rest, chr(39), 1), chr(1), chr(39)), repeat(chr(92), 2), chr(92));
+END
+$body$;
+-- Reports whether a lock's name fits the template of some table.
+CREATE OR REPLACE FUNCTION @.holdfast_guard_templated(its_lock text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	RETURN EXISTS (SELECT FROM pg_proc AS p
+		WHERE p.proname > 'holdfast_row_' AND p.proname < 'holdfast_row_a' AND p.pronamespace = to_regnamespace(rtrim('@.', '.'))
+		AND its_lock LIKE replace(replace(replace(replace(@.holdfast_guard_pattern(p.prosrc), '%%', chr(2)), '%s', '%'), chr(2), chr(1) || '%'), '_', chr(1) || '_') ESCAPE chr(1));
+END
+$body$;
+
+-- Reports whether a unique index makes columns a key of a table. PostgreSQL demands the
+-- partition key in every unique index, so its columns may be in the index too.
+CREATE OR REPLACE FUNCTION @.holdfast_guard_unique(root regclass, lock_columns text[]) RETURNS boolean LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
+	WITH named AS (
+		SELECT array_agg(a.attnum) FILTER (WHERE a.attname = ANY (lock_columns)) AS own, array_agg(a.attnum) AS allowed
+		FROM pg_attribute AS a WHERE a.attrelid = root AND (a.attname = ANY (lock_columns) OR a.attname IN (
+			SELECT k.attname FROM pg_partition_tree(root) AS t JOIN pg_partitioned_table AS p ON p.partrelid = t.relid
+			JOIN pg_attribute AS k ON k.attrelid = p.partrelid AND k.attnum = ANY (p.partattrs)))
+	)
+	SELECT EXISTS (SELECT FROM named, pg_index AS i, LATERAL (SELECT (i.indkey::int2[])[0:i.indnkeyatts - 1]) AS x (keys)
+		WHERE i.indrelid = root AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND x.keys <@ named.allowed AND x.keys && named.own)
+$body$;
+
+-- Guards a table by a lock template. Without a token column, rows may share a lock.
 CREATE OR REPLACE FUNCTION @.holdfast_guard_rows(root regclass, token_column text, lock_pattern text, VARIADIC lock_columns text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
-	trigger_function text := format('@.holdfast_row_%s()', root::oid);
-	lock_of text := format('format(%L', lock_pattern) || (SELECT string_agg(format(', #.%I', c.name), '' ORDER BY c.place) FROM unnest(lock_columns) WITH ORDINALITY AS c (name, place)) || ')';
+	trigger_name text := format('@.holdfast_row_%s', root::oid);
+	new_lock text;
+	old_lock text;
+	code text;
 BEGIN
-	EXECUTE format('ALTER TABLE %s ADD COLUMN IF NOT EXISTS %I text', root, token_column);
-	IF (SELECT a.atttypid <> 'text'::regtype FROM pg_attribute AS a WHERE a.attrelid = root AND a.attname = token_column) THEN
-		RAISE EXCEPTION 'holdfast: column % of table % is not text: name another one for the token', token_column, root USING ERRCODE = 'datatype_mismatch';
+	SELECT format('format(%L%s)', lock_pattern, string_agg(format(', NEW.%I', c.name), '' ORDER BY c.place)),
+		format('format(%L%s)', lock_pattern, string_agg(format(', OLD.%I', c.name), '' ORDER BY c.place))
+	INTO new_lock, old_lock FROM unnest(lock_columns) WITH ORDINALITY AS c (name, place);
+	SELECT c.name INTO code FROM unnest(lock_columns) AS c (name)
+	WHERE c.name = token_column OR NOT EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = root AND a.attname = c.name AND a.attnum > 0 AND a.attgenerated = '');
+	IF FOUND THEN
+		RAISE EXCEPTION 'holdfast: the lock template cannot use "%": want a column of table % that is neither computed nor the token column', code, root USING ERRCODE = 'undefined_column';
 	END IF;
-	EXECUTE format('SELECT %s FROM %s AS r LIMIT 0', replace(lock_of, '#.', 'r.'), root); -- are there such columns?
-	PERFORM @.holdfast_guard_remove(root);
-	EXECUTE format('CREATE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %L', trigger_function, format($code$
-BEGIN
-	IF TG_OP = 'INSERT' THEN
-		NEW.%1$I := @.holdfast_guard_row(TG_RELID, %2$s, NULL);
-	ELSIF TG_OP = 'UPDATE' THEN
-		IF %2$s <> %3$s THEN
-			RAISE EXCEPTION 'holdfast: this row is guarded by lock "%%", and would be by lock "%%": its mark would be lost; write another row', %3$s, %2$s USING ERRCODE = 'ZHF22';
-		END IF;
-		NEW.%1$I := @.holdfast_guard_row(TG_RELID, %3$s, OLD.%1$I);
+	IF token_column IS NULL THEN
+		code := format($code$` + groupTrigger + `$code$, new_lock, old_lock);
 	ELSE
-		RAISE EXCEPTION 'holdfast: a row of table %% keeps the mark of its lock, which %% would lose: mark the row as deleted', TG_RELID::regclass, TG_OP USING ERRCODE = 'ZHF22';
+		IF NOT @.holdfast_guard_unique(root, lock_columns) THEN
+			RAISE EXCEPTION 'holdfast: table % has no unique index on (%), and a token column needs one row per lock: add the index, or let rows share a lock (--lock-template without --row-token, or sqlgate.GuardGroups)',
+				root, array_to_string(lock_columns, ', ') USING ERRCODE = 'invalid_column_reference';
+		END IF;
+		EXECUTE format('ALTER TABLE %s ADD COLUMN IF NOT EXISTS %I text', root, token_column);
+		IF (SELECT a.atttypid <> 'text'::regtype FROM pg_attribute AS a WHERE a.attrelid = root AND a.attname = token_column) THEN
+			RAISE EXCEPTION 'holdfast: column % of table % is not text: name another one for the token', token_column, root USING ERRCODE = 'datatype_mismatch';
+		END IF;
+		code := format($code$` + rowTrigger + `$code$, new_lock, old_lock, token_column);
 	END IF;
-	RETURN NEW;
-END
-$code$, token_column, replace(lock_of, '#.', 'NEW.'), replace(lock_of, '#.', 'OLD.')));
-	PERFORM @.holdfast_guard_triggers(root, trigger_function);
+	PERFORM @.holdfast_guard_replace(root, lock_pattern);
+	WHILE to_regprocedure(trigger_name || '()') IS NOT NULL LOOP -- taken by a restored table
+		trigger_name := trigger_name || '_';
+	END LOOP;
+	EXECUTE format('CREATE FUNCTION %s() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS %L', trigger_name, code);
+	PERFORM @.holdfast_guard_triggers(root, trigger_name || '()');
 END
 $body$;
 `
+
+// The trigger bodies are patterns for PostgreSQL's format, whose arguments are the new
+// row's lock, the old row's lock and the token column. They queue the commit check
+// themselves, in case an older installer has put its holdfast_carry back.
+//
+// An UPDATE that moves a row to another partition fires UPDATE, DELETE and INSERT;
+// holdfast.updating tells that DELETE from a real one.
+const (
+	rowTrigger = `
+BEGIN
+	IF TG_OP = 'INSERT' THEN
+		NEW.%3$I := @.holdfast_guard_row(TG_RELID, %1$s, NULL);
+	ELSIF TG_OP = 'UPDATE' THEN
+		IF %1$s <> %2$s THEN
+			RAISE EXCEPTION 'holdfast: this row is guarded by lock "%%", and would be by lock "%%": its mark would be lost; write another row', %2$s, %1$s USING ERRCODE = 'ZHF22';
+		END IF;
+		NEW.%3$I := @.holdfast_guard_row(TG_RELID, %2$s, OLD.%3$I);
+		PERFORM set_config('holdfast.updating', concat(TG_RELID, OLD.ctid, pg_current_xact_id()), true);
+	ELSE
+		IF TG_OP = 'DELETE' THEN
+			IF current_setting('holdfast.updating', true) = concat(TG_RELID, OLD.ctid, pg_current_xact_id()) THEN
+				RETURN OLD;
+			END IF;
+		END IF;
+		RAISE EXCEPTION 'holdfast: a row of table %% keeps the mark of its lock, which %% would lose: mark the row as deleted', TG_RELID::regclass, TG_OP USING ERRCODE = 'ZHF22';
+	END IF;
+	PERFORM @.holdfast_guard_defer();
+	RETURN NEW;
+END
+`
+	groupTrigger = `
+BEGIN
+	IF TG_OP = 'TRUNCATE' THEN
+		RAISE EXCEPTION 'holdfast: the rows of table %% are guarded by different locks: use DELETE with the token of each', TG_RELID::regclass USING ERRCODE = 'ZHF22';
+	ELSIF TG_OP = 'DELETE' THEN
+		PERFORM @.holdfast_guard_group(TG_RELID, %2$s), @.holdfast_guard_defer();
+		RETURN OLD;
+	ELSIF TG_OP = 'UPDATE' AND %1$s <> %2$s THEN
+		RAISE EXCEPTION 'holdfast: a row cannot move from lock "%%" to lock "%%": delete it with one token and insert it with the other', %2$s, %1$s USING ERRCODE = 'ZHF22';
+	END IF;
+	PERFORM @.holdfast_guard_group(TG_RELID, %1$s), @.holdfast_guard_defer();
+	RETURN NEW;
+END
+`
+)

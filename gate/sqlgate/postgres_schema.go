@@ -191,6 +191,11 @@ func (g *Postgres) ensure(ctx context.Context, conn *sql.Conn) error {
 		delete(have, name)
 	}
 	for _, o := range postgresObjects {
+		if _, ok := have[strings.Replace(o, " A ", " O ", 1)]; ok && strings.HasPrefix(o, "trigger ") {
+			text := g.schemaText()
+			return fmt.Errorf("%w: the triggers in schema %s have lost ENABLE ALWAYS, as after pg_restore --disable-triggers: as their owner, run 'holdfast gate sql install' again, or: %s",
+				fence.ErrRecord, g.schema, squeeze(text[strings.Index(text, "ALTER TABLE"):]))
+		}
 		if _, ok := have[o]; !ok {
 			return fmt.Errorf("%w: schema %s lacks the %s, but others of the gate are there: somebody changed it", fence.ErrRecord, g.schema, o)
 		}

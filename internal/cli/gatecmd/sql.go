@@ -1,10 +1,14 @@
 package gatecmd
 
 import (
+	"cmp"
 	"context"
+	"database/sql"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/spf13/cobra"
 
@@ -37,7 +41,7 @@ func addGuardFlags(cmd *cobra.Command) *guardFlags {
 }
 
 // run prints what text returns, or has apply change the database.
-func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply func(context.Context, *pgx.ConnConfig) error, done string) error {
+func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply func(context.Context, *sql.DB) error, done string) error {
 	if o.table == "" {
 		return exit.Usagef("--table is missing: want the name of a table")
 	}
@@ -58,11 +62,20 @@ func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply 
 		return exit.Usagef("--dsn: %w", err)
 	}
 	config.RuntimeParams["application_name"] = "holdfast gate sql"
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	if err := apply(ctx, config); err != nil {
+	// An upgrade reads whole tables, so only connecting and lock waits are limited.
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, remote.CallTimeout)
+	var warnings strings.Builder
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if n.SeverityUnlocalized == "WARNING" {
+			fmt.Fprintf(&warnings, "warning: %s\n", output.Printable(strings.TrimPrefix(n.Message, "holdfast: ")))
+		}
+	}
+	db := stdlib.OpenDB(*config)
+	defer db.Close()
+	if err := apply(cmd.Context(), db); err != nil {
 		return err
 	}
+	fmt.Fprint(cmd.ErrOrStderr(), warnings.String())
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "table %s of database %s %s\n", output.Printable(o.table), output.Printable(config.Database), done)
 	return err
 }
@@ -83,25 +96,26 @@ own; every other program says, in plain SQL:
   BEGIN;
   SELECT holdfast.holdfast_carry('TOKEN');  first in each transaction
 
-With --row-token and --lock-template each row is a resource of its own, with a
-lock of its own, and keeps the highest token that has written it in a column. It
-needs no arming. Lower tokens are refused; so are DELETE and TRUNCATE, which would
-lose a mark.
+With --lock-template each row names its lock, for example one lock per customer.
+Add --row-token if every row has a lock of its own (this needs a unique index):
+a column then keeps the row's highest token, and DELETE is refused.
 
-Make sure that all writers do so before you install it. It can be installed again
-at any time, and taken away by 'holdfast gate sql uninstall'. The owner of the
-table and superusers can take the triggers away too: let programs use another
-role.
+Make sure that all writers carry tokens before you install the guard. A table has
+one guard: installing again replaces it, upgrades the functions that all guards
+share, and enables their triggers after a restore. 'holdfast gate sql uninstall'
+removes it. The table's owner and superusers can drop the triggers too, so let
+programs use another role.
 
 ` + exit.Help,
 		Example: "  holdfast gate sql install --dsn postgres://owner@localhost/shop --table invoice --lock invoices\n" +
 			"  holdfast gate sql install --table invoice --lock invoices --print >guard.sql\n" +
+			"  holdfast gate sql install --table orders --lock-template 'customer/{customer_id}' --print\n" +
 			"  holdfast gate sql install --table account --row-token fence --lock-template 'account/{id}' --print",
 		Args: flags.ExactArgs(),
 	}
 	o := addGuardFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock whose tokens may write (required, unless each row has its own)")
+	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock whose tokens may write (required, unless --lock-template is given)")
 	f.Var(flags.Int(&slots, 1, gateopen.MaxSlots), "slots", "how many permits the lock has")
 	flags.AddBool(f, &config.AllowShared, "shared", "let shared tokens write too")
 	f.StringVar(&rows.Token, "row-token", "", "guard each row by itself, with its mark in this `COLUMN`; added if there is none")
@@ -115,29 +129,31 @@ role.
 		}
 		config.Schema, config.Slots = o.schema, uint32(slots)
 		text := func() (string, error) { return sqlgate.GuardTableSQL(config, o.table) }
-		return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
-			db := stdlib.OpenDB(*to)
-			defer db.Close()
+		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
 			return sqlgate.GuardTable(ctx, db, config, o.table)
 		}, "is guarded by lock "+output.Quote(config.Lock))
 	}
 	return cmd
 }
 
-// installRows guards the rows of a table one by one.
+// installRows guards a table by a lock template.
 func (o *guardFlags) installRows(cmd *cobra.Command, rows sqlgate.Rows) error {
 	for _, name := range []string{"lock", "slots", "shared"} {
 		if cmd.Flags().Changed(name) {
-			return exit.Usagef("--%s is for a table with one lock: with --row-token each row has its own, of one exclusive holder", name)
+			return exit.Usagef("--%s is for a table with one lock: the locks of --lock-template have one exclusive holder each", name)
 		}
 	}
-	if rows.Token == "" || rows.Lock == "" {
-		return exit.Usagef("--row-token and --lock-template go together: want a column for the token, and a name as account/{id}")
+	if rows.Lock == "" {
+		return exit.Usagef("--row-token needs --lock-template: want a name such as account/{id}")
+	}
+	if rows.Token == "" {
+		text := func() (string, error) { return sqlgate.GuardGroupsSQL(o.schema, o.table, rows.Lock) }
+		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
+			return sqlgate.GuardGroups(ctx, db, o.schema, o.table, rows.Lock)
+		}, "is guarded by locks "+output.Quote(rows.Lock))
 	}
 	text := func() (string, error) { return sqlgate.GuardRowsSQL(o.schema, o.table, rows) }
-	return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
-		db := stdlib.OpenDB(*to)
-		defer db.Close()
+	return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
 		return sqlgate.GuardRows(ctx, db, o.schema, o.table, rows)
 	}, "is guarded row by row, by locks "+output.Quote(rows.Lock))
 }
@@ -157,9 +173,7 @@ where there is no guard.
 	o := addGuardFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		text := func() (string, error) { return sqlgate.UnguardTableSQL(o.schema, o.table) }
-		return o.run(cmd, text, func(ctx context.Context, to *pgx.ConnConfig) error {
-			db := stdlib.OpenDB(*to)
-			defer db.Close()
+		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
 			return sqlgate.UnguardTable(ctx, db, o.schema, o.table)
 		}, "is not guarded")
 	}
