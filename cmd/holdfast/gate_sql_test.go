@@ -51,6 +51,7 @@ func TestGateSQL(t *testing.T) {
 		run(t, 0, env, install...)
 		guarded(true)
 	}
+	run(t, 0, env, append(install, "--lock", "prices")...).says("replaces", `"invoices"`)
 	run(t, 0, env, append(uninstall, "--print")...)
 	guarded(true)
 	for range 2 {
@@ -64,6 +65,13 @@ func TestGateSQL(t *testing.T) {
 	rows = append(rows, "--lock-template", "invoice/{id}")
 	run(t, 0, env, append(rows, "--print")...)
 	guarded(false)
+	run(t, 1, env, rows...).says("no unique index")
+	run(t, 0, env, "gate", "sql", "install", "--table", "invoice", "--lock-template", "invoice/{id}")
+	guarded(true)
+	run(t, 0, env, uninstall...)
+	if _, err := db.Exec(`TRUNCATE invoice; ALTER TABLE invoice ADD PRIMARY KEY (id)`); err != nil {
+		t.Fatal(err)
+	}
 	run(t, 0, env, rows...)
 	guarded(true)
 	run(t, 0, env, uninstall...)
