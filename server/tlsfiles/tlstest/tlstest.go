@@ -1,51 +1,32 @@
-// Package tlstest makes certificate authorities and certificates for tests. It
-// imports nothing of this module; start reading at [NewCA].
+// Package tlstest makes certificate authorities and certificates for tests.
 package tlstest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"holdfast/internal/pki"
 )
 
 // CA signs certificates.
 type CA struct {
 	t    testing.TB
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	pem  []byte
+	pair *pki.Pair
 }
 
 // NewCA makes an authority.
 func NewCA(t testing.TB, name string) *CA {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	pair, err := pki.NewCA(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	about := &x509.Certificate{
-		SerialNumber: serial(t), Subject: pkix.Name{CommonName: name},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(10 * 365 * 24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, about, about, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &CA{t: t, cert: cert, key: key, pem: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})}
+	return &CA{t: t, pair: pair}
 }
 
 // Certificate says what to issue. The zero value is a certificate for both
@@ -72,30 +53,14 @@ func (ca *CA) Issue(c Certificate) (cert, key []byte) {
 	if c.NotAfter.IsZero() {
 		c.NotAfter = time.Now().Add(90 * 24 * time.Hour)
 	}
-	if c.NotBefore.IsZero() {
-		c.NotBefore = time.Now().Add(-time.Hour)
-	}
-	if c.Usages == nil {
-		c.Usages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	}
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		ca.t.Fatal(err)
-	}
-	about := &x509.Certificate{
-		SerialNumber: serial(ca.t), Subject: pkix.Name{CommonName: c.CommonName},
-		NotBefore: c.NotBefore, NotAfter: c.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature,
+	pair, err := ca.pair.Issue(x509.Certificate{
+		Subject: pkix.Name{CommonName: c.CommonName}, NotBefore: c.NotBefore, NotAfter: c.NotAfter,
 		ExtKeyUsage: c.Usages, DNSNames: c.DNSNames, IPAddresses: c.IPs,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, about, ca.cert, private.Public(), ca.key)
+	})
 	if err != nil {
 		ca.t.Fatal(err)
 	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		ca.t.Fatal(err)
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})
+	return pair.CertPEM, pair.KeyPEM
 }
 
 // Write issues a certificate into NAME.pem and NAME.key of dir, and the
@@ -106,17 +71,17 @@ func (ca *CA) Write(dir, name string, c Certificate) (cert, key, root string) {
 	certPEM, keyPEM := ca.Issue(c)
 	Replace(ca.t, cert, certPEM)
 	Replace(ca.t, key, keyPEM)
-	Replace(ca.t, root, ca.pem)
+	Replace(ca.t, root, ca.PEM())
 	return cert, key, root
 }
 
 // PEM is the authority's own certificate.
-func (ca *CA) PEM() []byte { return ca.pem }
+func (ca *CA) PEM() []byte { return ca.pair.CertPEM }
 
 // Pool trusts the authority.
 func (ca *CA) Pool() *x509.CertPool {
 	p := x509.NewCertPool()
-	p.AddCert(ca.cert)
+	p.AddCert(ca.pair.Cert)
 	return p
 }
 
@@ -130,12 +95,4 @@ func Replace(t testing.TB, path string, data []byte) {
 	if err := os.Rename(path+".new", path); err != nil {
 		t.Fatal(err)
 	}
-}
-
-func serial(t testing.TB) *big.Int {
-	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 100))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
 }
