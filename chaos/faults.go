@@ -121,6 +121,9 @@ var faults = []fault{
 	{"kill -9: while it takes a snapshot", 3, false, lagging},
 	{"certificates of a server expire", 3, false, expired},
 	{"certificates of all are replaced", 1, false, renewed},
+	{"load: idle connections and a pausing leader", 3, false, idleConnections},
+	{"load: a flood of reads", 3, false, readFlood},
+	{"load: stalled logs", 3, false, stalledLogs},
 }
 
 // draw picks a kind.

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
@@ -40,9 +39,10 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 // A process is one child.
 type process struct {
-	cmd   *exec.Cmd
-	ended chan struct{} // closed when it was waited for
-	said  string        // file with what it printed
+	cmd    *exec.Cmd
+	ended  chan struct{} // closed when it was waited for
+	said   string        // file with what it printed
+	output *outputPipe
 }
 
 // start starts a program in a namespace ("": this one's), with what it prints
@@ -51,13 +51,12 @@ func start(ns, said string, argv ...string) (*process, error) {
 	if ns != "" {
 		argv = append([]string{"ip", "netns", "exec", ns}, argv...)
 	}
-	out, err := os.OpenFile(said, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	out, err := newOutputPipe(said)
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close()
-	p := &process{cmd: exec.Command(argv[0], argv[1:]...), ended: make(chan struct{}), said: said}
-	p.cmd.Stdout, p.cmd.Stderr = out, out
+	p := &process{cmd: exec.Command(argv[0], argv[1:]...), ended: make(chan struct{}), said: said, output: out}
+	p.cmd.Stdout, p.cmd.Stderr = out.input, out.input
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	started := make(chan error)
 	go func() {
@@ -67,8 +66,9 @@ func start(ns, said string, argv ...string) (*process, error) {
 		started <- err
 		if err == nil {
 			_ = p.cmd.Wait()
-			close(p.ended)
 		}
+		out.close()
+		close(p.ended)
 	}()
 	return p, <-started
 }
