@@ -8,6 +8,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
@@ -42,6 +43,7 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 		maybe bool
 		not   *stream
 	)
+	back, first := backoff{l: l}, time.Now()
 	for {
 		st, err := l.stream(ctx, not)
 		if err != nil {
@@ -69,6 +71,11 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 		}
 		last = wire.FromError(err)
 		maybe = maybe || last.Outcome != driver.No
+		if last.Kind == driver.Overloaded && isRead(req) && time.Since(first) < defaultDeadline {
+			if back.wait(ctx, false); ctx.Err() == nil {
+				continue
+			}
+		}
 		if last.Kind == driver.Unavailable && (ctx.Err() == nil || time.Since(began) > time.Second) {
 			// The server is gone, cannot serve, or has let the call hang:
 			// look for another one, or for a new line.
@@ -82,6 +89,17 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 			return nil, maybe, last
 		}
 	}
+}
+
+// isRead reports whether req is one of the calls that a busy server sheds first. They
+// are retried; a write that is refused as overloaded may need an operator.
+func isRead(req any) bool {
+	switch req.(type) {
+	case *holdfastv1.GetLockRequest, *holdfastv1.ListLocksRequest, *holdfastv1.ListSessionsRequest, *holdfastv1.CheckTokenRequest,
+		*holdfastv1.PollRequest, *holdfastv1.ListAuditRequest, *holdfastv1.ListRefusalsRequest, *holdfastv1.SignTokenRequest:
+		return true
+	}
+	return false
 }
 
 // refusedUnary leaves st after a unary call learned that its server is gone or

@@ -80,7 +80,7 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Batch, err
 		if !yield(Batch{Revision: after}, nil) {
 			return
 		}
-		w := &watcher{link: c.link, o: o, after: after}
+		w := &watcher{shed: backoff{l: c.link}, link: c.link, o: o, after: after}
 		for {
 			more, err := w.stream(ctx, yield)
 			if err != nil {
@@ -115,6 +115,7 @@ type watcher struct {
 	o     WatchOptions
 	after uint64
 	not   *stream // that broke
+	shed  backoff // spaces the tries while the server refuses watches
 }
 
 // stream watches on one connection until it breaks; more reports that the next
@@ -133,6 +134,7 @@ func (w *watcher) stream(ctx context.Context, yield func(Batch, error) bool) (mo
 	defer func() { _ = s.Close() }()
 	var events []Event // of a revision that comes in several messages
 	for s.Receive() {
+		w.shed.reset()
 		m := s.Msg()
 		if events, err = w.events(events, m); err != nil {
 			return false, err
@@ -167,6 +169,10 @@ func (w *watcher) broken(ctx context.Context, st *stream, err error) (more bool,
 		return false, ctx.Err()
 	}
 	e := wire.FromError(err)
+	if e != nil && e.Kind == driver.Overloaded {
+		w.shed.wait(ctx, false)
+		return true, ctx.Err()
+	}
 	if e != nil && e.Kind != driver.Unavailable {
 		return false, asWatchError(ctx, e)
 	}

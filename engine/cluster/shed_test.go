@@ -1,0 +1,45 @@
+package cluster
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"holdfast/driver"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+	"holdfast/wire/holdfastv1/holdfastv1connect"
+)
+
+func TestShedReadsAndWatchesAreRetried(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	shed := func() error { // two calls in three
+		if calls.Add(1)%3 == 0 {
+			return nil
+		}
+		return wire.Error(&driver.Error{Kind: driver.Overloaded, Outcome: driver.No})
+	}
+	f := newFake(t)
+	f.watch = func(_ uint64, send func(*holdfastv1.WatchResponse) error) error {
+		if err := shed(); err != nil {
+			return err
+		}
+		return send(&holdfastv1.WatchResponse{Revision: 1, Events: []*holdfastv1.Event{{Revision: 1}}})
+	}
+	c := dial(t, f.addr, nil)
+	read := func(holdfastv1connect.LockServiceClient, context.Context, *connect.Request[holdfastv1.GetLockRequest]) (*connect.Response[struct{}], error) {
+		return connect.NewResponse(&struct{}{}), shed()
+	}
+	if _, _, err := unary(t.Context(), c.link, always, read, &holdfastv1.GetLockRequest{}); err != nil {
+		t.Errorf("read: %v", err)
+	}
+	for _, err := range c.Watch(t.Context(), WatchOptions{After: new(uint64)}) {
+		if err != nil {
+			t.Errorf("watch: %v", err)
+		}
+		break
+	}
+}
