@@ -1,0 +1,171 @@
+//go:build integration
+
+package compat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/fence"
+	"holdfast/internal/port"
+	"holdfast/internal/testserver/etcdtest"
+	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testserver/process"
+	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testserver/zktest"
+	"holdfast/internal/testwait"
+)
+
+func TestBesideTheRelease(t *testing.T) {
+	tree, commit := t.TempDir(), strings.TrimSpace(string(must(os.ReadFile("testdata/release"))(t)))
+	run(t, run(t, nil, "git", "-C", root, "archive", commit), "tar", "-x", "-C", tree)
+	released, current := build(t, tree), build(t, root)
+	t.Run("rolling upgrade", func(t *testing.T) { rollingUpgrade(t, released, current) })
+	for name, start := range engines {
+		t.Run(name, func(t *testing.T) { shareEngine(t, start(t), released, current) })
+	}
+}
+
+// The records of etcd and ZooKeeper depend on the identity and the revisions of
+// their cluster, so the release writes them during the test.
+var engines = map[string]func(t *testing.T) (url string){
+	"etcd": func(t *testing.T) string {
+		c := must(etcdtest.Start(t.TempDir()))(t)
+		t.Cleanup(c.Stop)
+		return "etcd://" + strings.Join(c.Endpoints(), ",")
+	},
+	"zookeeper": func(t *testing.T) string {
+		e := must(zktest.Start())(t)
+		t.Cleanup(func() { check(t, e.Stop()) })
+		return "zk://" + strings.Join(e.Servers(), ",")
+	},
+	"postgres": func(t *testing.T) string { return pgtest.Shared(t).TCP("postgres") },
+	"redis":    func(t *testing.T) string { return "redis://" + redistest.Start(t).Addr },
+	"redlock": func(t *testing.T) string {
+		return "redlock://" + redistest.Start(t).Addr + "," + redistest.Start(t).Addr + "," + redistest.Start(t).Addr
+	},
+}
+
+// shareEngine has the two versions take turns on one lock: each finds the other's
+// grant, and the tokens rise.
+func shareEngine(t *testing.T, url, released, current string) {
+	const script = `env -i "$0" run a --engine "$1" --no-wait -- /bin/true; echo "$? $HOLDFAST_TOKEN"`
+	var last fence.Token
+	for _, turn := range [][2]string{{released, current}, {current, released}, {released, current}} {
+		out := strings.Fields(string(run(t, nil, turn[0], "run", "a", "--engine", url, "--", "sh", "-c", script, turn[1], url)))
+		if out[0] != "75" {
+			t.Errorf("the contender exited with %s, want 75", out[0])
+		}
+		if strings.HasPrefix(url, "red") {
+			continue // no tokens
+		}
+		next := must(fence.ParseToken(out[1]))(t)
+		if order, ok := next.Compare(last); !last.IsZero() && (!ok || order <= 0) {
+			t.Errorf("token %s does not follow %s", next, last)
+		}
+		last = next
+	}
+}
+
+func startMembers(t *testing.T, binary string) (members []*process.Process, addrs []string) {
+	peers := []string{port.For(t), port.For(t), port.For(t)}
+	for i, peer := range peers {
+		addrs = append(addrs, port.For(t))
+		p := &process.Process{StopSignal: syscall.SIGTERM, Args: []string{
+			binary, "serve", "--name", fmt.Sprint("n", i), "--data", t.TempDir(), "--listen", addrs[i], "--peer-listen", peer,
+			"--initial-cluster", fmt.Sprintf("n0=%s,n1=%s,n2=%s", peers[0], peers[1], peers[2]), "--snapshot-every", "500",
+		}}
+		check(t, p.Start())
+		t.Cleanup(func() { check(t, p.Stop()) })
+		members = append(members, p)
+	}
+	return members, addrs
+}
+
+// contend has four clients take one lock in a loop. progress waits for 200 more grants.
+func contend(t *testing.T, dial func() *cluster.Client) (progress, stop func()) {
+	var grants, last atomic.Uint64
+	var workers sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	for range 4 {
+		locker := dial().Locker()
+		workers.Go(func() {
+			for ctx.Err() == nil {
+				err := locker.Run(ctx, "contended", func(_ context.Context, g *holdfast.Grant) error {
+					grants.Add(1)
+					if before := last.Swap(g.Token().Number); before >= g.Token().Number {
+						return fmt.Errorf("token %s after number %d", g.Token(), before)
+					}
+					return nil
+				})
+				if err != nil && !errors.Is(err, context.Canceled) {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	progress = func() {
+		target := grants.Load() + 200
+		testwait.Until(t, "more grants", func() bool { return grants.Load() >= target })
+	}
+	return progress, func() { cancel(); workers.Wait() }
+}
+
+// rollingUpgrade replaces three members one by one under load, with a holder of each
+// version. Every member leads in every mix of versions.
+func rollingUpgrade(t *testing.T, released, current string) {
+	ctx := t.Context()
+	members, addrs := startMembers(t, released)
+	servers := strings.Join(addrs, ",")
+	dial := func() *cluster.Client {
+		c := must(cluster.Dial(ctx, servers, &cluster.Options{TTL: 30 * time.Second, OpenTimeout: time.Minute}))(t)
+		t.Cleanup(func() { _ = c.Close(context.Background()) })
+		return c
+	}
+	operator := dial()
+	grant := must(operator.Locker().Acquire(ctx, "current"))(t)
+	holder := &process.Process{StopSignal: syscall.SIGTERM, Args: []string{
+		released, "run", "released", "--server", servers, "--ttl", "30s", "--", "sh", "-c", `echo "$HOLDFAST_TOKEN"; exec sleep 600`,
+	}}
+	check(t, holder.Start())
+	defer holder.Stop()
+	check(t, holder.Await("a token", func() bool { return strings.Contains(holder.Output(), "\n") }))
+	progress, stop := contend(t, dial)
+	defer stop()
+
+	for _, m := range members {
+		check(t, m.Stop())
+		progress()
+		m.Args[0] = current
+		check(t, m.Start())
+		for i := range members {
+			check(t, m.Await("a leadership transfer", func() bool {
+				_, err := operator.TransferLeadership(ctx, fmt.Sprint("n", i), 0, "test")
+				return err == nil
+			}))
+			progress()
+		}
+		run(t, nil, current, "cluster", "status", "--hash", "--server", servers)
+	}
+	for name, token := range map[string]string{"current": grant.Token().String(), "released": holder.Output()} {
+		l := must(operator.Get(ctx, name, cluster.GetOptions{}))(t)
+		if len(l.Holders) != 1 || !strings.Contains(token, l.Holders[0].Token.String()) {
+			t.Errorf("lock %s has holders %+v, want %s", name, l.Holders, token)
+		}
+	}
+	if grant.Cause() != nil || !holder.Running() {
+		t.Errorf("a holder gave up: %v\n%s", grant.Cause(), holder.Output())
+	}
+	run(t, nil, released, "run", "afterwards", "--server", servers, "--", "true")
+}

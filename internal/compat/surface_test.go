@@ -1,0 +1,146 @@
+//go:build integration
+
+package compat
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"holdfast/internal/port"
+	"holdfast/server"
+	"holdfast/server/peer"
+	"holdfast/server/tlsfiles/tlstest"
+	"holdfast/wire/holdfastv1"
+)
+
+const root = "../.."
+
+// A surface is a list of facts that programs may rely on.
+type surface []string
+
+func (s *surface) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
+
+// verify reports every fact of the release that s lacks.
+func (s surface) verify(t *testing.T, name string) {
+	slices.Sort(s)
+	released := fixture(t, "surface-"+name+".txt", func() []byte { return []byte(strings.Join(s, "\n") + "\n") })
+	for fact := range strings.SplitSeq(strings.TrimSpace(string(released)), "\n") {
+		if _, found := slices.BinarySearch(s, fact); !found {
+			t.Errorf("removed or changed since the release: %s", fact)
+		}
+	}
+}
+
+// build compiles the holdfast command of a tree.
+func build(t *testing.T, tree string) string {
+	binary := filepath.Join(t.TempDir(), "holdfast")
+	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-o", binary, "./cmd/holdfast")
+	return binary
+}
+
+var (
+	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)( \S)?`)
+	variable = regexp.MustCompile(`\$HOLDFAST_[A-Z_]+`)
+)
+
+func TestSurfaceCommands(t *testing.T) {
+	binary := build(t, root)
+	var s surface
+	var visit func(words []string)
+	visit = func(words []string) {
+		command := strings.Join(append([]string{"holdfast"}, words...), " ")
+		s.add("%s", command)
+		help := string(run(t, nil, slices.Concat([]string{binary}, words, []string{"--help"})...))
+		_, flags, _ := strings.Cut(help, "\nFlags:\n")
+		for _, m := range flagLine.FindAllStringSubmatch(flags, -1) {
+			value := ""
+			if m[3] != "" {
+				value = " VALUE"
+			}
+			s.add("%s %s%s", command, m[2], value)
+			if m[1] != "" {
+				s.add("%s %s = %s", command, m[1], m[2])
+			}
+		}
+		for _, name := range variable.FindAllString(flags, -1) {
+			s.add("%s %s", command, name)
+		}
+		for line := range strings.Lines(string(run(t, nil, slices.Concat([]string{binary, "__complete"}, words, []string{""})...))) {
+			if sub, _, ok := strings.Cut(line, "\t"); ok && sub != "help" && sub[0] != '-' {
+				visit(append(slices.Clone(words), sub))
+			}
+		}
+	}
+	visit(nil)
+	s.verify(t, "commands")
+}
+
+func TestSurfaceProtobuf(t *testing.T) {
+	var s surface
+	file := holdfastv1.File_holdfast_v1_holdfast_proto
+	s.addProtoTypes(file.Messages(), file.Enums())
+	for i := range file.Services().Len() {
+		methods := file.Services().Get(i).Methods()
+		for j := range methods.Len() {
+			m := methods.Get(j)
+			s.add("%s(%s stream=%t) %s stream=%t", m.FullName(), m.Input().Name(), m.IsStreamingClient(), m.Output().Name(), m.IsStreamingServer())
+		}
+	}
+	s.verify(t, "protobuf")
+}
+
+func (s *surface) addProtoTypes(messages protoreflect.MessageDescriptors, enums protoreflect.EnumDescriptors) {
+	for i := range enums.Len() {
+		values := enums.Get(i).Values()
+		for j := range values.Len() {
+			s.add("%s = %d", values.Get(j).FullName(), values.Get(j).Number())
+		}
+	}
+	for i := range messages.Len() {
+		m := messages.Get(i)
+		s.addProtoTypes(m.Messages(), m.Enums())
+		for j := range m.Fields().Len() {
+			f := m.Fields().Get(j)
+			kind := f.Kind().String()
+			for _, d := range []protoreflect.Descriptor{f.Message(), f.Enum(), f.ContainingOneof()} {
+				if d != nil {
+					kind += " " + string(d.Name())
+				}
+			}
+			s.add("%s = %d %s %s json=%s", f.FullName(), f.Number(), f.Cardinality(), kind, f.JSONName())
+		}
+	}
+}
+
+var metricDesc = regexp.MustCompile(`fqName: "(holdfast_\w+)".*(constLabels: .*)}`)
+
+// Descriptions, unlike a scrape, include the metrics that have no sample yet.
+func TestSurfaceMetrics(t *testing.T) {
+	addr := port.For(t)
+	c := server.Config{
+		Listen: "127.0.0.1:0", Dir: t.TempDir(), Logger: quiet, Registry: prometheus.NewRegistry(),
+		Cluster: server.ClusterConfig{Name: "n1", PeerListen: addr, Founders: []peer.Founder{{Name: "n1", Addr: addr}}},
+	}
+	c.TLS.Cert, c.TLS.Key, _ = tlstest.NewCA(t, "ca").Write(t.TempDir(), "n1", tlstest.Certificate{})
+	defer must(server.Start(t.Context(), c))(t).Stop(context.Background())
+	descs := make(chan *prometheus.Desc)
+	go func() {
+		defer close(descs)
+		c.Registry.Describe(descs)
+	}()
+	var s surface
+	for d := range descs {
+		if m := metricDesc.FindStringSubmatch(d.String()); m != nil {
+			s.add("%s %s", m[1], m[2])
+		}
+	}
+	s.verify(t, "metrics")
+}
