@@ -1,3 +1,5 @@
+//go:build integration
+
 package lab
 
 import (
@@ -6,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 // A client that asks on and on and reads no answer is cut off.
@@ -34,5 +38,5 @@ func TestReadersWhoDoNotReadAreCut(t *testing.T) {
 		conn.Close()
 		<-cut
 	}
-	eventually(t, "the end of the last answer", func() bool { return b.lab.serving.Load() == 0 })
+	testwait.Until(t, "the end of the last answer", func() bool { return b.lab.serving.Load() == 0 })
 }

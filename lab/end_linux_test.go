@@ -1,3 +1,5 @@
+//go:build integration
+
 package lab
 
 import (
@@ -14,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testwait"
+
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 )
@@ -25,7 +29,7 @@ func stopFromOutside(t *testing.T, pid int) {
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a stopped process", func() bool {
+	testwait.Until(t, "a stopped process", func() bool {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		for _, file := range threads {
 			if state, _, ok := stat(file); ok && state != "T" {
@@ -56,7 +60,7 @@ func TestAWorkerThatEndsByItself(t *testing.T) {
 		status, _, text := p.tryAct(`{"do":"release","worker":"A"}`)
 		answered <- result{status, text}
 	}()
-	eventually(t, "that A is about something", func() bool {
+	testwait.Until(t, "that A is about something", func() bool {
 		_, _, text := p.tryAct(`{"do":"wake","worker":"A"}`) // refused in any case
 		return strings.Contains(text, "still about to release")
 	})
@@ -130,7 +134,7 @@ func TestALookThatFindsTheLeaseRunOut(t *testing.T) {
 			status, _, _ := p.tryAct(fmt.Sprintf(`{"do":%q,"worker":"A"}`, do))
 			answered <- status
 		}()
-		eventually(t, "that A is about something", func() bool {
+		testwait.Until(t, "that A is about something", func() bool {
 			_, _, text := p.tryAct(`{"do":"wake","worker":"A"}`)
 			return strings.Contains(text, "still about to "+do)
 		})
@@ -167,7 +171,7 @@ func TestResetWhileSomethingGoesOn(t *testing.T) {
 		_, _, text := p.tryAct(`{"do":"write","worker":"A"}`)
 		answered <- text
 	}()
-	eventually(t, "that A is about something", func() bool {
+	testwait.Until(t, "that A is about something", func() bool {
 		_, _, text := p.tryAct(`{"do":"wake","worker":"A"}`) // refused in any case
 		return strings.Contains(text, "still about to write")
 	})
@@ -235,7 +239,7 @@ func TestKillingTheLabLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait()
-	eventually(t, "that nothing is left", func() bool {
+	testwait.Until(t, "that nothing is left", func() bool {
 		left, err := os.ReadDir(temp)
 		for _, pid := range pids {
 			if alive(pid) {

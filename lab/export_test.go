@@ -1,3 +1,5 @@
+//go:build integration
+
 package lab
 
 // Patient has a lab wait for its workers as long as tests wait for the lab: the

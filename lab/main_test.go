@@ -1,3 +1,5 @@
+//go:build integration
+
 package lab
 
 import (
@@ -13,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testwait"
 	"holdfast/lab/stage"
 )
 
@@ -69,18 +72,6 @@ func serveForEver() error {
 // patience is how long a test waits for what must come. It is no measure of
 // anything: machines are slow.
 const patience = time.Minute
-
-// eventually polls until ok says so.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !ok(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("within %v: %s did not come to be", patience, what)
-		}
-	}
-}
 
 // A browser speaks to one lab.
 type browser struct {
@@ -273,7 +264,7 @@ func (p *page) refused(do, worker, says string) {
 func (p *page) await(from uint64, kind, who string) seen {
 	p.t.Helper()
 	var found seen
-	eventually(p.t, fmt.Sprintf("%s of %s after %d in world %v", kind, who, from, p.world), func() bool {
+	testwait.Until(p.t, fmt.Sprintf("%s of %s after %d in world %v", kind, who, from, p.world), func() bool {
 		p.hear()
 		for _, e := range p.events {
 			if e.Seq > from && e.Kind == kind && (e.Who == who || e.Worker == who) {

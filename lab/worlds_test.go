@@ -1,3 +1,5 @@
+//go:build integration
+
 package lab
 
 import (
@@ -10,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 // A message is one server-sent event.
@@ -142,7 +146,7 @@ func TestTwoWorldsDoNotMix(t *testing.T) {
 	if status, _, _ := b.ask("POST", two.path("/end"), "", func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }); status != http.StatusNoContent {
 		t.Errorf("end: %d", status)
 	}
-	eventually(t, "an empty directory", func() bool {
+	testwait.Until(t, "an empty directory", func() bool {
 		left, err := os.ReadDir(b.lab.dir)
 		return err == nil && len(left) == 1 // what marks it as one that may be removed
 	})
@@ -198,7 +202,7 @@ func TestIdleWorldsEnd(t *testing.T) {
 	})
 	forsaken, watched := b.newPage(""), b.newPage("")
 	stream := watched.stream()
-	eventually(t, "the end of the world that nobody looks at", func() bool {
+	testwait.Until(t, "the end of the world that nobody looks at", func() bool {
 		status, _, text := b.ask("GET", forsaken.path("/log"), "")
 		return status == http.StatusNotFound && strings.Contains(text, "no page has looked at it for 2 seconds")
 	})
@@ -309,7 +313,7 @@ func TestTwoWorldsStream(t *testing.T) {
 	}
 	streams[1].leave()
 	watches[1].leave()
-	eventually(t, "room for the first", func() bool { return pages[0].hear() })
+	testwait.Until(t, "room for the first", func() bool { return pages[0].hear() })
 	if _, ok := pages[0].stream().next("clock"); !ok {
 		t.Error("the first does not stream")
 	}

@@ -10,6 +10,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testwait"
 )
 
 // sightings runs an observer, and hands on what it sees as lines of text.
@@ -82,7 +83,7 @@ func TestBoardObserves(t *testing.T) {
 		}
 		next <- g
 	}()
-	waitFor(t, "a waiter", func() bool {
+	testwait.Until(t, "a waiter", func() bool {
 		l, err := c.Get(t.Context(), "office", GetOptions{})
 		return err == nil && l.Waiters == 1
 	})

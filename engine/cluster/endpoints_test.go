@@ -16,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/port"
+	"holdfast/internal/testwait"
 )
 
 func TestBadAddresses(t *testing.T) {
@@ -70,7 +71,7 @@ func TestDialSaysWhyEachServerDidNotAnswer(t *testing.T) {
 	addrs := []string{dead, web.Listener.Addr().String(), secure.Listener.Addr().String()}
 	l := line(t, addrs...)
 	var err error
-	waitFor(t, "an error that names every server", func() bool {
+	testwait.Until(t, "an error that names every server", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		if _, err = l.stream(ctx, nil); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, context.DeadlineExceeded) {

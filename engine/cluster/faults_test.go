@@ -11,6 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/testwait"
 )
 
 // The cases here damage the line below HTTP/2: TCP connections are reset, or
@@ -81,7 +82,7 @@ func TestCasebookC20_ClosedClientIsGone(t *testing.T) {
 	for l, err := range op.List(t.Context(), "", ListOptions{}) {
 		t.Errorf("a lock outlived its client: %+v, %v", l, err)
 	}
-	waitFor(t, "the connection is closed", func() bool {
+	testwait.Until(t, "the connection is closed", func() bool {
 		_, open := p.Connections()
 		return open == 0
 	})
@@ -149,10 +150,10 @@ func TestCasebookC21_C22_LineThatSwallowsEverything(t *testing.T) {
 		}
 		_ = next.Release(context.Background())
 	}()
-	waitFor(t, "a good keepalive", func() bool { mu.Lock(); defer mu.Unlock(); return !sent.IsZero() })
+	testwait.Until(t, "a good keepalive", func() bool { mu.Lock(); defer mu.Unlock(); return !sent.IsZero() })
 	p.stall(true, true)
 	var last time.Time
-	waitFor(t, "the grant is lost", func() bool {
+	testwait.Until(t, "the grant is lost", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		last = sent
@@ -257,7 +258,7 @@ func (l lossy) lose(what string, ready, call func() error, done func() bool) {
 	l.p.stall(false, true)
 	got := make(chan error, 1)
 	go func() { got <- call() }()
-	waitFor(l.t, what+" at the service", done)
+	testwait.Until(l.t, what+" at the service", done)
 	l.p.heal()
 	if err := <-got; err != nil {
 		l.t.Errorf("%s: %v", what, err)
@@ -368,11 +369,11 @@ func TestCasebookC26_C42_ShortWaitsOverResetsLeakNothing(t *testing.T) {
 	}
 	work.Wait()
 	stop()
-	waitFor(t, "the queue is empty", func() bool {
+	testwait.Until(t, "the queue is empty", func() bool {
 		l, err := op.Get(t.Context(), "c42", GetOptions{})
 		return err == nil && l.Waiters == 0
 	})
-	waitFor(t, "no permit is taken", func() bool { return len(holders(t, op, "c42/permits")) == 0 })
+	testwait.Until(t, "no permit is taken", func() bool { return len(holders(t, op, "c42/permits")) == 0 })
 	for range 3 {
 		must[*holdfast.Grant](t)(op.Acquire(t.Context(), "c42/permits", AcquireOptions{Limit: 3, Try: true}))
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/testwait"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -308,7 +309,7 @@ func TestOutcomesOfCallsThatEnd(t *testing.T) {
 		t.Fatalf("sent and unanswered: %v", err)
 	}
 	p.refuse()
-	waitFor(t, "the line is gone", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.mu.cur == nil })
+	testwait.Until(t, "the line is gone", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.mu.cur == nil })
 	again, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := s.Acquire(again, request("c", 2, 1)); !isUnknown(err) {
@@ -342,7 +343,7 @@ func TestSameRequestAskedTwiceIsOneCall(t *testing.T) {
 			grants <- g
 		}()
 	}
-	waitFor(t, "three callers", func() bool {
+	testwait.Until(t, "three callers", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return len(s.acquires[driver.RequestID{Lane: 0, N: 1}].callers) == 3
@@ -483,18 +484,3 @@ func (foreign) Engine() string { return "foreign" }
 
 // isUnknown reports whether err is an error that leaves the outcome open.
 func isUnknown(err error) bool { return err != nil && driver.OutcomeOf(err) == driver.Unknown }
-
-// waitFor polls cond until it holds.
-func waitFor(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(time.Minute)
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s: not in time", what)
-		}
-	}
-}

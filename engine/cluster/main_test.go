@@ -233,3 +233,44 @@ func dial(t testing.TB, addr string, o *Options) *Client {
 	})
 	return c
 }
+
+// startCluster starts a cluster of three in this process, and returns the
+// addresses of its members.
+func startCluster(t *testing.T, change ...func(*server.Config)) string {
+	t.Helper()
+	var list []peer.Founder
+	for i := range 3 {
+		list = append(list, peer.Founder{Name: fmt.Sprint("n", i), Addr: port.For(t)})
+	}
+	servers := make(chan *server.Server, 3)
+	for _, f := range list {
+		cfg := server.Config{
+			Listen: "127.0.0.1:0", Dir: memoryDir(t), Logger: slog.New(slog.DiscardHandler), Tick: 50 * time.Millisecond,
+			Cluster: server.ClusterConfig{Name: f.Name, PeerListen: f.Addr, Founders: list},
+		}
+		for _, c := range change {
+			c(&cfg)
+		}
+		go func() {
+			s, err := server.Start(context.Background(), cfg)
+			if err != nil {
+				t.Error(err)
+			}
+			servers <- s
+		}()
+	}
+	var addrs []string
+	for range 3 {
+		s := <-servers
+		if s == nil {
+			t.FailNow()
+		}
+		addrs = append(addrs, s.Addr())
+		t.Cleanup(func() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			_ = s.Stop(ctx)
+		})
+	}
+	return strings.Join(addrs, ",")
+}

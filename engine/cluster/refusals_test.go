@@ -8,6 +8,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/testwait"
 	"holdfast/wire"
 )
 
@@ -40,7 +41,7 @@ func TestRefusalsReachTheService(t *testing.T) {
 		}
 		return sum == 6
 	}
-	waitFor(t, "all refusals", told)
+	testwait.Until(t, "all refusals", told)
 	if len(all) != 2 {
 		t.Fatalf("got %+v, want two", all)
 	}
@@ -85,7 +86,7 @@ func TestRefusalsNeverWaitForTheService(t *testing.T) {
 		t.Errorf("%d are remembered, and the rest is %+v", n, rest)
 	}
 	srv.start()
-	waitFor(t, "a report", func() bool { return srv.counter("gate_refusals_total") > 0 })
+	testwait.Until(t, "a report", func() bool { return srv.counter("gate_refusals_total") > 0 })
 }
 
 // TestRefusalsSettleDown: of a zombie that goes on and on the service hears ever more

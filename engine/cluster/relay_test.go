@@ -1,3 +1,5 @@
+//go:build integration
+
 package cluster
 
 import (
@@ -9,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 
 	"holdfast"
 )
@@ -70,7 +74,7 @@ func TestLeaderOutOfReach(t *testing.T) {
 		}
 		granted <- next
 	}()
-	waitFor(t, "it is kept for two TTLs", func() bool { return pulses.Load() > 2*6 })
+	testwait.Until(t, "it is kept for two TTLs", func() bool { return pulses.Load() > 2*6 })
 	if g.State() != holdfast.StateHeld || d.reached(leader) {
 		t.Errorf("%v; reached the leader: %v", g.State(), d.reached(leader))
 	}
@@ -90,7 +94,7 @@ func TestLeaderOutOfReach(t *testing.T) {
 		back <- g
 	}()
 	d.fall()
-	waitFor(t, "it goes to the leader itself", func() bool {
+	testwait.Until(t, "it goes to the leader itself", func() bool {
 		cut.link.mu.Lock()
 		defer cut.link.mu.Unlock()
 		return cut.link.mu.cur != nil && cut.link.mu.cur.conn.addr == leader
@@ -124,7 +128,7 @@ func oldLeaderComesBack(t *testing.T, addrs, leader string) {
 		t.Fatalf("connected to %s, and could not reach %q; want %s", at.conn.addr, at.unreached, old)
 	}
 	d.fall()
-	waitFor(t, "it looks at the old leader", func() bool { return d.reached(old) })
+	testwait.Until(t, "it looks at the old leader", func() bool { return d.reached(old) })
 	openOne(t, l) // an answer that came after the look
 	if now := must[*stream](t)(l.stream(t.Context(), nil)); now != at {
 		t.Errorf("it left the leader: %s, then %s", at.conn.addr, now.conn.addr)

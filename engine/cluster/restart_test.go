@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/testwait"
 )
 
 // must returns v, and fails the test if there is an error.
@@ -53,7 +54,7 @@ func (p *pulses) count() int {
 func (p *pulses) next(t *testing.T, n int) {
 	t.Helper()
 	want := p.count() + n
-	waitFor(t, fmt.Sprint(n, " more keepalives"), func() bool { return p.count() >= want })
+	testwait.Until(t, fmt.Sprint(n, " more keepalives"), func() bool { return p.count() >= want })
 }
 
 // A server that is stopped in good order and started again ends no lease. What is
@@ -73,7 +74,7 @@ func TestSessionSurvivesRestartOfTheServer(t *testing.T) {
 		}
 		queued <- g
 	}()
-	waitFor(t, "a waiter", func() bool { l, err := c.Get(t.Context(), "held", GetOptions{}); return err == nil && l.Waiters == 1 })
+	testwait.Until(t, "a waiter", func() bool { l, err := c.Get(t.Context(), "held", GetOptions{}); return err == nil && l.Waiters == 1 })
 	p.mu.Lock()
 	in, cmd := p.in, p.cmd
 	p.cmd = nil

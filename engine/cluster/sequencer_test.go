@@ -22,6 +22,7 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testwait"
 	"holdfast/server"
 )
 
@@ -257,7 +258,7 @@ func TestKeysAreReadAnew(t *testing.T) {
 	header := func(text string) string { h, _, _ := strings.Cut(text, "."); return h }
 	keyFile(t, signs, 'b')
 	keyFile(t, also, 'a') // they have changed places
-	waitFor(t, "the other key signs", func() bool { return header(must[string](t)(c.Sequencer(t.Context(), g, ""))) != header(first) })
+	testwait.Until(t, "the other key signs", func() bool { return header(must[string](t)(c.Sequencer(t.Context(), g, ""))) != header(first) })
 	v := verifierOf(t, s.addr, "")
 	for _, text := range []string{first, must[string](t)(c.Sequencer(t.Context(), g, ""))} {
 		if got, err := v.Verify(t.Context(), text); err != nil || got != g.Token() {
@@ -265,7 +266,7 @@ func TestKeysAreReadAnew(t *testing.T) {
 		}
 	}
 	keyFile(t, also, 'c') // the first one is withdrawn
-	waitFor(t, "its sequencers are not trusted", func() bool {
+	testwait.Until(t, "its sequencers are not trusted", func() bool {
 		return must[*TokenCheck](t)(c.CheckToken(t.Context(), first)).State == TokenUntrusted
 	})
 	if err := os.WriteFile(signs, []byte("half a ke"), 0o600); err != nil {

@@ -1,10 +1,10 @@
+//go:build integration
+
 package cluster
 
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -12,51 +12,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/port"
-	"holdfast/server"
-	"holdfast/server/peer"
+	"holdfast/internal/testwait"
 )
-
-// startCluster starts a cluster of three in this process, and returns the
-// addresses of its members.
-func startCluster(t *testing.T, change ...func(*server.Config)) string {
-	t.Helper()
-	var list []peer.Founder
-	for i := range 3 {
-		list = append(list, peer.Founder{Name: fmt.Sprint("n", i), Addr: port.For(t)})
-	}
-	servers := make(chan *server.Server, 3)
-	for _, f := range list {
-		cfg := server.Config{
-			Listen: "127.0.0.1:0", Dir: memoryDir(t), Logger: slog.New(slog.DiscardHandler), Tick: 50 * time.Millisecond,
-			Cluster: server.ClusterConfig{Name: f.Name, PeerListen: f.Addr, Founders: list},
-		}
-		for _, c := range change {
-			c(&cfg)
-		}
-		go func() {
-			s, err := server.Start(context.Background(), cfg)
-			if err != nil {
-				t.Error(err)
-			}
-			servers <- s
-		}()
-	}
-	var addrs []string
-	for range 3 {
-		s := <-servers
-		if s == nil {
-			t.FailNow()
-		}
-		addrs = append(addrs, s.Addr())
-		t.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			defer cancel()
-			_ = s.Stop(ctx)
-		})
-	}
-	return strings.Join(addrs, ",")
-}
 
 // deafDialer opens lines on which a request that holds a mark goes out and
 // nothing comes back any more, a number of times.
@@ -113,7 +70,7 @@ func TestTransferWhoseAnswerIsLost(t *testing.T) {
 	const by = "whose answer is lost"
 	for _, named := range []bool{false, true} {
 		var before *ClusterStatus
-		waitFor(t, "two could lead instead", func() bool {
+		testwait.Until(t, "two could lead instead", func() bool {
 			before = must[*ClusterStatus](t)(look.leaderStatus(t.Context()))
 			return len(before.successors()) == 2
 		})

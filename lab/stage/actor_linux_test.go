@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -7,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 func TestUnreadPulsesAreDropped(t *testing.T) {
@@ -76,7 +80,7 @@ func TestMouth(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { _, _ = m.Read(b); close(done) }()
-	eventually(t, "an exhausted pipe", m.exhausted)
+	testwait.Until(t, "an exhausted pipe", m.exhausted)
 	write.Close()
 	<-done
 }
@@ -167,7 +171,7 @@ func TestEndOfTheContext(t *testing.T) {
 		cancel()
 		for range a.Said() {
 		}
-		eventually(t, "the worker's end", func() bool { return a.Tell(DoRead) != nil })
+		testwait.Until(t, "the worker's end", func() bool { return a.Tell(DoRead) != nil })
 	})
 }
 

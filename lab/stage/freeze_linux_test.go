@@ -1,8 +1,12 @@
+//go:build integration
+
 package stage
 
 import (
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 // TestNothingComesAfterFreeze: what a worker said before it stood still has
@@ -36,7 +40,7 @@ func TestNothingComesAfterFreeze(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			eventually(t, "the first answer", func() bool { return <-counts > before })
+			testwait.Until(t, "the first answer", func() bool { return <-counts > before })
 			began := time.Now()
 			if err := a.Freeze(t.Context()); err != nil {
 				t.Fatal(err)
@@ -53,7 +57,7 @@ func TestNothingComesAfterFreeze(t *testing.T) {
 				late++
 			}
 			a.thaw()
-			eventually(t, "all answers", func() bool { return <-counts == 41*(round+1) })
+			testwait.Until(t, "all answers", func() bool { return <-counts == 41*(round+1) })
 		}
 		if late > 0 {
 			t.Errorf("in %d of 25 pauses something came after the worker stood still", late)

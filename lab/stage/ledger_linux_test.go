@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -10,6 +12,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/testwait"
 )
 
 func token(n uint64) fence.Token {
@@ -134,7 +137,7 @@ func TestSwitchIsObeyed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a stale line with the switch off", func() bool {
+		testwait.Until(t, "a stale line with the switch off", func() bool {
 			n, err := l.Last(t.Context())
 			return err == nil && n > before
 		})

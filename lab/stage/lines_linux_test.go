@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -7,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/testwait"
 )
 
 // pair is a line of an in-process worker, and its other end.
@@ -133,7 +137,7 @@ func TestTheClockStandsStill(t *testing.T) {
 		t.Fatal(err)
 	}
 	at, began := s.clock(), time.Now()
-	eventually(t, "a moment", func() bool { return time.Since(began) > 20*time.Millisecond })
+	testwait.Until(t, "a moment", func() bool { return time.Since(began) > 20*time.Millisecond })
 	if now := s.clock(); now != at {
 		t.Errorf("the clock went from %v to %v", at, now)
 	}

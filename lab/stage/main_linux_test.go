@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -13,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/testwait"
 	"holdfast/server"
 )
 
@@ -240,7 +243,7 @@ func (a *actor) freeze() {
 	done := make(chan error, 1)
 	go func() { done <- a.Freeze(a.t.Context()) }()
 	frozen := false
-	eventually(a.t, "a worker that stands still and has been heard", func() bool {
+	testwait.Until(a.t, "a worker that stands still and has been heard", func() bool {
 		select {
 		case s := <-a.Said():
 			a.all = append(a.all, s)
@@ -267,20 +270,6 @@ func (a *actor) thaw() {
 	a.t.Helper()
 	if err := a.Thaw(); err != nil {
 		a.t.Fatal(err)
-	}
-}
-
-// eventually polls until ok says so.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.Now().Add(most)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s did not come to be", what)
-		}
-		<-tick.C
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -15,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/testwait"
 	"holdfast/server"
 )
 
@@ -72,7 +75,7 @@ func TestSweeperAfterKill(t *testing.T) {
 	if _, err := fmt.Fscan(bufio.NewReader(out), &dir, &pid); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a sweeper that ignores signals, and has only its own files", func() bool {
+	testwait.Until(t, "a sweeper that ignores signals, and has only its own files", func() bool {
 		return ignores(pid, syscall.SIGTERM) && len(strangeFiles(t, pid)) == 0
 	})
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE} {
@@ -90,8 +93,8 @@ func TestSweeperAfterKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait()
-	eventually(t, "the end of the directory", func() bool { return !there(dir) })
-	eventually(t, "the end of the sweeper", func() bool { return ended(pid) })
+	testwait.Until(t, "the end of the directory", func() bool { return !there(dir) })
+	testwait.Until(t, "the end of the sweeper", func() bool { return ended(pid) })
 }
 
 // ignores reports whether the process ignores a signal.
@@ -245,7 +248,7 @@ func TestWorkersDieWithTheirProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait()
-	eventually(t, "the end of the worker", func() bool { return ended(pid) })
+	testwait.Until(t, "the end of the worker", func() bool { return ended(pid) })
 	if n, err := openLedger(t, filepath.Join(dir, "ledger")).Last(t.Context()); err != nil || n != 0 {
 		t.Errorf("the worker outlived its program and wrote: the last line is %d, %v", n, err)
 	}
@@ -349,7 +352,7 @@ func TestSweeperOfAnother(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a sweeper that has looked", func() bool { return ignores(s.PID(), syscall.SIGTERM) && waits(s.PID()) })
+	testwait.Until(t, "a sweeper that has looked", func() bool { return ignores(s.PID(), syscall.SIGTERM) && waits(s.PID()) })
 	away := filepath.Join(t.TempDir(), "away")
 	if err := os.Rename(dir, away); err != nil {
 		t.Fatal(err)

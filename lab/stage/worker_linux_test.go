@@ -1,3 +1,5 @@
+//go:build integration
+
 package stage
 
 import (
@@ -13,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/testwait"
 )
 
 // TestDisaster is the whole lesson, on workers of both kinds: A is paused
@@ -193,7 +196,7 @@ func TestPausedInTheQueue(t *testing.T) {
 		a.tell(DoAcquire, SaidAcquired)
 		b.tell(DoAcquire, SaidQueued)
 		b.freeze()
-		eventually(t, "an empty queue", func() bool {
+		testwait.Until(t, "an empty queue", func() bool {
 			l, err := p.watcher.Get(t.Context(), testLock, cluster.GetOptions{})
 			return err == nil && l.Waiters == 0
 		})
@@ -387,7 +390,7 @@ func TestReleaseMeetsTheGrant(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 		}
-		eventually(t, "a free lock", func() bool {
+		testwait.Until(t, "a free lock", func() bool {
 			l, err := p.watcher.Get(t.Context(), testLock, cluster.GetOptions{})
 			return err != nil || len(l.Holders) == 0 && l.Waiters == 0
 		})
