@@ -22,6 +22,7 @@ type attempts struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	winner  atomic.Pointer[conn]
+	errs    sync.Map // address → the error of its last attempt that ended
 }
 
 func (l *link) newAttempts(ctx context.Context) *attempts {
@@ -45,6 +46,7 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 		failed := make(chan error, 1)
 		a.running.Go(func() {
 			if err := a.dial(endpoint, addr); err != nil {
+				a.errs.Store(addr, err)
 				failed <- err
 			}
 		})
@@ -52,6 +54,9 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 		case err = <-failed:
 		case <-time.After(wait):
 			err = fmt.Errorf("no answer within %v", wait)
+			if earlier, ok := a.errs.Load(addr); ok {
+				err = earlier.(error) // on a slow network every failure comes after its turn
+			}
 		case <-a.ctx.Done():
 			return failures
 		}

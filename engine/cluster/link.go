@@ -329,9 +329,9 @@ func (l *link) attemptTimeout(candidates int) time.Duration {
 	case candidates == 1:
 		return maxAttempt
 	case l.mu.least == 0:
-		return maxAttempt / 2
+		return maxAttempt / 4
 	}
-	return min(max(l.mu.least/8, minAttempt), maxAttempt/2)
+	return min(max(l.mu.least/8, minAttempt), maxAttempt/4)
 }
 
 // Bounds of the waits for a line. They follow from the shortest TTL.

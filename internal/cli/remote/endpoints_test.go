@@ -1,0 +1,159 @@
+//go:build integration
+
+package remote
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/driver/drivertest"
+	"holdfast/engine/cluster"
+	"holdfast/internal/port"
+	"holdfast/internal/testserver/partition"
+	"holdfast/internal/testwait"
+	"holdfast/server"
+	"holdfast/server/peer"
+	"holdfast/server/tlsfiles"
+	"holdfast/server/tlsfiles/tlstest"
+)
+
+func TestMain(m *testing.M) {
+	drivertest.UseTestResolver()
+	os.Exit(m.Run())
+}
+
+// testCluster is three members with TLS, whose peer traffic can be cut.
+type testCluster struct {
+	addrs   []string
+	peers   *partition.Network
+	files   tlsfiles.Files
+	options cluster.Options
+}
+
+var memberNames = []string{"n0", "n1", "n2"}
+
+func startCluster(t *testing.T) *testCluster {
+	c := &testCluster{peers: partition.New()}
+	t.Cleanup(c.peers.Close)
+	c.files.Cert, c.files.Key, c.files.CA = tlstest.NewCA(t, "ca").Write(t.TempDir(), "server", tlstest.Certificate{DNSNames: []string{"*.holdfast.test", "localhost"}})
+	trust, err := tlsfiles.Open(tlsfiles.Files{CA: c.files.CA}, tlsfiles.Options{Role: tlsfiles.Client})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.options = cluster.Options{TLSNow: trust.Client, OpenTimeout: time.Minute}
+	sender := func(hello []byte) int {
+		return slices.IndexFunc(memberNames, func(name string) bool { return bytes.Contains(hello, []byte(`"name":"`+name+`"`)) })
+	}
+	var founders []peer.Founder
+	var listen []string
+	for i, name := range memberNames {
+		c.addrs, listen = append(c.addrs, strings.Replace(port.For(t), "127.0.0.1", "localhost", 1)), append(listen, port.For(t))
+		relay, err := c.peers.Relay(listen[i], i, sender)
+		if err != nil {
+			t.Fatal(err)
+		}
+		founders = append(founders, peer.Founder{Name: name, Addr: relay})
+	}
+	var starting sync.WaitGroup
+	for i, f := range founders {
+		config := server.Config{
+			Listen: c.addrs[i], Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), TLS: tlsfiles.Files{Cert: c.files.Cert, Key: c.files.Key},
+			// Nothing listens at the advertised address, so that a redirect to the
+			// leader cannot lead clients around the suite's proxies.
+			Cluster: server.ClusterConfig{Name: f.Name, Advertise: port.For(t), PeerListen: listen[i], PeerAdvertise: f.Addr, Founders: founders},
+		}
+		starting.Go(func() {
+			s, err := server.Start(context.Background(), config)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			t.Cleanup(func() { _ = s.Stop(context.Background()) })
+		})
+	}
+	if starting.Wait(); t.Failed() {
+		t.FailNow()
+	}
+	return c
+}
+
+// leader waits until a member other than except leads.
+func (c *testCluster) leader(t testing.TB, except int) (leader int) {
+	testwait.Until(t, "a leader", func() bool {
+		leader = slices.IndexFunc(c.addrs, func(addr string) bool {
+			s, err := cluster.StatusOf(t.Context(), addr, &c.options, cluster.ClusterStatusOptions{})
+			return err == nil && s.Ready && s.LeaderID == s.NodeID
+		})
+		return leader >= 0 && leader != except
+	})
+	return leader
+}
+
+func (c *testCluster) isolate(t testing.TB, member int) {
+	c.peers.Isolate(t, member)
+	c.leader(t, member)
+}
+
+func (c *testCluster) demote(t testing.TB, member int) {
+	client, err := cluster.Dial(t.Context(), c.addrs[member], &c.options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer Close(client)
+	testwait.Until(t, "a leadership transfer", func() bool {
+		_, err := client.TransferLeadership(t.Context(), memberNames[(member+1)%3], 0, "test")
+		return err == nil
+	})
+}
+
+func connector(connect func(servers string) (*cluster.Client, error)) drivertest.Connector {
+	return func(t testing.TB, endpoints []string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
+		servers := strings.Join(endpoints, ",")
+		client, err := connect(servers)
+		for try := 0; err != nil && try < 3; try++ { // a busy machine may outlast searchTimeout
+			client, err = connect(servers)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("dial: %w", err)
+		}
+		t.Cleanup(func() { Close(client) })
+		locker, err := holdfast.NewEfficiencyLocker(client.Engine(), o)
+		if err == nil {
+			t.Cleanup(func() { _ = locker.Close(context.Background()) })
+		}
+		return locker, err
+	}
+}
+
+// TestEndpoints runs the engines' endpoint suite on Holdfast's own server.
+func TestEndpoints(t *testing.T) {
+	c := startCluster(t)
+	drivertest.Endpoints(t, drivertest.Deployment{
+		Addrs: c.addrs, Leader: func(t testing.TB) int { return c.leader(t, -1) },
+		Demote: c.demote, IsolateFollower: c.isolate, IsolateLeader: c.isolate,
+		Connectors: map[string]drivertest.Connector{
+			"library": connector(func(servers string) (*cluster.Client, error) { return cluster.Dial(t.Context(), servers, &c.options) }),
+			"flags": connector(func(servers string) (*cluster.Client, error) {
+				cmd := &cobra.Command{}
+				cmd.SetContext(t.Context())
+				AddServerFlags(cmd)
+				if err := cmd.ParseFlags([]string{"--server", servers, "--ca", c.files.CA}); err != nil {
+					return nil, err
+				}
+				return dial(cmd, new(net.Dialer).DialContext)
+			}),
+		},
+	})
+}
