@@ -13,7 +13,7 @@ SIMWORLDS ?= 300
 CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 
-.PHONY: help build drill lab test test-alone test-beside test-simulator race check fmt generate bench bench-gap bench-gates bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build drill lab test test-all deps compat test-alone test-beside test-simulator race check fmt generate bench bench-gap bench-gates bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## what can be made
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
@@ -27,65 +27,75 @@ drill: build ## the disaster, staged on real processes: the main job
 lab: build ## the same disaster by hand, in a browser: prints the address
 	$(BIN) lab
 
-# Tests go in two lanes beside each other (ADR 0063). Those that need a machine for
-# themselves are tested one package at a time, while the next are built; the time that go
-# test prints of them has their wait for it. Beside them go those that mostly wait for
-# leases and other programs, and then the simulator, which no clock hurries. make check
-# has the tests of the house's order.
-ALONE := ^holdfast/((bench|chaos|cmd|elect|engine/cluster|lab)(/|$$)|server$$)
+test: ## the fast tests: Go alone, no root, about three minutes
+	$(GO) test ./...
+	@echo "make test: all passed"
+
+deps: ## check for the programs that test-all needs; as root on Debian, install them
+	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer /usr/lib/python3/dist-packages/redis=python3-redis /usr/lib/python3/dist-packages/boto3=python3-boto3
+	internal/tools/web/install
+
+# test-all runs two lanes in parallel. Packages that start many processes run one at a
+# time while the next ones compile, so the time that go test prints includes their wait.
+# The other lane has the packages that mostly wait, and then the simulator. internal/tidy
+# and the TestSurface tests run in make check.
+ALONE := ^holdfast/((bench|chaos|cmd|elect|engine/cluster|internal/compat|lab|server/internal)(/|$$)|server$$)
 ELSEWHERE := ^holdfast/(sim|internal/tidy)(/|$$)
-TESTS = nice $(GO) test -race -vet=off -timeout 40m -exec
+INTEGRATION = $(GO) test -tags integration -vet=off
+TESTS = nice $(INTEGRATION) -race -skip '^TestSurface' -timeout 40m -exec
 TURN := $(CURDIR)/internal/tools/turn
 
-# With the race detector each program sleeps for a second before it ends, in case
-# a race is yet to come. Ours wait for their goroutines, and tests start hundreds.
-test: export GORACE = atexit_sleep_ms=10
-test: ## all tests of all modules, with the race detector; then the simulator
-	@internal/tools/require 'make test' flock=util-linux gcc=gcc git=git curl=curl openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer
-	internal/tools/web/install
+# By default the race detector delays every exit by a second, and tests start hundreds
+# of processes.
+export GORACE = atexit_sleep_ms=10
+
+test-all: deps ## every test of every module: real servers, a browser, the race detector
 	@mkdir -p bin
 	@echo "== the page's scripts"
 	@node --test $$(find lab/page_test -name '*.test.js')
 	@$(MAKE) --no-print-directory -j2 test-alone test-simulator
-	@echo "make test: all passed"
+	@echo "make test-all: all passed"
 
 test-alone:
 	@echo "== with the race detector: packages that need the machine for themselves"
-	@all=$$($(GO) list ./... | grep -E '$(ALONE)') && $(TESTS) '$(TURN) $(CURDIR)/bin/turn.lock' -p 3 $$all
+	@all=$$($(GO) list -tags integration ./... | grep -E '$(ALONE)') && $(TESTS) '$(TURN) $(CURDIR)/bin/turn.lock' -p 3 $$all
 
 test-beside:
 	@echo "== etcd for the tests of engine/etcdlock: some minutes when it is built for the first time"
 	@nice $(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
 	@echo "== with the race detector: those that mostly wait"
-	@all=$$($(GO) list ./... | grep -vE '$(ALONE)|$(ELSEWHERE)') && $(TESTS) '$(TURN) -' -p 2 $$all
+	@all=$$($(GO) list -tags integration ./... | grep -vE '$(ALONE)|$(ELSEWHERE)') && $(TESTS) '$(TURN) -' -p 2 $$all
 	@for m in $(filter-out .,$(MODULES)); do echo "== $$m with the race detector"; (cd $$m && case $$m in $(CLIENTGO)) export GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=k8s.io/...=-l -dwarf=false'";; esac && $(TESTS) '$(TURN) -' -p 2 ./...) || exit 1; done
 
 test-simulator: test-beside
 	@echo "== the simulator, with the race detector"
-	@nice $(GO) test -race -vet=off -timeout 40m ./sim/...
+	@nice $(INTEGRATION) -race -timeout 40m ./sim/...
 	@echo "== the explorer, at full depth"
-	@nice $(GO) test -vet=off -timeout 40m -v ./sim/... | grep -v '^=== '
+	@nice $(INTEGRATION) -timeout 40m -v ./sim/... | grep -v '^=== '
 	@echo "== the simulator: the same $(SIMWORLDS) worlds each time"
 	@nice $(GO) run ./cmd/holdfast sim --seeds $(SIMWORLDS)
 	@echo "== the simulator's checkers, by some bugs that are planted"
-	@nice $(GO) test -vet=off -tags planted -run 'Planted' ./sim ./cmd/holdfast
+	@nice $(GO) test -vet=off -tags planted,integration -run 'Planted' ./sim ./cmd/holdfast ./internal/cli/simcmd
 
-race: test ## the same as test, which always runs with the race detector
+race: test-all ## the same as test-all
 
-check: ## format, what go vet and staticcheck say, the page's types, style, generated code, README
+compat: ## the Go API, commands, protobuf and metrics against those of the release
+	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
+
+check: compat ## compatibility, format, lint, the page's types, import rules, generated code, docs
 	@internal/tools/require 'make check' gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }
 	@for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff) || exit 1; done
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
-	@# With -race, as make test builds them, so that libraries are compiled once.
-	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && GOFLAGS="$$($(GO) env GOFLAGS) -race" '$(CURDIR)/bin/lint' ./...) || exit 1; done
+	@# With -race, as make test-all builds them, so that libraries are compiled once.
+	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && GOFLAGS="$$($(GO) env GOFLAGS) -race" '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
 	@# Without, as their tests are built; some files of sim are left out with -race.
-	bin/lint -tags planted ./internal/planted ./sim ./cmd/holdfast
-	bin/lint ./sim/...
+	bin/lint -tags planted,integration ./internal/cli/simcmd ./internal/planted ./sim ./cmd/holdfast
+	bin/lint -tags integration ./sim/...
 	internal/tools/web/install
 	internal/tools/web/node_modules/.bin/tsc -p internal/tools/web
 	node internal/tools/web/sizes.js
-	$(GO) test -vet=off ./internal/tidy
+	$(INTEGRATION) -count 1 ./internal/tidy
 	internal/tools/generate --check
 	$(GO) mod verify
 
@@ -124,32 +134,30 @@ chaos: build ## faults on three and five real servers and their network for CHAO
 	bin/chaos -for $(CHAOSTIME)
 
 sim-planted: ## every rule of docs/PROTOCOL.md taken out of the simulator once: a checker must object; some minutes (SEED=1000: worlds from that seed on)
-	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim -v | grep -v '^=== '
+	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted,integration -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim -v | grep -v '^=== '
 
 fuzz: ## every fuzz target for a minute
 	internal/tools/fuzz 1m
 
 soak: build ## the long forms: 200 kills of the server, 10,000 cuts of its log, full sizes of the casebook; then new worlds until stopped, or for SIMMINUTES
-	HOLDFAST_SOAK=1 $(GO) test -race -timeout 120m ./...
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 120m ./...
 	$(BIN) sim $(if $(SIMMINUTES),--minutes $(SIMMINUTES))
 
-gates-soak: export GORACE = atexit_sleep_ms=10
-gates-soak: ## 5,000 writes at each gate by processes that are stopped at random moments, and a kill before each system call; S3 on versitygw, which takes minutes to build
-	HOLDFAST_SOAK=1 $(GO) test -race -timeout 60m -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53)' -v ./gate/... ./cmd/holdfast | grep -v '^=== '
+gates-soak: deps ## 5,000 writes at each gate by processes that are stopped at random moments, and a kill before each system call; S3 on versitygw, which takes minutes to build
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 60m -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53)' -v ./gate/... ./cmd/holdfast | grep -v '^=== '
 
-engines-soak: export GORACE = atexit_sleep_ms=10
-engines-soak: ## the long forms of the engines' suites on the systems that they are for, one engine after the other (ENGINES=zklock: that one)
+engines-soak: deps ## the long forms of the engines' suites on the systems that they are for, one engine after the other (ENGINES=zklock: that one)
 	@for e in $(ENGINES); do echo "== $$e"; \
-	HOLDFAST_SOAK=1 $(GO) test -race -timeout 30m -run 'Outages|ServersFail|C62|(Fenced|Efficiency|Pooler)/.*(C25|C40|C42|Exclusion)' -v ./engine/$$e | grep --line-buffered -v '^=== ' || exit 1; done
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 30m -run 'Outages|ServersFail|C62|(Fenced|Efficiency|Pooler)/.*(C25|C40|C42|Exclusion)' -v ./engine/$$e | grep --line-buffered -v '^=== ' || exit 1; done
 
 engines-table: export HOLDFAST_MEASURE = $(CURDIR)/driver/drivertest/testdata/engines
 engines-table: ## measure what the engines claim (ENGINES=zklock: that one), and write the table of docs/engines.md
 	@mkdir -p $(HOLDFAST_MEASURE)
-	for e in $(ENGINES); do $(GO) test -count 1 -run 'Capabilities|Outages|ServersFail/Outages' ./engine/$$e || exit 1; done
-	$(GO) test -count 1 -run EnginesTable ./driver/drivertest -write-table
+	for e in $(ENGINES); do $(INTEGRATION) -count 1 -run 'Capabilities|Outages|ServersFail/Outages' ./engine/$$e || exit 1; done
+	$(INTEGRATION) -count 1 -run EnginesTable ./driver/drivertest -write-table
 
 conformance: ## the engines' suite: make conformance ENGINE=memlock
-	$(GO) test -race -v ./engine/$(ENGINE)/...
+	$(INTEGRATION) -race -v ./engine/$(ENGINE)/...
 
 shots: build ## pictures of the lab: each step, light and dark, wide and narrow
 	@internal/tools/require 'make shots' 'chromium-headless-shell|chromium=chromium-headless-shell'

@@ -21,19 +21,23 @@ type room struct {
 
 var public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor"}
 
+// commandImports is what the packages of the CLI may import.
+var commandImports = append(slices.Clone(public), "wire", "server", "sim", "lab", "internal/foreign", "internal/port",
+	"internal/asynclog", "internal/proctable", "internal/supervise", "internal/tty")
+
 // suites are what the tests of every room may import besides what the room
 // itself may: the suites and what these exercise.
-var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/testserver", "internal/testwait"}
+var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/watchdog", "internal/port", "internal/testserver", "internal/testwait", "internal/testchild", "internal/proxytest"}
 
-// house is the table of docs/DESIGN.md ("who may import whom"). The first
+// house is the table of who may import whom. The first
 // entry whose path is the longest match of a package's folder binds it.
 var house = []room{
-	{"", []string{"fence", "driver", "internal/watchdog"}},
+	{"", []string{"fence", "driver", "internal/watchdog", "internal/ctxerr"}},
 	{"fence", nil},
-	{"fence/fencetest", []string{"fence"}},
+	{"fence/fencetest", []string{"fence", "internal/testchild"}},
 	{"fence/sequencer", []string{"fence"}},
 	{"driver", []string{"fence"}},
-	{"driver/drivertest", []string{"fence", "driver", ""}},
+	{"driver/drivertest", []string{"fence", "driver", "", "internal/testserver/dnstest"}},
 	{"internal/watchdog", []string{"internal/planted"}},
 	{"internal/planted", nil},
 	{"internal/port", nil},
@@ -42,13 +46,13 @@ var house = []room{
 	{"internal/tidy", nil},
 	{"internal/tools", nil},
 	{"wire", []string{"fence", "driver"}},
-	{"engine/cluster", []string{"", "driver", "fence", "wire"}},
+	{"engine/cluster", []string{"", "driver", "fence", "wire", "internal/ctxerr"}},
 	{"engine/memlock", []string{"", "driver", "fence", "server/core", "server/lease"}},
 	{"engine/redislock", []string{"", "driver", "fence", "internal/majority"}},
 	{"engine/redlock", []string{"", "driver", "fence", "internal/majority"}},
-	{"internal/majority", []string{"driver"}},
-	{"engine", []string{"", "driver", "fence"}},
-	{"internal/foreign", []string{"", "driver", "engine"}},
+	{"internal/majority", []string{"driver", "internal/endpoint", "internal/ctxerr"}},
+	{"engine", []string{"", "driver", "fence", "internal/endpoint", "internal/ctxerr"}},
+	{"internal/foreign", []string{"", "driver", "engine", "internal/endpoint", "internal/ctxerr"}},
 	{"gate", []string{"fence"}},
 	{"gate/door", []string{"fence"}},
 	{"gate/httpgate", []string{"fence", "gate/door"}},
@@ -59,18 +63,31 @@ var house = []room{
 	{"adaptor", []string{"", "fence", "driver", "engine", "elect"}},
 	{"server/core", []string{"internal/planted"}},
 	{"server/store", nil},
-	{"server/tlsfiles", nil},
+	{"server/tlsfiles", []string{"internal/pki"}},
 	{"server/peer", nil},
 	{"server/backup", []string{"server/core", "server/store"}},
 	{"server/lease", []string{"server/core", "internal/planted"}},
 	{"server/replica", []string{"server/core", "internal/planted"}},
-	{"server", []string{"server/tlsfiles", "server/peer", "server/backup", "server/replica", "server/lease", "server/core", "server/store", "wire", "fence", "driver", "fence/sequencer"}},
-	{"sim", []string{"server/backup", "server/core", "server/lease", "server/replica", "internal/watchdog", "internal/planted", "fence", "gate/memgate"}},
+	{"server", []string{"server/tlsfiles", "server/peer", "server/backup", "server/replica", "server/lease", "server/core", "server/store", "wire", "fence", "driver", "fence/sequencer", "internal/nodeloop", "internal/asynclog"}},
+	{"sim", []string{"server/backup", "server/core", "server/lease", "server/replica", "internal/watchdog", "internal/planted", "fence", "gate/memgate", "internal/nodeloop"}},
 	{"lab", append(slices.Clone(public), "wire", "server", "sim", "internal/foreign")},
 	{"bench", append(slices.Clone(public), "wire", "server", "sim", "internal/port")},
 	{"bench/gates", append(slices.Clone(public), "internal/testserver/pgtest", "internal/testserver/mariatest")},
-	{"chaos", append(slices.Clone(public), "wire", "server", "sim", "internal/testserver/pgtest")},
-	{"cmd/holdfast", append(slices.Clone(public), "wire", "server", "sim", "lab", "bench", "internal/foreign", "internal/port")},
+	{"chaos", append(slices.Clone(public), "wire", "server", "sim", "internal/testserver/pgtest", "internal/pki")},
+	{"cmd/holdfast", []string{"internal/cli"}},
+	{"internal/cli", commandImports},
+	{"internal/supervise", []string{"internal/proctable", "internal/tty"}},
+	{"internal/nodeloop", []string{"server/core", "server/lease", "server/replica", "internal/planted"}},
+	{"internal/majority/majoritytest", suites},
+	{"internal/asynclog", nil},
+	{"internal/compat", nil},
+	{"internal/ctxerr", nil},
+	{"internal/endpoint", nil},
+	{"internal/pki", nil},
+	{"internal/proctable", nil},
+	{"internal/proxytest", nil},
+	{"internal/testchild", []string{"internal/testwait"}},
+	{"internal/tty", []string{"internal/proctable"}},
 }
 
 // testMay lists what tests of a room may import beyond its own list and the
@@ -86,7 +103,11 @@ var testMay = map[string][]string{
 	"gate/connectgate":  {"gate/httpgate"},
 	"gate/door":         {"gate/connectgate", "gate/grpcgate", "gate/httpgate"},
 	"elect":             {"engine", "server"},
-	"idempotency":       {"engine/memlock"},
+	"idempotency":       {"engine/memlock", "gate"},
+	"cmd/holdfast":      commandImports,
+	"internal/compat":   append(slices.Clone(public), "wire", "server", "idempotency"),
+	"engine/redislock":  {"internal/majority/majoritytest"},
+	"engine/redlock":    {"internal/majority/majoritytest"},
 	"internal/foreign":  {"server/tlsfiles"},
 	"internal/watchdog": {},
 }
