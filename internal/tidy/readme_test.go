@@ -123,7 +123,7 @@ func TestReadmeOrder(t *testing.T) {
 // link finds the address in a link or a picture: of Markdown, or of HTML.
 var link = regexp.MustCompile(`(?:\]\(|\b(?:src|srcset|href)=")([^)"#]+)(#[^)"]*)?[)"]`)
 
-var codeBlock = regexp.MustCompile("(?ms)^```.*?^```")
+var fencedCode = regexp.MustCompile("(?ms)^```.*?^```")
 
 // TestLinks checks that every relative link of every document leads somewhere.
 func TestLinks(t *testing.T) {
@@ -140,7 +140,7 @@ func TestLinks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range link.FindAllStringSubmatch(codeBlock.ReplaceAllString(string(text), ""), -1) {
+		for _, m := range link.FindAllStringSubmatch(fencedCode.ReplaceAllString(string(text), ""), -1) {
 			if strings.Contains(m[1], "://") {
 				continue
 			}
