@@ -44,10 +44,11 @@ type testCluster struct {
 
 var memberNames = []string{"n0", "n1", "n2"}
 
-func startCluster(t *testing.T) *testCluster {
+func startCluster(t *testing.T, peerTLS bool) *testCluster {
 	c := &testCluster{peers: partition.New()}
 	t.Cleanup(c.peers.Close)
-	c.files.Cert, c.files.Key, c.files.CA = tlstest.NewCA(t, "ca").Write(t.TempDir(), "server", tlstest.Certificate{DNSNames: []string{"*.holdfast.test", "localhost"}})
+	ca := tlstest.NewCA(t, "ca")
+	c.files.Cert, c.files.Key, c.files.CA = ca.Write(t.TempDir(), "server", tlstest.Certificate{DNSNames: []string{"*.holdfast.test", "localhost"}})
 	trust, err := tlsfiles.Open(tlsfiles.Files{CA: c.files.CA}, tlsfiles.Options{Role: tlsfiles.Client})
 	if err != nil {
 		t.Fatal(err)
@@ -73,6 +74,9 @@ func startCluster(t *testing.T) *testCluster {
 			// Nothing listens at the advertised address, so that a redirect to the
 			// leader cannot lead clients around the suite's proxies.
 			Cluster: server.ClusterConfig{Name: f.Name, Advertise: port.For(t), PeerListen: listen[i], PeerAdvertise: f.Addr, Founders: founders},
+		}
+		if files := &config.Cluster.TLS; peerTLS {
+			files.Cert, files.Key, files.CA = ca.Write(t.TempDir(), f.Name, tlstest.Certificate{DNSNames: []string{f.Name}, IPs: []net.IP{{127, 0, 0, 1}}})
 		}
 		starting.Go(func() {
 			s, err := server.Start(context.Background(), config)
@@ -139,10 +143,21 @@ func connector(connect func(servers string) (*cluster.Client, error)) drivertest
 
 // TestEndpoints runs the engines' endpoint suite on Holdfast's own server.
 func TestEndpoints(t *testing.T) {
-	c := startCluster(t)
-	drivertest.Endpoints(t, drivertest.Deployment{
+	t.Run("forwarding", func(t *testing.T) { drivertest.Endpoints(t, startCluster(t, true).deployment(t)) })
+	// A partition must read the peers' handshakes. Without peer TLS, members do not
+	// forward the requests of TLS clients.
+	t.Run("partitions", func(t *testing.T) {
+		c := startCluster(t, false)
+		d := c.deployment(t)
+		d.IsolateFollower, d.IsolateLeader, d.LeaderOnly = c.isolate, c.isolate, true
+		drivertest.Endpoints(t, d)
+	})
+}
+
+func (c *testCluster) deployment(t *testing.T) drivertest.Deployment {
+	return drivertest.Deployment{
 		Addrs: c.addrs, Leader: func(t testing.TB) int { return c.leader(t, -1) },
-		Demote: c.demote, IsolateFollower: c.isolate, IsolateLeader: c.isolate,
+		Demote: c.demote,
 		Connectors: map[string]drivertest.Connector{
 			"library": connector(func(servers string) (*cluster.Client, error) { return cluster.Dial(t.Context(), servers, &c.options) }),
 			"flags": connector(func(servers string) (*cluster.Client, error) {
@@ -155,5 +170,5 @@ func TestEndpoints(t *testing.T) {
 				return dial(cmd, new(net.Dialer).DialContext)
 			}),
 		},
-	})
+	}
 }
