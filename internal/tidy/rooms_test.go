@@ -78,7 +78,7 @@ var house = []room{
 	{"internal/cli", commandImports},
 	{"internal/supervise", []string{"internal/proctable", "internal/tty"}},
 	{"internal/nodeloop", []string{"server/core", "server/lease", "server/replica", "internal/planted"}},
-	{"internal/majority/majoritytest", suites},
+	{"internal/majority/majoritytest", append(slices.Clone(suites), "internal/majority")},
 	{"internal/asynclog", nil},
 	{"internal/compat", nil},
 	{"internal/ctxerr", nil},
@@ -207,7 +207,7 @@ func TestArrowsCanFail(t *testing.T) {
 		}
 	}
 	granted := []struct{ folder, target string }{
-		{"server", "wire/holdfastv1/holdfastv1connect"}, {"engine/cluster", "wire"}, {"cmd/holdfast", "server"},
+		{"server", "wire/holdfastv1/holdfastv1connect"}, {"engine/cluster", "wire"}, {"internal/cli/servecmd", "server"},
 		{"sim/explore", "server/lease"}, {"engine/memlock", "server/lease"}, {"", "internal/watchdog"},
 	}
 	for _, c := range granted {
