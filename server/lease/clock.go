@@ -76,6 +76,16 @@ func (l *timeline) at(t Instant) core.Clock {
 	return max(c, l.base)
 }
 
+// turnInterval is the longest wait between two turns. The running time between
+// the last turn and a stall is lost to the clock, so turns are more frequent
+// just after a stall, when another one is likely.
+func (l *timeline) turnInterval() time.Duration {
+	if n := len(l.stalls); n > 0 && l.turned-l.stalls[n-1].to < 5*l.threshold {
+		return l.threshold / 20
+	}
+	return l.threshold / 2
+}
+
 // stalledMostly reports whether more than half of the last 10 s were stalls.
 func (l *timeline) stalledMostly() bool {
 	from, sum := l.turned-stallWindow, time.Duration(0)
@@ -87,7 +97,7 @@ func (l *timeline) stalledMostly() bool {
 	return sum > stallWindow/2
 }
 
-// A hold keeps deadlines from ending anything after a stall (B9): first every
+// A hold defers expiry, for a limited time, after a stall (B9): first every
 // connection is read until it would block, then leadership is confirmed anew.
 type hold uint8
 

@@ -1,8 +1,10 @@
 package lease
 
 import (
+	"math"
 	"time"
 
+	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -199,23 +201,41 @@ func (m *Machine) proposeSuspicions(eff *Effects) {
 	}
 }
 
-// proposeExpiries ends what T has passed for: suspected sessions, and revoked
-// grants (B4, B11). After a stall it waits (B9).
+// proposeExpiries ends the suspected sessions and revoked grants for which the
+// TTL has passed (B4, B11).
+//
+// After a stall a keepalive may lie unread, so they wait for the hold to end,
+// but only for a quarter of the TTL: recurring stalls can prolong a hold forever.
+// The clock excludes stalls, so the process really had that time to read (B9).
 func (m *Machine) proposeExpiries(eff *Effects) {
-	if m.hold != holdNone {
+	for _, h := range [...]*timerHeap{&m.expiry, &m.frees} {
+		for t := m.due(h); t != nil && !m.full(eff); t = m.due(h) {
+			switch {
+			case m.hold == holdNone:
+				m.expire(eff, t)
+			case planted.On("B9-hold-without-limit"):
+				m.deferred.set(t, math.MaxInt64)
+			case t.s != nil:
+				m.deferred.set(t, t.at+core.Clock(t.s.ttl/4))
+			default:
+				m.deferred.set(t, t.at+core.Clock(t.g.TTL/4))
+			}
+		}
+	}
+	for t := m.deferred.top(); t != nil && (m.hold == holdNone || t.at <= m.time.clock) && !m.full(eff); t = m.deferred.top() {
+		m.expire(eff, t)
+	}
+}
+
+func (m *Machine) expire(eff *Effects, t *timer) {
+	t.drop()
+	if s := t.s; s != nil {
+		s.expiring = true
+		m.propose(eff, core.Expire{ID: s.id, Since: s.since})
 		return
 	}
-	for t := m.due(&m.expiry); t != nil && !m.full(eff); t = m.due(&m.expiry) {
-		t.s.expiring = true
-		m.place(t.s)
-		m.propose(eff, core.Expire{ID: t.s.id, Since: t.s.since})
-	}
-	for t := m.due(&m.frees); t != nil && !m.full(eff); t = m.due(&m.frees) {
-		g := t.g
-		g.freeing = true
-		t.drop()
-		m.propose(eff, core.Revoke{Lock: g.Lock, Grant: g.number, Free: true})
-	}
+	t.g.freeing = true
+	m.propose(eff, core.Revoke{Lock: t.g.Lock, Grant: t.g.number, Free: true})
 }
 
 // proposeEnds reopens locks, and asks for grants back whose maximum hold is

@@ -27,7 +27,7 @@ func (t *timer) before(o *timer) bool {
 	case t.c != nil && o.c != nil:
 		return t.c.lock < o.c.lock
 	}
-	return t.g != nil // grants before locks
+	return t.g != nil // grants before locks and sessions
 }
 
 // A timerHeap is a binary heap of timers, earliest first. A timer knows its

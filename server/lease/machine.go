@@ -100,6 +100,7 @@ type Machine struct {
 	suspectsT timerHeap // suspected sessions, by T
 	ends      timerHeap // grants by EndsAt, closed locks by OpensAt
 	frees     timerHeap // revoked grants, by RevokedAt + T
+	deferred  timerHeap // due timers of expiry and frees during a hold, by the end of their grace
 
 	inbox     []wait        // keepalives not yet looked at
 	pending   []wait        // keepalives that wait for a confirmation
@@ -244,17 +245,10 @@ func (m *Machine) wake(now Instant) Instant {
 		m.time.idle = true
 		return 0
 	}
-	next := m.time.clock + core.Clock(m.time.threshold/2)
-	for _, h := range [...]*timerHeap{&m.silence, &m.ends} {
+	next := m.time.clock + core.Clock(m.time.turnInterval())
+	for _, h := range [...]*timerHeap{&m.silence, &m.ends, &m.expiry, &m.frees, &m.deferred} {
 		if t := h.top(); t != nil {
 			next = min(next, t.at)
-		}
-	}
-	if m.hold == holdNone {
-		for _, h := range [...]*timerHeap{&m.expiry, &m.frees} {
-			if t := h.top(); t != nil {
-				next = min(next, t.at)
-			}
 		}
 	}
 	if every := m.tickEvery(); every > 0 && !m.ticking {

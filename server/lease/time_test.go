@@ -175,3 +175,28 @@ func TestClockNeverOutrunsTime(t *testing.T) {
 		last = c
 	}
 }
+
+// Each stall restarts the drain, so under recurring stalls it may never finish.
+func TestDeadSessionsExpireUnderRecurringStalls(t *testing.T) {
+	const pause = 250 * time.Millisecond
+	for _, ttl := range []time.Duration{time.Second, 3 * time.Second, 15 * time.Second} {
+		for _, drain := range []time.Duration{time.Millisecond, 2 * time.Second, time.Hour} {
+			for _, running := range []time.Duration{40 * time.Millisecond, 95 * time.Millisecond, 500 * time.Millisecond} {
+				r := newRig(t)
+				r.drain = drain
+				r.elect(0, false)
+				const healthy, dead = 1, 2
+				r.open(healthy, ttl)
+				r.open(dead, ttl)
+				r.members = append(r.members, &member{id: healthy, every: ttl / 3, next: r.now})
+				for range 2 * ttl / running {
+					r.stall(pause)
+					r.run(running)
+				}
+				if r.st.HasSession(dead) || !r.st.HasSession(healthy) {
+					t.Errorf("TTL %v, drain %v, running for %v: dead session lives %v, healthy one %v", ttl, drain, running, r.st.HasSession(dead), r.st.HasSession(healthy))
+				}
+			}
+		}
+	}
+}

@@ -85,7 +85,7 @@ func (m *Machine) recall(kept map[core.SessionID]*session) {
 // keeps a timer that is early.
 func (m *Machine) Clone() *Machine {
 	c := *m
-	c.contacts = nil
+	c.contacts, c.deferred = nil, timerHeap{}
 	c.silence, c.expiry, c.suspectsT, c.ends, c.frees = timerHeap{}, timerHeap{}, timerHeap{}, timerHeap{}, timerHeap{}
 	c.time.stalls = slices.Clone(m.time.stalls)
 	c.inbox, c.pending = slices.Clone(m.inbox), slices.Clone(m.pending)

@@ -133,6 +133,9 @@ func (w *world) checkUnread(n *node, cmds []core.Command) {
 		if !ok || n.limit >= 0 { // what a deposed leader proposes comes to nothing
 			continue
 		}
+		if t, _ := n.st.SessionTiming(e.ID); time.Duration(n.m.Clock(w.now)-e.Since) >= t.TTL+t.TTL/4 {
+			continue // the grace for a drain is over
+		}
 		for _, m := range n.socket {
 			if m.kind == watchdog.CallKeepalive && sessionOf(m.client) == e.ID {
 				w.fail(Unread, "node %d expires session %d, whose keepalive lies unread in its socket", n.id+1, e.ID)
