@@ -64,6 +64,9 @@ func (d *dues) drop(kind dueKind, lock string, grant uint64) {
 func (d *dues) check(i dueItem) {
 	w := d.j.w
 	lost := time.Duration(d.j.office.offices-i.office) * max(w.TTL/32, 100*time.Millisecond)
+	if i.kind == dueFree {
+		lost += w.drainGrace
+	}
 	if took := d.j.office.served - i.served; took > i.within+w.late(i.within)+lost && !w.garbled() {
 		d.j.object(Late, "to %s %s (grant %d) was due within %v of a leader's time, and has taken %v", dueNames[i.kind], i.lock, i.grant, i.within, took)
 	}

@@ -62,8 +62,16 @@ func (w *world) ledBy(term uint64) *server {
 // lain in its socket for longer than a stall may pass unnoticed (B9).
 func (j *judge) proposes(s *server, c core.Command) {
 	e, ok := c.(core.Expire)
-	if r, frees := c.(core.Revoke); !ok && (!frees || !r.Free) || j.w.isStray(s) {
+	r, frees := c.(core.Revoke)
+	if !ok && (!frees || !r.Free) || j.w.isStray(s) {
 		return
+	}
+	since := e.Since
+	if t, timed := s.m.State().GrantTiming(r.Grant); timed {
+		since = t.RevokedAt
+	}
+	if time.Duration(s.lease.Clock(s.time())-since) >= j.w.TTL+j.w.TTL/4 {
+		return // the grace for a drain is over
 	}
 	if s.stalled > max(s.leadsSince, j.audit.idle) && s.drained < s.stalled {
 		j.object(Unread, "%s ends what is due at once after a stall, and has not read its connections (B9)", s.name)

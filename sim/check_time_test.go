@@ -121,17 +121,17 @@ func storiesOfServers() map[string]story {
 		"an expiry right after a stall": {Unread, func(w *world, h *hold) {
 			s := w.leader()
 			s.stalled = w.now
-			w.judge.proposes(s, core.Expire{ID: h.s.id})
+			w.judge.proposes(s, core.Expire{ID: h.s.id, Since: s.m.State().Clock()})
 		}},
 		"an expiry after the drain": {fine, func(w *world, h *hold) {
 			s := w.leader()
 			s.stalled, s.drained = w.now, w.now
-			w.judge.proposes(s, core.Expire{ID: h.s.id})
+			w.judge.proposes(s, core.Expire{ID: h.s.id, Since: s.m.State().Clock()})
 		}},
 		"an expiry, and a keepalive lies unread": {Unread, func(w *world, h *hold) {
 			s := w.leader()
 			s.socket = append(s.socket, message{call: callKeepalive, session: h.s.id, reached: w.now - time.Second})
-			w.judge.proposes(s, core.Expire{ID: h.s.id})
+			w.judge.proposes(s, core.Expire{ID: h.s.id, Since: s.m.State().Clock()})
 		}},
 		"an answer past a revoke in flight": {Untold, func(w *world, h *hold) {
 			s := w.leader()

@@ -55,6 +55,7 @@ func (f *fullness) level() int {
 type disk struct {
 	s   *server
 	rng *rand.Rand
+	volume
 
 	hard    *raftpb.HardState // synced
 	soft    *raftpb.HardState // written
@@ -85,9 +86,6 @@ type disk struct {
 // A job is one call of the store.
 type job = nodeloop.DiskJob
 
-// logReserve is the free space that the simulated log needs.
-const logReserve = 48 << 10
-
 // callKinds are calls of the store, one bit each.
 type callKinds uint8
 
@@ -105,7 +103,7 @@ func (d *disk) kinds(j job) callKinds {
 	switch {
 	case j.Op == nodeloop.OpSpace:
 		return 0
-	case j.Op == nodeloop.OpProbe:
+	case j.Op == nodeloop.OpProbe || j.Op == nodeloop.OpCompact:
 		return probes
 	case j.Snapshot != nil:
 		return ownSnapshots
@@ -143,9 +141,12 @@ func (d *disk) Stage(view replica.View) {
 			d.Stage(view)
 			return
 		}
+		d.staged = 0
 		j := job{Op: nodeloop.OpStage}
-		if j.Snapshot, j.Err = view.Encode(); j.Err == nil && d.full.level() == noSpace {
+		if j.Snapshot, j.Err = view.Encode(); j.Err == nil && d.free() < uint64(len(j.Snapshot.GetData())) {
 			j.Err = errSpace
+		} else {
+			d.staged = storedBytes(j.Snapshot, nil)
 		}
 		d.s.say("snapshot of %d", j.Snapshot.GetMetadata().GetIndex())
 		d.done = append(d.done, j)
@@ -193,7 +194,8 @@ func (d *disk) finish(life uint64) {
 	}
 	switch {
 	case j.Op == nodeloop.OpSpace:
-		j.Free, j.Reserve = [...]uint64{1 << 40, logReserve - 1, logReserve/2 - 1, 0}[d.full.level()], logReserve
+		j.Free, j.Reserve = d.free(), logReserve
+		d.s.w.judge.checkVolume(d)
 		d.says(d.full.level())
 	case d.broken:
 		j.Err, kinds = errDisk, 0 // it is not made, so nothing of it is written
@@ -253,7 +255,7 @@ func (d *disk) write(j job) {
 		a := j.Append
 		sync := len(a.Entries) > 0 || a.Snapshot != nil || d.syncs(a.HardState)
 		if a.Snapshot != nil {
-			d.snap, d.entries = a.Snapshot, nil
+			d.previous, d.snap, d.entries = storedBytes(d.snap, d.entries), a.Snapshot, nil
 		}
 		d.add(a.Entries)
 		if a.HardState != nil {
@@ -264,6 +266,8 @@ func (d *disk) write(j job) {
 		}
 	case j.Snapshot != nil:
 		d.save(j.Snapshot)
+	case j.Op == nodeloop.OpCompact:
+		d.previous, d.staged = 0, 0
 	}
 }
 
@@ -276,6 +280,7 @@ func (d *disk) save(snap *raftpb.Snapshot) {
 		return
 	}
 	if have := d.snap.GetMetadata().GetIndex(); i > have {
+		d.previous, d.staged = storedBytes(d.snap, d.entries[:i-have]), 0
 		d.entries = slices.Clone(d.entries[i-have:])
 		d.snap = snap
 	}
@@ -339,7 +344,7 @@ func (d *disk) crash(power bool) {
 	if power && !d.stopped {
 		d.loseUnsynced()
 	}
-	d.lags, d.refused, d.wrote = false, 0, 0
+	d.lags, d.refused, d.wrote, d.staged, d.lowChecks = false, 0, 0, 0, 0
 	d.jobs, d.done, d.busy, d.broken, d.stopped, d.fail = nil, nil, false, false, false, 0
 }
 

@@ -239,6 +239,10 @@ func (w *world) hurtDisk(f Fault, d *disk, r *rand.Rand, long time.Duration) {
 	case DiskError: // of one kind of call, or of the next
 		d.fail = pick(r, anyCall, anyCall, appends, votes, received, ownSnapshots, probes)
 	case DiskFull:
+		if r.IntN(3) == 0 {
+			w.shrinkVolumes(r)
+			return
+		}
 		level := pick(r, lowSpace, lowSpace, noGrowth, noSpace)
 		d.full[level]++
 		w.lasts(long, func() { d.full[level]-- })

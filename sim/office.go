@@ -156,7 +156,7 @@ func (j *judge) outlived(id core.SessionID) {
 	j.sampleOffice()
 	at, ok := j.last[id]
 	within := 3 * j.w.TTL / 2
-	limit := within + j.w.late(within)
+	limit := within + j.w.late(within) + j.w.drainGrace
 	if age := j.office.served - at.served; ok && age > limit {
 		j.object(Immortal, "session %d was last heard %v of a leader's time ago, and 2 × TTL is %v", j.short(id), age, 2*j.w.TTL)
 	}

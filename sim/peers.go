@@ -35,7 +35,8 @@ func (s *server) Send(m replica.Message) {
 		return
 	}
 	s.w.judge.speaks(s)
-	told := nodeloop.PeerStatus{Supports: s.supports, Fit: !s.loop.Health().Unfit}
+	h := s.loop.Health()
+	told := nodeloop.PeerStatus{Supports: s.supports, Fit: !h.Unfit, RefusesData: h.RefusesData}
 	if snap {
 		s.sendSnapshot(m, to, told)
 		return
@@ -61,7 +62,7 @@ func (s *server) sendSnapshot(m replica.Message, to *server, told nodeloop.PeerS
 	}
 	s.w.after(between(s.rng, 0, s.w.TTL/2), func() {
 		s.w.net.carry(transfers, &s.process, &to.process, func() {
-			ok := to.up && !to.loop.Health().DiskFull && s.deliver(m, to, told)
+			ok := to.up && storedBytes(m.GetSnapshot(), nil) <= to.loop.Health().Room && s.deliver(m, to, told)
 			s.w.judge.meet(SnapshotSent)
 			s.w.net.carry(transfers, &to.process, &s.process, report(ok), nil)
 		}, report(false))

@@ -38,6 +38,7 @@ var bugs = []bug{
 	{name: "B9-stalls-count", what: "the clock runs on over a stall", within: 20, focus: stalls, says: "servers that stand still"},
 	{name: "B9-expiry-at-once", what: "what is due after a stall is done before connections are read", within: 50, focus: stalls, says: "servers that stand still"},
 	{name: "B9-a-stall-is-silence", what: "both: a stall counts, and expiries follow it at once", within: 20, focus: stalls, says: "servers that stand still"},
+	{name: "B9-hold-without-limit", what: "expiry waits for a drain that recurring pauses keep restarting", within: 20, quick: true, focus: only(Stutter, Restart), says: "recurring pauses, clients that die"},
 	{name: "B9-keeps-its-office", what: "a leader that hardly runs stays in office", within: 20, focus: all(several, only(Stutter)), says: "servers that run in short bursts"},
 	{name: "B10-from-answer", what: "the client's lease counts from the answer's arrival", within: 100, focus: lateAnswers, says: "late messages, clients that fall silent"},
 	{name: "B10-no-margin", what: "the client's lease has no margin", within: 50, focus: all(skewed, ill(CutClient)), says: "clocks that differ by 9 %, clients cut off"},
@@ -72,6 +73,7 @@ var bugs = []bug{
 	{name: "D3-error-ignored", what: "a write that failed counts as done", within: 20, focus: ill(DiskError, Crash), says: "disk errors"},
 	{name: "D3-no-renewal", what: "a start trusts what it reads, also what no sync returned for", within: 50, focus: ill(DiskError, Crash, Kill), says: "disk errors, crashes"},
 	{name: "D3-no-watermark", what: "a node goes on until its disk is full", within: 20, focus: all(several, ill(DiskFull)), says: "disks without space"},
+	{name: "D3-no-compaction", what: "a node that is short of space waits for its next regular snapshot", within: 20, quick: true, focus: smallVolumes, says: "small volumes"},
 	{name: "D4-snapshot-beside-the-log", what: "a snapshot does not wait for the batches before it", within: 100, focus: ill(DiskSlow, Crash), says: "slow disks, crashes"},
 	{name: "D4-log-cut-first", what: "the log is cut before its snapshot is durable", within: 100, focus: all(snapshots, ill(DiskSlow, Crash)), says: "slow disks, crashes"},
 	{name: "D5-tree-shared", what: "a snapshot shares the lanes with the state that goes on", within: 20, quick: true, focus: snapshots, says: "snapshots every 20 entries"},
@@ -224,4 +226,9 @@ func pastWrites(s *Setup) {
 	s.Clients, s.Locks = 10, 2
 	only(HoldWrite, RevokeNow)(s)
 	s.Rates[HoldWrite], s.Rates[RevokeNow] = 7200, 7200
+}
+
+// smallVolumes makes volumes that fill before a regular snapshot is due.
+func smallVolumes(s *Setup) {
+	s.Rates, s.SnapshotEvery = Rates{DiskFull: 600}, 100_000
 }

@@ -108,7 +108,7 @@ func (s *server) Drain(id uint64) {
 			s.read()
 		}
 		s.drained = s.w.now
-		s.submit(nodeloop.Request{Drained: id})
+		s.in(s.slowDrain, func() { s.submit(nodeloop.Request{Drained: id}) })
 	})
 }
 

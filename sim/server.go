@@ -48,6 +48,8 @@ type memory struct {
 	timers uint64 // counts wake-up timers; only the latest fires
 	waking bool   // a turn is scheduled
 
+	slowDrain time.Duration // a fault: how long a drain takes to report its end
+
 	// Observations for the checkers.
 	leading, silent     bool
 	members             []core.Member
@@ -95,6 +97,7 @@ func (s *server) boot() {
 		Limits: nodeloop.Limits{
 			Sessions: math.MaxInt, Pending: s.w.Pending, EntryCommands: s.w.EntryCommands, EntryEnds: s.w.EntryEnds,
 			SnapshotEntries: s.w.SnapshotEvery, SnapshotBytes: math.MaxUint64, SpaceInterval: time.Second,
+			StoredBytes: math.MaxInt64, SessionBytes: math.MaxInt64,
 		},
 		Now: s.time, Disk: d, Peers: s, Clients: s, Log: s, Observer: s.observer(),
 	})

@@ -16,6 +16,11 @@ const (
 func (w *world) stutter(s *server, r *rand.Rand) {
 	still := w.stall() + between(r, w.Tick, 4*w.Tick)
 	runs, end := between(r, still/16, still/6), w.now+between(r, 12*time.Second, 20*time.Second)
+	if r.IntN(2) == 0 { // it mostly runs, but has so many connections that each drain is interrupted
+		runs = between(r, 2*still, 5*still)
+		s.slowDrain, w.drainGrace = 2*runs, w.TTL/4
+		w.lasts(end-w.now, func() { s.slowDrain = 0 })
+	}
 	w.inject(Stutter, "%s runs for %v and stands still for %v, until %v", s.name, runs, still, end)
 	kept := 0
 	var again func()

@@ -42,6 +42,8 @@ type world struct {
 	ordinal              int // of the latest fault that happened by itself, not to a message
 
 	judge *judge
+	// drainGrace is the delay of expiry that slow drains may cause (B9).
+	drainGrace time.Duration
 
 	sum     hash.Hash
 	line    bytes.Buffer

@@ -45,7 +45,7 @@ func (l *Loop) accept(r Request) {
 			l.refuse(r, err)
 			return
 		}
-		l.proposals.add(proposal{r.Command, r.Audit, r.OnAnswer}, r.urgent())
+		l.proposals.add(proposal{r.Command, r.Audit, r.OnAnswer, true}, r.urgent())
 	}
 }
 
@@ -80,7 +80,7 @@ func (l *Loop) admit(r Request) error {
 	if open, ok := cmd.(core.Open); ok && st.SessionCount()+p.opens >= l.cfg.Sessions && !st.HasSecret(open.SecretHash) {
 		return fmt.Errorf("%w: %d sessions are open, and no more are allowed (--max-sessions)", ErrOverloaded, st.SessionCount())
 	}
-	return l.admitStorage(cmd)
+	return l.admitStorage(cmd, 0)
 }
 
 // notLeader returns the error that redirects a client.

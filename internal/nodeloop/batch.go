@@ -16,7 +16,7 @@ const (
 // then by arrival. The first command always fits.
 func (l *Loop) nextBatch() (items []proposal) {
 	q, st := &l.proposals, l.State()
-	bytes, ends := 0, 0
+	bytes, ends, data := 0, 0, int64(0)
 	for _, queue := range []*[]proposal{&q.lease, &q.urgent, &q.ordinary} {
 		for ; len(*queue) > 0; *queue = (*queue)[1:] {
 			p := (*queue)[0]
@@ -31,7 +31,13 @@ func (l *Loop) nextBatch() (items []proposal) {
 			if len(items) > 0 && (len(items) >= l.cfg.EntryCommands || bytes > MaxEntryBytes || tooCostly) {
 				return items
 			}
-			items = append(items, p)
+			// The state has changed since the command was queued.
+			if err := l.admitStorage(p.cmd, data); err != nil && p.client {
+				notify(l.cfg.Observer.Refused, err)
+				q.answer(p, Answer{Err: err})
+				continue
+			}
+			items, data = append(items, p), data+dataBytes(p.cmd)
 			if audited {
 				items = append(items, proposal{cmd: *p.audit, reply: func(Answer) {}})
 			}

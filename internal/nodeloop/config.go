@@ -44,6 +44,8 @@ type Limits struct {
 	EntryCommands, EntryEnds int
 	// A snapshot is taken after this many entries or bytes of log.
 	SnapshotEntries, SnapshotBytes uint64
+	// StoredBytes and SessionBytes limit the parts of [core.Usage].
+	StoredBytes, SessionBytes int64
 	// SpaceInterval is the time between checks of free disk space.
 	SpaceInterval time.Duration
 }

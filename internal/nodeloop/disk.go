@@ -31,7 +31,8 @@ const (
 	OpStage
 	OpSaveSnapshot
 	OpProbe
-	OpSpace
+	OpSpace   // measures free space; Reserve is for the log alone
+	OpCompact // drops all that is older than the newest snapshot
 )
 
 // DiskJob is one storage operation and, once completed, its result.
@@ -98,6 +99,9 @@ func (l *Loop) collectDisk() {
 		if j.Op != OpStage {
 			l.disk.pending = l.disk.pending[1+j.Merged:]
 		}
+		if j.Op == OpAppend {
+			l.space.appended(j.Append)
+		}
 		switch {
 		case l.err != nil:
 		case j.Op == OpStage:
@@ -108,6 +112,7 @@ func (l *Loop) collectDisk() {
 			l.fail(fmt.Errorf("%w: %w", ErrPoisoned, j.Err))
 		case j.Op == OpSaveSnapshot:
 			l.snapshotSaved(j)
+		case j.Op == OpCompact:
 		case j.Op == OpProbe:
 			l.disk.silent = false
 			l.log.Info("the disk works again")
@@ -159,7 +164,7 @@ func (l *Loop) DiskTimeout() time.Duration {
 		})
 	}
 	timeout := min(l.electionTimeout(), d.minTTL/4)
-	if l.snapshot.busy || st.Index() < l.snapshot.received {
+	if l.space.staging > 0 || st.Index() < l.snapshot.received {
 		timeout *= 10
 	}
 	return timeout

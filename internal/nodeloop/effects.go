@@ -19,6 +19,7 @@ func (l *Loop) advance() {
 }
 
 func (l effects) Append(a replica.Append) {
+	l.space.queued += diskBytes(a.Entries, a.Snapshot)
 	l.disk.appends = append(l.disk.appends, DiskJob{Op: OpAppend, Append: &a})
 }
 
@@ -35,6 +36,7 @@ func (l effects) Applied(a replica.Applied) {
 	l.cfg.Observer.Progress()
 	notify(l.cfg.Observer.Applied, a)
 	l.lease.Applied(l.now(), l.State(), a.Entry, a.Did)
+	l.gradeSpace()
 	l.applyMembership(a)
 	l.answerApplied(a)
 }

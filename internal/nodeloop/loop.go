@@ -55,6 +55,7 @@ func New(cfg Config) *Loop {
 	l.leases.keepalives = map[lease.Handle]keepalive{}
 	l.members.changes = map[replica.Handle]func(error){}
 	l.members.addressErrors = map[uint64]string{}
+	l.snapshot.savedBytes = l.State().Usage().Snapshot
 	l.sawLeader()
 	l.refreshMembers()
 	if l.replica.Alone() {
@@ -107,8 +108,8 @@ func (l *Loop) Turn() {
 	}
 	l.flushAppends()
 	if !l.stopping {
+		l.maybeSnapshot() // first, because it waits for measurements
 		l.checkSpace()
-		l.maybeSnapshot()
 	}
 	l.serveReads()
 	if l.stopBy != 0 && !l.stopping && (!l.replica.Role().Elected || l.now() >= l.stopBy) {

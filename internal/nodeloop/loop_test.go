@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -18,10 +19,11 @@ import (
 type testLoop struct {
 	*Loop
 	Inbox
-	t         *testing.T
-	clock     time.Duration
-	completed []DiskJob
-	free      uint64
+	t          *testing.T
+	clock      time.Duration
+	completed  []DiskJob
+	peerStatus map[uint64]PeerStatus
+	free       uint64
 }
 
 const testReserve = 48 << 20
@@ -42,6 +44,7 @@ func newTestLoop(t *testing.T) *testLoop {
 		Limits: Limits{
 			Sessions: 100, Pending: n.Limit, EntryCommands: MaxEntryCommands, EntryEnds: core.MaxPerSession,
 			SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 40, SpaceInterval: time.Second,
+			StoredBytes: 1 << 40, SessionBytes: 1 << 40,
 		},
 		Now: func() time.Duration { return n.clock }, Disk: n, Peers: n, Clients: n, Log: slog.New(slog.DiscardHandler),
 	})
@@ -49,11 +52,11 @@ func newTestLoop(t *testing.T) *testLoop {
 	return n
 }
 
-func (*testLoop) Drain(uint64)           {} // never finishes
-func (*testLoop) Send(replica.Message)   {}
-func (*testLoop) Announce(core.Member)   {}
-func (*testLoop) Receive() PeerEvents    { return PeerEvents{} }
-func (*testLoop) Peer(uint64) PeerStatus { return PeerStatus{} }
+func (*testLoop) Drain(uint64)                {} // never finishes
+func (*testLoop) Send(replica.Message)        {}
+func (*testLoop) Announce(core.Member)        {}
+func (*testLoop) Receive() PeerEvents         { return PeerEvents{} }
+func (n *testLoop) Peer(id uint64) PeerStatus { return n.peerStatus[id] }
 
 func (n *testLoop) Submit(j DiskJob) {
 	j.Free, j.Reserve = n.free, testReserve
@@ -161,7 +164,7 @@ func TestOwnSnapshotThatIsOvertaken(t *testing.T) {
 	n.open(time.Hour)
 	n.Stage(n.replica.View())
 	n.snapshot.busy, n.snapshot.received = true, n.State().Index()
-	if n.collectDisk(); n.snapshot.busy || len(n.disk.pending) > 0 {
+	if n.collectDisk(); n.snapshot.busy || slices.ContainsFunc(n.completed, func(j DiskJob) bool { return j.Op == OpSaveSnapshot }) {
 		t.Errorf("it went to the disk: busy %v, %d jobs", n.snapshot.busy, len(n.disk.pending))
 	}
 }
@@ -175,5 +178,19 @@ func TestSnapshotDue(t *testing.T) {
 		if got := cfg.snapshotDue(c.entries, c.bytes); got != c.due {
 			t.Errorf("%d entries, %d bytes: %v, want %v", c.entries, c.bytes, got, c.due)
 		}
+	}
+}
+
+func TestExpiryWaitsForTheDrainOnlySoLong(t *testing.T) {
+	n := newTestLoop(t)
+	const ttl = 4 * time.Second
+	s := n.open(ttl)
+	n.clock += time.Minute
+	resumed := n.clock
+	for n.run(); n.State().HasSession(s) && n.clock < resumed+2*ttl; n.run() {
+		n.clock = n.NextWake()
+	}
+	if took := (n.clock - resumed).Round(10 * time.Millisecond); took != ttl+ttl/4 {
+		t.Errorf("the session lived for %v after the stall", took)
 	}
 }

@@ -25,8 +25,9 @@ type Peers interface {
 
 // PeerStatus is what a member reports about itself.
 type PeerStatus struct {
-	Fit      bool   // connected and able to lead
-	Supports uint32 // newest cluster version that it can apply; 0 if unknown
+	Fit         bool   // connected and able to lead
+	RefusesData bool   // too short of disk space for new values
+	Supports    uint32 // newest cluster version that it can apply; 0 if unknown
 }
 
 // PeerEvents is the input from the transport for one turn.
@@ -78,9 +79,9 @@ func (l *Loop) receive() {
 // step passes a message to Raft unless the node cannot act on it.
 func (l *Loop) step(m replica.Message) {
 	switch t := m.GetType(); {
-	case t == raftpb.MsgTimeoutNow && (l.disk.silent || l.space.low || l.leaving):
+	case t == raftpb.MsgTimeoutNow && (l.disk.silent || l.space.level >= spaceLow || l.leaving):
 		return // it would campaign at once, and must not lead
-	case (t == raftpb.MsgSnap || t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading) && l.space.full():
+	case (t == raftpb.MsgSnap || t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading) && diskBytes(m.GetEntries(), m.GetSnapshot()) > l.space.room():
 		return
 	}
 	if m.GetFrom() == l.replica.Role().Leader {

@@ -15,9 +15,10 @@ import (
 
 // proposal is a command on its way into the log.
 type proposal struct {
-	cmd   core.Command
-	audit *core.Audit
-	reply func(Answer) // nil for the lease machine's commands
+	cmd    core.Command
+	audit  *core.Audit
+	reply  func(Answer) // nil for the lease machine's commands
+	client bool         // subject to admission
 }
 
 // waiterKey identifies an acquire in a lock's queue.

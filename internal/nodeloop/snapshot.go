@@ -2,6 +2,7 @@ package nodeloop
 
 import (
 	"fmt"
+	"time"
 
 	"holdfast/server/replica"
 )
@@ -9,8 +10,11 @@ import (
 // snapshotState tracks snapshots. A local one is staged concurrently with log
 // writes, so that none waits for its bytes, and then saved in order with them.
 type snapshotState struct {
-	busy     bool   // a local snapshot is being staged or saved
-	received uint64 // index of the newest snapshot from a peer
+	busy       bool   // a local snapshot is being staged or saved
+	received   uint64 // index of the newest snapshot from a peer
+	savedBytes int64  // estimated size of the newest snapshot
+	finishedAt time.Duration
+	retryAt    time.Duration // after a failure
 }
 
 // snapshotDue reports whether the log has grown enough. Logged bytes alone are
@@ -19,9 +23,16 @@ func (c Limits) snapshotDue(entries, bytes uint64) bool {
 	return entries > 0 && (bytes >= c.SnapshotBytes || entries >= c.SnapshotEntries)
 }
 
+// maybeSnapshot starts a snapshot if one is due and fits on the disk.
 func (l *Loop) maybeSnapshot() {
-	if !l.snapshot.busy && (l.cfg.snapshotDue(l.replica.Logged()) || l.replica.SnapshotWanted()) {
-		l.snapshot.busy = true
+	s := &l.space
+	if l.snapshot.busy || s.measuring > 0 || s.measureAt == 0 || l.now() < l.snapshot.retryAt {
+		return
+	}
+	entries, bytes := l.replica.Logged()
+	due := l.cfg.snapshotDue(entries, bytes) || l.replica.SnapshotWanted() || l.snapshotFreesSpace(entries, bytes)
+	if due && s.next <= s.room() {
+		l.snapshot.busy, s.staging = true, s.next
 		l.cfg.Disk.Stage(l.replica.View())
 	}
 }
@@ -31,16 +42,21 @@ func (l *Loop) snapshotStaged(j DiskJob) {
 	case j.Snapshot == nil:
 		l.fail(&replica.HaltError{Err: fmt.Errorf("encoding a snapshot: %w", j.Err)})
 	case j.Err != nil:
-		l.fail(fmt.Errorf("%w: writing a snapshot: %w", ErrPoisoned, j.Err))
+		l.log.Error("writing a snapshot failed; the log is kept and the snapshot will be retried", "error", j.Err)
+		l.snapshot.retryAt = l.now() + l.cfg.SpaceInterval
+		l.snapshot.busy = false
+		l.measureSpace()
 	case j.Snapshot.GetMetadata().GetIndex() <= l.snapshot.received:
 		l.snapshot.busy = false // the store refuses one older than it has
+		l.compact()
 	case !l.stopping:
 		l.submit(DiskJob{Op: OpSaveSnapshot, Snapshot: j.Snapshot})
+		l.compact()
 	}
 }
 
 func (l *Loop) snapshotSaved(j DiskJob) {
-	l.snapshot.busy = false
+	l.snapshot.busy, l.snapshot.savedBytes, l.snapshot.finishedAt = false, l.space.staging, l.now()
 	l.fail(l.replica.SnapshotSaved(j.Snapshot))
 }
 
@@ -48,6 +64,9 @@ func (l *Loop) snapshotReceived(j DiskJob) {
 	if l.fail(l.replica.StorageDone(*j.Append, effects{l})); l.err != nil {
 		return
 	}
+	l.snapshot.savedBytes, l.space.compacted = l.State().Usage().Snapshot, false
+	l.measureSpace()
+	l.gradeSpace()
 	notify(l.cfg.Observer.Installed, l.State())
 	l.refreshMembers()
 	l.log.Info("the state was taken from another member", "index", l.State().Index())

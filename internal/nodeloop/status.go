@@ -49,20 +49,21 @@ type ClusterView struct {
 
 // Health is what the driver reports to peers, probes and metrics.
 type Health struct {
-	Unfit              bool // the node should not lead
-	SlowDisk, Silent   bool
-	LowSpace, DiskFull bool
-	NoQuorum           bool          // no leader was heard for longer than an election takes
-	TransferAt         time.Duration // start of this leader's latest transfer, or 0
-	Overdue            int           // sessions that should have expired long ago
+	Unfit                 bool // the node should not lead
+	SlowDisk, Silent      bool
+	LowSpace, RefusesData bool
+	Room                  int64         // bytes that can still be written safely
+	NoQuorum              bool          // no leader was heard for longer than an election takes
+	TransferAt            time.Duration // start of this leader's latest transfer, or 0
+	Overdue               int           // sessions that should have expired long ago
 }
 
 // Health returns the node's current health.
 func (l *Loop) Health() Health {
 	return Health{
-		Unfit:    l.space.low || l.disk.slow > 0 || l.disk.silent || l.stopping || l.leaving,
+		Unfit:    l.space.level >= spaceLow || l.disk.slow > 0 || l.disk.silent || l.stopping || l.leaving,
 		SlowDisk: l.disk.slow > 0, Silent: l.disk.silent,
-		LowSpace: l.space.low, DiskFull: l.space.full(),
+		LowSpace: l.space.level >= spaceLow, RefusesData: l.space.level >= spaceNoData, Room: l.space.room(),
 		NoQuorum: l.noQuorum(), TransferAt: l.members.transferAt, Overdue: l.leases.overdue,
 	}
 }
@@ -80,8 +81,8 @@ func (l *Loop) unhealthy() string {
 		return fmt.Sprintf("disk: a write has not returned for %v", l.disk.slow.Round(10*time.Millisecond))
 	case l.disk.silent:
 		return "disk: a write took too long, and a probe write has not returned"
-	case l.space.low:
-		return fmt.Sprintf("disk: %d MiB are free in the data directory's file system: free space until there are %d MiB", l.space.free>>20, l.space.reserve>>20)
+	case l.space.level >= spaceLow:
+		return l.space.advice(l.space.watermark())
 	}
 	return ""
 }

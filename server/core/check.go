@@ -116,7 +116,7 @@ func (s *State) checkLock(l *lock) {
 	}
 	s.checkHolders(l)
 	n, last := int32(0), Revision(0)
-	ascendFrom(s.waits, &wait{ask: ask{lock: name}}, func(w *wait) bool {
+	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {
 		if w.lock != name {
 			return false
 		}

@@ -200,7 +200,7 @@ func (x *codec) terms(t *terms) {
 func (x *codec) queueOf(s *State, l *lock) {
 	n := x.count(int(l.waiters), MaxWaiters, "waiters")
 	if x.writing {
-		ascendFrom(s.waits, &wait{ask: ask{lock: l.name}}, func(w *wait) bool {
+		ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: l.name}}, func(w *wait) bool {
 			if w.lock == l.name {
 				x.oneWait(*w, s)
 			}

@@ -61,7 +61,7 @@ func (s *State) EventsAfter(rev Revision, limit int) (events []Event, ok bool) {
 		return nil, false
 	}
 	pivot := record{Event: &Event{Revision: rev + 1}}
-	ascendFrom(s.events, pivot, func(r record) bool {
+	ascendFrom(s.events.BTreeG, pivot, func(r record) bool {
 		if r.place == 0 && len(events) > 0 && len(events)+int(r.of) > limit {
 			return false
 		}

@@ -96,7 +96,7 @@ func (t *step) tidy(l *lock) {
 
 // head returns the first of a queue that is not empty.
 func (s *State) head(name string) *wait {
-	w, ok := firstFrom(s.waits, &wait{ask: ask{lock: name}})
+	w, ok := firstFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}})
 	if !ok || w.lock != name {
 		broken("lock %q counts waiters and has none", name)
 	}
@@ -105,7 +105,7 @@ func (s *State) head(name string) *wait {
 
 // tail returns the last of a queue that is not empty, for a planted bug.
 func (s *State) tail(name string) (last *wait) {
-	ascendFrom(s.waits, &wait{ask: ask{lock: name}}, func(w *wait) bool {
+	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {
 		if w.lock == name {
 			last = w
 		}
@@ -148,7 +148,7 @@ func (s *State) place(w *wait, budget int) int {
 	if budget <= 0 {
 		return 0
 	}
-	ascendFrom(s.waits, &wait{ask: ask{lock: w.lock}}, func(x *wait) bool {
+	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: w.lock}}, func(x *wait) bool {
 		place++
 		found = x == w
 		return !found && place < budget

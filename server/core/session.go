@@ -206,7 +206,7 @@ func (s *State) tombsOf(id SessionID) (out []tomb) {
 }
 
 func (s *State) lanesOf(id SessionID) (out []lane) {
-	ascendFrom(s.lanes, lane{session: id}, func(n lane) bool {
+	ascendFrom(s.lanes.BTreeG, lane{session: id}, func(n lane) bool {
 		if n.session != id {
 			return false
 		}

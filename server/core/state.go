@@ -37,23 +37,23 @@ type State struct {
 	members  []Member // by ID; replaced, never changed
 	removed  []uint64 // IDs that may not come back, ascending
 
-	sessions *btree.BTreeG[session] // by ID
-	secrets  *btree.BTreeG[secret]  // by hash: Open is idempotent (B12)
-	lanes    *btree.BTreeG[lane]    // by session and lane (C1)
+	sessions *sizedTree[session]   // by ID
+	secrets  *btree.BTreeG[secret] // by hash: Open is idempotent (B12)
+	lanes    *sizedTree[lane]      // by session and lane (C1)
 	// Invariant 3: the session of every item in the trees below is in
 	// sessions; endSession removes all of them in one command.
-	grants       *btree.BTreeG[*grant]         // by number: all calls name grants so (invariant 6)
+	grants       *sizedTree[*grant]            // by number: all calls name grants so (invariant 6)
 	grantsByLock *btree.BTreeG[*grant]         // the same, by lock, slot, number
 	grantsBySess *btree.BTreeG[*grant]         // the same, by session, number
 	timed        *btree.BTreeG[*grant]         // those with an end or a mark, by number
-	tombs        *btree.BTreeG[tomb]           // by grant number
+	tombs        *sizedTree[tomb]              // by grant number
 	tombsBySess  *btree.BTreeG[tomb]           // the same, by session, number
-	waits        *btree.BTreeG[*wait]          // by lock, ticket: the queues (invariant 5)
+	waits        *sizedTree[*wait]             // by lock, ticket: the queues (invariant 5)
 	waitsBySess  *btree.BTreeG[*wait]          // the same, by session, lane
 	bound        *btree.BTreeG[bond]           // values bound to sessions, by session, lock
-	locks        *btree.BTreeG[*lock]          // by name
+	locks        *sizedTree[*lock]             // by name
 	closings     *btree.BTreeG[*lock]          // those that are closed, by name
-	events       *btree.BTreeG[record]         // by revision, place in it
+	events       *sizedTree[record]            // by revision, place in it
 	audits       *btree.BTreeG[*AuditRecord]   // by revision
 	refusals     *btree.BTreeG[*RefusedRecord] // by revision
 }
@@ -73,21 +73,21 @@ type Config struct {
 func New(c Config) *State {
 	s := &State{domain: c.Domain, incarnation: c.Incarnation, version: max(c.Version, 1), supports: NewestVersion()}
 	s.members = sortedMembers(c.Members)
-	s.sessions = btree.NewG(degree, func(a, b session) bool { return a.id < b.id })
+	s.sessions = newSizedTree(func(a, b session) bool { return a.id < b.id })
 	s.secrets = btree.NewG(degree, func(a, b secret) bool { return string(a.hash[:]) < string(b.hash[:]) })
-	s.lanes = btree.NewG(degree, laneLess)
-	s.grants = btree.NewG(degree, grantLess)
+	s.lanes = newSizedTree(laneLess)
+	s.grants = newSizedTree(grantLess)
 	s.grantsByLock = btree.NewG(degree, grantLockLess)
 	s.grantsBySess = btree.NewG(degree, grantSessionLess)
 	s.timed = btree.NewG(degree, grantLess)
-	s.tombs = btree.NewG(degree, func(a, b tomb) bool { return a.Grant < b.Grant })
+	s.tombs = newSizedTree(func(a, b tomb) bool { return a.Grant < b.Grant })
 	s.tombsBySess = btree.NewG(degree, tombSessionLess)
-	s.waits = btree.NewG(degree, waitLockLess)
+	s.waits = newSizedTree(waitLockLess)
 	s.waitsBySess = btree.NewG(degree, waitSessionLess)
 	s.bound = btree.NewG(degree, bondLess)
-	s.locks = btree.NewG(degree, lockLess)
+	s.locks = newSizedTree(lockLess)
 	s.closings = btree.NewG(degree, lockLess)
-	s.events = btree.NewG(degree, recordLess)
+	s.events = newSizedTree(recordLess)
 	s.audits = newAudits()
 	s.refusals = newRefusals()
 	return s

@@ -77,7 +77,7 @@ func (s *State) waitView(w *wait, x session, place int) WaitView {
 func (s *State) Sessions(after SessionID, limit int) []SessionView {
 	var out []SessionView
 	budget := maxPlaceScan
-	ascendFrom(s.sessions, session{id: after}, func(x session) bool {
+	ascendFrom(s.sessions.BTreeG, session{id: after}, func(x session) bool {
 		if len(out) >= limit {
 			return false
 		}
@@ -112,7 +112,7 @@ func (s *State) Lock(name string, queueLimit int) (LockView, bool) {
 		return LockView{}, false
 	}
 	v := s.lockView(l, MaxHoldersShown)
-	ascendFrom(s.waits, &wait{ask: ask{lock: name}}, func(w *wait) bool {
+	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {
 		if w.lock != name || len(v.Queue) >= queueLimit {
 			return false
 		}
@@ -147,7 +147,7 @@ func (s *State) holderView(g *grant) HolderView {
 // after after, by name, without their queues.
 func (s *State) Locks(prefix, after string, limit int) []LockView {
 	var out []LockView
-	ascendFrom(s.locks, &lock{name: max(prefix, after)}, func(l *lock) bool {
+	ascendFrom(s.locks.BTreeG, &lock{name: max(prefix, after)}, func(l *lock) bool {
 		if len(out) >= limit || !strings.HasPrefix(l.name, prefix) {
 			return false
 		}
@@ -221,7 +221,7 @@ func (s *State) EachSessionTiming(fn func(SessionTiming) bool) {
 // EachSessionTimingAfter is EachSessionTiming for those with a higher ID than
 // after.
 func (s *State) EachSessionTimingAfter(after SessionID, fn func(SessionTiming) bool) {
-	ascendFrom(s.sessions, session{id: after + 1}, func(x session) bool { return fn(x.timing()) })
+	ascendFrom(s.sessions.BTreeG, session{id: after + 1}, func(x session) bool { return fn(x.timing()) })
 }
 
 // GrantTiming is what the lease machine needs of a grant that has an end or a

@@ -431,7 +431,7 @@ func (w *writer) pongs(r *bufio.Reader) error {
 		if k != kindPong || len(body) != pingLen {
 			continue
 		}
-		w.n.l.p.setAway(w.n.l.member.ID, body[0])
+		w.n.l.p.setFlags(w.n.l.member.ID, body[0])
 		w.mu.Lock()
 		if binary.BigEndian.Uint64(body[1:]) == w.mu.number {
 			w.mu.asked = time.Time{}

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -66,16 +67,18 @@ type Member struct {
 // Port is a member's own port and its lines to the others. Its methods may be
 // called from any goroutine, and do not block.
 type Port struct {
-	cfg     Config
-	log     *slog.Logger
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-	unfit   atomic.Bool
-	noRoom  atomic.Bool
-	relay   atomic.Pointer[func(net.Conn)]
-	notes   notes
-	taking  sync.Mutex // a snapshot is being received
+	cfg         Config
+	log         *slog.Logger
+	ctx         context.Context
+	cancel      context.CancelFunc
+	running     sync.WaitGroup
+	unfit       atomic.Bool
+	noRoom      atomic.Bool
+	refusesData atomic.Bool
+	room        atomic.Int64 // largest snapshot that is accepted
+	relay       atomic.Pointer[func(net.Conn)]
+	notes       notes
+	taking      sync.Mutex // a snapshot is being received
 
 	dropped, snapshotsSent, snapshotsFailed, snapshotsTaken atomic.Uint64
 
@@ -91,7 +94,7 @@ type Port struct {
 		taken   map[lineKey]net.Conn // lines that others dialled
 		relays  map[net.Conn]uint64  // likewise, for calls: who did
 		names   map[uint64]string    // of the other members, as far as they have one
-		away    map[uint64]bool      // members that say that they should not lead
+		flags   map[uint64]byte      // from each member's latest ping or pong
 		knows   map[uint64]uint32    // the newest cluster version that a member can apply
 	}
 }
@@ -123,7 +126,8 @@ func New(cfg Config) *Port {
 	p.mu.links = map[uint64]*link{}
 	p.mu.conns = map[net.Conn]struct{}{}
 	p.mu.taken = map[lineKey]net.Conn{}
-	p.mu.away = map[uint64]bool{}
+	p.mu.flags = map[uint64]byte{}
+	p.room.Store(math.MaxInt64)
 	p.mu.knows = map[uint64]uint32{}
 	p.running.Go(p.accept)
 	return p
@@ -217,13 +221,27 @@ func (p *Port) SetUnfit(unfit bool) { p.unfit.Store(unfit) }
 // SetNoRoom says whether there is no room here for a snapshot: none is taken.
 func (p *Port) SetNoRoom(noRoom bool) { p.noRoom.Store(noRoom) }
 
+// SetSpace sets the size of the largest snapshot that this member accepts, and
+// tells the others whether it is too short of disk space for new data.
+func (p *Port) SetSpace(room int64, refusesData bool) {
+	p.room.Store(max(0, room))
+	p.refusesData.Store(refusesData)
+}
+
+// RefusesData reports whether a member last said that it is short of disk space.
+func (p *Port) RefusesData(id uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.flags[id]&flagRefusesData != 0
+}
+
 // Fit reports whether a member is reached, and does not say that it should
 // not lead.
 func (p *Port) Fit(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.mu.links[id]
-	return l != nil && l.prompt.isUp() && !p.mu.away[id]
+	return l != nil && l.prompt.isUp() && p.mu.flags[id]&flagUnfit == 0
 }
 
 // Reached reports whether the prompt line to a member stands.

@@ -207,7 +207,7 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 			if len(body) != pingLen {
 				return fmt.Errorf("%w: a ping of %d bytes", ErrFrame, len(body))
 			}
-			p.setAway(h.From, body[0])
+			p.setFlags(h.From, body[0])
 			_ = c.SetWriteDeadline(time.Now().Add(p.silence()))
 			if _, err := c.Write(appendFrame(nil, kindPong, []byte{p.flags()}, body[1:])); err != nil {
 				return err
@@ -236,22 +236,24 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 // pingLen is the length of a ping's body: flags and a number.
 const pingLen = 9
 
-// flagUnfit in a ping or pong says that its sender should not lead.
-const flagUnfit = 1
+// The flags of a ping or pong. A receiver ignores those that it does not know.
+const (
+	flagUnfit       = 1 << iota // the sender should not lead
+	flagRefusesData             // the sender is short of disk space
+)
 
-func (p *Port) flags() byte {
+func (p *Port) flags() (flags byte) {
 	if p.unfit.Load() {
-		return flagUnfit
+		flags |= flagUnfit
 	}
-	return 0
+	if p.refusesData.Load() {
+		flags |= flagRefusesData
+	}
+	return flags
 }
 
-func (p *Port) setAway(id uint64, flags byte) {
+func (p *Port) setFlags(id uint64, flags byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if flags&flagUnfit != 0 {
-		p.mu.away[id] = true
-	} else {
-		delete(p.mu.away, id)
-	}
+	p.mu.flags[id] = flags
 }

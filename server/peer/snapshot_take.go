@@ -13,8 +13,8 @@ import (
 )
 
 // take receives one snapshot (D6): into a temporary file, which is verified,
-// synced and renamed before the message is handed over, and removed after
-// that, for the log keeps a copy of its own.
+// synced and renamed. It is removed before the message is handed over, because
+// the store needs the room for its own copy.
 func (p *Port) take(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) {
 	var err error
 	if p.taking.TryLock() {
@@ -53,14 +53,15 @@ func (p *Port) takeSnapshot(c net.Conn, r *bufio.Reader, h Hello, self Self, eve
 	if p.cfg.Dir == "" {
 		return errors.New("no directory for snapshots")
 	}
-	path, err := p.receiveFile(c, r, h, head)
-	if path != "" {
-		defer os.Remove(path)
+	if room := uint64(p.room.Load()); head.size > room {
+		return fmt.Errorf("the snapshot has %d bytes, and the disk has room for %d", head.size, room)
 	}
+	path, err := p.receiveFile(c, r, h, head)
 	if err != nil {
 		return err
 	}
 	data, err := os.ReadFile(path)
+	_ = os.Remove(path) // else the next transfer removes it
 	if err != nil {
 		return err
 	}

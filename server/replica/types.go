@@ -12,7 +12,8 @@ import (
 
 // Storage is the durable half of a replica: its log, hard state and
 // snapshots. The shell calls it from one goroutine, in the order in which
-// [Effects] said so; only StageSnapshot may be called beside that. After an error every further call returns an error, and
+// [Effects] said so; only StageSnapshot may be called beside that. After
+// an error of any other write every further call returns an error, and
 // the replica must not answer anything any more (D3).
 type Storage interface {
 	// Append makes a batch durable: entries and hard state, and before them a

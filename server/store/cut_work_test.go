@@ -120,6 +120,7 @@ func (c *cutter) saves() {
 	}
 	b.flying.own = sn
 	c.call("snapshot", func() error { return c.s.SaveSnapshot(sn) })
+	c.compacts()
 }
 
 // receives: a snapshot from the leader jumps over entries.
@@ -142,4 +143,12 @@ func (c *cutter) receives() {
 		b.flying.entries = c.entries(index+1, n, max(term, b.term))
 	}
 	c.append("received")
+	c.compacts()
+}
+
+// compacts sometimes drops all but the newest snapshot.
+func (c *cutter) compacts() {
+	if c.rng.IntN(2) == 0 {
+		c.call("compact", c.s.Compact)
+	}
 }

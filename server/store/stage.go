@@ -29,8 +29,8 @@ type staged struct {
 // under a name that means nothing to a start, and syncs it. A large one takes
 // seconds, so unlike all other calls this one may be made beside them, by one
 // goroutine at a time; [Store.SaveSnapshot] then has little left to do. It does
-// not poison the store: whoever calls it must stop using it after an error, as
-// after any other (D3).
+// not poison the store: a failure leaves the log untouched, and the call may be
+// repeated.
 func (s *Store) StageSnapshot(sn *raftpb.Snapshot) (err error) {
 	defer s.recoverPanic("stage", &err)
 	s.staged.set("")

@@ -287,5 +287,5 @@ func (s *Store) Space() (free, reserve uint64, err error) {
 	if err := syscall.Statfs(s.root, &st); err != nil {
 		return 0, 0, fmt.Errorf("asking for the free space of %s: %w", s.root, err)
 	}
-	return st.Bavail * uint64(st.Bsize), 3*uint64(wal.SegmentSizeBytes) + 2*s.snapBytes, nil
+	return st.Bavail * uint64(st.Bsize), LogReserve() + 2*s.snapBytes, nil
 }

@@ -41,7 +41,7 @@ func (s *Store) Append(hs *raftpb.HardState, entries []*raftpb.Entry, received *
 			if err := s.wal.Sync(); err != nil {
 				return err
 			}
-			if err := s.purge(); err != nil {
+			if err := s.purge(2); err != nil {
 				return err
 			}
 			synced = true
@@ -81,7 +81,7 @@ func (s *Store) SaveSnapshot(sn *raftpb.Snapshot) error {
 		if err := s.writeMark(); err != nil {
 			return err
 		}
-		return s.purge()
+		return s.purge(2)
 	})
 }
 
@@ -111,9 +111,9 @@ func (s *Store) writeSnapshot(sn *raftpb.Snapshot) error {
 	return nil
 }
 
-// purge removes all but two snapshots, and the segments before the older.
-func (s *Store) purge() error {
-	for len(s.kept) > 2 {
+// purge removes all but keep snapshots, and the segments before the oldest of them.
+func (s *Store) purge(keep int) error {
+	for len(s.kept) > keep {
 		if err := s.step("purge"); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (s *Store) purge() error {
 		}
 		s.kept = slices.Delete(s.kept, 0, 1)
 	}
-	if len(s.kept) < 2 {
+	if len(s.kept) < keep {
 		return nil
 	}
 	oldest := s.kept[0].GetIndex()

@@ -292,47 +292,37 @@ func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 	}
 }
 
-// TestStallDrains: after a stall nothing expires before every connection was
-// read (B9).
+// After a stall the node asks every drain function, and tells the loop once all
+// of them are done.
 func TestStallDrains(t *testing.T) {
 	var jump atomic.Int64
 	start := time.Now()
 	n := startTestNode(t, func(c *Config) {
 		c.hooks.Now = func() time.Duration { return time.Since(start) + time.Second + time.Duration(jump.Load()) }
 	})
-	asked := make(chan func(), 8)
-	n.OnDrain(func(done func()) { asked <- done })
-	n.OnDrain(func(done func()) { done(); done() })
-	a := n.open("a", time.Second)
-	jump.Store(int64(time.Minute))
-	n.keepalive(12345) // any turn
-	var done func()
-	select {
-	case done = <-asked:
-	case <-time.After(patience):
-		t.Fatal("connections are not drained after a stall")
-	}
-	has := func() (ok bool) {
-		if err := n.View(context.Background(), false, func(r Reading) { ok = r.State.HasSession(a) }); err != nil {
+	var done atomic.Pointer[func()]
+	n.OnDrain(func(f func()) { done.Store(&f) })
+	n.OnDrain(func(f func()) { f(); f() })
+	const ttl = 10 * time.Minute // the grace is longer than the test waits
+	a := n.open("a", ttl)
+	jump.Add(int64(time.Minute))
+	testwait.Until(t, "connections are drained", func() bool { return done.Load() != nil })
+	for left, late := ttl, 0; late < 20; {
+		jump.Add(int64(quickTick)) // less than a stall
+		if err := n.View(t.Context(), true, func(r Reading) { left = r.TTLLeft(a) }); err != nil {
 			t.Fatal(err)
 		}
-		return ok
+		if left == 0 {
+			late++
+		}
 	}
-	held := time.Now()
-	testwait.Until(t, "the connections are held back for more than 2 × T", func() bool {
-		if !has() {
-			t.Fatal("a session expired before the connections were read")
-		}
-		return time.Since(held) > 2200*time.Millisecond
-	})
-	done()
+	testwait.Until(t, "the disk has caught up with the clock", func() bool { return n.admitted(core.Tick{}) })
+	if n.settled().Sessions != 1 {
+		t.Fatal("a session expired before the connections were read")
+	}
 	testwait.Until(t, "the silent session ends", func() bool {
-		select {
-		case again := <-asked: // the test machine itself stalled
-			again()
-		default:
-		}
-		return !has()
+		(*done.Load())() // a stall of the test machine asks again
+		return n.Status().Sessions == 0
 	})
 }
 

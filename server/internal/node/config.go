@@ -1,14 +1,20 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"time"
 
+	"holdfast/internal/asynclog"
+
 	"github.com/prometheus/client_golang/prometheus"
 )
+
+// DefaultMaxStateBytes is the default of [Config.MaxStateBytes].
+const DefaultMaxStateBytes = 256 << 20
 
 // Config says how a node is to run. The zero value of each field but Dir
 // is its documented default.
@@ -19,7 +25,8 @@ type Config struct {
 	// Tick is raft's unit of time: 10 ms – 10 s, default 100 ms. A heartbeat
 	// is one tick, an election timeout ten.
 	Tick time.Duration
-	// Logger gets what an operator should know; default slog.Default().
+	// Logger gets what an operator should know; default slog.Default(). The
+	// node never waits for it, and drops records if it falls far behind.
 	Logger *slog.Logger
 	// Registerer gets the node's metrics; nil for none.
 	Registerer prometheus.Registerer
@@ -31,6 +38,11 @@ type Config struct {
 	// [ErrOverloaded]; keepalives, releases, cancels and ends are taken up to
 	// twice that.
 	MaxPending int
+	// MaxStateBytes is the quota for values and once-per records; default
+	// 256 MiB. Beyond it new ones are refused with [ErrOverloaded]; existing data
+	// stays usable. Sessions and their locks may take as much again, and at
+	// least 512 MiB.
+	MaxStateBytes int64
 	// SnapshotEntries and SnapshotBytes say after how many entries or bytes
 	// of log a snapshot is taken, whichever comes first; defaults 100,000 and
 	// 64 MiB.
@@ -64,6 +76,10 @@ func (c Config) withDefaults() (Config, error) {
 			*f.value = f.initial
 		}
 	}
+	if c.MaxStateBytes < 0 {
+		return c, fmt.Errorf("server: MaxStateBytes is %d: want 1 or more, or 0 for %d", c.MaxStateBytes, DefaultMaxStateBytes)
+	}
+	c.MaxStateBytes = cmp.Or(c.MaxStateBytes, DefaultMaxStateBytes)
 	if c.Tick == 0 {
 		c.Tick = 100 * time.Millisecond
 	}
@@ -76,13 +92,12 @@ func (c Config) withDefaults() (Config, error) {
 	if c.SnapshotBytes == 0 {
 		c.SnapshotBytes = 64 << 20
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = asynclog.Wrap(cmp.Or(c.Logger, slog.Default()))
 	if c.OnHang == nil {
 		log := c.Logger
 		c.OnHang = func(reason string) {
 			log.Error("the process exits", "reason", reason)
+			asynclog.Flush(log)
 			os.Exit(70)
 		}
 	}

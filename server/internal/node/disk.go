@@ -1,17 +1,20 @@
 package node
 
 import (
+	"fmt"
 	"sync"
 	"time"
 
 	"holdfast/internal/nodeloop"
 	"holdfast/server/replica"
+	"holdfast/server/store"
 )
 
 // disk implements [nodeloop.Disk]. One goroutine calls the store, so a hung disk
 // blocks only that goroutine and the loop can notice.
 type disk struct {
 	store   replica.Storage
+	compact func() error
 	met     *nodeMetrics
 	now     func() time.Duration
 	wake    func()        // tells the loop that jobs have completed
@@ -21,6 +24,25 @@ type disk struct {
 
 	mu              sync.Mutex
 	jobs, completed []nodeloop.DiskJob
+}
+
+// logStorage reports the reserve of the log alone. The loop adds the size of the
+// next snapshot, which the store cannot know.
+type logStorage struct{ *store.Store }
+
+func (s logStorage) Space() (free, reserve uint64, err error) {
+	free, _, err = s.Store.Space()
+	return free, store.LogReserve(), err
+}
+
+// checkCapacity refuses a volume on which a new node could not keep running. It
+// needs three segments in use, the reserve, and two snapshots of the event history.
+func (d *disk) checkCapacity() error {
+	need := store.LogReserve() * 5 / 2
+	if free, _, err := d.store.Space(); err == nil && free < need {
+		return fmt.Errorf("%w: its file system has %d MiB free, and a new node needs %d MiB: free space or use a larger volume", store.ErrUnusable, free>>20, need>>20)
+	}
+	return nil
 }
 
 func (d *disk) start() {
@@ -93,6 +115,8 @@ func (d *disk) run(j nodeloop.DiskJob) nodeloop.DiskJob {
 		if j.Err = d.store.SaveSnapshot(j.Snapshot); j.Err == nil {
 			d.met.snapshots.Inc()
 		}
+	case nodeloop.OpCompact:
+		j.Err = d.compact()
 	case nodeloop.OpProbe:
 		j.Err = d.store.Probe()
 	case nodeloop.OpSpace:

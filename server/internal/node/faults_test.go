@@ -74,7 +74,7 @@ func (s *faultyStorage) Probe() error {
 func (s *faultyStorage) Space() (free, reserve uint64, err error) {
 	free, reserve, err = s.Storage.Space()
 	if s.low.Load() {
-		free = reserve - 1
+		free, reserve = 1<<30-1, 1<<30
 	}
 	if s.starved.Load() {
 		free = reserve/2 - 1
@@ -405,6 +405,7 @@ func TestStartRefusals(t *testing.T) {
 		"no dir":    {},
 		"tick":      {Dir: t.TempDir(), Tick: time.Millisecond},
 		"sessions":  {Dir: t.TempDir(), MaxSessions: -1},
+		"quota":     {Dir: t.TempDir(), MaxStateBytes: -1},
 		"not a dir": {Dir: "/dev/null"},
 	} {
 		if node, err := Start(context.Background(), c); err == nil {

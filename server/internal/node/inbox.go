@@ -96,7 +96,7 @@ func (in *inbox) Drain(id uint64) {
 // this process the loop calls fn, which must not block: fn sees to it that
 // every connection is read until it would block, that what was read is
 // submitted, and then calls done, from any goroutine (B9). Until done is
-// called nothing expires.
+// called, expiry is deferred by up to a quarter of each session's TTL.
 func (n *Node) OnDrain(fn func(done func())) {
 	n.in.mu.Lock()
 	defer n.in.mu.Unlock()

@@ -14,6 +14,7 @@ type nodeMetrics struct {
 	applied   prometheus.Gauge
 	sessions  prometheus.Gauge
 	locks     prometheus.Gauge
+	stored    prometheus.Gauge
 	free      prometheus.Gauge
 	entries   prometheus.Counter
 	commands  prometheus.Counter
@@ -45,6 +46,7 @@ func newNodeMetrics(to prometheus.Registerer) (*nodeMetrics, error) {
 		applied:   gauge("applied_index", "Index of the last applied log entry."),
 		sessions:  gauge("sessions", "Sessions that are open."),
 		locks:     gauge("locks", "Locks that are held, queued, closed or have a value."),
+		stored:    gauge("state_bytes", "Size of the values and once-per records that count against --max-state-bytes."),
 		free:      gauge("disk_free_bytes", "Free space in the data directory's file system."),
 		entries:   counter("log_entries_total", "Entries that this node proposed."),
 		commands:  counter("log_commands_total", "Commands in these entries."),
@@ -81,7 +83,7 @@ func newNodeMetrics(to prometheus.Registerer) (*nodeMetrics, error) {
 }
 
 func (m *nodeMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.leader, m.applied, m.sessions, m.locks, m.free, m.entries, m.commands, m.refused, m.expired, m.snapshots, m.writes, m.turns, m.overdue, m.steps}
+	return []prometheus.Collector{m.leader, m.applied, m.sessions, m.locks, m.stored, m.free, m.entries, m.commands, m.refused, m.expired, m.snapshots, m.writes, m.turns, m.overdue, m.steps}
 }
 
 func (m *nodeMetrics) unregister() {

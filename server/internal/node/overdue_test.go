@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"holdfast/internal/asynclog"
 	"holdfast/internal/nodeloop"
 	"holdfast/internal/testwait"
 	"holdfast/server/core"
@@ -56,6 +57,7 @@ func TestCasebookC78_AlarmForSessionsThatDoNotEnd(t *testing.T) {
 		t.Errorf("the alarm came %v after the session was heard, whose TTL is %v", after, core.MinTTL)
 	}
 	const says = "ALARM: sessions do not end though they are long past their deadline"
+	asynclog.Flush(n.log)
 	if text := log.String(); strings.Count(text, says) != 1 {
 		t.Errorf("the log does not say so once:\n%s", text)
 	}
@@ -64,6 +66,7 @@ func TestCasebookC78_AlarmForSessionsThatDoNotEnd(t *testing.T) {
 	// session, or lets another member lead.
 	n.do(core.End{ID: dead})
 	testwait.Until(t, "the end of the alarm", func() bool { return alarm() == 0 })
+	asynclog.Flush(n.log)
 	if text := log.String(); strings.Count(text, says) != 1 || !strings.Contains(text, "no session is long past its deadline any more") {
 		t.Errorf("the log does not say that it is over:\n%s", text)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/internal/asynclog"
 	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/lease"
@@ -18,16 +19,13 @@ const spaceInterval = 5 * time.Second
 // newLoop connects a loop to the real clock, disk and peers.
 func (n *Node) newLoop(s *store.Store, m *replica.Machine) {
 	c, id, peers := n.cfg, s.Meta().NodeID, &transport{n: n}
-	n.disk = &disk{store: s, met: n.met, now: n.now, wake: n.in.wake}
-	if c.hooks.Storage != nil {
-		n.disk.store = c.hooks.Storage(s)
-	}
 	cfg := nodeloop.Config{
 		ID: id, Replica: m, Lease: lease.New(lease.Config{Tick: c.Tick}), Tick: c.Tick,
 		Limits: nodeloop.Limits{
 			Sessions: c.MaxSessions, Pending: c.MaxPending,
 			EntryCommands: nodeloop.MaxEntryCommands, EntryEnds: core.MaxPerSession,
 			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes,
+			StoredBytes: c.MaxStateBytes, SessionBytes: max(c.MaxStateBytes, 2*DefaultMaxStateBytes),
 			SpaceInterval: cmp.Or(c.hooks.SpaceEvery, spaceInterval),
 		},
 		Now: n.now, Disk: n.disk, Peers: peers, Clients: &n.in, Log: n.log,
@@ -116,6 +114,7 @@ func (n *Node) shutDown() {
 		n.err = fmt.Errorf("%w: %w", ErrPoisoned, err)
 	}
 	n.met.unregister()
+	asynclog.Flush(n.log)
 	close(n.done)
 }
 
@@ -125,6 +124,7 @@ func (n *Node) publish() {
 	if old := n.status.Load(); old == nil || *old != s {
 		n.status.Store(new(s))
 		n.met.show(s)
+		n.met.stored.Set(float64(n.loop.State().Usage().Stored))
 		if s.Role == "leader" || s.LeaderID != 0 && s.LeaderID != s.NodeID {
 			signal(n.led)
 		}
@@ -133,6 +133,7 @@ func (n *Node) publish() {
 	n.met.overdue.Set(float64(h.Overdue))
 	if n.port != nil {
 		n.port.SetUnfit(h.Unfit)
-		n.port.SetNoRoom(h.DiskFull)
+		n.port.SetNoRoom(h.Room <= 0)
+		n.port.SetSpace(h.Room, h.RefusesData)
 	}
 }

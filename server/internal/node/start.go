@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/asynclog"
 	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/peer"
@@ -83,6 +84,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	if err := n.open(ctx); err != nil {
 		n.met.unregister()
+		asynclog.Flush(n.log)
 		return nil, err
 	}
 	go n.run()
@@ -135,6 +137,10 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
 	}
+	n.disk = &disk{store: logStorage{s}, compact: s.Compact, met: n.met, now: n.now, wake: n.in.wake}
+	if wrap := n.cfg.hooks.Storage; wrap != nil {
+		n.disk.store = wrap(n.disk.store)
+	}
 	n.port = openPort(n.cfg, me.answer)
 	if !s.Meta().Member {
 		if err := n.setUp(ctx, s); err != nil {
@@ -156,6 +162,9 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 // setUp writes the first state of a new node: of a service of its own, or of
 // the cluster that it founds with others.
 func (n *Node) setUp(ctx context.Context, s *store.Store) error {
+	if err := n.disk.checkCapacity(); err != nil {
+		return err
+	}
 	if len(n.cfg.Peers.Join) > 0 {
 		return n.setUpJoined(ctx, s)
 	}

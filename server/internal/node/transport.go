@@ -100,7 +100,7 @@ func (t *transport) Send(m replica.Message) {
 
 func (t *transport) Peer(id uint64) (s nodeloop.PeerStatus) {
 	if port := t.n.port; port != nil {
-		s.Fit = port.Fit(id)
+		s.Fit, s.RefusesData = port.Fit(id), port.RefusesData(id)
 		s.Supports, _ = port.Supports(id)
 	}
 	return s

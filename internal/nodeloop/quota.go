@@ -1,0 +1,121 @@
+package nodeloop
+
+import (
+	"fmt"
+	"time"
+
+	"holdfast/server/core"
+)
+
+// An acquire within these bounds stores no data to speak of. Elections and
+// ordinary locks therefore keep working when the quota is exhausted.
+const (
+	smallValue     = 256
+	shortLockDelay = time.Minute
+)
+
+// admitStorage returns why there is no room for a command, or nil. batched is
+// the data that the commands before it in its entry store.
+//
+// Only the leader checks, before the log. Applying never does, so members may
+// differ in their limits, and data above a limit still loads.
+func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
+	st, s, usage := l.State(), &l.space, l.State().Usage()
+	_, isDelete := cmd.(core.Delete)
+	var reason string
+	switch data := dataBytes(cmd); {
+	case s.level == spaceCritical && !frees(st, cmd):
+		return fmt.Errorf("%w: %s", ErrOverloaded, s.advice(s.watermark()))
+	case (isDelete || Urgent(cmd)) && (usage.Sessions/2 < l.cfg.SessionBytes || frees(st, cmd)):
+	case s.level >= spaceLow:
+		reason = s.advice(s.watermark()) + "; releases, deletes and keepalives go on"
+	case usage.Sessions >= l.cfg.SessionBytes:
+		reason = fmt.Sprintf("sessions and their locks take %d bytes, and the limit is %d: end sessions or raise --max-state-bytes", usage.Sessions, l.cfg.SessionBytes)
+	case data == 0:
+	case s.level == spaceNoData:
+		reason = s.advice(s.watermark() + s.reserve/3)
+	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd):
+		reason = fmt.Sprintf("quota exceeded: values and once-per records take %d of %d bytes: delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
+	case !l.quorumHasSpace():
+		reason = "disk: too few members have room for more data: delete values or free space on the followers"
+	}
+	if reason == "" || isRetry(st, cmd) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrOverloaded, reason)
+}
+
+// quorumHasSpace keeps a leader with a large disk from filling those of the
+// followers, which it needs to commit deletes.
+func (l *Loop) quorumHasSpace() bool {
+	voters, short := 0, 0
+	for _, m := range l.members.list {
+		if !m.Learner {
+			if voters++; m.ID != l.cfg.ID && l.cfg.Peers.Peer(m.ID).RefusesData {
+				short++
+			}
+		}
+	}
+	return short == 0 || 2*short < voters
+}
+
+// dataBytes returns about how much a command adds to the stored data.
+func dataBytes(cmd core.Command) int64 {
+	switch c := cmd.(type) {
+	case core.Put:
+		return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
+	case core.Acquire:
+		if len(c.Value) > smallValue || c.OncePer > 0 || c.LockDelay > shortLockDelay {
+			return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
+		}
+	}
+	return 0
+}
+
+// overwrites reports whether cmd replaces a value without making it longer or
+// letting it outlive its owner.
+func overwrites(st *core.State, cmd core.Command) bool {
+	c, ok := cmd.(core.Put)
+	if !ok {
+		return false
+	}
+	v, _ := st.Lock(c.Lock, 0)
+	return v.HasValue && len(c.Value) <= len(v.Value) && (v.ValueGrant == 0 || c.Token != 0)
+}
+
+// isRetry reports whether a request has been executed already. It adds nothing,
+// and its client needs the outcome.
+func isRetry(st *core.State, cmd core.Command) bool {
+	var key waiterKey
+	switch c := cmd.(type) {
+	case core.Open:
+		return st.HasSecret(c.SecretHash)
+	case core.Acquire:
+		key = waiterKey{c.Session, c.Request}
+	case core.Put:
+		key = waiterKey{c.Session, c.Request}
+	}
+	last, _, ok := st.Lane(key.session, key.request.Lane)
+	return ok && key.request.N <= last.N
+}
+
+// frees reports whether a command will remove something, or is an operator's.
+// A release or delete without effect still takes room in the log, and a client
+// can send any number of them.
+func frees(st *core.State, cmd core.Command) bool {
+	switch c := cmd.(type) {
+	case core.End:
+		return st.HasSession(c.ID)
+	case core.Release:
+		h, held := st.GrantByNumber(c.Grant)
+		return held && h.Session == c.Session
+	case core.Cancel:
+		last, r, _ := st.Lane(c.Session, c.Request.Lane)
+		return last == c.Request && (r.Status == core.Waiting || r.Status == core.Granted && frees(st, core.Release{Session: c.Session, Grant: r.Grant.Number}))
+	case core.Delete:
+		v, _ := st.Lock(c.Lock, 0)
+		last, _, used := st.Lane(c.Session, c.Request.Lane)
+		return v.HasValue && v.HolderCount+v.Waiters == 0 && c.Token == 0 && (!c.Conditional || c.IfRevision == v.Modified) && (!used || c.Request.N > last.N)
+	}
+	return Urgent(cmd)
+}

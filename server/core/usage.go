@@ -1,0 +1,123 @@
+package core
+
+import "github.com/google/btree"
+
+// Usage estimates the size of a state in bytes. It is derived from the state,
+// is not encoded, and never affects what a command does.
+type Usage struct {
+	// Snapshot is an upper bound for the encoding, events included.
+	Snapshot int64
+	// Stored counts values and closed locks (once-per and lock-delay): their
+	// names and contents, and [RecordOverhead] for each.
+	Stored int64
+	// Sessions is the part of Snapshot that sessions and their locks take.
+	Sessions int64
+}
+
+// RecordOverhead is what a stored record counts beyond its name and value.
+const RecordOverhead = 256
+
+// Upper bounds for the encoding of what has no count of its own.
+const (
+	headBytes    = 256
+	auditBytes   = 7*MaxLabel + 64
+	refusedBytes = 4*MaxLockName + 7*MaxLabel + 256
+)
+
+// Usage returns the state's size, in a time that does not depend on it.
+func (s *State) Usage() Usage {
+	u := Usage{Snapshot: int64(headBytes + 10*len(s.removed) + auditBytes*s.audits.Len() + refusedBytes*s.refusals.Len())}
+	for _, m := range s.members {
+		u.Snapshot += int64(20 + len(m.Name) + len(m.ClientAddr) + len(m.PeerAddr))
+	}
+	for _, part := range [...]Usage{s.sessions.total, s.lanes.total, s.grants.total, s.tombs.total, s.waits.total, s.locks.total, s.events.total} {
+		u.add(part, 1)
+	}
+	return u
+}
+
+func (u *Usage) add(v Usage, sign int64) {
+	u.Snapshot += sign * v.Snapshot
+	u.Stored += sign * v.Stored
+	u.Sessions += sign * v.Sessions
+}
+
+// The constants below bound the numeric fields of each item's encoding.
+
+func sessionUsage(bytes int) Usage { return Usage{Snapshot: int64(bytes), Sessions: int64(bytes)} }
+
+func (s session) usage() Usage { return sessionUsage(104 + len(s.who.label) + len(s.who.host)) }
+func (g *grant) usage() Usage  { return sessionUsage(112 + len(g.by)) }
+func (t tomb) usage() Usage    { return sessionUsage(24 + len(t.Lock) + len(t.By)) }
+
+func (w *wait) usage() Usage {
+	u := sessionUsage(72 + len(w.value))
+	u.Stored = int64(len(w.value))
+	return u
+}
+
+func (l lane) usage() Usage {
+	bytes := 36 + len(l.asked.lock)
+	if g := l.outcome.grant; g != nil {
+		bytes += 56 + len(g.Lock)
+	}
+	if r := l.outcome.refusal; r != nil {
+		bytes += 24 + len(r.lock)
+		if h := r.holder; h != nil {
+			bytes += 68 + len(h.Lock) + len(h.Label) + len(h.Host)
+		}
+	}
+	return sessionUsage(bytes)
+}
+
+func (l *lock) usage() Usage {
+	if !l.hasValue() && !l.closed() {
+		return sessionUsage(24 + len(l.name))
+	}
+	bytes := int64(len(l.name) + len(l.value))
+	return Usage{Snapshot: 96 + bytes, Stored: RecordOverhead + bytes}
+}
+
+func (r record) usage() Usage {
+	bytes := 72 + len(r.Lock) + len(r.Label) + len(r.Host) + len(r.Value) + len(r.By)
+	if c := r.Audit; c != nil {
+		bytes += 32 + len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
+	}
+	if c := r.Refused; c != nil {
+		bytes += 160 + len(c.Lock) + len(c.Gate) + len(c.Use) + len(c.Kind) + len(c.Offered.Lock) + len(c.Seen.Lock) + len(c.Place) + len(c.From) + len(c.Peer) + len(c.First) + len(c.Last)
+	}
+	return Usage{Snapshot: int64(bytes)}
+}
+
+type sized interface{ usage() Usage }
+
+// sizedTree is a tree that keeps the total usage of its items.
+type sizedTree[T sized] struct {
+	*btree.BTreeG[T]
+	total Usage
+}
+
+func newSizedTree[T sized](less btree.LessFunc[T]) *sizedTree[T] {
+	return &sizedTree[T]{BTreeG: btree.NewG(degree, less)}
+}
+
+func (t *sizedTree[T]) Clone() *sizedTree[T]    { return &sizedTree[T]{t.BTreeG.Clone(), t.total} }
+func (t *sizedTree[T]) Delete(item T) (T, bool) { return t.removed(t.BTreeG.Delete(item)) }
+func (t *sizedTree[T]) DeleteMin() (T, bool)    { return t.removed(t.BTreeG.DeleteMin()) }
+
+func (t *sizedTree[T]) ReplaceOrInsert(item T) (T, bool) {
+	t.total.add(item.usage(), 1)
+	return t.removed(t.BTreeG.ReplaceOrInsert(item))
+}
+
+func (t *sizedTree[T]) Clear(reuseNodes bool) {
+	t.BTreeG.Clear(reuseNodes)
+	t.total = Usage{}
+}
+
+func (t *sizedTree[T]) removed(item T, ok bool) (T, bool) {
+	if ok {
+		t.total.add(item.usage(), -1)
+	}
+	return item, ok
+}
