@@ -10,7 +10,7 @@
 //     a policy; it must find nothing with all rules in, and each failure that
 //     the protocol names when its rule is taken out.
 //
-// The room may import server/core, server/lease, server/replica,
+// The room may import internal/nodeloop, server/core, server/lease, server/replica,
 // internal/watchdog, internal/planted, fence and gate/memgate: the real ones.
 // What is invented here (time, network, disk) must be able to do everything
 // that the real thing can do, and nothing that it cannot; each part's doc says
@@ -20,10 +20,10 @@
 //
 // [Draw] makes a [Setup] of a seed, [Run] lets it happen. A world is a queue of
 // events in true time; each process has a clock of its own, which may run fast
-// or slow, stand still or sleep. A server is the real replica and the real
-// deadline machine; its shell (server.go, serve.go, effects.go, batch.go,
-// health.go, peers.go) does what the loop of package server does, in the same
-// order. A client is the real client machine, with workers that arm a gate,
+// or slow, stand still or sleep. A server is the production loop (internal/nodeloop)
+// on a simulated process (server.go), API layer (serve.go), network (peers.go)
+// and disk (disk.go, volume.go).
+// A client is the real client machine, with workers that arm a gate,
 // read, think, and write; gates judge by package fence. An operator changes
 // members, takes grants and sessions away, upgrades, backs up, and begins the
 // service anew (operator.go, restore.go). For [Setup].Faulty faults happen, each
@@ -52,6 +52,7 @@
 //     disk gets (D3), who hands over (B9), who talks with whom (D7).
 //   - check_shell.go, check_office.go: the log's clock, stalls, what a revoke in
 //     flight holds back, a node whose disk hangs, snapshots, offices.
+//   - volume.go: a node on a small volume frees its own space (D3).
 //   - check_orphan.go: a client leaves nothing behind of which it does not know.
 //   - check_history.go: porcupine looks for an order of one lock's grants, their
 //     ends, reads, and tries that found it taken. What nobody answered may lie
@@ -61,7 +62,7 @@
 // Some of these look into a server (its socket, its flight, its oldest write),
 // because what they forbid shows outside only when three things go wrong at once.
 //
-// # Where the shell differs from the real server
+// # Where the simulation differs from the real server
 //
 //   - A message is a unary call. There are no streams, so no attaching and no
 //     instance that is replaced, and no secrets: a session's ID stands for them.
@@ -69,20 +70,20 @@
 //     all of it at once. Really each connection is one, read beside the others.
 //   - A turn takes no time. Applying a large entry, encoding or decoding a
 //     snapshot never makes a stall; a fault that stops the server does.
-//   - An entry is bounded by commands and by what ends in it, not by bytes; what
-//     waits is bounded by one number; there is no limit of sessions.
+//   - The limits on sessions, stored state and entry bytes are never reached.
 //   - The lines between members are messages: the handshake (incarnation, who
 //     speaks, who is meant, versions, who was removed) is asked for each. What a
 //     member says of its fitness and version comes with raft's messages.
 //   - A call that is passed on (C5) goes as the client's own, without a line of
 //     its own between members. TLS and credentials are not there.
 //   - Clusters are founded before a world begins: how new nodes agree (D7) is in
-//     package server, and a copy of it here would test the copy. Members join, are
+//     server/internal/node, and a copy of it here would test the copy. Members join, are
 //     removed, and lose their data. Addresses stay.
 //   - The watchdog that ends a process whose loop hangs (D2) is not there: the
 //     loop of a world does not hang.
 //   - A disk keeps what it says that it keeps: bytes that change are the business
-//     of server/store, which refuses them (see disk.go). There is one snapshot.
+//     of server/store, which refuses them (see disk.go). Older snapshots only
+//     take space.
 //   - A restore stops what is left of the old service, as its page says, or
 //     overlooks a minority for a while (stray.go); never an old majority.
 //   - Gates are package fence's rules with an atomic step, whose door nobody holds
@@ -98,8 +99,8 @@
 // different states seen, and the name. Where the test allows more depth there
 // was nothing left to try: what is bounded then is how much time passes and how
 // often things happen, as the test says. No world may have more than 250,000
-// states, and all tests together 2 GB. A run with the race detector leaves
-// these tests out and runs TestASmallPartUnderTheRaceDetector.
+// states, and all tests together 2 GB. These tests need the integration tag and no
+// race detector; TestASmallPartUnderTheRaceDetector always runs.
 //
 //	 8   72716  cold: two sessions, two locks
 //	10   66448  two locks
