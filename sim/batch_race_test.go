@@ -7,5 +7,4 @@ package sim
 const (
 	batchWorlds = 4
 	batchSame   = 2 // three times
-	batchSeeds  = 3 // of testdata/seeds.txt, the newest
 )

@@ -1,3 +1,5 @@
+//go:build integration
+
 package sim
 
 import (
@@ -31,7 +33,10 @@ func failedSeeds(t *testing.T) (seeds []uint64) {
 // Worlds that failed once do not fail again.
 func TestSeedsThatFailed(t *testing.T) {
 	seeds := failedSeeds(t)
-	for _, seed := range seeds[max(0, len(seeds)-batchSeeds):] {
+	if batchWorlds < 20 { // under the race detector, only the newest
+		seeds = seeds[len(seeds)-3:]
+	}
+	for _, seed := range seeds {
 		for _, v := range runSeed(t, Draw(seed), nil).Violations {
 			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
 		}

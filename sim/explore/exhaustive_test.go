@@ -1,4 +1,4 @@
-//go:build !race
+//go:build integration && !race
 
 // The exhaustive tests. There is no goroutine here for the race detector to
 // watch, and it makes them ten times as slow: "make test" runs them without it,

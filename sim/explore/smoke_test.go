@@ -1,11 +1,9 @@
-//go:build race
-
 package explore
 
 import "testing"
 
 // TestASmallPartUnderTheRaceDetector is no substitute for the exhaustive
-// tests, which a run with the race detector leaves out: it shows that the
+// tests, which short runs and the race detector leave out: it shows that the
 // explorer works there, finds what is wrong near the start, and finds nothing
 // wrong where nothing is.
 func TestASmallPartUnderTheRaceDetector(t *testing.T) {

@@ -164,6 +164,7 @@ func (n *testNode) backup() []byte {
 // after its lock-delay, values are there; and it survives restarts and
 // snapshots, and is backed up and restored again.
 func TestNodeOnARestoredDirectory(t *testing.T) {
+	t.Parallel()
 	n := startTestNode(t, nil)
 	s := n.open("holder", time.Minute)
 	got := make(chan Answer, 4)

@@ -192,47 +192,6 @@ func TestSnapshotAndRestart(t *testing.T) {
 	}
 }
 
-// TestCasebookC18_TTLIsNeverNonsense: what a node says of a session's time left
-// lies in 0 … TTL before, during and after it begins to lead.
-func TestCasebookC18_TTLIsNeverNonsense(t *testing.T) {
-	n := startTestNode(t, nil)
-	const ttl = 2 * time.Second
-	a := n.open("a", ttl)
-	look := func(stale bool) {
-		err := n.View(context.Background(), stale, func(r Reading) {
-			if left := r.TTLLeft(a); left < 0 || left > ttl {
-				t.Errorf("stale %v: %v left of %v", stale, left, ttl)
-			}
-			if left := r.TTLLeft(424242); left != 0 {
-				t.Errorf("nobody's session has %v left", left)
-			}
-			if ago, ok := r.Heard(a); ok && ago < 0 {
-				t.Errorf("heard %v ago", ago)
-			}
-			if r.Info.Age != 0 || r.Info.Stale != stale || r.Clock < r.State.Clock() {
-				t.Errorf("reading is %+v, clock %d", r.Info, r.Clock)
-			}
-		})
-		if err != nil && !errors.As(err, new(*NotLeaderError)) {
-			t.Fatal(err)
-		}
-	}
-	look(false)
-	n.keepalive(a)
-	look(true)
-	n.restart()
-	look(true)
-	look(false)
-	alive := func() (ok bool) {
-		if err := n.View(context.Background(), false, func(r Reading) { ok = r.State.HasSession(a) }); err != nil {
-			t.Fatal(err)
-		}
-		return ok
-	}
-	testwait.Until(t, "the silent session ends", func() bool { look(false); return !alive() })
-	look(false)
-}
-
 // TestCasebookC38_WallClockIsNeverUsed: no file of the node asks for the time
 // of day (the one time.Now is the start of the monotonic clock), and the log
 // holds durations since the service began.

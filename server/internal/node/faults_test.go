@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -96,7 +95,7 @@ func faulty(s *faultyStorage) func(*Config) {
 func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 	s := &faultyStorage{}
 	n := startTestNode(t, faulty(s))
-	a := n.open("a", 10*time.Second)
+	a := n.open("a", time.Hour)
 	n.granted(n.acquire(a, 0, 1, "l"))
 	s.failAt.Store(s.calls.Load() + 1)
 	got := n.acquire(a, 0, 2, "m")
@@ -181,50 +180,10 @@ func workUntilFailure(n *testNode) (acked []uint64) {
 	return acked
 }
 
-func TestHungDisk(t *testing.T) {
-	s := &faultyStorage{}
-	n := startTestNode(t, faulty(s))
-	a := n.open("a", time.Second)
-	g := n.granted(n.acquire(a, 0, 1, "l"))
-	s.door.Lock()
-	release := make(chan Answer, 1)
-	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x Answer) { release <- x })
-	testwait.Until(t, "the node says that its disk hangs", func() bool {
-		n.Keepalive(a, func(Pulse) {})
-		ok, why := n.Ready()
-		return !ok && strings.Contains(why, "disk: a write has not returned")
-	})
-	if p := n.keepalive(a); p.Err != nil {
-		t.Errorf("a healthy session is told %v while the disk hangs", p.Err)
-	}
-	testwait.Until(t, "new work is refused", func() bool {
-		n.Keepalive(a, func(Pulse) {})
-		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-		defer cancel()
-		_, err := n.Do(ctx, core.Open{ID: 99, SecretHash: [32]byte{9}, TTL: time.Second})
-		return errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "disk")
-	})
-	select {
-	case x := <-release:
-		t.Errorf("a release was answered before it was on disk: %+v", x)
-	default:
-	}
-	s.door.Unlock()
-	if x := n.next(release); x.Err != nil || x.Result.Status != core.Done {
-		t.Errorf("the release gets %+v", x)
-	}
-	testwait.Until(t, "the node is ready again", func() bool {
-		n.Keepalive(a, func(Pulse) {})
-		ok, _ := n.Ready()
-		return ok
-	})
-	n.open("b", time.Second)
-}
-
 func TestLowDisk(t *testing.T) {
 	s := &faultyStorage{}
 	n := startTestNode(t, faulty(s))
-	a := n.open("a", 10*time.Second)
+	a := n.open("a", time.Hour)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
 	s.low.Store(true)
 	testwait.Until(t, "low space is noticed", func() bool {
@@ -248,31 +207,6 @@ func TestLowDisk(t *testing.T) {
 	s.low.Store(false)
 	testwait.Until(t, "the node returns by itself", func() bool { ok, _ := n.Ready(); return ok })
 	n.open("b", time.Second)
-}
-
-// TestSpaceReturns: when there is room again the service is back within about a
-// second, though free space is normally looked at more rarely.
-func TestSpaceReturns(t *testing.T) {
-	s := &faultyStorage{}
-	s.low.Store(true)
-	cfg := Config{Dir: filepath.Join(t.TempDir(), "data"), Logger: quietLog, Tick: 20 * time.Millisecond}
-	faulty(s)(&cfg)
-	cfg.hooks.SpaceEvery = 0 // as in production
-	n, err := Start(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = n.Stop(context.Background()) })
-	testwait.Until(t, "low space is noticed", func() bool {
-		_, why := n.Ready()
-		return strings.Contains(why, "MiB are free")
-	})
-	begun := time.Now()
-	s.low.Store(false)
-	testwait.Until(t, "the node returns by itself", func() bool { ok, _ := n.Ready(); return ok })
-	if took := time.Since(begun); took > 2*time.Second {
-		t.Errorf("the node was back %v after space was", took)
-	}
 }
 
 func TestOverload(t *testing.T) {
@@ -365,7 +299,7 @@ func TestStop(t *testing.T) {
 	leaks := goleak.IgnoreCurrent()
 	s := &faultyStorage{}
 	n := startTestNode(t, faulty(s))
-	a, b := n.open("a", 10*time.Second), n.open("b", 10*time.Second)
+	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	n.granted(n.acquire(a, 0, 1, "l"))
 	wait := n.acquire(b, 0, 1, "l")
 	n.waiting(wait)

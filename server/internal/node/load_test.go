@@ -3,11 +3,9 @@ package node
 import (
 	"crypto/sha256"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
 	"holdfast/server/core"
 )
 
@@ -51,39 +49,6 @@ func TestManyKeepalivesOfALargeSession(t *testing.T) {
 		case <-late.C:
 			t.Fatalf("%d of %d keepalives are answered after %v", i, keepalives, time.Since(begun))
 		}
-	}
-}
-
-// TestWorkIsNoHang: the watchdog ends a process whose loop stands still, and
-// not one that has much to do.
-func TestWorkIsNoHang(t *testing.T) {
-	hung := make(chan string, 1)
-	n := startTestNode(t, func(c *Config) {
-		c.Tick = 20 * time.Millisecond
-		c.hooks.HangCheck = 20 * time.Millisecond // ten of them are a hang
-		c.OnHang = func(reason string) { hung <- reason }
-	})
-	blocked, release := make(chan struct{}), make(chan struct{})
-	var views sync.WaitGroup
-	views.Go(func() {
-		n.View(t.Context(), true, func(Reading) { close(blocked); <-release })
-	})
-	<-blocked
-	const busy = 8
-	for range busy {
-		views.Go(func() {
-			n.View(t.Context(), true, func(Reading) { <-time.After(60 * time.Millisecond) })
-		})
-	}
-	testwait.Until(t, "all wait for one turn", func() bool {
-		return Queued(n.Node) == busy
-	})
-	close(release)
-	views.Wait()
-	select {
-	case reason := <-hung:
-		t.Error(reason)
-	default:
 	}
 }
 

@@ -55,6 +55,7 @@ func TestHashAtAnEntry(t *testing.T) {
 // member knows never enters the log; the version rises once all know it, and a
 // release that does not know it neither joins nor starts on the data.
 func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
+	t.Parallel()
 	says := map[uint64]uint32{}
 	n := startTestNode(t, nil)
 	ctx := t.Context()

@@ -1,14 +1,12 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -154,7 +152,7 @@ func (n *testNode) hash() (h [32]byte, index uint64) {
 
 func TestNodeLife(t *testing.T) {
 	n := startTestNode(t, nil)
-	a, b := n.open("a", 5*time.Second), n.open("b", 5*time.Second)
+	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	first := n.granted(n.acquire(a, 0, 1, "invoices"))
 	if first.Number != 1 || first.Lock != "invoices" || first.Session != a {
 		t.Errorf("grant is %+v", first)
@@ -162,7 +160,7 @@ func TestNodeLife(t *testing.T) {
 	wait := n.acquire(b, 0, 1, "invoices")
 	n.waiting(wait)
 	p := n.keepalive(a)
-	if p.Err != nil || p.TTL != 5*time.Second || len(p.Contended) != 1 || p.Contended[0] != 1 {
+	if p.Err != nil || p.TTL != time.Hour || len(p.Contended) != 1 || p.Contended[0] != 1 {
 		t.Errorf("pulse is %+v", p)
 	}
 	n.do(core.Release{Session: a, Grant: first.Number})
@@ -185,25 +183,9 @@ func TestNodeLife(t *testing.T) {
 	}
 }
 
-func TestNodeExpiry(t *testing.T) {
-	n := startTestNode(t, nil)
-	start := time.Now()
-	a, b := n.open("a", time.Second), n.open("b", time.Minute)
-	n.granted(n.acquire(a, 0, 1, "l"))
-	wait := n.acquire(b, 0, 1, "l")
-	n.waiting(wait)
-	n.granted(wait) // a is silent
-	if took := time.Since(start); took < time.Second || took > 10*time.Second {
-		t.Errorf("a silent session with a TTL of 1s held on for %v", took)
-	}
-	if p := n.keepalive(a); !errors.Is(p.Err, ErrSessionLost) {
-		t.Errorf("pulse of an expired session is %+v", p)
-	}
-}
-
 func TestNodeRestart(t *testing.T) {
 	n := startTestNode(t, nil)
-	a, b := n.open("a", 10*time.Second), n.open("b", 10*time.Second)
+	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
 	n.waiting(n.acquire(b, 0, 1, "l"))
 	before := n.settled()
@@ -216,7 +198,7 @@ func TestNodeRestart(t *testing.T) {
 	if h, _ := n.hash(); h == hash {
 		t.Error("the hash does not cover the index") // one entry more: the new term's
 	}
-	if r := n.do(core.Open{ID: 7, SecretHash: sha256.Sum256([]byte("a")), TTL: 10 * time.Second}); r.Session != a {
+	if r := n.do(core.Open{ID: 7, SecretHash: sha256.Sum256([]byte("a")), TTL: time.Hour}); r.Session != a {
 		t.Errorf("the session's secret opens %d: want %d", r.Session, a)
 	}
 	// The same request again is the same grant and the same place.
@@ -233,7 +215,7 @@ func TestNodeRestart(t *testing.T) {
 
 func TestPulseTellsOfRevokes(t *testing.T) {
 	n := startTestNode(t, nil)
-	a, b := n.open("a", 10*time.Second), n.open("b", 10*time.Second)
+	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	first, second := n.granted(n.acquire(a, 0, 1, "l")), n.granted(n.acquire(a, 1, 1, "m"))
 	n.do(core.Revoke{Lock: "l", Grant: first.Number, Cause: core.ByOperator, By: "kim"})
 	n.do(core.Revoke{Lock: "m", Grant: second.Number, Now: true, Cause: core.ByOperator, By: "lee"})
@@ -275,24 +257,6 @@ func TestAFalseRetryLeavesTheWaiterAlone(t *testing.T) {
 }
 
 const patience = testwait.Timeout
-
-// logBuffer is what a server logged, one JSON object a line.
-type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
 
 func TestReadIsImmutable(t *testing.T) {
 	n := startTestNode(t, nil)

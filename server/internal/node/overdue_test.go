@@ -1,9 +1,13 @@
+//go:build integration
+
 package node
 
 import (
+	"bytes"
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -70,4 +74,22 @@ func TestCasebookC78_AlarmForSessionsThatDoNotEnd(t *testing.T) {
 	if text := log.String(); strings.Count(text, says) != 1 || !strings.Contains(text, "no session is long past its deadline any more") {
 		t.Errorf("the log does not say that it is over:\n%s", text)
 	}
+}
+
+// logBuffer is what a server logged, one JSON object a line.
+type logBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
 }

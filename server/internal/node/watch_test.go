@@ -30,7 +30,7 @@ func (n *testNode) nextEvents(w *Watch) []core.Event {
 
 func TestWatch(t *testing.T) {
 	n := startTestNode(t, nil)
-	a := n.open("a", 10*time.Second)
+	a := n.open("a", time.Hour)
 	w, err := n.Watch(n.revision())
 	if err != nil {
 		t.Fatal(err)
