@@ -3,6 +3,8 @@ package peer
 import (
 	"strings"
 	"testing"
+
+	"holdfast/internal/testwait"
 )
 
 // TestFactsAreTold: what a member says of itself arrives, at all others, and
@@ -20,13 +22,13 @@ func TestFactsAreTold(t *testing.T) {
 		return append([]Facts(nil), n.told...)
 	}
 	for _, n := range []*node{b, c} {
-		eventually(t, "the facts", func() bool { return len(told(n)) > 0 })
+		testwait.Until(t, "the facts", func() bool { return len(told(n)) > 0 })
 		if got := told(n); len(got) != 1 || got[0] != want {
 			t.Errorf("%d was told %+v", n.self.ID, got)
 		}
 	}
 	a.Tell(Facts{ID: 3, Name: "n3", PeerAddr: "elsewhere.test:1"})
-	eventually(t, "the end of the line", func() bool { return strings.Contains(a.log.String(), "no line to a member") })
+	testwait.Until(t, "the end of the line", func() bool { return strings.Contains(a.log.String(), "no line to a member") })
 	a.reaches(2) // anew
 	if got := told(b); len(got) != 1 {
 		t.Errorf("it was told of another: %+v", got)

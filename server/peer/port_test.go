@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -95,20 +96,6 @@ func (n *node) messages() []Message {
 
 func (n *node) addr() string { return n.Addr().String() }
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(patience)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
-}
-
 // knows makes n dial others at given addresses.
 func (n *node) knows(others map[uint64]string) {
 	var list []Member
@@ -120,7 +107,7 @@ func (n *node) knows(others map[uint64]string) {
 
 func (n *node) reaches(id uint64) {
 	n.t.Helper()
-	eventually(n.t, fmt.Sprintf("lines from %d to %d", n.self.ID, id), func() bool {
+	testwait.Until(n.t, fmt.Sprintf("lines from %d to %d", n.self.ID, id), func() bool {
 		n.Port.mu.Lock()
 		defer n.Port.mu.Unlock()
 		l := n.links()[id]
@@ -149,7 +136,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 			a.Send(message(1, 2, raftpb.MsgApp, i, bytes.Repeat([]byte{byte(i)}, 3000)))
 		}
 	}
-	eventually(t, "all messages", func() bool { return len(b.messages()) == count+count/10 })
+	testwait.Until(t, "all messages", func() bool { return len(b.messages()) == count+count/10 })
 	next := map[raftpb.MessageType]uint64{}
 	for _, m := range b.messages() {
 		kind := m.Raft.GetType()
@@ -194,9 +181,9 @@ func TestHeartbeatsDoNotWaitForEntries(t *testing.T) {
 	self, events := p.mu.self, p.mu.events
 	p.mu.Unlock()
 	p.running.Go(func() { l.prompt.run(self, events) })
-	eventually(t, "the prompt line", l.prompt.isUp)
+	testwait.Until(t, "the prompt line", l.prompt.isUp)
 	p.running.Go(func() { l.bulk.run(self, events) })
-	eventually(t, "the bulk line", l.bulk.isUp)
+	testwait.Until(t, "the bulk line", l.bulk.isUp)
 	slow.Cut()
 	big := bytes.Repeat([]byte("x"), 1<<20)
 	dropped := func() int {
@@ -208,7 +195,7 @@ func TestHeartbeatsDoNotWaitForEntries(t *testing.T) {
 		a.Send(message(1, 2, raftpb.MsgApp, i, big)) // until the outbox is full: that never blocks
 	}
 	a.Send(message(1, 2, raftpb.MsgHeartbeat, 77))
-	eventually(t, "the heartbeat", func() bool {
+	testwait.Until(t, "the heartbeat", func() bool {
 		for _, m := range b.messages() {
 			if m.Raft.GetType() == raftpb.MsgHeartbeat {
 				return true
@@ -239,7 +226,7 @@ func TestRefusals(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2, c.change)
 			b.SetMembers(nil, c.remove)
 			a.knows(map[uint64]string{2: b.addr()})
-			eventually(t, "a refusal", func() bool {
+			testwait.Until(t, "a refusal", func() bool {
 				a.mu.Lock()
 				defer a.mu.Unlock()
 				return len(a.refused) > 0
@@ -251,7 +238,7 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("refused with %v, want %v", got, c.want)
 			}
 			for side, log := range map[string]*safeBuffer{"dialling": a.log, "dialled": b.log} {
-				eventually(t, "a line in the log of the "+side+" side", func() bool { return strings.Contains(log.String(), c.want.Error()) })
+				testwait.Until(t, "a line in the log of the "+side+" side", func() bool { return strings.Contains(log.String(), c.want.Error()) })
 			}
 			if a.Reached(2) {
 				t.Error("the line stands")
@@ -267,7 +254,7 @@ func TestRefusals(t *testing.T) {
 		defer p.Close()
 		a := newNode(t, 1)
 		a.knows(map[uint64]string{2: p.Addr().String()})
-		eventually(t, "a refusal", func() bool {
+		testwait.Until(t, "a refusal", func() bool {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			return len(a.refused) > 0 && errors.Is(a.refused[0], ErrNoMember)
@@ -293,7 +280,7 @@ func TestSilentLine(t *testing.T) {
 	a.knows(map[uint64]string{2: line.Addr()})
 	a.reaches(2)
 	line.Cut()
-	eventually(t, "the silence is noticed", func() bool { return !a.Reached(2) })
+	testwait.Until(t, "the silence is noticed", func() bool { return !a.Reached(2) })
 	if a.Fit(2) {
 		t.Error("a member that is not reached is fit to lead")
 	}
@@ -309,7 +296,7 @@ func TestSilentLine(t *testing.T) {
 	a.reaches(2)
 	before := len(b.messages())
 	a.Send(message(1, 2, raftpb.MsgHeartbeat, 2))
-	eventually(t, "a message after the cut", func() bool { return len(b.messages()) > before })
+	testwait.Until(t, "a message after the cut", func() bool { return len(b.messages()) > before })
 }
 
 // A member that comes back is dialled at once, and members learn who should
@@ -323,11 +310,11 @@ func TestMemberComesBackAndIsUnfit(t *testing.T) {
 	a.reaches(2)
 	b.reaches(1)
 	b.SetUnfit(true)
-	eventually(t, "it is known to be unfit", func() bool { return !a.Fit(2) && a.Reached(2) })
+	testwait.Until(t, "it is known to be unfit", func() bool { return !a.Fit(2) && a.Reached(2) })
 	b.SetUnfit(false)
-	eventually(t, "it is known to be fit", func() bool { return a.Fit(2) })
+	testwait.Until(t, "it is known to be fit", func() bool { return a.Fit(2) })
 	b.Close()
-	eventually(t, "it is gone", func() bool { return !a.Reached(2) })
+	testwait.Until(t, "it is gone", func() bool { return !a.Reached(2) })
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -362,7 +349,7 @@ func TestSnapshot(t *testing.T) {
 		data := bytes.Repeat([]byte{byte(i), 1, 2, 3, 5}, size/5+1)[:size]
 		m := snap(1, 2, uint64(10+i), data)
 		a.Send(m)
-		eventually(t, "the end of the transfer", func() bool { return len(a.ended(2)) == i+1 })
+		testwait.Until(t, "the end of the transfer", func() bool { return len(a.ended(2)) == i+1 })
 		got := b.messages()
 		if len(got) != i+1 || !a.ended(2)[i] {
 			t.Fatalf("%d bytes: %d messages, ended with %v; %s", size, len(got), a.ended(2), b.log)
@@ -394,17 +381,17 @@ func TestSnapshotBreaks(t *testing.T) {
 	data := bytes.Repeat([]byte("snapshot"), 4<<20)
 	line.Delay(drivertest.ToServer, 10*time.Millisecond) // so that it lasts
 	a.Send(snap(1, 2, 10, data))
-	eventually(t, "the transfer is under way", func() bool {
+	testwait.Until(t, "the transfer is under way", func() bool {
 		left, _ := os.ReadDir(b.dir)
 		return len(left) > 0
 	})
 	line.Reset()
 	line.Restore()
-	eventually(t, "the end of the transfer", func() bool { return len(a.ended(2)) == 1 })
+	testwait.Until(t, "the end of the transfer", func() bool { return len(a.ended(2)) == 1 })
 	if a.ended(2)[0] {
 		t.Error("a broken transfer counts as done")
 	}
-	eventually(t, "room for the next one", func() bool {
+	testwait.Until(t, "room for the next one", func() bool {
 		if b.taking.TryLock() {
 			b.taking.Unlock()
 			return true
@@ -414,7 +401,7 @@ func TestSnapshotBreaks(t *testing.T) {
 	whole := len(b.messages())
 	a.reaches(2)
 	a.Send(snap(1, 2, 11, data))
-	eventually(t, "the end of the next transfer", func() bool { return len(a.ended(2)) == 2 })
+	testwait.Until(t, "the end of the next transfer", func() bool { return len(a.ended(2)) == 2 })
 	got := b.messages()
 	if !a.ended(2)[1] || len(got) == whole || !bytes.Equal(got[len(got)-1].Raft.GetSnapshot().GetData(), data) {
 		t.Errorf("ended with %v, %d messages", a.ended(2), len(got))

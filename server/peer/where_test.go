@@ -4,6 +4,8 @@ import (
 	"net"
 	"testing"
 
+	"holdfast/internal/testwait"
+
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -20,7 +22,7 @@ func TestMemberIsElsewhere(t *testing.T) {
 		a.SetMembers([]Member{{ID: 2, Name: "n2", Addr: old, Also: b.addr()}}, nil)
 		a.reaches(2)
 		a.Send(snap(1, 2, 9, []byte("data")))
-		eventually(t, "the end of the transfer", func() bool { return len(a.ended(2)) == sent+1 })
+		testwait.Until(t, "the end of the transfer", func() bool { return len(a.ended(2)) == sent+1 })
 		if !a.ended(2)[sent] {
 			t.Errorf("the snapshot went elsewhere: %s", a.log)
 		}
@@ -41,7 +43,7 @@ func TestMemberSaysWhereItIs(t *testing.T) {
 	a.knows(map[uint64]string{2: dead.addr()})
 	b.knows(map[uint64]string{1: a.addr()})
 	b.reaches(1)
-	eventually(t, "a line back", func() bool {
+	testwait.Until(t, "a line back", func() bool {
 		b.Tell(Facts{ID: 2, Name: "n2", PeerAddr: b.addr()})
 		a.Port.mu.Lock()
 		defer a.Port.mu.Unlock()
@@ -49,7 +51,7 @@ func TestMemberSaysWhereItIs(t *testing.T) {
 	})
 	a.reaches(2)
 	a.Send(message(1, 2, raftpb.MsgHeartbeat, 1))
-	eventually(t, "a message", func() bool { return len(b.messages()) == 1 })
+	testwait.Until(t, "a message", func() bool { return len(b.messages()) == 1 })
 }
 
 // Whoever dials says where it is itself: the list of the other end may be old, and
@@ -73,7 +75,7 @@ func TestMembersAreToldOfEachOther(t *testing.T) {
 	for i, n := range moved {
 		n.knows(map[uint64]string{1: stays.addr(), moved[1-i].self.ID: dead.addr()})
 	}
-	eventually(t, "lines between the two", func() bool {
+	testwait.Until(t, "lines between the two", func() bool {
 		for _, n := range moved {
 			n.Tell(Facts{ID: n.self.ID, PeerAddr: n.addr()})
 		}

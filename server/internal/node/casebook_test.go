@@ -232,7 +232,7 @@ func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 	}
 	start := time.Now()
 	n := startTestNode(t, nil)
-	a := n.open("a", 10*time.Second)
+	a := n.open("a", time.Hour)
 	n.granted(n.acquire(a, 0, 1, "l"))
 	n.restart()
 	n.do(core.Put{Lock: "v", Value: []byte("x")})
@@ -288,7 +288,7 @@ func TestStallDrains(t *testing.T) {
 // TestSentAgain: the same request from a later call takes over (C1).
 func TestSentAgain(t *testing.T) {
 	n := startTestNode(t, nil)
-	a, b := n.open("a", 10*time.Second), n.open("b", 10*time.Second)
+	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
 	first := n.acquire(b, 0, 1, "l")
 	n.waiting(first)
