@@ -4,8 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"io"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -147,4 +149,22 @@ func TestRepeatedReleaseSparesTheNextClaim(t *testing.T) {
 	if err := <-finished; err != nil {
 		t.Error(err)
 	}
+}
+
+// The guide's statements debit the account once, however often they run.
+func TestGuideChargesOnce(t *testing.T) {
+	page, err := os.ReadFile("../docs/no-gate.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	databases(t, func(t *testing.T, open func() *sql.DB) {
+		_, recipe, _ := strings.Cut(string(page), "```sql\n-- "+filepath.Base(t.Name()))
+		recipe, _, _ = strings.Cut(recipe, "```")
+		db, balance := open(), 0
+		_, err := db.Exec(`CREATE TABLE charge (key text PRIMARY KEY, invoice int, amount int);
+CREATE TABLE account (id int, balance int); INSERT INTO account VALUES (7, 100);` + recipe + recipe)
+		if err = errors.Join(err, db.QueryRow(`SELECT balance FROM account`).Scan(&balance)); err != nil || balance != 70 {
+			t.Errorf("the balance is %d, %v; want 70", balance, err)
+		}
+	})
 }

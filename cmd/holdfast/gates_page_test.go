@@ -3,204 +3,330 @@
 package main
 
 import (
+	"bufio"
 	"context"
-	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
-	"net/url"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/minio/minio-go/v7"
+	"github.com/redis/go-redis/v9"
 
 	"holdfast/fence"
 	"holdfast/gate/filegate"
+	"holdfast/gate/redisgate"
 	"holdfast/gate/s3gate"
-	"holdfast/gate/sqlgate"
+	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/testserver/redistest"
 )
 
-// A pythonPlace is a resource that a gate and a program in Python write.
-type pythonPlace struct {
-	says  string // the place as docs/gates.md has it
-	is    string
-	write func(ctx context.Context, t fence.Token, inside func()) error
-	read  func() string // empty if the program in Python has not written since
+// A goGate is a Go gate with access to the content that it guards.
+type goGate struct {
+	gateopen.Gate
+	write  func(t fence.Token, content string, meanwhile func()) error
+	read   func() string // the content, and attributes that a write must keep
+	damage func() error
 }
 
-func sqliteInPython(t *testing.T) pythonPlace {
-	path := filepath.Join(t.TempDir(), "shop.db")
-	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=journal_mode(WAL)")
+// A recipeSite holds the resources of one kind that a recipe writes to.
+type recipeSite struct {
+	env []string
+	// open opens the gate of resource 0, which the recipe names, or of resource 1.
+	open func(resource int, g fence.Guard) goGate
+	// call is the recipe's write in terms of lock, token, content and gate.
+	call string
+	// example is part of the content after the recipe's example has run.
+	example string
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { db.Close() })
-	if _, err := db.Exec(`CREATE TABLE invoice (id INTEGER PRIMARY KEY, paid); INSERT INTO invoice VALUES (7, '')`); err != nil {
-		t.Fatal(err)
-	}
-	g, err := sqlgate.New(t.Context(), db, sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Logger: gateopen.DiscardLogger()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pythonPlace{"/srv/shop/shop.db", path, func(ctx context.Context, token fence.Token, inside func()) error {
-		return g.Do(ctx, token, func(context.Context, *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
-			inside()
-			return []sqlgate.Stmt{sqlgate.Exec(`UPDATE invoice SET paid = ''`)}, nil
-		})
-	}, func() (paid string) {
-		if err := db.QueryRow(`SELECT paid FROM invoice`).Scan(&paid); err != nil {
-			t.Fatal(err)
+}
+
+func fileSite(t *testing.T, dir string) recipeSite {
+	noError(t, os.Symlink("0.json", filepath.Join(dir, "summary.json")))
+	return recipeSite{call: `write("summary.json", token, content, **gate)`, example: `{"open": 3} -rw-r-----`, open: func(n int, c fence.Guard) goGate {
+		path, home := fmt.Sprintf("%s/%d.json", dir, n), fmt.Sprintf("%s/.%d.json.holdfast", dir, n)
+		noError(t, errors.Join(os.RemoveAll(home), os.RemoveAll(path)))
+		if !c.Shared { // otherwise the first write creates the file
+			noError(t, errors.Join(os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o640)))
 		}
-		return paid
+		g, err := filegate.New(t.Context(), filegate.Config{Path: path, Lock: c.Lock, Slots: c.Slots, AllowShared: c.Shared, Bound: time.Minute, Logger: gateopen.DiscardLogger()})
+		noError(t, err)
+		return goGate{g, func(token fence.Token, content string, meanwhile func()) error {
+			return g.Do(t.Context(), token, func(_ context.Context, u *filegate.Update) error {
+				meanwhile()
+				_, err := io.WriteString(u, content)
+				return err
+			})
+		}, func() string {
+			info, err := os.Stat(path)
+			if err != nil {
+				return "no file"
+			}
+			text, err := os.ReadFile(path)
+			left, _ := filepath.Glob(home + "/*.scratch")
+			return fmt.Sprintf("%s %v %v %v", text, info.Mode(), left, err)
+		}, func() error {
+			record, err := os.ReadFile(home + "/record")
+			return errors.Join(err, os.WriteFile(home+"/record", regexp.MustCompile(`mark .*\n`).ReplaceAll(record, nil), 0o600))
+		}}
 	}}
 }
 
-func fileInPython(t *testing.T) pythonPlace {
-	path := filepath.Join(t.TempDir(), "summary.json")
-	g, err := filegate.New(t.Context(), filegate.Config{Path: path, Lock: "invoices", Logger: gateopen.DiscardLogger()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return pythonPlace{"/srv/shop/summary.json", path, func(ctx context.Context, token fence.Token, inside func()) error {
-		return g.Do(ctx, token, func(_ context.Context, u *filegate.Update) error {
-			inside()
-			_, err := u.Write(nil)
+// recipeBucket starts an S3 server. It reports every third put by Python as
+// failed after applying it, like a retry that meets its own success.
+func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
+	backend := s3mem.New()
+	noError(t, backend.CreateBucket("shop"))
+	fake := gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
+	var puts atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut && strings.Contains(r.UserAgent(), "Boto3") {
+			if r.Header.Get("If-Match") == "" || r.Header.Get("Content-Type") != "application/json" {
+				t.Errorf("the recipe's put lacks its condition or the object's type: %v", r.Header)
+			}
+			if puts.Add(1)%3 == 0 {
+				fake.ServeHTTP(httptest.NewRecorder(), r)
+				w.WriteHeader(http.StatusPreconditionFailed)
+				return
+			}
+		}
+		fake.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	client, err := minio.New(server.Listener.Addr().String(), &minio.Options{Region: "us-east-1"})
+	noError(t, err)
+	return client, []string{"AWS_ENDPOINT_URL=" + server.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true"}
+}
+
+func s3Site(t *testing.T, _ string) recipeSite {
+	client, env := recipeBucket(t)
+	return s3SiteOn(t, client, env)
+}
+
+func s3SiteOn(t *testing.T, client *minio.Client, env []string) recipeSite {
+	store := miniostore.New(client, "shop")
+	return recipeSite{env: env, call: `write("shop", "prices.json", token, content, **gate)`, example: `{"tea": 3}`, open: func(n int, c fence.Guard) goGate {
+		key := []string{"prices.json", "twin"}[n]
+		overwrite := func() error {
+			_, err := client.PutObject(t.Context(), "shop", key, strings.NewReader("{}"), 2, minio.PutObjectOptions{ContentType: "application/json"})
 			return err
-		})
-	}, func() string {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
 		}
-		return string(text)
+		noError(t, overwrite())
+		g, err := s3gate.New(t.Context(), s3gate.Config{Store: store, Key: key, Adopt: true, Lock: c.Lock, Slots: c.Slots, AllowShared: c.Shared, Bound: time.Minute, Logger: gateopen.DiscardLogger()})
+		noError(t, err)
+		return goGate{g, func(token fence.Token, content string, meanwhile func()) error {
+			return g.Do(t.Context(), token, func(_ context.Context, u *s3gate.Update) error {
+				meanwhile()
+				_, err := io.WriteString(u, content)
+				return err
+			})
+		}, func() string {
+			text, err := s3gate.Read(t.Context(), store, key)
+			return fmt.Sprintf("%s %v", text, err)
+		}, overwrite}
 	}}
 }
 
-// plainBoto is as much of boto3 as the recipe uses, for a server that asks for no
-// signature. The answer to the first put of each program is lost.
-const plainBoto = `
-import os, urllib.error, urllib.request
+func redisSite(t *testing.T, dir string) recipeSite {
+	const list = "{invoices}:paid"
+	server := redistest.Start(t)
+	script, err := os.ReadFile("../../gate/redisgate/step.lua")
+	noError(t, errors.Join(err, os.WriteFile(filepath.Join(dir, "step.lua"), script, 0o600)))
+	call := `write(lock, token, *([] if content is None else [["RPUSH", "` + list + `", content]]), **gate)`
+	return recipeSite{env: []string{"REDIS_URL=redis://" + server.Addr}, call: call, example: "[7]", open: func(n int, c fence.Guard) goGate {
+		client := redis.NewClient(&redis.Options{Addr: server.Addr, DB: n, ContextTimeoutEnabled: true})
+		t.Cleanup(func() { client.Close() })
+		noError(t, client.FlushDB(t.Context()).Err())
+		g, err := redisgate.New(t.Context(), client, redisgate.Config{Lock: c.Lock, Slots: c.Slots, AllowShared: c.Shared, Bound: time.Minute, Logger: gateopen.DiscardLogger()})
+		noError(t, err)
+		return goGate{g, func(token fence.Token, content string, meanwhile func()) error {
+			return g.Do(t.Context(), token, func(context.Context) ([]redisgate.Command, error) {
+				meanwhile()
+				return []redisgate.Command{{"RPUSH", list, content}}, nil
+			})
+		}, func() string {
+			return fmt.Sprint(client.LRange(t.Context(), list, 0, -1).Result())
+		}, func() error { return client.Del(t.Context(), redisgate.DefaultKey(c.Lock)).Err() }}
+	}}
+}
 
-class client:
-    class exceptions:
-        class ClientError(Exception):
-            pass
+// gateRecipe returns a code block of docs/gates.md.
+func gateRecipe(t *testing.T, name string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/gates.md")
+	noError(t, err)
+	m := regexp.MustCompile("(?s)<!-- recipe: " + name + " -->\n```\\w+\n(.*?)```").FindSubmatch(page)
+	if m == nil {
+		t.Fatalf("docs/gates.md has no recipe %q", name)
+	}
+	return string(m[1])
+}
 
-    def __init__(self, _):
-        self.lost = False
+// recipeDir returns a directory with the recipes' shared module.
+func recipeDir(t *testing.T) string {
+	dir := shortDir(t)
+	noError(t, os.WriteFile(filepath.Join(dir, "fencing.py"), []byte(gateRecipe(t, "fencing")), 0o600))
+	return dir
+}
 
-    def call(self, Bucket, Key, **more):
-        try:
-            return urllib.request.urlopen(urllib.request.Request(f"{os.environ['ENDPOINT']}/{Bucket}/{Key}", **more))
-        except urllib.error.HTTPError as e:
-            self.fail(e.code)
-
-    def fail(self, status):
-        e = self.exceptions.ClientError(status)
-        e.response = {"ResponseMetadata": {"HTTPStatusCode": status}}
-        raise e
-
-    def get_object(self, **at):
-        answer = self.call(**at)
-        return {"Body": answer, "ETag": answer.headers["ETag"]}
-
-    def put_object(self, Body, IfMatch, **at):
-        self.call(method="PUT", data=Body, headers={"If-Match": IfMatch}, **at)
-        if not self.lost:
-            self.lost = True
-            self.fail(503)
+// pythonRunner executes each line of its input and prints the verdict.
+const pythonRunner = `
+import fencing, functools, json, os, sys
+if "AWS_ENDPOINT_URL" in os.environ:  # older versions of boto3 ignore it
+    import boto3
+    boto3.client = functools.partial(boto3.client, endpoint_url=os.environ["AWS_ENDPOINT_URL"])
+scope = {}
+for line in sys.stdin:
+    try:
+        exec(json.loads(line), scope)
+        print("not-refused")
+    except fencing.Refused as e:
+        print(e.args[0])
+    except Exception as e:
+        print(repr(e))
 `
 
-func s3InPython(t *testing.T) pythonPlace {
-	endpoint, g := guardedObject(t, "invoices")
-	at, err := url.Parse(endpoint)
-	if err != nil {
-		t.Fatal(err)
+// startPython returns a function that runs code in one interpreter.
+func startPython(t *testing.T, dir string, env []string) func(code string) fence.Kind {
+	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-uB", "-X", "utf8", "-c", pythonRunner)
+	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(env, "HOME="+dir, "HOLDFAST_TOKEN="+gateToken("invoices", 1).String())
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	noError(t, errors.Join(inErr, outErr, cmd.Start()))
+	t.Cleanup(func() { _ = cmd.Wait() })
+	lines := bufio.NewScanner(out)
+	return func(code string) fence.Kind {
+		if json.NewEncoder(in).Encode(code) != nil || !lines.Scan() {
+			t.Fatal("Python exited (Debian: apt-get install python3-boto3 python3-redis)")
+		}
+		return fence.Kind(lines.Text())
 	}
-	modules := t.TempDir()
-	if err := os.WriteFile(filepath.Join(modules, "boto3.py"), []byte(plainBoto), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PYTHONPATH", modules)
-	t.Setenv("ENDPOINT", "http://"+at.Host)
-	bucket, key, _ := strings.Cut(at.EscapedPath()[1:], "/")
-	return pythonPlace{`"shop", "prices.json"`, `"` + bucket + `", "` + key + `"`, func(ctx context.Context, token fence.Token, inside func()) error {
-		return g.(*s3gate.Gate).Do(ctx, token, func(_ context.Context, u *s3gate.Update) error {
-			inside()
-			_, err := u.Write(nil)
-			return err
-		})
-	}, func() string {
-		answer, err := http.Get(endpoint)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer answer.Body.Close()
-		text, err := io.ReadAll(answer.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
-		payload, err := s3gate.Payload(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(payload)
-	}}
 }
 
-// TestGatesInPython runs what docs/gates.md tells programs in another language to
-// do, word by word: they and a gate keep each other's late writes out.
+// recipeTokens returns texts that meet every verdict when offered in order.
+func recipeTokens(lock string) (texts []string) {
+	parts := strings.SplitN(gateToken(lock, 1).String()[len("1@"):], ".", 4)
+	expand := strings.NewReplacer("<d>", parts[0], "<i>", parts[1], "<l>", parts[3],
+		"<d0>", strings.Repeat("0", 32), "<d2>", strings.Repeat("a", 32), "<D>", strings.Repeat("A", 32), "<i2>", strings.Repeat("b", 16))
+	for _, text := range []string{
+		"9@<d2>.<i>.x0.other", "9@<d0>.<i>.x0.<l>", "5@<d>.<i>.x0e.<l>", "5@<d>.<i>.x0.<l>", "4@<d>.<i>.x0.<l>", "5@<d>.<i>.x0e.<l>",
+		"9@<d>.<i>.x0.other", "9@<d2>.<i>.x0.<l>", "5@<d>.<i2>.x0.<l>", "6@<d>.<i2>.x0.<l>", "5@<d>.<i>.x0.<l>",
+		"6@<d>.<i2>.s0.<l>", "7@<d>.<i>.s0.<l>", "8@<d>.<i>.r0.<l>", "7@<d>.<i>.s0.<l>", "9@<d>.<i>.x0e.<l>", "10@<d>.<i>.x0.<l>",
+		"3@<d>.<i>.x10.<l>", "2@<d>.<i>.x2.<l>", "1@<d>.<i>.x2.<l>", "99@<d>.<i>.x11.<l>",
+		"", "99", "0@<d>.<i>.x0.<l>", "099@<d>.<i>.x0.<l>", "+99@<d>.<i>.x0.<l>", "9_9@<d>.<i>.x0.<l>", "٩٩@<d>.<i>.x0.<l>", "99@<D>.<i>.x0.<l>",
+		"99@<d>.1.x0.<l>", "99@<d>.<i>.y0.<l>", "99@<d>.<i>.x00.<l>", "99@<d>.<i>.x4294967296.<l>", "99@<d>.<i>.x0.", "99@<d>.<i>.x0.<l>\n",
+		"99@<d>.<i>.x0.%69nvoices", "99@<d>.<i>.x0.customer:42", "99@<d>.<i>.x0.customer%3a42", "99@<d>.<i>.x0.%FF", "99@<d>.<i>.x0.%0A",
+		"99@<d>.<i>.x0.%", "99@<d>.<i>.x0." + strings.Repeat("a", 513), "9223372036854775808@<d>.<i>.x0.<l>",
+		"9223372036854775807@<d>.<i>.x0.<l>", "9223372036854775806@<d>.<i>.x0.<l>",
+	} {
+		texts = append(texts, expand.Replace(text))
+	}
+	return texts
+}
+
+// offer arms the gate, or writes if there is content.
+func (g goGate) offer(t *testing.T, text, content string) fence.Kind {
+	token, err := fence.ParseToken(text)
+	if err == nil && content == "" {
+		err = g.Arm(t.Context(), token)
+	} else if err == nil {
+		err = g.write(token, content, func() {})
+	}
+	if fence.KindOf(err) == fence.KindNone {
+		noError(t, err)
+	}
+	return fence.KindOf(err)
+}
+
+func (g goGate) state(t *testing.T) string {
+	s, err := g.Show(t.Context())
+	return fmt.Sprint(s.Active, s.Tokens(s.Active), len(s.Marks), fence.KindOf(err), g.read())
+}
+
+// offer returns the Python code that corresponds to goGate.offer.
+func (s recipeSite) offer(g fence.Guard, text, content string) string {
+	return fmt.Sprintf("lock, token, content, gate = %q, %q, b%q or None, dict(slots=%d, shared='%t' == 'true')\n%s", g.Lock, text, content, g.Slots, g.Shared, s.call)
+}
+
+// compare offers the same tokens to the recipe and to a Go gate on a twin resource.
+func (s recipeSite) compare(t *testing.T, python func(string) fence.Kind, guard fence.Guard, armFirst bool) {
+	written, twin := s.open(0, guard), s.open(1, guard)
+	offer := func(text, content string) {
+		got, want := python(s.offer(guard, text, content)), twin.offer(t, text, content)
+		if a, b := written.state(t), twin.state(t); got != want || a != b {
+			t.Fatalf("token %q, content %q:\nrecipe: %s, %s\nGo:     %s, %s", text, content, got, a, want, b)
+		}
+	}
+	for i, text := range recipeTokens(guard.Lock) {
+		if armFirst {
+			offer(text, "")
+		}
+		offer(text, fmt.Sprint("write\n\n", i))
+	}
+	noError(t, errors.Join(written.damage(), twin.damage()))
+	offer(gateToken(guard.Lock, 1).String(), "after the damage")
+}
+
+// TestGatesInPython runs the recipes of docs/gates.md as they are written.
 func TestGatesInPython(t *testing.T) {
-	python, err := exec.LookPath("python3")
-	if err != nil {
-		t.Fatalf("this test needs python3 (apt-get install python3): %v", err)
-	}
-	page, err := os.ReadFile("../../docs/gates.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sqlPage, err := os.ReadFile("../../docs/gates-sql.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	page = append(sqlPage, page...)
-	recipes := regexp.MustCompile("(?s)<!-- TestGatesInPython runs this. -->\n```python\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	places := []func(*testing.T) pythonPlace{sqliteInPython, fileInPython, s3InPython}
-	if len(recipes) != len(places) {
-		t.Fatalf("docs/gates.md has %d recipes, want %d", len(recipes), len(places))
-	}
-	for i, open := range places {
-		p := open(t)
-		if !strings.Contains(recipes[i][1], p.says) {
-			t.Fatalf("recipe %d does not write %s", i, p.says)
-		}
-		script := "import sys\ntoken = sys.argv[1]\n" + strings.ReplaceAll(recipes[i][1], p.says, p.is)
-		token := func(n uint64) fence.Token {
-			return fence.Token{Domain: fence.Domain{1}, Incarnation: 1, Lock: "invoices", Mode: fence.Exclusive, Number: n}
-		}
-		plainly := func(n uint64, passes bool) {
-			t.Helper()
-			said, err := exec.CommandContext(t.Context(), python, "-c", script, token(n).String()).CombinedOutput()
-			if passes != (err == nil) || !passes && !strings.Contains(string(said), "stale: offered") || passes != (p.read() != "") {
-				t.Fatalf("%s: the program with token %d got %v, and left %q: %s", p.says, n, err, p.read(), said)
+	t.Parallel()
+	for kind, newSite := range map[string]func(*testing.T, string) recipeSite{"file": fileSite, "s3": s3Site, "redis": redisSite} {
+		t.Run(kind, func(t *testing.T) {
+			dir, guard := recipeDir(t), fence.Guard{Lock: "invoices", Slots: 1}
+			site := newSite(t, dir)
+			g, python := site.open(0, guard), startPython(t, dir, site.env)
+			if got := python(gateRecipe(t, kind)); got != fence.KindNone || !strings.Contains(g.read(), site.example) {
+				t.Fatalf("the example got %s and left %s", got, g.read())
 			}
-		}
-		gated := func(n uint64, kind fence.Kind, inside func()) {
-			t.Helper()
-			if err := p.write(t.Context(), token(n), inside); fence.KindOf(err) != kind || kind == fence.KindNone && err != nil {
-				t.Fatalf("%s: the gate gave token %d %v, want %s", p.says, n, err, kind)
+
+			// On one resource, each side fences the other.
+			err := g.write(gateToken(guard.Lock, 2), "late", func() {
+				if got := python(site.offer(guard, gateToken(guard.Lock, 1).String(), "late")); got != fence.KindStale {
+					t.Errorf("after Go has armed, the recipe got %s", got)
+				}
+				python(site.offer(guard, gateToken(guard.Lock, 3).String(), ""))
+			})
+			if fence.KindOf(err) != fence.KindStale || strings.Contains(g.read(), "late") {
+				t.Errorf("after the recipe has armed, Go got %v and left %s", err, g.read())
 			}
-		}
-		const top = 1 << 60 // more than a float can tell from its neighbour
-		plainly(top+1, true)
-		gated(top+1, fence.KindNone, func() {})
-		plainly(top+1, true)
-		gated(top+1, fence.KindStale, func() { plainly(top+2, true) })
-		gated(top+3, fence.KindNone, func() {})
-		plainly(top+2, false)
-		plainly(top+3, true)
-		gated(top+2, fence.KindStale, func() {})
+
+			site.compare(t, python, guard, true)
+			site.compare(t, python, fence.Guard{Lock: "customer:42", Slots: 1}, false)
+			site.compare(t, python, fence.Guard{Lock: "a \"b\"\\ {é}@100%/~.\u00a0\u2028\U000e0001", Slots: 11, Shared: true}, true)
+		})
+	}
+}
+
+func TestS3ReadersInPython(t *testing.T) {
+	t.Parallel()
+	client, env := recipeBucket(t)
+	s3SiteOn(t, client, env).open(0, fence.Guard{Lock: "invoices"})
+	prefix, err := s3gate.NewPrefix(t.Context(), s3gate.Config{Store: miniostore.New(client, "shop"), Key: "reports", Lock: "reports", Bound: time.Minute})
+	noError(t, err)
+	noError(t, prefix.Do(t.Context(), gateToken("reports", 1), func(ctx context.Context, b *s3gate.Batch) error {
+		return b.Put(ctx, "2026/march.csv", []byte("a,b"))
+	}))
+	code := gateRecipe(t, "s3") + gateRecipe(t, "s3-read") + gateRecipe(t, "s3-prefix") + `assert (payload, body) == (b'{"tea": 3}', b"a,b")`
+	if got := startPython(t, recipeDir(t), env)(code); got != fence.KindNone {
+		t.Error(got)
 	}
 }
