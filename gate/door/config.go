@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // Defaults and limits of a [Config].
@@ -66,29 +67,18 @@ type Config struct {
 }
 
 func (c Config) complete() (Config, error) {
-	if c.Name == "" {
-		c.Name = "door"
-	}
-	if c.Bound == 0 {
-		c.Bound = DefaultBound
+	common := gateconf.Common{Lock: c.Lock, Name: &c.Name, Slots: &c.Slots, Bound: &c.Bound, Logger: &c.Logger}
+	if err := common.Complete("door", DefaultBound, MaxBound); err != nil {
+		return c, err
 	}
 	if c.Verifier == nil {
 		c.Verifier = fence.Unsigned{}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	c.Slots = max(c.Slots, 1)
 	switch {
 	case c.Marks == nil:
 		return c, fmt.Errorf("%w: door: no Marks: want door.SQLiteMarks or door.PostgresMarks, or door.MemoryMarks in a test", fence.ErrMalformed)
-	case c.Bound < time.Millisecond || c.Bound > MaxBound:
-		return c, fmt.Errorf("%w: door: Bound is %v: want 1ms – %v, or 0 for %v", fence.ErrMalformed, c.Bound, MaxBound, DefaultBound)
 	case c.MaxRequest < 0 || (c.MaxRequest == 0 && c.Marks.durable):
 		return c, fmt.Errorf("%w: door: MaxRequest is %v: say how long a request may still take effect after this process was killed", fence.ErrMalformed, c.MaxRequest)
-	}
-	if err := c.guard().Validate(); err != nil {
-		return c, fmt.Errorf("door: %w", err)
 	}
 	return c, nil
 }

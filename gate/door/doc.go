@@ -15,5 +15,5 @@
 // a mark rises only when Config.MaxRequest has passed.
 //
 // Packages httpgate and others put doors in front of servers. The package
-// imports package fence and nothing else of ours. Start reading at [Door.Enter].
+// imports package fence and no other public package of ours. Start reading at [Door.Enter].
 package door

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // A Door guards one resource for one lock. Its methods may be called by
@@ -44,7 +45,7 @@ func New(ctx context.Context, c Config) (*Door, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Door{guard: c.guard(), room: r, marks: c.Marks, bound: c.Bound, maxRequest: c.MaxRequest, self: self(), verifier: c.Verifier, log: c.Logger}
+	d := &Door{guard: c.guard(), room: r, marks: c.Marks, bound: c.Bound, maxRequest: c.MaxRequest, self: gateconf.ProcessName(), verifier: c.Verifier, log: c.Logger}
 	d.report = fence.Reporters(&d.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	waiting, cancel := context.WithTimeout(ctx, c.Bound)
 	defer cancel()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -169,13 +168,4 @@ func (r record) state(g fence.Guard) fence.State {
 		return cmp.Or(slices.Compare(a.Token.Domain[:], b.Token.Domain[:]), cmp.Compare(a.Token.Slot, b.Token.Slot))
 	})
 	return s
-}
-
-// self names this process for people who look where a mark came from.
-func self() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown host"
-	}
-	return fmt.Sprintf("process %d on %s", os.Getpid(), host)
 }

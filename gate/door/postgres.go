@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // DefaultSchema is where [PostgresMarks] keeps its tables.
@@ -68,7 +69,7 @@ func PostgresMarks(ctx context.Context, db *sql.DB, o PostgresOptions) (*Marks, 
 	if db.Stats().MaxOpenConnections == 1 {
 		return nil, fmt.Errorf("%w: door: the pool has one connection, which the marks keep: allow two or more (SetMaxOpenConns)", fence.ErrMalformed)
 	}
-	s := &postgresStore{db: db, schema: o.Schema, run: rand.Text(), self: self(), silence: o.silence, log: o.Logger, hurry: make(chan struct{}, 1)}
+	s := &postgresStore{db: db, schema: o.Schema, run: rand.Text(), self: gateconf.ProcessName(), silence: o.silence, log: o.Logger, hurry: make(chan struct{}, 1)}
 	before, err := s.first(ctx, o.Standby)
 	if err != nil {
 		return nil, fmt.Errorf("door: open the marks: %w", err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // Defaults and limits of a [Config].
@@ -74,30 +75,18 @@ type Config struct {
 }
 
 func (c Config) complete() (Config, error) {
-	if c.Name == "" {
-		c.Name = "filegate"
-	}
-	if c.Bound == 0 {
-		c.Bound = DefaultBound
+	common := gateconf.Common{Lock: c.Lock, Name: &c.Name, Slots: &c.Slots, Bound: &c.Bound, Logger: &c.Logger}
+	if err := common.Complete("filegate", DefaultBound, MaxBound); err != nil {
+		return c, err
 	}
 	if c.Perm == 0 {
 		c.Perm = 0o644
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	c.Slots = max(c.Slots, 1)
 	switch {
 	case c.Path == "":
 		return c, fmt.Errorf("%w: filegate: no Path", fence.ErrMalformed)
-	case c.Bound < time.Millisecond || c.Bound > MaxBound:
-		return c, fmt.Errorf("%w: filegate: Bound is %v: want 1ms – %v, or 0 for %v", fence.ErrMalformed, c.Bound, MaxBound, DefaultBound)
 	case c.Perm&^fs.ModePerm != 0:
 		return c, fmt.Errorf("%w: filegate: Perm is %v: want permission bits only", fence.ErrMalformed, c.Perm)
-	}
-	guard := fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared}
-	if err := guard.Validate(); err != nil {
-		return c, fmt.Errorf("filegate: %w", err)
 	}
 	return c, nil
 }

@@ -28,6 +28,6 @@
 // restored from its own backup knows older marks: arm it with a fresh token
 // before traffic, and look at [Gate.Show].
 //
-// The package imports package fence and nothing else of ours. Start reading at
+// The package imports package fence and no other public package of ours. Start reading at
 // [New], then [Gate.Do].
 package filegate

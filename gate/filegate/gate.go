@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // The points of a call, each before the system call that its name says; tests
@@ -68,7 +69,7 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 		return nil, err
 	}
 	g := &Gate{perm: c.Perm, guard: fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared},
-		bound: c.Bound, self: self(), log: c.Logger, reached: nowhere}
+		bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger, reached: nowhere}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	if g.dir, g.base, err = resolve(c.Path); err != nil {
 		return nil, err
@@ -92,15 +93,6 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 
 // nowhere is where a new gate stops; tests set another.
 var nowhere = func(context.Context, string) {}
-
-// self names this process for people who look for the one that blocks a gate.
-func self() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown host"
-	}
-	return fmt.Sprintf("process %d on %s", os.Getpid(), host)
-}
 
 // Name returns the gate's name.
 func (g *Gate) Name() string { return g.guard.Gate }

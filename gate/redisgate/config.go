@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // Defaults and limits of a [Config].
@@ -79,24 +80,12 @@ var plain = strings.NewReplacer("%", "%25", "{", "%7B", "}", "%7D")
 func DefaultKey(lock string) string { return "holdfast:gate:{" + plain.Replace(lock) + "}" }
 
 func (c Config) complete() (Config, error) {
-	if c.Name == "" {
-		c.Name = "redisgate"
+	common := gateconf.Common{Lock: c.Lock, Name: &c.Name, Slots: &c.Slots, Bound: &c.Bound, Logger: &c.Logger}
+	if err := common.Complete("redisgate", DefaultBound, MaxBound); err != nil {
+		return c, err
 	}
 	if c.Key == "" {
 		c.Key = DefaultKey(c.Lock)
-	}
-	if c.Bound == 0 {
-		c.Bound = DefaultBound
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	c.Slots = max(c.Slots, 1)
-	if c.Bound < time.Millisecond || c.Bound > MaxBound {
-		return c, fmt.Errorf("%w: redisgate: Bound is %v: want 1ms – %v, or 0 for %v", fence.ErrMalformed, c.Bound, MaxBound, DefaultBound)
-	}
-	if err := c.guard().Validate(); err != nil {
-		return c, fmt.Errorf("redisgate: %w", err)
 	}
 	if _, after, _ := strings.Cut(c.Key, "{"); strings.Index(after, "}") < 1 {
 		return c, fmt.Errorf("%w: redisgate: Key is %q: want one with a hash tag, like %q", fence.ErrMalformed, c.Key, DefaultKey("invoices"))

@@ -22,6 +22,6 @@
 //   - There is no rollback: if a command fails, those before it have taken
 //     effect ([ErrPartial]).
 //
-// The package imports package fence and go-redis, and nothing else of ours. Start
+// The package imports package fence and go-redis, and no other public package of ours. Start
 // reading at [New], then [Gate.Do]; why a repeat is harmless is in step.lua.
 package redisgate

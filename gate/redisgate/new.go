@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/fence"
-
 	"github.com/redis/go-redis/v9"
+
+	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // New opens the gate of c.Lock behind client, a [*redis.Client] or a
@@ -26,7 +27,7 @@ func New(ctx context.Context, client redis.UniversalClient, c Config) (*Gate, er
 	if err != nil {
 		return nil, err
 	}
-	g := &Gate{client: client, key: c.Key, guard: c.guard(), bound: c.Bound, self: self(), log: c.Logger}
+	g := &Gate{client: client, key: c.Key, guard: c.guard(), bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	ctx, cancel := context.WithTimeout(ctx, c.Bound)
 	defer cancel()

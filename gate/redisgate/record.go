@@ -3,7 +3,6 @@ package redisgate
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -90,13 +89,4 @@ func (r *record) raisedAt(t fence.Token) time.Time {
 // raise returns the fields that make t a mark, and its domain the active one.
 func (g *Gate) raise(t fence.Token) []string {
 	return []string{activeField, t.Domain.String(), markName(t), strings.Join([]string{t.String(), time.Now().UTC().Format(time.RFC3339Nano), g.self}, " ")}
-}
-
-// self names this process for people who look for the one that raised a mark.
-func self() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown host"
-	}
-	return fmt.Sprintf("process %d on %s", os.Getpid(), host)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // Defaults and limits of a [Config].
@@ -73,27 +74,15 @@ type Config struct {
 }
 
 func (c Config) complete() (Config, error) {
-	if c.Name == "" {
-		c.Name = "s3gate"
+	common := gateconf.Common{Lock: c.Lock, Name: &c.Name, Slots: &c.Slots, Bound: &c.Bound, Logger: &c.Logger}
+	if err := common.Complete("s3gate", DefaultBound, MaxBound); err != nil {
+		return c, err
 	}
-	if c.Bound == 0 {
-		c.Bound = DefaultBound
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	c.Slots = max(c.Slots, 1)
 	switch {
 	case c.Store == nil:
 		return c, fmt.Errorf("%w: s3gate: no Store", fence.ErrMalformed)
 	case c.Key == "" || len(c.Key) > MaxKey:
 		return c, fmt.Errorf("%w: s3gate: Key has %d bytes: want 1–%d", fence.ErrMalformed, len(c.Key), MaxKey)
-	case c.Bound < time.Millisecond || c.Bound > MaxBound:
-		return c, fmt.Errorf("%w: s3gate: Bound is %v: want 1ms – %v, or 0 for %v", fence.ErrMalformed, c.Bound, MaxBound, DefaultBound)
-	}
-	guard := fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared}
-	if err := guard.Validate(); err != nil {
-		return c, fmt.Errorf("s3gate: %w", err)
 	}
 	return c, nil
 }

@@ -13,7 +13,7 @@
 //
 // The gate knows no client library: it is given a [Store]. Package miniostore
 // makes one of minio-go, package awsstore of aws-sdk-go-v2. This package imports
-// package fence and nothing else of ours. Start reading at [New], then [Gate.Do];
+// package fence and no other public package of ours. Start reading at [New], then [Gate.Do];
 // how a lost answer is settled is in replace.go, and why a sweep harms nobody at
 // [Prefix].
 package s3gate

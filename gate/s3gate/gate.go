@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/gateconf"
 )
 
 // A Gate guards one object for one lock. It keeps its marks in the object, so
@@ -37,7 +37,7 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 		return nil, err
 	}
 	g := &Gate{store: c.Store, key: c.Key, guard: fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared},
-		bound: c.Bound, self: self(), log: c.Logger}
+		bound: c.Bound, self: gateconf.ProcessName(), log: c.Logger}
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	bounded, cancel := g.withBound(ctx)
 	defer cancel()
@@ -98,15 +98,6 @@ func (g *Gate) create(ctx context.Context, adopt bool) error {
 			return fmt.Errorf("gate %s: cannot make object %q: %w", g.guard.Gate, g.key, err)
 		}
 	}
-}
-
-// self names this process for people who look for the one that raised a mark.
-func self() string {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown host"
-	}
-	return fmt.Sprintf("process %d on %s", os.Getpid(), host)
 }
 
 // Name returns the gate's name.
