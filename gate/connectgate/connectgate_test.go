@@ -216,6 +216,7 @@ func TestGate(t *testing.T) {
 		"gRPC, a stream": {method: upload, how: []connect.ClientOption{connect.WithGRPC()}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, Rounds: 10, New: func(fencetest.T) fencetest.Resource {
 				return &shop{marks: door.MemoryMarks(), method: s.method, how: s.how}
 			}})

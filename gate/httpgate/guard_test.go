@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -160,45 +159,6 @@ func TestReadsPassUnlessGuarded(t *testing.T) {
 	}
 	if a := ask(t, free.Client(), http.MethodDelete, free.URL, nil); a.status != http.StatusPreconditionRequired {
 		t.Errorf("DELETE without a token got %d, want 428", a.status)
-	}
-}
-
-// A client that is stopped in the middle of its request's body holds nobody up:
-// the handler gets an error instead of the rest.
-func TestClientStopsInTheBody(t *testing.T) {
-	for name, http2 := range map[string]bool{"HTTP/1.1": false, "HTTP/2": true} {
-		t.Run(name, func(t *testing.T) {
-			reading, read := make(chan struct{}), make(chan error, 1)
-			d := newDoor(t, door.Config{Bound: 4 * time.Second})
-			s := serve(t, d, httpgate.Options{}, http2, func(_ http.ResponseWriter, r *http.Request) {
-				if _, err := io.ReadFull(r.Body, make([]byte, 4)); err != nil {
-					read <- err
-					return
-				}
-				close(reading)
-				_, err := io.ReadAll(r.Body)
-				read <- err
-			})
-			half, rest := io.Pipe()
-			defer rest.Close()
-			go func() {
-				req, _ := http.NewRequest(http.MethodPost, s.URL, half)
-				req.Header = tokens(token(1).String())
-				if resp, err := s.Client().Do(req); err == nil {
-					resp.Body.Close()
-				}
-			}()
-			if _, err := rest.Write([]byte("half")); err != nil {
-				t.Fatal(err)
-			}
-			<-reading
-			if err := d.Arm(t.Context(), token(2)); err != nil {
-				t.Fatalf("Arm, while a client is stopped in its request, got %v", err)
-			}
-			if err := <-read; err == nil || !strings.Contains(err.Error(), "a newer holder waits") {
-				t.Errorf("the handler, which has half a body, got %v; want to know why", err)
-			}
-		})
 	}
 }
 

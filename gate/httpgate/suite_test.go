@@ -203,6 +203,12 @@ func openMarks(t fencetest.T, path string) *door.Marks {
 	return marks
 }
 
-func TestGate(t *testing.T) { fencetest.Run(t, onMemory()) }
+func TestGate(t *testing.T) {
+	t.Parallel()
+	fencetest.Run(t, onMemory())
+}
 
-func TestGateWithMarksInSQLite(t *testing.T) { fencetest.Run(t, onSQLite()) }
+func TestGateWithMarksInSQLite(t *testing.T) {
+	t.Parallel()
+	fencetest.Run(t, onSQLite())
+}
