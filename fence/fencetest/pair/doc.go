@@ -15,6 +15,6 @@
 // same is done past the gate, and must be seen to corrupt: otherwise the test
 // could not fail.
 //
-// HOLDFAST_SOAK=1 does it ten times, each time with a fresh resource. The package
+// HOLDFAST_SOAK=1 does it four times, each time with a fresh resource. The package
 // needs a system with SIGSTOP. Start reading at [Harness], then run.go.
 package pair

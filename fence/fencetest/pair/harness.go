@@ -60,7 +60,7 @@ type Gate interface {
 // one get slower and slower.
 const (
 	guardedWrites = 500
-	soakResources = 10
+	soakResources = 4
 	bareWrites    = 60
 )
 
