@@ -106,7 +106,7 @@ type Update struct {
 	asked  bool // Old was called
 	wrote  bool
 	remove bool
-	next   bytes.Buffer
+	parts  [][]byte // joined once: a growing buffer would leave copies behind
 }
 
 // Old returns the payload that the object has now; do not change it. If it has
@@ -132,7 +132,12 @@ func (u *Update) Write(p []byte) (int, error) {
 		return 0, ErrUpdateClosed
 	}
 	u.wrote, u.remove = true, false
-	return u.next.Write(p)
+	if last := len(u.parts) - 1; last >= 0 && len(u.parts[last])+len(p) <= 4<<10 {
+		u.parts[last] = append(u.parts[last], p...)
+	} else {
+		u.parts = append(u.parts, bytes.Clone(p))
+	}
+	return len(p), nil
 }
 
 // Remove takes the payload away, and what was written to u. The object stays,
@@ -144,7 +149,7 @@ func (u *Update) Remove() error {
 		return ErrUpdateClosed
 	}
 	u.wrote, u.remove = true, true
-	u.next.Reset()
+	u.parts = nil
 	return nil
 }
 
@@ -157,7 +162,10 @@ func (u *Update) onto(now envelope) (envelope, error) {
 	case u.remove:
 		return now.empty(), nil
 	}
-	return now.holding(u.next.Bytes()), nil
+	if len(u.parts) > 1 {
+		u.parts = [][]byte{bytes.Join(u.parts, nil)}
+	}
+	return now.holding(u.parts[0]), nil
 }
 
 // close ends the use of u and reports whether there is anything to put.

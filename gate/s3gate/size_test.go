@@ -171,3 +171,22 @@ func TestLargestObject(t *testing.T) {
 		t.Errorf("arming 64 MiB and writing 60 MiB: %v, %d MiB allocated; want at most 140", err, mib)
 	}
 }
+
+func TestPayloadInPieces(t *testing.T) {
+	t.Parallel()
+	s := ofMinio(t, serve(t))
+	for _, pieces := range [][]string{{""}, {"a", "", "b", strings.Repeat("c", 5000), "d", "e"}} {
+		err := open(t, s).Do(t.Context(), token(1), func(_ context.Context, u *s3gate.Update) error {
+			fmt.Fprint(u, "discarded")
+			err := u.Remove()
+			for _, piece := range pieces {
+				fmt.Fprint(u, piece)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantPayload(t, s, strings.Join(pieces, ""))
+	}
+}
