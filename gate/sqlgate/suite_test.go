@@ -142,6 +142,7 @@ func TestGate(t *testing.T) { fencetest.Run(t, harness(10)) }
 
 // Two processes are stopped at random moments, and their late writes refused.
 func TestPair(t *testing.T) {
+	t.Parallel()
 	pair.Run(t, pair.Harness{
 		New: func(t *testing.T) string {
 			path := newPath(t)
