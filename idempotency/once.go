@@ -2,6 +2,7 @@ package idempotency
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -141,7 +142,7 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 	kept.header = maps.Clone(a.header)
 	kept.header.Del("Set-Cookie") // it is for this caller alone
 	var err error
-	if undone || refusedByGate(a.header) {
+	if undone || refusedByGate(got.header) {
 		err = keys.forget(ctx, id)
 	} else {
 		err = keys.finish(ctx, id, request, &kept)
@@ -154,7 +155,8 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 
 // refusedByGate reports whether a gate kept the request from its handler.
 func refusedByGate(h http.Header) bool {
-	kind := h.Get("Fencing-Refused")
+	const name = "Fencing-Refused"
+	kind := cmp.Or(h.Get(name), h.Get(http.TrailerPrefix+name))      // gRPC sends it as a trailer
 	return kind != "" && kind != "unanswered" && kind != "overtaken" // these two may have taken effect
 }
 

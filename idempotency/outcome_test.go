@@ -63,6 +63,19 @@ func TestGateRefusalIsNotRemembered(t *testing.T) {
 	})
 }
 
+// connect reports an error of the gRPC protocol in trailers.
+func TestRefusalInATrailerIsNotRemembered(t *testing.T) {
+	databases(t, func(t *testing.T, open func() *sql.DB) {
+		at := serve(t, open(), idempotency.Options{}, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(http.TrailerPrefix+httpgate.RefusedHeader, "stale")
+		})
+		post(t, at, "", "k")
+		if got := post(t, at, "", "k"); got.replayed {
+			t.Errorf("the refusal was replayed: %+v", got)
+		}
+	})
+}
+
 // A request that a proxy forwarded without getting a response may have run.
 func TestUnknownOutcomeIsRemembered(t *testing.T) {
 	databases(t, func(t *testing.T, open func() *sql.DB) {
