@@ -143,8 +143,9 @@ soak: build ## the long forms: 200 kills of the server, 10,000 cuts of its log, 
 	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 120m ./...
 	$(BIN) sim $(if $(SIMMINUTES),--minutes $(SIMMINUTES))
 
-gates-soak: deps ## 5,000 writes at each gate by processes that are stopped at random moments, and a kill before each system call; S3 on versitygw, which takes minutes to build
-	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 60m -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53)' -v ./gate/... ./cmd/holdfast | grep -v '^=== '
+gates-soak: deps ## 2,000 writes at each gate by processes paused at random, a kill before each system call, new requests for the proxy
+	GOBIN=$(CURDIR)/bin $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -count 1 -p 2 -timeout 14m -v -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53|(Routed)?ProxyIsTransparent)' ./gate/... ./internal/cli/gatecmd ./cmd/holdfast | grep --line-buffered -v '^=== '
 
 engines-soak: deps ## the long forms of the engines' suites on the systems that they are for, one engine after the other (ENGINES=zklock: that one)
 	@for e in $(ENGINES); do echo "== $$e"; \
