@@ -1,7 +1,5 @@
 package core
 
-import "github.com/google/btree"
-
 // AuditsKept is how many records of operators' calls the state keeps; the
 // oldest is dropped.
 const AuditsKept = 1000
@@ -72,10 +70,7 @@ func (t *step) audit(c Audit) Result {
 	if !call.fits() {
 		return refuse(ruleAudit)
 	}
-	t.audits.ReplaceOrInsert(&AuditRecord{Revision: t.rev(), Clock: t.clock, AuditCall: call})
-	for t.audits.Len() > AuditsKept {
-		t.audits.DeleteMin()
-	}
+	appendHistory(t.audits, &AuditRecord{Revision: t.rev(), Clock: t.clock, AuditCall: call}, AuditsKept)
 	t.emit(Event{Kind: EventAudit, By: call.By, Audit: &call})
 	return Result{Status: Done, Revision: t.rev()}
 }
@@ -90,23 +85,7 @@ func (c *AuditCall) fits() bool {
 }
 
 // Audits returns the newest records, at most limit, oldest first.
-func (s *State) Audits(limit int) []AuditRecord {
-	skip := max(0, s.audits.Len()-limit)
-	var out []AuditRecord
-	s.audits.Ascend(func(r *AuditRecord) bool {
-		if skip > 0 {
-			skip--
-			return true
-		}
-		out = append(out, *r)
-		return true
-	})
-	return out
-}
-
-func newAudits() *btree.BTreeG[*AuditRecord] {
-	return btree.NewG(degree, func(a, b *AuditRecord) bool { return a.Revision < b.Revision })
-}
+func (s *State) Audits(limit int) []AuditRecord { return newestRecords(s.audits, limit) }
 
 func (s *State) checkAudits() {
 	must(s.audits.Len() <= AuditsKept, "%d audit records are too many", s.audits.Len())
@@ -134,51 +113,10 @@ func (x *codec) auditCall(c *AuditCall, most int, codes uint8) {
 	x.text(&c.Told, most, "audited time")
 }
 
-// stateAudits are the records, from format 2 on.
-func (x *codec) stateAudits(s *State) {
-	if x.format < 2 {
-		return
-	}
-	x.what, x.nth = "audit records", 0
-	n := x.count(s.audits.Len(), AuditsKept, "audit records")
-	if x.writing {
-		s.audits.Ascend(func(r *AuditRecord) bool {
-			x.auditRecord(*r)
-			return x.err == nil
-		})
-		return
-	}
-	last := Revision(0)
-	for i := 1; i <= n && x.err == nil; i++ {
-		x.what, x.nth = "audit record", i
-		r := x.auditRecord(AuditRecord{})
-		if x.reading() && r.Revision <= last {
-			x.corrupt("audit records are not in order")
-		}
-		last = r.Revision
-		s.audits.ReplaceOrInsert(&r)
-	}
-}
-
-func (x *codec) auditRecord(r AuditRecord) AuditRecord {
-	x.revision(&r.Revision, 1<<63-1, "audit record's revision")
-	x.clock(&r.Clock, "audit record's clock")
-	x.auditCall(&r.AuditCall, MaxLabel, 255)
-	return r
-}
-
 // stateFormatOf is the format in which a state is written. It follows from the
 // replicated version, so that equal states have equal bytes whatever binary
 // writes them (invariant 8).
-func stateFormatOf(version uint32) uint8 {
-	switch {
-	case version < auditVersion:
-		return 1
-	case version < refusedVersion:
-		return 2
-	}
-	return 3
-}
+func stateFormatOf(version uint32) uint8 { return uint8(min(max(version, 1), stateFormat)) }
 
 // lastEventKind is the highest kind of event in a format.
 func lastEventKind(format uint8) EventKind {

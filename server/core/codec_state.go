@@ -151,8 +151,7 @@ func (x *codec) state(s *State) {
 	x.stateSessions(s)
 	x.stateLocks(s)
 	x.stateEvents(s)
-	x.stateAudits(s)
-	x.stateRefused(s)
+	x.stateHistories(s)
 }
 
 func (x *codec) stateSessions(s *State) {

@@ -1,10 +1,6 @@
 package core
 
-import (
-	"math"
-
-	"github.com/google/btree"
-)
+import "math"
 
 const (
 	// RefusedKept is how many tokens that gates have refused the state
@@ -102,10 +98,7 @@ func (t *step) refused(c TokenRefused) Result {
 		t.refusals.Delete(oldest)
 	}
 	next.Ahead = next.Seen.Domain == t.domain && next.Seen.Number > t.LastNumber()
-	t.refusals.ReplaceOrInsert(&RefusedRecord{Revision: t.rev(), Clock: t.clock, RefusedToken: next})
-	for t.refusals.Len() > RefusedKept {
-		t.refusals.DeleteMin()
-	}
+	appendHistory(t.refusals, &RefusedRecord{Revision: t.rev(), Clock: t.clock, RefusedToken: next}, RefusedKept)
 	t.emit(Event{Kind: EventRefused, Lock: next.Lock, Refused: &next})
 	return Result{Status: Done, Revision: t.rev()}
 }
@@ -125,23 +118,7 @@ func (g *GateToken) fits() bool {
 
 // Refused returns the tokens that were refused last, at most limit, oldest
 // first.
-func (s *State) Refused(limit int) []RefusedRecord {
-	skip := max(0, s.refusals.Len()-limit)
-	var out []RefusedRecord
-	s.refusals.Ascend(func(r *RefusedRecord) bool {
-		if skip > 0 {
-			skip--
-			return true
-		}
-		out = append(out, *r)
-		return true
-	})
-	return out
-}
-
-func newRefusals() *btree.BTreeG[*RefusedRecord] {
-	return btree.NewG(degree, func(a, b *RefusedRecord) bool { return a.Revision < b.Revision })
-}
+func (s *State) Refused(limit int) []RefusedRecord { return newestRecords(s.refusals, limit) }
 
 func (s *State) checkRefused() {
 	must(s.refusals.Len() <= RefusedKept, "%d refused tokens are too many", s.refusals.Len())
@@ -195,37 +172,4 @@ func (x *codec) gateToken(g *GateToken, name int) {
 	if x.reading() && *g == (GateToken{}) {
 		x.corrupt("a token that is none")
 	}
-}
-
-// stateRefused are the refused tokens, from format 3 on.
-func (x *codec) stateRefused(s *State) {
-	if x.format < 3 {
-		return
-	}
-	x.what, x.nth = "refused tokens", 0
-	n := x.count(s.refusals.Len(), RefusedKept, "refused tokens")
-	if x.writing {
-		s.refusals.Ascend(func(r *RefusedRecord) bool {
-			x.refusedRecord(*r)
-			return x.err == nil
-		})
-		return
-	}
-	last := Revision(0)
-	for i := 1; i <= n && x.err == nil; i++ {
-		x.what, x.nth = "refused token", i
-		r := x.refusedRecord(RefusedRecord{})
-		if x.reading() && r.Revision <= last {
-			x.corrupt("refused tokens are not in order")
-		}
-		last = r.Revision
-		s.refusals.ReplaceOrInsert(&r)
-	}
-}
-
-func (x *codec) refusedRecord(r RefusedRecord) RefusedRecord {
-	x.revision(&r.Revision, math.MaxInt64, "refused token's revision")
-	x.clock(&r.Clock, "refused token's clock")
-	x.refused(&r.RefusedToken, MaxLabel, MaxLockName)
-	return r
 }

@@ -88,8 +88,8 @@ func New(c Config) *State {
 	s.locks = newSizedTree(lockLess)
 	s.closings = btree.NewG(degree, lockLess)
 	s.events = newSizedTree(recordLess)
-	s.audits = newAudits()
-	s.refusals = newRefusals()
+	s.audits = newHistory[AuditRecord]()
+	s.refusals = newHistory[RefusedRecord]()
 	return s
 }
 
