@@ -27,11 +27,12 @@ const unfinished = ".restoring"
 // A directory is a data directory in the making: beside its place, until one
 // rename puts it there.
 type directory struct {
-	place, beside string
-	step          func(name string) error
-	store         *store.Store
-	lock          *os.File // of beside
-	done          bool     // it is at its place
+	place, staging string
+	inPlace        bool // staging is inside place; see inplace.go
+	step           func(name string) error
+	store          *store.Store
+	lock           *os.File // of staging
+	done           bool     // it is at its place
 }
 
 // newDirectory checks the place and begins a directory beside it. What an
@@ -49,7 +50,7 @@ func newDirectory(o Options) (*directory, error) {
 	}
 	err := d.step("open")
 	if err == nil {
-		d.store, err = store.Open(store.Options{Dir: d.beside, Logger: o.Logger, Fault: d.step})
+		d.store, err = store.Open(store.Options{Dir: d.staging, Logger: o.Logger, Fault: d.step})
 	}
 	if err != nil {
 		d.close()
@@ -73,7 +74,7 @@ func (d *directory) choose(dir string) error {
 	} else if _, err := os.Lstat(place); err == nil {
 		return fmt.Errorf("%w: %s is a link to nowhere", ErrPlace, place)
 	}
-	d.place, d.beside = place, place+unfinished
+	d.place, d.staging = place, place+unfinished
 	if node, inside := insideNode(place); inside {
 		return fmt.Errorf("%w: %s lies inside %s, which is a node's data directory, and stays as it is: choose a place of its own", ErrPlace, place, node)
 	}
@@ -86,11 +87,11 @@ func (d *directory) choose(dir string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrPlace, err)
-	case len(names) > 0:
-		return fmt.Errorf("%w: %s holds %s: nothing in it was touched; stop the server that uses it, move it away (mv %s %s.before), and try again; or choose another directory",
-			ErrNotEmpty, place, names[0].Name(), place, place)
 	}
-	return nil
+	if d.inPlace = len(names) > 0 || !replaceable(place); d.inPlace {
+		d.staging = filepath.Join(place, unfinished)
+	}
+	return d.checkEmpty()
 }
 
 // insideNode finds out whether place, which may not exist, lies inside a node's
@@ -117,19 +118,19 @@ func insideNode(place string) (node string, inside bool) {
 	}
 }
 
-// claim makes the directory beside the place, locked until close. One that an
+// claim makes the staging directory, locked until close. One that an
 // earlier attempt left is removed, unless that attempt is still at work.
 func (d *directory) claim() error {
 	for range 2 {
 		if err := d.step("make"); err != nil {
 			return err
 		}
-		err := os.Mkdir(d.beside, 0o700)
+		err := os.Mkdir(d.staging, 0o700)
 		isNew := err == nil
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("%w: %w", ErrPlace, err)
 		}
-		if d.lock, err = lockDir(d.beside); err != nil {
+		if d.lock, err = lockDir(d.staging); err != nil {
 			return err
 		}
 		if isNew {
@@ -142,7 +143,7 @@ func (d *directory) claim() error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: another attempt began at %s at this moment: try again", ErrPlace, d.beside)
+	return fmt.Errorf("%w: another attempt began at %s at this moment: try again", ErrPlace, d.staging)
 }
 
 // lockDir locks a directory for this process.
@@ -174,7 +175,7 @@ func lockDir(dir string) (*os.File, error) {
 
 // sweep removes what an attempt that was cut short left.
 func (d *directory) sweep() error {
-	names, err := os.ReadDir(d.beside)
+	names, err := os.ReadDir(d.staging)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrPlace, err)
 	}
@@ -182,13 +183,13 @@ func (d *directory) sweep() error {
 		switch name := e.Name(); {
 		case name == "LOCK", name == "META", name == "META.new", strings.HasPrefix(name, "group-"):
 		default:
-			return fmt.Errorf("%w: %s is in the way, and holds %s, which no earlier attempt left there: move it away", ErrPlace, d.beside, name)
+			return fmt.Errorf("%w: %s is in the way, and holds %s, which no earlier attempt left there: move it away", ErrPlace, d.staging, name)
 		}
 	}
 	if err := d.step("sweep"); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(d.beside); err != nil {
+	if err := d.discard(); err != nil {
 		return fmt.Errorf("%w: %w", ErrPlace, err)
 	}
 	return nil
@@ -209,20 +210,26 @@ func (d *directory) finish(incarnation uint64, first *raftpb.Snapshot) error {
 	if err := d.step("rename"); err != nil {
 		return err
 	}
+	if d.inPlace {
+		return d.moveUp()
+	}
 	// Not os.Rename, which refuses a directory that exists: an empty one is
 	// replaced, and one that is not is left alone, by the system.
-	switch err := syscall.Rename(d.beside, d.place); {
+	switch err := syscall.Rename(d.staging, d.place); {
 	case errors.Is(err, syscall.ENOTEMPTY), errors.Is(err, syscall.EEXIST):
 		return fmt.Errorf("%w: %s was filled meanwhile", ErrNotEmpty, d.place)
-	case errors.Is(err, syscall.EBUSY), errors.Is(err, syscall.EXDEV):
-		return fmt.Errorf("%w: %s is the root of a file system: choose a directory inside it, such as %s", ErrPlace, d.place, filepath.Join(d.place, "data"))
 	case err != nil:
-		return fmt.Errorf("%w: renaming %s to %s: %w", ErrPlace, d.beside, d.place, err)
+		return fmt.Errorf("%w: renaming %s to %s: %w", ErrPlace, d.staging, d.place, err)
 	}
+	return d.committed(filepath.Dir(d.place))
+}
+
+// committed syncs dir, in which the last rename completed the data directory.
+func (d *directory) committed(dir string) error {
 	d.done = true
 	err := d.step("sync")
 	if err == nil {
-		err = syncDir(filepath.Dir(d.place))
+		err = syncDir(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("%s is complete, but may not outlast a loss of power: %w", d.place, err)
@@ -240,14 +247,14 @@ func (d *directory) adopt() error {
 	if err := d.step("adopt"); err != nil {
 		return err
 	}
-	if err := os.Chmod(d.beside, info.Mode().Perm()); err != nil {
+	if err := os.Chmod(d.staging, info.Mode().Perm()); err != nil {
 		return fmt.Errorf("%w: %w", ErrPlace, err)
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || os.Geteuid() != 0 {
 		return nil
 	}
-	return filepath.WalkDir(d.beside, func(path string, _ fs.DirEntry, err error) error {
+	return filepath.WalkDir(d.staging, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -264,7 +271,7 @@ func (d *directory) close() {
 		return
 	}
 	if !d.done {
-		_ = os.RemoveAll(d.beside)
+		_ = d.discard()
 	}
 	d.lock.Close()
 }

@@ -19,7 +19,7 @@ type service struct {
 
 func newService(t testing.TB) *service {
 	return &service{t: t, next: map[core.SessionID]uint64{}, s: core.New(core.Config{
-		Domain: [16]byte{0xd0, 15: 1}, Incarnation: 7, Version: core.SupportedVersion, Members: []core.Member{{ID: 1, Name: "one"}, {ID: 2, Name: "two"}, {ID: 3, Name: "three"}},
+		Domain: [16]byte{0xd0, 15: 1}, Incarnation: 7, Version: core.NewestVersion(), Members: []core.Member{{ID: 1, Name: "one"}, {ID: 2, Name: "two"}, {ID: 3, Name: "three"}},
 	})}
 }
 
