@@ -75,6 +75,8 @@ func (t *step) run(c Command) Result {
 		return t.revoke(c)
 	case Reopen:
 		return t.reopen(c)
+	case EndPeriod:
+		return t.endPeriod(c)
 	case Put:
 		return t.put(c)
 	case Delete:
@@ -123,6 +125,8 @@ func VersionOf(c Command) uint32 {
 		return auditVersion
 	case kindTokenRefused:
 		return refusedVersion
+	case kindEndPeriod:
+		return periodVersion
 	}
 	return 1
 }

@@ -114,6 +114,9 @@ func (s *State) checkLock(l *lock) {
 	} else {
 		must(l.cause == 0 && l.opensAt == 0, "lock %q: open, yet with a rule", name)
 	}
+	if p := l.period; p != nil {
+		must(l.cause == CauseOncePer && p.delayUntil <= l.opensAt && textFits(p.closer.Label) && textFits(p.closer.Host), "lock %q: bad period", name)
+	}
 	s.checkHolders(l)
 	n, last := int32(0), Revision(0)
 	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {

@@ -15,9 +15,11 @@ func share(period time.Duration) time.Duration { return period - period/10 }
 //
 // Closed by once-per, the lock refuses all that wait, and all that come. By
 // lock-delay they wait. (B8, B13)
-func (t *step) close(name string, cause Cause, opensAt Clock) {
+func (t *step) close(name string, by SessionID, cause Cause, opensAt Clock) {
 	l := *t.mustLock(name)
+	l.period = t.nextPeriod(&l, by, cause, opensAt)
 	if l.closed() && l.opensAt >= opensAt {
+		t.putLock(&l)
 		return
 	}
 	l.closing, l.cause, l.opensAt = t.rev(), cause, opensAt
@@ -40,11 +42,17 @@ func (t *step) reopen(c Reopen) Result {
 	if !ok || !l.closed() || l.closing != c.Closing && !planted.On("B8-reopens-any") {
 		return Result{Status: Done}
 	}
-	next := *l
-	next.closing, next.cause, next.opensAt = 0, 0, 0
-	t.putLock(&next)
-	t.emit(Event{Kind: EventReopened, Cause: l.cause, Lock: c.Lock})
-	t.touchLock(c.Lock)
+	t.clearClosing(l, "")
 	t.settle(c.Lock)
 	return Result{Status: Done, Revision: t.rev()}
+}
+
+// clearClosing opens a closed lock; by names the operator, if any. The caller
+// settles the lock.
+func (t *step) clearClosing(l *lock, by string) {
+	next := *l
+	next.closing, next.cause, next.opensAt, next.period = 0, 0, 0, nil
+	t.putLock(&next)
+	t.emit(Event{Kind: EventReopened, Cause: l.cause, Lock: l.name, By: by})
+	t.touchLock(l.name)
 }

@@ -37,8 +37,9 @@ const (
 	kindMembers
 	kindAudit
 	kindTokenRefused
+	kindEndPeriod
 
-	lastKind = kindTokenRefused
+	lastKind = kindEndPeriod
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
@@ -81,6 +82,8 @@ func kindOf(c Command) uint64 {
 		return kindAudit
 	case TokenRefused:
 		return kindTokenRefused
+	case EndPeriod:
+		return kindEndPeriod
 	}
 	return 0
 }
@@ -217,6 +220,8 @@ func (x *codec) command(kind uint64, c *Command) bool {
 		pass(x, c, (*codec).auditCommand)
 	case kindTokenRefused:
 		pass(x, c, (*codec).refusedCommand)
+	case kindEndPeriod:
+		pass(x, c, (*codec).endPeriod)
 	default:
 		return false
 	}

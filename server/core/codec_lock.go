@@ -120,6 +120,7 @@ func (x *codec) oneLock(s *State, l lock) string {
 		x.revision(&l.closing, s.revision, "closing")
 		x.u8((*uint8)(&l.cause), uint8(CauseOncePer), "closing's cause")
 		x.clock(&l.opensAt, "opening")
+		x.period(&l)
 	}
 	if x.reading() && (some != l.hasValue() || some != (l.value != nil) || closed != l.closed()) {
 		x.corrupt("revision 0 of a value or a closing, or no value")

@@ -12,11 +12,13 @@ import (
 
 // The encoding of a state: "HS", the format's version, the head, sessions with
 // their lanes and tombstones, locks with their holders and queues, events, from
-// format 2 on audit records, from 3 on refused tokens, and a SHA-256 of all that. Everything stands in the order of its tree. What can
+// format 2 on audit records, from 3 on refused tokens, and a SHA-256 of all that.
+// From format 4 on a once-per closing includes its period.
+// Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 3 // the newest; see stateFormatOf
+	stateFormat = 4 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the

@@ -73,7 +73,7 @@ func encoded(t testing.TB, s *State) []byte {
 }
 
 func TestEntryRoundTrip(t *testing.T) {
-	for _, cmds := range [][]Command{nil, {Tick{}}, auditCommands(), refusedCommands(), append(sampleCommands(), RaiseEpoch{Epoch: 65535, Incarnation: 1 << 63, NewDomain: [16]byte{1}})} {
+	for _, cmds := range [][]Command{nil, {Tick{}}, auditCommands(), refusedCommands(), periodCommands(), append(sampleCommands(), RaiseEpoch{Epoch: 65535, Incarnation: 1 << 63, NewDomain: [16]byte{1}})} {
 		h := Header{Clock: Clock(7 * time.Second)}
 		data, err := EncodeEntry(h, cmds)
 		if err != nil {
@@ -189,6 +189,7 @@ func TestStateRoundTrip(t *testing.T) {
 	roundTrip(t, sampleState(t))
 	roundTrip(t, auditedState(t))
 	roundTrip(t, refusedState(t))
+	roundTrip(t, periodState(t))
 }
 
 func roundTrip(t *testing.T, s *State) {
@@ -312,7 +313,12 @@ func TestGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	period, err := EncodeEntry(Header{Clock: 1}, periodCommands())
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, data := range map[string][]byte{
+		"entry_v1_period": period, "state_v4": encoded(t, periodState(t)),
 		"entry_v1": entry, "state_v1": encoded(t, sampleState(t)),
 		"entry_v1_audit": audit, "state_v2": encoded(t, auditedState(t)),
 		"entry_v1_refused": refused, "state_v3": encoded(t, refusedState(t)),

@@ -68,7 +68,7 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 // its holder was told.
 func (t *step) began(a *ask) {
 	if a.oncePer != 0 && !a.retryFailed && !planted.On("B13-open-after-the-grant") {
-		t.close(a.lock, CauseOncePer, later(t.clock, share(a.oncePer)))
+		t.close(a.lock, a.session, CauseOncePer, later(t.clock, share(a.oncePer)))
 	}
 }
 
@@ -115,11 +115,11 @@ func (t *step) endGrant(g *grant, e end) {
 	t.putLock(&l)
 	switch {
 	case !e.isConfirmed() && g.lockDelay != 0:
-		t.close(g.Lock, CauseLockDelay, later(t.clock, g.lockDelay))
+		t.close(g.Lock, g.Session, CauseLockDelay, later(t.clock, g.lockDelay))
 	case e.cause == CauseReleased && g.retryFailed && planted.On("B13-from-the-end"):
-		t.close(g.Lock, CauseOncePer, later(t.clock, share(g.oncePer)))
+		t.close(g.Lock, g.Session, CauseOncePer, later(t.clock, share(g.oncePer)))
 	case e.cause == CauseReleased && (!e.failed || planted.On("B13-failure-closes")) && g.retryFailed:
-		t.close(g.Lock, CauseOncePer, later(g.Since, share(g.oncePer)))
+		t.close(g.Lock, g.Session, CauseOncePer, later(g.Since, share(g.oncePer)))
 	}
 }
 

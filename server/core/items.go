@@ -133,6 +133,7 @@ type lock struct {
 	closing Revision // of the closing; 0 while open
 	cause   Cause    // CauseLockDelay or CauseOncePer; a queue only with the first
 	opensAt Clock
+	period  *period // of a once-per closing; nil if nothing is recorded
 }
 
 func (l *lock) closed() bool   { return l.closing != 0 }

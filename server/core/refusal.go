@@ -60,6 +60,11 @@ const (
 	ruleAuditVersion
 	ruleRefused
 	ruleRefusedVersion
+	rulePeriodVersion
+	ruleNotClosed
+	ruleDelayRuns
+	ruleClosedAgain
+	ruleDelayUnknown
 	ruleEnd // one above the last
 )
 
@@ -118,6 +123,11 @@ var rules = [ruleEnd]struct {
 	ruleAuditVersion:   {TooNew, fmt.Sprintf("audit records need cluster version %d", auditVersion)},
 	ruleRefused:        {Malformed, fmt.Sprintf("bad refused token: want an ID, a kind, a count, tokens that can be, and texts of at most %d bytes without control characters", MaxLabel)},
 	ruleRefusedVersion: {TooNew, fmt.Sprintf("refused tokens need cluster version %d", refusedVersion)},
+	rulePeriodVersion:  {TooNew, fmt.Sprintf("reopening a lock needs cluster version %d", periodVersion)},
+	ruleNotClosed:      {NotFound, "not closed, so there is nothing to reopen"},
+	ruleDelayRuns:      {Closed, "closed by a lock-delay, which cannot be shortened because the last holder may still be running"},
+	ruleClosedAgain:    {Conflict, "closed again in the meantime: check the lock and retry"},
+	ruleDelayUnknown:   {Conflict, "closed by an older release, which did not record whether a lock-delay is running: state the job's lock-delay with --lock-delay, 0 if it has none"},
 }
 
 // refusal is what is remembered of a refused request.

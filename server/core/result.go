@@ -41,6 +41,8 @@ type Result struct {
 	Revision Revision
 	// Number is, for Revoke, the number that was burnt.
 	Number uint64
+	// OpensIn is, for EndPeriod, the rest of a lock-delay that keeps the lock closed.
+	OpensIn time.Duration
 }
 
 // Grant is what a holder got. Its fencing token is (domain, incarnation, lock,
@@ -264,4 +266,5 @@ type LockView struct {
 	ClosedCause  Cause
 	Closing      Revision
 	OpensAt      Clock
+	ClosedBy     Closer // of a once-per closing
 }

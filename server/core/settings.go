@@ -54,6 +54,9 @@ func (t *step) setVersion(c SetVersion) Result {
 	case c.Version < t.version:
 		return refuse(ruleVersion)
 	case c.Version > t.version:
+		if t.version < periodVersion && c.Version >= periodVersion {
+			t.recoverPeriods()
+		}
 		t.version = c.Version
 		t.emit(Event{Kind: EventVersion})
 	}

@@ -128,7 +128,7 @@ func (s *State) lockView(l *lock, mostHolders int) LockView {
 		HasValue: l.hasValue(), Value: bytes.Clone(l.value),
 		ValueGrant: l.valueGrant, ValueSession: l.valueSession,
 		Limit: l.limit, Sealed: l.sealed, HolderCount: int(l.holders), Waiters: int(l.waiters),
-		Closed: l.closed(), ClosedCause: l.cause, Closing: l.closing, OpensAt: l.opensAt,
+		Closed: l.closed(), ClosedCause: l.cause, Closing: l.closing, OpensAt: l.opensAt, ClosedBy: periodOf(l).closer,
 	}
 	s.eachHolder(l.name, func(g *grant) bool {
 		v.Holders = append(v.Holders, s.holderView(g))

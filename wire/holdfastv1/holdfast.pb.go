@@ -1709,7 +1709,8 @@ type Lock struct {
 	ValueGrant     uint64                 `protobuf:"varint,14,opt,name=value_grant,json=valueGrant,proto3" json:"value_grant,omitempty"`    // the grant that the value belongs to
 	// A shared holder was revoked: nobody joins the present ones, whose token is
 	// below the revocation token; who comes waits until they have all gone.
-	Sealed        bool `protobuf:"varint,15,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Sealed        bool    `protobuf:"varint,15,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	ClosedBy      *Closer `protobuf:"bytes,16,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"` // of a once-per closing, if it is known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1847,6 +1848,13 @@ func (x *Lock) GetSealed() bool {
 		return x.Sealed
 	}
 	return false
+}
+
+func (x *Lock) GetClosedBy() *Closer {
+	if x != nil {
+		return x.ClosedBy
+	}
+	return nil
 }
 
 type Holder struct {
@@ -6086,6 +6094,269 @@ func (x *ErrorInfo) GetTerm() uint64 {
 	return 0
 }
 
+// Closer is the session whose grant closed a lock for a once-per period.
+type Closer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Label         string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Closer) Reset() {
+	*x = Closer{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Closer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Closer) ProtoMessage() {}
+
+func (x *Closer) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Closer.ProtoReflect.Descriptor instead.
+func (*Closer) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *Closer) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
+}
+
+func (x *Closer) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *Closer) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+type ReopenLockRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lock  string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	By    string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // the operator's name, for the audit
+	// Keep the lock closed for at least this long. Required if the lock was closed
+	// before cluster version 4 and a lock-delay may be running.
+	LockDelayMs   *uint64 `protobuf:"varint,3,opt,name=lock_delay_ms,json=lockDelayMs,proto3,oneof" json:"lock_delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReopenLockRequest) Reset() {
+	*x = ReopenLockRequest{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReopenLockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReopenLockRequest) ProtoMessage() {}
+
+func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReopenLockRequest.ProtoReflect.Descriptor instead.
+func (*ReopenLockRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *ReopenLockRequest) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *ReopenLockRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *ReopenLockRequest) GetLockDelayMs() uint64 {
+	if x != nil && x.LockDelayMs != nil {
+		return *x.LockDelayMs
+	}
+	return 0
+}
+
+type ReopenLockResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	OpensInMs     uint64                 `protobuf:"varint,2,opt,name=opens_in_ms,json=opensInMs,proto3" json:"opens_in_ms,omitempty"` // the rest of a lock-delay; 0 if the lock is open
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReopenLockResponse) Reset() {
+	*x = ReopenLockResponse{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReopenLockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReopenLockResponse) ProtoMessage() {}
+
+func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReopenLockResponse.ProtoReflect.Descriptor instead.
+func (*ReopenLockResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *ReopenLockResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ReopenLockResponse) GetOpensInMs() uint64 {
+	if x != nil {
+		return x.OpensInMs
+	}
+	return 0
+}
+
+type RefundPeriodRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // of a grant that the session still holds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefundPeriodRequest) Reset() {
+	*x = RefundPeriodRequest{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefundPeriodRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefundPeriodRequest) ProtoMessage() {}
+
+func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefundPeriodRequest.ProtoReflect.Descriptor instead.
+func (*RefundPeriodRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *RefundPeriodRequest) GetSession() *SessionRef {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *RefundPeriodRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+type RefundPeriodResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefundPeriodResponse) Reset() {
+	*x = RefundPeriodResponse{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefundPeriodResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefundPeriodResponse) ProtoMessage() {}
+
+func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefundPeriodResponse.ProtoReflect.Descriptor instead.
+func (*RefundPeriodResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
+}
+
 var File_holdfast_v1_holdfast_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_holdfast_proto_rawDesc = "" +
@@ -6213,7 +6484,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xf7\x03\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xa9\x04\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x04R\x0ecreateRevision\x12'\n" +
@@ -6231,7 +6502,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\fholder_count\x18\r \x01(\rR\vholderCount\x12\x1f\n" +
 	"\vvalue_grant\x18\x0e \x01(\x04R\n" +
 	"valueGrant\x12\x16\n" +
-	"\x06sealed\x18\x0f \x01(\bR\x06sealedB\b\n" +
+	"\x06sealed\x18\x0f \x01(\bR\x06sealed\x120\n" +
+	"\tclosed_by\x18\x10 \x01(\v2\x13.holdfast.v1.CloserR\bclosedByB\b\n" +
 	"\x06_value\"\x9a\x03\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
@@ -6582,7 +6854,24 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\brevision\x18\b \x01(\x04R\brevision\x12%\n" +
 	"\x0eleader_address\x18\t \x01(\tR\rleaderAddress\x12\x12\n" +
 	"\x04term\x18\n" +
-	" \x01(\x04R\x04term2\xcc\x11\n" +
+	" \x01(\x04R\x04term\"Q\n" +
+	"\x06Closer\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
+	"\x05label\x18\x02 \x01(\tR\x05label\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"r\n" +
+	"\x11ReopenLockRequest\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12'\n" +
+	"\rlock_delay_ms\x18\x03 \x01(\x04H\x00R\vlockDelayMs\x88\x01\x01B\x10\n" +
+	"\x0e_lock_delay_ms\"P\n" +
+	"\x12ReopenLockResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1e\n" +
+	"\vopens_in_ms\x18\x02 \x01(\x04R\topensInMs\"^\n" +
+	"\x13RefundPeriodRequest\x121\n" +
+	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x16\n" +
+	"\x14RefundPeriodResponse2\xcc\x11\n" +
 	"\vLockService\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12J\n" +
 	"\tKeepAlive\x12\x1d.holdfast.v1.KeepAliveRequest\x1a\x1e.holdfast.v1.KeepAliveResponse\x12M\n" +
@@ -6615,7 +6904,11 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12&.holdfast.v1.TransferLeadershipRequest\x1a'.holdfast.v1.TransferLeadershipResponse\x12C\n" +
 	"\x06Backup\x12\x1a.holdfast.v1.BackupRequest\x1a\x1b.holdfast.v1.BackupResponse0\x01\x12J\n" +
 	"\tGetStatus\x12\x1d.holdfast.v1.GetStatusRequest\x1a\x1e.holdfast.v1.GetStatusResponse\x12H\n" +
-	"\aSession\x12\x1b.holdfast.v1.SessionRequest\x1a\x1c.holdfast.v1.SessionResponse(\x010\x01B%Z#holdfast/wire/holdfastv1;holdfastv1b\x06proto3"
+	"\aSession\x12\x1b.holdfast.v1.SessionRequest\x1a\x1c.holdfast.v1.SessionResponse(\x010\x012\xb3\x01\n" +
+	"\rPeriodService\x12M\n" +
+	"\n" +
+	"ReopenLock\x12\x1e.holdfast.v1.ReopenLockRequest\x1a\x1f.holdfast.v1.ReopenLockResponse\x12S\n" +
+	"\fRefundPeriod\x12 .holdfast.v1.RefundPeriodRequest\x1a!.holdfast.v1.RefundPeriodResponseB%Z#holdfast/wire/holdfastv1;holdfastv1b\x06proto3"
 
 var (
 	file_holdfast_v1_holdfast_proto_rawDescOnce sync.Once
@@ -6629,7 +6922,7 @@ func file_holdfast_v1_holdfast_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_holdfast_proto_rawDescData
 }
 
-var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionRef)(nil),                 // 0: holdfast.v1.SessionRef
 	(*RequestID)(nil),                  // 1: holdfast.v1.RequestID
@@ -6715,6 +7008,11 @@ var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*QueuedNotice)(nil),               // 81: holdfast.v1.QueuedNotice
 	(*DetachedNotice)(nil),             // 82: holdfast.v1.DetachedNotice
 	(*ErrorInfo)(nil),                  // 83: holdfast.v1.ErrorInfo
+	(*Closer)(nil),                     // 84: holdfast.v1.Closer
+	(*ReopenLockRequest)(nil),          // 85: holdfast.v1.ReopenLockRequest
+	(*ReopenLockResponse)(nil),         // 86: holdfast.v1.ReopenLockResponse
+	(*RefundPeriodRequest)(nil),        // 87: holdfast.v1.RefundPeriodRequest
+	(*RefundPeriodResponse)(nil),       // 88: holdfast.v1.RefundPeriodResponse
 }
 var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
@@ -6736,112 +7034,118 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	26, // 16: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
 	28, // 17: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
 	29, // 18: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	27, // 19: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
-	26, // 20: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
-	34, // 21: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
-	26, // 22: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
-	39, // 23: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
-	39, // 24: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
-	40, // 25: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
-	50, // 26: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
-	43, // 27: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
-	26, // 28: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
-	40, // 29: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
-	50, // 30: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
-	51, // 31: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
-	56, // 32: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
-	26, // 33: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
-	50, // 34: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
-	63, // 35: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	63, // 36: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	63, // 37: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	73, // 38: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,  // 39: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	74, // 40: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	76, // 41: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,  // 42: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	12, // 43: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	14, // 44: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,  // 45: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	0,  // 46: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	78, // 47: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,  // 48: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	83, // 49: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	80, // 50: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	83, // 51: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,  // 52: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	75, // 53: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	77, // 54: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10, // 55: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	13, // 56: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	15, // 57: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,  // 58: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	81, // 59: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	82, // 60: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	28, // 61: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	2,  // 62: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,  // 63: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,  // 64: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,  // 65: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	12, // 66: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	14, // 67: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	16, // 68: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	18, // 69: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	20, // 70: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	22, // 71: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	24, // 72: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	30, // 73: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	32, // 74: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	35, // 75: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	37, // 76: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	41, // 77: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	44, // 78: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	46, // 79: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	52, // 80: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	48, // 81: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
-	54, // 82: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	57, // 83: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	64, // 84: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	66, // 85: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	68, // 86: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	70, // 87: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	59, // 88: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	61, // 89: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	72, // 90: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	3,  // 91: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,  // 92: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,  // 93: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10, // 94: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	13, // 95: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	15, // 96: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	17, // 97: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	19, // 98: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	21, // 99: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	23, // 100: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	25, // 101: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	31, // 102: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	33, // 103: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	36, // 104: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	38, // 105: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	42, // 106: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	45, // 107: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	47, // 108: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	53, // 109: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	49, // 110: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
-	55, // 111: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	58, // 112: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	65, // 113: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	67, // 114: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	69, // 115: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	71, // 116: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	60, // 117: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	62, // 118: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	79, // 119: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	91, // [91:120] is the sub-list for method output_type
-	62, // [62:91] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	84, // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	27, // 20: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
+	26, // 21: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
+	34, // 22: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
+	26, // 23: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
+	39, // 24: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
+	39, // 25: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
+	40, // 26: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
+	50, // 27: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
+	43, // 28: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
+	26, // 29: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
+	40, // 30: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
+	50, // 31: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
+	51, // 32: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
+	56, // 33: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
+	26, // 34: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
+	50, // 35: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
+	63, // 36: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
+	63, // 37: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	63, // 38: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	73, // 39: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,  // 40: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	74, // 41: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	76, // 42: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,  // 43: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	12, // 44: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	14, // 45: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,  // 46: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	0,  // 47: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	78, // 48: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,  // 49: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	83, // 50: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	80, // 51: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	83, // 52: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,  // 53: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	75, // 54: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	77, // 55: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10, // 56: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	13, // 57: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	15, // 58: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,  // 59: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	81, // 60: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	82, // 61: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	28, // 62: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	0,  // 63: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,  // 64: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,  // 65: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,  // 66: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,  // 67: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	12, // 68: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	14, // 69: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	16, // 70: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	18, // 71: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	20, // 72: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	22, // 73: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	24, // 74: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	30, // 75: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	32, // 76: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	35, // 77: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	37, // 78: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	41, // 79: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	44, // 80: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	46, // 81: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	52, // 82: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	48, // 83: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
+	54, // 84: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	57, // 85: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	64, // 86: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	66, // 87: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	68, // 88: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	70, // 89: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	59, // 90: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	61, // 91: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	72, // 92: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	85, // 93: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	87, // 94: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,  // 95: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,  // 96: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,  // 97: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10, // 98: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	13, // 99: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	15, // 100: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	17, // 101: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	19, // 102: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	21, // 103: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	23, // 104: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	25, // 105: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	31, // 106: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	33, // 107: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	36, // 108: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	38, // 109: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	42, // 110: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	45, // 111: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	47, // 112: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	53, // 113: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	49, // 114: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
+	55, // 115: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	58, // 116: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	65, // 117: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	67, // 118: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	69, // 119: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	71, // 120: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	60, // 121: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	62, // 122: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	79, // 123: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	86, // 124: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	88, // 125: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	95, // [95:126] is the sub-list for method output_type
+	64, // [64:95] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }
@@ -6879,15 +7183,16 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ServerFrame_Queued)(nil),
 		(*ServerFrame_Detached)(nil),
 	}
+	file_holdfast_v1_holdfast_proto_msgTypes[85].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_holdfast_proto_rawDesc), len(file_holdfast_v1_holdfast_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   84,
+			NumMessages:   89,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_holdfast_v1_holdfast_proto_goTypes,
 		DependencyIndexes: file_holdfast_v1_holdfast_proto_depIdxs,

@@ -28,6 +28,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// LockServiceName is the fully-qualified name of the LockService service.
 	LockServiceName = "holdfast.v1.LockService"
+	// PeriodServiceName is the fully-qualified name of the PeriodService service.
+	PeriodServiceName = "holdfast.v1.PeriodService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -104,6 +106,12 @@ const (
 	LockServiceGetStatusProcedure = "/holdfast.v1.LockService/GetStatus"
 	// LockServiceSessionProcedure is the fully-qualified name of the LockService's Session RPC.
 	LockServiceSessionProcedure = "/holdfast.v1.LockService/Session"
+	// PeriodServiceReopenLockProcedure is the fully-qualified name of the PeriodService's ReopenLock
+	// RPC.
+	PeriodServiceReopenLockProcedure = "/holdfast.v1.PeriodService/ReopenLock"
+	// PeriodServiceRefundPeriodProcedure is the fully-qualified name of the PeriodService's
+	// RefundPeriod RPC.
+	PeriodServiceRefundPeriodProcedure = "/holdfast.v1.PeriodService/RefundPeriod"
 )
 
 // LockServiceClient is a client for the holdfast.v1.LockService service.
@@ -978,4 +986,108 @@ func (UnimplementedLockServiceHandler) GetStatus(context.Context, *connect.Reque
 
 func (UnimplementedLockServiceHandler) Session(context.Context, *connect.BidiStream[holdfastv1.SessionRequest, holdfastv1.SessionResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.LockService.Session is not implemented"))
+}
+
+// PeriodServiceClient is a client for the holdfast.v1.PeriodService service.
+type PeriodServiceClient interface {
+	// ReopenLock ends the once-per period of a closed lock (operator). It never
+	// shortens a lock-delay, and holders keep their grants. It needs cluster version 4.
+	ReopenLock(context.Context, *connect.Request[holdfastv1.ReopenLockRequest]) (*connect.Response[holdfastv1.ReopenLockResponse], error)
+	// RefundPeriod does the same for the holder that closed the lock, whose work
+	// never started. It succeeds if the lock is not closed by once-per.
+	RefundPeriod(context.Context, *connect.Request[holdfastv1.RefundPeriodRequest]) (*connect.Response[holdfastv1.RefundPeriodResponse], error)
+}
+
+// NewPeriodServiceClient constructs a client for the holdfast.v1.PeriodService service. By default,
+// it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and
+// sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC()
+// or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewPeriodServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) PeriodServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	periodServiceMethods := holdfastv1.File_holdfast_v1_holdfast_proto.Services().ByName("PeriodService").Methods()
+	return &periodServiceClient{
+		reopenLock: connect.NewClient[holdfastv1.ReopenLockRequest, holdfastv1.ReopenLockResponse](
+			httpClient,
+			baseURL+PeriodServiceReopenLockProcedure,
+			connect.WithSchema(periodServiceMethods.ByName("ReopenLock")),
+			connect.WithClientOptions(opts...),
+		),
+		refundPeriod: connect.NewClient[holdfastv1.RefundPeriodRequest, holdfastv1.RefundPeriodResponse](
+			httpClient,
+			baseURL+PeriodServiceRefundPeriodProcedure,
+			connect.WithSchema(periodServiceMethods.ByName("RefundPeriod")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// periodServiceClient implements PeriodServiceClient.
+type periodServiceClient struct {
+	reopenLock   *connect.Client[holdfastv1.ReopenLockRequest, holdfastv1.ReopenLockResponse]
+	refundPeriod *connect.Client[holdfastv1.RefundPeriodRequest, holdfastv1.RefundPeriodResponse]
+}
+
+// ReopenLock calls holdfast.v1.PeriodService.ReopenLock.
+func (c *periodServiceClient) ReopenLock(ctx context.Context, req *connect.Request[holdfastv1.ReopenLockRequest]) (*connect.Response[holdfastv1.ReopenLockResponse], error) {
+	return c.reopenLock.CallUnary(ctx, req)
+}
+
+// RefundPeriod calls holdfast.v1.PeriodService.RefundPeriod.
+func (c *periodServiceClient) RefundPeriod(ctx context.Context, req *connect.Request[holdfastv1.RefundPeriodRequest]) (*connect.Response[holdfastv1.RefundPeriodResponse], error) {
+	return c.refundPeriod.CallUnary(ctx, req)
+}
+
+// PeriodServiceHandler is an implementation of the holdfast.v1.PeriodService service.
+type PeriodServiceHandler interface {
+	// ReopenLock ends the once-per period of a closed lock (operator). It never
+	// shortens a lock-delay, and holders keep their grants. It needs cluster version 4.
+	ReopenLock(context.Context, *connect.Request[holdfastv1.ReopenLockRequest]) (*connect.Response[holdfastv1.ReopenLockResponse], error)
+	// RefundPeriod does the same for the holder that closed the lock, whose work
+	// never started. It succeeds if the lock is not closed by once-per.
+	RefundPeriod(context.Context, *connect.Request[holdfastv1.RefundPeriodRequest]) (*connect.Response[holdfastv1.RefundPeriodResponse], error)
+}
+
+// NewPeriodServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewPeriodServiceHandler(svc PeriodServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	periodServiceMethods := holdfastv1.File_holdfast_v1_holdfast_proto.Services().ByName("PeriodService").Methods()
+	periodServiceReopenLockHandler := connect.NewUnaryHandler(
+		PeriodServiceReopenLockProcedure,
+		svc.ReopenLock,
+		connect.WithSchema(periodServiceMethods.ByName("ReopenLock")),
+		connect.WithHandlerOptions(opts...),
+	)
+	periodServiceRefundPeriodHandler := connect.NewUnaryHandler(
+		PeriodServiceRefundPeriodProcedure,
+		svc.RefundPeriod,
+		connect.WithSchema(periodServiceMethods.ByName("RefundPeriod")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/holdfast.v1.PeriodService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case PeriodServiceReopenLockProcedure:
+			periodServiceReopenLockHandler.ServeHTTP(w, r)
+		case PeriodServiceRefundPeriodProcedure:
+			periodServiceRefundPeriodHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedPeriodServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedPeriodServiceHandler struct{}
+
+func (UnimplementedPeriodServiceHandler) ReopenLock(context.Context, *connect.Request[holdfastv1.ReopenLockRequest]) (*connect.Response[holdfastv1.ReopenLockResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.PeriodService.ReopenLock is not implemented"))
+}
+
+func (UnimplementedPeriodServiceHandler) RefundPeriod(context.Context, *connect.Request[holdfastv1.RefundPeriodRequest]) (*connect.Response[holdfastv1.RefundPeriodResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("holdfast.v1.PeriodService.RefundPeriod is not implemented"))
 }
