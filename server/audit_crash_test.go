@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
+	"holdfast/server/internal/service"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -20,24 +22,24 @@ import (
 // TestRecordStaysWithItsCommand.)
 func TestCrashBetweenRecordAndAct(t *testing.T) {
 	disk := &faultyStorage{}
+	images := map[string]string{}
 	w := start(t, func(c *Config) {
 		n := NodeConfig{}
 		faulty(disk)(&n)
 		c.nodeHooks = *node.HooksOf(&n)
-	})
-	images := map[string]string{}
-	w.service.begun = func(call string) {
-		image := filepath.Join(t.TempDir(), "image")
-		disk.door.Lock()
-		defer disk.door.Unlock()
-		if err := os.CopyFS(image, os.DirFS(w.cfg.Dir)); err != nil {
-			t.Error(err)
+		c.auditBegun = func(call string) {
+			image := filepath.Join(t.TempDir(), "image")
+			disk.door.Lock()
+			defer disk.door.Unlock()
+			if err := os.CopyFS(image, os.DirFS(c.Dir)); err != nil {
+				t.Error(err)
+			}
+			images[call] = image
 		}
-		images[call] = image
-	}
+	})
 	ctx := t.Context()
 	if _, err := w.rpc.AddMember(ctx, connect.NewRequest(&holdfastv1.AddMemberRequest{
-		Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.SupportedVersion, By: "ann",
+		Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.NewestVersion(), By: "ann",
 	})); err != nil {
 		t.Fatal(err)
 	}
@@ -83,16 +85,11 @@ func TestCrashBetweenRecordAndAct(t *testing.T) {
 func TestNothingIsDoneUntold(t *testing.T) {
 	worlds := startServers(t, 3)
 	lead, follower := worlds[0], worlds[1]
-	s := &service{node: follower.node}
-	for what, do := range map[string]func(op *operation) error{
-		"begin": func(op *operation) error { return s.begin(t.Context(), op) },
-		"transfer": func(op *operation) error {
-			_, err := s.transfer(t.Context(), &holdfastv1.TransferLeadershipRequest{}, op)
-			return err
-		},
-	} {
-		if e := classify(do(probing())); e == nil || leaderOf(e) != lead.node.Status().NodeID {
-			t.Errorf("%s at a follower: %v", what, e)
+	_, transferErr := operatorOf(follower.node).TransferLeadership(t.Context(), service.MemberRef{}, "test")
+	backupErr := operatorOf(follower.node).Backup(t.Context(), false, "test", func([]byte) error { return nil })
+	for what, err := range map[string]error{"backup": backupErr, "transfer": transferErr} {
+		if e, ok := errors.AsType[*NotLeaderError](err); !ok || e.Leader != lead.node.Status().NodeID {
+			t.Errorf("%s at a follower: %v", what, err)
 		}
 	}
 	follower.recording()

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/service"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 	"holdfast/wire"
@@ -27,7 +28,7 @@ func (w *world) records(call string) string {
 	if err := w.node.View(w.t.Context(), true, func(r Reading) {
 		for _, a := range r.State.Audits(core.AuditsKept) {
 			if a.Call == call {
-				fmt.Fprintf(&b, "%s, %s: %s\n", a.By, a.On, strings.TrimSpace(outcomes[a.Outcome]+" "+a.Kind))
+				fmt.Fprintf(&b, "%s, %s: %s\n", a.By, a.On, strings.TrimSpace(service.OutcomeNames[a.Outcome]+" "+a.Kind))
 			}
 		}
 	}); err != nil {
@@ -40,7 +41,7 @@ func (w *world) records(call string) string {
 // knows them.
 func (w *world) recording() {
 	w.t.Helper()
-	w.until("the version that has records", func() bool { return w.node.Status().Version >= core.SupportedVersion })
+	w.until("the version that has records", func() bool { return w.node.Status().Version >= core.NewestVersion() })
 }
 
 // leads waits for the server that leads.
@@ -113,19 +114,5 @@ func transfersOnRecord(t *testing.T, worlds []*world, client func(w *world, toke
 	line := fmt.Sprintf("ann, member %s: ", remove.GetName())
 	if got := next.records("remove-member"); got != line+"begun\n"+line+"refused unavailable\n"+line+"begun\n"+line+"done\n" {
 		t.Errorf("records of the removal:\n%s", got)
-	}
-}
-
-// A record that another member sends must say what came of the call: without, it
-// would take the outcome of whatever stands before it in the log.
-func TestRecordsOfOtherMembersHaveAnOutcome(t *testing.T) {
-	t.Parallel()
-	sent := core.AuditCall{Call: "transfer", By: "ann", Credential: "token ann", Peer: "h:1", On: "leadership to b", Outcome: core.AuditRefused, Kind: "conflict", Count: 2, Told: "now"}
-	if got, err := auditOf(auditMessage(&sent)); err != nil || got.AuditCall != sent {
-		t.Errorf("%+v, %v; want %+v", got, err, sent)
-	}
-	sent.Outcome = 0
-	if _, err := auditOf(auditMessage(&sent)); classify(err).Kind != driver.Invalid {
-		t.Errorf("without an outcome: %v", err)
 	}
 }

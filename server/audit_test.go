@@ -107,19 +107,6 @@ func TestDeniedCallsDoNotFillTheLog(t *testing.T) {
 	if n := len(w.log.lines(`"msg":"audit"`, `"outcome":"denied"`)); n != 50 {
 		t.Errorf("%d lines in the node's own log", n)
 	}
-	var d denials
-	now := time.Now()
-	for _, step := range []struct {
-		after time.Duration
-		want  uint32
-	}{{0, 1}, {time.Second, 0}, {2 * time.Second, 0}, {deniedEvery, 3}, {deniedEvery + time.Second, 0}, {3 * deniedEvery, 2}} {
-		if got := d.due("x", now.Add(step.after)); got != step.want {
-			t.Errorf("after %v: %d, want %d", step.after, got, step.want)
-		}
-	}
-	if got := d.due("y", now); got != 1 {
-		t.Errorf("another call: %d", got)
-	}
 }
 
 // TestAuditBeforeItsVersion: in a cluster with a member that does not know

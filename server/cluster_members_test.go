@@ -16,7 +16,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
-	"holdfast/wire/holdfastv1"
+	"holdfast/server/internal/service"
 )
 
 // joiner makes one more node, which is to join by any of the others. It is not
@@ -51,7 +51,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 }
 
 // operator is the service of the member that leads.
-func (r *rig) operator() *service { return &service{node: r.leader().node} }
+func (r *rig) operator() *service.Call { return operatorOf(r.leader().node) }
 
 // add starts a node that joins, and adds it.
 func (r *rig) add(m *rigNode) {
@@ -78,8 +78,8 @@ func (r *rig) add(m *rigNode) {
 func (r *rig) tryAdd(m *rigNode) (err error) {
 	r.t.Helper()
 	eventually(r.t, "an answer to the addition", func() bool {
-		_, err = r.operator().addMember(r.t.Context(), &holdfastv1.AddMemberRequest{Name: m.cfg.Peers.Name, PeerAddress: m.cfg.Peers.PeerAddr}, probing())
-		return err == nil || classify(err).Kind != driver.Unavailable && !strings.Contains(err.Error(), "nobody answers")
+		_, err = r.operator().AddMember(r.t.Context(), core.Member{Name: m.cfg.Peers.Name, PeerAddr: m.cfg.Peers.PeerAddr}, 0, "test")
+		return err == nil || service.Classify(err).Kind != driver.Unavailable && !strings.Contains(err.Error(), "nobody answers")
 	})
 	return err
 }
@@ -89,8 +89,8 @@ func (r *rig) remove(m *rigNode) {
 	r.t.Helper()
 	var err error
 	eventually(r.t, "an answer to the removal", func() bool {
-		_, err = r.operator().removeMember(r.t.Context(), &holdfastv1.RemoveMemberRequest{Name: m.cfg.Peers.Name}, probing())
-		return err == nil || classify(err).Kind != driver.Unavailable
+		_, _, err = r.operator().RemoveMember(r.t.Context(), service.MemberRef{Name: m.cfg.Peers.Name}, "test")
+		return err == nil || service.Classify(err).Kind != driver.Unavailable
 	})
 	if err != nil {
 		r.t.Fatal(err)
@@ -358,8 +358,8 @@ func TestMembersComeAndGoUnderLoad(t *testing.T) {
 	k.check()
 
 	eventually(t, "leadership is handed over", func() bool {
-		_, err := r.operator().transfer(t.Context(), &holdfastv1.TransferLeadershipRequest{Name: "d"}, probing())
-		if err != nil && classify(err).Kind != driver.Unavailable && !errors.Is(err, ErrNoTransfer) {
+		_, err := r.operator().TransferLeadership(t.Context(), service.MemberRef{Name: "d"}, "test")
+		if err != nil && service.Classify(err).Kind != driver.Unavailable && !errors.Is(err, ErrNoTransfer) {
 			t.Fatal(err)
 		}
 		return err == nil

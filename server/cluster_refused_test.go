@@ -10,7 +10,7 @@ import (
 	"holdfast/driver"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
-	"holdfast/wire/holdfastv1"
+	"holdfast/server/internal/service"
 )
 
 // TestCasebookC09_RemovedMemberIsKeptOut: a member that was removed while it
@@ -35,10 +35,8 @@ func TestCasebookC09_RemovedMemberIsKeptOut(t *testing.T) {
 	if got := r.leader().node.Status().Term; got != term {
 		t.Errorf("its return raised the term from %d to %d", term, got)
 	}
-	_, err = r.operator().addMember(t.Context(), &holdfastv1.AddMemberRequest{
-		Id: id, Name: "x", PeerAddress: "x.test:7434", ClientAddress: "x.test:7433", Supports: core.SupportedVersion,
-	}, probing())
-	if e := classify(err); e.Kind != driver.Conflict || !strings.Contains(e.Error(), "empty data directory") {
+	_, err = r.operator().AddMember(t.Context(), core.Member{ID: id, Name: "x", PeerAddr: "x.test:7434", ClientAddr: "x.test:7433"}, core.NewestVersion(), "test")
+	if e := service.Classify(err); e.Kind != driver.Conflict || !strings.Contains(e.Error(), "empty data directory") {
 		t.Errorf("its ID is added again: %v", err)
 	}
 	fresh := r.joiner() // the machine with an empty directory
@@ -59,7 +57,7 @@ func TestJoinIsRefused(t *testing.T) {
 		}
 	}
 	add := func(name, addr string) error {
-		_, err := r.operator().addMember(t.Context(), &holdfastv1.AddMemberRequest{Name: name, PeerAddress: addr}, probing())
+		_, err := r.operator().AddMember(t.Context(), core.Member{Name: name, PeerAddr: addr}, 0, "test")
 		return err
 	}
 	d := r.joiner()
@@ -152,7 +150,7 @@ func TestJoinerDies(t *testing.T) {
 // by one. The cluster version rises when the last of them is newer, and not
 // before; nobody halts; an older release neither joins nor comes back.
 func TestCasebookC11_RollingUpgrade(t *testing.T) {
-	const newest = core.SupportedVersion + 1
+	newest := core.NewestVersion() + 1
 	r := newCluster(t, 3)
 	k := r.keep()
 	version := func(want uint32) func() bool {
@@ -166,7 +164,7 @@ func TestCasebookC11_RollingUpgrade(t *testing.T) {
 			return ok
 		}
 	}
-	eventually(t, "the version that all know", version(core.SupportedVersion))
+	eventually(t, "the version that all know", version(core.NewestVersion()))
 	for i, m := range r.nodes {
 		m.stop()
 		node.HooksOf(&m.cfg).Supports = newest
@@ -179,7 +177,7 @@ func TestCasebookC11_RollingUpgrade(t *testing.T) {
 		r.start(m)
 		r.leader()
 		r.do(core.Tick{})
-		if i < 2 && !version(core.SupportedVersion)() {
+		if i < 2 && !version(core.NewestVersion())() {
 			t.Fatalf("the version rose after %d of 3", i+1)
 		}
 	}
@@ -199,7 +197,7 @@ func TestCasebookC11_RollingUpgrade(t *testing.T) {
 		ended <- err
 	}()
 	old.says("the node is no member yet")
-	if err := r.tryAdd(old); classify(err).Kind != driver.Unsupported || !strings.Contains(err.Error(), "start the release that the members run") {
+	if err := r.tryAdd(old); service.Classify(err).Kind != driver.Unsupported || !strings.Contains(err.Error(), "start the release that the members run") {
 		t.Errorf("an older release joins: %v", err)
 	}
 	cancel()

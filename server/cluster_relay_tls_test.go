@@ -164,23 +164,6 @@ func TestRelayMakesNoOperator(t *testing.T) {
 			t.Errorf("%s by a line between members: %v", what, e)
 		}
 	}
-	// Even if one of them were passed on, its caller would not be known.
-	guarded := withCall(&r.lead.serving, &r.lead.undecoded, onlyRelayed(http.HandlerFunc(func(_ http.ResponseWriter, q *http.Request) {
-		if shows := callOf(q.Context()).shows; shows != (shown{}) {
-			t.Errorf("a relayed call shows %+v", shows)
-		}
-		panic(http.ErrAbortHandler)
-	})))
-	q, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://x"+relayed[0], http.NoBody)
-	q.Header.Set("Authorization", "Bearer "+annsToken)
-	func() {
-		defer func() {
-			if recover() == nil {
-				t.Error("the call did not come through")
-			}
-		}()
-		guarded.ServeHTTP(&silentWriter{}, q)
-	}()
 }
 
 // TestOnlyMembersRelay: a line for calls is refused to who is no member: by
@@ -203,7 +186,7 @@ func TestOnlyMembersRelay(t *testing.T) {
 			return &tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true}
 		}})
 		defer p.Close()
-		p.Join(peer.Self{Incarnation: lead.Incarnation, ID: id, Group: 1, Name: name, Supports: core.SupportedVersion, Version: func() uint32 { return lead.Version }}, peer.Events{
+		p.Join(peer.Self{Incarnation: lead.Incarnation, ID: id, Group: 1, Name: name, Supports: core.NewestVersion(), Version: func() uint32 { return lead.Version }}, peer.Events{
 			Receive: func(peer.Message) {}, Unreachable: func(uint64) {}, SnapshotSent: func(uint64, bool) {}, Refused: func(uint64, *peer.Refusal) {}, Told: func(peer.Facts) {},
 		})
 		p.SetMembers([]peer.Member{{ID: lead.NodeID, Addr: r.lead.PeerAddr()}}, nil)

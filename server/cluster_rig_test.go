@@ -14,7 +14,9 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
+	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
+	"holdfast/server/internal/service"
 	"holdfast/server/peer"
 )
 
@@ -179,9 +181,6 @@ func (r *rig) heal() {
 	}
 }
 
-// probing is an operator's call of a test's own.
-func probing() *operation { return &operation{call: "test", by: "test"} }
-
 // leader waits until one member leads and those that are up and reached by it
 // know.
 func (r *rig) leader() *rigNode {
@@ -315,4 +314,10 @@ func (r *rig) equal() {
 func (m *rigNode) says(text string) {
 	m.rig.t.Helper()
 	eventually(m.rig.t, fmt.Sprintf("%s logs %q", rigName(m.i), text), func() bool { return strings.Contains(m.log.String(), text) })
+}
+
+// operatorOf starts an operator's call at a node that has no client port.
+func operatorOf(n *Node) *service.Call {
+	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
+	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
 }

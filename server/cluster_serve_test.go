@@ -35,7 +35,7 @@ func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 		log := &logBuffer{}
 		cfg := Config{
 			Listen: "127.0.0.1:0", Dir: t.TempDir(), Tick: clusterTick,
-			Logger:  slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Logger:  log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			Cluster: ClusterConfig{Name: rigName(i), PeerListen: list[i].Addr, Founders: list},
 		}
 		for _, c := range change {
@@ -120,7 +120,7 @@ func TestCallsAreRelayed(t *testing.T) {
 	}
 	// A call that was passed on before is not passed on again, and says who leads.
 	req := connect.NewRequest(&holdfastv1.ListLocksRequest{})
-	req.Header().Set(relayedHeader, "follower")
+	req.Header().Set("Holdfast-Relayed", "follower")
 	_, err := follower.rpc.ListLocks(t.Context(), req)
 	e := wire.FromError(err)
 	if r := wire.RemoteOf(e); e == nil || e.Kind != driver.Unavailable || e.Outcome != driver.No || r == nil || r.Info.GetLeaderAddress() != lead.Addr() || r.Info.GetTerm() == 0 {
@@ -163,7 +163,7 @@ func TestStreamsGoToTheLeader(t *testing.T) {
 	if err := st.Send(&holdfastv1.SessionRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	lead.until("the stream is open", func() bool { return len(lead.service.streams.list()) == 1 })
+	lead.until("the stream is open", func() bool { return lead.gauge("holdfast_streams") == 1 })
 	if err := node.HandOver(ctx, lead.node); err != nil {
 		t.Fatal(err)
 	}

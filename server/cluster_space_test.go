@@ -10,7 +10,7 @@ import (
 	"holdfast/driver"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
-	"holdfast/wire/holdfastv1"
+	"holdfast/server/internal/service"
 )
 
 // applied is how far a member's log was applied.
@@ -61,9 +61,9 @@ func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
 		t.Errorf("a follower without room went on from entry %d to %d", stood, got)
 	}
 	lead := r.leaderAmong(rest...)
-	op := &service{node: lead.node}
-	_, err := op.transfer(t.Context(), &holdfastv1.TransferLeadershipRequest{Name: rigName(old.i)}, probing())
-	if e := classify(err); e.Kind != driver.Conflict || e.Outcome != driver.No {
+	op := operatorOf(lead.node)
+	_, err := op.TransferLeadership(t.Context(), service.MemberRef{Name: rigName(old.i)}, "test")
+	if e := service.Classify(err); e.Kind != driver.Conflict || e.Outcome != driver.No {
 		t.Errorf("leadership to the node whose disk is full: %v", err)
 	}
 
@@ -148,7 +148,7 @@ func (r *rig) allFull(a, b core.SessionID, g *core.Grant) {
 			if err == nil {
 				r.t.Fatalf("%T is done", cmd)
 			}
-			return errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "free space") && classify(err).Outcome == driver.No
+			return errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "free space") && service.Classify(err).Outcome == driver.No
 		})
 	}
 	eventually(r.t, "a keepalive that is answered", func() bool { p, ok := r.leading().renew(a, time.Second); return ok && p.Err == nil })
@@ -164,7 +164,7 @@ func (r *rig) allFull(a, b core.SessionID, g *core.Grant) {
 		})
 	}
 	eventually(r.t, "the record of an operator's call", func() bool {
-		err := (&service{node: r.leading().node}).begin(r.t.Context(), &operation{call: "transfer"})
+		err := operatorOf(r.leading().node).Backup(r.t.Context(), false, "test", func([]byte) error { return nil })
 		if errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "free space") {
 			r.t.Fatalf("the record of an operator's call: %v", err)
 		}

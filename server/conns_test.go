@@ -12,18 +12,7 @@ import (
 // As many connections as the process may have open files would leave none for
 // the log, and a log that cannot go on stops the node.
 func TestConnectionsLeaveFilesForTheLog(t *testing.T) {
-	for limit, want := range map[uint64]int{0: 0, 64: 32, 1024: 960, 1<<64 - 1: 1 << 20} {
-		if n := connsWithin(limit); n != want {
-			t.Errorf("%d connections within %d files, want %d", n, limit, want)
-		}
-	}
-	w := start(t)
-	if w.conns.most <= 0 {
-		t.Fatalf("at most %d connections", w.conns.most)
-	}
-	w.conns.mu.Lock()
-	w.conns.most = len(w.conns.all) + 3
-	w.conns.mu.Unlock()
+	w := start(t, func(c *Config) { c.transport.MaxConns = 3 })
 	var open []net.Conn
 	answers := func() (string, error) {
 		c, err := net.Dial("tcp", w.Addr())

@@ -1,32 +1,43 @@
 package server
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/pprof"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
-	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"holdfast/fence/sequencer"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
+	"holdfast/server/internal/node"
+	"holdfast/server/internal/v1rpc"
 )
 
-// routes is everything that the port serves, without its guards.
-func (s *Server) routes() http.Handler {
+// serveHTTP serves the client port. While the node starts the process is healthy,
+// and everything else is unavailable.
+func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	if routes := s.routes.Load(); routes != nil {
+		routes.ServeHTTP(w, r)
+		return
+	}
+	if r.URL.Path == "/healthz" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		plain(w, http.StatusOK, "ok")
+		return
+	}
+	w.Header().Set("Retry-After", "1")
+	if reason := "not ready: " + *cmp.Or(s.waitsFor.Load(), new("starting, the node reads its log")); !v1rpc.NotReady(w, r, reason) {
+		plain(w, http.StatusServiceUnavailable, reason)
+	}
+}
+
+func (s *Server) newRoutes(api *v1rpc.API) *http.ServeMux {
 	mux := http.NewServeMux()
-	prefix, calls := s.service.handler()
-	mux.Handle(prefix, onlyCalls(prefix, calls))
-	mux.HandleFunc("GET /v1/watch", s.service.serveEvents)
-	mux.HandleFunc("GET "+sequencer.KeysPath, s.signing.serveKeys)
+	api.Register(mux)
+	mux.HandleFunc("GET "+sequencer.KeysPath, s.serveKeys)
 	mux.HandleFunc("GET /healthz", s.serveHealth)
 	mux.HandleFunc("GET /readyz", s.serveReady)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Registry, promhttp.HandlerOpts{Registry: s.cfg.Registry}))
@@ -43,28 +54,37 @@ func (s *Server) routes() http.Handler {
 	return mux
 }
 
-// serveHealth says whether the process should live: a node that ended should
-// be started anew.
+// serveHealth fails when the process should be restarted.
 func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	select {
 	case <-s.node.Done():
 		plain(w, http.StatusServiceUnavailable, fmt.Sprintf("the node has ended: %v", s.node.Err()))
 	default:
+		if node.Hung(s.node) {
+			plain(w, http.StatusServiceUnavailable, "the node loop is not making progress")
+			return
+		}
 		plain(w, http.StatusOK, "ok")
 	}
 }
 
-// serveReady says whether the node can serve, and if not, why not.
 func (s *Server) serveReady(w http.ResponseWriter, _ *http.Request) {
-	if s.service.stopping.Err() != nil {
-		plain(w, http.StatusServiceUnavailable, "not ready: the server is stopping")
-		return
-	}
-	if ok, why := s.node.Ready(); !ok {
-		plain(w, http.StatusServiceUnavailable, "not ready: "+why)
+	if ok, reason := s.service.Ready(); !ok {
+		plain(w, http.StatusServiceUnavailable, "not ready: "+reason)
 		return
 	}
 	plain(w, http.StatusOK, "ready")
+}
+
+func (s *Server) serveKeys(w http.ResponseWriter, _ *http.Request) {
+	jwks := s.keys.Current().JWKS
+	if jwks == nil {
+		plain(w, http.StatusNotFound, "this server signs no tokens: start it with --sequencer-key FILE")
+		return
+	}
+	w.Header().Set("Content-Type", "application/jwk-set+json")
+	w.Header().Set("Cache-Control", "max-age=60")
+	_, _ = w.Write(jwks)
 }
 
 func plain(w http.ResponseWriter, status int, text string) {
@@ -74,38 +94,13 @@ func plain(w http.ResponseWriter, status int, text string) {
 	fmt.Fprintln(w, text)
 }
 
-// starting answers everything while the node reads its log, or waits for the
-// other founders of its cluster, or to be added to one. The process is well
-// then, and must not be started anew for it. A program is told why in its own
-// protocol, but not in the words of a lock service: its client looks on.
-func starting(waits *atomic.Pointer[string]) http.Handler {
-	calls := connect.NewErrorWriter()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/healthz" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-			plain(w, http.StatusOK, "ok")
-			return
-		}
-		w.Header().Set("Retry-After", "1")
-		reason := "starting, the node reads its log"
-		if r := waits.Load(); r != nil {
-			reason = *r
-		}
-		reason = "not ready: " + reason
-		if strings.HasPrefix(r.URL.Path, "/"+holdfastv1connect.LockServiceName+"/") && calls.IsSupported(r) {
-			_ = calls.Write(w, r, connect.NewError(connect.CodeUnavailable, errors.New(reason))) // it has gone
-			return
-		}
-		plain(w, http.StatusServiceUnavailable, reason)
-	})
-}
-
-// guarded refuses what a browser was tricked into sending. A page of another
+// checkOrigin refuses what a browser was tricked into sending. A page of another
 // site can make a browser call a service on this machine: a plain form cannot
 // (only JSON and gRPC content types are taken), a script of another origin is
 // refused by its Origin or Sec-Fetch-Site header, and a name that an attacker
 // points at 127.0.0.1 (DNS rebinding) by its Host header: on loopback, that
 // must be an address, localhost, or one of the allowed names.
-func guarded(loopback bool, allowed []string, next http.Handler) http.Handler {
+func checkOrigin(loopback bool, allowed []string, next http.Handler) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	origins.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		plain(w, http.StatusForbidden, fmt.Sprintf("refused: a call from the web page %s; this service answers only to pages of its own", r.Header.Get("Origin")))
@@ -133,27 +128,4 @@ func LocalHost(hostport string, allowed ...string) bool {
 		return true
 	}
 	return host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(allowed, host)
-}
-
-// newHTTP is the HTTP server with its limits. There is no time limit for
-// whole requests: acquires, watches and streams last. Bodies, headers, idle
-// connections and unread answers have theirs.
-func newHTTP(h http.Handler, logger *slog.Logger) *http.Server {
-	srv := &http.Server{
-		Handler:           h,
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    32 << 10,
-		Protocols:         new(http.Protocols),
-		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: 1000,
-			SendPingTimeout:      15 * time.Second,
-			PingTimeout:          15 * time.Second,
-			WriteByteTimeout:     slowAfter,
-		},
-	}
-	srv.Protocols.SetHTTP1(true)
-	srv.Protocols.SetUnencryptedHTTP2(true)
-	return srv
 }

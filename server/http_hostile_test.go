@@ -63,9 +63,8 @@ func TestBodiesThatNobodyReadsAreCut(t *testing.T) {
 		c := &deadlines{recorder: recorder{header: http.Header{}}}
 		req, _ := http.NewRequestWithContext(t.Context(), r.method, "/", io.NopCloser(strings.NewReader("")))
 		req.Host, req.ContentLength = r.host, r.length
-		s := &Server{}
-		s.guards(true, http.NotFoundHandler()).ServeHTTP(c, req)
-		if c.read.IsZero() || time.Until(c.read) > bodyWithin {
+		tracked(checkOrigin(true, nil, http.NotFoundHandler())).ServeHTTP(c, req)
+		if c.read.IsZero() || time.Until(c.read) > 30*time.Second {
 			t.Errorf("%s: deadline %v", r.name, c.read)
 		}
 	}
@@ -75,8 +74,7 @@ func TestBodiesThatNobodyReadsAreCut(t *testing.T) {
 // its answers may be as long as a message, and it can ask for any number.
 func TestAnswersThatNobodyReadsAreCut(t *testing.T) {
 	for _, before := range []int{0, 2} {
-		w := start(t)
-		w.service.slowAfter = 500 * time.Millisecond
+		w := start(t, func(c *Config) { c.transport.WriteTimeout = 500 * time.Millisecond })
 		for i := range 200 {
 			if status, body := w.json("Put", fmt.Sprintf(`{"lock":"l%d","value":"%s"}`, i, strings.Repeat("AAAA", 1365))); status != 200 {
 				t.Fatalf("%d %s", status, body)
@@ -102,20 +100,15 @@ func TestAnswersThatNobodyReadsAreCut(t *testing.T) {
 			if n, err := io.Copy(io.Discard, res.Body); err != nil || n < 1<<20 {
 				t.Fatalf("%d bytes, %v", n, err)
 			}
-			pause := time.NewTimer(w.service.slowAfter * 3 / 2)
+			pause := time.NewTimer(w.cfg.transport.WriteTimeout * 3 / 2)
 			<-pause.C
 		}
 		if _, err := io.WriteString(c, strings.Repeat(request, 64)); err != nil {
 			t.Fatal(err)
 		}
-		local := c.LocalAddr().String()
 		w.until("the connection is closed", func() bool {
-			for _, open := range w.conns.list() {
-				if open.RemoteAddr().String() == local {
-					return false
-				}
-			}
-			return true
+			_, err := io.WriteString(c, "\n")
+			return err != nil
 		})
 	}
 }

@@ -4,21 +4,18 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
-	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"holdfast/wire/holdfastv1"
+	"holdfast/server/internal/transport"
 )
 
 const acquirePath = "/holdfast.v1.LockService/Acquire"
@@ -169,21 +166,15 @@ func TestSessionsThatRanOutAreCounted(t *testing.T) {
 // Readiness says why not: here while the server stops, and while it starts.
 func TestReadinessSaysWhyNot(t *testing.T) {
 	w := start(t)
-	w.service.stopping = stopped(t)
+	w.service.Stop()
 	if status, body := w.get("/readyz"); status != 503 || body != "not ready: the server is stopping\n" {
 		t.Errorf("%d %q", status, body)
 	}
 	rec := &recorder{header: http.Header{}}
-	starting(new(atomic.Pointer[string])).ServeHTTP(rec, httptest.NewRequestWithContext(t.Context(), "GET", "/readyz", nil))
+	new(Server).serveHTTP(rec, httptest.NewRequestWithContext(t.Context(), "GET", "/readyz", nil))
 	if rec.status != 503 || rec.body.String() != "not ready: starting, the node reads its log\n" || rec.header.Get("Retry-After") == "" {
 		t.Errorf("%+v", rec)
 	}
-}
-
-func stopped(t *testing.T) context.Context {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	return ctx
 }
 
 type recorder struct {
@@ -253,38 +244,31 @@ func TestWhereAServerMayListen(t *testing.T) {
 // A body that does not come, and a header that does not end, do not hold a
 // connection for ever; a call that waits is not taken for one.
 func TestSlowBodiesAreCut(t *testing.T) {
-	w := start(t)
-	c := &call{}
+	var c *transport.Request
 	deadlines := &deadlines{recorder: recorder{header: http.Header{}}}
-	c.mu.control = http.NewResponseController(deadlines)
-	h := withCall(&w.serving, &w.undecoded, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if deadlines.read.IsZero() || time.Until(deadlines.read) > bodyWithin || w.undecoded.Load() != 1 {
-			t.Errorf("while the body is read: deadline %v, %d undecoded", deadlines.read, w.undecoded.Load())
+	tracked(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if deadlines.read.IsZero() || time.Until(deadlines.read) > 30*time.Second {
+			t.Errorf("while the body is read: deadline %v", deadlines.read)
 		}
-		callOf(r.Context()).decoded()
-		if !deadlines.read.IsZero() || w.undecoded.Load() != 0 {
-			t.Errorf("after the body was read: deadline %v, %d undecoded", deadlines.read, w.undecoded.Load())
+		c = transport.RequestOf(r.Context())
+		if c.Received(); !deadlines.read.IsZero() {
+			t.Errorf("after the body was read: deadline %v", deadlines.read)
 		}
-		slow := callOf(r.Context()).slowReader(time.Minute, func() {})
-		slow.writing()()
-		slow.done()
-	}))
-	req, _ := http.NewRequestWithContext(t.Context(), "POST", "/", nil)
-	h.ServeHTTP(deadlines, req)
-	if w.undecoded.Load() != 0 {
-		t.Error("a finished call counts as undecoded")
-	}
-	c.hangUp()
-	if time.Until(deadlines.read) > 0 || time.Until(deadlines.write) <= 0 {
-		t.Errorf("hanging up: read %v, write %v", deadlines.read, deadlines.write)
-	}
-	c.finished()
+		before := time.Now()
+		if c.HangUp(); time.Until(deadlines.read) > 0 || !deadlines.write.After(before) {
+			t.Errorf("hanging up: read %v, write %v", deadlines.read, deadlines.write)
+		}
+	})).ServeHTTP(deadlines, httptest.NewRequestWithContext(t.Context(), "POST", "/", nil))
 	deadlines.read = time.Time{}
-	c.hangUp()
-	c.abort()
+	c.HangUp()
+	c.Abort()
 	if !deadlines.read.IsZero() {
-		t.Error("a finished call was touched: its connection is another's now")
+		t.Error("a finished request changed the deadline of its connection")
 	}
+}
+
+func tracked(h http.Handler) http.Handler {
+	return transport.NewTracker(transport.Config{Logger: quietLog}).NewServer(h).Handler
 }
 
 type deadlines struct {
@@ -329,26 +313,5 @@ func TestStopEndsWhatWaits(t *testing.T) {
 	a.w, b.w = w2, w2
 	if _, e := a.keepAlive(); e != nil {
 		t.Errorf("the session did not survive: %v", e)
-	}
-}
-
-// TestEveryMethodTakesItsContentTypes: what is refused for its content type is
-// exactly what the RPC layer would refuse.
-func TestEveryMethodTakesItsContentTypes(t *testing.T) {
-	w := start(t)
-	prefix, calls := w.service.handler()
-	all := holdfastv1.File_holdfast_v1_holdfast_proto.Services().ByName("LockService").Methods()
-	for i := range all.Len() {
-		m := all.Get(i)
-		types := contentTypes(prefix+string(m.Name()), calls)
-		want := []string{"application/grpc", "application/grpc+proto", "application/grpc-web+proto", "application/proto", "application/json; charset=utf-8"}
-		if m.IsStreamingServer() {
-			want = []string{"application/grpc", "application/grpc+proto", "application/grpc-web+proto", "application/connect+proto", "application/connect+json"}
-		}
-		for _, one := range want {
-			if !slices.Contains(types, one) {
-				t.Errorf("%s does not take %s: %v", m.Name(), one, types)
-			}
-		}
 	}
 }

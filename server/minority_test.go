@@ -50,7 +50,7 @@ func needLeader(ref *holdfastv1.SessionRef, grant uint64) map[string]func(contex
 		"RevokeGrant":    calling(api.RevokeGrant, &holdfastv1.RevokeGrantRequest{Lock: "l", Grant: grant}),
 		"ExpelSession":   calling(api.ExpelSession, &holdfastv1.ExpelSessionRequest{SessionId: ref.GetId()}),
 		"RemoveMember":   calling(api.RemoveMember, &holdfastv1.RemoveMemberRequest{Name: "b"}),
-		"AddMember":      calling(api.AddMember, &holdfastv1.AddMemberRequest{Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.SupportedVersion}),
+		"AddMember":      calling(api.AddMember, &holdfastv1.AddMemberRequest{Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.NewestVersion()}),
 		"RecordMove": calling(api.RecordMove, &holdfastv1.RecordMoveRequest{Lock: "l", Gate: "g", From: strings.Repeat("0", 32), Outcome: "begun",
 			Token: fence.Token{Domain: fence.Domain{1}, Incarnation: 1, Lock: "l", Mode: fence.Exclusive, Number: 1}.String()}),
 		"TransferLeadership": calling(api.TransferLeadership, &holdfastv1.TransferLeadershipRequest{}),

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -13,7 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/server/tlsfiles"
+	"holdfast/server/internal/auth"
 	"holdfast/server/tlsfiles/tlstest"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -134,16 +135,6 @@ func TestOperatorCertificates(t *testing.T) {
 	}
 }
 
-// A token that crossed a network in the clear is not taken.
-func TestOperatorTokenInTheClear(t *testing.T) {
-	t.Parallel()
-	for peer, clear := range map[string]bool{"127.0.0.1:5": false, "[::1]:5": false, "10.0.0.1:5": true, "nonsense": true} {
-		if got := !(shown{authorization: "Bearer x"}).secret(peer); got != clear {
-			t.Errorf("%s: in the clear %v", peer, got)
-		}
-	}
-}
-
 func TestTokenFileRefusals(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -155,11 +146,11 @@ func TestTokenFileRefusals(t *testing.T) {
 		{"ann:" + annsToken[:15], "line 1: the token of ann"},
 		{"ann:" + strings.Repeat("x", 513), "line 1: the token of ann"},
 		{"ann:" + annsToken + "\nann:" + bobsToken, "was there before"},
-		{strings.Repeat("#", maxTokenFileBytes+1), "longer than"},
+		{strings.Repeat("#", 64<<10+1), "longer than"},
 	} {
 		path := filepath.Join(dir, fmt.Sprint(i))
 		writeTokens(t, path, c.text)
-		_, err := newOperators(Config{OperatorTokenFile: path, Logger: slog.New(slog.DiscardHandler)})
+		_, err := auth.New(auth.Config{TokenFile: path, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), annsToken[:15]) {
 			t.Errorf("%q: %v, want %q", c.text, err, c.says)
 		}
@@ -170,10 +161,10 @@ func TestTokenFileRefusals(t *testing.T) {
 	if err := os.Chmod(path, 0o604); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := newOperators(Config{OperatorTokenFile: path, Logger: slog.New(slog.NewJSONHandler(log, nil))}); err != nil || len(log.lines("chmod 600", "0604")) != 1 {
+	if _, err := auth.New(auth.Config{TokenFile: path, Logger: slog.New(slog.NewJSONHandler(log, nil))}); err != nil || len(log.lines("chmod 600", "0604")) != 1 {
 		t.Errorf("a file that everybody may read: %v, %s", err, log)
 	}
-	if _, err := newOperators(Config{OperatorCertNames: []string{""}, TLS: tlsfiles.Files{CA: "x"}}); err == nil {
+	if _, err := auth.New(auth.Config{CertNames: []string{""}, ClientCAs: x509.NewCertPool}); err == nil {
 		t.Error("an empty name was taken")
 	}
 }

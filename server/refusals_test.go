@@ -9,8 +9,8 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/fence"
 	"holdfast/server/core"
+	"holdfast/server/internal/service"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -110,7 +110,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	id, taken := uint64(0), 0
-	for range 2 * reportsAtOnce / wire.MaxRefusalReports {
+	for range 2 * service.ReportBurst / wire.MaxRefusalReports {
 		var batch []*holdfastv1.RefusalReport
 		for range wire.MaxRefusalReports {
 			id++
@@ -125,7 +125,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 			t.Fatal(e)
 		}
 	}
-	if taken < reportsAtOnce || taken > 2*reportsAtOnce-wire.MaxRefusalReports {
+	if taken < service.ReportBurst || taken > 2*service.ReportBurst-wire.MaxRefusalReports {
 		t.Errorf("%d reports were taken at once", taken)
 	}
 	w.until("one counter for all unknown kinds", func() bool {
@@ -138,62 +138,4 @@ func TestRefusalsAreBounded(t *testing.T) {
 	if _, err := w.rpc.ListRefusals(t.Context(), connect.NewRequest(&holdfastv1.ListRefusalsRequest{Limit: core.RefusedKept + 1})); wire.FromError(err).Kind != driver.Invalid {
 		t.Errorf("limit too high: %v", err)
 	}
-}
-
-func TestQuota(t *testing.T) {
-	var q quota
-	now := time.Now()
-	if !q.take("a", reportsAtOnce, now) || q.take("a", 1, now) || !q.take("b", 1, now) {
-		t.Error("one address has its own quota, and no more")
-	}
-	if now = now.Add(time.Second); !q.take("a", reportsPerSecond, now) || q.take("a", 1, now) {
-		t.Error("a second gives back what it should")
-	}
-	for i := range 2 * maxReporters {
-		q.take(fmt.Sprint(i), 1, now)
-	}
-	if len(q.clients) > maxReporters+1 {
-		t.Errorf("%d addresses are remembered", len(q.clients))
-	}
-	if now = now.Add(time.Hour); !q.take("new", reportsAtOnce, now) || len(q.clients) != 1 {
-		t.Errorf("%d addresses are remembered for ever", len(q.clients))
-	}
-	now = now.Add(time.Hour)
-	sum := 0
-	for i := range 2 * allReports {
-		if q.take(fmt.Sprint("many", i), reportsAtOnce, now) {
-			sum++
-		}
-	}
-	if sum != allReports {
-		t.Errorf("%d addresses have reported all they may at once, want %d", sum, allReports)
-	}
-}
-
-// FuzzRefusedToken: whatever is reported, what is taken is fit for the log.
-func FuzzRefusedToken(f *testing.F) {
-	token := fence.Token{Domain: fence.Domain{1}, Incarnation: 2, Lock: "a/b", Mode: fence.Shared, Number: 34}
-	good := token.String()
-	token.Expired = true
-	f.Add("a", "db", "write", "expired", token.String(), good, "10.0.0.1", uint32(1), uint64(5))
-	f.Add("", "\x1b[2J", "", "\xff", "34", "", "a\nb", uint32(0), uint64(1<<63))
-	f.Fuzz(func(t *testing.T, lock, gate, use, kind, offered, seen, from string, count uint32, ms uint64) {
-		c, err := refusedToken(&holdfastv1.RefusalReport{Id: 1, FirstMsAgo: ms, LastMsAgo: ms, Token: &holdfastv1.RefusedToken{
-			Lock: lock, Gate: gate, Use: use, Kind: kind, Offered: offered, Seen: seen, From: from, Count: count,
-		}}, time.Now())
-		if err != nil {
-			if classify(err).Kind != driver.Invalid {
-				t.Fatal(err)
-			}
-			return
-		}
-		s := core.New(core.Config{Version: core.SupportedVersion})
-		a, err := s.Apply(core.Entry{Index: 1, Commands: []core.Command{c}})
-		if err != nil || a.Results[0].Status != core.Done {
-			t.Fatalf("%+v: %+v, %v", c, a.Results, err)
-		}
-		if m := refusedMessage(a.Events[0].Refused); m.GetOffered() != offered || m.GetSeen() != seen {
-			t.Fatalf("tokens %q and %q became %q and %q", offered, seen, m.GetOffered(), m.GetSeen())
-		}
-	})
 }

@@ -1,14 +1,11 @@
 package server
 
 import (
-	"errors"
 	"testing"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"holdfast/driver"
-	"holdfast/server/core"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -54,40 +51,4 @@ func TestARepeatedOpenExtendsTheLease(t *testing.T) {
 			return f.GetOpen().GetSessionId()
 		})
 	})
-}
-
-// An open may find a session whose end is decided just then: that is no lease.
-func TestARepeatedOpenOfALostSession(t *testing.T) {
-	n := startTestNode(t, nil)
-	s := &service{node: n.Node, voices: newVoices()}
-	got := make(chan error, 1)
-	ask := func() *driver.Error {
-		s.found(core.SessionID(77), func(_ time.Duration, err error) { got <- err })
-		return classify(<-got)
-	}
-	if e := ask(); e.Kind != driver.SessionLost || e.Outcome != driver.No {
-		t.Errorf("got %v, %v: %v", e.Kind, e.Outcome, e)
-	}
-	// Any other failure says nothing of the session, which stands.
-	if err := n.Stop(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if e := ask(); e.Kind != driver.Unavailable || e.Outcome != driver.Unknown || !errors.Is(e, ErrStopped) {
-		t.Errorf("got %v, %v: %v", e.Kind, e.Outcome, e)
-	}
-}
-
-// What a stream asked for may be answered when the stream has ended.
-func TestAStreamThatEndedSpeaksForNobody(t *testing.T) {
-	v := newVoices()
-	st := &stream{voiceOf: map[core.SessionID]struct{}{}}
-	v.opened(1, st, [16]byte{1})
-	v.leave(st)
-	v.opened(2, st, [16]byte{1})
-	if _, err := v.attach(3, st, [16]byte{1}, 7); err == nil {
-		t.Error("it attached")
-	}
-	if v.count() != 0 {
-		t.Errorf("%d sessions have a voice", v.count())
-	}
 }

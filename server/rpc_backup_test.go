@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"holdfast/driver"
 	"holdfast/server/backup"
 	"holdfast/server/core"
+	"holdfast/server/internal/auth"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -59,16 +61,28 @@ func TestBackupCall(t *testing.T) {
 	if _, e := w.backup(&holdfastv1.BackupRequest{By: "a\x00b"}); e == nil || e.Kind != driver.Invalid {
 		t.Errorf("%v", e)
 	}
-	w.service.backups.Store(maxBackups)
+	var running sync.WaitGroup
+	sending, resume := make(chan struct{}), make(chan struct{})
+	for range 4 {
+		running.Go(func() {
+			_ = w.service.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil).Backup(t.Context(), false, "", func([]byte) error {
+				sending <- struct{}{}
+				<-resume
+				return nil
+			})
+		})
+		<-sending
+	}
 	if _, e := w.backup(&holdfastv1.BackupRequest{}); e == nil || e.Kind != driver.Overloaded {
 		t.Errorf("%v", e)
 	}
 	if got := w.log.lines("audit", `"call":"backup"`, `"outcome":"refused"`); len(got) != 2 {
 		t.Errorf("records of the refused calls: %q", got)
 	}
-	w.service.backups.Store(0)
-	if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil || w.service.backups.Load() != 0 {
-		t.Errorf("%v, %d under way", e, w.service.backups.Load())
+	close(resume)
+	running.Wait()
+	if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil {
+		t.Error(e)
 	}
 }
 
@@ -76,8 +90,7 @@ func TestBackupCall(t *testing.T) {
 // that what it has is no backup.
 func TestBackupThatIsNotRead(t *testing.T) {
 	for _, stops := range []bool{false, true} {
-		w := start(t)
-		w.service.slowAfter = 3 * time.Second
+		w := start(t, func(c *Config) { c.transport.WriteTimeout = 3 * time.Second })
 		value := make([]byte, core.MaxValue)
 		for i := range 1600 { // more than lies between a server and a reader
 			rand.Read(value)
@@ -90,13 +103,13 @@ func TestBackupThatIsNotRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.until("the call begins", func() bool { return w.service.backups.Load() > 0 })
+		w.until("the call begins", func() bool { return w.records("backup") != "" })
 		if stops {
 			if err := w.Stop(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.until("the call ends", func() bool { return w.service.backups.Load() == 0 })
+		w.until("the call ends", func() bool { return len(w.log.lines(`"msg":"audit"`)) > 0 })
 		var b bytes.Buffer
 		for s.Receive() {
 			b.Write(s.Msg().GetData())

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
+	"holdfast/server/internal/service"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -20,7 +21,7 @@ func TestMembersOfALoneNode(t *testing.T) {
 	}
 	st := status(true)
 	if len(st.GetMembers()) != 1 || st.GetMembers()[0].GetId() != st.GetNodeId() || st.GetLeaderId() != st.GetNodeId() || !st.GetReady() ||
-		len(st.GetStateHash()) != 64 || st.GetHashIndex() == 0 || st.GetClusterVersion() != core.SupportedVersion || st.GetSupports() != core.SupportedVersion || !st.GetMembers()[0].GetReached() {
+		len(st.GetStateHash()) != 64 || st.GetHashIndex() == 0 || st.GetClusterVersion() != core.NewestVersion() || st.GetSupports() != core.NewestVersion() || !st.GetMembers()[0].GetReached() {
 		t.Fatalf("status is %v", st)
 	}
 	me := st.GetNodeId()
@@ -34,15 +35,15 @@ func TestMembersOfALoneNode(t *testing.T) {
 	says(refusedAs(t, call, "TransferLeadership", &holdfastv1.TransferLeadershipRequest{}, driver.Conflict), "no other voter can be reached")
 	ok(t, call, "TransferLeadership", &holdfastv1.TransferLeadershipRequest{Id: me}, &holdfastv1.TransferLeadershipResponse{})
 
-	add := &holdfastv1.AddMemberRequest{Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.SupportedVersion, By: "ann"}
+	add := &holdfastv1.AddMemberRequest{Id: 42, Name: "n2", PeerAddress: "10.0.0.2:7434", ClientAddress: "10.0.0.2:7433", Supports: core.NewestVersion(), By: "ann"}
 	for range 2 { // the second is the same request
 		added := ok(t, call, "AddMember", add, &holdfastv1.AddMemberResponse{})
 		if len(added.GetMembers()) != 2 || added.GetIncarnation() != st.GetIncarnation() || len(added.GetDomain()) != 16 {
 			t.Fatalf("added %v", added)
 		}
 	}
-	says(refusedAs(t, call, "AddMember", &holdfastv1.AddMemberRequest{Id: 43, Name: "n3", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion}, driver.Busy), "wait until it has a vote")
-	says(refusedAs(t, call, "AddMember", &holdfastv1.AddMemberRequest{Id: 42, Name: "n4", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion}, driver.Conflict), "has the ID")
+	says(refusedAs(t, call, "AddMember", &holdfastv1.AddMemberRequest{Id: 43, Name: "n3", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()}, driver.Busy), "wait until it has a vote")
+	says(refusedAs(t, call, "AddMember", &holdfastv1.AddMemberRequest{Id: 42, Name: "n4", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()}, driver.Conflict), "has the ID")
 	says(refusedAs(t, call, "TransferLeadership", &holdfastv1.TransferLeadershipRequest{Name: "n2"}, driver.Conflict), "no vote yet")
 	for _, m := range status(false).GetMembers() {
 		if m.GetId() == 42 && (!m.GetLearner() || m.GetReached() || m.GetName() != "n2") {
@@ -70,15 +71,15 @@ func TestBadMemberRequests(t *testing.T) {
 	w := start(t)
 	call := w.callers()["json over HTTP/1.1"]
 	for _, m := range []*holdfastv1.AddMemberRequest{
-		{Id: 0, Name: "a", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1 << 63, Name: "a", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "A", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "a", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "a", PeerAddress: "h:1", ClientAddress: "0.0.0.0:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "a", PeerAddress: "h:0", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "a", PeerAddress: "h:1\n", ClientAddress: "h:2", Supports: core.SupportedVersion},
-		{Id: 1, Name: "a", PeerAddress: ":1", ClientAddress: "h:2", Supports: core.SupportedVersion},
+		{Id: 0, Name: "a", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1 << 63, Name: "a", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "A", PeerAddress: "h:1", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "a", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "a", PeerAddress: "h:1", ClientAddress: "0.0.0.0:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "a", PeerAddress: "h:0", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "a", PeerAddress: "h:1\n", ClientAddress: "h:2", Supports: core.NewestVersion()},
+		{Id: 1, Name: "a", PeerAddress: ":1", ClientAddress: "h:2", Supports: core.NewestVersion()},
 	} {
 		refusedAs(t, call, "AddMember", m, driver.Invalid)
 	}
@@ -89,7 +90,7 @@ func TestBadMemberRequests(t *testing.T) {
 }
 
 func TestTooNewCommandIsUnsupported(t *testing.T) {
-	if e := classify(ErrTooNew); e.Kind != driver.Unsupported || e.Outcome != driver.No {
+	if e := service.Classify(ErrTooNew); e.Kind != driver.Unsupported || e.Outcome != driver.No {
 		t.Errorf("classified as %v, outcome %v", e.Kind, e.Outcome)
 	}
 }

@@ -22,6 +22,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
+	"holdfast/internal/asynclog"
+	"holdfast/internal/testwait"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -32,8 +34,15 @@ const patience = time.Minute
 
 // logBuffer is what a server logged, one JSON object a line.
 type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
+	mu     sync.Mutex
+	buf    bytes.Buffer
+	logger *slog.Logger // flushed before the buffer is read
+}
+
+// async wraps log as the server does, so that the buffer can flush it.
+func (b *logBuffer) async(log *slog.Logger) *slog.Logger {
+	b.logger = asynclog.Wrap(log)
+	return b.logger
 }
 
 func (b *logBuffer) Write(p []byte) (int, error) {
@@ -43,6 +52,9 @@ func (b *logBuffer) Write(p []byte) (int, error) {
 }
 
 func (b *logBuffer) String() string {
+	if b.logger != nil {
+		asynclog.Flush(b.logger)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.buf.String()
@@ -89,7 +101,7 @@ func start(t *testing.T, change ...func(*Config)) *world {
 	log := &logBuffer{}
 	cfg := Config{
 		Listen: "127.0.0.1:0", Dir: t.TempDir(), Tick: quickTick,
-		Logger: slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Logger: log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -120,17 +132,19 @@ func start(t *testing.T, change ...func(*Config)) *world {
 // until polls for something that should happen soon.
 func (w *world) until(what string, ok func() bool) {
 	w.t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			w.t.Fatalf("not within %v: %s", patience, what)
+	testwait.Until(w.t, what, ok)
+}
+
+// gauge returns the value of a metric without labels.
+func (w *world) gauge(name string) int {
+	families, err := w.cfg.Registry.Gather()
+	for _, f := range families {
+		if f.GetName() == name {
+			return int(f.GetMetric()[0].GetGauge().GetValue())
 		}
 	}
+	w.t.Fatalf("no metric %s: %v", name, err)
+	return 0
 }
 
 // url is an address of the server.

@@ -1,12 +1,10 @@
 package server
 
 import (
-	"strings"
 	"testing"
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
 	"holdfast/server/core"
@@ -14,32 +12,6 @@ import (
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
-
-// TestAPulseFitsIntoAFrame: however much was taken back from a session, the
-// answer to its keepalive can be read, and names every grant (B11). A client
-// that cannot read it would lose a healthy session.
-func TestAPulseFitsIntoAFrame(t *testing.T) {
-	p := Pulse{TTL: time.Minute}
-	const grants = core.MaxPerSession + core.MaxTombstones
-	for i := range uint64(grants) {
-		p.Revoked = append(p.Revoked, Revocation{
-			Grant: 1<<62 + i, Lock: strings.Repeat("l", core.MaxLockName), Cause: core.ByMaxHold,
-			By: strings.Repeat("b", core.MaxLabel), Gone: true,
-		})
-		p.Contended = append(p.Contended, 1<<62+i)
-	}
-	out := pulse(p)
-	if size := proto.Size(out); size > maxPageBytes {
-		t.Errorf("the answer has %d bytes: a frame has %d", size, wire.MaxFrame)
-	}
-	if len(out.Revoked) != grants || len(out.Contended) != grants {
-		t.Fatalf("the answer names %d and %d grants: want %d of each", len(out.Revoked), len(out.Contended), grants)
-	}
-	first, last := out.Revoked[0], out.Revoked[grants-1]
-	if first.Lock == "" || first.By == "" || last.Grant != 1<<62+grants-1 || last.Cause != "max-hold" || !last.Gone {
-		t.Errorf("the first is %v, the last %v", first, last)
-	}
-}
 
 // TestFullOfNewWork: when new work fills the inbox, what keeps a session alive
 // or ends something still gets in, also as a unary call, whose secret must be

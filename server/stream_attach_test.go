@@ -2,13 +2,11 @@ package server
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast/driver"
-	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
@@ -162,16 +160,15 @@ func TestCasebookC80_TwoProcessesWithTheSameIdentity(t *testing.T) {
 // A client that does not read its answers is cut off, whatever it does with
 // the rest of its time; its sessions live on.
 func TestASlowReaderIsClosed(t *testing.T) {
-	w := start(t)
-	w.service.slowAfter = time.Second
+	w := start(t, func(c *Config) { c.transport.WriteTimeout = time.Second })
 	lock := strings.Repeat("l", 512) // so that each answer is long
 	w.open("holder", time.Minute).acquire(lock)
 	c := w.open("c", time.Minute)
 	s := w.deaf()
 	s.say(frameAttach(c.ref, "c", 1))
-	w.until("attached", func() bool { return w.service.voices.attached(core.SessionID(c.ref.GetId())) })
+	w.until("attached", func() bool { return w.gauge("holdfast_sessions_attached") == 1 })
 	n := uint64(0)
-	ended := func() bool { return len(w.service.streams.list()) == 0 }
+	ended := func() bool { return w.gauge("holdfast_streams") == 0 }
 	for !ended() && n < 100_000 {
 		frames := make([]*holdfastv1.ClientFrame, 500)
 		for i := range frames {
@@ -196,96 +193,6 @@ func TestASlowReaderIsClosed(t *testing.T) {
 	})
 }
 
-// B9: draining is over when what had arrived was handled, and not before.
-func TestDrainReadsWhatHadArrived(t *testing.T) {
-	w := start(t)
-	s := w.overConnect()
-	s.opened("p", "a", drawSecret())
-	idle, err := net.Dial("tcp", w.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer idle.Close()
-	if _, err := idle.Write([]byte("GET /healthz HT")); err != nil {
-		t.Fatal(err)
-	}
-	drain := func() chan struct{} {
-		done := make(chan struct{})
-		w.drain(func() { close(done) })
-		return done
-	}
-	within := func(what string, done chan struct{}) {
-		t.Helper()
-		select {
-		case <-done:
-		case <-time.After(patience):
-			t.Fatalf("%s: never drained", what)
-		}
-	}
-	begun := time.Now()
-	within("idle connections", drain())
-	if took := time.Since(begun); took > drainAtMost {
-		t.Errorf("draining idle connections took %v", took)
-	}
-	// A call whose body is on its way holds the drain up.
-	w.undecoded.Add(1)
-	done := drain()
-	select {
-	case <-done:
-		t.Error("drained while a call was not decoded")
-	case <-time.After(50 * time.Millisecond):
-	}
-	w.undecoded.Add(-1)
-	within("the call was decoded", done)
-	// So does a stream that has not come back for the next message.
-	st := w.service.streams.list()[0]
-	st.reading.Store(false)
-	done = drain()
-	select {
-	case <-done:
-		t.Error("drained while a stream was busy")
-	case <-time.After(50 * time.Millisecond):
-	}
-	st.reading.Store(true)
-	within("the stream waits again", done)
-	// And bytes that the kernel holds and nobody reads, but not for ever.
-	server, client := pair(t, w)
-	if _, err := client.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	w.until("the byte arrives", func() bool { return unread(server.Conn) == 1 })
-	begun = time.Now()
-	within("bytes that nobody reads", drain())
-	if took := time.Since(begun); took < drainAtMost/2 {
-		t.Errorf("drained after %v although a connection holds unread bytes", took)
-	}
-}
-
-// pair is a connection of which nobody reads the server's end.
-func pair(t *testing.T, w *world) (*conn, net.Conn) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	client, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	inner, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := &conn{Conn: inner, owner: w.conns}
-	server.inRead.Store(true) // as of a reader that has not been woken yet
-	w.conns.mu.Lock()
-	w.conns.all[server] = struct{}{}
-	w.conns.mu.Unlock()
-	t.Cleanup(func() { client.Close(); server.Close() })
-	return server, client
-}
-
 // B9: a detached session's keepalive counts as read once the node has it. Its
 // secret is checked in between, on the loop; a drain that ended there would
 // let the session expire although its keepalive had arrived.
@@ -304,7 +211,7 @@ func TestDrainWaitsForKeepalivesOfDetachedSessions(t *testing.T) {
 		return node.Queued(w.node) == 1
 	})
 	done := make(chan struct{})
-	w.drain(func() { close(done) })
+	w.tracker.Drain(func() { close(done) })
 	select {
 	case <-done:
 		t.Error("drained before the node had the keepalive")

@@ -27,7 +27,7 @@ func (w *world) turns() int {
 // if it had come alone, in the order of the message.
 func TestAttachesOfOneMessage(t *testing.T) {
 	tongues(t, func(t *testing.T, w *world, open func(*world) *tongue) {
-		const count = 2*claimsAView + 7
+		const count = 2007 // three batches of lookups
 		opener := open(w)
 		frames := make([]*holdfastv1.ClientFrame, count)
 		refs := make([]*holdfastv1.SessionRef, count)

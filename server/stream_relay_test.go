@@ -98,7 +98,7 @@ func TestStreamsArePassedOn(t *testing.T) {
 	}
 	again := follower.rpc.Session(ctx)
 	again.RequestHeader().Set(wire.UnreachedHeader, lead.Addr())
-	again.RequestHeader().Set(relayedHeader, "follower")
+	again.RequestHeader().Set("Holdfast-Relayed", "follower")
 	_ = again.Send(nil)
 	if _, err := again.Receive(); sentAway(err) != lead.Addr() {
 		t.Errorf("passed on twice: %v", err)
@@ -134,7 +134,7 @@ func TestStreamsArePassedOnUnderTLS(t *testing.T) {
 	c := holdfastv1connect.NewLockServiceClient(&http.Client{Transport: tr}, "https://"+r.follower.Addr())
 	s := streamBy(t.Context(), t, c, r.lead.Addr())
 	s.lockBy("l")
-	if n := len(r.lead.service.streams.list()); n != 1 {
+	if n := r.lead.gauge("holdfast_streams"); n != 1 {
 		t.Errorf("%d streams at the leader", n)
 	}
 	if err := s.CloseRequest(); err != nil {
@@ -143,7 +143,7 @@ func TestStreamsArePassedOnUnderTLS(t *testing.T) {
 	if m, err := s.Receive(); err == nil {
 		t.Errorf("%v after the end", m)
 	}
-	r.lead.until("the stream has ended", func() bool { return len(r.lead.service.streams.list()) == 0 })
+	r.lead.until("the stream has ended", func() bool { return r.lead.gauge("holdfast_streams") == 0 })
 }
 
 // A stream to a leader that nobody can reach is told who leads, as ever.

@@ -219,7 +219,7 @@ func TestTLSAndStalls(t *testing.T) {
 	}
 	_ = opened
 	done := make(chan struct{})
-	s.Server.drain(func() { close(done) })
+	s.Server.tracker.Drain(func() { close(done) })
 	select {
 	case <-done:
 	case <-time.After(patience):

@@ -201,50 +201,6 @@ func TestPollWithoutAWaitTellsOldEvents(t *testing.T) {
 	}
 }
 
-// Responses are cut between revisions, and within one only if it must be: the
-// parts before the last then resume before it.
-func TestWatchResponsesAreCutBetweenRevisions(t *testing.T) {
-	value := make([]byte, core.MaxValue)
-	event := func(rev core.Revision) core.Event {
-		return core.Event{Revision: rev, Kind: core.EventPut, Lock: "x", Value: value}
-	}
-	var small []core.Event
-	for rev := core.Revision(11); rev <= 1010; rev++ {
-		small = append(small, event(rev))
-	}
-	out := watchResponses(at{}, small, 10, 1010)
-	if len(out) < 3 || out[len(out)-1].GetRevision() != 1010 {
-		t.Fatalf("%d responses, the last at %d", len(out), out[len(out)-1].GetRevision())
-	}
-	total := 0
-	for _, r := range out {
-		total += len(r.GetEvents())
-		if r.GetMore() || r.GetRevision() != r.GetEvents()[len(r.GetEvents())-1].GetRevision() {
-			t.Errorf("cut within a revision: more %v, at %d", r.GetMore(), r.GetRevision())
-		}
-	}
-	if total != 1000 {
-		t.Errorf("%d events of 1000", total)
-	}
-	large := []core.Event{event(11)}
-	for range 1000 {
-		large = append(large, event(12))
-	}
-	out = watchResponses(at{}, append(large, event(13)), 10, 13)
-	for i, r := range out {
-		want := uint64(11)
-		if i == len(out)-1 {
-			want = 13
-		}
-		if r.GetRevision() != want || r.GetMore() != (i < len(out)-1) {
-			t.Errorf("response %d: at %d, more %v", i, r.GetRevision(), r.GetMore())
-		}
-	}
-	if out := watchResponses(at{}, nil, 10, 40); len(out) != 1 || out[0].GetRevision() != 40 {
-		t.Errorf("no events: %v", out)
-	}
-}
-
 // sse is one stream of server-sent events.
 type sse struct {
 	t    *testing.T

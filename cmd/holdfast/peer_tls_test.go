@@ -35,7 +35,7 @@ func TestClusterOverTLS(t *testing.T) {
 		return ok
 	})
 	eventually(t, "a cluster version that knows records", func() bool {
-		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.SupportedVersion))
+		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.NewestVersion()))
 	})
 	run(t, exit.Missing, []string{remote.EnvServer + "=" + p.leader().addr}, "session", "end", "77")
 

@@ -1,0 +1,150 @@
+// Package auth identifies callers and decides which of them are operators.
+package auth
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Caller identifies the client of a call. A follower sends the exported fields to
+// the leader with each call that it forwards. Credentials are never forwarded.
+type Caller struct {
+	// Addr is the client's host:port. It is the follower's if that runs a release
+	// which sends no identity.
+	Addr string
+	// CertNames are the names in the certificate that was verified at the handshake.
+	CertNames []string
+	// TokenName names the bearer token, as of the last reload of the token file.
+	TokenName string
+	// Forwarded reports that the call came through another member.
+	Forwarded bool
+
+	token string
+	chain []*x509.Certificate
+	clear bool // the token crossed a network unencrypted
+}
+
+// Host returns Addr without its port.
+func (c Caller) Host() string {
+	if host, _, err := net.SplitHostPort(c.Addr); err == nil {
+		return host
+	}
+	return c.Addr
+}
+
+// LogValue implements [slog.LogValuer]. It leaves the credentials out.
+func (c Caller) LogValue() slog.Value {
+	return slog.GroupValue(slog.String("addr", c.Addr), slog.Any("certificate", c.CertNames), slog.String("token", c.TokenName), slog.Bool("forwarded", c.Forwarded))
+}
+
+func isLoopback(addr string) bool {
+	a, err := netip.ParseAddrPort(addr)
+	return err == nil && a.Addr().Unmap().IsLoopback()
+}
+
+// Config names the credentials of operators. Without any, every caller on the
+// server's own machine is an operator.
+type Config struct {
+	TokenFile string
+	CertNames []string
+	// ClientCAs returns the CAs that are trusted now; nil without client certificates.
+	ClientCAs func() *x509.CertPool
+	Logger    *slog.Logger
+}
+
+// Authenticator checks credentials. The zero value has none configured.
+type Authenticator struct {
+	cfg    Config
+	tokens atomic.Pointer[[]token]
+
+	mu      sync.Mutex        // serializes reloads
+	sum     [sha256.Size]byte // of the token file in use
+	lastErr string
+}
+
+// New reads the configured credentials.
+func New(cfg Config) (*Authenticator, error) {
+	a := &Authenticator{cfg: cfg}
+	switch {
+	case len(cfg.CertNames) > 0 && cfg.ClientCAs == nil:
+		return nil, errors.New("operators are named by their certificates, and clients need not show any: name the CA of the clients' certificates, too")
+	case slices.Contains(cfg.CertNames, ""):
+		return nil, errors.New("an operator's certificate name is empty: want a name that the certificate has")
+	case cfg.TokenFile == "":
+		return a, nil
+	}
+	if err := a.load(); err != nil {
+		return nil, fmt.Errorf("operator tokens: %w", err)
+	}
+	if len(*a.tokens.Load()) == 0 {
+		return nil, fmt.Errorf("operator tokens: %s holds none: want lines NAME:TOKEN, with a token as from 'openssl rand -hex 32'", cfg.TokenFile)
+	}
+	return a, nil
+}
+
+// Identify returns the caller at addr. conn is nil without TLS. Identify reads no
+// file, because keepalives pass through it.
+func (a *Authenticator) Identify(addr, bearerToken string, conn *tls.ConnectionState) Caller {
+	c := Caller{Addr: addr, clear: bearerToken != "" && conn == nil && !isLoopback(addr)}
+	if !c.clear {
+		c.token, c.TokenName = bearerToken, a.tokenName(bearerToken)
+	}
+	if conn != nil && len(conn.VerifiedChains) > 0 {
+		leaf := conn.PeerCertificates[0]
+		c.chain, c.CertNames = conn.PeerCertificates, slices.Concat([]string{leaf.Subject.CommonName}, leaf.DNSNames, leaf.EmailAddresses)
+		for _, u := range leaf.URIs {
+			c.CertNames = append(c.CertNames, u.String())
+		}
+	}
+	return c
+}
+
+// Operator returns the credential that makes c an operator at this moment. The
+// error does not reveal whether a token was known.
+func (a *Authenticator) Operator(c Caller) (credential string, err error) {
+	if c.Forwarded {
+		return "", errors.New("operator calls are not forwarded: ask the leader itself")
+	}
+	if a.cfg.TokenFile == "" && len(a.cfg.CertNames) == 0 {
+		if !isLoopback(c.Addr) {
+			return "", errors.New("operator calls are taken from the server's own machine only: run the command there, against a loopback address")
+		}
+		return "this machine", nil
+	}
+	if c.clear {
+		a.cfg.Logger.Warn("a credential crossed the network in the clear and is not taken: replace it, and use TLS", "peer", c.Addr)
+	}
+	a.reload()
+	if name := a.tokenName(c.token); name != "" {
+		return "token " + name, nil
+	}
+	for _, name := range a.cfg.CertNames {
+		if len(c.chain) > 0 && slices.Contains(c.CertNames, name) {
+			if err := a.verify(c.chain); err != nil {
+				return "", fmt.Errorf("the operator certificate %q is no longer valid: %w; reconnect with a valid one", name, err)
+			}
+			return "certificate " + name, nil
+		}
+	}
+	return "", errors.New("only operators may do this, and the caller is not known as one: show an operator's credential")
+}
+
+// verify repeats the handshake's check, because a connection can outlive its
+// certificate and the trust in its CA.
+func (a *Authenticator) verify(chain []*x509.Certificate) error {
+	opts := x509.VerifyOptions{Roots: a.cfg.ClientCAs(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	for _, c := range chain[1:] {
+		opts.Intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(opts)
+	return err
+}

@@ -1,0 +1,78 @@
+package service
+
+import (
+	"cmp"
+	"io"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/internal/auth"
+)
+
+// startRead admits a read with a response of n bytes. An abort ends it.
+func startRead(t *testing.T, p *pool, n int) (*Call, error) {
+	c := &Call{}
+	c.read.abort = c.End
+	if err := c.usePool(p).admit(t.Context(), p.workers, nil); err != nil {
+		return nil, err
+	}
+	return c, c.read.reserve(t.Context(), n)
+}
+
+func TestExcessReadsAreRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(1, 1)
+		busy, _ := startRead(t, p, 0)
+		var readers sync.WaitGroup
+		for range maxQueuedReads + 10 {
+			readers.Go(func() {
+				_, err := startRead(t, p, 0)
+				if e := Classify(err); e.Kind != driver.Overloaded || e.Outcome != driver.No {
+					t.Errorf("got %v", err)
+				}
+			})
+		}
+		if synctest.Wait(); p.queued.Load() != maxQueuedReads {
+			t.Errorf("%d reads are queued", p.queued.Load())
+		}
+		readers.Wait()
+		busy.Encoded()
+		if _, err := startRead(t, p, 0); err != nil {
+			t.Errorf("beside a response that is being sent: %v", err)
+		}
+	})
+}
+
+func TestUnreadResponsesAreEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := newPool(1, 1), time.Now()
+		for i := range 5 {
+			c, err := startRead(t, p, poolBytes/4)
+			if waited := time.Since(began) >= evictAfter; err != nil || waited != (i == 4) {
+				t.Fatalf("read %d: after %v: %v", i, time.Since(began), err)
+			}
+			c.Encoded()
+		}
+		if p.bytes != poolBytes || len(p.responses) != 4 {
+			t.Errorf("%d responses hold %d bytes", len(p.responses), p.bytes)
+		}
+	})
+}
+
+func TestWatchersAreLimited(t *testing.T) {
+	s, _ := startService(t)
+	s.watchers.Store(maxWatchers - 1)
+	poll := func(Batch) error {
+		_, err := s.Begin(auth.Caller{}, nil).Poll(t.Context(), Filter{}, 0, 0)
+		return cmp.Or(err, io.EOF)
+	}
+	if err := s.Begin(auth.Caller{}, nil).Watch(t.Context(), Filter{}, nil, 0, poll); Classify(err).Kind != driver.Overloaded {
+		t.Errorf("a poll beside the last watch: %v", err)
+	}
+	if err := poll(Batch{}); err != io.EOF {
+		t.Errorf("a poll after that watch: %v", err)
+	}
+}

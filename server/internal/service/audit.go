@@ -1,0 +1,173 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+)
+
+const (
+	// recordTimeout bounds the wait for an audit record to be committed.
+	recordTimeout = 5 * time.Second
+	recordRetry   = 20 * time.Millisecond
+	// deniedEvery limits the records of denied calls, so that unauthorized callers
+	// cannot push other records out of the audit.
+	deniedEvery = time.Minute
+)
+
+// operation is an operator call that is being audited.
+type operation struct {
+	call, by, on     string // as in core.AuditCall
+	credential, peer string
+	attrs            []any // for the member's own log
+	begun            bool  // a "begun" record is committed
+	recorded         bool  // no final record is needed
+}
+
+// record returns the audit command. Outcome 0 takes that of the preceding command.
+func (op *operation) record(outcome core.AuditOutcome, kind string, count uint32) core.Audit {
+	return core.Audit{AuditCall: core.AuditCall{
+		Call: op.call, By: sanitize(op.by), Credential: sanitize(op.credential), Peer: sanitize(op.peer), On: sanitize(op.on),
+		Outcome: outcome, Kind: kind, Count: count, Told: time.Now().UTC().Format(time.RFC3339),
+	}}
+}
+
+// operate runs do if the caller is an operator, and audits the call in any case.
+// do must not act without a record: it uses doAudited, or calls begin first.
+func (c *Call) operate(ctx context.Context, op *operation, do func() error) error {
+	s := c.s
+	c.local, op.peer = true, c.caller.Addr
+	err := checkText("by", op.by)
+	if op.by = cmp.Or(op.by, "operator at "+op.peer); err != nil {
+		op.by = ""
+	}
+	var denied error
+	if op.credential, denied = s.cfg.Auth.Operator(c.caller); denied != nil {
+		err = Refuse(driver.Denied, "%v", denied)
+		s.logAudit(op, core.AuditDenied, err)
+		if n := s.denials.due(op.call, time.Now()); n > 0 {
+			_ = s.commitAudit(ctx, op.record(core.AuditDenied, driver.Denied.String(), n), false) // it is logged and counted
+		}
+		return err
+	}
+	if err == nil {
+		err = do()
+	}
+	s.finish(ctx, op, err)
+	return err
+}
+
+// doAudited proposes a command and its record in one log entry.
+func (s *Service) doAudited(ctx context.Context, op *operation, cmd core.Command) (core.Result, error) {
+	op.recorded = true
+	res, err := node.DoAudited(ctx, s.node, cmd, op.record(0, "", 1))
+	return res, s.resultError(res, err)
+}
+
+// begin commits a record that the call is about to act, which survives a crash.
+func (s *Service) begin(ctx context.Context, op *operation) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	defer cancel()
+	if err := s.RecordAudit(ctx, op.record(core.AuditBegun, "", 1)); err != nil {
+		return noEffect(err)
+	}
+	if op.begun = true; s.cfg.AuditBegun != nil {
+		s.cfg.AuditBegun(op.call)
+	}
+	return nil
+}
+
+// finish records the outcome of an authorized call.
+func (s *Service) finish(ctx context.Context, op *operation, err error) {
+	outcome, kind := core.AuditDone, ""
+	if err != nil {
+		e := Classify(err)
+		if outcome, kind = core.AuditRefused, e.Kind.String(); e.Outcome == driver.Unknown {
+			outcome = core.AuditUnknown
+		} else if !op.begun && (e.Kind == driver.Unavailable || e.Kind == driver.Overloaded || e.Kind == driver.Invalid) {
+			op.recorded = true // nothing happened, so the member's own log is enough
+		}
+	}
+	if s.logAudit(op, outcome, err); op.recorded {
+		return
+	}
+	if err := s.commitAudit(ctx, op.record(outcome, kind, 1), op.begun); err != nil {
+		s.metrics.lostRecords.Inc()
+		s.log.Error("the record of an operator's call did not get into the replicated log; this line is all there is",
+			"call", op.call, "by", op.by, "on", op.on, "outcome", OutcomeNames[outcome], "error", err)
+	}
+}
+
+func (s *Service) logAudit(op *operation, outcome core.AuditOutcome, err error) {
+	level := slog.LevelInfo
+	attrs := append([]any{"call", op.call, "by", op.by, "on", op.on, "credential", op.credential, "peer", op.peer, "outcome", OutcomeNames[outcome]}, op.attrs...)
+	if err != nil {
+		if leaderOf(err) == 0 { // a redirect is routine
+			level = slog.LevelWarn
+		}
+		e := Classify(err)
+		attrs = append(attrs, "kind", e.Kind.String(), "error", e.Error())
+	}
+	s.log.Log(context.Background(), level, "audit", attrs...)
+	s.metrics.audits.WithLabelValues(op.call, OutcomeNames[outcome]).Inc()
+}
+
+// RecordAudit commits a record if this member leads. Adapters may offer it to
+// peers only. A cluster whose version has no audit records ignores it.
+func (s *Service) RecordAudit(ctx context.Context, record core.Audit) error {
+	if _, err := s.do(ctx, record); !errors.Is(err, node.ErrTooNew) {
+		return err
+	}
+	return nil
+}
+
+// commitAudit commits a record here or at the leader. With retry it waits out an
+// election, which the audited call itself may have caused.
+func (s *Service) commitAudit(ctx context.Context, record core.Audit, retry bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	defer cancel()
+	for {
+		err := s.RecordAudit(ctx, record)
+		if leader := leaderOf(err); leader != 0 {
+			if s.cfg.Peers == nil {
+				return err
+			}
+			err = s.cfg.Peers.RecordAudit(ctx, leader, record)
+		}
+		if e := Classify(err); !retry || e.Kind != driver.Unavailable || e.Outcome != driver.No || errors.Is(err, node.ErrStopped) || errors.Is(err, node.ErrPoisoned) {
+			return err
+		}
+		select {
+		case <-time.After(recordRetry):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// denials counts, by call, the denied calls that have no record yet.
+type denials struct {
+	mu       sync.Mutex
+	count    map[string]uint32
+	recorded map[string]time.Time
+}
+
+// due counts a denied call, and returns the number to record now, if any.
+func (d *denials) due(call string, now time.Time) (n uint32) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.count == nil {
+		d.count, d.recorded = map[string]uint32{}, map[string]time.Time{}
+	}
+	if d.count[call]++; now.Sub(d.recorded[call]) >= deniedEvery {
+		n, d.count[call], d.recorded[call] = d.count[call], 0, now
+	}
+	return n
+}

@@ -1,0 +1,56 @@
+package service
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/backup"
+	"holdfast/server/internal/node"
+)
+
+const (
+	// maxBackups bounds concurrent backups, each of which pins a copy of the state.
+	maxBackups  = 4
+	backupChunk = 512 << 10
+)
+
+// Backup passes a backup file to send in chunks, for an operator. A stale backup
+// needs no leader.
+func (c *Call) Backup(ctx context.Context, stale bool, by string, send func([]byte) error) error {
+	s, op := c.s, &operation{call: "backup", by: by, on: "the state", attrs: []any{"stale", stale}}
+	return c.operate(ctx, op, func() error {
+		defer s.backups.Add(-1)
+		if s.backups.Add(1) > maxBackups {
+			return fmt.Errorf("%w: %d backups are under way: try again when one has ended", node.ErrOverloaded, maxBackups)
+		}
+		if err := s.begin(ctx, op); err != nil && !stale {
+			return err
+		}
+		image, err := s.node.Image(ctx, stale)
+		if err != nil {
+			return noEffect(err)
+		}
+		sent := 0
+		out := bufio.NewWriterSize(writerFunc(func(chunk []byte) error {
+			if s.stopping.Err() != nil {
+				return Refuse(driver.Unavailable, "the server is stopping: the backup is not complete; take another one")
+			}
+			sent += len(chunk)
+			return send(chunk)
+		}), backupChunk)
+		h, err := backup.Write(out, image.State, backup.Info{Term: image.Term, TakenAt: time.Now(), Server: s.cfg.Version})
+		if err == nil {
+			err = out.Flush()
+		}
+		op.attrs = append(op.attrs, "index", h.Index, "state_hash", h.StateHash, "bytes", sent)
+		return noEffect(err)
+	})
+}
+
+type writerFunc func([]byte) error
+
+// Write implements io.Writer.
+func (f writerFunc) Write(p []byte) (int, error) { return len(p), f(p) }

@@ -1,0 +1,59 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+)
+
+// Reopen ends a lock's once-per period, for an operator. It fills in cmd.Closing.
+// opensIn is the rest of a lock-delay that keeps the lock closed, or 0.
+func (c *Call) Reopen(ctx context.Context, cmd core.EndPeriod) (revision core.Revision, opensIn time.Duration, err error) {
+	op := &operation{call: "reopen", by: cmd.By, on: fmt.Sprintf("lock %q", Clip(cmd.Lock)), attrs: []any{"lock", loggedName(cmd.Lock)}}
+	if cmd.HasLockDelay {
+		op.on += fmt.Sprintf(" with lock-delay %v", cmd.LockDelay)
+	}
+	err = c.operate(ctx, op, func() error {
+		if err := cmp.Or(checkLock(cmd.Lock), checkDuration("lock_delay_ms", cmd.LockDelay, core.MaxPeriod)); err != nil {
+			return err
+		}
+		state, _, err := c.s.snapshot(ctx, false)
+		if err != nil {
+			return err
+		}
+		l, _ := state.Lock(cmd.Lock, 0)
+		if by := l.ClosedBy; by.Session != 0 {
+			op.on += fmt.Sprintf(", closed by session %d (%q on %q)", by.Session, Clip(by.Label), Clip(by.Host))
+		}
+		cmd.Closing, cmd.By = l.Closing, op.by
+		res, err := c.s.doAudited(ctx, op, cmd)
+		revision, opensIn = res.Revision, res.OpensIn
+		return err
+	})
+	return revision, opensIn, err
+}
+
+// RefundPeriod ends the once-per period that the caller's session started, because
+// the work never began. The session must still hold the grant with this token.
+func (c *Call) RefundPeriod(ctx context.Context, id core.SessionID, secret Secret, token string) error {
+	state, t, err := c.checkHolder(ctx, id, secret, token)
+	if err != nil {
+		return err
+	}
+	l, _ := state.Lock(t.Lock, 0)
+	cmd := core.EndPeriod{Lock: t.Lock, Closing: l.Closing}
+	switch {
+	case l.ClosedCause != core.CauseOncePer:
+		return nil
+	case l.ClosedBy.Session != id && state.Version() >= core.VersionOf(cmd):
+		return Refuse(driver.Denied, "lock %q was closed by another session: only an operator can reopen it", t.Lock)
+	case l.ClosedBy.Session != id:
+		return Refuse(driver.Unsupported, "refunding a period needs cluster version %d: upgrade every member", core.VersionOf(cmd))
+	}
+	_, err = c.s.do(ctx, cmd)
+	return err
+}

@@ -1,0 +1,179 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+	"errors"
+	"slices"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+)
+
+// Secret is a caller's proof that it owns a session.
+type Secret struct {
+	Hash [32]byte
+	Err  error // set if the adapter could not decode the proof
+}
+
+// claim is a session that a caller claims to own, and the result of checking it.
+type claim struct {
+	id     core.SessionID
+	secret Secret
+	stored [32]byte
+	ttl    time.Duration
+	found  bool
+	err    error
+}
+
+func newClaim(id core.SessionID, secret Secret) *claim {
+	return &claim{id: id, secret: secret, err: cmp.Or(secret.Err, checkSessionID(id))}
+}
+
+// claimsPerView bounds the lookups in one turn of the node loop.
+const claimsPerView = 1000
+
+// checkOwner checks that the caller owns a session. An urgent check is admitted
+// even while the node refuses new work.
+func (c *Call) checkOwner(ctx context.Context, id core.SessionID, secret Secret, urgent bool) error {
+	cl := newClaim(id, secret)
+	c.checkClaims(ctx, urgent, []*claim{cl})
+	return cl.err
+}
+
+// checkClaims sets the error of each claim. It reports a session as lost only
+// after confirming leadership: a deposed leader may not know a new session.
+func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
+	for _, stale := range []bool{true, false} {
+		open := slices.DeleteFunc(slices.Clone(claims), func(cl *claim) bool { return cl.err != nil || cl.found })
+		for batch := range slices.Chunk(open, claimsPerView) {
+			err := noEffect(node.ViewUrgent(ctx, c.s.node, stale, urgent, func(r node.Reading) {
+				for _, cl := range batch {
+					cl.stored, cl.found = r.State.SessionSecretHash(cl.id)
+					timing, _ := r.State.SessionTiming(cl.id)
+					cl.ttl = timing.TTL
+				}
+			}))
+			for _, cl := range batch {
+				cl.err = err
+			}
+		}
+	}
+	for _, cl := range claims {
+		switch {
+		case cl.err != nil:
+		case !cl.found:
+			cl.err = sessionLost(cl.id)
+		case subtle.ConstantTimeCompare(cl.stored[:], cl.secret.Hash[:]) != 1:
+			c.s.metrics.wrongSecrets.Inc()
+			c.s.log.Warn("wrong secret for a session", "session", uint64(cl.id), "caller", c.caller)
+			cl.err = Refuse(driver.Denied, "the secret is not that of session %d", cl.id)
+		}
+	}
+}
+
+// OpenRequest asks for a session. Opening is idempotent by the secret.
+type OpenRequest struct {
+	Secret      Secret
+	TTL         time.Duration // 0 for the default
+	Label, Host string
+	Instance    []byte // identifies the client process; required on a stream
+}
+
+// Command validates the request and returns its command, without a session ID.
+func (r OpenRequest) Command() (core.Open, error) {
+	cmd := core.Open{SecretHash: r.Secret.Hash, TTL: cmp.Or(r.TTL, core.DefaultTTL), Label: r.Label, Host: r.Host}
+	err := cmp.Or(r.Secret.Err,
+		require(cmd.TTL >= core.MinTTL && cmd.TTL <= core.MaxTTL, "ttl_ms is %d: want %d … %d, or 0 for the default %d",
+			r.TTL.Milliseconds(), core.MinTTL.Milliseconds(), core.MaxTTL.Milliseconds(), core.DefaultTTL.Milliseconds()),
+		checkText("label", r.Label), checkText("host", r.Host))
+	if copy(cmd.Instance[:], r.Instance) > 0 {
+		err = cmp.Or(err, checkInstance(r.Instance))
+	}
+	return cmd, err
+}
+
+// Opened is an open session.
+type Opened struct {
+	ID  core.SessionID
+	TTL time.Duration
+}
+
+// OpenSession opens a session that is attached to no stream.
+func (c *Call) OpenSession(ctx context.Context, r OpenRequest) (Opened, error) {
+	cmd, err := r.Command()
+	if err != nil {
+		return Opened{}, err
+	}
+	return await(ctx, func(done func(Opened, error)) { c.s.open(cmd, done) })
+}
+
+func (s *Service) open(cmd core.Open, done func(Opened, error)) {
+	cmd.ID = s.node.NewSessionID()
+	s.node.Submit(cmd, func(a node.Answer) {
+		if err := s.resultError(a.Result, a.Err); err != nil || a.Result.Session == cmd.ID {
+			done(Opened{cmd.ID, cmd.TTL}, err)
+		} else {
+			s.resume(a.Result.Session, done)
+		}
+	})
+}
+
+// resume completes a repeated open. The response promises a full TTL, so the
+// existing session must be renewed first (B12).
+func (s *Service) resume(id core.SessionID, done func(Opened, error)) {
+	s.keepAlive(id, func(l Lease, err error) {
+		if err != nil && Classify(err).Kind != driver.SessionLost {
+			err = unknownEffect(err)
+		}
+		done(Opened{id, l.TTL}, err)
+	})
+}
+
+// Lease is the response to a keepalive.
+type Lease = node.Pulse
+
+// KeepAlive renews a session. It calls submitted once the node has the keepalive.
+func (c *Call) KeepAlive(ctx context.Context, id core.SessionID, secret Secret, submitted func()) (Lease, error) {
+	if err := c.checkOwner(ctx, id, secret, true); err != nil {
+		return Lease{}, err
+	}
+	return await(ctx, func(done func(Lease, error)) {
+		c.s.keepAlive(id, done)
+		submitted()
+	})
+}
+
+func (s *Service) keepAlive(id core.SessionID, done func(Lease, error)) {
+	s.node.Keepalive(id, func(l Lease) {
+		if errors.Is(l.Err, node.ErrSessionLost) {
+			s.attachments.sessionEnded(id)
+			l.Err = sessionLost(id)
+		}
+		done(l, l.Err)
+	})
+}
+
+// Free runs a [core.Cancel], [core.Release] or [core.End] for the session's owner.
+func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) error {
+	id, err := checkFree(cmd)
+	if err == nil {
+		err = c.checkOwner(ctx, id, secret, true)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = c.s.do(ctx, cmd)
+	return c.s.freed(cmd, err)
+}
+
+// freed detaches the session that cmd has ended, if any, and returns err.
+func (s *Service) freed(cmd core.Command, err error) error {
+	if end, ok := cmd.(core.End); ok && err == nil {
+		s.attachments.sessionEnded(end.ID)
+	}
+	return err
+}

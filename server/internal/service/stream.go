@@ -1,0 +1,208 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+)
+
+// MaxUnanswered is the number of requests that one stream may have at the node,
+// beside two keepalives per session. Beyond it the stream's methods block, so a
+// fast client fills its own connection instead of the node's inbox.
+const MaxUnanswered = 20_000
+
+var errStreamEnded = Refuse(driver.Unavailable, "the stream has ended: connect again")
+
+// Stream carries the requests of any number of sessions, all under the identity of
+// the call that opened it. Closing it ends no session.
+//
+// One goroutine makes the requests. A request that returns nil later calls its
+// done function once, possibly on the node loop, where it must not block.
+type Stream struct {
+	// ForwardTo is the leader to which the adapter must forward the stream instead
+	// of making requests; nil if this member serves it.
+	ForwardTo *NotLeaderError
+
+	call     *Call
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	detached func(id core.SessionID, reason string)
+
+	unanswered atomic.Int64
+	answered   chan struct{}
+
+	// Guarded by attachments.mu.
+	sessions map[core.SessionID]struct{}
+	ended    []core.SessionID
+}
+
+// OpenStream starts a stream, which the adapter must close. A follower redirects
+// the client, unless unreached is the leader's address, which the client has
+// already tried (C5). detached is called when another process takes a session over.
+func (c *Call) OpenStream(unreached string, detached func(id core.SessionID, reason string)) (*Stream, error) {
+	a := &c.s.attachments
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	leader := node.Redirect(c.s.node)
+	if leader != nil && (c.local || unreached != leader.Addr) {
+		return nil, leader
+	}
+	st := &Stream{ForwardTo: leader, call: c, detached: detached, answered: make(chan struct{}, 1), sessions: map[core.SessionID]struct{}{}}
+	st.ctx, st.cancel = context.WithCancelCause(context.Background())
+	stop := context.AfterFunc(c.s.stopping, func() {
+		st.Close(unknownEffect(Refuse(driver.Unavailable, "the server is stopping; its sessions live on: connect again")))
+	})
+	context.AfterFunc(st.ctx, func() { stop(); a.streamEnded(st) })
+	a.streams[st] = struct{}{}
+	if leader != nil {
+		c.s.metrics.forwarded.Inc()
+	}
+	return st, nil
+}
+
+// Context ends when the stream is closed. Its cause is the reason.
+func (st *Stream) Context() context.Context { return st.ctx }
+
+// Close ends the stream, from any goroutine. The first reason counts.
+func (st *Stream) Close(reason error) { st.cancel(reason) }
+
+// enter waits until the stream may submit another request.
+func (st *Stream) enter() error {
+	for st.ctx.Err() == nil {
+		if n := int(st.unanswered.Load()); n < MaxUnanswered || n < MaxUnanswered+2*st.call.s.attachments.countOn(st) {
+			st.unanswered.Add(1)
+			return nil
+		}
+		select {
+		case <-st.answered:
+		case <-st.ctx.Done():
+		}
+	}
+	return errStreamEnded
+}
+
+// enterFor is enter for a request of a session, which must be attached to st.
+func (st *Stream) enterFor(id core.SessionID, invalid error) error {
+	if err := cmp.Or(invalid, st.call.s.attachments.check(st, id)); err != nil {
+		return err
+	}
+	return st.enter()
+}
+
+func (st *Stream) leave() {
+	st.unanswered.Add(-1)
+	select {
+	case st.answered <- struct{}{}:
+	default:
+	}
+}
+
+// Open opens a session and attaches it.
+func (st *Stream) Open(r OpenRequest, done func(Opened, error)) error {
+	cmd, err := r.Command()
+	if err = cmp.Or(err, checkInstance(r.Instance)); err == nil {
+		err = st.enter()
+	}
+	if err != nil {
+		return err
+	}
+	st.call.s.open(cmd, func(o Opened, err error) {
+		if st.leave(); err == nil {
+			_ = st.attach(o.ID, cmd.Instance, 0) // a late copy of an open yields to any attach
+		}
+		done(o, err)
+	})
+	return nil
+}
+
+// AttachRequest attaches an existing session to a stream.
+type AttachRequest struct {
+	Session  core.SessionID
+	Secret   Secret
+	Instance []byte
+	Number   uint64 // rises with each attach by one client process
+	Done     func(ttl time.Duration, err error)
+}
+
+// Attach completes the requests in order. They share their lookups, because a
+// client attaches all its sessions at once after a leader change.
+func (st *Stream) Attach(requests []AttachRequest) {
+	claims := make([]*claim, len(requests))
+	for i, r := range requests {
+		claims[i] = newClaim(r.Session, r.Secret)
+	}
+	st.call.checkClaims(st.ctx, true, claims)
+	for i, r := range requests {
+		if st.ctx.Err() != nil {
+			return
+		}
+		err := cmp.Or(checkInstance(r.Instance), require(r.Number > 0, "number is 0: want 1, then one higher for each attach of this client process"), claims[i].err)
+		if err == nil {
+			err = st.attach(r.Session, [16]byte(r.Instance), r.Number)
+		}
+		r.Done(claims[i].ttl, err)
+	}
+}
+
+// attach attaches a session, and closes the stream of another process that had it.
+func (st *Stream) attach(id core.SessionID, instance [16]byte, number uint64) error {
+	s := st.call.s
+	old, err := s.attachments.attach(id, attachment{st, instance, number})
+	if old != nil {
+		const reason = "another client process attached to the session with its secret"
+		s.metrics.takeovers.Inc()
+		s.log.Warn("a session's secret is used by two client processes; the older stream is closed",
+			"session", uint64(id), "old_peer", old.call.caller.Addr, "new_peer", st.call.caller.Addr)
+		old.detached(id, reason)
+		old.Close(unknownEffect(Refuse(driver.Denied, "%s (session %d); connect again for the other sessions of this stream", reason, id)))
+	}
+	return err
+}
+
+// KeepAlive renews an attached session.
+func (st *Stream) KeepAlive(id core.SessionID, done func(Lease, error)) error {
+	err := st.enterFor(id, nil)
+	if err == nil {
+		st.call.s.keepAlive(id, func(l Lease, err error) { st.leave(); done(l, err) })
+	}
+	return err
+}
+
+// Acquire asks for a lock, and calls queued if the request must wait. The wait has
+// no time limit here: the client cancels it.
+func (st *Stream) Acquire(r AcquireRequest, queued func(place int), done func(Grant, error)) error {
+	cmd, err := r.Command()
+	if err := st.enterFor(cmd.Session, cmp.Or(err, checkSessionID(cmd.Session))); err != nil {
+		return err
+	}
+	request, waiting := cmd.Request, false
+	st.call.s.node.Submit(cmd, func(a node.Answer) {
+		if !waiting {
+			st.leave()
+		}
+		if waiting = !a.Final(); waiting {
+			queued(a.Result.Place)
+		} else {
+			done(st.call.s.grant(a, request))
+		}
+	})
+	return nil
+}
+
+// Free is [Call.Free] for an attached session. Ending a session twice succeeds.
+func (st *Stream) Free(cmd core.Command, done func(error)) error {
+	s := st.call.s
+	id, err := checkFree(cmd)
+	if err = st.enterFor(id, cmp.Or(err, checkSessionID(id))); err == nil {
+		s.node.Submit(cmd, func(a node.Answer) { st.leave(); done(s.freed(cmd, s.resultError(a.Result, a.Err))) })
+	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
+		done(nil)
+		return nil
+	}
+	return err
+}

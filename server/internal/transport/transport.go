@@ -1,0 +1,67 @@
+// Package transport tracks a server's connections and HTTP requests. It limits
+// their number, disconnects slow clients, and drains pending input after the
+// process was paused. Every listener that carries keepalives must use it.
+package transport
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Config configures a [Tracker]. Zero limits select the defaults.
+type Config struct {
+	Logger *slog.Logger
+	// MaxConns defaults to what the limit on open files allows.
+	MaxConns int
+	// WriteTimeout bounds one write to a client; default 20 s.
+	WriteTimeout time.Duration
+}
+
+// Tracker knows the open connections and requests of all ports of one server.
+type Tracker struct {
+	cfg    Config
+	active atomic.Int64
+
+	mu      sync.Mutex
+	full    bool // and that was logged
+	conns   map[*conn]struct{}
+	pending map[*Request]struct{} // requests that may still yield a keepalive
+}
+
+// NewTracker returns a tracker without connections.
+func NewTracker(cfg Config) *Tracker {
+	cfg.MaxConns, cfg.WriteTimeout = cmp.Or(cfg.MaxConns, connLimit(fileLimit())), cmp.Or(cfg.WriteTimeout, 20*time.Second)
+	return &Tracker{cfg: cfg, conns: map[*conn]struct{}{}, pending: map[*Request]struct{}{}}
+}
+
+// connLimit keeps 64 files, or half of a small limit, for the store.
+func connLimit(files uint64) int { return int(min(files-min(64, files/2), 1<<20)) }
+
+// Active returns the number of requests that are being served.
+func (t *Tracker) Active() int { return int(t.active.Load()) }
+
+type connKey struct{}
+
+// NewServer returns an HTTP/1 and HTTP/2 server whose requests are tracked. Whole
+// requests have no time limit, because acquires and streams last.
+func (t *Tracker) NewServer(h http.Handler) *http.Server {
+	srv := &http.Server{
+		Handler:           t.track(h),
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    32 << 10,
+		Protocols:         new(http.Protocols),
+		ErrorLog:          slog.NewLogLogger(t.cfg.Logger.Handler(), slog.LevelWarn),
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: 1000, SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, WriteByteTimeout: t.cfg.WriteTimeout},
+	}
+	srv.Protocols.SetHTTP1(true)
+	srv.Protocols.SetUnencryptedHTTP2(true)
+	return srv
+}

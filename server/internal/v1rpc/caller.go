@@ -1,0 +1,45 @@
+package v1rpc
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"holdfast/server/internal/auth"
+)
+
+const (
+	// forwardedHeader marks a call that must not be forwarded again.
+	forwardedHeader = "Holdfast-Relayed"
+	// callerHeader carries the identity of a forwarded call, as a URL query. It is
+	// read on peer connections only. Older releases neither send nor read it.
+	callerHeader = "Holdfast-Caller"
+	// maxNameBytes keeps the escaped certificate names below the limit on headers.
+	maxNameBytes = 6 << 10
+)
+
+func (a *API) clientCaller(r *http.Request) auth.Caller {
+	token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if !ok {
+		token = ""
+	}
+	c := a.Auth.Identify(r.RemoteAddr, strings.TrimSpace(token), r.TLS)
+	c.Forwarded = r.Header.Get(forwardedHeader) != "" // this only takes rights away
+	return c
+}
+
+func peerCaller(r *http.Request) auth.Caller {
+	v, _ := url.ParseQuery(r.Header.Get(callerHeader)) // malformed parts are left out
+	return auth.Caller{Addr: cmp.Or(v.Get("addr"), r.RemoteAddr), CertNames: v["cert"], TokenName: v.Get("token"), Forwarded: true}
+}
+
+func callerHeaders(c auth.Caller) http.Header {
+	v, size := url.Values{"addr": {c.Addr}, "token": {c.TokenName}}, 0
+	for _, name := range c.CertNames {
+		if size += len("&cert=") + len(name); size <= maxNameBytes {
+			v.Add("cert", name)
+		}
+	}
+	return http.Header{forwardedHeader: {"follower"}, callerHeader: {v.Encode()}}
+}

@@ -1,0 +1,169 @@
+package v1rpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"holdfast/driver"
+	"holdfast/server/core"
+	"holdfast/server/internal/service"
+	"holdfast/wire"
+	pb "holdfast/wire/holdfastv1"
+	rpc "holdfast/wire/holdfastv1/holdfastv1connect"
+)
+
+// The procedures by which a follower has the leader write records. They are served
+// on peer connections only.
+const (
+	auditProcedure    = "/holdfast.member.v1.Audit/Record"
+	refusalsProcedure = "/holdfast.member.v1.Refusals/Report"
+)
+
+// memberDomain follows a member's ID in the URL of a call to it.
+const memberDomain = ".member.invalid"
+
+// peerOptions turn compression off, which would cost the leader CPU time.
+var peerOptions = connect.WithClientOptions(wire.Limits(), connect.WithAcceptCompression("gzip", nil, nil))
+
+// Peers calls other members. It implements [service.Peers].
+type Peers struct{ transport *http.Transport }
+
+// NewPeers returns a client that uses dial for authenticated peer connections.
+func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *Peers {
+	t := &http.Transport{
+		Protocols: new(http.Protocols), IdleConnTimeout: time.Minute, DisableCompression: true,
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
+		DialContext: func(ctx context.Context, _, addr string) (c net.Conn, err error) {
+			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+			defer cancel()
+			id, _, _ := strings.Cut(addr, memberDomain)
+			member, err := strconv.ParseUint(id, 16, 64)
+			if err == nil {
+				c, err = dial(ctx, member)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%w: %v", service.ErrUnreachable, err)
+			}
+			return c, nil
+		},
+	}
+	t.Protocols.SetUnencryptedHTTP2(true)
+	return &Peers{t}
+}
+
+// Close closes the idle connections.
+func (p *Peers) Close() { p.transport.CloseIdleConnections() }
+
+func peerClient[Req, Res any](t *http.Transport, member uint64, procedure string) *connect.Client[Req, Res] {
+	return connect.NewClient[Req, Res](&http.Client{Transport: t}, fmt.Sprintf("http://%016x%s%s", member, memberDomain, procedure), peerOptions)
+}
+
+func callPeer[Res, Req any](ctx context.Context, p *Peers, member uint64, procedure string, m *Req, header http.Header) (*Res, error) {
+	req := connect.NewRequest(m)
+	maps.Copy(req.Header(), header)
+	res, err := peerClient[Req, Res](p.transport, member, procedure).CallUnary(ctx, req)
+	switch {
+	case err == nil:
+		return res.Msg, nil
+	case errors.Is(err, service.ErrUnreachable):
+		return nil, service.ErrUnreachable
+	}
+	return nil, wire.FromError(err)
+}
+
+// RecordAudit implements [service.Peers].
+func (p *Peers) RecordAudit(ctx context.Context, member uint64, record core.Audit) error {
+	_, err := callPeer[emptypb.Empty](ctx, p, member, auditProcedure, auditMessage(&record.AuditCall), nil)
+	return err
+}
+
+// RecordRefusals implements [service.Peers].
+func (p *Peers) RecordRefusals(ctx context.Context, member uint64, records []core.Command) error {
+	entry, err := core.EncodeEntry(core.Header{}, records)
+	if err == nil {
+		_, err = callPeer[emptypb.Empty](ctx, p, member, refusalsProcedure, wrapperspb.Bytes(entry), nil)
+	}
+	return err
+}
+
+// PeerHandler returns the handler for authenticated peer connections. It accepts
+// records and, with clientCalls, the forwardable RPCs.
+func (a *API) PeerHandler(clientCalls bool) http.Handler {
+	mux := http.NewServeMux()
+	accepted := slices.DeleteFunc(routes(), func(r route) bool { return !r.forwardable || !clientCalls })
+	for _, r := range append(accepted, unary(auditProcedure, local, recordAudit), unary(refusalsProcedure, local, recordRefusals)) {
+		mux.Handle(r.procedure, a.withCall(peerCaller, r.handler))
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		writeError(w, r, service.Refuse(driver.Denied, "%q cannot be forwarded: ask the leader itself", service.Clip(path.Base(r.URL.Path))))
+	})
+	return LimitLength(mux)
+}
+
+func recordAudit(ctx context.Context, c *call, m *pb.AuditCall) (*emptypb.Empty, error) {
+	record, err := auditOf(m)
+	if err != nil {
+		return nil, err
+	}
+	return &emptypb.Empty{}, c.api.Service.RecordAudit(ctx, record)
+}
+
+func recordRefusals(ctx context.Context, c *call, m *wrapperspb.BytesValue) (*emptypb.Empty, error) {
+	entry, err := core.DecodeEntry(0, 0, m.GetValue())
+	if err != nil {
+		return nil, err
+	}
+	return &emptypb.Empty{}, c.api.Service.RecordRefusals(ctx, entry.Commands)
+}
+
+// forwardStream copies messages between a client and the leader until st closes.
+// Each stream has its own connection, so that a slow client delays no other.
+func (c *call) forwardStream(st *service.Stream, client *sessionConn) {
+	t := c.api.Peers.transport.Clone()
+	defer t.CloseIdleConnections()
+	leader := peerClient[pb.SessionRequest, pb.SessionResponse](t, st.ForwardTo.Leader, rpc.LockServiceSessionProcedure).CallBidiStream(st.Context())
+	maps.Copy(leader.RequestHeader(), callerHeaders(c.Caller()))
+	_ = leader.Send(nil) // Receive reports the errors of Send
+	var upstream sync.WaitGroup
+	defer upstream.Wait()
+	defer leader.CloseResponse()
+	upstream.Go(func() {
+		defer leader.CloseRequest()
+		m, err := client.Receive()
+		for err == nil && leader.Send(m) == nil {
+			m, err = client.Receive()
+		}
+		if err != nil && !errors.Is(err, io.EOF) { // after EOF the leader may still respond
+			st.Close(err)
+		}
+	})
+	for st.Context().Err() == nil {
+		switch m, err := leader.Receive(); {
+		case errors.Is(err, service.ErrUnreachable):
+			st.Close(st.ForwardTo)
+		case errors.Is(err, io.EOF):
+			st.Close(io.EOF)
+		case err != nil:
+			st.Close(wire.FromError(err))
+		default:
+			if err := client.Send(m); err != nil {
+				st.Close(err)
+			}
+		}
+	}
+}
