@@ -86,7 +86,7 @@ func newConn(ctx context.Context, addr string, raw net.Conn, tlsConfig *tls.Conf
 		return nil, err
 	}
 	c := &conn{addr: addr, raw: raw, http: line}
-	c.rpc = holdfastv1connect.NewLockServiceClient(&http.Client{Transport: line}, scheme+"://"+addr,
+	c.rpc = newClients(&http.Client{Transport: line}, scheme+"://"+addr,
 		connect.WithInterceptors(presenting(addr, tlsConfig != nil, token)...),
 		connect.WithReadMaxBytes(wire.MaxFrame),
 		connect.WithSendMaxBytes(wire.MaxFrame),

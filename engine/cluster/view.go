@@ -42,6 +42,7 @@ type Lock struct {
 	ClosedCause string        // "lock-delay" or "once-per"
 	OpensIn     time.Duration // how long it stays closed
 	Read        ReadInfo
+	ClosedBy    *Closer // of a once-per closing; nil if it is not known
 }
 
 // Holder is one holder of a lock.
@@ -142,6 +143,9 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 		Limit: m.GetLimit(), Waiters: int(m.GetWaiters()),
 		Sealed: m.GetSealed(), Closed: m.GetClosed(), ClosedCause: m.GetClosedCause(), OpensIn: wire.FromMillis(m.GetOpensInMs()),
 		Read: readInfo(r),
+	}
+	if by := m.GetClosedBy(); by != nil {
+		l.ClosedBy = &Closer{SessionID: by.GetSessionId(), Label: by.GetLabel(), Host: by.GetHost()}
 	}
 	for _, h := range m.GetHolders() {
 		l.Holders = append(l.Holders, d.holder(h))

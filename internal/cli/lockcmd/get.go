@@ -24,8 +24,9 @@ func lockGetCmd() *cobra.Command {
 		Use:   "get NAME",
 		Short: "Show one lock: who holds it, since when, who waits, and how to free it",
 		Long: `Shows the holders of a lock with the grant's number and token, the last renewal,
-the queue with its places, and the command that would take the lock back. A
-lock that is free, open and without a value does not exist: exit code 66.
+the queue with its places, and the command that would take the lock back. For a
+lock closed by --once-per it shows who closed it and the command that reopens it.
+A lock that is free, open and without a value does not exist: exit code 66.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
@@ -73,6 +74,14 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 	}
 	if l.Closed {
 		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at %s", l.ClosedCause, output.Duration(l.OpensIn), time.Now().Add(l.OpensIn).Format(time.DateTime)))
+	}
+	if reopen := render.ReopenCommand(l, servers); reopen != "" {
+		closer := "not recorded by the release that closed it"
+		if by := l.ClosedBy; by != nil {
+			closer = fmt.Sprintf("%s, session %d", output.HolderName(by.Label, by.Host, by.SessionID), by.SessionID)
+		}
+		p.Line("  closed by", closer)
+		p.Line("  to reopen", reopen)
 	}
 	if l.HasValue {
 		p.Line("value", output.Value(l.Value))

@@ -29,9 +29,18 @@ type LockJSON struct {
 	Closed         bool         `json:"closed"`
 	ClosedCause    string       `json:"closed_cause,omitempty"`
 	OpensInMS      int64        `json:"opens_in_ms,omitempty"`
+	ClosedBy       *CloserJSON  `json:"closed_by,omitempty"`
+	ReopenCommand  string       `json:"reopen_command,omitempty"`
 	CreateRevision string       `json:"create_revision"`
 	ModifyRevision string       `json:"modify_revision"`
 	Revision       string       `json:"revision"` // of the state that was read
+}
+
+// CloserJSON is the JSON form of the session that closed a lock.
+type CloserJSON struct {
+	Session string `json:"session"`
+	Label   string `json:"label"`
+	Host    string `json:"host"`
 }
 
 // HolderJSON is the JSON form of a holder.
@@ -106,7 +115,10 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 		Value: output.OptionalBytes(l.HasValue, l.Value), ValueSession: output.OptionalNumber(l.ValueSession),
 		Sealed: l.Sealed, Closed: l.Closed, ClosedCause: l.ClosedCause, OpensInMS: output.Millis(l.OpensIn),
 		CreateRevision: output.Number(l.CreateRevision), ModifyRevision: output.Number(l.ModifyRevision),
-		Revision: output.Number(l.Read.Revision),
+		Revision: output.Number(l.Read.Revision), ReopenCommand: ReopenCommand(l, servers),
+	}
+	if by := l.ClosedBy; by != nil {
+		out.ClosedBy = &CloserJSON{output.Number(by.SessionID), by.Label, by.Host}
 	}
 	if l.Limit == 1 {
 		out.Limit = 0 // a plain lock
@@ -175,6 +187,22 @@ func FreeCommand(name string, grant uint64, servers string) string {
 		cmd += " --server " + output.ShellQuote(servers)
 	}
 	return cmd + " -- " + output.ShellQuote(name)
+}
+
+// ReopenCommand returns the shell command that reopens l, or "" unless l is closed
+// by once-per.
+func ReopenCommand(l *cluster.Lock, servers string) string {
+	if l.ClosedCause != "once-per" {
+		return ""
+	}
+	server := ""
+	if servers != remote.DefaultServer {
+		server = " --server " + output.ShellQuote(servers)
+	}
+	if strings.HasPrefix(l.Name, "-") {
+		return "holdfast lock reopen" + server + " -- " + output.ShellQuote(l.Name)
+	}
+	return "holdfast lock reopen " + output.ShellQuote(l.Name) + server
 }
 
 // LockRow returns a lock's cells in the table of "lock list".

@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"holdfast"
+	"holdfast/driver"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+	"holdfast/wire/holdfastv1/holdfastv1connect"
+)
+
+// Closer is the session whose grant closed a lock for a once-per period.
+type Closer struct {
+	SessionID   uint64
+	Label, Host string
+}
+
+// ReopenOptions are the settings of [Client.Reopen].
+type ReopenOptions struct {
+	// By names the operator, for the audit.
+	By string
+	// LockDelay, if not nil, keeps the lock closed for at least this long. It is
+	// required if an older release closed the lock and a lock-delay may be running;
+	// the error then has kind [driver.Conflict].
+	LockDelay *time.Duration
+}
+
+// Reopened is the result of [Client.Reopen].
+type Reopened struct {
+	Revision uint64
+	// OpensIn is the rest of a lock-delay that keeps the lock closed, or 0.
+	OpensIn time.Duration
+}
+
+// Reopen ends the once-per period of a closed lock. It is an audited operator call.
+// Holders keep their grants, and a lock-delay runs to its end.
+//
+// The error has kind [driver.NotFound] if the lock is not closed, [driver.Closed]
+// if a lock-delay closes it, and [driver.Unsupported] until every member is
+// upgraded. A call with an unknown outcome is not retried: it could end a new period.
+func (c *Client) Reopen(ctx context.Context, name string, o ReopenOptions) (*Reopened, error) {
+	req := &holdfastv1.ReopenLockRequest{Lock: name, By: o.By}
+	if o.LockDelay != nil {
+		if *o.LockDelay < 0 {
+			return nil, invalid(name, "reopen: the lock-delay is %v: want 0 or more", *o.LockDelay)
+		}
+		req.LockDelayMs = new(wire.MillisUp(*o.LockDelay))
+	}
+	res, err := periodCall(ctx, c.link, ifNot, clients.ReopenLock, req)
+	if err != nil {
+		return nil, err
+	}
+	return &Reopened{Revision: res.GetRevision(), OpensIn: wire.FromMillis(res.GetOpensInMs())}, nil
+}
+
+// RefundPeriod ends the once-per period that acquiring g started, for a holder
+// whose work never began. Call it before releasing g. It does nothing if the lock
+// is not closed, and fails with kind [driver.Unsupported] until every member is
+// upgraded.
+func (c *Client) RefundPeriod(ctx context.Context, g *holdfast.Grant) error {
+	s := c.link.holderOf(g.Token())
+	if s == nil {
+		return &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Lock: g.Lock(), Msg: fmt.Sprintf("this client holds no grant with token %s", g.Token())}
+	}
+	_, err := periodCall(ctx, c.link, always, clients.RefundPeriod, &holdfastv1.RefundPeriodRequest{Session: s.ref(), Token: g.Token().String()})
+	return err
+}
+
+// clients are the RPC clients of one connection.
+type clients struct {
+	holdfastv1connect.LockServiceClient
+	holdfastv1connect.PeriodServiceClient
+}
+
+func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) clients {
+	return clients{holdfastv1connect.NewLockServiceClient(h, url, opts...), holdfastv1connect.NewPeriodServiceClient(h, url, opts...)}
+}
+
+// periodCall is unary for a method of PeriodService, which older servers lack.
+func periodCall[Req, Res any](ctx context.Context, l *link, again repeat, call func(clients, context.Context, *connect.Request[Req]) (*connect.Response[Res], error), req *Req) (*Res, error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	res, _, e := unary(ctx, l, again, func(c holdfastv1connect.LockServiceClient, ctx context.Context, r *connect.Request[Req]) (*connect.Response[Res], error) {
+		return call(c.(clients), ctx, r)
+	}, req)
+	if e == nil {
+		return res, nil
+	}
+	if e.Kind == driver.Unsupported && wire.RemoteOf(e) == nil {
+		e.Msg = "the server runs a release that cannot end a once-per period: upgrade every member"
+	}
+	return nil, e
+}
