@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/cli/daemon"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/labcmd"
@@ -63,8 +62,7 @@ Settings may also come from the environment, as for 'holdfast serve'.
 				err = errors.Join(err, labcmd.Stop(l))
 			}
 		}()
-		return serve(cmd, s, func(w io.Writer, address string) error {
-			log := daemon.NewLogger(cmd.ErrOrStderr(), s.log)
+		return serve(cmd, s, func(w io.Writer, log *slog.Logger, address string) error {
 			text := ""
 			if l = devLab(cmd.Context(), filepath.Join(dir, "lab"), log); l != nil {
 				text = "holdfast: the lab is at " + l.URL() + "\n"

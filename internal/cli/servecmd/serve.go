@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -95,9 +96,12 @@ acknowledged survives both, and kill -9.
 		if err := layerConfig(cmd.Flags(), os.LookupEnv); err != nil {
 			return err
 		}
-		return serve(cmd, s, func(w io.Writer, address string) error {
+		return serve(cmd, s, func(w io.Writer, log *slog.Logger, address string) error {
 			_, err := fmt.Fprintf(w, "holdfast: serving on %s, data in %s\n", address, output.Printable(s.data))
-			return exit.OutputError(err)
+			if err != nil { // stdout often goes where the log goes
+				log.Warn("cannot print the address", "error", err)
+			}
+			return nil
 		})
 	}
 	return cmd
@@ -131,13 +135,14 @@ func (s *serveSettings) check() error {
 
 // serve runs a server until a signal or its own failure ends it, or ready
 // fails, which is called when it can be used.
-func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, address string) error) error {
+func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, log *slog.Logger, address string) error) error {
 	if err := s.check(); err != nil {
 		return err
 	}
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	log := daemon.NewLogger(cmd.ErrOrStderr(), s.log)
+	log, flush := daemon.StartLog(cmd, s.log)
+	defer flush()
 	warnOfUnknownEnv(log, cmd.Flags(), os.Environ())
 	srv, err := startServer(ctx, s, log)
 	if err != nil {
@@ -148,7 +153,7 @@ func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, address
 	}
 	notes := daemon.NewNotifier(log)
 	defer notes.Close()
-	told := ready(cmd.OutOrStdout(), srv.Addr())
+	told := ready(cmd.OutOrStdout(), log, srv.Addr())
 	if told == nil {
 		notes.Ready(srv.Addr(), srv.Beat)
 		ended := make(chan error, 1)
