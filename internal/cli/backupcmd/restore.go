@@ -46,8 +46,9 @@ where there is one. Values that belong to no session stay, and so do closings
 (lock-delay, once-per), whose time stood still meanwhile. The new service has
 this node as its only member; others join afterwards, with empty directories.
 
-DIR must not exist, or be empty. It is made under another name beside it and
-then renamed: whatever dies in between, DIR is as it was, or complete.`
+DIR must not exist, or be empty apart from lost+found; it may be a mount point.
+A server never starts on partly restored data. After a crash, run the command
+again: it removes what the first attempt left.`
 
 // beginning are the flags that restore and recover share.
 type beginning struct {
