@@ -2,17 +2,13 @@ package server
 
 import (
 	"bytes"
-	"crypto/rand"
-	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
 	"holdfast/server/backup"
-	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -83,41 +79,5 @@ func TestBackupCall(t *testing.T) {
 	running.Wait()
 	if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil {
 		t.Error(e)
-	}
-}
-
-// A reader that does not read is cut off, and one whose server stops is told
-// that what it has is no backup.
-func TestBackupThatIsNotRead(t *testing.T) {
-	for _, stops := range []bool{false, true} {
-		w := start(t, func(c *Config) { c.transport.WriteTimeout = 3 * time.Second })
-		value := make([]byte, core.MaxValue)
-		for i := range 1600 { // more than lies between a server and a reader
-			rand.Read(value)
-			w.node.Submit(core.Put{Lock: fmt.Sprintf("l/%d", i), Value: bytes.Clone(value)}, func(Answer) {})
-		}
-		if _, err := w.node.Do(t.Context(), core.Put{Lock: "last", Value: value}); err != nil { // the others are done
-			t.Fatal(err)
-		}
-		s, err := w.rpc.Backup(t.Context(), connect.NewRequest(&holdfastv1.BackupRequest{}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.until("the call begins", func() bool { return w.records("backup") != "" })
-		if stops {
-			if err := w.Stop(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		w.until("the call ends", func() bool { return len(w.log.lines(`"msg":"audit"`)) > 0 })
-		var b bytes.Buffer
-		for s.Receive() {
-			b.Write(s.Msg().GetData())
-		}
-		if _, _, err := backup.Read(&b); s.Err() == nil || err == nil {
-			t.Errorf("stops %v: the call ended with %v, and what came is a backup: %v", stops, s.Err(), err)
-		}
-		s.Close()
-		w.until("a record of the call", func() bool { return len(w.log.lines("audit", `"call":"backup"`, `"outcome":"refused"`)) == 1 })
 	}
 }

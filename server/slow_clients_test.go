@@ -1,0 +1,139 @@
+//go:build integration
+
+package server
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"holdfast/server/backup"
+	"holdfast/server/core"
+	"holdfast/server/internal/node"
+	"holdfast/server/internal/service"
+	"holdfast/wire/holdfastv1"
+)
+
+// A client that asks and does not read is cut off, as the streams are: each of
+// its answers may be as long as a message, and it can ask for any number.
+func TestAnswersThatNobodyReadsAreCut(t *testing.T) {
+	for _, before := range []int{0, 2} {
+		w := start(t, func(c *Config) { c.transport.WriteTimeout = 500 * time.Millisecond })
+		for i := range 200 {
+			if status, body := w.json("Put", fmt.Sprintf(`{"lock":"l%d","value":"%s"}`, i, strings.Repeat("AAAA", 1365))); status != 200 {
+				t.Fatalf("%d %s", status, body)
+			}
+		}
+		c, err := net.Dial("tcp", w.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		const body = `{"pageSize":1000}`
+		request := fmt.Sprintf("POST /holdfast.v1.LockService/ListLocks HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+		answers := bufio.NewReader(c)
+		for range before {
+			// The limit is one for each answer, not for the connection.
+			if _, err := io.WriteString(c, request); err != nil {
+				t.Fatal(err)
+			}
+			res, err := http.ReadResponse(answers, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if n, err := io.Copy(io.Discard, res.Body); err != nil || n < 1<<20 {
+				t.Fatalf("%d bytes, %v", n, err)
+			}
+			pause := time.NewTimer(w.cfg.transport.WriteTimeout * 3 / 2)
+			<-pause.C
+		}
+		if _, err := io.WriteString(c, strings.Repeat(request, 64)); err != nil {
+			t.Fatal(err)
+		}
+		w.until("the connection is closed", func() bool {
+			_, err := io.WriteString(c, "\n")
+			return err != nil
+		})
+	}
+}
+
+// A reader that does not read is cut off, and one whose server stops is told
+// that what it has is no backup.
+func TestBackupThatIsNotRead(t *testing.T) {
+	for _, stops := range []bool{false, true} {
+		w := start(t, func(c *Config) { c.transport.WriteTimeout = 3 * time.Second })
+		value := make([]byte, core.MaxValue)
+		for i := range 1600 { // more than lies between a server and a reader
+			rand.Read(value)
+			w.node.Submit(core.Put{Lock: fmt.Sprintf("l/%d", i), Value: bytes.Clone(value)}, func(Answer) {})
+		}
+		if _, err := w.node.Do(t.Context(), core.Put{Lock: "last", Value: value}); err != nil { // the others are done
+			t.Fatal(err)
+		}
+		s, err := w.rpc.Backup(t.Context(), connect.NewRequest(&holdfastv1.BackupRequest{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.until("the call begins", func() bool { return w.records("backup") != "" })
+		if stops {
+			if err := w.Stop(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.until("the call ends", func() bool { return len(w.log.lines(`"msg":"audit"`)) > 0 })
+		var b bytes.Buffer
+		for s.Receive() {
+			b.Write(s.Msg().GetData())
+		}
+		if _, _, err := backup.Read(&b); s.Err() == nil || err == nil {
+			t.Errorf("stops %v: the call ended with %v, and what came is a backup: %v", stops, s.Err(), err)
+		}
+		s.Close()
+		w.until("a record of the call", func() bool { return len(w.log.lines("audit", `"call":"backup"`, `"outcome":"refused"`)) == 1 })
+	}
+}
+
+// TestAStreamFillsItsOwnConnectionFirst: what one client sends faster than the
+// node answers must not take the room of others, nor memory without end.
+func TestAStreamFillsItsOwnConnectionFirst(t *testing.T) {
+	tongues(t, func(t *testing.T, w *world, open func(*world) *tongue) {
+		s := open(w)
+		id := s.opened("p", "a", drawSecret())
+		blocked, release := make(chan struct{}), make(chan struct{})
+		go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+		<-blocked // the loop
+		const keepalives = 300_000
+		ids := make([]uint64, keepalives)
+		for i := range ids {
+			ids[i] = id
+		}
+		frame := s.say(frameKeepAlive(ids...))
+		inbox := func() int {
+			return node.Queued(w.node)
+		}
+		w.until("the stream is full", func() bool { return inbox() >= service.MaxUnanswered })
+		settled := time.NewTimer(200 * time.Millisecond)
+		<-settled.C
+		if n := inbox(); n > service.MaxUnanswered+2 {
+			t.Errorf("%d requests of one stream wait in the inbox: want at most %d", n, service.MaxUnanswered+2)
+		}
+		close(release)
+		for got := 0; got < keepalives; {
+			got += len(s.answer(frame).GetKeepAlives().GetPulses())
+		}
+		// The session is unharmed, and so is the stream.
+		s.answer(s.say(frameKeepAlive(id)))
+		if w.gauge("holdfast_sessions_attached") == 0 {
+			t.Error("the session has no voice any more")
+		}
+	})
+}
