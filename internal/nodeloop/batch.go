@@ -82,6 +82,8 @@ func size(cmd core.Command) int {
 		return fixed + len(c.Lock)
 	case core.Revoke:
 		return fixed + len(c.Lock) + len(c.By)
+	case core.EndPeriod:
+		return fixed + len(c.Lock) + len(c.By)
 	case core.Audit:
 		return fixed + len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
 	case core.TokenRefused:

@@ -75,6 +75,9 @@ func (l *lock) usage() Usage {
 		return sessionUsage(24 + len(l.name))
 	}
 	bytes := int64(len(l.name) + len(l.value))
+	if p := l.period; p != nil {
+		bytes += int64(24 + len(p.closer.Label) + len(p.closer.Host))
+	}
 	return Usage{Snapshot: 96 + bytes, Stored: RecordOverhead + bytes}
 }
 
