@@ -22,6 +22,9 @@ import (
 // DefaultListen is where a server listens unless told otherwise.
 const DefaultListen = "127.0.0.1:7433"
 
+// DefaultMaxStateBytes is the default of [Config.MaxStateBytes].
+const DefaultMaxStateBytes = node.DefaultMaxStateBytes
+
 // Config says how a server is to run. Only Dir has no default.
 type Config struct {
 	// Listen is the address for clients, host:port; default [DefaultListen].
@@ -58,8 +61,9 @@ type Config struct {
 	// AllowedHosts are names, beside addresses and localhost, that a Host
 	// header may carry while the server listens on loopback.
 	AllowedHosts []string
-	// MaxSessions, SnapshotEntries and Tick are as in [NodeConfig].
+	// MaxSessions, MaxStateBytes, SnapshotEntries and Tick are as in [NodeConfig].
 	MaxSessions     int
+	MaxStateBytes   int64
 	SnapshotEntries uint64
 	Tick            time.Duration
 	// Registry gets all metrics and is served at /metrics; default a new one.

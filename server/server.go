@@ -127,7 +127,7 @@ func (s *Server) startNode(ctx context.Context) error {
 	peers.Waits = func(reason string) { s.waitsFor.Store(&reason) }
 	cfg := NodeConfig{
 		Dir: s.cfg.Dir, Tick: s.cfg.Tick, Logger: s.cfg.Logger, Registerer: s.cfg.Registry, Peers: peers,
-		MaxSessions: s.cfg.MaxSessions, SnapshotEntries: s.cfg.SnapshotEntries,
+		MaxSessions: s.cfg.MaxSessions, MaxStateBytes: s.cfg.MaxStateBytes, SnapshotEntries: s.cfg.SnapshotEntries,
 	}
 	*node.HooksOf(&cfg) = s.cfg.nodeHooks
 	s.node, err = StartNode(ctx, cfg)

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/server"
 )
 
 // serveSettings are what a server needs to know, from flags, environment or
@@ -28,6 +29,7 @@ type serveSettings struct {
 	log             daemon.LogFlags
 	pprof, insecure bool
 	maxSessions     int
+	maxStateBytes   byteSize
 	snapshotEvery   int    // entries; 0: the server's default
 	keys            string // files that tokens are signed with, a list with commas
 	tls             tlsSettings
@@ -52,6 +54,8 @@ func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 	flags.AddBool(fs, &s.insecure, "insecure", "allow to listen, without TLS, where others than this machine can connect")
 	fs.StringVar(&s.keys, "sequencer-key", "", "PEM `file,…` with Ed25519 private keys: the first signs the tokens of holders who ask for it, and all are published")
 	fs.Var(flags.Int(&s.maxSessions, 1, highestMaxSessions), "max-sessions", "sessions beyond this number are refused")
+	s.maxStateBytes = server.DefaultMaxStateBytes
+	fs.Var(&s.maxStateBytes, "max-state-bytes", "quota for stored values and once-per records, in bytes, KiB, MiB or GiB; above it new ones are refused")
 }
 
 // NewServe returns the serve command.
