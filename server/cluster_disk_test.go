@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -36,16 +38,6 @@ func (r *rig) renewed(s core.SessionID, members ...*rigNode) {
 		}
 		return ok && p.Err == nil
 	})
-}
-
-// but are all members except one.
-func (r *rig) but(out *rigNode) (rest []*rigNode) {
-	for _, m := range r.nodes {
-		if m != out {
-			rest = append(rest, m)
-		}
-	}
-	return rest
 }
 
 // TestCasebookC02_LeaderStuckInADiskWrite: the leader hangs in a write for twice

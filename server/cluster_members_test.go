@@ -26,7 +26,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 	m := &rigNode{rig: r, i: i, disk: &faultyStorage{}, log: &logBuffer{}}
 	m.cfg = NodeConfig{
 		Dir: filepath.Join(r.t.TempDir(), "data"), Tick: clusterTick,
-		Logger: slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Logger: m.log.async(slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 		OnHang: func(reason string) { r.t.Errorf("%s: %s", rigName(i), reason) },
 		Peers:  PeerConfig{Name: rigName(i), ClientAddr: rigName(i) + ".test:7433", PeerAddr: rigName(i) + ".test:7434"},
 	}

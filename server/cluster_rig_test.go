@@ -69,7 +69,7 @@ func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 		m := &rigNode{rig: r, i: i, disk: &faultyStorage{}, log: &logBuffer{}}
 		m.cfg = NodeConfig{
 			Dir: filepath.Join(t.TempDir(), "data"), Tick: clusterTick,
-			Logger: slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+			Logger: m.log.async(slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			OnHang: func(reason string) { t.Errorf("%s: %s", rigName(i), reason) },
 			Peers:  PeerConfig{Name: rigName(i), ClientAddr: rigName(i) + ".test:7433", PeerAddr: list[i].Addr, Founders: list},
 		}
@@ -320,4 +320,29 @@ func (m *rigNode) says(text string) {
 func operatorOf(n *Node) *service.Call {
 	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
 	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
+}
+
+// but are all members except one.
+func (r *rig) but(out *rigNode) (rest []*rigNode) {
+	for _, m := range r.nodes {
+		if m != out {
+			rest = append(rest, m)
+		}
+	}
+	return rest
+}
+
+// leading is the member that leads, ready or not.
+func (r *rig) leading() (lead *rigNode) {
+	r.t.Helper()
+	eventually(r.t, "a leader", func() bool {
+		for _, m := range r.nodes {
+			if m.node != nil && m.node.Status().Role == "leader" {
+				lead = m
+				return true
+			}
+		}
+		return false
+	})
+	return lead
 }

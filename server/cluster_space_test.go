@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -111,21 +113,6 @@ func (r *rig) keepAlive(s core.SessionID) (stop func()) {
 		}
 	}()
 	return func() { close(quit); <-ended }
-}
-
-// leading is the member that leads, ready or not.
-func (r *rig) leading() (lead *rigNode) {
-	r.t.Helper()
-	eventually(r.t, "a leader", func() bool {
-		for _, m := range r.nodes {
-			if m.node != nil && m.node.Status().Role == "leader" {
-				lead = m
-				return true
-			}
-		}
-		return false
-	})
-	return lead
 }
 
 // allFull fills the disks of all members: nobody can take over. a holds g, and

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -217,4 +219,40 @@ func TestCasebookC18_TTLThroughLeaderChanges(t *testing.T) {
 	}
 	close(stop)
 	asking.Wait()
+}
+
+// TestCasebookC12_OneWayBrokenSwitch: the line between the leader and one
+// follower is broken, all others stand. No election comes of it.
+func TestCasebookC12_OneWayBrokenSwitch(t *testing.T) {
+	t.Parallel()
+	r := newCluster(t, 3, calm)
+	lead := r.leader()
+	lost, kept := r.other(lead), (*rigNode)(nil)
+	kept = r.other(lead, lost)
+	term := lead.node.Status().Term
+	r.cut(lead.i, lost.i)
+	r.cut(lost.i, lead.i)
+	s := r.open("holder", time.Hour)
+	// The follower that is cut off stands for election again and again.
+	eventually(t, "it knows no leader", func() bool { return lost.node.Status().LeaderID == 0 })
+	end := time.After(40 * quickTick)
+	for n, over := uint64(1), false; !over; n++ {
+		r.acquire(s, n, fmt.Sprint("l", n))
+		select {
+		case <-end:
+			over = true
+		default:
+		}
+	}
+	for _, m := range []*rigNode{lead, kept} {
+		if st := m.node.Status(); st.Term != term || st.LeaderID != lead.node.Status().NodeID {
+			t.Errorf("%s is in term %d, led by %x: want no change", rigName(m.i), st.Term, st.LeaderID)
+		}
+	}
+	if got := lost.node.Status().Term; got != term {
+		t.Errorf("the term of who is cut off climbed to %d", got)
+	}
+	r.heal()
+	r.leader()
+	r.equal()
 }

@@ -172,7 +172,7 @@ func (s *faultyStorage) Probe() error {
 func (s *faultyStorage) Space() (free, reserve uint64, err error) {
 	free, reserve, err = s.Storage.Space()
 	if s.low.Load() {
-		free = reserve - 1
+		free, reserve = 1<<30-1, 1<<30
 	}
 	if s.starved.Load() {
 		free = reserve/2 - 1

@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -10,12 +12,6 @@ import (
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
-
-// memberFiles are a member's certificate, key and CA.
-func memberFiles(ca *tlstest.CA, dir, name string) (f tlsfiles.Files) {
-	f.Cert, f.Key, f.CA = ca.Write(dir, name, tlstest.Certificate{DNSNames: []string{name}})
-	return f
-}
 
 // TestMembersSpeakTLS: three members found a cluster over mutual TLS; one whose
 // certificate names somebody else, or is of another CA, is kept out, and comes

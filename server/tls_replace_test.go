@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -49,4 +50,10 @@ func TestAnotherMembersCertificateIsNotTaken(t *testing.T) {
 	if _, err := openPeerTLS(cfg); err == nil || !strings.Contains(err.Error(), "subjectAltName = DNS:z") {
 		t.Errorf("a's certificate at the start of z: %v", err)
 	}
+}
+
+// memberFiles are a member's certificate, key and CA.
+func memberFiles(ca *tlstest.CA, dir, name string) (f tlsfiles.Files) {
+	f.Cert, f.Key, f.CA = ca.Write(dir, name, tlstest.Certificate{DNSNames: []string{name}})
+	return f
 }
