@@ -1,7 +1,6 @@
 package core
 
 import (
-	"bytes"
 	"strings"
 	"time"
 )
@@ -125,7 +124,7 @@ func (s *State) Lock(name string, queueLimit int) (LockView, bool) {
 func (s *State) lockView(l *lock, mostHolders int) LockView {
 	v := LockView{
 		Name: l.name, Created: l.created, Modified: l.modified,
-		HasValue: l.hasValue(), Value: bytes.Clone(l.value),
+		HasValue: l.hasValue(), Value: l.value,
 		ValueGrant: l.valueGrant, ValueSession: l.valueSession,
 		Limit: l.limit, Sealed: l.sealed, HolderCount: int(l.holders), Waiters: int(l.waiters),
 		Closed: l.closed(), ClosedCause: l.cause, Closing: l.closing, OpensAt: l.opensAt, ClosedBy: periodOf(l).closer,

@@ -19,7 +19,7 @@ const (
 	maxQueuedReads = 2048
 	maxReadWait    = 2 * time.Second
 	// poolBytes is a pool's budget. Responses up to smallResponse are not counted.
-	poolBytes     = 16 << 20
+	poolBytes     = 10 << 20
 	smallResponse = 8 << 10
 	// evictAfter is how long an unread response keeps budget that another one needs.
 	evictAfter = time.Second
