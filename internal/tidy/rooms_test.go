@@ -192,6 +192,22 @@ func TestImportArrows(t *testing.T) {
 	}
 }
 
+// TestServerLayers keeps protocols away from the node, and the service layer free
+// of protocols.
+func TestServerLayers(t *testing.T) {
+	banned := map[string][]string{
+		"server/internal/v1rpc":   {"holdfast/server/internal/node", "holdfast/internal/nodeloop"},
+		"server/internal/service": {"holdfast/wire", "connectrpc.com", "net/http"},
+	}
+	for _, s := range tree(t) {
+		for _, imp := range s.imports() {
+			if !s.test && slices.ContainsFunc(banned[s.dir()], func(ban string) bool { return within(imp, ban) }) {
+				t.Errorf("%s imports %s", s.path, imp)
+			}
+		}
+	}
+}
+
 // TestArrowsCanFail holds the checker itself: arrows that must be refused.
 func TestArrowsCanFail(t *testing.T) {
 	refused := []struct{ folder, target string }{
