@@ -13,7 +13,7 @@ SIMWORLDS ?= 300
 CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 
-.PHONY: help build drill lab test test-all deps compat test-alone test-beside test-simulator race check fmt generate bench bench-gap bench-gates bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build drill lab test test-all deps compat test-alone test-beside test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## what can be made
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 14
@@ -113,6 +113,9 @@ bench: bench-programs ## rates, the longest gap at a leader's kill -9, beside et
 bench-scale: ## 100,000 sessions with 1,000,000 locks in three nodes: memory, snapshots, restarts; some minutes
 	$(GO) run ./bench/scale
 
+bench-overload: build ## holders beside read floods, and expiry with 10,000 connections and a pausing leader
+	$(GO) run ./bench/overload -holdfast $(BIN)
+
 bench-gates: ## only the gates: writes with each gate and without it, half a minute
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
 	$(GO) run ./bench/gates
@@ -148,8 +151,9 @@ gates-soak: deps ## 2,000 writes at each gate by processes paused at random, a k
 	HOLDFAST_SOAK=1 $(INTEGRATION) -race -count 1 -p 2 -timeout 14m -v -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53|(Routed)?ProxyIsTransparent)' ./gate/... ./internal/cli/gatecmd ./cmd/holdfast | grep --line-buffered -v '^=== '
 
 engines-soak: deps ## the long forms of the engines' suites on the systems that they are for, one engine after the other (ENGINES=zklock: that one)
-	@for e in $(ENGINES); do echo "== $$e"; \
-	HOLDFAST_SOAK=1 $(INTEGRATION) -race -timeout 30m -run 'Outages|ServersFail|C62|(Fenced|Efficiency|Pooler)/.*(C25|C40|C42|Exclusion)' -v ./engine/$$e | grep --line-buffered -v '^=== ' || exit 1; done
+	@# Two phases, so that restarting servers do not starve the load cases.
+	@for e in $(ENGINES); do for run in 'Outages|ServersFail' 'C62|(Fenced|Efficiency|Pooler)/.*(C25|C40|C42|Exclusion)'; do echo "== $$e $$run"; \
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -count 1 -timeout 10m -run "$$run" -v ./engine/$$e | grep --line-buffered -v '^=== ' || exit 1; done; done
 
 engines-table: export HOLDFAST_MEASURE = $(CURDIR)/driver/drivertest/testdata/engines
 engines-table: ## measure what the engines claim (ENGINES=zklock: that one), and write the table of docs/engines.md
