@@ -257,3 +257,35 @@ func TestPostgresStalledCopyIsEnded(t *testing.T) {
 	resume()
 	s.wantError("the stalled Do", <-done, fence.ErrRefused)
 }
+
+// Confirming a commit must not wait for the pool, whose next user may keep the connection.
+func TestPostgresConfirmsOnABusyPool(t *testing.T) {
+	t.Parallel()
+	s, primary := newOwnServer(t)
+	s.replicaOf(primary)
+	s.exec(`ALTER SYSTEM SET synchronous_standby_names = '*'`)
+	s.exec(`SELECT pg_reload_conf()`)
+	s.await(`SELECT sync_state = 'sync' FROM pg_stat_replication`)
+	write := fencetest.Write{Token: token(33), Value: "v"}
+
+	pool := newPool(t, s.dsn)
+	native, err := pgxgate.New(t.Context(), pool, s.config())
+	s.must(err)
+	defer native.Close()
+	var acquired int64
+	write.Inside = func() { acquired = pool.Stat().AcquireCount() }
+	s.must(pgGate{native: native}.Write(t.Context(), write))
+	if more := pool.Stat().AcquireCount() - acquired; more != 0 {
+		t.Errorf("pgx: Do took %d more connections from the pool", more)
+	}
+
+	db := openPG(t, s.dsn)
+	db.SetMaxOpenConns(2)
+	write.Inside = func() {
+		for range 2 {
+			go db.BeginTx(t.Context(), nil) // keeps its connection until the test ends
+		}
+		testwait.Until(t, "a caller to wait for the pool", func() bool { return db.Stats().WaitCount > 0 })
+	}
+	s.must(pgGate{Postgres: s.another(db)}.Write(t.Context(), write))
+}

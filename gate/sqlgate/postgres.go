@@ -118,7 +118,7 @@ func (g *Postgres) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use
 		return err
 	}
 	// An equal mark may be left by an attempt that gave up waiting for the standbys.
-	if err := g.awaitStandbys(ctx, conn, ""); err != nil {
+	if err := g.awaitStandbys(ctx, rowQuery(conn), ""); err != nil {
 		return &fence.UndrainedError{Gate: g.guard.Gate, Offered: t, By: "synchronous replication", Err: err}
 	}
 	return nil
@@ -290,7 +290,7 @@ func (g *Postgres) Move(ctx context.Context, m fence.Move) error {
 			return err
 		})
 		if err == nil {
-			err = g.awaitStandbys(ctx, conn, "")
+			err = g.awaitStandbys(ctx, rowQuery(conn), "")
 		}
 		if errors.Is(err, errNoCommitReply) || errors.Is(err, errNotReplicated) {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)

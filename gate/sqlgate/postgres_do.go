@@ -48,6 +48,9 @@ func (g *Postgres) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, f
 			if end = g.transact(ctx, conn, s, opts, fn); end.Lost {
 				return &brokenConn{end.Err}
 			}
+			if end.Err == nil {
+				s.Confirm(end.Number, rowQuery(conn))
+			}
 			return nil
 		})
 		if end.Err == nil {

@@ -81,7 +81,7 @@ func uncertain(err error) bool {
 // error wraps ErrOutcomeUnknown. Even a successful reply proves nothing about the
 // standbys: PostgreSQL sends it also when the wait for them is cancelled, with a
 // warning that database/sql does not show.
-func (g *Postgres) outcome(ctx context.Context, end Ending) (committed bool, err error) {
+func (g *Postgres) outcome(ctx context.Context, end Ending, query RowQuery) (committed bool, err error) {
 	tx := parseTransaction(end.Number)
 	if end.Err == nil && !tx.synchronous {
 		return true, nil
@@ -92,7 +92,7 @@ func (g *Postgres) outcome(ctx context.Context, end Ending) (committed bool, err
 		committed, err = g.status(ctx, tx)
 	}
 	if committed && tx.synchronous {
-		err = g.awaitStandbys(ctx, g.db, tx.server)
+		err = g.awaitStandbys(ctx, query, tx.server)
 	}
 	if err == nil {
 		return committed, nil
@@ -125,20 +125,20 @@ func (g *Postgres) status(ctx context.Context, tx pgTransaction) (committed bool
 }
 
 // awaitStandbys returns nil once the synchronous standbys have all that server
-// has committed. An empty server means the one that q is connected to.
-func (g *Postgres) awaitStandbys(ctx context.Context, q queryer, server string) error {
+// has committed. An empty server means the one that query reaches.
+func (g *Postgres) awaitStandbys(ctx context.Context, query RowQuery, server string) error {
 	ctx, cancel := context.WithTimeout(ctx, g.bound)
 	defer cancel()
 	err := retry(ctx, worthAskingAgain, false, func() error {
 		var reached, position, ignored string
-		if err := q.QueryRowContext(ctx, g.sql.barrier, g.guard.Lock).Scan(&reached, &position, &ignored); err != nil {
+		if err := query(ctx, g.sql.barrier, []any{g.guard.Lock}, &reached, &position, &ignored); err != nil {
 			return err
 		}
 		if server != "" && reached != server {
 			return errServerChanged
 		}
 		var replicated bool
-		if err := q.QueryRowContext(ctx, replicatedSQL, reached, position).Scan(&replicated); err != nil || replicated {
+		if err := query(ctx, replicatedSQL, []any{reached, position}, &replicated); err != nil || replicated {
 			return err
 		}
 		return errors.New("the wait was cancelled")
@@ -147,4 +147,10 @@ func (g *Postgres) awaitStandbys(ctx context.Context, q queryer, server string) 
 		return fmt.Errorf("%w: %w", errNotReplicated, err)
 	}
 	return nil
+}
+
+func rowQuery(q queryer) RowQuery {
+	return func(ctx context.Context, text string, args []any, dest ...any) error {
+		return q.QueryRowContext(ctx, text, args...).Scan(dest...)
+	}
 }

@@ -27,7 +27,15 @@ type Script struct {
 	Leave string
 	// Bound is how long the gate waits for anybody.
 	Bound time.Duration
+	// Confirm checks that the synchronous standbys, if any, have the transaction. The
+	// function given to Through calls it after a successful COMMIT, while it still
+	// has the connection; Through returns the result. If it is not called, the gate
+	// waits for another connection of the pool. A Transactor need not call it.
+	Confirm func(number string, query RowQuery)
 }
+
+// A RowQuery runs a statement and scans its only row into dest.
+type RowQuery func(ctx context.Context, text string, args []any, dest ...any) error
 
 // A Transactor runs the guarded transaction of [Postgres.Do] on a connection that
 // nobody else uses, as [Postgres.Through] asks for it.
@@ -90,14 +98,21 @@ func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.
 	if a.guarded {
 		s.Enter, s.EnterArgs = g.sql.enterGuarded, append(s.EnterArgs, t.String())
 	}
+	confirmed := false
+	s.Confirm = func(number string, query RowQuery) {
+		confirmed = true
+		_, err = g.outcome(ctx, Ending{Number: number}, query)
+	}
 	end := run(ctx, s)
 	if end.Err != nil {
 		return g.explain(ctx, t, end)
 	}
-	if g.written.Add(1)%sweepEvery == 0 {
-		defer g.sweep(ctx, g.db)
+	if !confirmed {
+		s.Confirm(end.Number, rowQuery(g.db))
 	}
-	_, err = g.outcome(ctx, end)
+	if g.written.Add(1)%sweepEvery == 0 {
+		g.sweep(ctx, g.db)
+	}
 	return err
 }
 
@@ -153,7 +168,7 @@ func (g *Postgres) explain(ctx context.Context, t fence.Token, end Ending) error
 		return end.Err // no connection was free
 	}
 	if end.At == Committing && uncertain(end.Err) {
-		if committed, err := g.outcome(ctx, end); committed || err != nil {
+		if committed, err := g.outcome(ctx, end, rowQuery(g.db)); committed || err != nil {
 			return err
 		}
 	}

@@ -71,7 +71,13 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, opts pgx.TxOptions, fn fun
 			return sqlgate.Ending{Err: err}
 		}
 		defer conn.Release() // throws it away if it is still in a transaction
-		return attempt(ctx, &Tx{conn: conn.Conn(), options: opts, script: s}, fn)
+		end := attempt(ctx, &Tx{conn: conn.Conn(), options: opts, script: s}, fn)
+		if end.Err == nil {
+			s.Confirm(end.Number, func(ctx context.Context, text string, args []any, dest ...any) error {
+				return conn.QueryRow(ctx, text, args...).Scan(dest...)
+			})
+		}
+		return end
 	})
 }
 
