@@ -77,3 +77,47 @@ func TestGateSQL(t *testing.T) {
 	run(t, 0, env, uninstall...)
 	guarded(false)
 }
+
+// Arming must reach the gate that guards the table, not create another one.
+func TestArmFindsThePostgresGate(t *testing.T) {
+	t.Parallel()
+	c, err := pgtest.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Stop()
+	dsn := c.DSN("postgres")
+	db, err := sql.Open("pgx", dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	if _, err := db.Exec(`CREATE TABLE invoice (id int); CREATE TABLE orders (customer int)`); err != nil {
+		t.Fatal(err)
+	}
+	env := append(dev(t).on(), "HOLDFAST_DSN="+dsn)
+	run(t, 0, env, "gate", "sql", "install", "--schema", "app", "--table", "invoice", "--lock", "invoices")
+	run(t, 0, env, "gate", "sql", "install", "--schema", "app", "--table", "orders", "--lock-template", "customer/{customer}")
+	arm := func(code int, lock string) {
+		t.Helper()
+		run(t, code, env, "run", lock, "--", binary(t), "gate", "arm", "--kind", "postgres")
+	}
+	run(t, 0, env, "run", "invoices", "--arm", "postgres="+dsn, "--", "true")
+	run(t, 0, env, "run", "new", "--arm", "postgres="+dsn, "--", "true")
+	arm(0, "customer/7")
+	arm(exit.Missing, "prices")
+
+	run(t, 0, env, "gate", "init", "--kind", "postgres", "--schema", "holdfast", "--lock", "invoices")
+	arm(0, "customer/8")
+	arm(exit.Usage, "invoices")
+	run(t, 0, env, "gate", "show", "--kind", "postgres", "--lock", "invoices")
+	for _, lock := range []string{"invoices", "prices"} {
+		run(t, exit.Usage, env, "run", lock, "--arm", "postgres="+dsn, "--", "true").says("holdfast_schema")
+		run(t, 0, env, "run", lock, "--arm", "postgres="+dsn+"&holdfast_schema=app", "--", "true")
+	}
+	var armed string
+	err = db.QueryRow(`SELECT string_agg(lock, ' ' ORDER BY lock) FROM app.holdfast_gate_mark WHERE NOT EXISTS (SELECT FROM holdfast.holdfast_gate_mark)`).Scan(&armed)
+	if want := "customer/7 customer/8 invoices new prices"; err != nil || armed != want {
+		t.Errorf("armed in schema app alone: %q, %v; want %q", armed, err, want)
+	}
+}

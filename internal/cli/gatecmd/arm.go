@@ -36,6 +36,7 @@ func armCmd() *cobra.Command {
 		Args: flags.ExactArgs(),
 	}
 	target, wait := gateopen.AddFlags(cmd), time.Minute
+	target.Config.Unique = true
 	cmd.Flag("lock").Usage = "`NAME` of the lock whose tokens the gate accepts (default: the token's lock)"
 	cmd.Flags().String("token", "", "the whole fencing `TOKEN`, 33@… (default $"+flags.EnvName("token")+")")
 	signed := cmd.Flags().String("sequencer", "", "http: the token's signed `TEXT` from 'holdfast sequencer', if the gate requires it")

@@ -29,7 +29,7 @@ func AddFlags(cmd *cobra.Command) *Flags {
 		}
 	}
 	f.StringVar(&o.Config.Lock, "lock", "", "`NAME` of the lock whose tokens the gate accepts (required)")
-	f.StringVar(&o.Config.schema, "schema", "", "PostgreSQL: the schema with the gate's tables, if it is not the default one")
+	f.StringVar(&o.Config.schema, "schema", "", "PostgreSQL: the schema with the gate's tables (default: the one that has the gate, or holdfast)")
 	f.Var(flags.Int(&o.Slots, 1, MaxSlots), "slots", "how many permits the lock has")
 	flags.AddBool(f, &o.Config.TrustLocks, "trust-locks", "file: locks hold on its file system, though the gate does not know it (Config.TrustLocks)")
 	return o

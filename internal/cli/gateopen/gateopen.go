@@ -28,11 +28,12 @@ type Gate interface {
 // A Config says where a gate is, and which one it is there.
 type Config struct {
 	Place      string // what the flag of the kind says: a path, a DSN, an address
-	schema     string // PostgreSQL; empty: the default one
+	schema     string // PostgreSQL; empty: the one that has the gate
 	Lock       string
 	Slots      uint32 // of the lock; 0: as one
 	TrustLocks bool   // files: locks hold there, though the gate does not know it
 	Create     bool   // create the gate if the resource has none
+	Unique     bool   // PostgreSQL: refuse several gates of the lock, even if one is in the default schema
 	Adopt      bool   // S3, with Create: take over a plain object
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.

@@ -11,9 +11,6 @@ import (
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
 	_ "modernc.org/sqlite" // registers the driver
 
 	"holdfast/gate/sqlgate"
@@ -50,35 +47,6 @@ func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, errors.Join(err, db.Close())
 	}
 	g, err := sqlgate.New(ctx, db, sqlgate.Config{Lock: p.Lock, Dialect: sqlgate.SQLite, Name: "sqlite", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
-	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
-	}
-	return g, func() { db.Close() }, nil
-}
-
-func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
-	config, err := pgx.ParseConfig(p.Place)
-	if err != nil {
-		return nil, nil, exit.Usagef("--dsn: %w", err)
-	}
-	config.RuntimeParams["application_name"] = "holdfast gate"
-	schema := p.schema
-	if schema == "" {
-		schema = sqlgate.DefaultSchema
-	}
-	db := stdlib.OpenDB(*config)
-	var there bool
-	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pgx.Identifier{schema, "holdfast_gate"}.Sanitize()+` WHERE lock = $1)`, p.Lock).Scan(&there)
-	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && (refused.Code == "42P01" || refused.Code == "3F000") {
-		err = nil // no such table, or schema
-	}
-	if err == nil && !there && !p.Create {
-		err = fmt.Errorf("%w in schema %s of database %s", errNoGate, schema, config.Database)
-	}
-	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
-	}
-	g, err := sqlgate.NewPostgres(ctx, db, sqlgate.Config{Lock: p.Lock, Schema: p.schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}
