@@ -69,3 +69,23 @@ func TestRunArms(t *testing.T) {
 		t.Error("the command started although arming failed")
 	}
 }
+
+// The grant closes the lock, so a failure between the grant and exec must reopen it.
+func TestCommandThatNeverStartedUsesNoPeriod(t *testing.T) {
+	t.Parallel()
+	s, foreignGate := dev(t), "--arm=file="+filepath.Join(t.TempDir(), "report")
+	run(t, 0, dev(t).on(), "run", "l", foreignGate, "--", "true")
+	once := func(code int, args ...string) {
+		t.Helper()
+		run(t, code, s.on(), append([]string{"run", "l", "--once-per", "24h"}, args...)...)
+	}
+	once(exit.NotExecutable, "--", writeExecutable(t, "true\n"))
+	once(exit.NotFound, "--", writeExecutable(t, "#!/bin/sh\r\ntrue\r\n"))
+	once(exit.NotExecutable, "--", writeExecutable(t, "\x7fELF\x00"))
+	once(exit.NotExecutable, "--", writeExecutable(t, "#!/dev/null\n"))
+	once(exit.NotFound, "--", writeExecutable(t, "#!"+writeExecutable(t, "#!/no/such/file\n")+"\n"))
+	once(exit.Failure, foreignGate, "--", "true")
+	once(exit.Failure, foreignGate+"/missing/directory", "--", "true")
+	once(exit.NotFound, "--", "sh", "-c", "exit 127") // this one did start
+	once(exit.Conflict, "--", "true")
+}

@@ -30,6 +30,9 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 		c.Sign = func(ctx context.Context, t fence.Token) (string, error) { return j.client.Signer(f.audience)(ctx, t) }
 	}
 	if j.gates, closeGates, err = gateopen.OpenSpecs(cmd, f.arm, c); err != nil {
+		if exit.Code(err) != exit.Usage {
+			err = exit.WithCode(exit.Failure, err)
+		}
 		return nil, fmt.Errorf("%w; nothing was acquired", err)
 	}
 	return closeGates, nil

@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/proctable"
 	"holdfast/internal/supervise"
 )
@@ -193,8 +194,16 @@ func (r *runRequest) run(ctx context.Context) error {
 	return err
 }
 
-// releaseUnused releases a lock whose command never started.
+// releaseUnused releases a lock whose command never started, and undoes the closing
+// that --once-per made with the grant.
 func (r *runRequest) releaseUnused(lock heldLock) {
+	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.OncePer > 0 && !r.acquire.RetryFailed {
+		ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
+		defer cancel()
+		if err := r.client.RefundPeriod(ctx, grant); err != nil {
+			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
+		}
+	}
 	_ = lock.Release(context.Background(), holdfast.Failed()) // if not, the lease expires
 }
 
