@@ -194,3 +194,14 @@ func TestRunKeepsRenewingWhileItsCommandIsStopped(t *testing.T) {
 	kill(pid, unix.SIGCONT)
 	p.expect(5)
 }
+
+// A script that handles Ctrl-C and exits with 1 looks like any other exit.
+func TestStepsDoNotOutliveTheCommand(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "pid")
+	run(t, 1, nil, fakeRunCommand, "1h", "100ms", "24h", "sh", "-c",
+		`timeout 90 sh -c 'trap "" TERM; echo $$ >"$0"; exec sleep 90' "$0" & until [ -s "$0" ]; do sleep 0.01; done; exit 1`, file)
+	if alive(pidFrom(t, file)) {
+		t.Error("the step outlived the command")
+	}
+}

@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -313,4 +314,21 @@ func TestElectAsInitReapsOrphans(t *testing.T) {
 		}
 		eventually(t, "no child but a guardian", func() bool { return len(proctable.Children(pid)) == 1-waiters })
 	}
+}
+
+// An ordinary user with CAP_SETUID stands in for one whose command uses sudo.
+func TestLossReportsProcessesThatCannotBeKilled(t *testing.T) {
+	t.Parallel()
+	if os.Geteuid() != 0 {
+		t.Fatal("this test must run as root, to start a process as another user")
+	}
+	s := dev(t)
+	p := newProgram(t, s.on(), "run", "l", "--ttl", "6s", "--grace", "100ms", "--", "sh", "-c", "setsid setpriv --reuid 65534 sleep 90 & wait")
+	const caps = "+setuid,+dac_override" // the test binary is in a private directory
+	p.cmd.Path, p.cmd.Args = "/usr/bin/env", append([]string{"env", "setpriv", "--reuid", "65533", "--inh-caps", caps, "--ambient-caps", caps}, p.cmd.Args...)
+	p.start()
+	eventually(t, "the daemon", func() bool { return len(groupOf(t, p.cmd.Process.Pid, "sleep")) == 1 })
+	defer kill(groupOf(t, p.cmd.Process.Pid, "sleep")[0].PID, unix.SIGKILL)
+	run(t, 0, s.on(), "lock", "revoke", "l", "--token", s.holds(t, "l").Grant)
+	p.expect(exit.Lost).says("no permission", "without the lock", "sleep 90", "not all of it could be ended")
 }

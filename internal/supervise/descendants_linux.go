@@ -31,6 +31,13 @@ func detached(root, pgid int) (found []proctable.Process) {
 	return found
 }
 
+// detachedSteps returns this process's live detached descendants that are still in
+// its session. Unlike daemons, they never outlive the command.
+func detachedSteps(pgid int) []proctable.Process {
+	session, _ := unix.Getsid(0)
+	return slices.DeleteFunc(detached(os.Getpid(), pgid), func(p proctable.Process) bool { return p.Session != session || p.Dead() })
+}
+
 // signalEach signals each process, and continues it in case it is stopped.
 func signalEach(processes []proctable.Process, s syscall.Signal) {
 	for _, p := range processes {

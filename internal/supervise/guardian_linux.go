@@ -35,7 +35,7 @@ type guardian struct {
 	done      bool
 
 	tripwires tripwires
-	endAll    bool // detached descendants must exit too
+	endAll    bool // daemons must exit too
 	notified  bool // they were sent a stop signal
 	killing   bool // SIGKILL is repeated until all have exited
 }
@@ -263,7 +263,7 @@ func (g *guardian) sweep() {
 		left = proctable.Descendants(os.Getpid())
 	} else if waiting {
 		all, err := proctable.List()
-		left = proctable.GroupMembers(all, g.pgid)
+		left = append(proctable.GroupMembers(all, g.pgid), detachedSteps(g.pgid)...)
 		waiting = err != nil || len(left) > 0
 	}
 	if len(left) > 0 && !g.lingering && bootNow() >= g.exited+min(g.grace, lingerNotice) {
@@ -290,6 +290,8 @@ func (g *guardian) kill(s syscall.Signal) {
 	var others []proctable.Process
 	if g.endAll && IsStopSignal(s) && s != unix.SIGHUP {
 		others, g.notified = detached(os.Getpid(), g.pgid), true // before their parents exit
+	} else if !g.endAll && (s == unix.SIGTERM || s == unix.SIGKILL) {
+		others = detachedSteps(g.pgid)
 	}
 	denied := unix.Kill(-g.pgid, s) == unix.EPERM
 	signalEach(others, s)

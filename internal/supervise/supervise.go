@@ -63,7 +63,7 @@ type Result struct {
 	Lost        error               // why the lease ended the command
 	Code        int                 // exit code, as a shell reports it
 	Interrupted bool                // ended by Ctrl-C or Ctrl-\ on the terminal
-	Survivors   []proctable.Process // daemons that were left running
+	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
 }
 
 // Notify catches the signals to forward, for the rest of the process's life.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
@@ -34,6 +35,7 @@ type wrapper struct {
 	pending     []syscall.Signal // received before the command ran
 	exited      *report
 	term        *tty.Terminal
+	denied      bool // the guardian may not signal some process
 	suspending  bool // SIGTSTP was forwarded
 	interactive bool // stdin and stdout are a terminal
 
@@ -292,6 +294,7 @@ func (w *wrapper) handleReport(r report) {
 	case reportFailed:
 		w.result.Err = startError(w.cmd.Path, r.Errno, errors.New(r.Reason))
 	case reportDenied:
+		w.denied = true
 		w.cmd.Logf("no permission to send %s to the command: it runs as another user, and is not ended by holdfast; only a gate stops what it writes after the lease",
 			unix.SignalName(syscall.Signal(r.Signal)))
 	case reportStopped:
@@ -308,8 +311,7 @@ func (w *wrapper) handleReport(r report) {
 	case reportEnded:
 		if len(r.Processes) > 0 && (w.result.Lost != nil || w.stop.signal != 0) {
 			// The command exited before the guardian heard of the loss or the stop.
-			w.killDescendants()
-			r.Processes = nil
+			r.Processes = w.killDescendants()
 		}
 		w.finish(r.Processes)
 	}
@@ -407,12 +409,11 @@ func (w *wrapper) guardianGone(why error) {
 	if w.result.Err == nil && w.pgid == 0 {
 		w.result.Err = fmt.Errorf("the guardian process %w before it could start the command", why)
 	}
-	if w.result.Err == nil {
+	if w.result.Err == nil && !w.denied {
 		w.cmd.Logf("the guardian process (pid %d) %v; killing the command", w.guardPID, why)
 	}
 	w.killGroup(unix.SIGKILL)
-	w.killDescendants()
-	w.finish(nil)
+	w.finish(w.killDescendants())
 }
 
 // startError blames the command if its arguments kept a helper process from starting.
@@ -432,12 +433,21 @@ func (w *wrapper) drainReports() {
 	}
 }
 
-// killDescendants kills the guardian and all that the wrapper inherits from it, and
-// waits until they have exited.
-func (w *wrapper) killDescendants() {
+// killDescendants kills the guardian and all that the wrapper inherits from it. It
+// waits for processes that it cannot kill only while the lease lasts, and returns them.
+func (w *wrapper) killDescendants() (survivors []proctable.Process) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for ; reapChildren(true, w.unrelated...); <-tick.C {
+	const minPasses = 100
+	for pass := 0; reapChildren(true, w.unrelated...); pass++ {
 		killTree(os.Getpid(), w.unrelated...)
+		if pass >= minPasses && w.cmd.Lease.Deadline() <= 0 {
+			w.result.Lost = cmp.Or(context.Cause(w.cmd.Lease.Context()), w.result.Lost)
+			return proctable.WithCommandLines(slices.DeleteFunc(proctable.Descendants(os.Getpid()), func(p proctable.Process) bool {
+				return slices.Contains(w.unrelated, p.PID)
+			}))
+		}
+		<-tick.C
 	}
+	return nil
 }

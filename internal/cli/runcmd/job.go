@@ -24,6 +24,7 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/foreign"
+	"holdfast/internal/proctable"
 	"holdfast/internal/supervise"
 )
 
@@ -205,7 +206,11 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 		}
 		c.Env = append(c.Env, flags.EnvSession+"="+proof)
 	}
-	return supervise.Run(c)
+	end := supervise.Run(c)
+	if len(end.Survivors) > 0 {
+		j.stderr.Printf("these processes of the command live on, without the lock: %s", proctable.Format(end.Survivors))
+	}
+	return end
 }
 
 // childEnv returns env with the lock's variables in place of inherited ones.

@@ -16,7 +16,6 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/proctable"
 	"holdfast/internal/supervise"
 )
 
@@ -53,7 +52,7 @@ no shell is involved unless you name one: -- sh -c '…'.
 If the lease cannot be renewed, CMD and all its descendants get SIGTERM --grace
 before the deadline and SIGKILL at the deadline, whatever process group or
 session they are in. If holdfast run is killed, they are killed too. Only when
-CMD exits by itself do the daemons that it started keep running; they are listed.
+CMD exits by itself do its daemons (setsid) keep running; they are listed.
 
 SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded
 once. After one of the first four, holdfast run waits for CMD without a limit,
@@ -209,9 +208,6 @@ func (r *runRequest) releaseUnused(lock heldLock) {
 
 // finish releases the lock and converts the command's result to run's.
 func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
-	if len(end.Survivors) > 0 {
-		r.stderr.Printf("these processes left the command's group and live on, without the lock: %s", proctable.Format(end.Survivors))
-	}
 	failed := end.Lost != nil || end.Code != 0
 	var opts []holdfast.ReleaseOption
 	if failed {
@@ -224,6 +220,8 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
 		r.stderr.Printf("the command failed: lock %q stays open for another run in this period (--retry-failed)", r.name)
 	}
 	switch {
+	case end.Lost != nil && len(end.Survivors) > 0:
+		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran, and not all of it could be ended: %w", r.name, exit.LossCause(end.Lost)))
 	case end.Lost != nil:
 		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost while the command ran, which was ended (exit code %d): %w", r.name, end.Code, exit.LossCause(end.Lost)))
 	case end.Code != 0:
