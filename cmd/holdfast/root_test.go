@@ -26,8 +26,8 @@ func TestUsageErrors(t *testing.T) {
 	}{
 		{"", "needs a subcommand: "},
 		{"frobnicate", `no subcommand "frobnicate"; there are: `},
-		{"lock", "needs a subcommand: get, list, revoke, watch"},
-		{"lock steal", `no subcommand "steal"; there are: get, list, revoke, watch`},
+		{"lock", "needs a subcommand: get, list, reopen, revoke, watch"},
+		{"lock steal", `no subcommand "steal"; there are: get, list, reopen, revoke, watch`},
 		{"session", "needs a subcommand: end, list"},
 		{"lock get", "want exactly: NAME"},
 		{"lock get a b", "got 2 arguments, want exactly: NAME"},
