@@ -1,3 +1,5 @@
+//go:build integration
+
 package server
 
 import (
@@ -15,6 +17,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
+	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 )
@@ -386,4 +389,13 @@ func TestMembersComeAndGoUnderLoad(t *testing.T) {
 	// The rest bear the loss of one.
 	r.other(r.leader()).stop()
 	r.acquire(r.open("late", time.Hour), 1, "late")
+}
+
+// cut cuts the line from one member to another, in this direction.
+func (r *rig) cut(from, to int) { r.lines[[2]int{from, to}].Cut() }
+
+// operatorOf starts an operator's call at a node that has no client port.
+func operatorOf(n *Node) *service.Call {
+	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
+	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
 }

@@ -14,9 +14,7 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/server/core"
-	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
-	"holdfast/server/internal/service"
 	"holdfast/server/peer"
 )
 
@@ -161,9 +159,6 @@ func (m *rigNode) stop() {
 	}
 	m.node = nil
 }
-
-// cut cuts the line from one member to another, in this direction.
-func (r *rig) cut(from, to int) { r.lines[[2]int{from, to}].Cut() }
 
 // isolate cuts all lines of a member.
 func (r *rig) isolate(i int) {
@@ -314,12 +309,6 @@ func (r *rig) equal() {
 func (m *rigNode) says(text string) {
 	m.rig.t.Helper()
 	eventually(m.rig.t, fmt.Sprintf("%s logs %q", rigName(m.i), text), func() bool { return strings.Contains(m.log.String(), text) })
-}
-
-// operatorOf starts an operator's call at a node that has no client port.
-func operatorOf(n *Node) *service.Call {
-	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
-	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
 }
 
 // but are all members except one.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -255,4 +256,23 @@ func TestCasebookC12_OneWayBrokenSwitch(t *testing.T) {
 	r.heal()
 	r.leader()
 	r.equal()
+}
+
+// The loop is released long before the watchdog would end the process.
+func TestProbesFailWhileLoopHangs(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	probesAre := func(want int) func() bool {
+		return func() bool {
+			health, _ := w.get("/healthz")
+			ready, _ := w.get("/readyz")
+			return health == want && ready == want
+		}
+	}
+	hang, release := context.WithCancel(t.Context())
+	defer release()
+	go w.node.View(t.Context(), true, func(Reading) { <-hang.Done() })
+	w.until("both probes fail", probesAre(http.StatusServiceUnavailable))
+	release()
+	w.until("both probes recover", probesAre(http.StatusOK))
 }

@@ -3,9 +3,7 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,7 +12,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/testwait"
-	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/replica"
 	"holdfast/server/store"
@@ -31,63 +28,7 @@ var quietLog = slog.New(slog.DiscardHandler)
 // testNode is a node with a client's habits.
 type testNode struct {
 	*Node
-	t   *testing.T
-	cfg NodeConfig
-}
-
-func startTestNode(t *testing.T, change func(*NodeConfig)) *testNode {
-	t.Helper()
-	n := &testNode{t: t, cfg: NodeConfig{Dir: filepath.Join(t.TempDir(), "data"), Logger: quietLog, Tick: quickTick}}
-	n.cfg.OnHang = func(reason string) { t.Error(reason) }
-	if change != nil {
-		change(&n.cfg)
-	}
-	n.start()
-	t.Cleanup(func() { n.Node.Stop(context.Background()) })
-	return n
-}
-
-func (n *testNode) start() {
-	n.t.Helper()
-	node, err := StartNode(context.Background(), n.cfg)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	n.Node = node
-	if ok, why := node.Ready(); !ok {
-		n.t.Fatalf("not ready: %s", why)
-	}
-}
-
-func (n *testNode) do(cmd core.Command) core.Result {
-	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	r, err := n.Do(ctx, cmd)
-	if err != nil {
-		n.t.Fatalf("%T: %v", cmd, err)
-	}
-	return r
-}
-
-func (n *testNode) next(got <-chan Answer) Answer {
-	n.t.Helper()
-	select {
-	case a := <-got:
-		return a
-	case <-time.After(patience):
-		n.t.Fatal("no answer")
-		return Answer{}
-	}
-}
-
-func (n *testNode) granted(got <-chan Answer) *core.Grant {
-	n.t.Helper()
-	a := n.next(got)
-	if a.Err != nil || a.Result.Status != core.Granted {
-		n.t.Fatalf("answer is %+v, %+v", a, a.Result.Refusal)
-	}
-	return a.Result.Grant
+	t *testing.T
 }
 
 // settled is the status after everything that was answered so far: it is
@@ -100,22 +41,6 @@ func (n *testNode) settled() Status {
 		}
 	}
 	return n.Status()
-}
-
-// hold lets a session take many locks, each on a lane of its own or not.
-func (n *testNode) hold(s core.SessionID, locks int, change func(*core.Acquire)) {
-	n.t.Helper()
-	done := make(chan Answer, locks)
-	for i := range locks {
-		cmd := core.Acquire{Session: s, Request: core.Request{N: uint64(i) + 1}, Lock: fmt.Sprintf("many/%06d", i)}
-		if change != nil {
-			change(&cmd)
-		}
-		n.Submit(cmd, func(a Answer) { done <- a })
-	}
-	for range locks {
-		n.granted(done)
-	}
 }
 
 // faultyStorage is the real store with a door that a test can close, and with

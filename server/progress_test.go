@@ -55,25 +55,6 @@ func TestWatchesWithoutQuorumAreUnavailable(t *testing.T) {
 	}
 }
 
-// The loop is released long before the watchdog would end the process.
-func TestProbesFailWhileLoopHangs(t *testing.T) {
-	t.Parallel()
-	w := start(t)
-	probesAre := func(want int) func() bool {
-		return func() bool {
-			health, _ := w.get("/healthz")
-			ready, _ := w.get("/readyz")
-			return health == want && ready == want
-		}
-	}
-	hang, release := context.WithCancel(t.Context())
-	defer release()
-	go w.node.View(t.Context(), true, func(Reading) { <-hang.Done() })
-	w.until("both probes fail", probesAre(http.StatusServiceUnavailable))
-	release()
-	w.until("both probes recover", probesAre(http.StatusOK))
-}
-
 func TestBlockedLoggerStopsNothing(t *testing.T) {
 	t.Parallel()
 	unread, out := io.Pipe()

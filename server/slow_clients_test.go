@@ -5,6 +5,7 @@ package server
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -16,10 +17,12 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/driver"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
+	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -136,4 +139,99 @@ func TestAStreamFillsItsOwnConnectionFirst(t *testing.T) {
 			t.Error("the session has no voice any more")
 		}
 	})
+}
+
+// A poll's answer fits into a frame: it ends after a revision once it is large,
+// and what one frame cannot hold at all is a reload.
+func TestPollFitsIntoAFrame(t *testing.T) {
+	w := start(t)
+	a := w.open("a", time.Minute)
+	poll := func(after uint64) (*holdfastv1.PollResponse, error) {
+		res, err := w.rpc.Poll(t.Context(), connect.NewRequest(&holdfastv1.PollRequest{AfterRevision: after, WaitMs: 1000}))
+		if err != nil {
+			return nil, err
+		}
+		return res.Msg, nil
+	}
+	now, err := poll(0)
+	must(w, now, err)
+	const puts = 1100
+	for range puts {
+		_, err := w.node.Do(t.Context(), core.Put{Lock: strings.Repeat("x", core.MaxLockName), Value: make([]byte, core.MaxValue)})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	at, got := now.GetRevision(), 0
+	for got < puts {
+		r, err := poll(at)
+		must(w, r, err)
+		for i, e := range r.GetEvents() {
+			if e.GetRevision() != at+uint64(i)+1 {
+				t.Fatalf("event of revision %d after %d", e.GetRevision(), at+uint64(i))
+			}
+		}
+		got += len(r.GetEvents())
+		at = r.GetRevision()
+	}
+	// The end of one session is one revision.
+	n := &testNode{Node: w.node, t: t}
+	n.hold(core.SessionID(a.ref.GetId()), core.MaxPerSession, func(c *core.Acquire) {
+		c.Lock += strings.Repeat("l", core.MaxLockName-len(c.Lock))
+	})
+	now, err = poll(0)
+	must(w, now, err)
+	n.do(core.End{ID: core.SessionID(a.ref.GetId())})
+	r, err := poll(now.GetRevision())
+	e := wire.FromError(err)
+	if err == nil || e.Kind != driver.NotFound || wire.RemoteOf(e).Revision() <= now.GetRevision() {
+		t.Errorf("%d events of one revision: %v", len(r.GetEvents()), err)
+	}
+}
+
+// hold lets a session take many locks, each on a lane of its own or not.
+func (n *testNode) hold(s core.SessionID, locks int, change func(*core.Acquire)) {
+	n.t.Helper()
+	done := make(chan Answer, locks)
+	for i := range locks {
+		cmd := core.Acquire{Session: s, Request: core.Request{N: uint64(i) + 1}, Lock: fmt.Sprintf("many/%06d", i)}
+		if change != nil {
+			change(&cmd)
+		}
+		n.Submit(cmd, func(a Answer) { done <- a })
+	}
+	for range locks {
+		n.granted(done)
+	}
+}
+
+func (n *testNode) granted(got <-chan Answer) *core.Grant {
+	n.t.Helper()
+	a := n.next(got)
+	if a.Err != nil || a.Result.Status != core.Granted {
+		n.t.Fatalf("answer is %+v, %+v", a, a.Result.Refusal)
+	}
+	return a.Result.Grant
+}
+
+func (n *testNode) next(got <-chan Answer) Answer {
+	n.t.Helper()
+	select {
+	case a := <-got:
+		return a
+	case <-time.After(patience):
+		n.t.Fatal("no answer")
+		return Answer{}
+	}
+}
+
+func (n *testNode) do(cmd core.Command) core.Result {
+	n.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	r, err := n.Do(ctx, cmd)
+	if err != nil {
+		n.t.Fatalf("%T: %v", cmd, err)
+	}
+	return r
 }
