@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"sync"
 
 	"holdfast/server/core"
@@ -21,6 +22,8 @@ const watchBatch = 1000
 // it is: it remembers how far it came, reads the recent events from one shared
 // list, older ones from the state, and is told to reload when these are gone.
 type hub struct {
+	large largeRevisions
+
 	mu struct {
 		sync.Mutex
 		after    core.Revision // recent has everything above this revision …
@@ -92,20 +95,38 @@ func (h *hub) read(after core.Revision, limit int) (events []core.Event, kept bo
 	case after < h.mu.after:
 		return nil, false, nil, nil
 	}
-	from, _ := slices.BinarySearchFunc(h.mu.recent, after+1, func(e core.Event, r core.Revision) int {
-		switch {
-		case e.Revision < r:
-			return -1
-		case e.Revision > r:
-			return 1
-		}
-		return 0
-	})
-	to := min(from+limit, len(h.mu.recent))
-	for to < len(h.mu.recent) && h.mu.recent[to].Revision == h.mu.recent[to-1].Revision {
-		to++
+	recent := h.mu.recent
+	above := func(r core.Revision) int {
+		return sort.Search(len(recent), func(i int) bool { return recent[i].Revision > r })
 	}
-	return slices.Clone(h.mu.recent[from:to]), true, nil, nil
+	from := above(after)
+	to := above(recent[min(from+limit, len(recent))-1].Revision)
+	return recent[from:to:to], true, nil, nil // published events never change
+}
+
+// largeRevisions shares the copies of revisions with many events, such as the end
+// of a session with many locks, among the watchers that read them from the state.
+type largeRevisions struct {
+	mu     sync.Mutex // never taken by the loop
+	after  map[core.Revision][]core.Event
+	events int
+}
+
+func (c *largeRevisions) eventsAfter(s *core.State, after core.Revision, limit int) ([]core.Event, bool) {
+	const large = 64
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if events, ok := c.after[after]; ok {
+		return events, true
+	}
+	events, ok := s.EventsAfter(after, limit)
+	if len(events) > max(limit, large) {
+		if c.after == nil || c.events > 2*core.EventsKept {
+			c.after, c.events = map[core.Revision][]core.Event{}, 0
+		}
+		c.after[after], c.events = events, c.events+len(events)
+	}
+	return events, ok
 }
 
 // Watch is one watcher's place in the stream of events. Its methods must not
@@ -138,11 +159,12 @@ func (n *Node) Watch(after core.Revision) (*Watch, error) {
 // everything. A watcher that fell behind what is kept gets [ErrCompacted]:
 // it must load the state anew and watch from its revision.
 func (w *Watch) Next(ctx context.Context) ([]core.Event, core.Revision, error) {
-	return NextEvents(ctx, w, watchBatch)
+	events, revision, err := NextEvents(ctx, w, watchBatch)
+	return slices.Clone(events), revision, err
 }
 
 // NextEvents is [Watch.Next] with at most limit events, unless one revision
-// alone has more.
+// alone has more. The events are shared with other watchers, and read only.
 func NextEvents(ctx context.Context, w *Watch, limit int) ([]core.Event, core.Revision, error) {
 	for {
 		events, kept, wait, err := w.node.hub.read(w.after, limit)
@@ -175,7 +197,7 @@ func (w *Watch) older(ctx context.Context, limit int) ([]core.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	events, ok := r.State.EventsAfter(w.after, limit)
+	events, ok := w.node.hub.large.eventsAfter(r.State, w.after, limit)
 	if !ok {
 		return nil, fmt.Errorf("%w: revision %d", ErrCompacted, w.after)
 	}

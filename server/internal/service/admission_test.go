@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"fmt"
 	"io"
 	"sync"
 	"testing"
@@ -9,7 +10,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/server/core"
 	"holdfast/server/internal/auth"
+	"holdfast/server/internal/node"
 )
 
 // startRead admits a read with a response of n bytes. An abort ends it.
@@ -74,5 +77,32 @@ func TestWatchersAreLimited(t *testing.T) {
 	}
 	if err := poll(Batch{}); err != io.EOF {
 		t.Errorf("a poll after that watch: %v", err)
+	}
+}
+
+// The end of a session is one revision, however many locks it held.
+func TestWatchersShareLargeRevisions(t *testing.T) {
+	s, n := startService(t)
+	n.Submit(core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Hour}, func(node.Answer) {})
+	for i := range uint64(500) {
+		n.Submit(core.Acquire{Session: 1, Request: core.Request{N: i + 1}, Lock: fmt.Sprint(i)}, func(node.Answer) {})
+	}
+	last, putErr := n.Do(t.Context(), core.Put{Lock: "last"})
+	if _, err := n.Do(t.Context(), core.End{ID: 1}); err != nil || putErr != nil {
+		t.Fatal(err, putErr)
+	}
+	lastEvent := func() *core.Event {
+		w, err := s.Begin(auth.Caller{}, nil).newWatcher(t.Context(), Filter{}, new(uint64(last.Revision)), watchEvents, watchBytes)
+		if err != nil || w.fetch(t.Context(), time.Minute) != nil {
+			t.Fatal(err)
+		}
+		events, _ := w.take()
+		return &events[500]
+	}
+	for _, source := range []string{"recent events", "state"} {
+		if a, b := lastEvent(), lastEvent(); a != b {
+			t.Errorf("each watcher has its own copy from the %s", source)
+		}
+		node.ForgetEvents(n, last.Revision+1)
 	}
 }

@@ -180,8 +180,8 @@ func (w *watcher) next(ctx context.Context, wait time.Duration) (Batch, error) {
 			return Batch{}, err
 		}
 		events, bytes := w.take()
-		b := Batch{s.now(), events, w.at}
-		if len(events) > 0 {
+		b := Batch{Moment: s.now(), Revision: w.at}
+		if bytes > 0 {
 			p := s.pools.events
 			if bytes > smallResponse {
 				p = s.pools.backlog
@@ -190,7 +190,13 @@ func (w *watcher) next(ctx context.Context, wait time.Duration) (Batch, error) {
 			if err := w.call.usePool(p).takeWorker(ctx, p.workers, nil); err != nil {
 				return Batch{}, err
 			}
-			return b, w.call.read.reserve(ctx, bytes)
+			err := w.call.read.reserve(ctx, bytes)
+			for i := range events { // copied only now, within the budget
+				if err == nil && w.filter.matches(&events[i]) {
+					b.Events = append(b.Events, events[i])
+				}
+			}
+			return b, err
 		}
 		if idle := time.Since(began); idle >= wait || w.at > from && (idle >= progressEvery || w.at-from >= progressRevisions) {
 			return b, nil
@@ -214,19 +220,22 @@ func (w *watcher) fetch(ctx context.Context, wait time.Duration) (err error) {
 	return err
 }
 
-// take filters pending revisions while they fit into a batch; the first always does.
+// take removes pending revisions while their matching events fit into a batch; the
+// first always does. It returns them unfiltered, with the size of the matches.
 func (w *watcher) take() (events []core.Event, bytes int) {
-	for len(w.pending) > 0 {
-		revision, next, size, n := w.pending[0].Revision, events, bytes, 0
-		for ; n < len(w.pending) && w.pending[n].Revision == revision; n++ {
-			if e := &w.pending[n]; w.filter.matches(e) {
-				next, size = append(next, *e), size+eventBytes(e)
-			}
+	end, size := 0, 0
+	for i := range w.pending {
+		e := &w.pending[i]
+		if w.filter.matches(e) {
+			size += eventBytes(e)
 		}
 		if bytes > 0 && size > w.maxBytes {
 			break
 		}
-		events, bytes, w.at, w.pending = next, size, revision, w.pending[n:]
+		if i+1 == len(w.pending) || w.pending[i+1].Revision != e.Revision {
+			end, bytes, w.at = i+1, size, e.Revision
+		}
 	}
+	events, w.pending = w.pending[:end], w.pending[end:]
 	return events, bytes
 }
