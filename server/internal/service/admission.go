@@ -21,8 +21,10 @@ const (
 	// poolBytes is a pool's budget. Responses up to smallResponse are not counted.
 	poolBytes     = 10 << 20
 	smallResponse = 8 << 10
-	// evictAfter is how long an unread response keeps budget that another one needs.
-	evictAfter = time.Second
+	// A response loses budget that another one needs if it has made no progress for
+	// evictAfter, or has been on its way for maxSendTime.
+	evictAfter  = 2 * time.Second
+	maxSendTime = 8 * time.Second
 )
 
 // pools separates the kinds of reads, so that a flood of one starves no other.
@@ -57,6 +59,7 @@ type admission struct {
 	// Written under pool.mu.
 	bytes   int
 	sending time.Time // when the response was encoded
+	written time.Time // when its latest write began
 	evicted bool
 }
 
@@ -113,7 +116,12 @@ func (a *admission) tryReserve(n int) bool {
 		return true
 	}
 	for r := range p.responses {
-		if missing > 0 && !r.evicted && !r.sending.IsZero() && time.Since(r.sending) >= evictAfter {
+		if r.evicted {
+			missing -= r.bytes
+		}
+	}
+	for r := range p.responses {
+		if missing > 0 && !r.evicted && !r.sending.IsZero() && (time.Since(r.written) >= evictAfter || time.Since(r.sending) >= maxSendTime) {
 			r.evicted, missing = true, missing-r.bytes
 			go r.abort()
 		}
@@ -122,17 +130,20 @@ func (a *admission) tryReserve(n int) bool {
 }
 
 // Encoded reports that a response is encoded and about to be written. The adapter
-// must call it before any write that can block.
+// must call it before each write that can block; further calls report progress.
 func (c *Call) Encoded() {
 	a := &c.read
-	if a.worker == nil {
-		return
+	if a.worker != nil {
+		<-a.worker
+		a.worker = nil
 	}
-	<-a.worker
-	a.worker = nil
-	a.pool.mu.Lock()
-	defer a.pool.mu.Unlock()
-	a.sending = time.Now()
+	if a.bytes > 0 {
+		a.pool.mu.Lock()
+		defer a.pool.mu.Unlock()
+		if a.written = time.Now(); a.sending.IsZero() {
+			a.sending = a.written
+		}
+	}
 }
 
 // End reports that the response was written or abandoned.

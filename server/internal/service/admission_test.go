@@ -106,3 +106,20 @@ func TestWatchersShareLargeRevisions(t *testing.T) {
 		node.ForgetEvents(n, last.Revision+1)
 	}
 }
+
+func TestProgressDelaysEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(1, 1)
+		slow, _ := startRead(t, p, poolBytes)
+		slow.read.abort = func() {}
+		next, began := &admission{pool: p}, time.Now()
+		for !slow.read.evicted {
+			slow.Encoded()
+			<-time.After(evictAfter / 2)
+			next.tryReserve(poolBytes)
+		}
+		if took := time.Since(began); took != maxSendTime {
+			t.Errorf("evicted after %v, want %v", took, maxSendTime)
+		}
+	})
+}

@@ -54,7 +54,10 @@ func (c *Call) Forward(ctx context.Context, err error, send func(ctx context.Con
 	if errors.Is(sendErr, ErrUnreachable) {
 		return err // the client may have a route of its own
 	}
-	if c.s.metrics.forwarded.Inc(); sendErr != nil {
+	if c.s.metrics.forwarded.Inc(); sendErr != nil && ctx.Err() != nil {
+		return unknownEffect(Refuse(driver.Unavailable, "the leader did not answer the forwarded call: ask again under the same name"))
+	}
+	if sendErr != nil {
 		return sendErr
 	}
 	return c.read.reserve(ctx, size)

@@ -22,6 +22,9 @@ type Cluster = node.ClusterView
 
 // Cluster returns this member's view, whether or not it is ready.
 func (c *Call) Cluster(ctx context.Context) (Cluster, error) {
+	if err := c.usePool(c.s.pools.lookups).admit(ctx, c.s.pools.lookups.workers, nil); err != nil {
+		return Cluster{}, err
+	}
 	v, err := c.s.node.Cluster(ctx)
 	return v, noEffect(err)
 }
@@ -49,7 +52,8 @@ func (c *Call) leaderView(ctx context.Context) (Cluster, error) {
 	if _, _, err := c.s.snapshot(ctx, false); err != nil {
 		return Cluster{}, err
 	}
-	return c.Cluster(ctx)
+	v, err := c.s.node.Cluster(ctx)
+	return v, noEffect(err)
 }
 
 // AddMember adds a learner, for an operator; it is idempotent. If m.ID is 0, the

@@ -15,6 +15,8 @@ const (
 	bodyTimeout = 30 * time.Second
 	// closeGrace is the time that an ending request has for its last write.
 	closeGrace = 2 * time.Second
+	// writeChunk splits large writes, so that BeforeWrite sees their progress.
+	writeChunk = 128 << 10
 )
 
 // Request is an HTTP request that is being served, and its response writer. It
@@ -153,9 +155,17 @@ func (r *Request) startWrite() *time.Timer {
 }
 
 // Write implements [http.ResponseWriter].
-func (r *Request) Write(p []byte) (int, error) {
+func (r *Request) Write(p []byte) (n int, err error) {
 	defer r.startWrite().Stop()
-	return r.ResponseWriter.Write(p)
+	for {
+		written, err := r.ResponseWriter.Write(p[n:min(n+writeChunk, len(p))])
+		if n += written; err != nil || n == len(p) {
+			return n, err
+		}
+		if r.BeforeWrite != nil {
+			r.BeforeWrite()
+		}
+	}
 }
 
 // Flush implements [http.Flusher].
