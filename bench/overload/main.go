@@ -122,7 +122,10 @@ func (b *testbed) pauses(ctx context.Context, streams int) error {
 		return err
 	}
 	defer stop()
-	for b.leader.streams() < streams && sleep(ctx, 100*time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); b.leader.streams() < streams && sleep(ctx, 100*time.Millisecond); {
+		if time.Now().After(deadline) {
+			return fmt.Errorf("only %d streams are open: the leader may have changed during setup", b.leader.streams())
+		}
 	}
 	if err := b.hold(ctx); err != nil {
 		return err
