@@ -88,7 +88,7 @@ func TestNothingIsDoneUntold(t *testing.T) {
 	worlds := startServers(t, 3)
 	lead, follower := worlds[0], worlds[1]
 	_, transferErr := operatorOf(follower.node).TransferLeadership(t.Context(), service.MemberRef{}, "test")
-	backupErr := operatorOf(follower.node).Backup(t.Context(), false, "test", func([]byte) error { return nil })
+	backupErr := operatorOf(follower.node).Backup(t.Context(), false, 0, "test", func([]byte) error { return nil })
 	for what, err := range map[string]error{"backup": backupErr, "transfer": transferErr} {
 		if e, ok := errors.AsType[*NotLeaderError](err); !ok || e.Leader != lead.node.Status().NodeID {
 			t.Errorf("%s at a follower: %v", what, err)

@@ -151,7 +151,7 @@ func (r *rig) allFull(a, b core.SessionID, g *core.Grant) {
 		})
 	}
 	eventually(r.t, "the record of an operator's call", func() bool {
-		err := operatorOf(r.leading().node).Backup(r.t.Context(), false, "test", func([]byte) error { return nil })
+		err := operatorOf(r.leading().node).Backup(r.t.Context(), false, 0, "test", func([]byte) error { return nil })
 		if errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "free space") {
 			r.t.Fatalf("the record of an operator's call: %v", err)
 		}

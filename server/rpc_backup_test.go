@@ -61,7 +61,7 @@ func TestBackupCall(t *testing.T) {
 	sending, resume := make(chan struct{}), make(chan struct{})
 	for range 4 {
 		running.Go(func() {
-			_ = w.service.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil).Backup(t.Context(), false, "", func([]byte) error {
+			_ = w.service.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil).Backup(t.Context(), false, 0, "", func([]byte) error {
 				sending <- struct{}{}
 				<-resume
 				return nil

@@ -78,7 +78,7 @@ func (st *stream) backup(ctx context.Context, w io.Writer, o BackupOptions) (beg
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := st.conn.rpc.Backup(ctx, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By}))
+	s, err := st.conn.rpc.Backup(ctx, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By, MaxVersion: backupVersion}))
 	if err != nil {
 		return false, err
 	}
@@ -91,3 +91,6 @@ func (st *stream) backup(ctx context.Context, w io.Writer, o BackupOptions) (beg
 	}
 	return began, s.Err()
 }
+
+// backupVersion is the newest cluster version that this release can decode.
+const backupVersion = 4

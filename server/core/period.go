@@ -147,3 +147,14 @@ func (x *codec) period(l *lock) {
 		l.period = &p
 	}
 }
+
+// ReadableBy returns a read-only view of s that a release with the given newest
+// cluster version can decode; versions below 3 count as 3. At version 3, closings
+// keep their ends but lose their periods, as if that release had made them.
+func (s *State) ReadableBy(version uint32) *State {
+	view := *s
+	if s.version == periodVersion && version < periodVersion {
+		view.version = refusedVersion
+	}
+	return &view
+}

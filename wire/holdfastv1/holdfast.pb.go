@@ -4113,8 +4113,11 @@ type BackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Take what this node has applied, without asking whether it still leads: it
 	// may be older than what was answered.
-	Stale         bool   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
-	By            string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // who does it, for the audit
+	Stale bool   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	By    string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // who does it, for the audit
+	// The newest cluster version that the client can decode; 3 if absent or lower.
+	// A newer state is sent in the format of this version.
+	MaxVersion    uint32 `protobuf:"varint,3,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4161,6 +4164,13 @@ func (x *BackupRequest) GetBy() string {
 		return x.By
 	}
 	return ""
+}
+
+func (x *BackupRequest) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
 }
 
 // BackupResponse is the next piece of the file. The file says how long it is
@@ -6698,10 +6708,12 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12\x18\n" +
 	"\aoutcome\x18\x05 \x01(\tR\aoutcome\x12\x0e\n" +
 	"\x02by\x18\x06 \x01(\tR\x02by\"\x14\n" +
-	"\x12RecordMoveResponse\"5\n" +
+	"\x12RecordMoveResponse\"V\n" +
 	"\rBackupRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x0e\n" +
-	"\x02by\x18\x02 \x01(\tR\x02by\"$\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x1f\n" +
+	"\vmax_version\x18\x03 \x01(\rR\n" +
+	"maxVersion\"$\n" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"/\n" +
 	"\x10GetStatusRequest\x12\x1b\n" +

@@ -18,8 +18,8 @@ const (
 )
 
 // Backup passes a backup file to send in chunks, for an operator. A stale backup
-// needs no leader.
-func (c *Call) Backup(ctx context.Context, stale bool, by string, send func([]byte) error) error {
+// needs no leader. maxVersion is the newest cluster version that the client decodes.
+func (c *Call) Backup(ctx context.Context, stale bool, maxVersion uint32, by string, send func([]byte) error) error {
 	s, op := c.s, &operation{call: "backup", by: by, on: "the state", attrs: []any{"stale", stale}}
 	return c.operate(ctx, op, func() error {
 		defer s.backups.Add(-1)
@@ -41,7 +41,7 @@ func (c *Call) Backup(ctx context.Context, stale bool, by string, send func([]by
 			sent += len(chunk)
 			return send(chunk)
 		}), backupChunk)
-		h, err := backup.Write(out, image.State, backup.Info{Term: image.Term, TakenAt: time.Now(), Server: s.cfg.Version})
+		h, err := backup.Write(out, image.State.ReadableBy(maxVersion), backup.Info{Term: image.Term, TakenAt: time.Now(), Server: s.cfg.Version})
 		if err == nil {
 			err = out.Flush()
 		}

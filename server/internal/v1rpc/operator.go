@@ -43,5 +43,5 @@ func transferLeadership(ctx context.Context, c *call, m *pb.TransferLeadershipRe
 }
 
 func streamBackup(ctx context.Context, c *call, m *pb.BackupRequest, send func(*pb.BackupResponse) error) error {
-	return c.Backup(ctx, m.Stale, m.By, func(chunk []byte) error { return send(&pb.BackupResponse{Data: chunk}) })
+	return c.Backup(ctx, m.Stale, m.MaxVersion, m.By, func(chunk []byte) error { return send(&pb.BackupResponse{Data: chunk}) })
 }
