@@ -13,9 +13,7 @@ func Supported() error {
 	return fmt.Errorf("running a command under a lock needs Linux, not %s: %w", runtime.GOOS, errors.ErrUnsupported)
 }
 
-// Run starts the command and returns when it and all its descendants have exited. The
-// exception is a command, other than a service, that exits by itself: the daemons that
-// it started outside its process group keep running.
+// Run starts nothing on this system.
 func Run(Command) Result { return Result{Err: Supported()} }
 
 // HelperMain reports false: there are no helper processes on this system.

@@ -55,9 +55,9 @@ const backupDelay = 100 * time.Millisecond
 // errEndedEarly is the cause if a renewal arrived only after SIGTERM was sent.
 var errEndedEarly = errors.New("the lease was not renewed until the grace before its deadline; SIGTERM is never taken back")
 
-// Run starts the command and returns when its whole group has ended. catch
-// must have been called. Signals stay caught afterwards, so that none of them
-// keeps the lock from being released.
+// Run starts the command and returns when it and all its descendants have exited.
+// The exception is a command, other than a service, that exits by itself: the daemons
+// that it started in sessions of their own keep running.
 func Run(cmd Command) Result {
 	w := &wrapper{cmd: cmd}
 	defer w.close()
