@@ -86,8 +86,7 @@ func call[T any](ctx context.Context, r *router, delay time.Duration, request fu
 			discard(surplus.value)
 		}
 	}
-	// Copies would add to the load of a cluster that is slow as a whole.
-	delay = max(delay, 2*time.Duration(r.latency.Load()))
+	delay = max(delay, r.expected(ctx))
 	current := r.current.Load()
 	won, err := endpoint.Race(ctx, 2, delay, func(ctx context.Context, i int) (reply, error) {
 		if i == 0 {
@@ -118,6 +117,17 @@ func call[T any](ctx context.Context, r *router, delay time.Duration, request fu
 		e.Outcome = driver.Unknown // another copy may have come before the rights changed
 	}
 	return won.value, e
+}
+
+// expected is how long a healthy member may take, judged by the last call: copies
+// would add to the load of a cluster that is slow as a whole. It leaves time to ask
+// other members before the deadline.
+func (r *router) expected(ctx context.Context) time.Duration {
+	d := 2 * time.Duration(r.latency.Load())
+	if deadline, ok := ctx.Deadline(); ok {
+		d = min(d, time.Until(deadline)/4)
+	}
+	return d
 }
 
 // endpoints returns the client's endpoints without "http://" or "https://", and

@@ -181,6 +181,7 @@ func (l *line) do(ctx context.Context, stall time.Duration, op int32, body func(
 	if err := l.send(body(newMessage(xid, op))); err != nil {
 		return record{}, err
 	}
+	sent := time.Now()
 	check := time.NewTicker(stall)
 	defer check.Stop()
 	for {
@@ -200,7 +201,8 @@ func (l *line) do(ctx context.Context, stall time.Duration, op int32, body func(
 			l.mu.Lock()
 			delete(l.mu.calls, xid)
 			l.mu.Unlock()
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			// A call that spent its time on connecting says nothing about this server.
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(sent) > minDelay/2 {
 				l.endIfSilent(heard)
 			}
 			return record{}, ctx.Err()

@@ -113,7 +113,8 @@ func (k *link) dial(over chan<- struct{}) {
 	// A server that has seen less than this process hangs up.
 	request := make(message, 4, 64).int(0).long(k.e.seen.Load()).int(int32(k.timeout.Milliseconds())).long(k.id).bytes(k.password).bool(false).frame()
 	servers := slices.Concat(k.e.servers[k.first:], k.e.servers[:k.first])
-	h, err := endpoint.Find(ctx, servers, max(k.delay, 2*time.Duration(k.latency.Load())), func(ctx context.Context, a endpoint.Address) (handshake, error) {
+	delay := max(k.delay, min(2*time.Duration(k.latency.Load()), k.timeout/10, dialTimeout/4))
+	h, err := endpoint.Find(ctx, servers, delay, func(ctx context.Context, a endpoint.Address) (handshake, error) {
 		h, err := k.e.connect(ctx, a, request)
 		switch {
 		case errors.Is(err, errExpired):

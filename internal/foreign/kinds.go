@@ -65,13 +65,14 @@ func (e *etcd) dialOptions() []grpc.DialOption {
 }
 
 // loginDelay is how long one member may take to check a password before the next is asked too.
-const loginDelay = 400 * time.Millisecond
+const loginDelay = 300 * time.Millisecond
 
 // raceLogins returns an interceptor that repeats a slow or failed login on the other
 // members. etcd's client logs in by itself, on whichever member is next.
 func (e *etcd) raceLogins() grpc.UnaryClientInterceptor {
 	type response = etcdserverpb.AuthenticateResponse
-	var last atomic.Pointer[endpoint.Address]
+	var last atomic.Pointer[endpoint.Address] // the member that answered last
+	last.Store(&endpoint.Address{Endpoint: e.hosts[0], Addr: e.hosts[0]})
 	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		out, isLogin := reply.(*response)
 		if !isLogin {
@@ -94,14 +95,17 @@ func (e *etcd) raceLogins() grpc.UnaryClientInterceptor {
 			}
 			return r, err
 		}
+		previous := last.Load()
 		r, err := endpoint.Race(ctx, 2, loginDelay, func(ctx context.Context, i int) (*response, error) {
-			if i == 1 {
-				return endpoint.Find(ctx, e.hosts, loginDelay, login, nil)
+			if i == 0 {
+				return login(ctx, *previous)
 			}
-			if a := last.Load(); a != nil {
-				return login(ctx, *a)
-			}
-			return nil, endpoint.ErrNoAlternative
+			return endpoint.Find(ctx, e.hosts, loginDelay, func(ctx context.Context, a endpoint.Address) (*response, error) {
+				if a == *previous {
+					return nil, endpoint.ErrNoAlternative
+				}
+				return login(ctx, a)
+			}, nil)
 		}, nil)
 		switch code := status.Code(err); {
 		case err == nil:
