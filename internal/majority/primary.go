@@ -32,7 +32,8 @@ func (n *node) newRoute(a endpoint.Address) *route {
 	r.ctx, r.close = context.WithCancel(n.ctx)
 	if a.Resolved() {
 		o := *n.given.Options()
-		o.MinIdleConns, o.PushNotificationProcessor = 0, nil
+		o.MinIdleConns = 0
+		o.PushNotificationProcessor, o.MaintNotificationsConfig = nil, nil // the caller's client modifies these
 		o.Dialer = func(ctx context.Context, _, _ string) (net.Conn, error) { return a.Dial(ctx, n.given.Options().Dialer) }
 		r.client = redis.NewClient(&o)
 		context.AfterFunc(r.ctx, func() { r.client.Close() })
