@@ -28,8 +28,9 @@ type Options struct {
 	Schema string
 }
 
-// New returns a locker whose locks are in db, a PostgreSQL database (13 or
-// newer) with the database/sql driver of pgx. It creates its tables if there are none, for which the
+// New returns a locker whose locks are in db, a PostgreSQL database (tested with 13,
+// 15 and 18; older than 13 is refused) with the database/sql driver of pgx.
+// It creates its tables if there are none, for which the
 // user needs the right to CREATE in the database; later only USAGE of the
 // schema, and SELECT, INSERT, UPDATE and DELETE on its tables.
 //

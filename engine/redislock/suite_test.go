@@ -13,7 +13,7 @@ import (
 func TestMain(m *testing.M) { majoritytest.Main(m) }
 
 var claims = drivertest.Claims{
-	Engine: "redislock", RunsOn: "one Redis, with or without a replica", FreeTTLs: 1, FreePlus: 100 * time.Millisecond,
+	Engine: "redislock", RunsOn: "one Redis (tested: 7.0), with or without a replica", FreeTTLs: 1, FreePlus: 100 * time.Millisecond,
 	Failover: "forgotten if the replica lags or the server restarts empty: two hold",
 	Choose:   "a double run costs work only, and you run Redis already",
 }

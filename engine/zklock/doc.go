@@ -1,5 +1,4 @@
-// Package zklock takes fenced locks in Apache ZooKeeper (3.5 or newer), for who
-// runs an ensemble already.
+// Package zklock takes fenced locks in Apache ZooKeeper (tested with 3.8.0).
 //
 //	locker, err := zklock.New(zklock.Ensemble{Servers: []string{"zk1:2181", "zk2:2181", "zk3:2181"}}, nil)
 //	…

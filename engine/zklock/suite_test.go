@@ -214,7 +214,7 @@ func TestEfficiency(t *testing.T) {
 }
 
 var claims = drivertest.Claims{
-	Engine: "zklock", RunsOn: "Apache ZooKeeper 3.5 or later", Queue: true, FreeTTLs: 5. / 3, FreePlus: 3 * time.Second,
+	Engine: "zklock", RunsOn: "Apache ZooKeeper (tested: 3.8.0)", Queue: true, FreeTTLs: 5. / 3, FreePlus: 3 * time.Second,
 	Failover: "locks are kept; the leases of dead holders begin again",
 	Choose:   "you run ZooKeeper already",
 }
