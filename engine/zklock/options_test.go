@@ -13,6 +13,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/driver/drivertest"
 	"holdfast/fence"
 	"holdfast/internal/testwait"
 )
@@ -215,5 +216,26 @@ func TestUsersShareAParent(t *testing.T) {
 	}
 	if _, err := two.link.do(t.Context(), opDelete, func(m message) message { return m.string(one.e.root).int(-1) }); !errors.Is(err, codeNoAuth) {
 		t.Errorf("deleting another user's root: %v", err)
+	}
+}
+
+// Impatient callers must not flood a slow ensemble with sessions, which would
+// delay the keepalives of everybody else.
+func TestAbandonedOpensDoNotPileUp(t *testing.T) {
+	t.Parallel()
+	silent := drivertest.NewProxy(t, ensemble(t).Servers()[0])
+	silent.Cut()
+	e, err := newEngine(Ensemble{Servers: []string{silent.Addr()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	for range 100 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		_, _ = e.Open(ctx, driver.OpenRequest{TTL: time.Minute})
+		cancel()
+	}
+	if total, _ := silent.Connections(); total > 10 {
+		t.Errorf("%d connections for 100 abandoned opens", total)
 	}
 }

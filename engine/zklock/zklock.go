@@ -99,6 +99,8 @@ type engine struct {
 	end  context.CancelFunc
 	seen atomic.Int64 // the highest transaction that any session was told of
 
+	abandoned atomic.Pointer[link] // of the last Open that failed
+
 	sessions sync.Map   // *session → nothing
 	starting sync.Mutex // held while running grows, and while life ends
 	running  sync.WaitGroup
@@ -161,6 +163,16 @@ func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 	if e.life.Err() != nil {
 		return nil, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "the engine is closed"}
 	}
+	// An abandoned session still costs the ensemble a connection and two writes.
+	// Callers with short deadlines must not start them faster than they end.
+	if last := e.abandoned.Load(); last != nil {
+		select {
+		case <-last.ctx.Done():
+		case <-time.After(last.delay):
+		case <-ctx.Done():
+			return nil, failure("", ctx.Err())
+		}
+	}
 	want := (req.TTL*5/3 + time.Millisecond - 1).Truncate(time.Millisecond) // ZooKeeper counts in ms
 	s := newSession(e, req, want)
 	err := s.enroll(ctx)
@@ -172,6 +184,7 @@ func (e *engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 		}
 	}
 	if err != nil {
+		e.abandoned.Store(s.link)
 		s.farewell(errClosed)
 		return nil, failure("", err)
 	}
