@@ -69,7 +69,7 @@ func TestWaitAfterTheTokenExpired(t *testing.T) {
 	<-client.Watch(clientv3.WithRequireLeader(t.Context()), testPrefix+"other", clientv3.WithCreatedNotify())
 	holder, waiter := openOn(t, client), openOn(t, client)
 	handOver(t, holder, waiter, 1)
-	<-time.After(4 * time.Second) // any use of the token would extend it
+	<-time.After(4 * time.Second) // polling would extend the token
 	handOver(t, holder, waiter, 2)
 }
 
@@ -92,5 +92,30 @@ func TestOldVersionIsRefused(t *testing.T) {
 		if (err != nil) != old || old && (driver.KindOf(err) != driver.Invalid || !strings.Contains(err.Error(), version)) {
 			t.Errorf("%s: %v", version, err)
 		}
+	}
+}
+
+// startsWatcher reports the start revisions of the watches that have one.
+type startsWatcher struct {
+	clientv3.Watcher
+	starts chan int64
+}
+
+func (w startsWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
+	if rev := clientv3.OpGet(key, opts...).Rev(); rev != 0 {
+		w.starts <- rev
+	}
+	return w.Watcher.Watch(ctx, key, opts...)
+}
+
+// A watch that starts in the past would delay a hand-over by up to 100 ms.
+func TestWatchStartsAfterTheLook(t *testing.T) {
+	t.Parallel()
+	client, starts := dial(t, shared.cluster.Endpoints()), make(chan int64, 100)
+	client.Watcher = startsWatcher{client.Watcher, starts}
+	s := openOn(t, client)
+	go s.await(t.Context(), "lock", t.Name(), place{key: t.Name(), revision: 1})
+	if got := <-starts; got != 2 {
+		t.Errorf("after a look at revision 1 the watch starts at %d", got)
 	}
 }

@@ -1,7 +1,6 @@
 package etcdlock
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -15,8 +14,8 @@ import (
 )
 
 const (
-	// progressInterval is how often a watch stream must show that it works.
-	progressInterval = 2 * time.Second
+	// probeInterval is how often a watch stream must show that it works.
+	probeInterval = 2 * time.Second
 	// watchIdleTime is how long a watch stream stays open without waiters.
 	watchIdleTime = time.Minute
 )
@@ -29,13 +28,14 @@ var errWatchClosed = errors.New("etcd's client stopped watching")
 // it open between waits, which saves a login for each.
 type watchStream struct {
 	watcher clientv3.Watcher
+	key     string          // of the lineage
 	ctx     context.Context // its metadata selects the stream
 	close   context.CancelFunc
 	waiters atomic.Int32
 }
 
 // stream returns the engine's watch stream, and whether this call opened it.
-func (s *session) stream(ctx context.Context, revision int64) (w *watchStream, opened bool, err *driver.Error) {
+func (s *session) stream(ctx context.Context) (w *watchStream, opened bool, err *driver.Error) {
 	ctx, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
 	select {
@@ -48,40 +48,48 @@ func (s *session) stream(ctx context.Context, revision int64) (w *watchStream, o
 		return s.watch, false, nil
 	}
 	s.watch, err = call(ctx, s.router, s.delay, func(ctx context.Context, r *route) (*watchStream, error) {
-		w := &watchStream{watcher: r.watcher}
+		w := &watchStream{watcher: r.watcher, key: s.prefix + "lineage"}
 		w.ctx, w.close = context.WithCancel(metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(r.ctx), "holdfast-stream", rand.Text()))
 		defer context.AfterFunc(ctx, w.close)()
-		anchor := w.watcher.Watch(w.ctx, s.prefix+"lineage", clientv3.WithRev(revision), clientv3.WithCreatedNotify())
-		if created, ok := <-anchor; !ok || created.Err() != nil {
+		if err := w.watchKey(w.ctx); err != nil {
 			w.close()
-			return nil, cmp.Or(created.Err(), errWatchClosed)
+			return nil, err
 		}
-		go w.monitor(anchor)
+		go w.monitor()
 		return w, nil
 	}, func(w *watchStream) { w.close() })
 	return s.watch, true, err
 }
 
-// monitor closes the stream when it is idle or its member is silent. Other
-// requests may go to other members, so they prove nothing about this one.
-func (w *watchStream) monitor(anchor clientv3.WatchChan) {
+// watchKey returns when the member has created a watch, which lasts until ctx ends.
+func (w *watchStream) watchKey(ctx context.Context) error {
+	created, ok := <-w.watcher.Watch(ctx, w.key, clientv3.WithCreatedNotify())
+	if !ok {
+		return errWatchClosed
+	}
+	return created.Err()
+}
+
+// monitor closes the stream when it is idle or its member is silent. Other requests
+// may go to other members, so they prove nothing about this one. A progress request
+// is no test either: etcd ignores it while a watch starts at a future revision.
+func (w *watchStream) monitor() {
 	defer w.close()
-	silence := time.AfterFunc(2*progressInterval, w.close)
-	defer silence.Stop()
-	tick := time.NewTicker(progressInterval)
-	defer tick.Stop()
 	for used := time.Now(); time.Since(used) < watchIdleTime; {
 		select {
-		case _, ok := <-anchor:
-			if !ok {
-				return
-			}
-			silence.Reset(2 * progressInterval)
-		case <-tick.C:
-			if w.waiters.Load() > 0 {
-				used = time.Now()
-			}
-			_ = w.watcher.RequestProgress(w.ctx) // a failure shows as silence
+		case <-w.ctx.Done():
+			return
+		case <-time.After(probeInterval):
+		}
+		if w.waiters.Load() == 0 {
+			continue
+		}
+		used = time.Now()
+		ctx, cancel := context.WithTimeout(w.ctx, probeInterval)
+		err := w.watchKey(ctx)
+		cancel()
+		if err != nil {
+			return
 		}
 	}
 }
@@ -91,7 +99,7 @@ func (w *watchStream) monitor(anchor clientv3.WatchChan) {
 // the stream has to be replaced. After an error the request keeps its place
 // (C40, C41).
 func (s *session) await(ctx context.Context, lock, own string, before place) *driver.Error {
-	w, opened, err := s.stream(ctx, before.revision)
+	w, opened, err := s.stream(ctx)
 	if err != nil {
 		err.Lock = lock
 		return err
@@ -101,8 +109,8 @@ func (s *session) await(ctx context.Context, lock, own string, before place) *dr
 	watching, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	// etcd reports no progress while a watch starts at a future revision.
-	since := []clientv3.OpOption{clientv3.WithRev(before.revision), clientv3.WithFilterPut()}
+	// etcd serves a watch that starts in the past only every 100 ms.
+	since := []clientv3.OpOption{clientv3.WithRev(before.revision + 1), clientv3.WithFilterPut()}
 	freed, ended := w.watcher.Watch(watching, before.key, since...), w.watcher.Watch(watching, own, since...)
 	for {
 		var r clientv3.WatchResponse
