@@ -16,6 +16,8 @@ import (
 const (
 	protocolViolation   = "08P01"
 	readOnlyTransaction = "25006"
+	invalidPassword     = "28P01"
+	unknownDatabase     = "3D000"
 )
 
 // sqlState returns the code of the server's error, or "" if err is not one.

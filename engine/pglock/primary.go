@@ -71,18 +71,28 @@ func withConn(ctx context.Context, db *sql.DB, f func(*pgx.Conn) error) error {
 	return err
 }
 
-// connect finds the first route. Errors that the user must correct end it at once.
+// connect finds the first route. A mistake that holds for all hosts ends it at once.
+// After a refusal that may be one host's own (pg_hba.conf), the others get searchTimeout.
 func (e *engine) connect(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var denial atomic.Pointer[error]
 	var unreachable atomic.Bool
 	err := e.findPrimary(ctx, checkServer, func(err error) error {
-		if errors.Is(err, holdfast.ErrInvalid) || isDenied(err) {
+		if code := sqlState(err); errors.Is(err, holdfast.ErrInvalid) || code == invalidPassword || code == unknownDatabase {
 			return endpoint.Final(err)
+		}
+		if isDenied(err) && denial.CompareAndSwap(nil, &err) {
+			time.AfterFunc(searchTimeout, cancel)
 		}
 		if !errors.Is(err, errReadOnly) {
 			unreachable.Store(true)
 		}
 		return err
 	})
+	if denied := denial.Load(); err != nil && denied != nil && !errors.Is(err, holdfast.ErrInvalid) {
+		return *denied
+	}
 	if errors.Is(err, errReadOnly) && !unreachable.Load() && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w: name the primary in the connection string", holdfast.ErrInvalid, errReadOnly)
 	}

@@ -153,3 +153,14 @@ func TestPostgresMistakes(t *testing.T) {
 	execute(t, c, `REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC`)
 	wantRefusal(t, as("app"), holdfast.ErrInvalid, "pg_current_wal_lsn")
 }
+
+func TestPostgresStandbyRefusesTheLogin(t *testing.T) {
+	t.Parallel()
+	primary := startPostgres(t)
+	standby := primary.Standby(t)
+	execute(t, primary, `CREATE ROLE app LOGIN SUPERUSER`) // which the standby never learns
+	slow := drivertest.NewProxy(t, fmt.Sprint("127.0.0.1:", primary.Port()))
+	slow.Delay(drivertest.ToClient, 250*time.Millisecond)
+	_, err := openURL(t, fmt.Sprintf("postgres://app@%s,127.0.0.1:%d/postgres?sslmode=disable", slow.Addr(), standby.Port()), &holdfast.Options{OpenTimeout: time.Minute})
+	check(t, err)
+}

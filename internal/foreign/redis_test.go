@@ -130,7 +130,7 @@ func managed(t *testing.T, s *redistest.Server) string {
 	return relay(t, l, s.Addr, hide.Replace)
 }
 
-// relay passes the connections of l on to a Redis, and edits each line of its replies.
+// relay passes the connections of l on to target. edit, if any, changes each reply line.
 func relay(t *testing.T, l net.Listener, target string, edit func(string) string) string {
 	t.Cleanup(func() { l.Close() })
 	serve := func(client net.Conn) {
@@ -140,6 +140,10 @@ func relay(t *testing.T, l net.Listener, target string, edit func(string) string
 			return
 		}
 		go func() { _, _ = io.Copy(server, client); server.Close() }()
+		if edit == nil {
+			_, _ = io.Copy(client, server)
+			return
+		}
 		for lines := bufio.NewReader(server); err == nil; {
 			var line string
 			line, err = lines.ReadString('\n')

@@ -93,7 +93,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	relay(t, l, redistest.Start(t).Addr, strings.Clone)
+	relay(t, l, redistest.Start(t).Addr, nil)
 	if s, err := take(t, "redis://"+l.Addr().String(), ca); err != nil || s.Trouble() != nil {
 		t.Error(err, s.Trouble())
 	}
@@ -109,12 +109,16 @@ func TestTLSToOneAddressOfAName(t *testing.T) {
 	ca, name := tlstest.NewCA(t, "ours"), dnstest.New(t, "127.0.0.2", "127.0.0.1")
 	pair, err := tls.X509KeyPair(ca.Issue(tlstest.Certificate{DNSNames: []string{name.Host}}))
 	check(t, err)
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}})
-	check(t, err)
-	_, port, _ := net.SplitHostPort(relay(t, l, redistest.Start(t).Addr, strings.Clone))
-	silent, err := net.Listen("tcp", "127.0.0.2:"+port)
-	check(t, err)
-	defer silent.Close()
-	_, err = take(t, "redis://"+name.Host+":"+port, ca)
-	check(t, err)
+	etcd := startEtcd(t)
+	enableAuth(t, etcd)
+	for prefix, target := range map[string]string{"redis://": redistest.Start(t).Addr, "etcd://root:secret@": etcd.Endpoints()[0]} {
+		l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}})
+		check(t, err)
+		_, port, _ := net.SplitHostPort(relay(t, l, target, nil))
+		silent, err := net.Listen("tcp", "127.0.0.2:"+port)
+		check(t, err)
+		defer silent.Close()
+		_, err = take(t, prefix+name.Host+":"+port, ca)
+		check(t, err)
+	}
 }
