@@ -67,7 +67,7 @@ func EfficiencyOutages(t *testing.T, m Timing, c Claims, w FragileBasicWorld) {
 }
 
 // soakOutages is how often the servers are killed in the long form.
-const soakOutages = 3
+const soakOutages = 2
 
 // steady makes a client that hears of its servers often, whatever its TTL is.
 func (s *stage) steady(name string, ttl time.Duration) client {

@@ -3,6 +3,7 @@ package drivertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -309,6 +310,9 @@ func (s *stage) c42() {
 	var all sync.WaitGroup
 	for range s.scale(6, 20, 20) {
 		a := s.actor("impatient")
+		if !s.Virtual { // else a slow server sees only opens that are given up, and no wait
+			s.mustAcquire(a, fmt.Sprint(s.lock, ".own", stages.Add(1)))
+		}
 		a.link.On(func(c Call) Fault {
 			switch f := (Fault{Before: rand.N(time.Millisecond), Late: rand.N(time.Millisecond)}); {
 			case rand.N(4) == 0 && c.Op != OpOpen:

@@ -42,7 +42,8 @@ type link struct {
 	expired func(error)   // called once the ensemble says that the session has ended
 
 	// Only dial writes these, one call at a time.
-	first    int // the server to dial first
+	first    int           // the server to dial first
+	pause    time.Duration // after a failed round; it grows during an outage
 	id       int64
 	password []byte
 
@@ -128,14 +129,16 @@ func (k *link) dial(over chan<- struct{}) {
 		k.latency.Store(0)
 		if !errors.Is(err, errExpired) {
 			err = fmt.Errorf("no ZooKeeper server accepts the session: %w", err)
+			k.pause = min(max(2*k.pause, k.delay/4), k.timeout/10, time.Second)
 			select {
-			case <-time.After(k.delay / 4):
+			case <-time.After(k.pause):
 			case <-ctx.Done():
 			}
 		}
 		k.dialed(over, nil, time.Time{}, err)
 		return
 	}
+	k.pause = 0
 	if k.id == 0 {
 		k.id, k.password, k.timeout = h.id, h.password, h.timeout
 	}

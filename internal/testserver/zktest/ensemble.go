@@ -76,8 +76,9 @@ func (e *Ensemble) start(settings []string) error {
 		_, number, _ := net.SplitHostPort(addr)
 		ports = append(ports, number)
 	}
+	// A failed election lasts initLimit ticks, which the leases of tests must outlive.
 	config := append([]string{
-		"tickTime=" + strconv.FormatInt(Tick.Milliseconds(), 10), "initLimit=300", "syncLimit=50",
+		"tickTime=" + strconv.FormatInt(Tick.Milliseconds(), 10), "initLimit=50", "syncLimit=50",
 		"minSessionTimeout=1000", "maxSessionTimeout=120000", "maxClientCnxns=0",
 		"admin.enableServer=false", "4lw.commands.whitelist=*",
 	}, settings...)
