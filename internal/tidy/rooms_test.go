@@ -54,7 +54,7 @@ var house = []room{
 	{"engine", []string{"", "driver", "fence", "internal/endpoint", "internal/ctxerr"}},
 	{"internal/foreign", []string{"", "driver", "engine", "internal/endpoint", "internal/ctxerr"}},
 	{"gate", []string{"fence"}},
-	{"gate/door", []string{"fence"}},
+	{"gate/door", []string{"fence", "gate/internal"}},
 	{"gate/httpgate", []string{"fence", "gate/door"}},
 	{"gate/grpcgate", []string{"fence", "gate/door"}},
 	{"gate/connectgate", []string{"fence", "gate/door"}},
