@@ -442,3 +442,17 @@ func TestAsk(t *testing.T) {
 		t.Errorf("a port without answers: %v", err)
 	}
 }
+
+func TestMemberShortOfSpace(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.knows(map[uint64]string{2: b.addr()})
+	b.SetSpace(100, true)
+	testwait.Until(t, "the sender knows", func() bool { return a.RefusesData(2) && a.Fit(2) })
+	for i, size := range []int{101, 100} {
+		a.Send(snap(1, 2, 10, make([]byte, size)))
+		testwait.Until(t, "the end of the transfer", func() bool { return len(a.ended(2)) > i })
+		if taken := a.ended(2)[i]; taken != (size <= 100) {
+			t.Errorf("a snapshot of %d bytes with room for 100: taken %v", size, taken)
+		}
+	}
+}
