@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -27,5 +28,21 @@ func TestStopDoesNotWaitForPeers(t *testing.T) {
 	lead.shutDown()
 	if w.run(w.now + 5*nodeloop.ElectionTicks*w.Tick); !loop.Done() || loop.Err() != nil {
 		t.Errorf("stopped %v, error %v, violations %v", loop.Done(), loop.Err(), w.judge.violations)
+	}
+}
+
+func TestFollowerThatCannotWriteReportsNoQuorum(t *testing.T) {
+	for name, fault := range map[string]func(d *disk, by int){
+		"full": func(d *disk, by int) { d.full[noGrowth] += by },
+		"hung": func(d *disk, by int) { d.hung += by },
+	} {
+		w, _ := dullWorld(t)
+		s := w.servers[slices.IndexFunc(w.servers, func(s *server) bool { return !s.leading })]
+		for _, by := range []int{1, -1} {
+			fault(s.disk, by)
+			if w.run(w.now + 8*time.Second); s.loop.Health().NoQuorum != (by > 0) {
+				t.Errorf("%s disk %v: %+v", name, by > 0, s.loop.Health())
+			}
+		}
 	}
 }

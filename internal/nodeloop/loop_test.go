@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"holdfast/server/core"
 	"holdfast/server/lease"
 	"holdfast/server/replica"
@@ -192,5 +194,22 @@ func TestExpiryWaitsForTheDrainOnlySoLong(t *testing.T) {
 	}
 	if took := (n.clock - resumed).Round(10 * time.Millisecond); took != ttl+ttl/4 {
 		t.Errorf("the session lived for %v after the stall", took)
+	}
+}
+
+// The last measurement may have counted the snapshot's own temporary file.
+func TestReceivedSnapshotIsNotCountedTwice(t *testing.T) {
+	ahead, n := newTestLoop(t), newTestLoop(t)
+	s := ahead.open(time.Hour)
+	snap, err := ahead.replica.View().Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.space.free = testReserve / 2
+	n.step(replica.Message{Group: 1, Message: &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(9)), Snapshot: snap,
+	}})
+	if n.run(); !n.State().HasSession(s) {
+		t.Error("the snapshot was dropped")
 	}
 }

@@ -14,6 +14,7 @@ import (
 // Peers is the transport to the other members.
 type Peers interface {
 	// Send sends or drops a message. Every snapshot ends in a [SnapshotReport].
+	// The receiving side refuses one larger than its [Health].Room.
 	Send(replica.Message)
 	// Receive returns what happened since the last call.
 	Receive() PeerEvents
@@ -47,6 +48,7 @@ type SnapshotReport struct {
 
 type peerState struct {
 	unsent          []SnapshotReport // snapshots dropped while the node was silent
+	droppedBytes    int64            // size of the latest append if it did not fit
 	leaderSeenAt    time.Duration
 	leaderlessTicks int
 }
@@ -76,15 +78,20 @@ func (l *Loop) receive() {
 	}
 }
 
-// step passes a message to Raft unless the node cannot act on it.
+// step passes a message to Raft unless the node cannot act on it. The transport
+// checks that a snapshot fits: here its temporary file may still count as used.
 func (l *Loop) step(m replica.Message) {
 	switch t := m.GetType(); {
 	case t == raftpb.MsgTimeoutNow && (l.disk.silent || l.space.level >= spaceLow || l.leaving):
 		return // it would campaign at once, and must not lead
-	case (t == raftpb.MsgSnap || t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading) && diskBytes(m.GetEntries(), m.GetSnapshot()) > l.space.room():
-		return
+	case t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading:
+		if l.peers.droppedBytes = diskBytes(m.GetEntries(), nil); l.peers.droppedBytes > l.space.room() {
+			return
+		}
+		l.peers.droppedBytes = 0
 	}
-	if m.GetFrom() == l.replica.Role().Leader {
+	// A follower that cannot write falls behind although it hears the leader.
+	if m.GetFrom() == l.replica.Role().Leader && !l.disk.silent && l.peers.droppedBytes <= l.space.room() {
 		l.sawLeader()
 	}
 	l.replica.Step(m)

@@ -25,19 +25,22 @@ func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
 	var reason string
 	switch data := dataBytes(cmd); {
 	case s.level == spaceCritical && !frees(st, cmd):
+		if isRetry(st, cmd) { // a refusal would deny what has happened
+			return fmt.Errorf("%w: %s", ErrUnknownOutcome, s.advice(s.watermark()))
+		}
 		return fmt.Errorf("%w: %s", ErrOverloaded, s.advice(s.watermark()))
 	case (isDelete || Urgent(cmd)) && (usage.Sessions/2 < l.cfg.SessionBytes || frees(st, cmd)):
 	case s.level >= spaceLow:
 		reason = s.advice(s.watermark()) + "; releases, deletes and keepalives go on"
 	case usage.Sessions >= l.cfg.SessionBytes:
 		reason = fmt.Sprintf("sessions and their locks take %d bytes, and the limit is %d: end sessions or raise --max-state-bytes", usage.Sessions, l.cfg.SessionBytes)
+	case !l.quorumHasSpace(data > 0):
+		reason = "disk: too few members have room: delete values or free space on the followers"
 	case data == 0:
 	case s.level == spaceNoData:
 		reason = s.advice(s.watermark() + s.reserve/3)
 	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd):
 		reason = fmt.Sprintf("quota exceeded: values and once-per records take %d of %d bytes: delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
-	case !l.quorumHasSpace():
-		reason = "disk: too few members have room for more data: delete values or free space on the followers"
 	}
 	if reason == "" || isRetry(st, cmd) {
 		return nil
@@ -46,17 +49,22 @@ func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
 }
 
 // quorumHasSpace keeps a leader with a large disk from filling those of the
-// followers, which it needs to commit deletes.
-func (l *Loop) quorumHasSpace() bool {
-	voters, short := 0, 0
+// followers that it needs to commit deletes. A follower that refuses data and is
+// also unfit counts as below its watermark, with no room for other work either.
+func (l *Loop) quorumHasSpace(forData bool) bool {
+	voters, usable, anyShort := 1, 1, false
 	for _, m := range l.members.list {
-		if !m.Learner {
-			if voters++; m.ID != l.cfg.ID && l.cfg.Peers.Peer(m.ID).RefusesData {
-				short++
-			}
+		if m.Learner || m.ID == l.cfg.ID {
+			continue
+		}
+		p := l.cfg.Peers.Peer(m.ID)
+		if voters++; p.RefusesData && (forData || !p.Fit) {
+			anyShort = true
+		} else if p.Fit {
+			usable++
 		}
 	}
-	return short == 0 || 2*short < voters
+	return !anyShort || 2*usable > voters
 }
 
 // dataBytes returns about how much a command adds to the stored data.
@@ -80,7 +88,7 @@ func overwrites(st *core.State, cmd core.Command) bool {
 		return false
 	}
 	v, _ := st.Lock(c.Lock, 0)
-	return v.HasValue && len(c.Value) <= len(v.Value) && (v.ValueGrant == 0 || c.Token != 0)
+	return v.HasValue && len(c.Value) <= len(v.Value) && (v.ValueGrant == 0 || c.Token != 0 && !c.Bind) && (v.ValueSession == 0 || c.Bind)
 }
 
 // isRetry reports whether a request has been executed already. It adds nothing,
@@ -93,6 +101,8 @@ func isRetry(st *core.State, cmd core.Command) bool {
 	case core.Acquire:
 		key = waiterKey{c.Session, c.Request}
 	case core.Put:
+		key = waiterKey{c.Session, c.Request}
+	case core.Delete:
 		key = waiterKey{c.Session, c.Request}
 	}
 	last, _, ok := st.Lane(key.session, key.request.Lane)

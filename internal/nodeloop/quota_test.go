@@ -48,14 +48,17 @@ func TestDataAboveTheQuota(t *testing.T) {
 	n := newTestLoop(t)
 	s := n.sessionWith(10, func(_ core.SessionID, i int) core.Command { return put(i, 1000) })
 	n.do(oncePer(s, 0))
+	n.do(core.Put{Session: s, Request: core.Request{Lane: 3, N: 1}, Lock: "bound", Bind: true})
 	n.cfg.StoredBytes = 2000
 	delayed, campaign := acquire(s, 1, "delayed"), acquire(s, 2, "election")
 	delayed.LockDelay, campaign.Value = time.Hour, []byte("host:1")
 	n.refused("quota", put(10, 1), put(0, 1001), oncePer(s, 1), delayed)
 	n.do(oncePer(s, 0)) // a retry
 	n.do(put(0, 1000))
-	n.do(campaign)
-	n.refused("quota", core.Put{Lock: "election"}) // would outlive the grant
+	token := n.do(campaign).Grant.Generation
+	// Each of these values would outlive its owner.
+	n.refused("quota", core.Put{Lock: "election"}, core.Put{Lock: "bound"},
+		core.Put{Session: s, Request: core.Request{Lane: 3, N: 2}, Lock: "election", Token: token, Bind: true})
 	for i := range 10 {
 		n.do(core.Delete{Lock: put(i, 0).Lock})
 	}
@@ -89,6 +92,9 @@ func TestAdmissionAsSpaceRunsOut(t *testing.T) {
 	n.do(core.Cancel{Session: s, Request: core.Request{Lane: 1, N: 1}})
 
 	leave(0)
+	if err := n.try(acquire(s, 0, "l")).Err; !errors.Is(err, ErrUnknownOutcome) {
+		t.Errorf("the retry of a granted acquire got %v", err)
+	}
 	n.refused("free space", core.Delete{Lock: "v0"}, core.Release{Session: s, Grant: 99}, core.Cancel{Session: s, Request: core.Request{Lane: 2, N: 1}})
 	n.do(core.Delete{Lock: "v1"})
 	n.do(core.Release{Session: s, Grant: grant})
@@ -97,10 +103,15 @@ func TestAdmissionAsSpaceRunsOut(t *testing.T) {
 
 func TestLeaderSparesFollowersDisks(t *testing.T) {
 	n := newTestLoop(t)
+	s := n.open(time.Hour)
 	n.members.list = []core.Member{{ID: 1}, {ID: 2}, {ID: 3}}
-	n.peerStatus = map[uint64]PeerStatus{2: {RefusesData: true}}
+	healthy, short, low, down := PeerStatus{Fit: true}, PeerStatus{Fit: true, RefusesData: true}, PeerStatus{RefusesData: true}, PeerStatus{}
+	n.peerStatus = map[uint64]PeerStatus{2: low, 3: healthy}
 	n.do(put(0, 1))
-	n.peerStatus[3] = PeerStatus{RefusesData: true}
+	n.peerStatus = map[uint64]PeerStatus{2: short, 3: down}
 	n.refused("followers", put(1, 1))
+	n.do(acquire(s, 0, "l"))
+	n.peerStatus = map[uint64]PeerStatus{2: low, 3: low}
+	n.refused("followers", put(1, 1), acquire(s, 1, "m"))
 	n.do(core.Delete{Lock: "v0"})
 }

@@ -53,7 +53,7 @@ type Health struct {
 	SlowDisk, Silent      bool
 	LowSpace, RefusesData bool
 	Room                  int64         // bytes that can still be written safely
-	NoQuorum              bool          // no leader was heard for longer than an election takes
+	NoQuorum              bool          // no leader was followed for longer than an election takes
 	TransferAt            time.Duration // start of this leader's latest transfer, or 0
 	Overdue               int           // sessions that should have expired long ago
 }

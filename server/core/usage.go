@@ -76,9 +76,9 @@ func (l *lock) usage() Usage {
 	}
 	bytes := int64(len(l.name) + len(l.value))
 	if p := l.period; p != nil {
-		bytes += int64(24 + len(p.closer.Label) + len(p.closer.Host))
+		bytes += int64(len(p.closer.Label) + len(p.closer.Host))
 	}
-	return Usage{Snapshot: 96 + bytes, Stored: RecordOverhead + bytes}
+	return Usage{Snapshot: 120 + bytes, Stored: RecordOverhead + bytes}
 }
 
 func (r record) usage() Usage {
