@@ -168,4 +168,5 @@ func rollingUpgrade(t *testing.T, released, current string) {
 		t.Errorf("a holder gave up: %v\n%s", grant.Cause(), holder.Output())
 	}
 	run(t, nil, released, "run", "afterwards", "--server", servers, "--", "true")
+	run(t, nil, released, "backup", t.TempDir()+"/backup", "--server", servers)
 }
