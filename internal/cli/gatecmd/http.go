@@ -154,7 +154,8 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	log := daemon.NewLogger(cmd.ErrOrStderr(), s.log)
+	log, flush := daemon.StartLog(cmd, s.log)
+	defer flush()
 	s.proxy.Logger, s.door.Logger = log, log
 	reporter, err := s.reports.open(log)
 	if err != nil {
