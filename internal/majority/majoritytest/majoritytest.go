@@ -36,7 +36,8 @@ func Main(m *testing.M) {
 		panic(err)
 	}
 	redis.SetLogger(&logging.VoidLogger{}) // it would report each killed server
-	goleak.VerifyTestMain(m)
+	// The redial loop of go-redis sleeps for up to a second before it sees that its pool is closed.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"))
 }
 
 // A World is the addresses of independent servers.
