@@ -188,6 +188,7 @@ func waitFor(pid int) error {
 func (w *wrapper) forward(s syscall.Signal) {
 	if !w.running {
 		w.pending = append(w.pending, s)
+		_ = unix.Kill(w.guardPID, unix.SIGCONT) // it may have been stopped between the exec and its report
 		return
 	}
 	w.conn.send(order{Op: orderSignal, Signal: int(s)})
