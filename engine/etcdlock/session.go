@@ -25,7 +25,7 @@ type session struct {
 	lease    clientv3.LeaseID
 	delay    time.Duration // before a request is repeated on another member
 	about    about
-	patience time.Duration // of a step that waits for nobody: the next may meet another member
+	patience time.Duration // bounds a request that waits for no lock, with its copies on other members
 	revision atomic.Int64  // the highest that etcd answered with
 
 	mu struct {
@@ -45,7 +45,7 @@ type about struct {
 func newSession(e *engine, line lineage, lease clientv3.LeaseID, req driver.OpenRequest) *session {
 	s := &session{
 		engine: e, line: line, lease: lease, delay: endpoint.Delay(req.TTL),
-		about: about{Label: req.Label, Host: req.Host}, patience: min(max(req.TTL/6, time.Second), maxStep),
+		about: about{Label: req.Label, Host: req.Host}, patience: min(req.TTL, maxStep),
 	}
 	s.mu.asked = make(map[uint32]*ask)
 	s.mu.held = make(map[string]*ask)
