@@ -232,8 +232,8 @@ func (s *scenario) acquire(l *holdfast.EfficiencyLocker, lock string) (*holdfast
 	ctx, cancel := context.WithTimeout(s.t.Context(), stepLimit)
 	defer cancel()
 	h, err := l.Acquire(ctx, lock)
-	if s.expired(err) && ctx.Err() == nil {
-		return l.Acquire(ctx, lock)
+	for s.expired(err) && ctx.Err() == nil {
+		h, err = l.Acquire(ctx, lock)
 	}
 	return h, err
 }

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if err := flag.Set("test.parallel", "4"); err != nil { // the tests mostly wait
+	if err := flag.Set("test.parallel", "2"); err != nil { // this process relays all traffic of each test's servers
 		panic(err)
 	}
 	drivertest.UseTestResolver()

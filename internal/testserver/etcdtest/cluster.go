@@ -87,18 +87,21 @@ func (c *Cluster) start(flags []string) error {
 	}
 	c.free = free
 	var all []string
+	listed := make(chan struct{}) // the relays run before c.members is complete
+	sender := func(request []byte) int { <-listed; return c.sender(request) }
 	for i := range size {
 		m := &member{addr: ports[2*i], peer: ports[2*i+1]}
 		c.members = append(c.members, m)
 		addr := m.peer
 		if c.peers != nil {
-			if addr, err = c.peers.Relay(m.peer, i, c.sender); err != nil {
+			if addr, err = c.peers.Relay(m.peer, i, sender); err != nil {
 				return err
 			}
 		}
 		m.advertised = "http://" + addr
 		all = append(all, fmt.Sprintf("m%d=%s", i, m.advertised))
 	}
+	close(listed)
 	for i, m := range c.members {
 		client, peer := "http://"+m.addr, "http://"+m.peer
 		m.Args = []string{
