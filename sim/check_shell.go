@@ -87,7 +87,9 @@ func (j *judge) proposes(s *server, c core.Command) {
 // untold checks an answer to a keepalive that arrived while a polite revoke of
 // its session was in flight: it must wait for the revoke (B11).
 func (j *judge) untold(s *server, m message) {
-	if s.flight == nil || s.flight.since > m.read {
+	// A turn looks at its keepalives before it proposes, so at the same instant the
+	// keepalive came first.
+	if s.flight == nil || s.flight.since >= m.read {
 		return
 	}
 	for _, c := range s.flight.cmds {
