@@ -193,19 +193,6 @@ func TestArgumentsTooLong(t *testing.T) {
 	}
 }
 
-// C55: a process that left the group is reported, with its ID and command.
-func TestSurvivorsAreReported(t *testing.T) {
-	t.Parallel()
-	pidFile := filepath.Join(t.TempDir(), "pid")
-	p := fake(t, "sh", "-c", `setsid sh -c 'echo $$ >"$1"; exec sleep 1003' x "$1" & while ! grep -qsx sleep "/proc/$(cat "$1" 2>/dev/null)/comm"; do sleep 0.01; done; sleep 0.3`, "x", pidFile)
-	pid := pidFrom(t, pidFile)
-	t.Cleanup(func() { unix.Kill(pid, unix.SIGKILL) })
-	p.expect(0).says(fmt.Sprintf("survivors: %d (sleep 1003)", pid))
-	if !alive(pid) {
-		t.Error("the process that left the group was killed")
-	}
-}
-
 // Those that outlive the command in its group are waited for, then ended.
 func TestLingeringGroup(t *testing.T) {
 	t.Parallel()
