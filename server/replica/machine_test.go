@@ -351,7 +351,8 @@ func TestForeignMessages(t *testing.T) {
 // result is missing, and none was told twice.
 func TestRandomWorlds(t *testing.T) {
 	acked, unknown := 0, 0
-	for world := range 30 {
+	// Unknown outcomes are rare, so 30 random worlds do not always have enough of them.
+	for world := 0; world < 30 || (acked < 1000 || unknown < 10) && world < 300; world++ {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			t.Logf("seed %d", seed)
