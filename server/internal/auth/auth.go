@@ -23,6 +23,9 @@ type Caller struct {
 	Addr string
 	// CertNames are the names in the certificate that was verified at the handshake.
 	CertNames []string
+	// NoCertificate reports that the port verifies client certificates and the caller
+	// presented none. Such a caller needs a policy, and a token or password.
+	NoCertificate bool
 	// TokenName names the bearer token, as of the last reload of the token file.
 	TokenName string
 	// TokenSum is the hash of the bearer token, by which the leader looks it up itself.
@@ -118,7 +121,14 @@ func (a *Authenticator) Identify(addr, bearerToken string, conn *tls.ConnectionS
 			c.CertNames = append(c.CertNames, u.String())
 		}
 	}
+	c.NoCertificate = a.LacksCertificate(conn)
 	return c
+}
+
+// LacksCertificate reports whether a connection has no client certificate although
+// the server verifies them.
+func (a *Authenticator) LacksCertificate(conn *tls.ConnectionState) bool {
+	return a.cfg.ClientCAs != nil && conn != nil && len(conn.VerifiedChains) == 0
 }
 
 // IsProxyHost reports whether a Host header names a proxy.

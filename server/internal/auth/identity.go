@@ -44,6 +44,9 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller, began time.Time) Sub
 		return is(p.ByToken(c.TokenSum), "token", "the token is not in the access policy")
 	}
 	otherwise := "no credential was presented"
+	if c.NoCertificate { // anonymous would open the cluster to the whole network
+		return is(policy.Nobody, "", otherwise)
+	}
 	for _, name := range c.CertNames {
 		if who := p.ByCertificate(name); who != policy.Nobody {
 			return Subject{who, "certificate " + name, who.ID, true}

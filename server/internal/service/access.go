@@ -44,6 +44,9 @@ var withoutPolicy = &access{Subject: auth.Subject{Identity: policy.Unrestricted}
 func (c *Call) access() *access {
 	applied := node.Policy(c.s.node)
 	if applied.Policy == nil {
+		if c.caller.NoCertificate {
+			return c.s.lockedOut(applied)
+		}
 		return withoutPolicy
 	}
 	old, generation := c.resolved.Load(), c.s.cfg.Auth.Generation()

@@ -51,6 +51,11 @@ var rules = map[string]rule{
 // Admit must precede every call of an adapter. It refuses a method without a rule,
 // even if there is no policy.
 func (c *Call) Admit(ctx context.Context, method string) error {
+	if c.caller.NoCertificate {
+		if err := c.admitWithoutCertificate(ctx, rules[method]); err != nil {
+			return err
+		}
+	}
 	switch rules[method] {
 	case public, byOwner, byRequest, audited:
 		return nil

@@ -33,7 +33,7 @@ func (a *API) clientCaller(r *http.Request) auth.Caller {
 
 func peerCaller(r *http.Request) auth.Caller {
 	v, _ := url.ParseQuery(r.Header.Get(callerHeader)) // malformed parts are left out
-	c := auth.Caller{Addr: cmp.Or(v.Get("addr"), r.RemoteAddr), CertNames: v["cert"], TokenName: v.Get("token"), Forwarded: true}
+	c := auth.Caller{Addr: cmp.Or(v.Get("addr"), r.RemoteAddr), CertNames: v["cert"], TokenName: v.Get("token"), NoCertificate: v.Has("nocert"), Forwarded: true}
 	sum, _ := hex.DecodeString(v.Get("sum"))
 	copy(c.TokenSum[:], sum)
 	return c
@@ -43,6 +43,9 @@ func callerHeaders(c auth.Caller) http.Header {
 	v, size := url.Values{"addr": {c.Addr}, "token": {c.TokenName}}, 0
 	if c.HasToken() {
 		v.Set("sum", hex.EncodeToString(c.TokenSum[:]))
+	}
+	if c.NoCertificate {
+		v.Set("nocert", "")
 	}
 	for _, name := range c.CertNames {
 		if size += len("&cert=") + len(name); size <= maxNameBytes {
