@@ -204,7 +204,7 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 	if loopback, err := OnLoopback(ctx, host); err != nil || !loopback && !c.Insecure && cluster.TLS.IsZero() {
 		return p, fmt.Errorf("peer-listen is %q: want a loopback address, because peer TLS is off (%v)", cluster.PeerListen, err)
 	}
-	p.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cluster.PeerListen)
+	p.Listener, err = c.listen(ctx, cluster.PeerListen)
 	if err != nil {
 		return p, fmt.Errorf("cannot listen for members on %s: %w: is another server running there? Stop it, or choose another address", cluster.PeerListen, err)
 	}

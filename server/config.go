@@ -113,6 +113,14 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// listen opens one of the server's ports.
+func (c Config) listen(ctx context.Context, addr string) (net.Listener, error) {
+	if c.nodeHooks.Listen != nil {
+		return c.nodeHooks.Listen(addr)
+	}
+	return new(net.ListenConfig).Listen(ctx, "tcp", addr)
+}
+
 // checkListen reports whether the address is loopback, and refuses any other
 // unless that was asked for.
 func checkListen(ctx context.Context, cfg Config) (loopback bool, err error) {

@@ -78,7 +78,7 @@ func (s *Server) listenEtcd(ctx context.Context) error {
 	if err := cfg.CheckEtcd(ctx); err != nil || cfg.EtcdListen == "" {
 		return err
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.EtcdListen)
+	l, err := cfg.listen(ctx, cfg.EtcdListen)
 	if err != nil {
 		return fmt.Errorf("etcd-listen: %w", err)
 	}

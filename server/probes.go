@@ -13,7 +13,7 @@ func (s *Server) listenForMetrics(ctx context.Context) error {
 	if s.cfg.MetricsListen == "" {
 		return nil
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", s.cfg.MetricsListen)
+	l, err := s.cfg.listen(ctx, s.cfg.MetricsListen)
 	if err != nil {
 		return fmt.Errorf("metrics-listen is %q: %w", s.cfg.MetricsListen, err)
 	}

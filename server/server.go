@@ -56,6 +56,9 @@ type Server struct {
 // once the node runs, or ctx ends; [Server.Addr] is then the address to dial. While
 // the node starts, the port answers 503 with the reason.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
+	if hooks, ok := node.HooksFrom(ctx); ok {
+		cfg.nodeHooks = hooks
+	}
 	s := &Server{cfg: cfg.withDefaults(), ended: make(chan struct{}), stop: make(chan context.Context, 1)}
 	defer asynclog.Flush(s.cfg.Logger)
 	running, cancel := context.WithCancel(context.Background())
@@ -84,7 +87,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.loadCredentials(); err != nil {
 		return err
 	}
-	if s.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cfg.Listen); err != nil {
+	if s.listener, err = cfg.listen(ctx, cfg.Listen); err != nil {
 		return fmt.Errorf("cannot listen on %s: %w: is another server running there? Stop it, or choose another address", cfg.Listen, err)
 	}
 	if ip, err := netip.ParseAddrPort(s.Addr()); !cfg.Insecure && s.tls == nil && (err != nil || !ip.Addr().Unmap().IsLoopback()) {

@@ -35,6 +35,26 @@ type Hooks struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Now replaces the monotonic clock.
 	Now func() time.Duration
+	// Listen replaces how the server opens its ports.
+	Listen func(addr string) (net.Listener, error)
+	// BeforeTurn is called before each turn of the loop. Blocking in it pauses the loop.
+	BeforeTurn func()
+	// Started receives the node before its loop runs.
+	Started func(*Node)
+}
+
+type hooksKey struct{}
+
+// WithHooks returns a context that makes server.Start use h. It serves tests
+// outside package server, without adding to the public configuration.
+func WithHooks(ctx context.Context, h Hooks) context.Context {
+	return context.WithValue(ctx, hooksKey{}, h)
+}
+
+// HooksFrom returns the hooks that [WithHooks] put into ctx.
+func HooksFrom(ctx context.Context) (Hooks, bool) {
+	h, ok := ctx.Value(hooksKey{}).(Hooks)
+	return h, ok
 }
 
 // HooksOf returns the test hooks of a configuration.

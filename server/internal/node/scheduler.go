@@ -147,6 +147,9 @@ func (n *Node) work(ended chan struct{}) {
 
 // turn runs the loop once and reports whether it has ended.
 func (n *Node) turn() bool {
+	if n.cfg.hooks.BeforeTurn != nil {
+		n.cfg.hooks.BeforeTurn()
+	}
 	began := n.now()
 	if n.in.tickDue.Swap(false) {
 		n.loop.Tick()

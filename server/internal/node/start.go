@@ -89,6 +89,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		asynclog.Flush(n.log)
 		return nil, err
 	}
+	if cfg.hooks.Started != nil {
+		cfg.hooks.Started(n)
+	}
 	go n.run()
 	go n.detectHang()
 	select {
