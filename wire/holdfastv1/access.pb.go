@@ -66,7 +66,9 @@ type WhoAmIResponse struct {
 	Credential    string                 `protobuf:"bytes,3,opt,name=credential,proto3" json:"credential,omitempty"` // what identified the caller, or why nothing did
 	Operator      bool                   `protobuf:"varint,4,opt,name=operator,proto3" json:"operator,omitempty"`    // may make every operator call
 	Roles         []string               `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
-	Quotas        []*Quota               `protobuf:"bytes,6,rep,name=quotas,proto3" json:"quotas,omitempty"` // those that are set
+	Quotas        []*Quota               `protobuf:"bytes,6,rep,name=quotas,proto3" json:"quotas,omitempty"`                            // those that are set
+	ReadsLocks    bool                   `protobuf:"varint,7,opt,name=reads_locks,json=readsLocks,proto3" json:"reads_locks,omitempty"` // has the read right on some lock
+	ReadsKeys     bool                   `protobuf:"varint,8,opt,name=reads_keys,json=readsKeys,proto3" json:"reads_keys,omitempty"`    // has the read right on some etcd key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +143,20 @@ func (x *WhoAmIResponse) GetQuotas() []*Quota {
 		return x.Quotas
 	}
 	return nil
+}
+
+func (x *WhoAmIResponse) GetReadsLocks() bool {
+	if x != nil {
+		return x.ReadsLocks
+	}
+	return false
+}
+
+func (x *WhoAmIResponse) GetReadsKeys() bool {
+	if x != nil {
+		return x.ReadsKeys
+	}
+	return false
 }
 
 // Quota is one limit of an identity.
@@ -513,7 +529,7 @@ var File_holdfast_v1_access_proto protoreflect.FileDescriptor
 const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"\x18holdfast/v1/access.proto\x12\vholdfast.v1\"\x0f\n" +
-	"\rWhoAmIRequest\"\xc6\x01\n" +
+	"\rWhoAmIRequest\"\x86\x02\n" +
 	"\x0eWhoAmIResponse\x12\x1a\n" +
 	"\benforced\x18\x01 \x01(\bR\benforced\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1e\n" +
@@ -522,7 +538,11 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"credential\x12\x1a\n" +
 	"\boperator\x18\x04 \x01(\bR\boperator\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12*\n" +
-	"\x06quotas\x18\x06 \x03(\v2\x12.holdfast.v1.QuotaR\x06quotas\"S\n" +
+	"\x06quotas\x18\x06 \x03(\v2\x12.holdfast.v1.QuotaR\x06quotas\x12\x1f\n" +
+	"\vreads_locks\x18\a \x01(\bR\n" +
+	"readsLocks\x12\x1d\n" +
+	"\n" +
+	"reads_keys\x18\b \x01(\bR\treadsKeys\"S\n" +
 	"\x05Quota\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x12\x17\n" +

@@ -78,6 +78,7 @@ type DiagnoseResponse struct {
 	Incomplete    bool                   `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // a work limit was reached, so the counts are lower bounds
 	Cluster       *ClusterStatusResponse `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`        // the leader's view, unless the read is stale
 	Read          *ReadInfo              `protobuf:"bytes,9,opt,name=read,proto3" json:"read,omitempty"`
+	Totals        *Totals                `protobuf:"bytes,10,opt,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +176,82 @@ func (x *DiagnoseResponse) GetRead() *ReadInfo {
 	return nil
 }
 
+func (x *DiagnoseResponse) GetTotals() *Totals {
+	if x != nil {
+		return x.Totals
+	}
+	return nil
+}
+
+// Totals counts what the caller can list.
+type Totals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Locks         uint64                 `protobuf:"varint,1,opt,name=locks,proto3" json:"locks,omitempty"`
+	Sessions      uint64                 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"` // including etcd leases
+	Leases        uint64                 `protobuf:"varint,3,opt,name=leases,proto3" json:"leases,omitempty"`
+	WholeCluster  bool                   `protobuf:"varint,4,opt,name=whole_cluster,json=wholeCluster,proto3" json:"whole_cluster,omitempty"` // the caller may read every lock
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Totals) Reset() {
+	*x = Totals{}
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Totals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Totals) ProtoMessage() {}
+
+func (x *Totals) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Totals.ProtoReflect.Descriptor instead.
+func (*Totals) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Totals) GetLocks() uint64 {
+	if x != nil {
+		return x.Locks
+	}
+	return 0
+}
+
+func (x *Totals) GetSessions() uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return 0
+}
+
+func (x *Totals) GetLeases() uint64 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
+func (x *Totals) GetWholeCluster() bool {
+	if x != nil {
+		return x.WholeCluster
+	}
+	return false
+}
+
 // Queue summarizes the requests that wait for one lock.
 type Queue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -187,7 +264,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +276,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +289,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Queue) GetLock() string {
@@ -247,7 +324,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -259,7 +336,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -272,7 +349,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Deadlock) GetSteps() []*DeadlockStep {
@@ -300,7 +377,7 @@ type DeadlockStep struct {
 
 func (x *DeadlockStep) Reset() {
 	*x = DeadlockStep{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +389,7 @@ func (x *DeadlockStep) String() string {
 func (*DeadlockStep) ProtoMessage() {}
 
 func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +402,7 @@ func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadlockStep.ProtoReflect.Descriptor instead.
 func (*DeadlockStep) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeadlockStep) GetWaiter() *Waiter {
@@ -359,7 +436,7 @@ type InspectLockRequest struct {
 
 func (x *InspectLockRequest) Reset() {
 	*x = InspectLockRequest{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +448,7 @@ func (x *InspectLockRequest) String() string {
 func (*InspectLockRequest) ProtoMessage() {}
 
 func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +461,7 @@ func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockRequest.ProtoReflect.Descriptor instead.
 func (*InspectLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *InspectLockRequest) GetLock() string {
@@ -415,7 +492,7 @@ type InspectLockResponse struct {
 
 func (x *InspectLockResponse) Reset() {
 	*x = InspectLockResponse{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +504,7 @@ func (x *InspectLockResponse) String() string {
 func (*InspectLockResponse) ProtoMessage() {}
 
 func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +517,7 @@ func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockResponse.ProtoReflect.Descriptor instead.
 func (*InspectLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *InspectLockResponse) GetLock() *Lock {
@@ -497,7 +574,7 @@ type EndedGrant struct {
 
 func (x *EndedGrant) Reset() {
 	*x = EndedGrant{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +586,7 @@ func (x *EndedGrant) String() string {
 func (*EndedGrant) ProtoMessage() {}
 
 func (x *EndedGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +599,7 @@ func (x *EndedGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedGrant.ProtoReflect.Descriptor instead.
 func (*EndedGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *EndedGrant) GetEvent() *Event {
@@ -560,7 +637,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x1dholdfast/v1/diagnostics.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"2\n" +
 	"\x0fDiagnoseRequest\x12\x1f\n" +
 	"\vallow_stale\x18\x01 \x01(\bR\n" +
-	"allowStale\"\x83\x03\n" +
+	"allowStale\"\xb0\x03\n" +
 	"\x10DiagnoseResponse\x12\x18\n" +
 	"\awaiters\x18\x01 \x01(\rR\awaiters\x12\x1f\n" +
 	"\vqueue_count\x18\x02 \x01(\rR\n" +
@@ -573,7 +650,14 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"incomplete\x18\a \x01(\bR\n" +
 	"incomplete\x12<\n" +
 	"\acluster\x18\b \x01(\v2\".holdfast.v1.ClusterStatusResponseR\acluster\x12)\n" +
-	"\x04read\x18\t \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"b\n" +
+	"\x04read\x18\t \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\x12+\n" +
+	"\x06totals\x18\n" +
+	" \x01(\v2\x13.holdfast.v1.TotalsR\x06totals\"w\n" +
+	"\x06Totals\x12\x14\n" +
+	"\x05locks\x18\x01 \x01(\x04R\x05locks\x12\x1a\n" +
+	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x16\n" +
+	"\x06leases\x18\x03 \x01(\x04R\x06leases\x12#\n" +
+	"\rwhole_cluster\x18\x04 \x01(\bR\fwholeCluster\"b\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x18\n" +
 	"\awaiters\x18\x02 \x01(\rR\awaiters\x12+\n" +
@@ -621,45 +705,47 @@ func file_holdfast_v1_diagnostics_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_diagnostics_proto_rawDescData
 }
 
-var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),       // 0: holdfast.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),      // 1: holdfast.v1.DiagnoseResponse
-	(*Queue)(nil),                 // 2: holdfast.v1.Queue
-	(*Deadlock)(nil),              // 3: holdfast.v1.Deadlock
-	(*DeadlockStep)(nil),          // 4: holdfast.v1.DeadlockStep
-	(*InspectLockRequest)(nil),    // 5: holdfast.v1.InspectLockRequest
-	(*InspectLockResponse)(nil),   // 6: holdfast.v1.InspectLockResponse
-	(*EndedGrant)(nil),            // 7: holdfast.v1.EndedGrant
-	(*ClusterStatusResponse)(nil), // 8: holdfast.v1.ClusterStatusResponse
-	(*ReadInfo)(nil),              // 9: holdfast.v1.ReadInfo
-	(*Waiter)(nil),                // 10: holdfast.v1.Waiter
-	(*Lock)(nil),                  // 11: holdfast.v1.Lock
-	(*RefusedToken)(nil),          // 12: holdfast.v1.RefusedToken
-	(*Event)(nil),                 // 13: holdfast.v1.Event
+	(*Totals)(nil),                // 2: holdfast.v1.Totals
+	(*Queue)(nil),                 // 3: holdfast.v1.Queue
+	(*Deadlock)(nil),              // 4: holdfast.v1.Deadlock
+	(*DeadlockStep)(nil),          // 5: holdfast.v1.DeadlockStep
+	(*InspectLockRequest)(nil),    // 6: holdfast.v1.InspectLockRequest
+	(*InspectLockResponse)(nil),   // 7: holdfast.v1.InspectLockResponse
+	(*EndedGrant)(nil),            // 8: holdfast.v1.EndedGrant
+	(*ClusterStatusResponse)(nil), // 9: holdfast.v1.ClusterStatusResponse
+	(*ReadInfo)(nil),              // 10: holdfast.v1.ReadInfo
+	(*Waiter)(nil),                // 11: holdfast.v1.Waiter
+	(*Lock)(nil),                  // 12: holdfast.v1.Lock
+	(*RefusedToken)(nil),          // 13: holdfast.v1.RefusedToken
+	(*Event)(nil),                 // 14: holdfast.v1.Event
 }
 var file_holdfast_v1_diagnostics_proto_depIdxs = []int32{
-	2,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
-	3,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
-	8,  // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
-	9,  // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
-	10, // 4: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
-	4,  // 5: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
-	10, // 6: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
-	11, // 7: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
-	7,  // 8: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
-	12, // 9: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
-	9,  // 10: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	13, // 11: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
-	0,  // 12: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	5,  // 13: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
-	1,  // 14: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	6,  // 15: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
-	14, // [14:16] is the sub-list for method output_type
-	12, // [12:14] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	3,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
+	4,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
+	9,  // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
+	10, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
+	2,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
+	11, // 5: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
+	5,  // 6: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
+	11, // 7: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
+	12, // 8: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
+	8,  // 9: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
+	13, // 10: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
+	10, // 11: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	14, // 12: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
+	0,  // 13: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	6,  // 14: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
+	1,  // 15: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	7,  // 16: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
+	15, // [15:17] is the sub-list for method output_type
+	13, // [13:15] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_diagnostics_proto_init() }
@@ -668,14 +754,14 @@ func file_holdfast_v1_diagnostics_proto_init() {
 		return
 	}
 	file_holdfast_v1_holdfast_proto_init()
-	file_holdfast_v1_diagnostics_proto_msgTypes[7].OneofWrappers = []any{}
+	file_holdfast_v1_diagnostics_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_diagnostics_proto_rawDesc), len(file_holdfast_v1_diagnostics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1869,6 +1869,7 @@ type Holder struct {
 	RevokeBy      string                 `protobuf:"bytes,12,opt,name=revoke_by,json=revokeBy,proto3" json:"revoke_by,omitempty"`
 	LastHeardMs   *uint64                `protobuf:"varint,13,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"` // time since the last contact with this node; absent if none
 	TtlLeftMs     uint64                 `protobuf:"varint,14,opt,name=ttl_left_ms,json=ttlLeftMs,proto3" json:"ttl_left_ms,omitempty"`             // 0 … TTL, as this leader sees it
+	Identity      string                 `protobuf:"bytes,15,opt,name=identity,proto3" json:"identity,omitempty"`                                   // as in SessionInfo; not set in errors
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2001,6 +2002,13 @@ func (x *Holder) GetTtlLeftMs() uint64 {
 	return 0
 }
 
+func (x *Holder) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
 type Waiter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -2009,6 +2017,7 @@ type Waiter struct {
 	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`
 	Place         uint32                 `protobuf:"varint,5,opt,name=place,proto3" json:"place,omitempty"` // 1 is the head
 	WaitedMs      uint64                 `protobuf:"varint,6,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	Identity      string                 `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"` // as in SessionInfo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2083,6 +2092,13 @@ func (x *Waiter) GetWaitedMs() uint64 {
 		return x.WaitedMs
 	}
 	return 0
+}
+
+func (x *Waiter) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
 }
 
 type ListLocksRequest struct {
@@ -2218,6 +2234,8 @@ type ListSessionsRequest struct {
 	PageSize      uint32                 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	AllowStale    bool                   `protobuf:"varint,3,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	Identity      string                 `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"`                     // if set, only the sessions of this identity
+	SessionId     uint64                 `protobuf:"varint,5,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"` // if set, only this session
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,6 +2289,20 @@ func (x *ListSessionsRequest) GetAllowStale() bool {
 		return x.AllowStale
 	}
 	return false
+}
+
+func (x *ListSessionsRequest) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *ListSessionsRequest) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
 }
 
 type ListSessionsResponse struct {
@@ -2334,20 +2366,24 @@ func (x *ListSessionsResponse) GetRead() *ReadInfo {
 }
 
 type SessionInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Label         string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
-	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	TtlMs         uint64                 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	TtlLeftMs     uint64                 `protobuf:"varint,5,opt,name=ttl_left_ms,json=ttlLeftMs,proto3" json:"ttl_left_ms,omitempty"`
-	LastHeardMs   *uint64                `protobuf:"varint,6,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"`
-	Suspected     bool                   `protobuf:"varint,7,opt,name=suspected,proto3" json:"suspected,omitempty"`
-	AgeMs         uint64                 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	Holds         []string               `protobuf:"bytes,9,rep,name=holds,proto3" json:"holds,omitempty"`                               // lock names, at most 100
-	WaitsFor      []string               `protobuf:"bytes,10,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`        // lock names, at most 100
-	Attached      bool                   `protobuf:"varint,11,opt,name=attached,proto3" json:"attached,omitempty"`                       // attached to a stream on this node
-	HoldsCount    uint32                 `protobuf:"varint,12,opt,name=holds_count,json=holdsCount,proto3" json:"holds_count,omitempty"` // total number of grants
-	WaitsCount    uint32                 `protobuf:"varint,13,opt,name=waits_count,json=waitsCount,proto3" json:"waits_count,omitempty"` // total number of queued requests
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Label       string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	Host        string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	TtlMs       uint64                 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlLeftMs   uint64                 `protobuf:"varint,5,opt,name=ttl_left_ms,json=ttlLeftMs,proto3" json:"ttl_left_ms,omitempty"`
+	LastHeardMs *uint64                `protobuf:"varint,6,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"`
+	Suspected   bool                   `protobuf:"varint,7,opt,name=suspected,proto3" json:"suspected,omitempty"`
+	AgeMs       uint64                 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	Holds       []string               `protobuf:"bytes,9,rep,name=holds,proto3" json:"holds,omitempty"`                               // lock names, at most 100
+	WaitsFor    []string               `protobuf:"bytes,10,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`        // lock names, at most 100
+	Attached    bool                   `protobuf:"varint,11,opt,name=attached,proto3" json:"attached,omitempty"`                       // attached to a stream on this node
+	HoldsCount  uint32                 `protobuf:"varint,12,opt,name=holds_count,json=holdsCount,proto3" json:"holds_count,omitempty"` // total number of grants
+	WaitsCount  uint32                 `protobuf:"varint,13,opt,name=waits_count,json=waitsCount,proto3" json:"waits_count,omitempty"` // total number of queued requests
+	// The identity that owns the session under the access policy. Empty if it has no
+	// owner, and "(removed)" if the policy no longer defines the owner.
+	Identity      string `protobuf:"bytes,14,opt,name=identity,proto3" json:"identity,omitempty"`
+	Lease         int64  `protobuf:"varint,15,opt,name=lease,proto3" json:"lease,omitempty"` // its ID in the etcd API, if the session is an etcd lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2469,6 +2505,20 @@ func (x *SessionInfo) GetHoldsCount() uint32 {
 func (x *SessionInfo) GetWaitsCount() uint32 {
 	if x != nil {
 		return x.WaitsCount
+	}
+	return 0
+}
+
+func (x *SessionInfo) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *SessionInfo) GetLease() int64 {
+	if x != nil {
+		return x.Lease
 	}
 	return 0
 }
@@ -3020,11 +3070,12 @@ func (x *AuditCall) GetTold() string {
 
 // ListAuditRequest asks for the newest records; the service keeps 1000.
 type ListAuditRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // default 100, at most 1000
-	AllowStale    bool                   `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Limit          uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // default 100, at most 1000
+	AllowStale     bool                   `protobuf:"varint,2,opt,name=allow_stale,json=allowStale,proto3" json:"allow_stale,omitempty"`
+	BeforeRevision uint64                 `protobuf:"varint,3,opt,name=before_revision,json=beforeRevision,proto3" json:"before_revision,omitempty"` // if set, only older records
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListAuditRequest) Reset() {
@@ -3069,6 +3120,13 @@ func (x *ListAuditRequest) GetAllowStale() bool {
 		return x.AllowStale
 	}
 	return false
+}
+
+func (x *ListAuditRequest) GetBeforeRevision() uint64 {
+	if x != nil {
+		return x.BeforeRevision
+	}
+	return 0
 }
 
 type ListAuditResponse struct {
@@ -6587,7 +6645,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"valueGrant\x12\x16\n" +
 	"\x06sealed\x18\x0f \x01(\bR\x06sealed\x120\n" +
 	"\tclosed_by\x18\x10 \x01(\v2\x13.holdfast.v1.CloserR\bclosedByB\b\n" +
-	"\x06_value\"\x9a\x03\n" +
+	"\x06_value\"\xb6\x03\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -6604,8 +6662,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\frevoke_cause\x18\v \x01(\tR\vrevokeCause\x12\x1b\n" +
 	"\trevoke_by\x18\f \x01(\tR\brevokeBy\x12'\n" +
 	"\rlast_heard_ms\x18\r \x01(\x04H\x00R\vlastHeardMs\x88\x01\x01\x12\x1e\n" +
-	"\vttl_left_ms\x18\x0e \x01(\x04R\tttlLeftMsB\x10\n" +
-	"\x0e_last_heard_ms\"\x9c\x01\n" +
+	"\vttl_left_ms\x18\x0e \x01(\x04R\tttlLeftMs\x12\x1a\n" +
+	"\bidentity\x18\x0f \x01(\tR\bidentityB\x10\n" +
+	"\x0e_last_heard_ms\"\xb8\x01\n" +
 	"\x06Waiter\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
@@ -6613,7 +6672,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x16\n" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x14\n" +
 	"\x05place\x18\x05 \x01(\rR\x05place\x12\x1b\n" +
-	"\twaited_ms\x18\x06 \x01(\x04R\bwaitedMs\"\x87\x01\n" +
+	"\twaited_ms\x18\x06 \x01(\x04R\bwaitedMs\x12\x1a\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity\"\x87\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -6624,17 +6684,20 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x11ListLocksResponse\x12'\n" +
 	"\x05locks\x18\x01 \x03(\v2\x11.holdfast.v1.LockR\x05locks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12)\n" +
-	"\x04read\x18\x03 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"r\n" +
+	"\x04read\x18\x03 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"\xad\x01\n" +
 	"\x13ListSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x1f\n" +
 	"\vallow_stale\x18\x03 \x01(\bR\n" +
-	"allowStale\"\x9f\x01\n" +
+	"allowStale\x12\x1a\n" +
+	"\bidentity\x18\x04 \x01(\tR\bidentity\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x05 \x01(\x04R\tsessionId\"\x9f\x01\n" +
 	"\x14ListSessionsResponse\x124\n" +
 	"\bsessions\x18\x01 \x03(\v2\x18.holdfast.v1.SessionInfoR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12)\n" +
-	"\x04read\x18\x03 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"\xff\x02\n" +
+	"\x04read\x18\x03 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"\xb1\x03\n" +
 	"\vSessionInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x12\n" +
@@ -6651,7 +6714,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vholds_count\x18\f \x01(\rR\n" +
 	"holdsCount\x12\x1f\n" +
 	"\vwaits_count\x18\r \x01(\rR\n" +
-	"waitsCountB\x10\n" +
+	"waitsCount\x12\x1a\n" +
+	"\bidentity\x18\x0e \x01(\tR\bidentity\x12\x14\n" +
+	"\x05lease\x18\x0f \x01(\x03R\x05leaseB\x10\n" +
 	"\x0e_last_heard_ms\"y\n" +
 	"\fWatchRequest\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\tR\x04lock\x12\x16\n" +
@@ -6704,11 +6769,12 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x12\n" +
 	"\x04kind\x18\a \x01(\tR\x04kind\x12\x14\n" +
 	"\x05count\x18\b \x01(\rR\x05count\x12\x12\n" +
-	"\x04told\x18\t \x01(\tR\x04told\"I\n" +
+	"\x04told\x18\t \x01(\tR\x04told\"r\n" +
 	"\x10ListAuditRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
-	"allowStale\"r\n" +
+	"allowStale\x12'\n" +
+	"\x0fbefore_revision\x18\x03 \x01(\x04R\x0ebeforeRevision\"r\n" +
 	"\x11ListAuditResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.holdfast.v1.AuditRecordR\arecords\x12)\n" +
 	"\x04read\x18\x02 \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\"p\n" +
