@@ -8,7 +8,9 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -56,20 +58,37 @@ func connOf(r *http.Request) *transport.ConnInfo {
 	return r.Context().Value(http.LocalAddrContextKey).(*transport.ConnInfo)
 }
 
+// serveJSON never announces "Connection: close" for a stream that starts well. Python's
+// HTTP library would detach the socket, and Patroni could then not end its watch.
 func (a *API) serveJSON(w http.ResponseWriter, r *http.Request, route *route) {
-	s := &jsonStream{w: w, r: r, request: transport.RequestOf(r.Context()), streaming: route.stream, body: io.LimitedReader{R: r.Body}}
+	s := &jsonStream{w: w, r: r, request: transport.RequestOf(r.Context()), streaming: route.stream, source: requestBody{Reader: r.Body}}
+	s.body.R = &s.source
 	s.decoder, s.keepAlive = json.NewDecoder(&s.body), route.method == pb.Lease_LeaseKeepAlive_FullMethodName
 	if s.streaming {
 		_ = http.NewResponseController(w).EnableFullDuplex() // cannot fail on HTTP/1
-		defer s.stopReceiving()
-		// A stream may end with its body unread. A plain keepalive does so only if it fails.
-		if !s.keepAlive || r.ContentLength < 0 {
-			w.Header().Set("Connection", "close")
-		}
 	}
-	if err := a.begin(connOf(r), s).run(r.Context(), route); err != nil {
+	err := a.begin(connOf(r), s).run(r.Context(), route)
+	if s.streaming {
+		s.stopReceiving()
+	}
+	if err != nil {
 		s.fail(err)
 	}
+}
+
+// requestBody records whether a body was read to its end.
+type requestBody struct {
+	io.Reader
+	ended atomic.Bool
+}
+
+// Read implements [io.Reader].
+func (b *requestBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	if errors.Is(err, io.EOF) {
+		b.ended.Store(true)
+	}
+	return n, err
 }
 
 // jsonStream is a call in the format of etcd's JSON gateway. The HTTP status waits
@@ -83,8 +102,9 @@ type jsonStream struct {
 	sent      bool
 
 	receiving sync.Mutex
-	body      io.LimitedReader
-	decoder   *json.Decoder // nil after the call
+	source    requestBody
+	body      io.LimitedReader // the part of source that the next message may take
+	decoder   *json.Decoder    // nil after the call
 	received  bool
 }
 
@@ -128,14 +148,28 @@ func (s *jsonStream) receive(m proto.Message) error {
 	return nil
 }
 
-// stopReceiving ends a blocked receive, which must not outlive the handler.
+// stopReceiving ends a blocked receive, which must not outlive the handler. The
+// connection serves further requests only if this one was read completely.
 func (s *jsonStream) stopReceiving() {
-	if !s.receiving.TryLock() {
-		s.request.HangUp()
-		s.receiving.Lock()
+	if s.receiving.TryLock() {
+		if !s.received && s.r.ContentLength >= 0 { // refused before it was read
+			_, _ = io.CopyN(io.Discard, &s.source, maxJSONBytes)
+		}
+		s.receiving.Unlock()
 	}
+	if !s.source.ended.Load() {
+		s.request.HangUp()
+		closeAfterResponse(s.request.Unwrap())
+	}
+	s.receiving.Lock()
 	defer s.receiving.Unlock()
 	s.decoder = nil
+}
+
+// closeAfterResponse makes package http close the connection when the response is
+// complete. After the header was sent, only an exceeded MaxBytesReader does that.
+func closeAfterResponse(w http.ResponseWriter) {
+	_, _ = io.ReadAll(http.MaxBytesReader(w, io.NopCloser(strings.NewReader(" ")), 0))
 }
 
 func (s *jsonStream) send(m proto.Message, progress func()) error {
@@ -176,7 +210,6 @@ func (s *jsonStream) fail(err error) {
 	code := cmp.Or(httpStatus[st.Code()], http.StatusInternalServerError)
 	body := map[string]any{"code": st.Code(), "message": st.Message()}
 	if s.streaming {
-		s.w.Header().Set("Connection", "close")
 		body["grpc_code"], body["http_code"], body["http_status"] = st.Code(), code, http.StatusText(code)
 		body = map[string]any{"error": body}
 	} else {

@@ -99,3 +99,46 @@ func TestJSONStreamsSendOneChunkPerMessage(t *testing.T) {
 		return strings.Contains(metrics, `calls_total{method="etcd.Watch"`) && strings.Contains(metrics, `calls_total{method="etcd.Observe"`)
 	})
 }
+
+// Python's HTTP library detaches the socket of a response with "Connection: close".
+// Patroni could then not end its watch on a frozen member, and did not fail over.
+func TestJSONStreamsKeepTheirConnection(t *testing.T) {
+	t.Parallel()
+	m := start(t)
+	must(m.Put(t.Context(), "a/1", ""))(t)
+	must(m.Compact(t.Context(), 2))(t)
+	const compacted = `{"create_request":{"key":"YQ==","start_revision":1}}`
+	whole := func(body string) string { return fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(body), body) }
+	open := func(body string) string {
+		return fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n", len(body), body)
+	}
+	for _, c := range []struct{ path, body, then string }{
+		{"watch", whole(`{"create_request":{"key":"YQ=="}}`), "stays open"},
+		{"watch", open(`{"create_request":{"key":"YQ=="}}`), "stays open"},
+		{"election/observe", whole(`{"name":"YQ=="}`), "stays open"},
+		{"lease/keepalive", open(`{"ID":1}`), "stays open"},
+		{"lease/keepalive", whole(`{"ID":1}`), "is reused"},
+		{"lease/keepalive", open(`{"ID":1}`) + "0\r\n\r\n", "is reused"},
+		{"lease/keepalive", whole(`{"ID":"x"}`), "is reused"},
+		{"watch", whole(compacted), "is reused"},
+		{"watch", open(compacted), "is closed"},
+	} {
+		conn := must(net.Dial("tcp", m.server.EtcdAddr()))(t)
+		in := bufio.NewReader(conn)
+		must(fmt.Fprintf(conn, "POST /v3/%s HTTP/1.1\r\nHost: localhost\r\n%s", c.path, c.body))(t)
+		res := must(http.ReadResponse(in, nil))(t)
+		if res.Close {
+			t.Errorf("%q: the response has Connection: close", c)
+		}
+		if c.then != "stays open" {
+			must(io.ReadAll(res.Body))(t)
+			check(t, res.Body.Close())
+			_, _ = fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n%s", whole(`{"key":"Yg=="}`))
+			next, err := http.ReadResponse(in, nil) //nolint:bodyclose // the connection is closed below
+			if reused := err == nil && next.StatusCode == http.StatusOK; reused != (c.then == "is reused") || !reused && err == nil {
+				t.Errorf("%q: the next request got %v, %v", c, next, err)
+			}
+		}
+		check(t, conn.Close())
+	}
+}
