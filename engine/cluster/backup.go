@@ -92,4 +92,4 @@ func (st *stream) backup(ctx context.Context, w io.Writer, o BackupOptions) (beg
 }
 
 // backupVersion is the newest cluster version that this release can decode.
-const backupVersion = 5
+const backupVersion = 6

@@ -14,6 +14,10 @@ import (
 // its leases and the members' etcd URLs.
 const KeyspaceVersion = 5
 
+// LargeRequestVersion is the cluster version that raises the keyspace's limits on
+// the size of a request and of a deletion.
+const LargeRequestVersion = 6
+
 // KVTxn runs a transaction on the keyspace. It has no request identity, so it
 // must not be proposed again when its outcome is unknown.
 type KVTxn struct {

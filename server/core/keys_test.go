@@ -124,6 +124,10 @@ func TestBackupForOlderReleaseNeverDropsKeys(t *testing.T) {
 	if _, err := DecodeAs(bytes.NewReader(encoded(t, s.ReadableBy(3))), 3); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("with keys: %v", err)
 	}
+	mustApply(t, s, 0, SetVersion{Version: NewestVersion()})
+	if old, err := DecodeAs(bytes.NewReader(encoded(t, s.ReadableBy(5))), 5); err != nil || old.Keys().Len() != s.Keys().Len() {
+		t.Errorf("for a release of version 5: %v", err)
+	}
 	mustApply(t, s, 0, RevokeLease{Lease: -1})
 	if _, err := DecodeAs(bytes.NewReader(encoded(t, s.ReadableBy(3))), 3); err != nil {
 		t.Errorf("without keys: %v", err)

@@ -151,12 +151,18 @@ func (x *codec) period(l *lock) {
 // ReadableBy returns a read-only view of s that a release with the given newest
 // cluster version can decode; versions below 3 count as 3. At version 3, closings
 // keep their ends but lose their periods, as if that release had made them. Keys,
-// leases and the access policy are never dropped: a state that has any keeps its
-// version, and the older release refuses it.
+// leases and the access policy are never dropped: the view keeps the version that
+// they need, and an older release refuses it.
 func (s *State) ReadableBy(version uint32) *State {
 	view := *s
-	if s.version <= KeyspaceVersion && s.keys.Len()+s.keys.LeaseCount() == 0 && s.policy == nil {
-		view.version = min(s.version, max(version, refusedVersion))
-	}
+	view.version = min(s.version, max(version, s.lowestVersion()))
 	return &view
+}
+
+// lowestVersion returns the oldest cluster version that can hold the state's content.
+func (s *State) lowestVersion() uint32 {
+	if s.keys.Len()+s.keys.LeaseCount() > 0 || s.policy != nil {
+		return KeyspaceVersion
+	}
+	return refusedVersion
 }
