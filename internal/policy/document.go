@@ -5,6 +5,7 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -20,6 +21,20 @@ type Rule struct {
 	Allow []string `json:"allow"`
 	Locks []string `json:"locks,omitempty"`
 	Keys  []string `json:"keys,omitempty"`
+}
+
+// Extension names a feature of the document that cluster version 5 lacks, or is "".
+func (d Document) Extension() string {
+	for _, role := range slices.Sorted(maps.Keys(d.Roles)) {
+		for _, rule := range d.Roles[role] {
+			for _, prefix := range slices.Concat(rule.Locks, rule.Keys) {
+				if prefix != Everything && strings.HasSuffix(prefix, Everything) {
+					return fmt.Sprintf("the plain prefix %.64q of role %q", prefix, role)
+				}
+			}
+		}
+	}
+	return ""
 }
 
 // IdentitySpec lists an identity's roles, credentials and quotas.

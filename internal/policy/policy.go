@@ -219,8 +219,8 @@ func (r Rule) rights() (allowed [rightCount]bool, err error) {
 		return allowed, errors.New("want allow, and locks or keys")
 	}
 	for _, prefix := range slices.Concat(r.Locks, r.Keys) {
-		if prefix == "" || prefix != Everything && strings.Contains(prefix, Everything) {
-			return allowed, fmt.Errorf(`invalid prefix %.64q: want a name such as team/a, which covers all names below it, or "*" alone`, prefix)
+		if prefix == "" || strings.Contains(strings.TrimSuffix(prefix, Everything), Everything) {
+			return allowed, fmt.Errorf(`invalid prefix %.64q: want a name such as team/a, which covers all names below it, or team*, which covers all that start with team; * can only come last`, prefix)
 		}
 	}
 	for _, name := range r.Allow {

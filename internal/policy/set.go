@@ -24,11 +24,11 @@ func (r Range) reaches(end string) bool    { return r.To == "" || end != "" && e
 // Set is a set of names, as sorted ranges that do not touch.
 type Set []Range
 
-// rangesOf returns what a rule's prefix covers: whole path segments only.
+// rangesOf returns what a rule's prefix covers: whole path segments, unless it ends in *.
 func rangesOf(prefix string) []Range {
 	switch {
-	case prefix == Everything:
-		return []Range{{}}
+	case strings.HasSuffix(prefix, Everything):
+		return []Range{Prefix(strings.TrimSuffix(prefix, Everything))}
 	case strings.HasSuffix(prefix, "/"):
 		return []Range{Prefix(prefix)}
 	}

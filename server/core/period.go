@@ -161,6 +161,9 @@ func (s *State) ReadableBy(version uint32) *State {
 
 // lowestVersion returns the oldest cluster version that can hold the state's content.
 func (s *State) lowestVersion() uint32 {
+	if s.policy != nil && s.policy.Document.Extension() != "" {
+		return RotationVersion
+	}
 	if s.keys.Len()+s.keys.LeaseCount() > 0 || s.policy != nil {
 		return KeyspaceVersion
 	}

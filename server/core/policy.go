@@ -15,6 +15,10 @@ import (
 // PolicyVersion is the cluster version that adds the access policy and owners.
 const PolicyVersion = KeyspaceVersion
 
+// RotationVersion is the cluster version that adds plain prefixes to the policy, and
+// lets sessions and leases follow their credentials through its changes.
+const RotationVersion = 6
+
 // SetPolicy replaces the access policy, or removes it if Document is empty. Waiters
 // that lose their right leave their queues. Sessions and grants are not affected.
 type SetPolicy struct{ Document string }
@@ -61,12 +65,22 @@ func (t *step) setPolicy(c SetPolicy) Result {
 func (s *State) loadPolicy(document string) (err error) {
 	var p *policy.Policy
 	if document != "" {
-		p, err = policy.Compile(document)
+		if p, err = policy.Compile(document); err == nil {
+			err = s.CheckPolicyVersion(p)
+		}
 	}
 	if err == nil {
 		s.policy = p
 	}
 	return err
+}
+
+// CheckPolicyVersion returns an error if p needs a newer cluster version.
+func (s *State) CheckPolicyVersion(p *policy.Policy) error {
+	if feature := p.Document.Extension(); feature != "" && s.version < RotationVersion {
+		return fmt.Errorf("%s needs cluster version %d, and the cluster has version %d: upgrade every member", feature, RotationVersion, s.version)
+	}
+	return nil
 }
 
 // dropDenied refuses the waits whose owners may not take the lock.

@@ -46,7 +46,7 @@ func TestBadFiles(t *testing.T) {
 		{"roles: {a: [{allow: read}]}", "locks or keys"},
 		{"roles: {a: [{allow: all, locks: a}]}", `role "a": rule 1: unknown right "all"`},
 		{"roles: {a: [{allow: read, locks: [*]}]}", "in quotes"},
-		{"roles: {a: [{allow: read, locks: team/*}]}", "invalid prefix"},
+		{"roles: {a: [{allow: read, locks: team/*/jobs}]}", "invalid prefix"},
 		{`roles: {a: [{allow: read, keys: ""}]}`, "invalid prefix"},
 		{`roles: {a: [{allow: read, locks: "a\tb"}]}`, "rule 1"},
 		{"roles: {a: [{allow: operate, locks: a}]}\nidentities: {anonymous: {roles: a}}", "operate right"},

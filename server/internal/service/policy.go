@@ -64,7 +64,13 @@ func (s *Service) parsePolicy(file string, state *core.State) (*policy.Policy, e
 	if err == nil {
 		err = p.CheckOperators(s.cfg.Auth.VerifiesCertificates())
 	}
-	return p, require(err == nil, "%v", err)
+	if err != nil {
+		return nil, Invalid("%v", err)
+	}
+	if err := state.CheckPolicyVersion(p); err != nil {
+		return nil, Refuse(driver.Unsupported, "%v", err)
+	}
+	return p, nil
 }
 
 // Policy returns the policy as YAML, or "" if there is none, for an operator.
