@@ -2,6 +2,7 @@
 package pki
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -11,14 +12,14 @@ import (
 	"time"
 )
 
-// clockSkew is how long before its creation a certificate becomes valid.
-const clockSkew = time.Hour
+// ClockSkew is how long before its creation a certificate becomes valid.
+const ClockSkew = time.Hour
 
 // A Pair is a certificate and its private key.
 type Pair struct {
 	Cert            *x509.Certificate
 	CertPEM, KeyPEM []byte
-	key             *ecdsa.PrivateKey
+	key             crypto.Signer
 }
 
 // NewCA creates a self-signed authority that is valid for ten years.
@@ -48,7 +49,7 @@ func create(template x509.Certificate, issuer *Pair) (*Pair, error) {
 		issuer = &Pair{Cert: &template, key: key}
 	}
 	if template.NotBefore.IsZero() {
-		template.NotBefore = time.Now().Add(-clockSkew)
+		template.NotBefore = time.Now().Add(-ClockSkew)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &template, issuer.Cert, key.Public(), issuer.key)
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 // New returns the cluster command.
 func New() *cobra.Command {
 	cmd := flags.Group("cluster", "Set up a cluster, and inspect or change its members",
-		initcmd.New(), clusterStatusCmd(), clusterAddCmd(), clusterRemoveCmd(), clusterTransferCmd())
+		initcmd.New(), initcmd.NewCert(), clusterStatusCmd(), clusterAddCmd(), clusterRemoveCmd(), clusterTransferCmd())
 	remote.AddServerFlags(cmd)
 	remote.AddOperatorFlag(cmd)
 	return cmd

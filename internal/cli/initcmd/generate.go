@@ -10,10 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"holdfast/internal/cli/output"
-	"holdfast/internal/pki"
 )
 
 // Names in the output directory.
@@ -22,45 +20,68 @@ const (
 	clientDir   = "client"
 	operatorDir = "operator"
 	configFile  = "holdfast.yaml"
+
+	serverCert, serverKey     = "server.pem", "server.key"
+	peerCert, peerKey         = "peer.pem", "peer.key"
+	clientCert, clientKey     = "cert.pem", "key.pem"
+	browserFile, passwordFile = "browser.p12", "browser.password"
 )
 
-// namePrefix and the directory name form the common name of a client certificate.
-const namePrefix = "holdfast-"
+const (
+	// namePrefix and the directory name form the common name of init's client certificates.
+	namePrefix   = "holdfast-"
+	operatorName = namePrefix + operatorDir
+	defaultData  = "${CONFIG_DIR}/data"
+)
 
 // generate builds all files in memory.
 func (p *plan) generate() (tree, error) {
-	ca, caErr := pki.NewCA("Holdfast client CA")
-	peerCA, peerErr := pki.NewCA("Holdfast peer CA")
-	root, err := filepath.Abs(p.dir)
-	if err = errors.Join(err, caErr, peerErr); err != nil {
+	clients, clientErr := newAuthority(clientCA, clientCAName)
+	peers, peerErr := newAuthority(peerCA, peerCAName)
+	err := errors.Join(clientErr, peerErr)
+	if err != nil {
 		return nil, err
 	}
-	issue := func(issuer *pki.Pair, name string, template x509.Certificate, usage ...x509.ExtKeyUsage) (cert, key []byte) {
-		template.Subject, template.NotAfter, template.ExtKeyUsage = pkix.Name{CommonName: name}, time.Now().Add(p.validFor), usage
-		pair, issueErr := issuer.Issue(template)
-		if issueErr != nil {
-			err = fmt.Errorf("issue a certificate for %s: %w", name, issueErr)
-			return nil, nil
-		}
-		return pair.CertPEM, pair.KeyPEM
+	out, life := tree{caDir: {}}, lifetime{Duration: p.validFor}
+	for _, ca := range []*authority{clients, peers} {
+		out[caDir][ca.file+".pem"], out[caDir][ca.file+".key"] = ca.signer.CertPEM, ca.signer.KeyPEM
 	}
-	out := tree{caDir: {"ca.pem": ca.CertPEM, "ca.key": ca.KeyPEM, "peer-ca.pem": peerCA.CertPEM, "peer-ca.key": peerCA.KeyPEM}}
+	var servers []string
 	for _, m := range p.members {
-		files := directory{configFile: p.config(m), "ca.pem": ca.CertPEM, "peer-ca.pem": peerCA.CertPEM}
-		files["server.pem"], files["server.key"] = issue(ca, m.name, p.serverNames(m), x509.ExtKeyUsageServerAuth)
-		files["peer.pem"], files["peer.key"] = issue(peerCA, m.name, x509.Certificate{DNSNames: []string{m.name}}, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
-		out[m.name] = files
+		if out[m.name], err = memberFiles(clients, peers, m, p.extraHosts, life); err != nil {
+			return nil, err
+		}
+		out[m.name][configFile], servers = p.config(m), append(servers, m.address(m.port))
 	}
 	for _, name := range []string{clientDir, operatorDir} {
-		files := directory{"ca.pem": ca.CertPEM, "env": p.env(filepath.Join(root, name))}
-		files["cert.pem"], files["key.pem"] = issue(ca, namePrefix+name, x509.Certificate{}, x509.ExtKeyUsageClientAuth)
-		out[name] = files
+		template := x509.Certificate{Subject: pkix.Name{CommonName: namePrefix + name}}
+		if out[name], _, err = clientFiles(clients, filepath.Join(p.dir, name), template, strings.Join(servers, ","), life); err != nil {
+			return nil, err
+		}
 	}
-	return out, err
+	return out, nil
 }
 
-func (p *plan) serverNames(m member) (template x509.Certificate) {
-	hosts := append([]string{m.host, "localhost", "127.0.0.1", "::1"}, p.extraHosts...)
+// memberFiles returns a member's certificates and keys.
+func memberFiles(clients, peers *authority, m member, extraHosts []string, life lifetime) (directory, error) {
+	template := x509.Certificate{Subject: pkix.Name{CommonName: m.name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	setHosts(&template, append([]string{m.host, "localhost", "127.0.0.1", "::1"}, extraHosts...))
+	server, err := clients.issue(template, life)
+	if err != nil {
+		return nil, err
+	}
+	peer, err := peers.issue(x509.Certificate{Subject: template.Subject, DNSNames: []string{m.name}}, life)
+	if err != nil {
+		return nil, err
+	}
+	return directory{
+		"ca.pem": clients.addTo(nil), serverCert: server.CertPEM, serverKey: server.KeyPEM,
+		"peer-ca.pem": peers.addTo(nil), peerCert: peer.CertPEM, peerKey: peer.KeyPEM,
+	}, nil
+}
+
+func setHosts(template *x509.Certificate, hosts []string) {
+	template.DNSNames, template.IPAddresses = nil, nil
 	slices.Sort(hosts)
 	for _, host := range slices.Compact(hosts) {
 		if ip := net.ParseIP(host); ip != nil {
@@ -69,7 +90,14 @@ func (p *plan) serverNames(m member) (template x509.Certificate) {
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	return template
+}
+
+func hostsOf(cert *x509.Certificate) []string {
+	hosts := slices.Clone(cert.DNSNames)
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
 }
 
 const configTemplate = `# Start this member with: holdfast serve --config holdfast.yaml
@@ -83,7 +111,7 @@ advertise: %q
 cert: ${CONFIG_DIR}/server.pem
 key: ${CONFIG_DIR}/server.key
 ca: ${CONFIG_DIR}/ca.pem
-operator-cert-name: %s
+operator-cert-name: %q
 
 # Peer port
 peer-listen: %q
@@ -91,22 +119,34 @@ peer-advertise: %q
 peer-cert: ${CONFIG_DIR}/peer.pem
 peer-key: ${CONFIG_DIR}/peer.key
 peer-ca: ${CONFIG_DIR}/peer-ca.pem
-initial-cluster:
 `
+
+// baseConfig returns a config file up to the setting by which a member finds the others.
+func baseConfig(m member, data, operators string) []byte {
+	return fmt.Appendf(nil, configTemplate, m.name, data, m.listen(m.port), m.address(m.port), operators, m.listen(m.peerPort), m.address(m.peerPort))
+}
+
+// appendPort adds etcd-listen or metrics-listen to a config file.
+func appendPort(text []byte, key, listen string, m member, port int) []byte {
+	text = fmt.Appendf(text, "\n%s: %q\n", key, listen)
+	if key == "etcd-listen" && listen == m.listen(port) {
+		text = fmt.Appendf(text, "etcd-advertise: %q\n", m.address(port))
+	}
+	return text
+}
 
 func (p *plan) config(m member) []byte {
 	data := p.dataDir
 	if data == "" {
-		data = "${CONFIG_DIR}/data"
+		data = defaultData
 	} else if slices.ContainsFunc(p.members, func(o member) bool { return o != m && (o.host == m.host || m.isLocal()) }) {
 		data = path.Join(data, m.name)
 	}
-	text := fmt.Appendf(nil, configTemplate, m.name, data, m.listen(m.port), m.address(m.port),
-		namePrefix+operatorDir, m.listen(m.peerPort), m.address(m.peerPort))
+	text := append(baseConfig(m, data, operatorName), "initial-cluster:\n"...)
 	for _, o := range p.members {
 		text = fmt.Appendf(text, "  - %s=%s\n", o.name, o.address(o.peerPort))
 	}
-	return text
+	return append(text, p.optionalPorts[m]...)
 }
 
 const envTemplate = `# Source this file in a shell. If you move its directory, update the next line.
@@ -117,10 +157,6 @@ export HOLDFAST_CERT="$holdfast_credentials/cert.pem"
 export HOLDFAST_KEY="$holdfast_credentials/key.pem"
 `
 
-func (p *plan) env(dir string) []byte {
-	var servers []string
-	for _, m := range p.members {
-		servers = append(servers, m.address(m.port))
-	}
-	return fmt.Appendf(nil, envTemplate, output.ShellQuote(dir), output.ShellQuote(strings.Join(servers, ",")))
+func envFile(dir, servers string) []byte {
+	return fmt.Appendf(nil, envTemplate, output.ShellQuote(dir), output.ShellQuote(servers))
 }

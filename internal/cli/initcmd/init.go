@@ -1,4 +1,4 @@
-// Package initcmd implements "holdfast cluster init".
+// Package initcmd implements "holdfast cluster init" and "holdfast cluster cert".
 package initcmd
 
 import (
@@ -31,10 +31,18 @@ The output directory contains:
   operator/  credentials for operators
   ca/        the keys of the client and peer authorities; no server needs them
 
+'holdfast cluster cert' issues and renews certificates in that directory.
+
 Exit codes:
   0        success
   1        the directory is not empty, or cannot be written
   64       invalid flags or members`
+
+const (
+	defaultDir      = "holdfast-cluster"
+	defaultValidFor = 365 * input.Day
+	maxValidFor     = 3650 * input.Day
+)
 
 // A plan describes the cluster to generate.
 type plan struct {
@@ -42,6 +50,9 @@ type plan struct {
 	members      []member
 	extraHosts   []string
 	validFor     time.Duration
+
+	etcdPort, metricsPort int
+	optionalPorts         map[member][]byte // their settings
 }
 
 // New returns the init command.
@@ -52,10 +63,12 @@ func New() *cobra.Command {
 		Long:    help,
 		Example: "  holdfast cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3\n  holdfast serve --config holdfast-cluster/n1/holdfast.yaml",
 	}
-	p, fs := plan{validFor: 365 * input.Day}, cmd.Flags()
-	fs.StringVar(&p.dir, "dir", "holdfast-cluster", "output `directory`; must be new or empty")
+	p, fs := plan{validFor: defaultValidFor}, cmd.Flags()
+	fs.StringVar(&p.dir, "dir", defaultDir, "output `directory`; must be new or empty")
 	fs.StringVar(&p.dataDir, "data-dir", "", "absolute `path` of the data directory on each host; members that share a host get subdirectories (default: data, next to the config file)")
-	fs.Var(flags.Duration(&p.validFor, time.Hour, 3650*input.Day), "valid-for", "lifetime of the certificates; the authorities last ten years")
+	fs.Var(flags.Duration(&p.validFor, time.Hour, maxValidFor), "valid-for", "lifetime of the certificates; the authorities last ten years")
+	fs.Var(flags.Int(&p.etcdPort, 1, 65535), "etcd-port", "serve the etcd API on this `port`, or on the next one that no other member uses")
+	fs.Var(flags.Int(&p.metricsPort, 1, 65535), "metrics-port", "serve probes and metrics without TLS on this `port`, or on the next one that no other member uses")
 	san := fs.String("san", "", "additional `host,…` for the server certificates, such as a load balancer's name")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := p.parse(args, *san); err != nil {
@@ -77,22 +90,28 @@ func (p *plan) parse(args []string, san string) (err error) {
 	if p.dir == "" {
 		return errors.New("empty value for --dir: set a value or omit the flag")
 	}
-	// Each server expands ~ and variables on its own host.
-	if p.dataDir = input.Clean(p.dataDir); p.dataDir != "" && !strings.ContainsAny(p.dataDir[:1], "/~$") {
-		return fmt.Errorf("--data-dir %s would depend on each server's working directory: want an absolute path", input.Quote(p.dataDir))
+	if p.dataDir, err = parseDataDir(p.dataDir); err != nil {
+		return err
 	}
-	for _, text := range input.Fields(san) {
-		host, err := parseHost(text)
-		if err != nil {
-			return fmt.Errorf("--san: %w", err)
-		}
-		p.extraHosts = append(p.extraHosts, host)
+	if p.extraHosts, err = parseHosts(san); err != nil {
+		return err
 	}
 	if len(args) == 0 {
 		args = []string{"127.0.0.1", "127.0.0.1", "127.0.0.1"}
 	}
-	p.members, err = parseMembers(strings.Join(args, " "))
+	if p.members, err = parseMembers(strings.Join(args, " ")); err != nil {
+		return err
+	}
+	p.optionalPorts, err = assignOptionalPorts(p.members, p.etcdPort, p.metricsPort)
 	return err
+}
+
+func parseDataDir(text string) (string, error) {
+	// Each server expands ~ and variables on its own host.
+	if text = input.Clean(text); text != "" && !strings.ContainsAny(text[:1], "/~$") {
+		return "", exit.Usagef("--data-dir %s would depend on each server's working directory: want an absolute path", input.Quote(text))
+	}
+	return text, nil
 }
 
 func (p *plan) printNextSteps(w io.Writer) error {
@@ -104,7 +123,7 @@ func (p *plan) printNextSteps(w io.Writer) error {
 		fmt.Fprintf(&b, "     holdfast serve --config %s   # on %s\n", path(m.name, configFile), m.host)
 	}
 	fmt.Fprintf(&b, "2. Check the cluster:\n     . %s\n     holdfast cluster status\n", path(operatorDir, "env"))
-	fmt.Fprintf(&b, "3. Give %s to applications. Keep %s private: its keys issue certificates.\n", path(clientDir), path(caDir))
+	fmt.Fprintf(&b, "3. Give %s to applications. Keep %s private: 'holdfast cluster cert' issues certificates with its keys.\n", path(clientDir), path(caDir))
 	_, err := io.WriteString(w, b.String())
 	return err
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"holdfast/internal/input"
 )
 
 func TestParseMembers(t *testing.T) {
@@ -38,7 +40,9 @@ func TestConfigOfRemoteMembers(t *testing.T) {
 			t.Errorf("no %s in:\n%s", want, got)
 		}
 	}
-	if got := fmt.Sprint(p.serverNames(p.members[0]).DNSNames); got != "[lb localhost x]" {
+	p.validFor = defaultValidFor
+	files := must(p.generate())(t)
+	if got := fmt.Sprint(must(input.Certificates(files["a"][serverCert]))(t)[0].DNSNames); got != "[lb localhost x]" {
 		t.Errorf("the certificate names %s", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"holdfast/server/core"
 )
 
-const defaultPort = 7433
+var errMixedLoopback = errors.New("members on other hosts cannot reach a loopback address: use loopback for all members or for none")
 
 type member struct {
 	name, host     string
@@ -47,38 +47,11 @@ func parseMembers(text string) (members []member, err error) {
 		case slices.ContainsFunc(members, func(o member) bool { return o.name == m.name }):
 			return nil, fmt.Errorf("the name %s is used twice", m.name)
 		case i > 0 && m.isLocal() != members[0].isLocal():
-			return nil, errors.New("members on other hosts cannot reach a loopback address: use loopback for all members or for none")
+			return nil, errMixedLoopback
 		}
 		members = append(members, m)
 	}
 	return members, assignPorts(members)
-}
-
-func assignPorts(members []member) error {
-	used := map[string]bool{}
-	key := func(m member, port int) string {
-		if m.host == "localhost" {
-			m.host = "127.0.0.1"
-		}
-		return m.address(port)
-	}
-	for _, m := range members {
-		for _, port := range []int{m.port, m.peerPort} {
-			if port != 0 && used[key(m, port)] {
-				return fmt.Errorf("the address %s is used twice: each member needs two ports, by default PORT and PORT+1", m.address(port))
-			}
-			used[key(m, port)] = true
-		}
-	}
-	for i, m := range members {
-		for port := defaultPort; members[i].port == 0; port += 2 {
-			if client, peer := key(m, port), key(m, port+1); !used[client] && !used[peer] {
-				used[client], used[peer] = true, true
-				members[i].port, members[i].peerPort = port, port+1
-			}
-		}
-	}
-	return nil
 }
 
 var memberAddress = regexp.MustCompile(`^(?i:https://)?(\[.+\]|[^:/]+)(?::(\d{1,9}))?(?::(\d{1,9}))?/?$`)
