@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
+	"holdfast/server"
 )
 
 // layerConfig fills the flags that the command line did not set, first from the
@@ -22,6 +23,7 @@ func layerConfig(fs *pflag.FlagSet, lookup input.Lookup) error {
 	if err := refuseEmpty(fs); err != nil {
 		return err
 	}
+	chosen := bootstrapSettings(fs)
 	var failed []error
 	fs.VisitAll(func(f *pflag.Flag) {
 		v, _ := lookup(flags.EnvName(f.Name))
@@ -37,12 +39,42 @@ func layerConfig(fs *pflag.FlagSet, lookup input.Lookup) error {
 	if len(failed) > 0 {
 		return exit.WithCode(exit.Usage, errors.Join(failed...))
 	}
+	if len(chosen) == 0 {
+		chosen = bootstrapSettings(fs)
+	}
 	if config := fs.Lookup("config"); config != nil && config.Changed {
 		if err := layerFile(fs, config.Value.String(), lookup); err != nil {
 			return exit.WithCode(exit.Usage, err)
 		}
 	}
+	if len(chosen) == 1 {
+		if err := dropOtherBootstrap(fs, chosen[0]); err != nil {
+			return err
+		}
+	}
 	return flags.CheckSchemes(fs)
+}
+
+// bootstrapSettings returns those of join and initial-cluster that are set.
+func bootstrapSettings(fs *pflag.FlagSet) []string {
+	return slices.DeleteFunc([]string{"join", "initial-cluster"}, func(name string) bool { return !fs.Changed(name) })
+}
+
+// dropOtherBootstrap treats join and initial-cluster as one setting, which the first
+// source decides. A member that lost its disk can then rejoin with its old config file.
+func dropOtherBootstrap(fs *pflag.FlagSet, chosen string) error {
+	if chosen != "join" {
+		return fs.Set("join", "")
+	}
+	founders, _ := server.ParseFounders(fs.Lookup("initial-cluster").Value.String()) // an error means that it is not set
+	for _, f := range founders {
+		if f.Name == fs.Lookup("name").Value.String() && !fs.Changed("peer-advertise") {
+			if err := fs.Set("peer-advertise", f.Addr); err != nil {
+				return err
+			}
+		}
+	}
+	return fs.Set("initial-cluster", "")
 }
 
 // refuseEmpty catches a script's unset variable. Ignoring an empty --join would
