@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"holdfast/fence/sequencer"
 	"holdfast/server/internal/console"
 	"holdfast/server/internal/node"
@@ -46,7 +44,7 @@ func (s *Server) newRoutes(api *v1rpc.API) *http.ServeMux {
 	mux.HandleFunc("GET "+sequencer.KeysPath, s.serveKeys)
 	mux.HandleFunc("GET /healthz", s.serveHealth)
 	mux.HandleFunc("GET /readyz", s.serveReady)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(s.cfg.Registry, promhttp.HandlerOpts{Registry: s.cfg.Registry, MaxRequestsInFlight: 8}))
+	mux.Handle("GET /metrics", s.metricsHandler(api))
 	mux.HandleFunc("GET /events", func(w http.ResponseWriter, _ *http.Request) {
 		plain(w, http.StatusNotFound, "not found: events are served at GET /v1/watch")
 	})

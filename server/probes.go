@@ -19,7 +19,7 @@ func (s *Server) listenForMetrics(ctx context.Context) error {
 	}
 	mux := http.NewServeMux()
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
-		mux.HandleFunc("GET "+path, s.serveHTTP)
+		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) { s.serveHTTP(w, fromMetricsPort(r)) })
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		plain(w, http.StatusNotFound, "this port serves only GET /healthz, /readyz and /metrics")

@@ -1,6 +1,10 @@
 package core
 
-import "math"
+import (
+	"math"
+
+	"holdfast/internal/policy"
+)
 
 // QueuedRequest is a waiting request, without its place in the queue.
 type QueuedRequest struct {
@@ -57,4 +61,41 @@ func (s *State) EndedGrants(lock string, limit int) (ended []EndedGrant, since C
 		}
 	}
 	return ended, since
+}
+
+// SessionOwner returns the identity that owns a session, and the session's ID in the
+// etcd API if it is a lease. Either is 0 if there is none.
+func (s *State) SessionOwner(id SessionID) (owner uint64, lease int64) {
+	if x, ok := s.session(id); ok {
+		return x.who.owner, x.who.lease
+	}
+	return 0, 0
+}
+
+// CountLocksIn is [State.LockCount] for the names in a set.
+func (s *State) CountLocksIn(names policy.Set) (n int) {
+	if names.Covers(policy.Range{}) {
+		return s.LockCount()
+	}
+	for _, r := range names {
+		ascendFrom(s.locks.BTreeG, lockEntry{name: r.From}, func(e lockEntry) bool {
+			inside := r.To == "" || e.name < r.To
+			if inside {
+				n++
+			}
+			return inside
+		})
+	}
+	return n
+}
+
+var quotaRules = map[string]policy.Quota{
+	rules[ruleSessionQuota].text: policy.Sessions, rules[ruleLockQuota].text: policy.Locks, rules[ruleByteQuota].text: policy.StoredBytes,
+	rules[ruleTTLQuota].text: policy.MaxTTL, rules[ruleClosingQuota].text: policy.MaxClosing,
+}
+
+// Quota returns the identity's quota that caused the refusal, if one did.
+func (r *Refusal) Quota() (policy.Quota, bool) {
+	q, ok := quotaRules[r.Msg]
+	return q, ok
 }

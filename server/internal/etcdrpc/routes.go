@@ -127,6 +127,7 @@ func (c *call) run(ctx context.Context, r *route) (err error) {
 			err = status.Error(codes.Internal, "holdfast: internal error; see the server's log")
 		}
 		c.End()
+		c.ObserveRefusal(r.label, err)
 		if _, decided := status.FromError(err); !decided && client.Err() != nil {
 			err = client.Err() // whichever step noticed that the client gave up
 		}

@@ -30,6 +30,7 @@ func watch(ctx context.Context, c *call) error {
 	}()
 	_, isJSON := c.stream.(*jsonStream)
 	err := c.WatchKeys(ctx, requests, func(u *keywatch.Update) error {
+		c.ObserveRefusal("etcd.Watch", u.Refused)
 		err := c.sendUpdate(u)
 		code := status.Code(statusOf(u.Refused))
 		if err == nil && isJSON && (u.Compacted != 0 || code == codes.ResourceExhausted || code == codes.PermissionDenied) {

@@ -14,7 +14,7 @@ const (
 	// InspectLock lists this many waiters, and this many ended grants and refusals.
 	inspectWaiters, inspectRecords = 1000, 50
 	// waitBytes bounds the size of a queue or a step of a deadlock in a response.
-	waitBytes = itemBytes + 2*core.MaxLockName + 2*core.MaxLabel
+	waitBytes = itemBytes + identityBytes + 2*core.MaxLockName + 2*core.MaxLabel
 )
 
 // Certificate is the earliest expiry in one TLS file of this member.
@@ -31,11 +31,18 @@ func (c *Call) Certificates() []Certificate {
 	return c.s.cfg.Certificates()
 }
 
-// Diagnose reports on the queues of the locks that the caller may read.
-func (c *Call) Diagnose(ctx context.Context, stale bool) (r contention.Report, info ReadInfo, err error) {
+// Diagnosis describes the queues that a caller may read, and counts what it can list.
+type Diagnosis struct {
+	contention.Report
+	Totals Totals
+}
+
+// Diagnose reports on the locks that the caller may read.
+func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info ReadInfo, err error) {
 	info, err = c.queryAs(ctx, anyIdentity, c.s.pools.lists, stale, nil, func(s *core.State, now Moment) int {
 		who := c.identity()
-		r = contention.Analyze(s, now.Clock, func(lock string) bool { return who.Can(policy.Read, lock) })
+		r.Totals = totalsFor(who, s)
+		r.Report = contention.Analyze(s, now.Clock, func(lock string) bool { return who.Can(policy.Read, lock) })
 		waits := len(r.Queues)
 		for _, d := range r.Deadlocks {
 			waits += len(d.Steps)

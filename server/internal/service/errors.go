@@ -122,6 +122,8 @@ func (m Moment) refusal(r *core.Refusal) error {
 	}
 	if r.Revision != 0 || r.Reason == core.Conflict {
 		e.Err = &RevisionError{r.Revision}
+	} else if q, ok := r.Quota(); ok {
+		e.Err = quotaError(q)
 	}
 	return e
 }

@@ -57,7 +57,7 @@ func (c *Call) Forward(ctx context.Context, err error, send func(ctx context.Con
 	if c.s.metrics.forwarded.Inc(); sendErr != nil && ctx.Err() != nil {
 		return unknownEffect(Refuse(driver.Unavailable, "the leader did not answer the forwarded call: resend the same request"))
 	}
-	if sendErr != nil {
+	if c.answeredByLeader = true; sendErr != nil {
 		return sendErr
 	}
 	return c.read.reserve(ctx, size)

@@ -14,8 +14,9 @@ import (
 type metrics struct {
 	all           []prometheus.Collector
 	eventCounters map[uint32]prometheus.Counter // by kind and cause; used on the node loop
+	refusalLog    refusalLog
 
-	calls, events, audits, refusals                                *prometheus.CounterVec
+	calls, events, audits, refusals, policyRefusals                *prometheus.CounterVec
 	seconds                                                        *prometheus.HistogramVec
 	wrongSecrets, lostRecords, ahead, takeovers, forwarded, signed prometheus.Counter
 	waiting, watchers                                              prometheus.Gauge
@@ -38,6 +39,10 @@ func newMetrics(s *Service) *metrics {
 	m.refusals = counters("holdfast_gate_refusals_total", "Refused tokens that gates reported, by kind. Every member counts all of them.", "kind")
 	for _, kind := range refusalKinds {
 		m.refusals.WithLabelValues(string(kind)) // so that the first one is an increase
+	}
+	m.policyRefusals = counters("holdfast_policy_refusals_total", "Requests that this member refused under the access policy, by reason: a quota, or denied.", "reason")
+	for reason := range reasonDenied + 1 {
+		m.policyRefusals.WithLabelValues(reason.String())
 	}
 	m.wrongSecrets = counter("holdfast_secret_refusals_total", "Calls with a wrong session secret.")
 	m.lostRecords = counter("holdfast_audit_records_lost_total", "Operator calls whose record did not reach the replicated log.")

@@ -18,8 +18,8 @@ const refusalDelay = 100 * time.Millisecond
 const slowRate = 1000
 
 var (
-	errRate       = Refuse(driver.Overloaded, "the identity's %s quota is exceeded: send fewer requests; see 'holdfast auth whoami'", policy.RequestRate)
-	errWatchQuota = Refuse(driver.Limit, "the identity's %s quota is exceeded: close a watch; see 'holdfast auth whoami'", policy.Watches)
+	errRate       = refuseForQuota(driver.Overloaded, policy.RequestRate, "send fewer requests")
+	errWatchQuota = refuseForQuota(driver.Limit, policy.Watches, "close a watch")
 )
 
 // usage is what an identity uses of this member. Package core counts what is replicated.
@@ -28,6 +28,7 @@ type usage struct {
 	requests, exempt atomic.Int64 // paid for until this many nanoseconds after created
 	watches, waits   atomic.Int64
 	slow             chan struct{} // see slowDown
+	refusals         [reasonDenied + 1]refusalCount
 }
 
 func (s *Service) usageOf(id policy.ID) *usage {

@@ -20,6 +20,8 @@ const (
 	MaxNames = 100
 	// itemBytes covers the fixed-size fields of an item in estimates of sizes.
 	itemBytes = 128
+	// identityBytes is the longest name of an identity.
+	identityBytes = 64
 )
 
 // ReadInfo describes the state from which a result was read.
@@ -33,6 +35,8 @@ type ReadInfo struct {
 	TTLLeft func(core.SessionID) time.Duration
 	// Attached reports whether a session has a stream to this member.
 	Attached func(core.SessionID) bool
+
+	state *core.State
 }
 
 // snapshot returns an immutable state. Unless stale is set, a quorum confirmed it.
@@ -42,7 +46,7 @@ func (s *Service) snapshot(ctx context.Context, stale bool) (*core.State, ReadIn
 		return nil, ReadInfo{}, noEffect(err)
 	}
 	now := Moment{r.Clock, r.State.Domain(), r.State.Incarnation(), r.State.Epoch()}
-	return r.State, ReadInfo{now, r.Info, r.State.Revision(), r.Heard, r.TTLLeft, s.attachments.has}, nil
+	return r.State, ReadInfo{now, r.Info, r.State.Revision(), r.Heard, r.TTLLeft, s.attachments.has, r.State}, nil
 }
 
 // query returns invalid if it is set. Otherwise it admits a read and runs fn on a
@@ -111,17 +115,21 @@ func (c *Call) ListLocks(ctx context.Context, prefix, after string, limit uint32
 	return p, err
 }
 
-// ListSessions returns the sessions with IDs above after.
-func (c *Call) ListSessions(ctx context.Context, after core.SessionID, limit uint32, stale bool) (p Page[core.SessionView], err error) {
+// ListSessions returns the matching sessions with IDs above after.
+func (c *Call) ListSessions(ctx context.Context, f SessionFilter, after core.SessionID, limit uint32, stale bool) (p Page[core.SessionView], err error) {
 	p.Info, err = c.query(ctx, c.s.pools.lists, stale, checkLimit("page_size", &limit), func(s *core.State, _ Moment) int {
-		return p.fill(visibleSessions(c.identity(), s, after, int(limit)+1), limit, sessionBytes)
+		return p.fill(f.sessions(c.identity(), s, after, int(limit)+1), limit, sessionBytes)
 	})
 	return p, err
 }
 
-// ListAudit returns the newest audit records, oldest first.
-func (c *Call) ListAudit(ctx context.Context, limit uint32, stale bool) (Page[core.AuditRecord], error) {
-	return listRecords(ctx, c, onAllLocks(policy.Operate), limit, stale, (*core.State).Audits)
+// ListAudit returns the newest audit records, oldest first. Unless before is 0, it
+// leaves out those from that revision on.
+func (c *Call) ListAudit(ctx context.Context, before core.Revision, limit uint32, stale bool) (Page[core.AuditRecord], error) {
+	return listRecords(ctx, c, onAllLocks(policy.Operate), limit, stale, func(s *core.State, limit int) []core.AuditRecord {
+		all := slices.DeleteFunc(s.Audits(core.AuditsKept), func(r core.AuditRecord) bool { return before != 0 && r.Revision >= before })
+		return all[max(len(all)-limit, 0):]
+	})
 }
 
 // ListRefusals returns the tokens that gates refused last, oldest first.
@@ -165,16 +173,16 @@ func tokenBytes(lock string) int { return itemBytes + 3*len(lock) }
 func lockBytes(l *core.LockView) int {
 	n := itemBytes + len(l.Name) + len(l.Value) + len(l.ClosedBy.Label) + len(l.ClosedBy.Host)
 	for _, h := range l.Holders {
-		n += itemBytes + tokenBytes(l.Name) + len(h.Label) + len(h.Host) + len(h.By)
+		n += itemBytes + identityBytes + tokenBytes(l.Name) + len(h.Label) + len(h.Host) + len(h.By)
 	}
 	for _, w := range l.Queue {
-		n += itemBytes + len(w.Label) + len(w.Host)
+		n += itemBytes + identityBytes + len(w.Label) + len(w.Host)
 	}
 	return n
 }
 
 func sessionBytes(s *core.SessionView) int {
-	n := itemBytes + len(s.Label) + len(s.Host)
+	n := itemBytes + identityBytes + len(s.Label) + len(s.Host)
 	for _, g := range s.Grants[:min(len(s.Grants), MaxNames)] {
 		n += 4 + len(g.Lock)
 	}

@@ -34,6 +34,7 @@ var rules = map[string]rule{
 	"SignToken": identified, "CheckToken": identified, "KeyToken": identified, "ClusterStatus": identified,
 	"ReportRefusals": identified, "ReportRefusal": identified, "ListRefusals": identified,
 	"ListAudit": identified, "GetPolicy": identified, "Diagnose": identified, "InspectLock": identified,
+	"ListIdentities": identified, "ListLeases": identified, "ListKeyLocks": identified, "SurveyMembers": identified,
 	"RevokeGrant": audited, "ReopenLock": audited, "RecordMove": audited, "ExpelSession": audited, "Backup": audited,
 	"AddMember": audited, "RemoveMember": audited, "TransferLeadership": audited, "ApplyPolicy": audited,
 

@@ -98,6 +98,8 @@ type Call struct {
 	resolved atomic.Pointer[access]
 	metered  bool // counted against the request rate
 	queueing bool // waits for an etcd lock, which uses no watch quota
+
+	answeredByLeader bool // which has then counted a refusal
 }
 
 // Begin starts a call. The service calls abort to disconnect a client that does not

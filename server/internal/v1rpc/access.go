@@ -3,7 +3,6 @@ package v1rpc
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"holdfast/internal/policy"
 	pb "holdfast/wire/holdfastv1"
@@ -14,14 +13,15 @@ func whoAmI(ctx context.Context, c *call, _ *pb.WhoAmIRequest) (*pb.WhoAmIRespon
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.WhoAmIResponse{Enforced: p.Enforced, Identity: p.Name, Credential: p.Credential, Operator: p.Operator, Roles: p.Roles}
+	out := &pb.WhoAmIResponse{
+		Enforced: p.Enforced, Identity: p.Name, Credential: p.Credential, Operator: p.Operator, Roles: p.Roles,
+		ReadsLocks: len(p.Locks[policy.Read]) > 0, ReadsKeys: len(p.Keys[policy.Read]) > 0,
+	}
 	for q := range policy.QuotaCount {
-		m := &pb.Quota{Name: q.String(), Limit: p.Quotas[q]}
+		m := &pb.Quota{}
+		m.Name, m.Limit = quotaLimit(q, p.Quotas[q])
 		if used, ok := p.Used[q]; ok {
 			m.Used = &used
-		}
-		if q.IsDuration() {
-			m.Name, m.Limit = m.Name+"-ms", time.Duration(m.Limit).Milliseconds()
 		}
 		if p.Quotas[q] != 0 {
 			out.Quotas = append(out.Quotas, m)
@@ -43,6 +43,11 @@ func getPolicy(ctx context.Context, c *call, _ *pb.GetPolicyRequest) (*pb.GetPol
 func applyPolicy(ctx context.Context, c *call, m *pb.ApplyPolicyRequest) (*pb.ApplyPolicyResponse, error) {
 	revision, err := c.ApplyPolicy(ctx, m.Policy, m.Remove, m.By)
 	return &pb.ApplyPolicyResponse{Revision: revision}, err
+}
+
+// ReadsAllLocks reports whether the sender of a request may read every lock.
+func (a *API) ReadsAllLocks(r *http.Request) bool {
+	return a.Service.Begin(a.clientCaller(r), nil).ReadsAllLocks()
 }
 
 // Profiling restricts a pprof handler to operators while there is a policy.

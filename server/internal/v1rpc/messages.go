@@ -62,13 +62,16 @@ func lockMessage(r service.ReadInfo, l *core.LockView) *pb.Lock {
 }
 
 func waiterMessage(r service.ReadInfo, w *core.WaitView) *pb.Waiter {
-	return &pb.Waiter{SessionId: uint64(w.Session), Label: w.Label, Host: w.Host, Shared: w.Shared, Place: uint32(w.Place), WaitedMs: wire.Millis(r.Since(w.Since))}
+	return &pb.Waiter{
+		SessionId: uint64(w.Session), Identity: r.Identity(w.Session), Label: w.Label, Host: w.Host,
+		Shared: w.Shared, Place: uint32(w.Place), WaitedMs: wire.Millis(r.Since(w.Since)),
+	}
 }
 
 func holderMessage(r service.ReadInfo, h *core.HolderView) *pb.Holder {
 	return &pb.Holder{
 		Grant: h.Number, Token: r.Token(&h.Grant).String(), TokenNumber: h.Generation,
-		SessionId: uint64(h.Session), Label: h.Label, Host: h.Host, Slot: h.Slot, Shared: h.Shared,
+		SessionId: uint64(h.Session), Identity: r.Identity(h.Session), Label: h.Label, Host: h.Host, Slot: h.Slot, Shared: h.Shared,
 		HeldMs: wire.Millis(r.Since(h.Since)), Revoked: h.Revoked, RevokeCause: revokeCauses[h.Cause], RevokeBy: h.By,
 		LastHeardMs: lastHeard(r, h.Session), TtlLeftMs: wire.Millis(r.TTLLeft(h.Session)),
 	}
@@ -76,7 +79,7 @@ func holderMessage(r service.ReadInfo, h *core.HolderView) *pb.Holder {
 
 func sessionMessage(r service.ReadInfo, v *core.SessionView) *pb.SessionInfo {
 	out := &pb.SessionInfo{
-		Id: uint64(v.ID), Label: v.Label, Host: v.Host, TtlMs: wire.Millis(v.TTL),
+		Id: uint64(v.ID), Identity: r.Identity(v.ID), Lease: r.Lease(v.ID), Label: v.Label, Host: v.Host, TtlMs: wire.Millis(v.TTL),
 		TtlLeftMs: wire.Millis(r.TTLLeft(v.ID)), LastHeardMs: lastHeard(r, v.ID), Suspected: v.Suspected,
 		AgeMs: wire.Millis(r.Since(v.Opened)), Attached: r.Attached(v.ID), HoldsCount: uint32(len(v.Grants)), WaitsCount: uint32(len(v.Waits)),
 	}

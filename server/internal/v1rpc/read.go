@@ -46,7 +46,7 @@ func listSessions(ctx context.Context, c *call, m *pb.ListSessionsRequest) (*pb.
 	if !ok && m.PageToken != "" {
 		return nil, errPageToken
 	}
-	p, err := c.ListSessions(ctx, core.SessionID(after), m.PageSize, m.AllowStale)
+	p, err := c.ListSessions(ctx, service.SessionFilter{Identity: m.Identity, ID: core.SessionID(m.SessionId)}, core.SessionID(after), m.PageSize, m.AllowStale)
 	out := &pb.ListSessionsResponse{Sessions: messages(p.Info, p.Items, sessionMessage), Read: readInfo(p.Info)}
 	if p.More {
 		out.NextPageToken = wire.FormatID(uint64(p.Items[len(p.Items)-1].ID))

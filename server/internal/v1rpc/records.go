@@ -10,7 +10,7 @@ import (
 )
 
 func listAudit(ctx context.Context, c *call, m *pb.ListAuditRequest) (*pb.ListAuditResponse, error) {
-	p, err := c.ListAudit(ctx, m.Limit, m.AllowStale)
+	p, err := c.ListAudit(ctx, core.Revision(m.BeforeRevision), m.Limit, m.AllowStale)
 	out := &pb.ListAuditResponse{Read: readInfo(p.Info)}
 	for _, r := range p.Items {
 		out.Records = append(out.Records, &pb.AuditRecord{Revision: uint64(r.Revision), ClockMs: clockMillis(r.Clock), Call: auditMessage(&r.AuditCall)})

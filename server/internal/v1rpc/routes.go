@@ -50,7 +50,7 @@ func routes() []route {
 		unary(rpc.LockServiceReportRefusalProcedure, forwardable, reportRefusal),
 		unary(rpc.LockServiceListRefusalsProcedure, forwardable, listRefusals),
 		unary(rpc.LockServiceRecordMoveProcedure, local, recordMove),
-		unary(rpc.LockServiceClusterStatusProcedure, local, clusterStatus),
+		unary(rpc.LockServiceClusterStatusProcedure, forwardable, clusterStatus), // for SurveyMembers
 		unary(rpc.LockServiceAddMemberProcedure, local, addMember),
 		unary(rpc.LockServiceRemoveMemberProcedure, local, removeMember),
 		unary(rpc.LockServiceTransferLeadershipProcedure, local, transferLeadership),
@@ -62,6 +62,10 @@ func routes() []route {
 		unary(rpc.KeyServiceKeyTokenProcedure, forwardable, keyToken),
 		unary(rpc.DiagnosticsServiceDiagnoseProcedure, forwardable, diagnose),
 		unary(rpc.DiagnosticsServiceInspectLockProcedure, forwardable, inspectLock),
+		unary(rpc.InventoryServiceListIdentitiesProcedure, forwardable, listIdentities),
+		unary(rpc.InventoryServiceListLeasesProcedure, forwardable, listLeases),
+		unary(rpc.InventoryServiceListKeyLocksProcedure, forwardable, listKeyLocks),
+		unary(rpc.InventoryServiceSurveyMembersProcedure, local, surveyMembers),
 		unary(rpc.AccessServiceWhoAmIProcedure, local, whoAmI),
 		unary(rpc.AccessServiceCanProcedure, local, can),
 		unary(rpc.AccessServiceGetPolicyProcedure, local, getPolicy),
@@ -138,6 +142,7 @@ func (c *call) finish(procedure string, err error, took time.Duration) error {
 		c.Observe(path.Base(procedure), nil, took)
 		return nil
 	}
+	c.ObserveRefusal(path.Base(procedure), err)
 	e := classify(c.sendError(err))
 	c.Observe(path.Base(procedure), e, took)
 	return wire.Error(e)

@@ -167,6 +167,7 @@ func (st *stream) acquire(id uint64, m *pb.AcquireRequest) error {
 // respond queues f, with err in place of its body if err is set. It never blocks.
 func (st *stream) respond(f *pb.ServerFrame, err error) {
 	if err != nil {
+		st.ObserveRefusal(err)
 		f.Body = &pb.ServerFrame_Error{Error: wire.ErrorInfo(classify(err))}
 	}
 	if !st.out.put(f) {
