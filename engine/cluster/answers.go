@@ -22,6 +22,9 @@ func (l *link) received(st *stream, res *holdfastv1.SessionResponse) {
 		}
 		l.frame(st, f)
 	}
+	if l.mu.silences > 0 && l.mu.cur == st && st.recovered() {
+		l.mu.silences = 0
+	}
 	prompts, finished := st.prompts, st.finished
 	st.prompts, st.finished = nil, nil
 	st.expected += len(finished)
@@ -51,6 +54,7 @@ func (l *link) frame(st *stream, f *holdfastv1.ServerFrame) {
 		st.useful = true
 		st.paid(p)
 		p.queued = true
+		st.startProbing()
 		if p.call != nil && p.call.queued != nil {
 			p.call.queued()
 		}
@@ -75,6 +79,7 @@ func (l *link) frame(st *stream, f *holdfastv1.ServerFrame) {
 		return
 	}
 	st.useful = true
+	st.served = st.served || p.call.kind != callAttach
 	switch {
 	case p.call.kind == callAttach:
 		st.attached(p.call.sess)
@@ -154,7 +159,7 @@ func (l *link) beat(st *stream, id uint64, p *pending, res *holdfastv1.KeepAlive
 		case e == nil && told.GetAlive() == nil:
 			e = &driver.Error{Kind: driver.Internal, Msg: "invalid keepalive response: neither success nor an error"}
 		}
-		st.useful = true
+		st.useful, st.served = true, true
 		for _, c := range calls {
 			if e != nil {
 				c.settle(answer{err: e})

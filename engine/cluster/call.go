@@ -17,6 +17,7 @@ const (
 	callAttach                        // the stream's own: attaches to a session again
 	callKeepalive                     // has no frame of its own, see beat
 	callSession                       // any other call of a session
+	callProbe                         // the stream's own: checks that the server still answers
 )
 
 // A call is one request that has no final answer yet. It outlives streams: the

@@ -24,13 +24,15 @@ func (l *link) connectLoop() {
 	}
 	back := backoff{l: l}
 	at := search{l: l, next: rand.IntN(len(l.endpoints)), absent: make(map[string]time.Time)}
+	var past history
 	for l.ctx.Err() == nil {
 		c, unreached := at.connect(&back)
 		if c == nil {
 			return
 		}
-		st, began := newStream(l, c), time.Now()
+		st := newStream(l, c)
 		st.unreached = unreached
+		past.apply(st)
 		l.log.Debug("connected", "server", c.addr)
 		st.run()
 		if l.ctx.Err() != nil {
@@ -39,7 +41,7 @@ func (l *link) connectLoop() {
 		l.mu.Lock()
 		// A server that answers some calls and refuses others is not asked
 		// again and again at full speed.
-		useful := st.useful && (!st.refused || time.Since(began) > steady)
+		useful := st.useful && !st.refused || time.Since(st.began) > steady
 		why, hint := l.mu.why, l.mu.hint
 		l.mu.Unlock()
 		l.log.Debug("disconnected from server", "server", c.addr, "useful", useful, "reason", why, "leader", hint)
@@ -50,6 +52,8 @@ func (l *link) connectLoop() {
 			at.next++ // it is there, and of no use now
 			l.book.demote(c.resolved)
 		}
+		past.record(st, why)
+		at.left(st, why, hint)
 		if hint != "" && hint != c.addr && !at.isAbsent(hint) && back.hop(len(l.endpoints)) {
 			continue
 		}
@@ -69,7 +73,7 @@ func electing(why error) bool {
 }
 
 // steady is how long a stream must have stood to count as one that worked, if
-// its server then refused to serve.
+// it brought no answer or its server then refused to serve.
 const steady = time.Second
 
 // A search knows where the link looks for a server.
@@ -81,6 +85,34 @@ type search struct {
 	// elected another one: each look at its address would cost as much as a
 	// whole attempt may take, if its machine is gone too.
 	absent map[string]time.Time
+	// silent are the servers whose streams fell silent, oldest first. They are tried
+	// last, even if they lead: a path that accepts a connection may still lose its
+	// data, and a follower can forward the stream.
+	silent []string
+	// declined counts the followers that have refused to do so.
+	declined int
+}
+
+// left notes why a stream was left.
+func (s *search) left(st *stream, why error, hint string) {
+	if errors.Is(why, errDirect) || st.served && !st.forwarded() && time.Since(st.began) > steady {
+		s.silent = nil
+	}
+	switch addr := st.conn.addr; {
+	case errors.Is(why, errSilent):
+		s.silent = append(slices.DeleteFunc(s.silent, func(a string) bool { return a == addr }), addr)
+		s.silent, s.declined = s.silent[max(len(s.silent)-maxEndpoints, 0):], 0
+		if st.forwarded() {
+			addr = st.unreached
+		}
+		s.l.mu.Lock()
+		s.l.mu.hint = addr // so that the next server is asked to forward at once
+		s.l.mu.Unlock()
+	case hint != "" && hint == st.unreached:
+		if s.declined++; s.declined >= len(s.l.endpoints) {
+			s.silent = nil
+		}
+	}
 }
 
 // leastAbsence is how long a server counts as absent at least.
@@ -99,7 +131,7 @@ func (s *search) missed(addr string, took time.Duration) {
 }
 
 func (s *search) isAbsent(addr string) bool {
-	return time.Now().Before(s.absent[addr])
+	return time.Now().Before(s.absent[addr]) || slices.Contains(s.silent, addr)
 }
 
 // candidates are the leader that was named, and every endpoint in turn, from
@@ -121,6 +153,7 @@ func (s *search) candidates(hint string) []string {
 			add(e)
 		}
 	}
+	slices.SortStableFunc(gone, func(a, b string) int { return slices.Index(s.silent, a) - slices.Index(s.silent, b) })
 	return append(here, gone...)
 }
 
@@ -178,15 +211,28 @@ const directEvery = 30 * time.Second
 
 var errDirect = errors.New("the leader is directly reachable again")
 
+// forwarded reports whether the stream's server was asked to pass it on, and did not
+// lead itself at the time.
+func (st *stream) forwarded() bool {
+	return st.unreached != "" && st.conn.status.GetLeaderId() != st.conn.status.GetNodeId()
+}
+
 // goDirect leaves a stream that another member passes on to the leader, once the
 // leader itself can be reached. It returns when the stream is left.
 func (l *link) goDirect(st *stream) {
 	t := time.NewTimer(0)
 	defer t.Stop()
+	var neededUntil time.Time
 	for {
-		t.Reset(l.directEvery/2 + rand.N(l.directEvery)) // not all clients at once
+		every := st.directEvery
+		if time.Now().Before(neededUntil) {
+			every = min(every, time.Second)
+		}
+		t.Reset(every/2 + rand.N(every)) // not all clients at once
 		select {
 		case <-t.C:
+		case <-st.needDirect:
+			neededUntil = time.Now().Add(defaultDeadline)
 		case <-st.ctx.Done():
 			return
 		}

@@ -48,7 +48,7 @@ type link struct {
 		changed  chan struct{} // closed and replaced when cur changes
 		why      error         // why there is none, as far as known
 		hint     string        // where the leader is said to be
-		silences int           // streams left in a row because nothing came
+		silences int           // streams left for silence since one last recovered
 		least    time.Duration // no session has a shorter TTL; 0: there is none
 		seq      uint64
 		opens    map[*call]struct{}
@@ -189,10 +189,7 @@ func (l *link) begin(st *stream) bool {
 		return false
 	}
 	l.mu.cur, l.mu.why = st, nil
-	l.mu.least = 0
-	for _, s := range l.mu.sessions {
-		l.depend(s)
-	}
+	l.updateLeast()
 	l.wakeWaiters()
 	for _, c := range inOrder(l.mu.opens) {
 		st.offer(c)
@@ -220,11 +217,8 @@ func (l *link) leaveLocked(st *stream, why error, hint string) {
 	st.spoken = st.spoken || wire.RemoteOf(why) != nil || errors.Is(why, errDirect)
 	if l.mu.cur == st {
 		l.mu.cur, l.mu.why, l.mu.hint = nil, fmt.Errorf("%s: %w", st.conn.addr, why), hint
-		switch {
-		case errors.Is(why, errSilent):
+		if errors.Is(why, errSilent) {
 			l.mu.silences++
-		case st.useful:
-			l.mu.silences = 0
 		}
 		l.wakeWaiters()
 	}
@@ -301,15 +295,31 @@ func (l *link) depend(s *session) {
 	}
 }
 
+// updateLeast finds the shortest TTL again, so that a session that has ended no
+// longer sets the limits of the others. link.mu is held.
+func (l *link) updateLeast() {
+	l.mu.least = 0
+	for _, s := range l.mu.sessions {
+		if !s.quit && (l.mu.least == 0 || s.ttl < l.mu.least) {
+			l.mu.least = s.ttl
+		}
+	}
+}
+
 // silence is how long a stream may owe an answer without bringing anything
-// before it is left for another one. It grows while that does not help, so
-// that a slow service is not drowned in reconnects. link.mu is held.
+// before it is left for another one. It grows while that does not help, so that a
+// slow service is not drowned in reconnects, but exceeds a quarter of the shortest
+// TTL only once that lease is used up. link.mu is held.
 func (l *link) silence() time.Duration {
 	limit := maxSilence
-	if l.mu.least > 0 {
-		limit = min(max(l.mu.least/4, minSilence), maxSilence)
+	if l.mu.silences == 0 {
+		limit = firstSilence
 	}
-	return min(limit<<min(l.mu.silences, 4), maxSilence)
+	if l.mu.least == 0 {
+		return limit
+	}
+	doublings := min(max(l.mu.silences+1-silencesPerLease, 0), 4)
+	return min(max(l.mu.least/4, minSilence)<<doublings, limit)
 }
 
 // attemptTimeout is how long one server is awaited before the next one is tried
@@ -317,22 +327,27 @@ func (l *link) silence() time.Duration {
 func (l *link) attemptTimeout(candidates int) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch {
-	case candidates == 1:
-		return maxAttempt
-	case l.mu.least == 0:
-		return maxAttempt / 4
+	limit := maxAttempt / 4
+	if candidates == 1 {
+		limit = maxAttempt
 	}
-	return min(max(l.mu.least/8, minAttempt), maxAttempt/4)
+	if l.mu.least == 0 {
+		return limit
+	}
+	return min(max(l.mu.least/8, minAttempt), limit)
 }
 
 // Bounds of the waits for a line. They follow from the shortest TTL.
 const (
-	minSilence = 400 * time.Millisecond
-	maxSilence = 5 * time.Second
-	minAttempt = 300 * time.Millisecond
-	maxAttempt = 2 * time.Second
+	minSilence   = 400 * time.Millisecond
+	firstSilence = 3 * time.Second
+	maxSilence   = 5 * time.Second
+	minAttempt   = 300 * time.Millisecond
+	maxAttempt   = 2 * time.Second
 )
+
+// silencesPerLease is how many silent streams a lease has time for.
+const silencesPerLease = 3
 
 func inOrder(calls map[*call]struct{}) []*call {
 	list := make([]*call, 0, len(calls))

@@ -28,9 +28,14 @@ type stream struct {
 	// unreached is the leader, if it could not be reached: another member is
 	// asked to pass the stream on.
 	unreached string
-	tasks     sync.WaitGroup
-	upgrade   upgrade
-	batch     holdfastv1.SessionRequest // reused by the writer, with its frames
+	// directEvery is how often [link.goDirect] looks for that leader. A value in
+	// needDirect makes it look at once.
+	directEvery time.Duration
+	needDirect  chan struct{}
+	began       time.Time
+	tasks       sync.WaitGroup
+	upgrade     upgrade
+	batch       holdfastv1.SessionRequest // reused by the writer, with its frames
 
 	queue    []*call             // to be written, in this order
 	due      []*session          // to be kept alive with the next beat
@@ -39,6 +44,7 @@ type stream struct {
 	sent     map[uint64]*pending // by frame ID: what waits for an answer
 	lastID   uint64
 	useful   bool        // it has brought an answer
+	served   bool        // it has brought an answer to more than an attach
 	refused  bool        // it was left because its server could not serve
 	spoken   bool        // it was left because of what its server said, over a good line
 	prompts  []func()    // to be called once link.mu is free
@@ -52,6 +58,9 @@ type stream struct {
 	watching bool      // the timer runs
 	watch    *time.Timer
 	seeking  bool // another member is being asked who leads
+
+	readers int  // watches and unary calls that wait on the connection
+	probing bool // [stream.probe] runs
 }
 
 // pending is what one sent frame asks for: one call's answer, or the pulses of
@@ -77,7 +86,10 @@ const (
 var errSilent = errors.New("the server has stopped answering")
 
 func newStream(l *link, c *conn) *stream {
-	st := &stream{link: l, conn: c, wake: make(chan struct{}, 1), sent: make(map[uint64]*pending)}
+	st := &stream{
+		link: l, conn: c, wake: make(chan struct{}, 1), sent: make(map[uint64]*pending),
+		directEvery: l.directEvery, needDirect: make(chan struct{}, 1), began: time.Now(),
+	}
 	st.ctx, st.cancel = context.WithCancel(l.ctx)
 	return st
 }
@@ -340,6 +352,12 @@ func (st *stream) paid(p *pending) {
 	}
 }
 
+// recovered reports whether the stream has shown that the silence limit is long
+// enough. A busy stream always owes something, so its age counts too. link.mu is held.
+func (st *stream) recovered() bool {
+	return st.served && (st.owed == 0 && len(st.queue) == 0 || time.Since(st.began) > maxSilence)
+}
+
 // watchSilence starts the timer of the silence rule. It is not stopped when
 // an answer comes; it looks when it fires. link.mu is held.
 func (st *stream) watchSilence() {
@@ -362,6 +380,9 @@ func (st *stream) listen() {
 	st.watching = false
 	if st.owed == 0 || st.ctx.Err() != nil {
 		return
+	}
+	if time.Since(st.since) >= l.silence() {
+		l.updateLeast()
 	}
 	limit := l.silence()
 	if silent := time.Since(st.since); silent < limit {

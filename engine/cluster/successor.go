@@ -21,15 +21,14 @@ const (
 
 var errSuperseded = errors.New("the server stopped answering and another member is now the leader")
 
-// seekSuccessor starts that search, unless only keepalives are unanswered: their
-// lease allows for the silence limit. link.mu is held.
+// seekSuccessor starts that search, unless only keepalives are unanswered and no
+// caller waits: their lease allows for the silence limit. link.mu is held.
 func (st *stream) seekSuccessor() {
-	forwarded := st.unreached != "" && st.conn.status.GetLeaderId() != st.conn.status.GetNodeId()
-	if st.seeking || forwarded {
+	if st.seeking || st.forwarded() {
 		return
 	}
 	for _, p := range st.sent {
-		if p.call != nil && !p.queued {
+		if p.call != nil || st.readers > 0 {
 			st.seeking = true
 			st.tasks.Go(st.askOtherMembers)
 			return

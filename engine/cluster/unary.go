@@ -63,7 +63,9 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 		}
 		began := time.Now()
 		try, cancel := context.WithTimeout(ctx, maxSilence)
+		done := st.await()
 		res, err := call(st.conn.rpc, try, connect.NewRequest(req))
+		done()
 		cancel()
 		end()
 		if err == nil {
@@ -108,6 +110,15 @@ func (l *link) refusedUnary(st *stream, e *driver.Error) {
 	hint := ""
 	if r := wire.RemoteOf(e); r != nil {
 		hint, _ = r.Leader()
+	}
+	if hint != "" && hint == st.unreached {
+		// The follower forwards the sessions, but not this call. Their leases depend on
+		// the stream, so it is left only once the leader can be reached.
+		select {
+		case st.needDirect <- struct{}{}:
+		default:
+		}
+		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"sync/atomic"
 	"time"
@@ -20,15 +21,19 @@ const (
 	// endGrace is how long one of the two connections is read after the other has
 	// ended. The last responses arrive on one, and the reason on the other.
 	endGrace = 100 * time.Millisecond
+	// upgradePause is how long no stream is upgraded after an upgraded one has failed.
+	upgradePause = time.Minute
 )
 
 // upgrade is the state of a stream's move to a second connection. Package
 // sessionconn describes the protocol.
 type upgrade struct {
-	busy   atomic.Bool
-	second atomic.Pointer[net.Conn] // set when the server has accepted it
+	notBefore time.Time
+	busy      atomic.Bool
+	second    atomic.Pointer[net.Conn] // set when the server has accepted it
+	worked    atomic.Bool              // a response has arrived on it
 
-	// Used by the writer only.
+	// Used by the writer only, until the stream has ended.
 	calls  int
 	since  time.Time
 	writer *sessionconn.Writer
@@ -42,7 +47,12 @@ func (u *upgrade) countCall() {
 		u.calls, u.since = 0, time.Now()
 	}
 	u.calls++
-	u.busy.Store(u.calls >= busyCalls)
+	u.busy.Store(u.calls >= busyCalls && !time.Now().Before(u.notBefore))
+}
+
+// failed reports whether the second connection may be why its stream was left.
+func (u *upgrade) failed(why error) bool {
+	return errors.Is(why, errSilent) || u.writer != nil && !u.worked.Load() && wire.RemoteOf(why) == nil
 }
 
 // read handles responses until the stream ends.
@@ -82,10 +92,13 @@ func (st *stream) read() {
 
 func (st *stream) readSecond(c net.Conn) error {
 	r := sessionconn.NewReader(c)
-	for {
+	for first := true; ; first = false {
 		res, err := r.ReadResponse()
 		if err != nil {
 			return err
+		}
+		if first {
+			st.upgrade.worked.Store(true)
 		}
 		st.link.received(st, res)
 	}

@@ -126,6 +126,8 @@ func (w *watcher) stream(ctx context.Context, yield func(Batch, error) bool) (mo
 	}
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(st.ctx, cancel)() // only the current stream's server is probed
+	defer st.await()()
 	s, err := st.conn.rpc.Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
 	if err != nil {
 		return w.broken(ctx, st, err)

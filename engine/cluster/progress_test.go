@@ -1,0 +1,230 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/driver"
+	"holdfast/internal/sessionconn"
+	"holdfast/internal/testwait"
+	"holdfast/server"
+)
+
+// lossyNet opens connections that silently stop delivering what the client writes. As
+// the client's log handler, it also counts the streams that were left for silence.
+type lossyNet struct {
+	slog.Handler
+	// swallows reports whether a write is the first that its connection loses.
+	swallows func(c *lossyConn, p []byte) bool
+
+	conns              sync.Map // of *lossyConn
+	upgrades, silences atomic.Int64
+}
+
+type lossyConn struct {
+	net.Conn
+	net                 *lossyNet
+	addr                string
+	upgraded, swallowed atomic.Bool
+}
+
+func (n *lossyNet) options() *Options {
+	n.Handler = slog.DiscardHandler
+	return &Options{TTL: time.Hour, Logger: slog.New(n), Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		raw, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		c := &lossyConn{Conn: raw, net: n, addr: addr}
+		n.conns.Store(c, nil)
+		return c, nil
+	}}
+}
+
+func (n *lossyNet) Enabled(context.Context, slog.Level) bool { return true }
+
+func (n *lossyNet) Handle(_ context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		if err, ok := a.Value.Any().(error); ok && a.Key == "reason" && errors.Is(err, errSilent) {
+			n.silences.Add(1)
+		}
+	}
+	return nil
+}
+
+// swallowOpen makes the open HTTP/2 connections lose everything in both directions.
+func (n *lossyNet) swallowOpen() {
+	for key := range n.conns.Range {
+		if c := key.(*lossyConn); !c.upgraded.Load() {
+			c.swallowed.Store(true)
+		}
+	}
+}
+
+func (c *lossyConn) Write(p []byte) (int, error) {
+	if c.net.swallows != nil && c.net.swallows(c, p) {
+		c.swallowed.Store(true)
+	}
+	if c.swallowed.Load() {
+		return len(p), nil
+	}
+	if bytes.HasPrefix(p, []byte("GET "+sessionconn.Path)) {
+		c.upgraded.Store(true)
+		c.net.upgrades.Add(1)
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *lossyConn) Read(p []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(p); err != nil || !c.swallowed.Load() {
+			return n, err
+		}
+	}
+}
+
+// stableCluster starts three members whose leader survives a busy machine.
+func stableCluster(t *testing.T) (addrs, leader string) {
+	addrs = startCluster(t, func(c *server.Config) { c.ElectionTimeout = 2 * time.Second })
+	return addrs, must[*ClusterStatus](t)(dial(t, addrs, nil).leaderStatus(t.Context())).Server
+}
+
+// The limit doubled with each silent stream and was not reset, so the second frozen
+// leader of a client's life outlasted its lease.
+func TestSuccessResetsTheSilenceLimit(t *testing.T) {
+	t.Parallel()
+	n := new(lossyNet)
+	c := dial(t, startService(t).addr, n.options())
+	acquireAndRelease(t, c, "a")
+	n.swallowOpen()
+	acquireAndRelease(t, c, "a")
+	c.link.mu.Lock()
+	defer c.link.mu.Unlock()
+	if n.silences.Load() == 0 || c.link.mu.silences != 0 {
+		t.Errorf("after %d silent streams and a success, %d still count", n.silences.Load(), c.link.mu.silences)
+	}
+}
+
+func TestLeaseOutlastsTwoSilentStreams(t *testing.T) {
+	for _, ttl := range []time.Duration{2 * time.Second, 4 * time.Second, 10 * time.Second, 15 * time.Second, time.Hour} {
+		l := new(link)
+		l.mu.sessions = map[uint64]*session{1: {ttl: ttl}, 2: {ttl: time.Second, quit: true}}
+		l.updateLeast()
+		spent := ttl / 6
+		for ; l.mu.silences < 2; l.mu.silences++ {
+			spent += l.silence()
+		}
+		if spent > ttl*7/10 || l.mu.least != ttl {
+			t.Errorf("TTL %v: %v pass before the third stream; the limits follow a TTL of %v", ttl, spent, l.mu.least)
+		}
+		if l.mu.silences = 10; l.silence() != maxSilence {
+			t.Errorf("TTL %v: a slow service gets only %v", ttl, l.silence())
+		}
+	}
+}
+
+// Each new stream was upgraded again, and fell silent again.
+func TestSwallowedUpgradeIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	n := &lossyNet{swallows: func(c *lossyConn, _ []byte) bool { return c.upgraded.Load() }}
+	c := dial(t, startService(t).addr, n.options())
+	testwait.Until(t, "a silent stream", func() bool { acquireAndRelease(t, c, "a"); return n.silences.Load() > 0 })
+	for range 10 * busyCalls {
+		acquireAndRelease(t, c, "a")
+	}
+	if n.upgrades.Load() != 1 {
+		t.Errorf("%d upgrades", n.upgrades.Load())
+	}
+}
+
+// The leader accepted each new connection, and lost the same large message on each.
+func TestLargeMessagesAvoidAPathThatLosesThem(t *testing.T) {
+	t.Parallel()
+	addrs, leader := stableCluster(t)
+	n := &lossyNet{swallows: func(c *lossyConn, p []byte) bool { return c.addr == leader && len(p) > 1400 }}
+	c := dial(t, addrs, n.options())
+	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	defer cancel()
+	g := must[*Grant](t)(c.Acquire(ctx, "large", AcquireOptions{Value: []byte(strings.Repeat("v", 2000))}))
+	if err := errors.Join(g.Release(ctx), held.Release(ctx)); err != nil || n.silences.Load() == 0 {
+		t.Errorf("after %d silent streams: %v", n.silences.Load(), err)
+	}
+}
+
+// Nothing is owed to a queued acquire or a watch, so only HTTP/2's pings, after 15 s,
+// noticed a dead connection.
+func TestWaitingCallersNoticeASwallowedConnection(t *testing.T) {
+	t.Parallel()
+	for _, waiter := range []string{"acquire", "watch", "watch beside an upgraded stream"} {
+		t.Run(waiter, func(t *testing.T) {
+			t.Parallel()
+			addr, n := startService(t).addr, new(lossyNet)
+			c := dial(t, addr, n.options())
+			held := must[*holdfast.Grant](t)(dial(t, addr, &Options{TTL: time.Hour}).Locker().Acquire(t.Context(), "a"))
+			free := func() {
+				n.swallowOpen()
+				if err := held.Release(t.Context()); err != nil {
+					t.Error(err)
+				}
+			}
+			switch waiter {
+			case "acquire":
+				queued := make(chan struct{}, 1)
+				go func() { <-queued; free() }()
+				defer must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "a", holdfast.Queued(queued))).Release(t.Context())
+			case "watch beside an upgraded stream":
+				upgraded(t, c)
+				fallthrough
+			default:
+				for batch, err := range c.Watch(t.Context(), WatchOptions{Lock: "a"}) {
+					if err != nil {
+						t.Fatal(err)
+					}
+					if len(batch.Events) > 0 {
+						break
+					}
+					free()
+				}
+			}
+			if n.silences.Load() == 0 {
+				t.Error("no probe noticed the silence")
+			}
+		})
+	}
+}
+
+// A follower redirects operator calls. Each redirect ended the forwarded stream, on
+// which the client's leases depend.
+func TestRedirectedCallKeepsAForwardedStream(t *testing.T) {
+	t.Parallel()
+	addrs, leader := stableCluster(t)
+	var blocked atomic.Bool
+	blocked.Store(true)
+	c := dial(t, addrs, &Options{TTL: time.Hour, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == leader && blocked.Load() {
+			return nil, errors.New("no route to host")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}})
+	acquireAndRelease(t, c, "a")
+	st := currentStream(t, c)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if _, err := c.leaderStatus(ctx); driver.KindOf(err) != driver.Unavailable || st.ctx.Err() != nil {
+		t.Errorf("the call returned %v; the stream: %v", err, st.ctx.Err())
+	}
+	blocked.Store(false)
+	if s := must[*ClusterStatus](t)(c.leaderStatus(t.Context())); s.Server != leader {
+		t.Errorf("answered by %s, not by the leader %s", s.Server, leader)
+	}
+}
