@@ -10,8 +10,8 @@ import (
 	"holdfast/internal/watchdog"
 )
 
-// Sentinel errors for use with [errors.Is]. Calls return them wrapped in an [*Error]
-// that names the operation and the lock.
+// Sentinel errors for use with [errors.Is]. Lockers and grants return them wrapped in
+// an [*Error] that names the operation and the lock.
 var (
 	// Before anything is sent:
 
@@ -56,6 +56,16 @@ var (
 	ErrLost = errors.New("lock lost")
 	// ErrSessionLost means that the session ended, along with its grants and queued requests.
 	ErrSessionLost = errors.New("session lost")
+
+	// From the other calls of the Holdfast service's client:
+
+	// ErrNotFound means that the lock, session, member or value does not exist.
+	ErrNotFound = errors.New("not found")
+	// ErrConflict means that the state differs from what the call requires, such as the
+	// revision of a compare-and-set.
+	ErrConflict = errors.New("conflict")
+	// ErrNotHeld means that the grant or token that the call names is no longer current.
+	ErrNotHeld = errors.New("not held")
 
 	// When a lock is given back:
 

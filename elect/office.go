@@ -196,8 +196,25 @@ func (e *Elector) republish(ctx context.Context, o *office, published []byte) {
 	if same {
 		return
 	}
-	if err := e.put(ctx, o); err != nil && ctx.Err() == nil {
-		e.o.Logger.Warn("failed to publish the value", "error", err)
+	e.persist(ctx, "failed to publish the value; retrying", func() error { return e.put(ctx, o) })
+}
+
+// persist calls task until it succeeds or ctx ends, and logs each new kind of failure.
+// A denial is retried too, because the right may be restored during the term.
+func (e *Elector) persist(ctx context.Context, warning string, task func() error) {
+	logged := ""
+	for tries := 1; ; tries++ {
+		err := task()
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if err.Error() != logged {
+			logged = err.Error()
+			e.o.Logger.Warn(warning, "error", err)
+		}
+		if !sleep(ctx, e.pause(tries)) {
+			return
+		}
 	}
 }
 
@@ -263,15 +280,14 @@ func (e *Elector) passes(ctx context.Context) bool {
 
 // yield hands over when a preferred candidate asks.
 func (e *Elector) yield(ctx context.Context, o *office) {
-	err := e.o.Board.Observe(ctx, e.marker(), func(by fence.Token, _, _ string, _ []byte) bool {
-		if e.meets(by) {
-			o.end(ErrPreferred)
-		}
-		return ctx.Err() == nil
+	e.persist(ctx, "failed to watch for preferred candidates; retrying", func() error {
+		return e.o.Board.Observe(ctx, e.marker(), func(by fence.Token, _, _ string, _ []byte) bool {
+			if e.meets(by) {
+				o.end(ErrPreferred)
+			}
+			return ctx.Err() == nil
+		})
 	})
-	if err != nil && ctx.Err() == nil {
-		e.o.Logger.Warn("stopped watching for preferred candidates", "error", err)
-	}
 }
 
 // meets reports whether this is a request for the office that this candidate

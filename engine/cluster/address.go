@@ -68,5 +68,5 @@ func badAddress(format string, args ...any) error {
 // invalid is the error of a request that the client refuses itself, because it
 // can say better what is wrong. Nothing was sent.
 func invalid(lock, format string, args ...any) *driver.Error {
-	return &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: lock, Msg: fmt.Sprintf(format, args...)}
+	return withSentinel(&driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: lock, Msg: fmt.Sprintf(format, args...)})
 }

@@ -125,6 +125,8 @@ func (l *link) failedFrame(st *stream, p *pending, e *driver.Error) {
 	case p.call.kind == callAttach:
 		st.refused = true
 		l.leaveLocked(st, e, "")
+	case e.Kind == driver.Denied && l.rotation.enabled:
+		l.denied(st, p.call, e)
 	default:
 		delete(l.mu.opens, p.call)
 		p.call.settle(answer{err: e, on: st})

@@ -75,7 +75,7 @@ func (a *attempts) dial(endpoint, addr string) error {
 	defer cancel()
 	l := a.link
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) { return l.dial(ctx, network, addr) }
-	c, err := dialConn(ctx, endpoint, dial, l.tls(), l.token)
+	c, err := dialConn(ctx, endpoint, dial, l.tls(), l.token())
 	if err != nil {
 		return err
 	}

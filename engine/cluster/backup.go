@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -39,7 +40,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 			if last != nil {
 				e.Err = last
 			}
-			return e
+			return withSentinel(e)
 		}
 		began, err := st.backup(ctx, w, o)
 		if err == nil {
@@ -52,8 +53,9 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 			return local.err
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case !began && e.Kind == driver.Denied && c.link.rotate(search, st, time.Now()):
 		case began || e.Kind != driver.Unavailable || search.Err() != nil:
-			return e
+			return withSentinel(e)
 		}
 		// Nothing came: another server may lead, or have a line.
 		c.link.refusedUnary(st, e)

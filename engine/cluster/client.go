@@ -16,8 +16,9 @@ import (
 // A Client is a connection to the Holdfast service. It provides a locker and the
 // service-specific calls, and is safe for concurrent use.
 //
-// Errors are or wrap a [*driver.Error], which gives the kind and outcome. Acquire
-// returns a [*holdfast.Error].
+// Errors match the sentinels of package holdfast, such as [holdfast.ErrDenied] and
+// [holdfast.ErrNotFound]. They are or wrap a [*driver.Error], which gives the kind and
+// outcome. Acquire returns a [*holdfast.Error].
 type Client struct {
 	link     *link
 	locker   *holdfast.FencedLocker
@@ -35,8 +36,8 @@ type Client struct {
 // Dial returns once a server responds. It fails when ctx is done or OpenTimeout
 // elapses, or immediately if the TLS settings match no server. That error gives the
 // reason for each server and matches [holdfast.ErrUnavailable]. An invalid address or
-// option is rejected before connecting, with an error that has kind [driver.Invalid]
-// or wraps [holdfast.ErrInvalid].
+// option is rejected before connecting, with an error that matches
+// [holdfast.ErrInvalid].
 func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	if o == nil {
 		o = &Options{}
@@ -89,7 +90,8 @@ func (o *Options) link(endpoints string) (*link, error) {
 	if o.Resolver != nil || o.Dialer == nil {
 		l.book.resolve = cmp.Or(o.Resolver, net.DefaultResolver).LookupHost
 	}
-	l.token = o.token()
+	l.token = new(*o).token // of a copy: the caller may reuse o
+	l.rotation.enabled = o.AuthTokenNow != nil || o.TLSNow != nil
 	if o.directEvery > 0 {
 		l.directEvery = o.directEvery
 	}

@@ -19,12 +19,13 @@ import (
 // conn is one connection to one server. It never dials again: when it breaks,
 // the link makes another one, so that a dead line is never used twice.
 type conn struct {
-	addr     string // the endpoint as it was configured or told
-	resolved string // the address of it that was dialed
-	raw      net.Conn
-	http     *http.ClientConn
-	rpc      holdfastv1connect.LockServiceClient
-	status   *holdfastv1.GetStatusResponse // when it was made; nil if the server gave none
+	addr        string // the endpoint as it was configured or told
+	resolved    string // the address of it that was dialed
+	credentials credentials
+	raw         net.Conn
+	http        *http.ClientConn
+	rpc         holdfastv1connect.LockServiceClient
+	status      *holdfastv1.GetStatusResponse // when it was made; nil if the server gave none
 
 	mu struct {
 		sync.Mutex
@@ -95,7 +96,7 @@ func newConn(ctx context.Context, addr string, raw net.Conn, tlsConfig *tls.Conf
 		_ = raw.Close()
 		return nil, err
 	}
-	c := &conn{addr: addr, raw: raw, http: line}
+	c := &conn{addr: addr, raw: raw, http: line, credentials: credentialsOf(tlsConfig, token)}
 	c.rpc = newClients(&http.Client{Transport: line}, scheme+"://"+addr,
 		connect.WithInterceptors(presenting(addr, tlsConfig != nil, token)...),
 		connect.WithReadMaxBytes(wire.MaxFrame),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -21,6 +22,11 @@ func (l *link) connectLoop() {
 	defer l.book.lookups.Wait()
 	for _, endpoint := range l.endpoints {
 		l.book.refresh(endpoint)
+	}
+	if l.rotation.enabled {
+		var following sync.WaitGroup
+		defer following.Wait()
+		following.Go(l.followRotation)
 	}
 	back := backoff{l: l}
 	at := search{l: l, next: rand.IntN(len(l.endpoints)), absent: make(map[string]time.Time)}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast"
 	"holdfast/driver"
 	"holdfast/wire"
 )
@@ -28,7 +29,8 @@ type link struct {
 	dial      dialFunc
 	book      addressBook
 	tls       func() *tls.Config // nil from it: without TLS
-	token     string             // an operator's; "" for none
+	token     func() string      // "" from it: none
+	rotation  rotation
 	log       *slog.Logger
 	instance  [16]byte // names this client to the service (B12)
 
@@ -62,7 +64,7 @@ func newLink(endpoints []string, dial dialFunc, tlsNow func() *tls.Config, log *
 	}
 	l := &link{endpoints: endpoints, dial: dial, tls: tlsNow, log: log, ended: make(chan struct{}), directEvery: directEvery}
 	l.ctx, l.stop = context.WithCancel(context.Background())
-	l.book.ctx = l.ctx
+	l.book.ctx, l.token = l.ctx, (&Options{}).token
 	_, _ = rand.Read(l.instance[:]) // never fails
 	l.mu.changed = make(chan struct{})
 	l.mu.opens = make(map[*call]struct{})
@@ -70,7 +72,7 @@ func newLink(endpoints []string, dial dialFunc, tlsNow func() *tls.Config, log *
 	return l
 }
 
-var errClosed = errors.New("the client is closed")
+var errClosed error = &sentinelError{text: "the client is closed", sentinel: holdfast.ErrLockerClosed}
 
 // close ends the stream and every call, and waits for the goroutines. Calls
 // that were sent have an unknown outcome.
@@ -214,7 +216,7 @@ func (l *link) leaveLocked(st *stream, why error, hint string) {
 	if checkEndpoint(hint) != nil {
 		hint = "" // not an address that anybody could dial
 	}
-	st.spoken = st.spoken || wire.RemoteOf(why) != nil || errors.Is(why, errDirect)
+	st.spoken = st.spoken || wire.RemoteOf(why) != nil || errors.Is(why, errDirect) || errors.Is(why, errRotated)
 	if l.mu.cur == st {
 		l.mu.cur, l.mu.why, l.mu.hint = nil, fmt.Errorf("%s: %w", st.conn.addr, why), hint
 		if errors.Is(why, errSilent) {

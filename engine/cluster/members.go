@@ -89,7 +89,7 @@ func StatusOf(ctx context.Context, address string, o *Options, ask ClusterStatus
 	defer found()
 	c, err := dialConn(search, address, o.dialer(), o.tls()(), o.token())
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", address, wire.FromError(err))
+		return nil, fmt.Errorf("%s: %w", address, withSentinel(wire.FromError(err)))
 	}
 	defer c.close()
 	r, err := c.rpc.ClusterStatus(ctx, connect.NewRequest(&holdfastv1.ClusterStatusRequest{WithHash: ask.WithHash, HashIndex: ask.HashIndex}))

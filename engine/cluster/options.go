@@ -42,13 +42,19 @@ type Options struct {
 	// TLS, if set, enables TLS and must trust the servers' certificates. If nil, the
 	// client uses plaintext HTTP/2, which servers offer on loopback.
 	TLS *tls.Config
-	// TLSNow, if set, overrides TLS. It is called for each new connection, so that
-	// certificates and CAs can be rotated at run time. It must return promptly and never
-	// return nil.
+	// TLSNow, if set, overrides TLS, so that certificates and CAs can be rotated at run
+	// time. It is called like AuthTokenNow, and a new first element of Certificates counts
+	// like a new token. It must return promptly and never return nil.
 	TLSNow func() *tls.Config
 	// AuthToken, if set, is a bearer token that identifies the client to the access
 	// policy. It is sent with every call, but never to another machine without TLS.
+	// White space around it, such as a file's last newline, is ignored.
 	AuthToken string
+	// AuthTokenNow, if set, overrides AuthToken. It is called for each new connection,
+	// after a denial and every two seconds, from any goroutine, and must return promptly.
+	// Once the service accepts a new token, the client reconnects with it and keeps its
+	// locks, waits and watches. [DialEnv] sets it to read a file.
+	AuthTokenNow func() string
 	// OperatorToken, if set, is sent in place of AuthToken, to authorize operator calls
 	// such as [Client.Revoke].
 	OperatorToken string

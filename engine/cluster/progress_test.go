@@ -155,7 +155,7 @@ func TestLargeMessagesAvoidAPathThatLosesThem(t *testing.T) {
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
-	g := must[*Grant](t)(c.Acquire(ctx, "large", AcquireOptions{Value: []byte(strings.Repeat("v", 2000))}))
+	g := must[*holdfast.Grant](t)(c.Acquire(ctx, "large", AcquireOptions{Value: []byte(strings.Repeat("v", 2000))}))
 	if err := errors.Join(g.Release(ctx), held.Release(ctx)); err != nil || n.silences.Load() == 0 {
 		t.Errorf("after %d silent streams: %v", n.silences.Load(), err)
 	}

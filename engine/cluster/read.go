@@ -133,5 +133,5 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 func asRead(e *driver.Error) error {
 	c := *e
 	c.Outcome = driver.No
-	return &c
+	return withSentinel(&c)
 }

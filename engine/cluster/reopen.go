@@ -65,7 +65,7 @@ func (c *Client) Reopen(ctx context.Context, name string, o ReopenOptions) (*Reo
 func (c *Client) RefundPeriod(ctx context.Context, g *holdfast.Grant) error {
 	s := c.link.holderOf(g.Token())
 	if s == nil {
-		return &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Lock: g.Lock(), Msg: fmt.Sprintf("this client holds no grant with token %s", g.Token())}
+		return notHeld(g.Lock(), fmt.Sprintf("this client holds no grant with token %s", g.Token()))
 	}
 	_, err := newerCall(ctx, c.link, always, clients.RefundPeriod, &holdfastv1.RefundPeriodRequest{Session: s.ref(), Token: g.Token().String()}, noPeriods)
 	return err

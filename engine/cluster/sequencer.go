@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"holdfast"
-	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -30,7 +29,7 @@ func (c *Client) Signer(audience string) func(ctx context.Context, t fence.Token
 	return func(ctx context.Context, t fence.Token) (string, error) {
 		s := c.link.holderOf(t)
 		if s == nil {
-			return "", &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Lock: t.Lock, Msg: fmt.Sprintf("sign token: this client holds no grant with token %s", t)}
+			return "", notHeld(t.Lock, fmt.Sprintf("sign token: this client holds no grant with token %s", t))
 		}
 		return c.sign(ctx, s.ref(), t, audience)
 	}
@@ -56,7 +55,7 @@ func (l *link) holderOf(t fence.Token) *session {
 func (c *Client) SessionProof(g *holdfast.Grant) (string, error) {
 	s := c.link.holderOf(g.Token())
 	if s == nil {
-		return "", &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Lock: g.Lock(), Msg: fmt.Sprintf("this client holds no grant with token %s", g.Token())}
+		return "", notHeld(g.Lock(), fmt.Sprintf("this client holds no grant with token %s", g.Token()))
 	}
 	return wire.FormatID(s.id) + "." + s.secret.String(), nil
 }
@@ -68,7 +67,7 @@ func (c *Client) SequencerFor(ctx context.Context, proof string, t fence.Token, 
 	id, secret, _ := strings.Cut(proof, ".")
 	number, ok := wire.ParseID(id)
 	if _, err := wire.ParseSecret(secret); err != nil || !ok {
-		return "", &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: "invalid session proof: want ID.SECRET"}
+		return "", invalid("", "invalid session proof: want ID.SECRET")
 	}
 	return c.sign(ctx, &holdfastv1.SessionRef{Id: number, Secret: secret}, t, audience)
 }

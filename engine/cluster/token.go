@@ -10,14 +10,21 @@ import (
 	"connectrpc.com/connect"
 )
 
-func (o *Options) token() string { return cmp.Or(o.OperatorToken, o.AuthToken) }
+// token returns the current bearer token, or "".
+func (o *Options) token() string {
+	token := cmp.Or(o.OperatorToken, o.AuthToken)
+	if o.OperatorToken == "" && o.AuthTokenNow != nil {
+		token = o.AuthTokenNow()
+	}
+	return cmp.Or(strings.TrimSpace(token), token) // checkToken refuses a blank one
+}
 
 // checkToken refuses a token that would cross the network unencrypted.
 func checkToken(o *Options, endpoints []string) error {
-	switch {
-	case o.token() == "":
+	switch token := o.token(); {
+	case token == "":
 		return nil
-	case strings.ContainsFunc(o.token(), func(r rune) bool { return r <= ' ' || r > '~' }):
+	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
 		return invalid("", "the bearer token contains whitespace, a control character or a non-ASCII character")
 	case o.TLS != nil || o.TLSNow != nil:
 		return nil

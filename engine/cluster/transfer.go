@@ -112,7 +112,7 @@ func (c *Client) leaderStatus(ctx context.Context) (*ClusterStatus, error) {
 	for {
 		st, err := c.link.stream(ctx, not)
 		if err != nil {
-			return nil, err
+			return nil, withSentinel(wire.FromError(err))
 		}
 		try, cancel := context.WithTimeout(ctx, maxSilence)
 		r, err := st.conn.rpc.ClusterStatus(try, connect.NewRequest(&holdfastv1.ClusterStatusRequest{}))
@@ -125,6 +125,7 @@ func (c *Client) leaderStatus(ctx context.Context) (*ClusterStatus, error) {
 			s := statusOf(st.conn.addr, r.Msg)
 			away := &holdfastv1.ErrorInfo{Message: "the server is not the leader", Term: s.Term, LeaderAddress: s.member(s.LeaderID).ClientAddr}
 			e = &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: &wire.Remote{Info: away}}
+		case e.Kind == driver.Denied && c.link.rotate(ctx, st, time.Now()):
 		case e.Kind != driver.Unavailable || ctx.Err() != nil:
 			return nil, asRead(e)
 		}

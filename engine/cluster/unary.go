@@ -54,7 +54,7 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 			if maybe {
 				e.Outcome = driver.Unknown
 			}
-			return nil, maybe, e
+			return nil, maybe, withSentinel(e)
 		}
 		end, ok := st.conn.begin()
 		if !ok {
@@ -73,6 +73,10 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 		}
 		last = wire.FromError(err)
 		maybe = maybe || last.Outcome != driver.No
+		if last.Kind == driver.Denied && l.rotate(ctx, st, time.Now()) {
+			not = st
+			continue
+		}
 		if last.Kind == driver.Overloaded && isRead(req) && time.Since(first) < defaultDeadline {
 			if back.wait(ctx, false); ctx.Err() == nil {
 				continue
@@ -88,7 +92,7 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 			if maybe && last.Kind == driver.Unavailable {
 				last.Outcome = driver.Unknown
 			}
-			return nil, maybe, last
+			return nil, maybe, withSentinel(last)
 		}
 	}
 }

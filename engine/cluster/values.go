@@ -90,7 +90,7 @@ func write[Req, Res any](ctx context.Context, c *Client, call rpc[Req, Res], req
 	for {
 		o, e := c.presence.session(ctx)
 		if e != nil {
-			return nil, e
+			return nil, withSentinel(e)
 		}
 		id := o.next()
 		name(o.s, id)

@@ -174,6 +174,10 @@ func (w *watcher) broken(ctx context.Context, st *stream, err error) (more bool,
 		w.shed.wait(ctx, false)
 		return true, ctx.Err()
 	}
+	if e != nil && e.Kind == driver.Denied && w.link.rotate(ctx, st, time.Now()) {
+		w.not = st
+		return true, nil
+	}
 	if e != nil && e.Kind != driver.Unavailable {
 		return false, asWatchError(ctx, e)
 	}
@@ -205,7 +209,7 @@ func asWatchError(ctx context.Context, e *driver.Error) error {
 		return ctx.Err()
 	}
 	if e.Kind == driver.NotFound {
-		return fmt.Errorf("%w (%w)", ErrCompacted, e)
+		return fmt.Errorf("%w (%w)", ErrCompacted, withSentinel(e))
 	}
 	return asRead(e)
 }

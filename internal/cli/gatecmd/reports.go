@@ -8,6 +8,8 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/clientconfig"
+	"holdfast/internal/input"
 	"holdfast/server/tlsfiles"
 )
 
@@ -39,16 +41,13 @@ func (g *gateReports) open(log *slog.Logger) (_ *cluster.Reporter, err error) {
 	}
 	o := &cluster.Options{Host: remote.HostName(), Logger: log}
 	if g.tokenFile != "" {
-		if o.AuthToken, err = remote.TokenFrom("report-token-file", g.tokenFile); err != nil {
+		if o.AuthTokenNow, err = remote.TokenFrom("report-token-file", g.tokenFile, log); err != nil {
 			return nil, err
 		}
 	}
-	if !g.files.IsZero() {
-		set, err := tlsfiles.Open(g.files, tlsfiles.Options{Role: tlsfiles.Client, Logger: log})
-		if err != nil {
-			return nil, exit.WithCode(exit.Usage, err)
-		}
-		o.TLSNow = set.Client
+	names := clientconfig.Names{CA: "--report-ca", Cert: "--report-cert", Key: "--report-key"}
+	if o.TLSNow, err = clientconfig.TLS(g.files, input.Unspecified, names, log); err != nil {
+		return nil, exit.WithCode(exit.Usage, err)
 	}
 	r, err := cluster.NewReporter(g.to, o)
 	if err != nil {

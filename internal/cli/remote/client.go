@@ -44,12 +44,12 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 	if err != nil {
 		return nil, err
 	}
-	token, err := BearerToken(cmd)
+	token, err := BearerToken(cmd, diag.Printer(cmd))
 	if err != nil {
 		return nil, err
 	}
 	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
-		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthToken: token,
+		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
 	})
 	if err != nil {
 		return nil, Unreachable(servers, err)
@@ -101,9 +101,9 @@ func ServerStatus(cmd *cobra.Command, ctx context.Context, address string, o clu
 	if err != nil {
 		return nil, err
 	}
-	token, err := BearerToken(cmd)
+	token, err := BearerToken(cmd, diag.Printer(cmd))
 	if err != nil {
 		return nil, err
 	}
-	return cluster.StatusOf(ctx, address, &cluster.Options{OpenTimeout: searchTimeout, TLSNow: secure, AuthToken: token}, o)
+	return cluster.StatusOf(ctx, address, &cluster.Options{OpenTimeout: searchTimeout, TLSNow: secure, AuthTokenNow: token}, o)
 }

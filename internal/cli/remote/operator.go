@@ -2,14 +2,16 @@ package remote
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/driver"
+	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/input"
+	"holdfast/internal/clientconfig"
 )
 
 // TokenFileFlag is the name of the flag for an operator's token file.
@@ -23,52 +25,26 @@ func AddOperatorFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String(TokenFileFlag, "", "`file` that contains an operator token, as TOKEN or NAME:TOKEN (default $"+flags.EnvName(TokenFileFlag)+")")
 }
 
-// BearerToken returns the configured token, or "". A flag goes before a variable, and
-// then an operator's token before an ordinary one.
-func BearerToken(cmd *cobra.Command) (string, error) {
+// BearerToken returns the source of the configured token, or nil. A flag goes before a
+// variable, and then an operator's token before an ordinary one. Reload errors go to logf.
+func BearerToken(cmd *cobra.Command, logf func(format string, args ...any)) (func() string, error) {
 	names := []string{TokenFileFlag, AuthTokenFlag}
 	if flags.Changed(cmd, AuthTokenFlag) && !flags.Changed(cmd, TokenFileFlag) {
 		names = names[1:]
 	}
 	for _, name := range names {
 		if flags.Lookup(cmd, name) != nil && flags.ValueOrEnv(cmd, name) != "" {
-			return TokenFrom(name, flags.ValueOrEnv(cmd, name))
+			return TokenFrom(name, flags.ValueOrEnv(cmd, name), slog.New(diag.Handler{Printf: logf}))
 		}
 	}
-	return "", nil
+	return nil, nil
 }
 
-// TokenFrom reads the token file that a flag names.
-func TokenFrom(flag, path string) (string, error) {
-	token, err := readToken(path)
+// TokenFrom follows the token file that a flag names.
+func TokenFrom(flag, path string, log *slog.Logger) (func() string, error) {
+	token, err := clientconfig.Token(path, log)
 	if err != nil {
-		return "", exit.Usagef("--%s: %w", flag, err)
-	}
-	return token, nil
-}
-
-// readToken reads the one token of a file. Errors never show it.
-func readToken(path string) (string, error) {
-	data, err := input.ReadText(path, 64<<10)
-	if err != nil {
-		return "", err
-	}
-	var token string
-	for line := range strings.Lines(data) {
-		text := input.Trim(line)
-		switch {
-		case text == "" || text[0] == '#':
-			continue
-		case token != "":
-			return "", fmt.Errorf("%s contains several tokens: want a file with only your own", path)
-		}
-		token = text
-		if _, after, named := strings.Cut(text, ":"); named {
-			token = input.Trim(after)
-		}
-	}
-	if token == "" {
-		return "", fmt.Errorf("%s contains no token: want a line TOKEN or NAME:TOKEN", path)
+		return nil, exit.Usagef("--%s: %w", flag, err)
 	}
 	return token, nil
 }

@@ -7,12 +7,13 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
+	"holdfast/internal/clientconfig"
 	"holdfast/internal/input"
 )
 
 // Defaults and limits of --server.
 const (
-	DefaultServer = "127.0.0.1:7433"
+	DefaultServer = clientconfig.DefaultServer
 	EnvServer     = "HOLDFAST_SERVER"
 	maxServers    = 64
 )

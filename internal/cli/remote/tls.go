@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/input"
+	"holdfast/internal/clientconfig"
 	"holdfast/server/tlsfiles"
 )
 
@@ -29,23 +29,7 @@ func AddTLSFlags(cmd *cobra.Command) {
 // logf.
 func TLSConfig(cmd *cobra.Command, logf func(format string, args ...any)) (func() *tls.Config, error) {
 	f := tlsfiles.Files{Cert: flags.ValueOrEnv(cmd, "cert"), Key: flags.ValueOrEnv(cmd, "key"), CA: flags.ValueOrEnv(cmd, "ca")}
-	transport := serverTransport(cmd)
-	if transport == input.TLS && f.CA == "" {
-		f.CA = tlsfiles.SystemCA
-	}
-	switch {
-	case f.IsZero():
-		return nil, nil
-	case transport == input.Plaintext:
-		return nil, exit.Usagef("the server address is an http URL, but --ca, --cert or their variables turn TLS on: use https, or remove the TLS settings")
-	case f.CA == "":
-		return nil, exit.Usagef("--cert and --key require --ca: set it to the CA file that signed the server's certificate, or use --ca %s", tlsfiles.SystemCA)
-	case (f.Cert == "") != (f.Key == ""):
-		return nil, exit.Usagef("--cert and --key must be set together")
-	}
-	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client, Logger: slog.New(diag.Handler{Printf: logf})})
-	if err != nil {
-		return nil, exit.WithCode(exit.Usage, err)
-	}
-	return set.Client, nil
+	names := clientconfig.Names{CA: "--ca", Cert: "--cert", Key: "--key"}
+	source, err := clientconfig.TLS(f, serverTransport(cmd), names, slog.New(diag.Handler{Printf: logf}))
+	return source, exit.WithCode(exit.Usage, err)
 }

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -17,21 +18,25 @@ import (
 const WatchRetry = 500 * time.Millisecond
 
 // Follow calls each for every event until a stop signal arrives, and resumes a
-// broken watch without a gap. It keeps the last revision in o.After.
+// broken watch without a gap. It keeps the last revision in o.After. A denial is final
+// only before the service has accepted the watch: later, the right may be restored.
 func Follow(cmd *cobra.Command, client *cluster.Client, o *cluster.WatchOptions, each func(*cluster.Event) error) error {
 	ctx, _, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	for broken := false; ctx.Err() == nil; interrupt.Sleep(ctx, WatchRetry) {
+	for broken, accepted := false, false; ctx.Err() == nil; interrupt.Sleep(ctx, WatchRetry) {
+		if !accepted {
+			accepted = mayWatch(ctx, client, *o)
+		}
 		for batch, err := range client.Watch(ctx, *o) {
 			switch {
 			case ctx.Err() != nil:
 				return nil
-			case isPermanent(err):
+			case isPermanent(err) && (!accepted || driver.KindOf(err) != driver.Denied):
 				return err
 			case err != nil && !broken:
 				diag.Printer(cmd)("the watch was interrupted (%s); trying again", exit.Message(err))
 			}
-			if broken = err != nil; broken {
+			if broken = err != nil || broken && len(batch.Events) == 0; err != nil {
 				break
 			}
 			for i := range batch.Events {
@@ -43,6 +48,15 @@ func Follow(cmd *cobra.Command, client *cluster.Client, o *cluster.WatchOptions,
 		}
 	}
 	return nil
+}
+
+// mayWatch asks the service. A watch that starts at a revision is confirmed without it.
+func mayWatch(ctx context.Context, client *cluster.Client, o cluster.WatchOptions) bool {
+	o.After = nil
+	for _, err := range client.Watch(ctx, o) {
+		return err == nil
+	}
+	return false
 }
 
 // isPermanent lists the final errors, because a connection that breaks within a

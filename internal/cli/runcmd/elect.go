@@ -150,8 +150,9 @@ func checkElection(name string) error {
 	return flags.CheckLockName(name)
 }
 
-// withShow are the flags that --show goes with.
-var withShow = map[string]bool{"show": true, "follow": true, "output": true, "server": true, "cert": true, "key": true, "ca": true}
+// withShow are elect's own flags that --show goes with. It also takes every flag that
+// connects to the service; those are the persistent ones.
+var withShow = map[string]bool{"show": true, "follow": true, "output": true}
 
 // checkShow checks the command line of --show.
 func checkShow(cmd *cobra.Command, args []string) (name string, err error) {
@@ -159,7 +160,7 @@ func checkShow(cmd *cobra.Command, args []string) (name string, err error) {
 		return "", err
 	}
 	cmd.Flags().Visit(func(fl *pflag.Flag) {
-		if !withShow[fl.Name] && err == nil {
+		if !withShow[fl.Name] && cmd.LocalNonPersistentFlags().Lookup(fl.Name) != nil && err == nil {
 			err = exit.Usagef("--show does not join the election and cannot be combined with --%s", fl.Name)
 		}
 	})

@@ -34,7 +34,7 @@ type job struct {
 	argv         []string
 	path         string // of the executable
 	servers      string
-	authToken    string
+	authToken    func() string      // nil: none
 	tls          func() *tls.Config // nil: no TLS
 	system       *foreign.System    // nil: a Holdfast server
 	options      holdfast.Options
@@ -123,7 +123,7 @@ func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if j.servers, err = remote.Servers(cmd); err != nil {
 		return j, err
 	}
-	if j.authToken, err = remote.BearerToken(cmd); err != nil {
+	if j.authToken, err = remote.BearerToken(cmd, stderr.Printf); err != nil {
 		return j, err
 	}
 	j.shareSession = f.shareSession
@@ -142,7 +142,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // connect dials the Holdfast service.
 func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
 	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
-		TTL: j.options.TTL, Margin: j.options.Margin, AuthToken: j.authToken,
+		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken,
 		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout,
 		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
 	})

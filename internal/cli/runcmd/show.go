@@ -2,13 +2,17 @@ package runcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"holdfast"
 	"holdfast/elect"
+	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/interrupt"
@@ -41,28 +45,47 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 	defer closeClient()
 	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	if !f.follow {
-		bounded, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-		defer cancel()
-		ctx = bounded
+	if f.follow {
+		err := followPrimary(ctx, cmd, client.Board(), name, *f.format)
+		if interrupted() != 0 {
+			return nil
+		}
+		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
 	for p, err := range elect.Observe(ctx, client.Board(), name) {
 		switch {
-		case err != nil && f.follow && interrupted() != 0:
-			return nil
 		case err != nil:
 			return exit.Explain(err)
-		case f.follow:
-			if err := printChange(cmd.OutOrStdout(), name, p, *f.format); err != nil {
-				return exit.WithCode(exit.Failure, err)
-			}
-			continue
 		case p.None():
 			return exit.WithCode(exit.Missing, fmt.Errorf("election %q has no primary", name))
 		}
 		return printPrimary(cmd.OutOrStdout(), name, p, *f.format)
 	}
 	return nil
+}
+
+// followPrimary prints each change. A denial is final only at the start: later, the
+// right may be restored.
+func followPrimary(ctx context.Context, cmd *cobra.Command, board elect.Board, name, format string) error {
+	var last *elect.Primary
+	for denied := false; ; interrupt.Sleep(ctx, remote.WatchRetry) {
+		for p, err := range elect.Observe(ctx, board, name) {
+			switch {
+			case err != nil && (last == nil || !errors.Is(err, holdfast.ErrDenied)):
+				return exit.Explain(err)
+			case err != nil && !denied:
+				diag.Printer(cmd)("the watch was interrupted (%s); trying again", exit.Message(err))
+			case err == nil && (!denied || !reflect.DeepEqual(p, *last)):
+				if err := printChange(cmd.OutOrStdout(), name, p, format); err != nil {
+					return exit.WithCode(exit.Failure, err)
+				}
+				last = &p
+			}
+			denied = err != nil
+		}
+	}
 }
 
 func toPrimaryJSON(name string, p elect.Primary) PrimaryJSON {

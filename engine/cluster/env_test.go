@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/internal/testwait"
+	"holdfast/server"
+	"holdfast/server/tlsfiles/tlstest"
+)
+
+const opsToken = "ops-7c1d93be05a64f28"
+
+// applyPolicy lets the identity "team", with the given credentials, use all locks.
+func applyPolicy(t *testing.T, ops *Client, credentials string) {
+	t.Helper()
+	must[uint64](t)(ops.ApplyPolicy(t.Context(), fmt.Sprintf(`
+roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: [lock, write], locks: "*"}]}
+identities: {ops: {roles: admin, tokens: %s}, team: {roles: team, %s}}`, opsToken, credentials), "test"))
+}
+
+func setEnv(t *testing.T, env map[string]string) {
+	for _, name := range []string{"SERVER", "CA", "CERT", "KEY", "AUTH_TOKEN_FILE", "OPERATOR_TOKEN_FILE"} {
+		t.Setenv("HOLDFAST_"+name, env[name])
+	}
+}
+
+// dialEnv returns a client that holds a lock, and a function that checks that it can
+// still hold, acquire, read and watch.
+func dialEnv(t *testing.T, env map[string]string) (c *Client, works func(first string)) {
+	setEnv(t, env)
+	c = must[*Client](t)(DialEnv(t.Context(), &Options{TTL: time.Hour}))
+	t.Cleanup(func() { _ = c.Close(t.Context()) })
+	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
+	next, stop := iter.Pull2(c.Watch(t.Context(), WatchOptions{Lock: "a"}))
+	t.Cleanup(stop)
+	_, _, _ = next()
+	return c, func(first string) {
+		t.Helper()
+		if first == "read" {
+			must[*Lock](t)(c.Get(t.Context(), "held", GetOptions{}))
+		}
+		g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "a"))
+		for seen := false; !seen; {
+			batch, err, _ := next()
+			if err != nil {
+				t.Fatalf("the watch ended: %v", err)
+			}
+			seen = batch.Events[len(batch.Events)-1].Token == g.Token()
+		}
+		l := must[*Lock](t)(c.Get(t.Context(), "held", GetOptions{}))
+		if err := errors.Join(g.Release(t.Context()), held.Err()); err != nil || l.Holders[0].Token != held.Token() {
+			t.Fatalf("%v; the lock is %+v", err, l)
+		}
+	}
+}
+
+// The token was read once, so a client was denied for ever after a rotation.
+func TestDialEnvFollowsTheTokenFile(t *testing.T) {
+	addr, file := startService(t).addr, filepath.Join(t.TempDir(), "token")
+	ops := dial(t, addr, &Options{AuthToken: opsToken + "\n"})
+	rotate := func(n int) {
+		token := fmt.Sprint("team-e85b02c7d94a61f3-", n)
+		tlstest.Replace(t, file, []byte("# a comment\nteam: "+token+"\n"))
+		applyPolicy(t, ops, "tokens: "+token)
+	}
+	rotate(0)
+	c, works := dialEnv(t, map[string]string{"SERVER": "http://" + addr, "AUTH_TOKEN_FILE": file})
+	for n, first := range []string{"acquire", "read"} {
+		rotate(n + 1) // without an overlap
+		works(first)
+	}
+	for _, text := range []string{"", "one\ntwo\n", "not-yet-in-the-policy"} {
+		tlstest.Replace(t, file, []byte(text))
+		if c.link.rotate(t.Context(), currentStream(t, c), time.Now()) {
+			t.Errorf("the token file %q replaced a token that works", text)
+		}
+		works("acquire")
+	}
+}
+
+func TestDialEnvFollowsTheCertificates(t *testing.T) {
+	ca, next := tlstest.NewCA(t, "ca"), tlstest.NewCA(t, "next")
+	serverDir, dir := t.TempDir(), t.TempDir()
+	s := startService(t, func(c *server.Config) {
+		c.TLS.Cert, c.TLS.Key, c.TLS.CA = ca.Write(serverDir, "server", tlstest.Certificate{})
+	})
+	ops := dial(t, s.addr, &Options{AuthToken: opsToken, TLS: showing(t, ca, ca, tlstest.Certificate{})})
+	applyPolicy(t, ops, "certificates: [old, new]")
+	cert, key, root := ca.Write(dir, "team", tlstest.Certificate{CommonName: "old"})
+	c, works := dialEnv(t, map[string]string{"SERVER": s.addr, "CA": root, "CERT": cert, "KEY": key})
+
+	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+	tlstest.Replace(t, root, append(ca.PEM(), next.PEM()...))
+	if c.link.rotate(t.Context(), currentStream(t, c), time.Now()) {
+		t.Error("a certificate that the server refuses replaced one that works")
+	}
+	works("acquire")
+
+	ca.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+	testwait.Until(t, "the new certificate is in use", func() bool {
+		return strings.Contains(must[*Identity](t)(c.WhoAmI(t.Context())).Credential, "new")
+	})
+	applyPolicy(t, ops, "certificates: [new]")
+	works("acquire")
+
+	s.stop()
+	s.with = []func(*server.Config){func(c *server.Config) {
+		c.TLS.Cert, c.TLS.Key, c.TLS.CA = next.Write(serverDir, "server", tlstest.Certificate{})
+	}}
+	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+	s.start()
+	works("acquire")
+}
+
+func TestDialEnvNamesTheBadVariable(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "missing")
+	for want, env := range map[string]map[string]string{
+		"HOLDFAST_SERVER: ":              {"SERVER": "no-port"},
+		"HOLDFAST_AUTH_TOKEN_FILE: ":     {"AUTH_TOKEN_FILE": missing},
+		"HOLDFAST_OPERATOR_TOKEN_FILE: ": {"OPERATOR_TOKEN_FILE": "$HOLDFAST_UNSET/token"},
+		"require HOLDFAST_CA":            {"CERT": missing, "KEY": missing},
+		"must be set together":           {"CA": "system", "KEY": missing},
+		"is an http URL":                 {"SERVER": "http://127.0.0.1:1", "CA": "system"},
+		missing:                          {"CA": missing},
+	} {
+		setEnv(t, env)
+		if _, err := DialEnv(t.Context(), nil); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: got %v, want %q", env, err, want)
+		}
+	}
+}
