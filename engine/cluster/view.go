@@ -58,6 +58,7 @@ type Holder struct {
 	LastHeard *time.Duration // time since last contact; nil if none with this server
 	TTLLeft   time.Duration  // 0 … TTL, as the leader sees it
 	Shared    bool
+	Identity  string // as in [Session]
 }
 
 // Waiter is a request in a lock's queue.
@@ -68,6 +69,7 @@ type Waiter struct {
 	Shared    bool
 	Place     int // 1 is the head
 	Waited    time.Duration
+	Identity  string // as in [Session]
 }
 
 // Session describes the state of a session.
@@ -84,6 +86,10 @@ type Session struct {
 	WaitsFor  []string
 	Attached  bool // attached to a stream
 	Read      ReadInfo
+	// Identity owns the session under the access policy. It is empty if the session has
+	// no owner, and "(removed)" if the policy no longer defines the owner.
+	Identity string
+	Lease    int64 // its ID in the etcd API, if the session is an etcd lease
 }
 
 // Status describes one server.
@@ -158,7 +164,7 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 func (d *decoder) holder(h *holdfastv1.Holder) Holder {
 	return Holder{
 		Grant: h.GetGrant(), Token: d.token(h.GetToken()), SessionID: h.GetSessionId(),
-		Label: h.GetLabel(), Host: h.GetHost(), Held: wire.FromMillis(h.GetHeldMs()),
+		Identity: h.GetIdentity(), Label: h.GetLabel(), Host: h.GetHost(), Held: wire.FromMillis(h.GetHeldMs()),
 		Revoked: h.GetRevoked(), RevokeBy: h.GetRevokeBy(), RevokeWhy: h.GetRevokeCause(),
 		LastHeard: ago(h.LastHeardMs), TTLLeft: wire.FromMillis(h.GetTtlLeftMs()), Shared: h.GetShared(),
 	}
@@ -166,7 +172,7 @@ func (d *decoder) holder(h *holdfastv1.Holder) Holder {
 
 func sessionInfo(m *holdfastv1.SessionInfo, r *holdfastv1.ReadInfo) Session {
 	return Session{
-		ID: m.GetId(), Label: m.GetLabel(), Host: m.GetHost(),
+		ID: m.GetId(), Identity: m.GetIdentity(), Lease: m.GetLease(), Label: m.GetLabel(), Host: m.GetHost(),
 		TTL: wire.FromMillis(m.GetTtlMs()), TTLLeft: wire.FromMillis(m.GetTtlLeftMs()), LastHeard: ago(m.LastHeardMs),
 		Suspected: m.GetSuspected(), Age: wire.FromMillis(m.GetAgeMs()),
 		Holds: m.GetHolds(), WaitsFor: m.GetWaitsFor(), Attached: m.GetAttached(), Read: readInfo(r),

@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -131,8 +132,7 @@ func (s *survey) print(cmd *cobra.Command) error {
 		head = append(head, "HASH AT "+output.Number(s.hashAt))
 	}
 	var rows [][]string
-	for i := range s.members {
-		m := &s.members[i]
+	for _, m := range slices.SortedFunc(slices.Values(s.members), func(a, b memberStatus) int { return render.CompareMembers(a.Member, b.Member) }) {
 		log, behind, release := "", "", ""
 		if m.own != nil {
 			log, release = output.Number(m.own.Applied), m.own.Version

@@ -99,7 +99,7 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 			mode = ", shared"
 		}
 		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
-			output.HolderName(q.Label, q.Host, q.SessionID), q.SessionID, output.Duration(q.Waited), mode))
+			render.WaiterName(q), q.SessionID, output.Duration(q.Waited), mode))
 	}
 	if rest := l.Waiters - len(l.Queue); rest > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))
@@ -113,6 +113,9 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 		mode = "shared"
 	}
 	p.Line("held by", output.HolderName(h.Label, h.Host, h.SessionID)+", "+mode)
+	if h.Identity != "" {
+		p.Line("  identity", output.Printable(h.Identity))
+	}
 	p.Line("  label", output.Printable(h.Label))
 	p.Line("  host", output.Printable(h.Host))
 	p.Line("  session", output.Number(h.SessionID))

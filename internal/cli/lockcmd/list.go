@@ -68,5 +68,5 @@ func listLocks(cmd *cobra.Command, prefix, format string) error {
 	if format == flags.FormatJSON {
 		return nil
 	}
-	return output.Table(out, []string{"NAME", "STATE", "GRANT", "HOLDER", "HELD", "RENEWED", "WAITERS"}, rows)
+	return render.Table(out, []string{"NAME", "STATE", "GRANT", render.IdentityColumn, "HOLDER", "HELD", "RENEWED", "WAITERS"}, rows)
 }

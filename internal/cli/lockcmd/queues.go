@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 func lockQueuesCmd() *cobra.Command {
@@ -46,7 +47,6 @@ one of the clients, or use 'holdfast lock revoke'.
 }
 
 func printQueues(out io.Writer, r *cluster.QueueReport) error {
-	name := func(w cluster.Waiter) string { return output.HolderName(w.Label, w.Host, w.SessionID) }
 	text := &strings.Builder{}
 	fmt.Fprintf(text, "waiters: %d, queues: %d, longest queue: %d, possible deadlocks: %d\n", r.Waiters, r.QueueCount, r.LongestQueue, r.DeadlockCount)
 	if r.Incomplete {
@@ -56,7 +56,7 @@ func printQueues(out io.Writer, r *cluster.QueueReport) error {
 		fmt.Fprintf(text, "possible deadlock of %d locks:\n", d.Length)
 		for _, s := range d.Steps {
 			fmt.Fprintf(text, "  session %d (%s) holds %s and has waited %s for %s\n",
-				s.Waiter.SessionID, name(s.Waiter), output.Quote(s.Holds), output.Duration(s.Waiter.Waited), output.Quote(s.WaitsFor))
+				s.Waiter.SessionID, render.WaiterName(s.Waiter), output.Quote(s.Holds), output.Duration(s.Waiter.Waited), output.Quote(s.WaitsFor))
 		}
 	}
 	if _, err := io.WriteString(out, text.String()); err != nil || len(r.Queues) == 0 {
@@ -64,7 +64,7 @@ func printQueues(out io.Writer, r *cluster.QueueReport) error {
 	}
 	var rows [][]string
 	for _, q := range r.Queues {
-		rows = append(rows, []string{q.Lock, strconv.Itoa(q.Waiters), output.Duration(q.Oldest.Waited), name(q.Oldest)})
+		rows = append(rows, []string{q.Lock, strconv.Itoa(q.Waiters), output.Duration(q.Oldest.Waited), render.WaiterName(q.Oldest)})
 	}
 	return output.Table(out, []string{"NAME", "WAITERS", "WAITED", "OLDEST WAITER"}, rows)
 }
@@ -72,7 +72,11 @@ func printQueues(out io.Writer, r *cluster.QueueReport) error {
 func queuesJSON(r *cluster.QueueReport) any {
 	type object = map[string]any
 	waiter := func(w cluster.Waiter) object {
-		return object{"session": output.Number(w.SessionID), "label": w.Label, "host": w.Host, "waited_ms": output.Millis(w.Waited)}
+		out := object{"session": output.Number(w.SessionID), "label": w.Label, "host": w.Host, "waited_ms": output.Millis(w.Waited)}
+		if w.Identity != "" {
+			out["identity"] = w.Identity
+		}
+		return out
 	}
 	queues, deadlocks := []object{}, []object{}
 	for _, q := range r.Queues {

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 )
 
 // A RevokedJSON is what lock revoke -o json prints.
@@ -191,5 +192,5 @@ func explainRevoke(ctx context.Context, stderr io.Writer, client *cluster.Client
 	}
 	h := l.Holders[0]
 	return exit.WithCode(exit.Failure, fmt.Errorf("nothing revoked: grant %d does not hold lock %q; it is held by %s (grant %d)",
-		grant, name, output.HolderName(h.Label, h.Host, h.SessionID), h.Grant))
+		grant, name, render.HolderName(h), h.Grant))
 }

@@ -49,6 +49,7 @@ type HolderJSON struct {
 	Token         string `json:"token"`
 	TokenNumber   string `json:"token_number"`
 	Session       string `json:"session"`
+	Identity      string `json:"identity,omitempty"`
 	Label         string `json:"label"`
 	Host          string `json:"host"`
 	Shared        bool   `json:"shared"`
@@ -66,6 +67,7 @@ type HolderJSON struct {
 type waiterJSON struct {
 	Place    int    `json:"place"` // 1 is the head
 	Session  string `json:"session"`
+	Identity string `json:"identity,omitempty"`
 	Label    string `json:"label"`
 	Host     string `json:"host"`
 	Shared   bool   `json:"shared"`
@@ -75,6 +77,8 @@ type waiterJSON struct {
 // SessionJSON is the JSON form of a session.
 type SessionJSON struct {
 	ID            string   `json:"id"`
+	Identity      string   `json:"identity,omitempty"`
+	Lease         string   `json:"etcd_lease,omitempty"` // hexadecimal, as in etcdctl
 	Label         string   `json:"label"`
 	Host          string   `json:"host"`
 	TTLMS         int64    `json:"ttl_ms"`
@@ -128,7 +132,8 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 	}
 	for _, w := range l.Queue {
 		out.Queue = append(out.Queue, waiterJSON{
-			Place: w.Place, Session: output.Number(w.SessionID), Label: w.Label, Host: w.Host, Shared: w.Shared, WaitedMS: output.Millis(w.Waited),
+			Place: w.Place, Session: output.Number(w.SessionID), Identity: w.Identity, Label: w.Label, Host: w.Host,
+			Shared: w.Shared, WaitedMS: output.Millis(w.Waited),
 		})
 	}
 	return out
@@ -138,7 +143,7 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 func ToHolderJSON(lock string, h cluster.Holder, servers string) HolderJSON {
 	return HolderJSON{
 		Grant: output.Number(h.Grant), Token: h.Token.String(), TokenNumber: output.Number(h.Token.Number),
-		Session: output.Number(h.SessionID), Label: h.Label, Host: h.Host, Shared: h.Shared, Slot: h.Token.Slot,
+		Session: output.Number(h.SessionID), Identity: h.Identity, Label: h.Label, Host: h.Host, Shared: h.Shared, Slot: h.Token.Slot,
 		Since: Since(h.Held).Format(time.RFC3339Nano), HeldMS: output.Millis(h.Held),
 		LastRenewalMS: output.OptionalMillis(h.LastHeard), TTLLeftMS: output.Millis(h.TTLLeft),
 		Revoked: h.Revoked, RevokeCause: h.RevokeWhy, RevokeBy: h.RevokeBy,
@@ -149,7 +154,8 @@ func ToHolderJSON(lock string, h cluster.Holder, servers string) HolderJSON {
 // ToSessionJSON converts a session.
 func ToSessionJSON(s *cluster.Session) SessionJSON {
 	return SessionJSON{
-		ID: output.Number(s.ID), Label: s.Label, Host: s.Host, TTLMS: output.Millis(s.TTL), TTLLeftMS: output.Millis(s.TTLLeft),
+		ID: output.Number(s.ID), Identity: s.Identity, Lease: LeaseID(s.Lease),
+		Label: s.Label, Host: s.Host, TTLMS: output.Millis(s.TTL), TTLLeftMS: output.Millis(s.TTLLeft),
 		LastRenewalMS: output.OptionalMillis(s.LastHeard), Suspected: s.Suspected, AgeMS: output.Millis(s.Age), Attached: s.Attached,
 		Holds: append([]string{}, s.Holds...), WaitsFor: append([]string{}, s.WaitsFor...),
 	}
@@ -207,7 +213,7 @@ func ReopenCommand(l *cluster.Lock, servers string) string {
 
 // LockRow returns a lock's cells in the table of "lock list".
 func LockRow(l *cluster.Lock) []string {
-	state, grant, holder, held, renewed := "free", "", "", "", ""
+	state, grant, identity, holder, held, renewed := "free", "", "", "", "", ""
 	if l.Closed {
 		state = "closed for " + output.Duration(l.OpensIn) + " (" + l.ClosedCause + ")"
 	}
@@ -221,12 +227,12 @@ func LockRow(l *cluster.Lock) []string {
 			state += ", revoked"
 		}
 		grant, held, renewed = output.Number(h.Grant), output.Duration(h.Held), output.Ago(h.LastHeard)
-		holder = output.HolderName(h.Label, h.Host, h.SessionID)
+		identity, holder = h.Identity, output.HolderName(h.Label, h.Host, h.SessionID)
 	}
 	if more := len(l.Holders) - 1; more > 0 {
 		holder += " and " + output.Number(uint64(more)) + " more"
 	}
-	return []string{output.Quote(l.Name), state, grant, holder, held, renewed, output.Number(uint64(l.Waiters))}
+	return []string{output.Quote(l.Name), state, grant, identity, holder, held, renewed, output.Number(uint64(l.Waiters))}
 }
 
 // LockNames lists locks, such that one with blanks in its name is not taken for

@@ -1,7 +1,9 @@
 package render
 
 import (
+	"cmp"
 	"strconv"
+	"strings"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/output"
@@ -23,6 +25,12 @@ func FindMember(s *cluster.ClusterStatus, id uint64) (cluster.Member, bool) {
 		}
 	}
 	return cluster.Member{}, false
+}
+
+// CompareMembers orders members by name, with n2 before n10.
+func CompareMembers(a, b cluster.Member) int {
+	stem := func(m cluster.Member) string { return strings.TrimRight(m.Name, "0123456789") }
+	return cmp.Or(cmp.Compare(stem(a), stem(b)), cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 }
 
 // MemberRole returns "leader", "learner" or "voter".

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/render"
 	"holdfast/internal/foreign"
 )
 
@@ -176,7 +177,7 @@ func (a *acquisition) timedOut() error {
 	}
 	h := l.Holders[0]
 	return exit.WithCode(a.conflictCode, fmt.Errorf("%s: it is held by %s for %v (grant %d), %d waiting; see 'holdfast lock get %s'",
-		timeout, output.HolderName(h.Label, h.Host, h.SessionID), h.Held.Round(time.Millisecond), h.Grant, l.Waiters, output.ShellQuote(a.name)))
+		timeout, render.HolderName(h), h.Held.Round(time.Millisecond), h.Grant, l.Waiters, output.ShellQuote(a.name)))
 }
 
 // closed explains why the lock is closed and when it opens.

@@ -59,12 +59,14 @@ func sessionListCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List client sessions with their locks and waits",
-		Long: `Lists all sessions by ID. -o json prints one object per line.
+		Long: `Lists sessions and etcd leases by ID. Under an access policy you see only your
+own, unless you may read every lock. -o json prints one object per line.
 
 ` + exit.Help,
 		Args: flags.ExactArgs(),
 	}
 	format := flags.AddOutput(cmd)
+	identity := cmd.Flags().String("identity", "", "list only the sessions of the identity with this `name`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := remote.Dial(cmd)
 		if err != nil {
@@ -75,6 +77,9 @@ func sessionListCmd() *cobra.Command {
 		for s, err := range client.Sessions(cmd.Context(), cluster.ListOptions{PageSize: 1000}) {
 			if err != nil {
 				return err
+			}
+			if *identity != "" && s.Identity != *identity {
+				continue
 			}
 			if *format == flags.FormatJSON {
 				if err := output.JSON(cmd.OutOrStdout(), render.ToSessionJSON(s)); err != nil {
@@ -90,14 +95,14 @@ func sessionListCmd() *cobra.Command {
 				state += ", silent"
 			}
 			rows = append(rows, []string{
-				output.Number(s.ID), s.Label, s.Host, state, output.Duration(s.TTL), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age),
+				output.Number(s.ID), s.Identity, s.Label, s.Host, state, output.Duration(s.TTL), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age),
 				render.LockNames(s.Holds), render.LockNames(s.WaitsFor),
 			})
 		}
 		if *format == flags.FormatJSON {
 			return nil
 		}
-		return output.Table(cmd.OutOrStdout(), []string{"ID", "LABEL", "HOST", "STATE", "TTL", "LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows)
+		return render.Table(cmd.OutOrStdout(), []string{"ID", render.IdentityColumn, "LABEL", "HOST", "STATE", "TTL", "LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows)
 	}
 	return cmd
 }

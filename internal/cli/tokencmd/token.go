@@ -174,7 +174,7 @@ This does not replace a gate: the lock can be lost right after the check.
 		if h.Held == 0 { // not recorded for an etcd lock
 			since = ""
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "current: lock %s is held by %s%s (token number %d)\n", output.Quote(c.Token.Lock), output.HolderName(h.Label, h.Host, h.SessionID), since, c.Token.Number)
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "current: lock %s is held by %s%s (token number %d)\n", output.Quote(c.Token.Lock), render.HolderName(*h), since, c.Token.Number)
 		if err == nil && c.Expired {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "its signature has expired: gates that have seen it still accept it, but it cannot arm a gate")
 		}

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/render"
 )
 
 var (
@@ -112,7 +113,7 @@ func (m *model) drawHead(f *frame, l layout, now time.Time) {
 	if m.rate.skipped {
 		rates += " (incomplete: too many events)"
 	}
-	f.line(stylePlain, fmt.Sprintf("%d sessions  %d locks ", s.Sessions, s.Locks), rates)
+	f.line(stylePlain, fmt.Sprintf("cluster: %d sessions  %d locks ", s.Sessions, s.Locks), rates)
 	f.line(style, state)
 }
 
@@ -288,7 +289,7 @@ func (m *model) lockDetails() []string {
 	out := []string{head}
 	for i := range l.Holders {
 		h := &l.Holders[i]
-		text := fmt.Sprintf("  held %s by %s, session %d, grant %d, TTL left %s, renewed %s", output.Duration(h.Held), holderText(h.Label, h.Host, h.SessionID), h.SessionID, h.Grant, output.Duration(h.TTLLeft), output.Ago(h.LastHeard))
+		text := fmt.Sprintf("  held %s by %s, session %d, grant %d, TTL left %s, renewed %s", output.Duration(h.Held), sanitize(render.HolderName(*h)), h.SessionID, h.Grant, output.Duration(h.TTLLeft), output.Ago(h.LastHeard))
 		if h.Shared {
 			text += ", shared"
 		}
@@ -299,7 +300,7 @@ func (m *model) lockDetails() []string {
 	}
 	for i := range l.Queue {
 		q := &l.Queue[i]
-		text := fmt.Sprintf("  %d. waits %s: %s, session %d", q.Place, output.Duration(q.Waited), holderText(q.Label, q.Host, q.SessionID), q.SessionID)
+		text := fmt.Sprintf("  %d. waits %s: %s, session %d", q.Place, output.Duration(q.Waited), sanitize(render.WaiterName(*q)), q.SessionID)
 		if q.Shared {
 			text += ", shared"
 		}
@@ -312,7 +313,7 @@ func (m *model) lockDetails() []string {
 }
 
 func sessionDetails(s *cluster.Session) []string {
-	out := []string{fmt.Sprintf("session %d of %s, TTL %s, renewed %s", s.ID, holderText(s.Label, s.Host, s.ID), output.Duration(s.TTL), output.Ago(s.LastHeard))}
+	out := []string{fmt.Sprintf("session %d of %s, TTL %s, renewed %s", s.ID, sanitize(render.SessionName(s)), output.Duration(s.TTL), output.Ago(s.LastHeard))}
 	for _, name := range s.Holds {
 		out = append(out, "  holds "+lockText(name))
 	}

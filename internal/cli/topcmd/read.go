@@ -125,7 +125,9 @@ func (a *response) read(ctx context.Context, client *cluster.Client, leaderOf le
 	case viewSessions:
 		err = a.readSessions(ctx, client, o)
 	case viewMembers:
-		a.cluster, err = members(ctx, client, a.status, leaderOf)
+		if a.cluster, err = members(ctx, client, a.status, leaderOf); err == nil {
+			slices.SortFunc(a.cluster.Members, render.CompareMembers)
+		}
 	}
 	if err != nil || a.query.detail == "" {
 		return err

@@ -2,6 +2,7 @@ package topcmd
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/engine/cluster"
@@ -26,11 +27,13 @@ var lockColumns = []column{
 	{title: "RENEWED", width: 8, drop: 6, right: true},
 	{title: "GRANTS/S", width: 8, drop: 7, right: true},
 	{title: "GRANT", width: 7, drop: 8, right: true},
+	{title: render.IdentityColumn, width: 8, drop: 3, grow: 1},
 	{title: "HOLDER", width: 12, drop: 2, grow: 3},
 }
 
 var sessionColumns = []column{
 	{title: "SESSION", width: 9, right: true},
+	{title: render.IdentityColumn, width: 8, drop: 3, grow: 1},
 	{title: "CLIENT", width: 12, drop: 1, grow: 2},
 	{title: "STATE", width: 9, drop: 6, grow: 1},
 	{title: "TTL LEFT", width: 8, drop: 4, right: true},
@@ -90,14 +93,14 @@ func columnWidths(cols []column, w int) []int {
 // table is the list as cells, ready for the screen.
 func (m *model) table() (cols []column, rows [][]string) {
 	if !m.current() {
-		return [...][]column{lockColumns, sessionColumns, memberColumns}[m.view], nil
+		return withoutEmptyIdentity([...][]column{lockColumns, sessionColumns, memberColumns}[m.view], nil)
 	}
 	switch m.view {
 	case viewSessions:
 		for _, s := range m.answer.sessions {
 			rows = append(rows, sessionCells(s))
 		}
-		return sessionColumns, rows
+		return withoutEmptyIdentity(sessionColumns, rows)
 	case viewMembers:
 		for i := range m.answer.cluster.Members {
 			row := memberRow(m.answer.cluster, &m.answer.cluster.Members[i])
@@ -111,11 +114,18 @@ func (m *model) table() (cols []column, rows [][]string) {
 	for _, l := range m.answer.locks {
 		rows = append(rows, m.lockCells(l))
 	}
-	return lockColumns, rows
+	return withoutEmptyIdentity(lockColumns, rows)
+}
+
+func withoutEmptyIdentity(cols []column, rows [][]string) ([]column, [][]string) {
+	if i := slices.IndexFunc(cols, func(c column) bool { return c.title == render.IdentityColumn }); i >= 0 && render.DropEmptyColumn(rows, i) {
+		cols = slices.Delete(slices.Clone(cols), i, i+1)
+	}
+	return cols, rows
 }
 
 func (m *model) lockCells(l *cluster.Lock) []string {
-	state, held, left, heard, grant, holder, rate := "free", "", "", "", "", "", ""
+	state, held, left, heard, grant, identity, holder, rate := "free", "", "", "", "", "", "", ""
 	if l.Closed {
 		state = "closed " + shortDuration(l.OpensIn)
 	}
@@ -129,7 +139,7 @@ func (m *model) lockCells(l *cluster.Lock) []string {
 			state = "shared"
 		}
 		held, left, heard, grant = shortDuration(heldLongest(l)), shortDuration(h.TTLLeft), heardText(h), output.Number(h.Grant)
-		holder = holderText(h.Label, h.Host, h.SessionID)
+		identity, holder = sanitize(h.Identity), holderText(h.Label, h.Host, h.SessionID)
 		if more := len(l.Holders) - 1; more > 0 {
 			holder = "+" + output.Number(uint64(more)) + " " + holder
 		}
@@ -137,7 +147,7 @@ func (m *model) lockCells(l *cluster.Lock) []string {
 	if r := m.rate.byLock[l.Name]; r > 0 {
 		rate = rateText(r)
 	}
-	return []string{lockText(l.Name), state, output.Number(uint64(l.Waiters)), held, left, heard, rate, grant, holder}
+	return []string{lockText(l.Name), state, output.Number(uint64(l.Waiters)), held, left, heard, rate, grant, identity, holder}
 }
 
 // shortDuration is a duration in at most eight characters.
@@ -166,7 +176,7 @@ func sessionCells(s *cluster.Session) []string {
 		heard = shortDuration(*s.LastHeard)
 	}
 	return []string{
-		output.Number(s.ID), sanitize(output.HolderText(s.Label, s.Host, "")), sessionState(s), shortDuration(s.TTLLeft), heard, shortDuration(s.Age),
+		output.Number(s.ID), sanitize(s.Identity), sanitize(output.HolderText(s.Label, s.Host, "")), sessionState(s), shortDuration(s.TTLLeft), heard, shortDuration(s.Age),
 		namesText(s.Holds), namesText(s.WaitsFor),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -285,7 +286,7 @@ func printTop(w io.Writer, s *cluster.Status, seen *cluster.ClusterStatus, locks
 	if !s.Ready {
 		state = "not ready: " + output.Printable(s.NotReady)
 	}
-	if _, err := fmt.Fprintf(w, "server %s, %s, %s, term %d, applied %d, revision %d, %d sessions, %d locks\n\n",
+	if _, err := fmt.Fprintf(w, "server %s, %s, %s, term %d, applied %d, revision %d, %d sessions, %d locks in the whole cluster\n\n",
 		s.Server, output.Printable(s.Role), state, s.Term, s.AppliedIndex, s.Revision, s.Sessions, s.Locks); err != nil {
 		return err
 	}
@@ -293,7 +294,7 @@ func printTop(w io.Writer, s *cluster.Status, seen *cluster.ClusterStatus, locks
 	for _, l := range locks {
 		rows = append(rows, append(render.LockRow(l), waitersText(l)))
 	}
-	if err := output.Table(w, []string{"LOCK", "STATE", "GRANT", "HOLDER", "HELD", "RENEWED", "WAITERS", "FIRST WAITER"}, rows); err != nil {
+	if err := render.Table(w, []string{"LOCK", "STATE", "GRANT", render.IdentityColumn, "HOLDER", "HELD", "RENEWED", "WAITERS", "FIRST WAITER"}, rows); err != nil {
 		return err
 	}
 	if err := moreText(w, moreLocks, "locks"); err != nil {
@@ -301,18 +302,18 @@ func printTop(w io.Writer, s *cluster.Status, seen *cluster.ClusterStatus, locks
 	}
 	rows = nil
 	for _, s := range sessions {
-		rows = append(rows, []string{output.Number(s.ID), output.HolderText(s.Label, s.Host, ""), sessionState(s), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age), render.LockNames(s.Holds), render.LockNames(s.WaitsFor)})
+		rows = append(rows, []string{output.Number(s.ID), s.Identity, output.HolderText(s.Label, s.Host, ""), sessionState(s), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age), render.LockNames(s.Holds), render.LockNames(s.WaitsFor)})
 	}
 	fmt.Fprintln(w)
-	if err := output.Table(w, []string{"SESSION", "CLIENT", "STATE", "TTL LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows); err != nil {
+	if err := render.Table(w, []string{"SESSION", render.IdentityColumn, "CLIENT", "STATE", "TTL LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows); err != nil {
 		return err
 	}
 	if err := moreText(w, moreSessions, "sessions"); err != nil {
 		return err
 	}
 	rows = nil
-	for i := range seen.Members {
-		rows = append(rows, memberRow(seen, &seen.Members[i]))
+	for _, m := range slices.SortedFunc(slices.Values(seen.Members), render.CompareMembers) {
+		rows = append(rows, memberRow(seen, &m))
 	}
 	fmt.Fprintln(w)
 	return output.Table(w, []string{"MEMBER", "ROLE", "STATE", "LOG", "BEHIND", "CLIENTS", "PEERS"}, rows)
@@ -332,7 +333,7 @@ func waitersText(l *cluster.Lock) string {
 		return ""
 	}
 	q := l.Queue[0]
-	return output.HolderName(q.Label, q.Host, q.SessionID) + " for " + output.Duration(q.Waited)
+	return render.WaiterName(q) + " for " + output.Duration(q.Waited)
 }
 
 func sessionState(s *cluster.Session) string {
