@@ -39,6 +39,9 @@ func (s *Set) accepting() *tls.Config {
 	c.Certificates = []tls.Certificate{*m.cert}
 	if m.roots != nil {
 		c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, m.roots
+		if s.o.Role == Server && s.o.ClientCertOptional {
+			c.ClientAuth = tls.VerifyClientCertIfGiven
+		}
 	}
 	return c
 }

@@ -63,6 +63,9 @@ type Options struct {
 	Now func() time.Time
 	// Suits, if not nil, applies further checks to a certificate, such as of its names.
 	Suits func(leaf *x509.Certificate) error
+	// ClientCertOptional makes a [Server] also accept clients without a certificate. It
+	// has no effect in other roles.
+	ClientCertOptional bool
 	// Changed, if not nil, is called with the result of each reload. It must not block.
 	Changed func(error)
 }

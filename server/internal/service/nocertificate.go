@@ -5,13 +5,14 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/policy"
+	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
 )
 
 // noCertificateVersion is the first cluster version whose leaders learn that a
 // forwarded caller has no certificate.
-const noCertificateVersion = 6
+const noCertificateVersion = core.LargeRequestVersion
 
 const needsPolicy = "a client certificate is required while the cluster has no access policy"
 
@@ -53,5 +54,5 @@ func (c *Call) admitWithoutCertificate(ctx context.Context, r rule) error {
 
 // lockedOut is the access of a caller without a certificate while there is no policy.
 func (s *Service) lockedOut(applied *node.AppliedPolicy) *access {
-	return &access{Subject: auth.Subject{Identity: policy.Nobody, Credential: needsPolicy, LeaseOwner: policy.Nobody.ID}, applied: applied, usage: s.usageOf(policy.Nobody.ID)}
+	return &access{Subject: auth.Subject{Identity: policy.Nobody, Credential: needsPolicy}, applied: applied, usage: s.usageOf(policy.Nobody.ID)}
 }
