@@ -159,7 +159,9 @@ func (d *disk) Completed() (done []job) {
 	done, d.done = d.done, nil
 	for _, j := range done {
 		if j.Op != nodeloop.OpStage {
-			d.s.outstanding = d.s.outstanding[1+j.Merged:]
+			if d.s.outstanding = d.s.outstanding[1+j.Merged:]; len(d.s.outstanding) > 0 {
+				d.s.outstanding[0] = d.s.time()
+			}
 		}
 	}
 	return done
@@ -172,6 +174,7 @@ func (d *disk) work() {
 	}
 	d.jobs = nodeloop.MergeAppends(d.jobs)
 	d.busy, d.lags = true, d.slow > 0
+	d.jobs[0].Took = d.slow
 	life := d.s.life
 	d.s.w.after(between(d.rng, 30*time.Microsecond, 500*time.Microsecond)+d.slow, func() { d.finish(life) })
 }

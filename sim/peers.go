@@ -18,8 +18,16 @@ func (s *server) Receive() (e nodeloop.PeerEvents) {
 	return e
 }
 
-// Peer implements nodeloop.Peers. Members report their status with each message.
-func (s *server) Peer(id uint64) nodeloop.PeerStatus { return s.peers[id] }
+// Peer implements nodeloop.Peers. Members report their status with each message, and
+// their health while they reach each other.
+func (s *server) Peer(id uint64) nodeloop.PeerStatus {
+	status := s.peers[id]
+	if o := s.w.serverOf(id); o != nil && o != s && o.up && o.still == 0 && s.w.joined(s, o) {
+		h := o.loop.Health()
+		status.Connected, status.DiskLatency, status.Demoted = true, h.DiskLatency, h.Demoted
+	}
+	return status
+}
 
 // Announce implements nodeloop.Peers. Simulated addresses never change.
 func (s *server) Announce(core.Member) {}

@@ -55,7 +55,7 @@ type memory struct {
 	members             []core.Member
 	flights             []flight        // oldest first
 	keepalives          []*message      // unanswered
-	outstanding         []time.Duration // submission times of unfinished disk jobs
+	outstanding         []time.Duration // submission times of unfinished disk jobs; for the first, when it began
 	leadsSince, drained time.Duration
 	spoke               time.Duration // since when it has sent messages with a hung disk
 }

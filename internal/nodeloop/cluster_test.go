@@ -8,12 +8,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/server/core"
+	"holdfast/server/replica"
 )
 
 // testCluster connects loops without delay. Raft never ticks unless a test says so.
 type testCluster struct {
 	nodes []*testLoop
 	lost  func(from, to uint64) bool
+	drops func(replica.Message) bool // may be nil
 	sent  map[raftpb.MessageType]int
 }
 
@@ -40,7 +42,7 @@ func (c *testCluster) run(d time.Duration) {
 		}
 		for _, n := range c.nodes {
 			for _, m := range n.outbox {
-				if to := c.nodes[m.GetTo()-1]; !c.lost(m.GetFrom(), m.GetTo()) {
+				if to := c.nodes[m.GetTo()-1]; !c.lost(m.GetFrom(), m.GetTo()) && (c.drops == nil || !c.drops(m)) {
 					to.events.Messages, busy = append(to.events.Messages, m), true
 					c.sent[m.GetType()]++
 				}

@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/planted"
-	"holdfast/server/core"
 	"holdfast/server/replica"
 )
 
@@ -44,7 +43,8 @@ type DiskJob struct {
 	Merged    int // number of later jobs that this one includes
 
 	Err           error
-	Free, Reserve uint64 // result of OpSpace
+	Took          time.Duration // without the wait in the queue; 0 if not measured
+	Free, Reserve uint64        // result of OpSpace
 }
 
 // MergeAppends joins the appends at the head of a queue, in place, so that they
@@ -66,12 +66,7 @@ type diskState struct {
 	appends  []DiskJob       // not submitted yet
 	flushDue bool            // submit them even if nothing waits for them
 	pending  []time.Duration // submission times of unfinished jobs
-	slow     time.Duration   // age of the oldest job if past the timeout, else 0
-	silent   bool            // a job took twice the timeout and no probe has succeeded since
-
-	// The smallest session TTL, with the time and session count of the scan.
-	minTTL, minTTLAt time.Duration
-	minTTLSessions   int
+	diskHealth
 }
 
 func (l *Loop) submit(j DiskJob) {
@@ -101,6 +96,7 @@ func awaited(j DiskJob) bool { return !j.Append.Deferrable() }
 func (l *Loop) collectDisk() {
 	for _, j := range l.cfg.Disk.Completed() {
 		if j.Op != OpStage {
+			l.timeJob(j)
 			l.disk.pending = l.disk.pending[1+j.Merged:]
 		}
 		if j.Op == OpAppend {
@@ -127,52 +123,3 @@ func (l *Loop) collectDisk() {
 		}
 	}
 }
-
-// checkDiskLatency times the oldest job. Past the timeout a leader transfers
-// leadership. Past twice the timeout the node goes silent until a probe write
-// succeeds: it neither sends nor ticks, so the others elect a leader (D2).
-func (l *Loop) checkDiskLatency() {
-	d := &l.disk
-	d.slow = 0
-	if len(d.pending) == 0 {
-		if d.silent {
-			l.submit(DiskJob{Op: OpProbe})
-		}
-		return
-	}
-	age := l.now() - d.pending[0]
-	if age < minDiskTimeout || age <= l.DiskTimeout() {
-		return
-	}
-	d.slow = age
-	l.HandOver("a disk write is stalled")
-	if age > 2*l.DiskTimeout() && !d.silent && !planted.On("D2-speaks-on") {
-		d.silent = true
-		l.log.Warn("disk write stalled: the node sends no messages and accepts no new work until the disk recovers", "for", age)
-	}
-}
-
-// minDiskTimeout spares a healthy disk the scan of sessions in DiskTimeout.
-const minDiskTimeout = core.MinTTL / 4
-
-// DiskTimeout returns how long a job may take: the smaller of the election
-// timeout and a quarter of the smallest TTL, and ten times that while a
-// snapshot is written.
-func (l *Loop) DiskTimeout() time.Duration {
-	d, now, st := &l.disk, l.now(), l.State()
-	if d.minTTLAt == 0 || now-d.minTTLAt >= time.Second || d.minTTLSessions != st.SessionCount() {
-		d.minTTL, d.minTTLAt, d.minTTLSessions = core.MaxTTL, now, st.SessionCount()
-		st.EachSessionTiming(func(t core.SessionTiming) bool {
-			d.minTTL = min(d.minTTL, t.TTL)
-			return true
-		})
-	}
-	timeout := min(l.electionTimeout(), d.minTTL/4)
-	if l.space.staging > 0 || st.Index() < l.snapshot.received {
-		timeout *= 10
-	}
-	return timeout
-}
-
-// isolated reports whether the node is silent and another one could lead.
-func (l *Loop) isolated() bool { return l.disk.silent && !l.replica.Alone() }

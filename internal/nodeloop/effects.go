@@ -24,7 +24,7 @@ func (l effects) Append(a replica.Append) {
 }
 
 func (l effects) Send(m replica.Message) {
-	if l.holdAppend(m) {
+	if l.holdAppend(m) || m.GetType() == raftpb.MsgPreVote && l.abstains() {
 		return
 	}
 	if !l.disk.silent {
@@ -47,12 +47,15 @@ func (l effects) Applied(a replica.Applied) {
 func (l effects) Role(r replica.Role) {
 	notify(l.cfg.Observer.Role, r)
 	l.checkTransfer(r)
+	if r.Elected && !r.Leads {
+		l.progress.idle = 0 // what this node waited for as a follower says nothing about it as leader
+	}
 	if r.Leader != 0 {
 		l.sawLeader()
 	}
 	switch {
 	case r.Leads && !l.leading:
-		l.leading = true
+		l.leading, l.progress.caughtUp = true, true
 		l.lease.Lead(l.now(), r.Term, l.State())
 		l.log.Info("leading", "term", r.Term, "index", l.State().Index())
 	case !r.Leads && l.leading:
@@ -65,6 +68,7 @@ func (l effects) Role(r replica.Role) {
 }
 
 func (l effects) Read(h replica.Handle) {
+	l.indexApplied(h)
 	r := &l.reads
 	if r.handle != h || !l.leading {
 		return

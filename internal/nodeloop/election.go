@@ -60,7 +60,7 @@ func (l *Loop) checkElection() {
 	case role.Leader != 0, l.now() >= e.retryAt: // a late append restores Raft's old leader
 		l.replica.ForgetLeader()
 		e.best, e.retryAt = candidate{}, l.now()+l.electionTimeout()/4
-		if self := l.Member(l.cfg.ID); self.ID != 0 && !self.Learner && !l.Health().Unfit {
+		if self := l.Member(l.cfg.ID); self.ID != 0 && !self.Learner && !l.unfit() {
 			e.best.id = self.ID
 			e.best.term, e.best.index = l.replica.LastEntry()
 			l.replica.Campaign()

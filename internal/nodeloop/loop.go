@@ -36,6 +36,8 @@ type Loop struct {
 	members   membership
 	peers     peerState
 	election  earlyElection
+	progress  progress
+	fitness   fitness
 
 	leaving  bool          // the node is about to stop and must not lead
 	stopping bool          // requests are refused
@@ -71,7 +73,7 @@ func (l *Loop) State() *core.State { return l.replica.State() }
 
 // Tick advances Raft's clock and runs periodic work. A turn must follow.
 func (l *Loop) Tick() {
-	if !l.disk.silent {
+	if !l.disk.silent && !l.savingVote() {
 		l.replica.Tick()
 	}
 	l.peers.leaderlessTicks++
@@ -80,6 +82,8 @@ func (l *Loop) Tick() {
 	}
 	l.disk.flushDue = true
 	l.sizePipeline()
+	l.tickProgress()
+	l.tickFitness()
 	l.tickMembers()
 	l.checkOverdue()
 }

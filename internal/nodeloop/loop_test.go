@@ -29,6 +29,11 @@ type testLoop struct {
 	jobs       int // submitted to the disk
 	outbox     []replica.Message
 	events     PeerEvents
+
+	// With syncTime, appends and probes take that long, one after another.
+	syncTime, busySince time.Duration
+	queue               []DiskJob
+	savedTerm           uint64
 }
 
 const testReserve = 48 << 20
@@ -77,7 +82,28 @@ func (n *testLoop) Receive() (e PeerEvents) {
 func (n *testLoop) Submit(j DiskJob) {
 	n.jobs++
 	j.Free, j.Reserve = n.free, testReserve
-	n.completed = append(n.completed, j)
+	if len(n.queue) == 0 {
+		n.busySince = n.clock
+	}
+	n.queue = append(n.queue, j)
+	n.runDisk()
+}
+
+// runDisk completes the jobs whose time has passed.
+func (n *testLoop) runDisk() {
+	for ; len(n.queue) > 0; n.queue = n.queue[1:] {
+		n.queue = MergeAppends(n.queue)
+		j := n.queue[0]
+		if j.Op == OpProbe || j.Op == OpAppend && (len(j.Append.Entries) > 0 || j.Append.HardState.GetTerm() > n.savedTerm) {
+			if j.Took = n.clock - n.busySince; j.Took < n.syncTime {
+				return
+			}
+		}
+		if j.Op == OpAppend {
+			n.savedTerm = max(n.savedTerm, j.Append.HardState.GetTerm())
+		}
+		n.completed, n.busySince = append(n.completed, j), n.clock
+	}
 }
 
 func (n *testLoop) Stage(v replica.View) {
@@ -93,6 +119,7 @@ func (n *testLoop) Completed() (jobs []DiskJob) {
 // run turns the loop until it is idle.
 func (n *testLoop) run() {
 	n.clock += time.Microsecond
+	n.runDisk()
 	for n.Turn(); len(n.completed)+n.Len()+len(n.reads.ready) > 0; {
 		n.Turn()
 	}

@@ -30,6 +30,16 @@ type PeerStatus struct {
 	RefusesData bool          // too short of disk space for new values
 	Supports    uint32        // newest cluster version that it can apply; 0 if unknown
 	RoundTrip   time.Duration // as measured by the transport; 0 if unknown
+
+	Connected   bool          // it answers pings; otherwise the fields below are zero
+	DiskLatency time.Duration // see [Health]
+	Demoted     bool
+	Reaches     []uint64 // the members that it could lead; nil if it does not say
+	// Blocked is set if this node could not lead it: entries do not get there, or
+	// its forwarded requests do not get here.
+	Blocked bool
+	// ForwardingBlocked is set if this node cannot forward requests to it.
+	ForwardingBlocked bool
 }
 
 // PeerEvents is the input from the transport for one turn.
@@ -99,6 +109,8 @@ func (l *Loop) step(m replica.Message) {
 		return
 	case t == raftpb.MsgTimeoutNow && (l.disk.silent || l.space.level >= spaceLow || l.leaving):
 		return // it would campaign at once, and must not lead
+	case t == raftpb.MsgReadIndex && l.replica.Role().Elected && !l.leading:
+		return // Raft would keep any number of them; the follower asks again
 	case t == raftpb.MsgApp && len(m.GetEntries()) > 0 && !l.leading:
 		if l.peers.droppedBytes = diskBytes(m.GetEntries(), nil); l.peers.droppedBytes > l.space.room() {
 			return

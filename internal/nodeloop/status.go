@@ -56,15 +56,22 @@ type Health struct {
 	NoQuorum              bool          // no leader was followed for longer than an election takes
 	TransferAt            time.Duration // start of this leader's latest transfer, or 0
 	Overdue               int           // sessions that should have expired long ago
+
+	DiskLatency time.Duration // of the recent writes, or the age of the running one
+	Demoted     bool          // it gave up leadership for being slow, and avoids it for a time
+	CaughtUp    bool          // it has had everything that was committed at its start
+	Stalled     bool          // it has a leader or is one, but applies no entries
+	Lagging     bool          // it is stalled, far behind, or unable to forward requests
 }
 
 // Health returns the node's current health.
 func (l *Loop) Health() Health {
 	return Health{
-		Unfit:    l.space.level >= spaceLow || l.disk.slow > 0 || l.disk.silent || l.stopping || l.leaving,
-		SlowDisk: l.disk.slow > 0, Silent: l.disk.silent,
+		Unfit: l.unfit(), SlowDisk: l.disk.slow > 0, Silent: l.disk.silent,
 		LowSpace: l.space.level >= spaceLow, RefusesData: l.space.level >= spaceNoData, Room: l.space.room(),
 		NoQuorum: l.noQuorum(), TransferAt: l.members.transferAt, Overdue: l.leases.overdue,
+		DiskLatency: l.diskLatency(), Demoted: l.demoted(),
+		CaughtUp: l.progress.caughtUp, Stalled: l.progress.stalled, Lagging: l.progress.problem != "",
 	}
 }
 
@@ -103,12 +110,18 @@ func (l *Loop) Status() Status {
 	}
 	switch {
 	case s.Reason != "":
+	case l.progress.stalled && role.Elected:
+		s.Reason = l.progress.problem
 	case !l.leading && role.Elected:
 		s.Reason = "starting: the log is being applied"
 	case st.Index() == 0:
 		s.Reason = "joining: the state has not been received yet"
 	case role.Leader == 0 || l.noQuorum():
 		s.Reason = "no leader is elected"
+	case l.progress.problem != "":
+		s.Reason = l.progress.problem
+	case !l.progress.caughtUp:
+		s.Reason = "starting: catching up with the leader"
 	}
 	s.Ready = s.Reason == ""
 	return s

@@ -1,6 +1,7 @@
 package nodeloop
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -14,13 +15,27 @@ type transfer struct {
 	waiters  []func(error)
 }
 
-// Successor returns the fit voter with the longest log, or 0 if there is none.
-func (l *Loop) Successor() (best uint64) {
-	progress := l.replica.Progress()
-	for _, m := range l.members.list {
-		p := progress[m.ID]
-		if m.ID != l.cfg.ID && !m.Learner && p.Active && l.cfg.Peers.Peer(m.ID).Fit && (best == 0 || p.Match > progress[best].Match) {
-			best = m.ID
+// Successor returns the voter that should lead instead of this one, or 0 if none
+// is fit. It prefers one that does not need this node for a majority.
+func (l *Loop) Successor() uint64 {
+	if !l.replica.Role().Elected {
+		return 0
+	}
+	return cmp.Or(l.replacement(nil), l.bestVoter(func(uint64, PeerStatus) bool { return true }))
+}
+
+// bestVoter returns the fit and eligible voter with the longest log, or 0. One that
+// is demoted or has a slow disk comes last.
+func (l *Loop) bestVoter(eligible func(uint64, PeerStatus) bool) (best uint64) {
+	progress, bestSlow := l.replica.Progress(), false
+	for m := range l.otherVoters {
+		p, status := progress[m.ID], l.cfg.Peers.Peer(m.ID)
+		if !status.Fit || progress != nil && !p.Active || !eligible(m.ID, status) {
+			continue
+		}
+		slow := status.Demoted || status.DiskLatency >= l.patience()/4
+		if best == 0 || bestSlow && !slow || bestSlow == slow && p.Match > progress[best].Match {
+			best, bestSlow = m.ID, slow
 		}
 	}
 	return best
@@ -36,11 +51,27 @@ func (l *Loop) HandOver(reason string) bool {
 		return true
 	}
 	to := l.Successor()
-	if to != 0 {
-		l.log.Info("transferring leadership", "to", replica.Called(l.Member(to)), "reason", reason)
-		l.startTransfer(to)
-	}
+	l.yieldTo(to, reason, false)
 	return to != 0
+}
+
+// yieldTo transfers leadership to a voter, unless that is 0. Raft waits until the
+// voter has the whole log, which may never happen. With force, or after a failed
+// attempt, a voter that can win without this node campaigns at once.
+func (l *Loop) yieldTo(to uint64, reason string, force bool) {
+	if to == 0 {
+		return
+	}
+	l.log.Info("transferring leadership", "to", replica.Called(l.Member(to)), "reason", reason)
+	force = force || l.retryingTransfer() && l.replacement(nil) != 0
+	if l.startTransfer(to); force {
+		l.replica.ForceElection(to, effects{l})
+	}
+}
+
+// retryingTransfer reports whether a transfer by this leader has just timed out.
+func (l *Loop) retryingTransfer() bool {
+	return l.members.transferAt != 0 && l.now()-l.members.transferAt < 2*l.electionTimeout()
 }
 
 // Transfer moves leadership to a voter and calls done with the outcome.

@@ -5,7 +5,8 @@
 // A member dials each other member twice: a prompt line for votes, heartbeats
 // and answers, and a bulk line for entries, so that the former never wait
 // behind the latter. A line carries frames in one direction, in order; back
-// come only the answers to its handshake and its pings. A snapshot travels on a
+// come only the answers to its handshake and its pings, and reports of progress
+// (monitor.go) and health (health.go). A snapshot travels on a
 // line of its own (snapshot_send.go, snapshot_take.go). What cannot be sent is
 // dropped, and raft is told: nothing here blocks the caller.
 //

@@ -108,12 +108,18 @@ type Hello struct {
 	// Addr is where the sender may be dialled. The receiver's list of members may
 	// have an old address, and be put right only by a leader that waits for its answer.
 	Addr string `json:"address,omitempty"`
+	// Progress asks for progress frames on an entry or snapshot connection.
+	Progress bool `json:"progress,omitempty"`
+	// Probe marks a forwarding connection that only tests the path.
+	Probe bool `json:"probe,omitempty"`
 }
 
 // Welcome is the answer to a [Hello] that was accepted.
 type Welcome struct {
 	Version  uint32 `json:"version"`
 	Supports uint32 `json:"supports"`
+	// Progress is set by releases that understand [Hello]'s Progress and Probe.
+	Progress bool `json:"progress,omitempty"`
 }
 
 // Self says who this member is.
@@ -141,7 +147,7 @@ func (s Self) version() uint32 {
 func (s Self) hello(p purpose, to uint64) Hello {
 	return Hello{
 		Protocol: Protocol, Purpose: p, Incarnation: s.Incarnation, From: s.ID, To: to, Group: s.Group,
-		Version: s.version(), Supports: s.Supports, Name: s.Name, Addr: s.Addr,
+		Version: s.version(), Supports: s.Supports, Name: s.Name, Addr: s.Addr, Progress: p == bulk || p == snapshot,
 	}
 }
 

@@ -4,12 +4,10 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +18,8 @@ import (
 const (
 	maxPromptBytes = 1 << 20
 	maxBulkBytes   = 32 << 20
-	writeChunk     = 256 << 10
+	writeChunk     = 64 << 10
+	maxReusedBytes = 256 << 10 // of a lane's encoding buffer
 )
 
 // errSilent ends a line whose other end does not answer.
@@ -35,24 +34,33 @@ type link struct {
 	cancel  context.CancelFunc
 	prompt  *lane
 	bulk    *lane
-	sending sync.Mutex // a snapshot is being sent
+	sending outgoingSnapshot
+	linkHealth
 }
 
 // startLink starts the lines to a member. Port.mu is held.
 func (p *Port) startLink(m Member) *link {
-	l := &link{p: p, member: m, where: newWhere(m)}
-	l.ctx, l.cancel = context.WithCancel(p.ctx)
-	l.prompt = newLane(l, prompt, maxPromptBytes)
-	l.bulk = newLane(l, bulk, maxBulkBytes)
-	events, self := p.mu.events, p.mu.self
+	l, events, self := p.newLink(m), p.mu.events, p.mu.self
 	p.running.Go(func() { l.prompt.run(self, events) })
 	p.running.Go(func() { l.bulk.run(self, events) })
+	p.running.Go(func() { l.runProbes(self) })
 	return l
 }
 
+func (p *Port) newLink(m Member) *link {
+	l := &link{p: p, member: m, where: newWhere(m)}
+	l.ctx, l.cancel = context.WithCancel(p.ctx)
+	l.probeDue = make(chan struct{}, 1)
+	l.prompt = newLane(l, prompt, maxPromptBytes)
+	l.bulk = newLane(l, bulk, maxBulkBytes)
+	return l
+}
+
+// send drops entries while heartbeats do not get through. They would keep a leader
+// in place that can confirm no read.
 func (l *link) send(m Message) bool {
 	if large(m.Raft) {
-		return l.bulk.put(m)
+		return !l.silent.Load() && l.bulk.put(m)
 	}
 	return l.prompt.put(m)
 }
@@ -62,9 +70,11 @@ type lane struct {
 	l          *link
 	purpose    purpose
 	maxBacklog int
-	wake       chan struct{} // there is a backlog, or the lane was reset
+	wake       chan struct{} // there is a backlog
 	nudged     chan struct{} // dial now
 	roundTrip  atomic.Int64  // see Port.RoundTrip
+	heardAt    atomic.Int64  // link.responsive when the peer last answered on this lane
+	written    atomic.Int64  // bytes since the last ping
 
 	mu struct {
 		sync.Mutex
@@ -89,9 +99,10 @@ func (n *lane) put(m Message) bool {
 		n.l.p.log.Error("encoding a peer message failed", "member", fmt.Sprintf("%016x", n.l.member.ID), "error", err)
 		return false
 	}
-	if cap(frame) <= writeChunk {
+	if cap(frame) <= maxReusedBytes {
 		n.mu.buf = frame
 	}
+	n.written.Add(int64(len(frame)))
 	_, err = n.mu.conn.Write(frame)
 	return err == nil
 }
@@ -134,11 +145,14 @@ func signal(c chan struct{}) {
 
 // run keeps the line until the link ends.
 func (n *lane) run(self Self, events Events) {
-	tries := 0
+	tries, stalled := 0, false
 	for n.l.ctx.Err() == nil {
 		began, addr := time.Now(), n.l.where.next()
-		stood, err := n.session(addr, self)
+		stood, err := n.session(addr, self, n.dialTimeout(tries), stalled)
 		n.setConn(nil)
+		if stood {
+			stalled = n.purpose == bulk && errors.Is(err, errSilent)
+		}
 		if n.l.ctx.Err() != nil {
 			return
 		}
@@ -148,6 +162,7 @@ func (n *lane) run(self Self, events Events) {
 			events.Refused(n.l.member.ID, why)
 		}
 		if n.purpose == prompt {
+			n.l.disconnected()
 			n.l.p.notes.say(n.l.p.log, levelOf(err), n.key(addr), "peer unreachable", "member", fmt.Sprintf("%016x", n.l.member.ID), "name", n.l.member.Name, "address", addr, "reason", bare(err))
 		}
 		if stood && time.Since(began) > n.l.p.cfg.Election {
@@ -156,6 +171,15 @@ func (n *lane) run(self Self, events Events) {
 		n.pause(tries)
 		tries++
 	}
+}
+
+// dialTimeout is short, so that one lost connection does not delay the next. Every
+// fourth attempt allows for a very slow link.
+func (n *lane) dialTimeout(tries int) time.Duration {
+	if tries%4 == 3 {
+		return n.l.p.greeting()
+	}
+	return 2 * n.l.patience()
 }
 
 // key names what is said again and again about the line to an address.
@@ -178,66 +202,64 @@ func (n *lane) pause(tries int) {
 }
 
 // session dials, shakes hands and writes until something fails; stood reports
-// whether the line was used.
-func (n *lane) session(addr string, self Self) (stood bool, err error) {
-	c, r, err := n.l.dialAt(n.l.ctx, addr, self, n.purpose)
-	if err != nil {
+// whether the handshake succeeded. After a stall it begins with a large frame, so
+// that a path which loses large packets does not look healthy again.
+func (n *lane) session(addr string, self Self, timeout time.Duration, stalled bool) (stood bool, err error) {
+	dialing, stop := context.WithTimeout(n.l.ctx, timeout)
+	c, r, err := n.l.dialAt(dialing, addr, self.hello(n.purpose, n.l.member.ID))
+	if stop(); err != nil {
 		return false, err
 	}
 	defer n.l.p.let(raw(c))
-	raw(c).(*outConn).start(n.wake)
+	out := raw(c).(*outConn)
+	out.start(n.wake)
 	ctx, cancel := context.WithCancelCause(n.l.ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	if stalled {
+		_, _ = c.Write(paddingFrame()) // flush reports errors
+	}
 	n.setConn(c)
 	n.l.p.notes.forget(n.key(addr))
 	if n.purpose == prompt {
 		n.l.p.log.Info("peer connected", "member", fmt.Sprintf("%016x", n.l.member.ID), "name", n.l.member.Name, "address", addr)
 	}
-	w := &writer{n: n, c: c}
-	n.l.p.running.Go(func() { cancel(w.pongs(r)) })
-	err = w.run(ctx)
-	if cause := context.Cause(ctx); cause != nil && n.l.ctx.Err() == nil && !errors.Is(err, errSilent) {
-		err = cause
+	w := &pinger{n: n, c: c}
+	n.l.p.running.Go(func() { cancel(w.read(r)) })
+	n.l.p.running.Go(func() { cancel(w.run(ctx)) })
+	for {
+		select {
+		case <-n.wake:
+			if err := out.flush(); err != nil {
+				cancel(err)
+			}
+		case <-ctx.Done():
+			return true, context.Cause(ctx)
+		}
 	}
-	if n.purpose == prompt {
-		n.l.bulk.reset()
-	}
-	return true, err
 }
 
-// reset makes the line be dialled anew: the prompt one found that nothing
-// comes through. A bulk line alone would notice late.
-func (n *lane) reset() {
-	n.setConn(nil)
-	signal(n.wake)
+// dial opens a connection to the member.
+func (l *link) dial(ctx context.Context, self Self, why purpose) (net.Conn, *bufio.Reader, error) {
+	return l.dialAt(ctx, l.where.next(), self.hello(why, l.member.ID))
 }
 
-// dial opens a line to the member.
-func (l *link) dial(self Self, why purpose) (net.Conn, *bufio.Reader, error) {
-	return l.dialWithin(l.ctx, self, why)
-}
-
-func (l *link) dialWithin(ctx context.Context, self Self, why purpose) (net.Conn, *bufio.Reader, error) {
-	return l.dialAt(ctx, l.where.next(), self, why)
-}
-
-func (l *link) dialAt(ctx context.Context, addr string, self Self, why purpose) (c net.Conn, r *bufio.Reader, err error) {
+func (l *link) dialAt(ctx context.Context, addr string, h Hello) (c net.Conn, r *bufio.Reader, err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.p.greeting())
 	defer cancel()
 	defer func() {
 		switch {
 		case err == nil:
 			l.where.found(addr)
-		case why == bulk || !l.prompt.isUp(): // an open connection can outlive its address
+		case h.Purpose == bulk || !l.prompt.isUp(): // an open connection can outlive its address
 			l.where.failed(addr, err)
 		}
 	}()
-	if c, err = l.p.connect(ctx, addr, l.member.Name, why); err != nil {
+	if c, err = l.p.connect(ctx, addr, l.member.Name, h.Purpose); err != nil {
 		return nil, nil, err
 	}
 	r = bufio.NewReaderSize(c, 4<<10)
-	if err := l.hello(ctx, c, r, addr, self.hello(why, l.member.ID)); err != nil {
+	if err := l.hello(ctx, c, r, addr, h); err != nil {
 		l.p.let(raw(c))
 		return nil, nil, err
 	}
@@ -260,6 +282,7 @@ func (l *link) hello(ctx context.Context, c net.Conn, r *bufio.Reader, addr stri
 			return err
 		}
 		l.p.learn(l.member.ID, w.Supports)
+		l.reportsProgress.Store(w.Progress)
 		return nil
 	case kindRefusal:
 		why := &Refusal{}
@@ -311,90 +334,4 @@ func secure(ctx context.Context, c net.Conn, cfg Config, addr, name string) (net
 		}
 	}
 	return t, nil
-}
-
-// writer flushes the backlog of one connection and pings the peer.
-type writer struct {
-	n *lane
-	c net.Conn
-
-	mu struct {
-		sync.Mutex
-		number uint64
-		asked  time.Time // when the ping without an answer left; zero: none
-	}
-}
-
-// run returns when the connection has failed.
-func (w *writer) run(ctx context.Context) error {
-	beat := time.NewTicker(max(w.n.l.p.cfg.Election/4, 5*time.Millisecond))
-	defer beat.Stop()
-	for {
-		var err error
-		select {
-		case <-w.n.wake:
-			if !w.n.isUp() {
-				return errSilent
-			}
-			err = raw(w.c).(*outConn).flush(w.patience())
-		case <-beat.C:
-			var ping []byte
-			if ping, err = w.ping(); ping != nil {
-				_, err = w.c.Write(ping)
-			}
-		case <-ctx.Done():
-			err = context.Cause(ctx)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// patience is how long the other end may take to answer. On the bulk line a
-// ping may stand behind megabytes.
-func (w *writer) patience() time.Duration {
-	if w.n.purpose == bulk {
-		return w.n.l.p.idle()
-	}
-	return w.n.l.p.silence()
-}
-
-// ping is the next ping's frame, none while one waits for its answer, and an
-// error if that waits too long.
-func (w *writer) ping() ([]byte, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.mu.asked.IsZero() {
-		if time.Since(w.mu.asked) > w.patience() {
-			return nil, errSilent
-		}
-		return nil, nil
-	}
-	w.mu.number++
-	w.mu.asked = time.Now()
-	return appendFrame(nil, kindPing, binary.BigEndian.AppendUint64([]byte{w.n.l.p.flags()}, w.mu.number)), nil
-}
-
-// pongs reads the answers to pings until the line ends.
-func (w *writer) pongs(r *bufio.Reader) error {
-	const samples = 120 // enough to outlast a burst of load
-	var trips []time.Duration
-	for {
-		k, body, err := readFrame(r, maxControl)
-		if err != nil {
-			return err
-		}
-		if k != kindPong || len(body) != pingLen {
-			continue
-		}
-		w.n.l.p.setFlags(w.n.l.member.ID, body[0])
-		w.mu.Lock()
-		if binary.BigEndian.Uint64(body[1:]) == w.mu.number {
-			trips = append(trips[max(0, len(trips)+1-samples):], time.Since(w.mu.asked))
-			w.n.roundTrip.Store(int64(slices.Min(trips)))
-			w.mu.asked = time.Time{}
-		}
-		w.mu.Unlock()
-	}
 }

@@ -39,10 +39,9 @@ func decodeMessage(b []byte) (Message, error) {
 	return m, nil
 }
 
-// large reports whether a message goes by the bulk line.
-func large(m *raftpb.Message) bool {
-	return m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0
-}
+// large reports whether a message uses the entry connection. An append without
+// entries does too: if it overtook entries, Raft would send them all again.
+func large(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgApp }
 
 // weight is about how many bytes a message takes.
 func weight(m *raftpb.Message) int {

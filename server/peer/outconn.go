@@ -3,7 +3,6 @@ package peer
 import (
 	"net"
 	"sync"
-	"time"
 )
 
 // outConn is a dialled connection, below TLS, whose Write does not block after
@@ -46,19 +45,18 @@ func (c *outConn) buffered() int {
 	return c.unsent
 }
 
-// flush writes the current backlog. The timeout applies to each chunk.
-func (c *outConn) flush(timeout time.Duration) error {
+// flush writes the current backlog. It has no timeout: the lane's pinger closes a
+// connection that makes no progress.
+func (c *outConn) flush() error {
 	c.mu.Lock()
 	b := c.backlog
 	c.backlog = nil
 	c.mu.Unlock()
 	for len(b) > 0 {
-		_ = c.SetWriteDeadline(time.Now().Add(timeout))
 		n, err := c.Conn.Write(b[:min(len(b), writeChunk)])
 		if err != nil {
 			return err
 		}
-		_ = c.SetWriteDeadline(time.Time{})
 		c.mu.Lock()
 		b, c.unsent = b[n:], c.unsent-n
 		c.mu.Unlock()

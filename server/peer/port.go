@@ -79,10 +79,12 @@ type Port struct {
 	unfit       atomic.Bool
 	noRoom      atomic.Bool
 	refusesData atomic.Bool
+	demoted     atomic.Bool
+	diskLatency atomic.Int64
 	room        atomic.Int64 // largest snapshot that is accepted
 	relay       atomic.Pointer[func(net.Conn)]
 	notes       notes
-	taking      sync.Mutex // a snapshot is being received
+	taking      chan struct{} // full while a snapshot is being received
 
 	dropped, snapshotsSent, snapshotsFailed, snapshotsTaken atomic.Uint64
 
@@ -112,6 +114,9 @@ type lineKey struct {
 // maxConns bounds the connections that are accepted at a time.
 const maxConns = 512
 
+// reservedConns of them are not given to forwarded calls, whose number clients decide.
+const reservedConns = 64
+
 // New starts to listen. Until [Port.Join] only questions are answered.
 func New(cfg Config) *Port {
 	if cfg.Election == 0 {
@@ -125,7 +130,7 @@ func New(cfg Config) *Port {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
 	}
-	p := &Port{cfg: cfg, log: cfg.Logger}
+	p := &Port{cfg: cfg, log: cfg.Logger, taking: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.mu.links = map[uint64]*link{}
 	p.mu.conns = map[net.Conn]struct{}{}
@@ -245,7 +250,7 @@ func (p *Port) Fit(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.mu.links[id]
-	return l != nil && l.prompt.isUp() && p.mu.flags[id]&flagUnfit == 0
+	return l != nil && l.prompt.isUp() && !l.silent.Load() && p.mu.flags[id]&flagUnfit == 0
 }
 
 // Reached reports whether the prompt line to a member stands.
@@ -268,6 +273,7 @@ func (p *Port) Supports(id uint64) (uint32, bool) {
 // Stats counts what a port did.
 type Stats struct {
 	Reached         int    // members to which a line stands
+	Blocked         int    // members that answer pings, but not on another connection
 	Dropped         uint64 // messages
 	SnapshotsSent   uint64
 	SnapshotsFailed uint64 // to be sent
@@ -282,6 +288,9 @@ func (p *Port) Stats() Stats {
 	for _, l := range p.mu.links {
 		if l.prompt.isUp() {
 			s.Reached++
+		}
+		if st := l.status(); st.Blocked || st.ForwardingBlocked {
+			s.Blocked++
 		}
 	}
 	return s
@@ -361,7 +370,15 @@ func (p *Port) let(c net.Conn) {
 	}
 }
 
+// crowded reports whether only the reserved connections are left.
+func (p *Port) crowded() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.mu.conns) >= maxConns-reservedConns
+}
+
 // The time limits.
+func (p *Port) beat() time.Duration     { return max(p.cfg.Election/4, 5*time.Millisecond) }
 func (p *Port) greeting() time.Duration { return max(5*p.cfg.Election, 5*time.Second) }
 func (p *Port) silence() time.Duration  { return max(2*p.cfg.Election, time.Second) }
 func (p *Port) idle() time.Duration     { return max(20*p.cfg.Election, 20*time.Second) }

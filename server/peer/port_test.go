@@ -160,6 +160,7 @@ func TestHeartbeatsDoNotWaitForEntries(t *testing.T) {
 	var mu sync.Mutex
 	slow := drivertest.NewProxy(t, b.addr())
 	a := newNode(t, 1, func(c *Config, _ *Self) {
+		c.Election = time.Minute // the entry connection is not given up meanwhile
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			mu.Lock()
 			dials++
@@ -174,9 +175,7 @@ func TestHeartbeatsDoNotWaitForEntries(t *testing.T) {
 	// The first dial must be the prompt line's.
 	p := a.Port
 	p.mu.Lock()
-	l := &link{p: p, member: Member{ID: 2, Addr: b.addr()}, where: newWhere(Member{Addr: b.addr()})}
-	l.ctx, l.cancel = context.WithCancel(p.ctx)
-	l.prompt, l.bulk = newLane(l, prompt, maxPromptBytes), newLane(l, bulk, maxBulkBytes)
+	l := p.newLink(Member{ID: 2, Addr: b.addr()})
 	p.mu.links[2] = l
 	self, events := p.mu.self, p.mu.events
 	p.mu.Unlock()
@@ -391,13 +390,6 @@ func TestSnapshotBreaks(t *testing.T) {
 	if a.ended(2)[0] {
 		t.Error("a broken transfer counts as done")
 	}
-	testwait.Until(t, "room for the next one", func() bool {
-		if b.taking.TryLock() {
-			b.taking.Unlock()
-			return true
-		}
-		return false
-	})
 	whole := len(b.messages())
 	a.reaches(2)
 	a.Send(snap(1, 2, 11, data))

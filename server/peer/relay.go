@@ -3,12 +3,18 @@ package peer
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
+
+// abandonedAfter is the silence after which closing a forwarding connection casts
+// doubt on its path. Its users ping more often than that.
+const abandonedAfter = 900 * time.Millisecond
 
 // RelayLine opens a line to a member by which this one passes calls of clients
 // on. What goes over it is not this package's business. Both ends have
@@ -21,12 +27,23 @@ func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("%w: no connection to %016x", ErrNoMember, to)
 	}
-	c, r, err := l.dialWithin(ctx, self, relay)
-	if err != nil {
+	if p.crowded() {
+		return nil, fmt.Errorf("%w: this node has too many forwarding connections", ErrBusy)
+	}
+	overdue := time.AfterFunc(l.patience(), l.doubtForwarding)
+	c, r, err := l.dial(ctx, self, relay)
+	if overdue.Stop(); err != nil {
+		if ctx.Err() == nil && !errors.As(err, new(*Refusal)) {
+			l.doubtForwarding()
+		}
 		return nil, err
 	}
-	line := &relayLine{Conn: c, r: r, closed: make(chan struct{})}
-	line.let = func() { p.let(raw(c)) }
+	line := &relayLine{Conn: c, r: r, closed: make(chan struct{}), opened: time.Now()}
+	line.let = func() {
+		if p.let(raw(c)); time.Since(line.opened)-time.Duration(line.readAfter.Load()) >= abandonedAfter {
+			l.doubtForwarding()
+		}
+	}
 	return line, nil
 }
 
@@ -42,7 +59,7 @@ func (p *Port) relayed(c net.Conn, r *bufio.Reader, from uint64) {
 	}
 	p.mu.relays[raw(c)] = from
 	p.mu.Unlock()
-	line := &relayLine{Conn: c, r: r, closed: make(chan struct{})}
+	line := &relayLine{Conn: c, r: r, closed: make(chan struct{}), opened: time.Now()}
 	line.let = func() { _ = c.Close() }
 	(*p.relay.Load())(line)
 	select {
@@ -59,10 +76,19 @@ type relayLine struct {
 	let    func()
 	once   sync.Once
 	closed chan struct{}
+
+	opened    time.Time
+	readAfter atomic.Int64 // time from opened to the latest input
 }
 
 // Read implements net.Conn.
-func (c *relayLine) Read(b []byte) (int, error) { return c.r.Read(b) }
+func (c *relayLine) Read(b []byte) (int, error) {
+	n, err := c.r.Read(b)
+	if n > 0 {
+		c.readAfter.Store(int64(time.Since(c.opened)))
+	}
+	return n, err
+}
 
 // Close implements net.Conn.
 func (c *relayLine) Close() error {

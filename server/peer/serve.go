@@ -3,6 +3,7 @@ package peer
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ func (p *Port) serve(c net.Conn) {
 		}
 		c = t
 	}
-	r := bufio.NewReaderSize(c, 64<<10)
+	in := &input{conn: c}
+	r := bufio.NewReaderSize(in, 64<<10)
 	for {
 		k, body, err := readFrame(r, maxControl)
 		if err == nil {
@@ -32,7 +34,7 @@ func (p *Port) serve(c net.Conn) {
 			case kindAsk:
 				err = p.tell(c, body)
 			case kindHello:
-				p.greet(c, r, body)
+				p.greet(in, r, body)
 				return
 			default:
 				err = fmt.Errorf("%w: it begins with kind %d", ErrFrame, k)
@@ -64,7 +66,8 @@ func (p *Port) tell(c net.Conn, body []byte) error {
 }
 
 // greet checks who begins a line, and serves it.
-func (p *Port) greet(c net.Conn, r *bufio.Reader, body []byte) {
+func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
+	c := in.conn
 	var h Hello
 	err := decode(body, &h)
 	p.mu.Lock()
@@ -96,17 +99,26 @@ func (p *Port) greet(c net.Conn, r *bufio.Reader, body []byte) {
 		_, _ = c.Write(appendFrame(nil, kindRefusal, encode(why)))
 		return
 	}
-	if _, err := c.Write(appendFrame(nil, kindWelcome, encode(Welcome{Version: self.version(), Supports: self.Supports}))); err != nil {
+	if _, err := c.Write(appendFrame(nil, kindWelcome, encode(Welcome{Version: self.version(), Supports: self.Supports, Progress: true}))); err != nil {
 		return
 	}
 	p.learn(h.From, h.Supports)
-	_ = c.SetDeadline(time.Time{})
-	if h.Purpose == snapshot {
-		p.take(c, r, h, self, events)
+	if h.Probe {
+		if _, _, err := readFrame(r, maxControl); err == nil {
+			_, _ = c.Write(paddingFrame())
+		}
 		return
 	}
+	_ = c.SetDeadline(time.Time{})
 	if h.Purpose == relay {
 		p.relayed(c, r, h.From)
+		return
+	}
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	p.running.Go(func() { p.watchInput(ctx, in, h.Progress) })
+	if h.Purpose == snapshot {
+		p.take(c, r, h, self, events)
 		return
 	}
 	p.replace(lineKey{h.From, h.Purpose}, c)
@@ -137,6 +149,8 @@ func (p *Port) refusesNow(h Hello, known bool) *Refusal {
 		return refuse(ErrNoMember, "%016x is not a member and may not forward requests", h.From)
 	case h.Purpose == relay && p.relay.Load() == nil:
 		return refuse(ErrBusy, "this node does not accept forwarded requests")
+	case h.Purpose == relay && p.crowded():
+		return refuse(ErrBusy, "this node has too many forwarding connections")
 	case h.Purpose == snapshot && p.noRoom.Load():
 		return refuse(ErrBusy, "its disk has no room for a snapshot")
 	}
@@ -190,12 +204,7 @@ func (p *Port) nudge(id uint64) {
 
 // receive reads a line to its end, and says why it ended.
 func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) error {
-	var extended time.Time
 	for {
-		if time.Since(extended) > time.Second {
-			extended = time.Now()
-			_ = c.SetReadDeadline(extended.Add(p.idle()))
-		}
 		k, body, err := readFrame(r, MaxFrame)
 		if err != nil {
 			return err
@@ -215,8 +224,12 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 				return fmt.Errorf("%w: a ping of %d bytes", ErrFrame, len(body))
 			}
 			p.setFlags(h.From, body[0])
-			_ = c.SetWriteDeadline(time.Now().Add(p.silence()))
-			if _, err := c.Write(appendFrame(nil, kindPong, []byte{p.flags()}, body[1:])); err != nil {
+			var answer []byte
+			if h.Purpose == prompt {
+				answer = appendFrame(nil, kindReport, encode(p.reportFor(h.From)))
+			}
+			_ = c.SetWriteDeadline(time.Now().Add(p.idle()))
+			if _, err := c.Write(appendFrame(answer, kindPong, []byte{p.flags()}, body[1:])); err != nil {
 				return err
 			}
 		case kindFacts:

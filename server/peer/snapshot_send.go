@@ -5,8 +5,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -16,23 +20,63 @@ import (
 // maxChunk is how much of a snapshot goes into one frame.
 const maxChunk = 1 << 20
 
+// errSuperseded ends a transfer that began in an earlier term.
+var errSuperseded = errors.New("a snapshot of a later term replaces it")
+
+// outgoingSnapshot is the transfer to a member that is in progress.
+type outgoingSnapshot struct {
+	mu     sync.Mutex
+	term   uint64
+	cancel context.CancelCauseFunc // nil if there is none
+}
+
+// begin returns the context for a transfer, or nil if one of that term is running.
+func (s *outgoingSnapshot) begin(ctx context.Context, term uint64) context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.cancel != nil {
+		if s.term >= term {
+			return nil
+		}
+		s.cancel(errSuperseded)
+	}
+	s.term = term
+	ctx, s.cancel = context.WithCancelCause(ctx)
+	return ctx
+}
+
+// end reports false if the transfer was superseded. Raft would take its outcome
+// for that of the new one.
+func (s *outgoingSnapshot) end(term uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term != term {
+		return false
+	}
+	s.cancel(nil)
+	s.cancel = nil
+	return true
+}
+
 // sendSnapshot starts the transfer of a snapshot on a line of its own; false
 // if one is under way to this member. The end is told by an event.
 func (l *link) sendSnapshot(m Message) bool {
-	if !l.sending.TryLock() {
-		return false
-	}
 	l.p.mu.Lock()
 	self, events, closed := l.p.mu.self, l.p.mu.events, l.p.mu.closed
 	l.p.mu.Unlock()
 	if closed {
-		l.sending.Unlock()
+		return false
+	}
+	ctx := l.sending.begin(l.ctx, m.Raft.GetTerm())
+	if ctx == nil {
 		return false
 	}
 	l.p.running.Go(func() {
 		began := time.Now()
-		size, err := l.transfer(self, m)
-		l.sending.Unlock()
+		size, err := l.transfer(ctx, self, m)
+		if !l.sending.end(m.Raft.GetTerm()) {
+			return
+		}
 		meta := m.Raft.GetSnapshot().GetMetadata()
 		member := fmt.Sprintf("%016x", l.member.ID)
 		if err != nil {
@@ -51,34 +95,44 @@ func (l *link) sendSnapshot(m Message) bool {
 }
 
 // transfer sends a snapshot and waits until the other end has it.
-func (l *link) transfer(self Self, m Message) (size int, err error) {
-	c, r, err := l.dial(self, snapshot)
-	if err != nil {
+func (l *link) transfer(ctx context.Context, self Self, m Message) (size int, err error) {
+	dialing, stop := context.WithTimeout(ctx, 3*l.patience())
+	c, r, err := l.dial(dialing, self, snapshot)
+	if stop(); err != nil {
 		return 0, err
 	}
 	defer l.p.let(raw(c))
-	defer context.AfterFunc(l.ctx, func() { _ = c.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = raw(c).Close() })()
 	data := m.Raft.GetSnapshot().GetData()
 	if meta := m.Raft.GetSnapshot().GetMetadata(); len(data) == 0 && l.p.cfg.LoadSnapshot != nil {
 		if data, err = l.p.cfg.LoadSnapshot(meta.GetTerm(), meta.GetIndex()); err != nil {
 			return 0, err
 		}
 	}
-	return len(data), l.writeSnapshot(c, r, m, data)
-}
-
-func (l *link) writeSnapshot(c net.Conn, r *bufio.Reader, m Message, data []byte) error {
 	head, err := snapshotHead{group: m.Group, size: uint64(len(data)), sum: sha256.Sum256(data), raft: withoutData(m.Raft)}.encode()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	write := func(frame []byte) error {
-		_ = c.SetWriteDeadline(time.Now().Add(l.p.idle()))
-		_, err := c.Write(frame)
+	l.p.running.Go(func() { l.writeSnapshot(c, head, data) })
+	return len(data), l.awaitVerdict(r)
+}
+
+// writeSnapshot sets deadlines only for a member that does not report progress.
+func (l *link) writeSnapshot(c net.Conn, head, data []byte) {
+	timed := !l.reportsProgress.Load()
+	write := func(frame []byte) (err error) {
+		for piece := range slices.Chunk(frame, writeChunk) {
+			if timed {
+				_ = c.SetWriteDeadline(time.Now().Add(l.p.idle()))
+			}
+			if _, err = c.Write(piece); err != nil {
+				break
+			}
+		}
 		return err
 	}
 	var buf []byte
-	err = write(appendFrame(buf, kindHead, head))
+	err := write(appendFrame(buf, kindHead, head))
 	for at := 0; at < len(data) && err == nil; at += maxChunk {
 		offset := binary.BigEndian.AppendUint64(nil, uint64(at))
 		buf = appendFrame(buf[:0], kindChunk, offset, data[at:min(at+maxChunk, len(data))])
@@ -87,25 +141,49 @@ func (l *link) writeSnapshot(c net.Conn, r *bufio.Reader, m Message, data []byte
 	if err != nil {
 		// The other end may have said why before it hung up.
 		_ = c.SetReadDeadline(time.Now().Add(time.Second))
-	} else {
+	} else if timed {
 		// It verifies and syncs now, which takes as long as its disk does.
 		_ = c.SetReadDeadline(time.Now().Add(10 * l.p.idle()))
 	}
-	k, body, rerr := readFrame(r, maxControl)
-	if rerr != nil || k != kindTaken {
-		if err == nil {
-			err = fmt.Errorf("no answer to the snapshot: %w", rerr)
+}
+
+// awaitVerdict waits for the end of a transfer, as long as that makes progress. A
+// member that answers no pings either gets more time: it may only be paused, and
+// a new transfer would begin at the first byte.
+func (l *link) awaitVerdict(r *bufio.Reader) error {
+	var progress atomic.Bool
+	verdict := make(chan error, 1)
+	l.p.running.Go(func() { verdict <- readVerdict(r, &progress) })
+	tick := time.NewTicker(l.p.beat())
+	defer tick.Stop()
+	for heardAt, quiet := l.responsive.Load(), time.Duration(0); quiet < l.p.idle() && l.responsiveSince(heardAt) < 3*l.patience(); {
+		select {
+		case err := <-verdict:
+			return err
+		case <-tick.C:
 		}
-		return err
+		if quiet += l.p.beat(); progress.Swap(false) || !l.reportsProgress.Load() {
+			heardAt, quiet = l.responsive.Load(), 0
+		}
 	}
-	why := &Refusal{}
-	if err := decode(body, why); err != nil {
-		return err
-	}
-	if why.Code != "" || why.Text != "" {
+	return errors.New("the transfer makes no progress")
+}
+
+func readVerdict(r *bufio.Reader, progress *atomic.Bool) error {
+	for {
+		k, body, err := readFrame(r, maxControl)
+		if err != nil {
+			return fmt.Errorf("no answer to the snapshot: %s", bare(err))
+		}
+		if progress.Store(true); k != kindTaken {
+			continue
+		}
+		why := &Refusal{}
+		if err := decode(body, why); err != nil || *why == (Refusal{}) {
+			return err
+		}
 		return fmt.Errorf("snapshot rejected: %w", why)
 	}
-	return err
 }
 
 // withoutData is a snapshot's message with all but the data. The original is

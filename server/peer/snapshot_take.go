@@ -17,11 +17,13 @@ import (
 // the store needs the room for its own copy.
 func (p *Port) take(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) {
 	var err error
-	if p.taking.TryLock() {
-		err = p.takeSnapshot(c, r, h, self, events)
-		p.taking.Unlock()
-	} else {
-		err = refuse(ErrBusy, "another snapshot is being received")
+	p.replace(lineKey{purpose: snapshot}, c) // the earlier sender may be frozen or deposed
+	select {
+	case p.taking <- struct{}{}:
+		err = p.takeSnapshot(r, h, self, events)
+		<-p.taking
+	case <-time.After(p.silence()):
+		err = refuse(ErrBusy, "another snapshot is being written")
 	}
 	out := &Refusal{}
 	if err != nil {
@@ -34,8 +36,7 @@ func (p *Port) take(c net.Conn, r *bufio.Reader, h Hello, self Self, events Even
 	_, _ = c.Write(appendFrame(nil, kindTaken, encode(out)))
 }
 
-func (p *Port) takeSnapshot(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) error {
-	_ = c.SetReadDeadline(time.Now().Add(p.idle()))
+func (p *Port) takeSnapshot(r *bufio.Reader, h Hello, self Self, events Events) error {
 	k, body, err := readFrame(r, MaxFrame)
 	if err == nil && k != kindHead {
 		err = fmt.Errorf("%w: kind %d instead of a snapshot header", ErrFrame, k)
@@ -56,7 +57,7 @@ func (p *Port) takeSnapshot(c net.Conn, r *bufio.Reader, h Hello, self Self, eve
 	if room := uint64(p.room.Load()); head.size > room {
 		return fmt.Errorf("the snapshot has %d bytes, and the disk has room for %d", head.size, room)
 	}
-	path, err := p.receiveFile(c, r, h, head)
+	path, err := p.receiveFile(r, h, head)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (p *Port) takeSnapshot(c net.Conn, r *bufio.Reader, h Hello, self Self, eve
 
 // receiveFile writes the chunks to a file, and returns its path once it is
 // complete, verified and durable.
-func (p *Port) receiveFile(c net.Conn, r *bufio.Reader, h Hello, head snapshotHead) (string, error) {
+func (p *Port) receiveFile(r *bufio.Reader, h Hello, head snapshotHead) (string, error) {
 	// What a process that died left behind goes first. Nobody else writes here.
 	if err := os.RemoveAll(p.cfg.Dir); err != nil {
 		return "", err
@@ -92,7 +93,7 @@ func (p *Port) receiveFile(c net.Conn, r *bufio.Reader, h Hello, head snapshotHe
 	if err != nil {
 		return "", err
 	}
-	err = p.receiveChunks(c, r, f, head)
+	err = p.receiveChunks(r, f, head)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -112,10 +113,9 @@ func (p *Port) receiveFile(c net.Conn, r *bufio.Reader, h Hello, head snapshotHe
 	return path, nil
 }
 
-func (p *Port) receiveChunks(c net.Conn, r *bufio.Reader, f *os.File, head snapshotHead) error {
+func (p *Port) receiveChunks(r *bufio.Reader, f *os.File, head snapshotHead) error {
 	sum := sha256.New()
 	for at := uint64(0); at < head.size; {
-		_ = c.SetReadDeadline(time.Now().Add(p.idle()))
 		k, body, err := readFrame(r, MaxFrame)
 		switch {
 		case err != nil:

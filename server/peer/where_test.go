@@ -54,7 +54,11 @@ func TestOpenConnectionDoesNotPinADeadAddress(t *testing.T) {
 	a.SetMembers([]Member{{ID: 2, Name: "n2", Addr: "old.test:1", Also: b.addr()}}, nil)
 	a.reaches(2)
 	retired.Store(true)
-	a.links()[2].bulk.reset()
+	lane := a.links()[2].bulk
+	lane.mu.Lock()
+	_ = lane.mu.conn.Close()
+	lane.mu.conn = nil
+	lane.mu.Unlock()
 	a.reaches(2)
 }
 

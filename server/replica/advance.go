@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -45,7 +44,9 @@ func (m *Machine) ready(rd raft.Ready, eff Effects) {
 		case raft.LocalApplyThread:
 			m.committed = msg
 		default:
-			eff.Send(Message{m.cfg.Group, msg})
+			if m.admitMessage(msg) {
+				eff.Send(Message{m.cfg.Group, msg})
+			}
 		}
 	}
 	for _, rs := range rd.ReadStates {
@@ -135,6 +136,7 @@ func (m *Machine) abandon(eff Effects) {
 		eff.Unknown(p.handle)
 	}
 	clear(m.placed)
+	clear(m.followers)
 	m.unplaced = nil
 }
 
@@ -240,27 +242,11 @@ func (m *Machine) SnapshotSaved(snap *raftpb.Snapshot) error {
 		}
 		m.snapIndex, m.bytesLogged = i, 0
 		m.wanted = m.wanted && i < m.changedAt
-		if err := m.compact(); err != nil {
+		if err := m.compact(len(snap.GetData())); err != nil {
 			m.halt(&HaltError{Index: i, Err: err})
 		}
 	})
 	return m.halted
-}
-
-// compact drops the entries that the snapshot covers, except the trailing ones.
-func (m *Machine) compact() error {
-	first, err := m.log.FirstIndex()
-	if err != nil {
-		return err
-	}
-	covered, err := m.log.Entries(first, m.snapIndex+1, math.MaxUint64)
-	size := 0
-	for _, e := range slices.Backward(covered) {
-		if size += len(e.GetData()); size > maxTrailingBytes || m.snapIndex-e.GetIndex() >= m.cfg.TrailingEntries {
-			return m.log.Compact(e.GetIndex())
-		}
-	}
-	return err
 }
 
 // SnapshotUnreadable reports that storage cannot return a snapshot for a peer. If

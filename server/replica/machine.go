@@ -83,6 +83,8 @@ type Machine struct {
 	// ticks counts raft's time; heard says when each peer was last heard.
 	ticks uint64
 	heard map[uint64]uint64
+	// followers is used by a leader only.
+	followers map[uint64]follower
 
 	// changedAt is the index of the last applied change of membership, 0 if it
 	// is in the snapshot; wanted: see SnapshotWanted.
@@ -148,7 +150,7 @@ func New(cfg Config) (m *Machine, err error) {
 	if cfg.Group == 0 || cfg.ID == 0 || cfg.ElectionTicks < 2 {
 		return nil, fmt.Errorf("replica: group %d, member %d and election timeout %d: want 1, 1 and 2 or more", cfg.Group, cfg.ID, cfg.ElectionTicks)
 	}
-	m = &Machine{cfg: cfg, log: raft.NewMemoryStorage(), placed: map[uint64]proposal{}, heard: map[uint64]uint64{}}
+	m = &Machine{cfg: cfg, log: raft.NewMemoryStorage(), placed: map[uint64]proposal{}, heard: map[uint64]uint64{}, followers: map[uint64]follower{}}
 	m.cfg.Snapshot, m.cfg.Entries = nil, nil // they would stay in memory forever
 	first := Append{Snapshot: cfg.Snapshot, supports: cfg.Supports}
 	if err := m.restore(first); err != nil {
@@ -266,6 +268,13 @@ func (m *Machine) noteLast(snap *raftpb.Snapshot, entries []*raftpb.Entry) {
 // TransferTo hands leadership over to another voter.
 func (m *Machine) TransferTo(id uint64) { m.guard(func() { m.node.TransferLeader(id) }) }
 
+// ForceElection makes a voter campaign at once, although it may lack entries that
+// this leader has not committed. Any vote request deposes the leader, and Raft's
+// rules for votes keep the committed entries.
+func (m *Machine) ForceElection(id uint64, eff Effects) {
+	eff.Send(Message{m.cfg.Group, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(m.cfg.ID), To: &id, Term: new(m.role.Term)}})
+}
+
 // Step takes a message from a peer. Messages of other groups and of removed
 // members, what raft keeps to itself, and proposals, which no peer forwards, are
 // ignored.
@@ -276,9 +285,6 @@ func (m *Machine) Step(msg Message) {
 	m.heard[msg.GetFrom()] = m.ticks
 	m.guard(func() { _ = m.node.Step(msg.Message) })
 }
-
-// Unreachable tells that a message to a peer was lost.
-func (m *Machine) Unreachable(id uint64) { m.guard(func() { m.node.ReportUnreachable(id) }) }
 
 // SnapshotSent ends the transfer of a snapshot to a peer (D6).
 func (m *Machine) SnapshotSent(id uint64, ok bool) {
@@ -330,6 +336,9 @@ func (m *Machine) elected() bool {
 func (m *Machine) ReadIndex(h Handle) {
 	m.guard(func() { m.node.ReadIndex(binary.BigEndian.AppendUint64(nil, uint64(h))) })
 }
+
+// ReadPending reports whether a confirmed read waits for its index to be applied.
+func (m *Machine) ReadPending() bool { return len(m.reads) > 0 }
 
 // StorageDone tells that a batch is durable. Batches come back in the order in
 // which they came out. Messages that waited for it go out through eff.

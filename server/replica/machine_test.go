@@ -246,6 +246,7 @@ func TestSnapshotToLaggard(t *testing.T) {
 	r := newRig(t, 3)
 	l := r.elect(1)
 	r.members[2].crash()
+	l.m.Unreachable(3)
 	for i := range uint64(40) {
 		l.mustPropose(open(i + 1))
 		r.settle()

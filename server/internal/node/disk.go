@@ -119,7 +119,8 @@ func (d *disk) run(j nodeloop.DiskJob) nodeloop.DiskJob {
 	case nodeloop.OpAppend:
 		began := d.now()
 		if j.Err = d.store.Append(j.Append.HardState, j.Append.Entries, j.Append.Snapshot); j.Err == nil {
-			d.met.writes.Observe((d.now() - began).Seconds())
+			j.Took = d.now() - began
+			d.met.writes.Observe(j.Took.Seconds())
 			j.Append.Decode() // a large received snapshot would stall the loop
 		}
 	case nodeloop.OpSaveSnapshot:

@@ -25,6 +25,7 @@ type nodeMetrics struct {
 	writes    prometheus.Histogram
 	turns     prometheus.Histogram
 	overdue   prometheus.Gauge
+	lagging   prometheus.Gauge
 	// steps of a snapshot; steps are encode and write.
 	steps *prometheus.HistogramVec
 }
@@ -62,6 +63,7 @@ func newNodeMetrics(to prometheus.Registerer, extra ...prometheus.Collector) (*n
 			Namespace: "holdfast", Name: "loop_turn_duration_seconds", Help: "Duration of one iteration of the node's event loop, during which other requests wait.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 		}),
+		lagging: gauge("no_progress", "1 if this node has stopped applying entries, is far behind the leader, or cannot forward requests to it."),
 		overdue: gauge("sessions_overdue", "Number of sessions that are more than one TTL past their deadline and have not expired."),
 		steps: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: "holdfast", Name: "snapshot_duration_seconds", Help: "Duration of the background steps of a snapshot: encode and write.",
@@ -84,7 +86,7 @@ func newNodeMetrics(to prometheus.Registerer, extra ...prometheus.Collector) (*n
 }
 
 func (m *nodeMetrics) all() []prometheus.Collector {
-	return append([]prometheus.Collector{m.leader, m.applied, m.sessions, m.locks, m.stored, m.free, m.entries, m.commands, m.refused, m.expired, m.snapshots, m.writes, m.turns, m.overdue, m.steps}, m.extra...)
+	return append([]prometheus.Collector{m.leader, m.applied, m.sessions, m.locks, m.stored, m.free, m.entries, m.commands, m.refused, m.expired, m.snapshots, m.writes, m.turns, m.overdue, m.lagging, m.steps}, m.extra...)
 }
 
 func (m *nodeMetrics) unregister() {
@@ -98,12 +100,15 @@ func (m *nodeMetrics) unregister() {
 
 // show takes over what a status says.
 func (m *nodeMetrics) show(s Status) {
-	leader := 0.0
-	if s.Role == "leader" {
-		leader = 1
-	}
-	m.leader.Set(leader)
+	m.leader.Set(gaugeOf(s.Role == "leader"))
 	m.applied.Set(float64(s.Applied))
 	m.sessions.Set(float64(s.Sessions))
 	m.locks.Set(float64(s.Locks))
+}
+
+func gaugeOf(set bool) float64 {
+	if set {
+		return 1
+	}
+	return 0
 }

@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/lease"
+	"holdfast/server/peer"
 	"holdfast/server/replica"
 	"holdfast/server/store"
 )
@@ -97,18 +98,21 @@ func (n *Node) shutDown() {
 // publish makes the loop's status visible to other goroutines and to peers.
 func (n *Node) publish() {
 	s, h := n.loop.Status(), n.loop.Health()
+	n.noQuorum.Store(h.NoQuorum)
+	n.behind.Store(!h.CaughtUp || h.Stalled)
 	if old := n.status.Load(); old == nil || *old != s {
 		n.status.Store(new(s))
 		n.met.show(s)
 		n.met.stored.Set(float64(n.loop.State().Usage().Stored))
-		if s.Role == "leader" || s.LeaderID != 0 && s.LeaderID != s.NodeID {
-			signal(n.led)
-		}
 	}
-	n.noQuorum.Store(h.NoQuorum)
+	if h.CaughtUp && s.LeaderID != 0 {
+		signal(n.led)
+	}
+	n.met.lagging.Set(gaugeOf(h.Lagging))
 	n.met.overdue.Set(float64(h.Overdue))
 	if n.port != nil {
 		n.port.SetUnfit(h.Unfit)
+		n.port.SetHealth(peer.Health{DiskLatency: h.DiskLatency, Demoted: h.Demoted})
 		n.port.SetNoRoom(h.Room <= 0)
 		n.port.SetSpace(h.Room, h.RefusesData)
 	}

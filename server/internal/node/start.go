@@ -34,10 +34,10 @@ type Node struct {
 
 	identity identity
 
-	status         atomic.Pointer[Status]
-	beat           atomic.Uint64 // counts the loop's steps: it moves
-	hung, noQuorum atomic.Bool
-	led            chan struct{} // signalled when a leader is known
+	status                 atomic.Pointer[Status]
+	beat                   atomic.Uint64 // counts the loop's steps: it moves
+	hung, noQuorum, behind atomic.Bool
+	led                    chan struct{} // signalled when a leader is known
 
 	stopping chan struct{} // closed by Stop
 	stopOnce sync.Once
@@ -65,9 +65,9 @@ func (n *Node) now() time.Duration {
 const startGrace = 5 * time.Second
 
 // Start opens the data directory, setting it up if it is new, and starts
-// the node. It returns when the node leads or knows who does, or after a few
-// seconds, or when ctx ends, if it is running but nobody leads yet:
-// [Node.Ready] says why. A new node with founders waits, until ctx ends, for all
+// the node. It returns when the node leads or has caught up with the leader, or else
+// after a few seconds or when ctx ends: [Node.Ready] then says why it is not
+// ready. A new node with founders waits, until ctx ends, for all
 // of them (D7); an error that is [ErrBelongs] says that one of them belongs to a
 // cluster already. A directory that cannot be used is an error that names the
 // file and says what to do; these errors are those of [store.Open].

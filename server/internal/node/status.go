@@ -39,6 +39,15 @@ func Hung(n *Node) bool { return n.hung.Load() }
 // an election takes. Its state may then be arbitrarily stale.
 func NoQuorum(n *Node) bool { return n.noQuorum.Load() }
 
+// Behind reports whether the node's state is known to be out of date: it has not
+// caught up since it started, or it has stopped applying entries.
+func Behind(n *Node) bool { return n.behind.Load() }
+
+// CannotForward reports whether forwarding connections to the leader are blocked.
+func CannotForward(n *Node) bool {
+	return n.port != nil && n.port.Status(n.status.Load().LeaderID).ForwardingBlocked
+}
+
 // detectHang watches the loop. It counts checks rather than time, so that a
 // pause of the whole process is not taken for a hang.
 func (n *Node) detectHang() {

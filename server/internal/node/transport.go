@@ -119,6 +119,9 @@ func (t *transport) Peer(id uint64) (s nodeloop.PeerStatus) {
 	if port := t.n.port; port != nil {
 		s.Fit, s.RefusesData, s.RoundTrip = port.Fit(id), port.RefusesData(id), port.RoundTrip(id)
 		s.Supports, _ = port.Supports(id)
+		link := port.Status(id)
+		s.Connected, s.DiskLatency, s.Demoted, s.Reaches = link.Connected, link.DiskLatency, link.Demoted, link.Reaches
+		s.Blocked, s.ForwardingBlocked = link.Blocked, link.ForwardingBlocked
 	}
 	return s
 }

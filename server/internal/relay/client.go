@@ -12,6 +12,9 @@ const (
 	queuedRequests = 256
 	// checkEvery is how often a link checks that its member answers and still leads.
 	checkEvery = 250 * time.Millisecond
+	// quietTimeout ends a link on which nothing arrives, not even pings. It leaves a
+	// lease of a few seconds time for another attempt. A slow dial extends it.
+	quietTimeout = 1250 * time.Millisecond
 )
 
 // Client sends calls to the leader. It is safe for concurrent use.
@@ -115,6 +118,7 @@ func (c *Client) connect(l *clientLink, member uint64) {
 		return
 	}
 	l.start(conn)
+	l.ping()
 	go l.receive()
 }
 
@@ -124,6 +128,9 @@ func (l *clientLink) receive() {
 		id, payload, err := l.read(maxResponseBytes)
 		if err != nil {
 			return
+		}
+		if id == pingID {
+			continue
 		}
 		l.mu.Lock()
 		answer := l.pending[id]
@@ -151,11 +158,22 @@ func (l *clientLink) end() {
 func (c *Client) monitor(l *clientLink, member uint64) {
 	defer l.close()
 	tick := time.Tick(checkEvery)
-	for replaced, silent := 0, false; replaced < 2 && !silent; {
+	// Counting checks keeps a pause of this process from looking like silence.
+	steps, quiet, limit := uint64(1), time.Duration(0), quietTimeout
+	for replaced, silent := 0, false; replaced < 2 && !silent && quiet < limit; {
 		select {
 		case <-l.ctx.Done():
 			return
 		case <-tick:
+		}
+		select {
+		case <-l.dialed:
+			if quiet += checkEvery; l.input.steps.Load() > steps {
+				steps, quiet = l.input.steps.Load(), 0
+			}
+			l.ping()
+		default:
+			limit += checkEvery
 		}
 		if leader := c.leader(); leader == member {
 			replaced = 0

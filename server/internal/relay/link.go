@@ -11,6 +11,8 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +24,10 @@ const (
 	bufferBytes          = 64 << 10
 	// silenceTimeout ends a link on which a write, or every call, makes no progress.
 	silenceTimeout = 10 * time.Second
+	// pingID is the call ID of pings. The client sends one at every check. The server
+	// sends one at each check that finds it reading or busy, so that a long request
+	// on a slow link is not taken for a lost connection.
+	pingID = 0
 )
 
 // frame is a message to send. It is encoded only when the connection can take it.
@@ -30,25 +36,54 @@ type frame struct {
 	appendTo func([]byte) []byte
 }
 
+// ping looks like the renewal of a lease that cannot exist, which older releases answer.
+var ping = frame{pingID, func(b []byte) []byte {
+	payload, _ := Request{Kind: Renew}.encode()
+	return append(b, payload...)
+}}
+
+// input counts the reads of a connection.
+type input struct {
+	conn  net.Conn
+	steps atomic.Uint64 // odd during a read
+}
+
+// Read implements [io.Reader].
+func (in *input) Read(b []byte) (int, error) {
+	in.steps.Add(1)
+	defer in.steps.Add(1)
+	return in.conn.Read(b)
+}
+
 // link is one end of a connection. Its context ends when the connection does.
 type link struct {
 	ctx    context.Context
 	close  context.CancelFunc
 	out    chan frame
+	pings  chan struct{} // capacity 1
+	input  input
 	in     *bufio.Reader
 	header [headerBytes]byte // for the reader
 }
 
 func newLink(ctx context.Context, queue int) *link {
-	l := &link{out: make(chan frame, queue)}
+	l := &link{out: make(chan frame, queue), pings: make(chan struct{}, 1)}
 	l.ctx, l.close = context.WithCancel(ctx)
 	return l
 }
 
 func (l *link) start(conn net.Conn) {
-	l.in = bufio.NewReaderSize(conn, bufferBytes)
+	l.input.conn = conn
+	l.in = bufio.NewReaderSize(&l.input, bufferBytes)
 	context.AfterFunc(l.ctx, func() { _ = conn.Close() })
 	go l.write(conn)
+}
+
+func (l *link) ping() {
+	select {
+	case l.pings <- struct{}{}:
+	default:
+	}
 }
 
 func (l *link) write(conn net.Conn) {
@@ -61,14 +96,18 @@ func (l *link) write(conn net.Conn) {
 			return
 		case f := <-l.out:
 			batch = appendFrame(buffer, f)
+		case <-l.pings:
+			batch = appendFrame(buffer, ping)
 		}
 		runtime.Gosched() // calls that are runnable join this write
 		for len(l.out) > 0 && len(batch) < bufferBytes/2 {
 			batch = appendFrame(batch, <-l.out)
 		}
-		_ = conn.SetWriteDeadline(time.Now().Add(silenceTimeout))
-		if _, err := conn.Write(batch); err != nil {
-			return
+		for piece := range slices.Chunk(batch, bufferBytes) {
+			_ = conn.SetWriteDeadline(time.Now().Add(silenceTimeout))
+			if _, err := conn.Write(piece); err != nil {
+				return
+			}
 		}
 	}
 }

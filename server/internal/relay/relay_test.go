@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"reflect"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -79,4 +81,51 @@ func TestResponseEncoding(t *testing.T) {
 			}
 		}
 	}
+}
+
+// slowConn passes 64 KiB a second to the other end, or nothing while lost is set.
+type slowConn struct {
+	net.Conn
+	lost *atomic.Bool
+}
+
+func (c slowConn) Write(b []byte) (int, error) {
+	for piece := range slices.Chunk(b, 4<<10) {
+		if <-time.After(time.Duration(len(piece)) * time.Second >> 16); c.lost.Load() {
+			continue
+		}
+		if _, err := c.Conn.Write(piece); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+// A connection was given up only after ten seconds without a response, which is a
+// whole lease. A slow leader or link must not be taken for a lost connection.
+func TestLostConnectionIsReplacedWithinALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lost *atomic.Bool
+		client := NewClient(t.Context(), func(context.Context, uint64) (net.Conn, error) {
+			client, server := net.Pipe()
+			go newLink(t.Context(), 4).serve(server, func(_ context.Context, r Request, reply func(Response)) {
+				time.AfterFunc(time.Duration(r.Lease)*time.Second, func() { reply(Response{}) })
+			})
+			lost = new(atomic.Bool)
+			return slowConn{client, lost}, nil
+		}, func() uint64 { return 1 })
+		large := Request{Kind: Write, Command: core.SetEtcdURL{URL: strings.Repeat("x", 300<<10)}}
+		for name, r := range map[string]Request{"a slow answer": {Kind: Renew, Lease: 5}, "a large request": large} {
+			if err := client.Call(t.Context(), 1, r).Err; err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		lost.Store(true)
+		began := time.Now()
+		first, second := client.Call(t.Context(), 1, Request{Kind: Renew}), client.Call(t.Context(), 1, Request{Kind: Renew})
+		if !errors.Is(first.Err, ErrUnknownOutcome) || second.Err != nil || time.Since(began) > 2*time.Second {
+			t.Errorf("got %v and then %v, after %v", first.Err, second.Err, time.Since(began))
+		}
+		t.Cleanup(func() { <-time.After(time.Second) }) // for a write in progress
+	})
 }

@@ -49,10 +49,19 @@ func (l *link) serve(conn net.Conn, handle Handler) {
 	defer l.close()
 	l.start(conn)
 	unanswered := make(chan struct{}, cap(l.out))
+	var pinged bool
 	for {
 		id, payload, err := l.read(maxRequestBytes)
 		if err != nil {
 			return
+		}
+		if id == pingID {
+			if !pinged { // older releases send none, and may be idle for any time
+				pinged = true
+				l.ping()
+				go l.answerPings()
+			}
+			continue
 		}
 		request, err := decodeRequest(payload)
 		if err != nil {
@@ -66,5 +75,23 @@ func (l *link) serve(conn net.Conn, handle Handler) {
 		handle(l.ctx, request, func(r Response) {
 			l.out <- frame{id, func(b []byte) []byte { <-unanswered; return r.appendTo(b) }}
 		})
+	}
+}
+
+// answerPings shows the client that its bytes arrive. It ends a connection on which
+// nothing does, to free the responses that wait there.
+func (l *link) answerPings() {
+	defer l.close()
+	tick := time.Tick(checkEvery)
+	for last, quiet := uint64(0), time.Duration(0); quiet < silenceTimeout; quiet += checkEvery {
+		select {
+		case <-l.ctx.Done():
+			return
+		case <-tick:
+		}
+		if steps := l.input.steps.Load(); steps != last || steps%2 == 0 {
+			last, quiet = steps, 0
+			l.ping()
+		}
 	}
 }

@@ -16,6 +16,8 @@ const (
 	// holdTime is how long a request waits for a leader: etcd clients do not retry writes.
 	holdTime  = 5 * time.Second
 	holdRetry = 20 * time.Millisecond
+	// shortHoldTime replaces holdTime on a member that is cut off or behind.
+	shortHoldTime = time.Second
 	// leaderTimeout bounds a request to the leader, including holdTime.
 	leaderTimeout = 7 * time.Second
 )
@@ -37,10 +39,22 @@ func (s *Service) askLeader(ctx context.Context, r relay.Request, submitted func
 			return res
 		}
 		retry := errors.Is(res.Err, relay.ErrNoLeader) || r.Kind != relay.Write && errors.Is(res.Err, relay.ErrUnknownOutcome)
-		if !retry || time.Since(began) >= holdTime || !pause(ctx, holdRetry) {
+		if !retry || time.Since(began) >= s.holdLimit(r) || !pause(ctx, holdRetry) {
 			return res
 		}
 	}
+}
+
+// holdLimit returns how long a request may wait for a leader. A member that is known
+// to be cut off gives up early, so that the client has time to try another.
+func (s *Service) holdLimit(r relay.Request) time.Duration {
+	switch {
+	case !node.NoQuorum(s.node) && !node.CannotForward(s.node):
+		return holdTime
+	case r.Kind == relay.Renew:
+		return 0
+	}
+	return shortHoldTime
 }
 
 type callerKey struct{}

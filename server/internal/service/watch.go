@@ -28,6 +28,8 @@ const (
 	quorumCheck = time.Second
 )
 
+var errBehind = Refuse(driver.Unavailable, "this member is behind the leader and may be missing events: resume from the last revision at another member")
+
 var errNoQuorum = Refuse(driver.Unavailable, "this member has no quorum and may be missing events: resume from the last revision at another member")
 
 // Filter selects the events of one lock, of a prefix, or all events.
@@ -179,6 +181,9 @@ func (c *Call) newWatcher(ctx context.Context, f Filter, after *uint64, maxEvent
 func (s *Service) checkQuorum() error {
 	if node.NoQuorum(s.node) || node.Hung(s.node) {
 		return errNoQuorum
+	}
+	if node.Behind(s.node) {
+		return errBehind
 	}
 	return nil
 }

@@ -47,7 +47,8 @@ type Peers struct{ transport *http.Transport }
 func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *Peers {
 	t := &http.Transport{
 		Protocols: new(http.Protocols), IdleConnTimeout: time.Minute, DisableCompression: true,
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second},
+		// A lost connection must be noticed well within a lease. Callers resend.
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 500 * time.Millisecond, PingTimeout: 1500 * time.Millisecond},
 		DialContext: func(ctx context.Context, _, addr string) (c net.Conn, err error) {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()

@@ -1,0 +1,112 @@
+package nodeloop
+
+import (
+	"slices"
+	"time"
+
+	"holdfast/server/core"
+)
+
+// A demotion lasts minDemotion at first. It doubles, up to maxDemotion, if it recurs
+// within its own length of ending. Both are multiples of [Loop.patience].
+const minDemotion, maxDemotion = 60, 3600
+
+// fitness decides when a member gives up leadership or does not seek it (D11).
+//
+// A member whose connections are blocked knows so for as long as it lasts. One that
+// is merely slow is demoted for a time instead. A slow leader only yields to a
+// majority without demoted members, so a cause that all share cannot make
+// leadership go round.
+type fitness struct {
+	blocked      bool // it could not lead a majority because of blocked connections
+	demotedUntil time.Duration
+	demotion     time.Duration // length of the latest one
+}
+
+// otherVoters iterates over the voters except this node.
+func (l *Loop) otherVoters(yield func(core.Member) bool) {
+	for _, m := range l.members.list {
+		if m.ID != l.cfg.ID && !m.Learner && !yield(m) {
+			return
+		}
+	}
+}
+
+func (l *Loop) quorum() int {
+	voters := 0
+	for _, m := range l.members.list {
+		if !m.Learner {
+			voters++
+		}
+	}
+	return voters/2 + 1
+}
+
+func (l *Loop) unfit() bool {
+	return l.space.level >= spaceLow || l.disk.slow > 0 || l.disk.silent || l.stopping || l.leaving || l.fitness.blocked
+}
+
+func (l *Loop) demoted() bool { return l.now() < l.fitness.demotedUntil }
+
+// tickFitness replaces a leader that cannot serve, or is much slower than the others.
+func (l *Loop) tickFitness() {
+	usable, blocked := 1, false
+	for m := range l.otherVoters {
+		if p := l.cfg.Peers.Peer(m.ID); p.Blocked {
+			blocked = true
+		} else if p.Connected {
+			usable++
+		}
+	}
+	l.fitness.blocked = blocked && usable < l.quorum()
+	if !l.replica.Role().Elected || l.transferring(l.now()) {
+		return
+	}
+	switch stall, latency := l.progress.idle-stallLimit*l.patience(), l.sustainedLatency(); {
+	case l.fitness.blocked:
+		l.yieldTo(l.replacement(nil), "its connections to a majority are blocked", true)
+	case stall >= 0 && l.demoteFor(stall+l.patience()/2, "it has stopped committing entries", true):
+	case latency > 0:
+		l.demoteFor(latency, "its disk is much slower than those of the other members", false)
+	}
+}
+
+// demoteFor yields to a majority whose disks are much faster than latency, and
+// reports whether there is one.
+func (l *Loop) demoteFor(latency time.Duration, reason string, force bool) bool {
+	to := l.replacement(func(p PeerStatus) bool { return p.Fit && !p.Demoted && p.DiskLatency <= latency/slowFactor })
+	if to == 0 {
+		return false
+	}
+	if f, now := &l.fitness, l.now(); !l.retryingTransfer() {
+		if f.demotion *= 2; now > f.demotedUntil+f.demotion/2 || f.demotion == 0 {
+			f.demotion = minDemotion * l.patience()
+		}
+		f.demotion = min(f.demotion, maxDemotion*l.patience())
+		f.demotedUntil = now + f.demotion
+	}
+	l.yieldTo(to, reason, force)
+	return true
+}
+
+// replacement returns the best voter that could lead a majority without this node,
+// or 0. If good is set, it must accept those members of the majority that are known.
+func (l *Loop) replacement(good func(PeerStatus) bool) uint64 {
+	acceptable := func(p PeerStatus) bool { return good == nil || !p.Connected || good(p) }
+	return l.bestVoter(func(id uint64, p PeerStatus) bool {
+		majority := 1
+		for m := range l.otherVoters {
+			other := l.cfg.Peers.Peer(m.ID)
+			if m.ID != id && acceptable(other) && (slices.Contains(p.Reaches, m.ID) || p.Reaches == nil && other.Fit) {
+				majority++
+			}
+		}
+		return acceptable(p) && majority >= l.quorum()
+	})
+}
+
+// abstains reports whether the node leaves an election to the others. If they take
+// too long, it campaigns after all.
+func (l *Loop) abstains() bool {
+	return (l.unfit() || l.demoted()) && !l.noQuorum() && l.replacement(nil) != 0
+}

@@ -1,0 +1,262 @@
+package nodeloop
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/server/core"
+	"holdfast/server/replica"
+)
+
+// busyCluster is a ticking cluster with one client that writes all the time.
+type busyCluster struct {
+	*testCluster
+	blocked func(from, to uint64) bool // what the transport reports
+	write   *Answer
+	// The time since the last write was answered, and the longest such time.
+	gap, longestGap time.Duration
+}
+
+func newBusyCluster(t *testing.T, size int) *busyCluster {
+	inner, _ := newTestCluster(t, size)
+	c := &busyCluster{testCluster: inner, blocked: func(_, _ uint64) bool { return false }}
+	c.pass(time.Second)
+	return c
+}
+
+// leader returns the member that leads in the highest term, or nil.
+func (c *busyCluster) leader() (lead *testLoop) {
+	for _, n := range c.nodes {
+		if n.leading && (lead == nil || n.Status().Term > lead.Status().Term) {
+			lead = n
+		}
+	}
+	return lead
+}
+
+func (c *busyCluster) term() (term uint64) {
+	for _, n := range c.nodes {
+		term = max(term, n.Status().Term)
+	}
+	return term
+}
+
+func (c *busyCluster) pass(d time.Duration) {
+	for tick := c.nodes[0].cfg.Tick; d > 0; d -= tick {
+		for _, n := range c.nodes {
+			n.peerStatus = map[uint64]PeerStatus{}
+			for _, o := range c.nodes {
+				if h := o.Health(); !c.lost(n.cfg.ID, o.cfg.ID) {
+					n.peerStatus[o.cfg.ID] = PeerStatus{Connected: true, Fit: !h.Unfit, DiskLatency: h.DiskLatency, Demoted: h.Demoted, Blocked: c.blocked(n.cfg.ID, o.cfg.ID)}
+				}
+			}
+			n.Tick()
+		}
+		if c.gap += tick; c.write != nil && c.write.Result.Status == core.Done {
+			c.gap = 0
+		}
+		c.longestGap = max(c.longestGap, c.gap)
+		if lead := c.leader(); lead != nil && (c.gap == 0 || lead.proposals.queued()+len(lead.proposals.inFlight) == 0) {
+			c.write = lead.send(core.Put{Lock: "v"})
+		}
+		c.run(tick / 2)
+		c.run(tick / 2)
+	}
+}
+
+func (c *busyCluster) setSyncTime(d time.Duration) {
+	for _, n := range c.nodes {
+		n.syncTime = d
+	}
+}
+
+func appendsFrom(ids ...uint64) func(replica.Message) bool {
+	return func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && slices.Contains(ids, m.GetFrom()) }
+}
+
+// The shortest TTL used to set every member's disk timeout, and each member judged
+// its disk alone, so all withdrew at once.
+func TestEquallySlowDisksKeepTheirLeader(t *testing.T) {
+	for _, syncTime := range []time.Duration{700 * time.Millisecond, 2500 * time.Millisecond} {
+		c := newBusyCluster(t, 3)
+		lead := c.leader()
+		lead.send(core.Open{ID: 7, SecretHash: [32]byte{1}, TTL: core.MinTTL})
+		c.pass(200 * time.Millisecond)
+		c.setSyncTime(syncTime)
+		for range 300 {
+			lead.Put(Request{Session: 7, Arrived: lead.clock, OnPulse: func(Pulse) {}})
+			c.pass(200 * time.Millisecond)
+		}
+		if c.term() != 1 || c.longestGap > 2*syncTime || !lead.State().HasSession(7) {
+			t.Errorf("syncs of %v: term %d, %v without a write", syncTime, c.term(), c.longestGap)
+		}
+		for _, n := range c.nodes {
+			if s := n.Status(); !s.Ready {
+				t.Errorf("syncs of %v: member %d: %s", syncTime, s.NodeID, s.Reason)
+			}
+		}
+	}
+}
+
+// A candidate used to give up before its own vote was on disk.
+func TestElectionOnDisksSlowerThanItsTimeout(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	c.setSyncTime(2500 * time.Millisecond)
+	c.pass(10 * time.Second)
+	c.lost = func(from, to uint64) bool { return from == 1 || to == 1 }
+	if c.pass(time.Minute); c.leader() == nil || c.leader().cfg.ID == 1 || c.gap > 5*time.Second {
+		t.Errorf("term %d, %v without a write", c.term(), c.gap)
+	}
+}
+
+func TestSlowOrHungLeaderHandsOverOnce(t *testing.T) {
+	for syncTime, gap := range map[time.Duration]time.Duration{300 * time.Millisecond: time.Second, 800 * time.Millisecond: 2 * time.Second, time.Hour: 2 * time.Second} {
+		c := newBusyCluster(t, 3)
+		c.nodes[0].syncTime = syncTime
+		if c.pass(5 * time.Second); c.leader() == nil || c.leader() == c.nodes[0] {
+			t.Fatalf("syncs of %v: no other member leads", syncTime)
+		}
+		if c.pass(2 * time.Minute); c.term() != 2 || c.longestGap > gap {
+			t.Errorf("syncs of %v: term %d, %v without a write", syncTime, c.term(), c.longestGap)
+		}
+	}
+}
+
+// Heartbeats used to keep a leader in place whose entries reached nobody. Its
+// followers lack those entries, so an ordinary transfer would never finish.
+func TestLeaderWhoseEntriesAreLostIsReplaced(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		for _, reported := range []bool{false, true} {
+			t.Run(fmt.Sprint(size, " members, reported by the transport: ", reported), func(t *testing.T) {
+				c := newBusyCluster(t, size)
+				c.drops = appendsFrom(1)
+				c.blocked = func(from, _ uint64) bool { return reported && from == 1 }
+				c.pass(time.Minute / 2)
+				if limit := map[bool]time.Duration{true: time.Second, false: 4 * time.Second}[reported]; c.term() != 2 || c.longestGap > limit {
+					t.Fatalf("term %d, %v without a write", c.term(), c.longestGap)
+				}
+				for term := c.term(); term < 12; term = c.term() {
+					old := c.leader()
+					old.replica.Step(replica.Message{Group: 1, Message: &raftpb.Message{
+						Type: raftpb.MsgAppResp.Enum(), From: new(uint64(1)), To: &old.cfg.ID, Term: new(term + 1),
+					}}) // deposes it
+					if c.pass(4 * time.Second); c.nodes[0].replica.Role().Elected {
+						t.Fatalf("the faulty member won term %d", c.term())
+					}
+					for c.leader() == nil {
+						c.pass(time.Second)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestLeadershipDoesNotGoRoundWhenNobodyCanCommit(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	c.drops = appendsFrom(1, 2, 3)
+	if c.pass(time.Minute); c.term() != 2 {
+		t.Errorf("term %d", c.term())
+	}
+	for _, n := range c.nodes {
+		if s := n.Status(); s.Ready || !strings.HasPrefix(s.Reason, "no progress") || !n.Health().Lagging {
+			t.Errorf("member %d: %+v", s.NodeID, s)
+		}
+	}
+	c.drops = nil
+	c.pass(2 * time.Second)
+	for _, n := range c.nodes {
+		if s := n.Status(); !s.Ready {
+			t.Errorf("after the fault, member %d: %s", s.NodeID, s.Reason)
+		}
+	}
+}
+
+func TestFollowerWithHeartbeatsButNoEntriesIsNotReady(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	c.drops = func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == 3 }
+	c.pass(4 * time.Second)
+	if s := c.nodes[2].Status(); s.Ready || s.LeaderID != 1 || !c.nodes[2].Health().Stalled {
+		t.Errorf("the follower without entries: %+v", s)
+	}
+	if !c.nodes[0].Status().Ready || !c.nodes[1].Status().Ready || c.term() != 1 {
+		t.Error("the others were affected")
+	}
+	c.drops = nil
+	if c.pass(time.Second); !c.nodes[2].Status().Ready {
+		t.Errorf("after the fault: %s", c.nodes[2].Status().Reason)
+	}
+}
+
+// A heartbeat's commit index is limited to what its receiver has, so a restarted
+// member cannot tell from it that it is behind.
+func TestNotReadyUntilCaughtUp(t *testing.T) {
+	inner, _ := newTestCluster(t, 3)
+	c := &busyCluster{testCluster: inner, blocked: func(_, _ uint64) bool { return false }}
+	c.drops = func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == 3 }
+	c.nodes[0].send(core.Put{Lock: "missed"})
+	c.run(0)
+	late := c.nodes[2]
+	if c.pass(time.Second); late.Status().Ready || late.Health().CaughtUp || !c.nodes[1].Status().Ready {
+		t.Errorf("the member that is behind: %+v; the other: %+v", late.Status(), c.nodes[1].Status())
+	}
+	c.drops = nil
+	if c.pass(time.Second); !late.Status().Ready || !late.Health().CaughtUp {
+		t.Errorf("after catching up: %+v", late.Status())
+	}
+}
+
+// The leader used to keep a fixed number of entries, so a member whose snapshot took
+// long needed the next one at once.
+func TestLogIsKeptForAMemberThatReceivesASnapshot(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	lead, late := c.nodes[0], c.nodes[2]
+	lead.cfg.SnapshotEntries = 400
+	write := func() {
+		for range 1500 {
+			lead.send(core.Tick{})
+			c.run(0)
+		}
+		c.pass(time.Second)
+	}
+	c.lost = func(from, to uint64) bool { return from == 3 || to == 3 }
+	c.pass(2 * time.Second)
+	write()
+	var transfers []replica.Message
+	c.lost = func(_, _ uint64) bool { return false }
+	c.drops = func(m replica.Message) bool {
+		if m.GetType() == raftpb.MsgSnap {
+			transfers = append(transfers, m)
+		}
+		return m.GetType() == raftpb.MsgSnap
+	}
+	c.pass(time.Second)
+	write()
+	late.events.Messages = slices.Clone(transfers)
+	lead.events.Snapshots = []SnapshotReport{{To: 3, OK: true}}
+	if c.pass(time.Second); len(transfers) != 1 || late.State().Index() != lead.State().Index() {
+		t.Errorf("after %d snapshots it has applied %d of %d entries", len(transfers), late.State().Index(), lead.State().Index())
+	}
+}
+
+// Raft repeats an unanswered append with every heartbeat, which floods a slow link.
+func TestLargeAppendIsNotRepeatedWithEveryHeartbeat(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	lead, copies := c.nodes[0], 0
+	c.drops = func(m replica.Message) bool {
+		if m.GetTo() == 3 && diskBytes(m.GetEntries(), nil) > core.MaxValue {
+			copies++
+		}
+		return m.GetType() == raftpb.MsgApp && m.GetTo() == 3
+	}
+	lead.events.Unreachable = []uint64{3}
+	lead.send(core.Put{Lock: "large", Value: make([]byte, core.MaxValue)})
+	if c.pass(5 * time.Second); copies == 0 || copies > 3 {
+		t.Errorf("%d copies in five seconds", copies)
+	}
+}
