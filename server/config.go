@@ -29,11 +29,13 @@ type Config struct {
 	// Listen is the host:port of the client port; default [DefaultListen]. Port 0 picks a
 	// free port. It must be a loopback address unless TLS or Insecure is set.
 	Listen string
-	// EtcdListen is the host:port on which etcd's v3 API is served; default off. The
-	// same TLS settings and loopback rule apply as for Listen.
+	// EtcdListen is the host:port on which etcd's v3 API is served; default off. It
+	// may list several, separated by commas. The same TLS settings and loopback rule
+	// apply as for Listen.
 	EtcdListen string
 	// EtcdAdvertise is the host:port in etcd's member list, which clients dial. It
-	// defaults to EtcdListen, and is required if that is a wildcard address.
+	// defaults to the first address of EtcdListen that other machines can reach, or
+	// else to the first, and is required if that is a wildcard address.
 	EtcdAdvertise string
 	// MetricsListen is the host:port of an optional port that serves only /healthz,
 	// /readyz and /metrics, over plain HTTP and without authentication.

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/server/internal/etcdrpc"
+	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 )
 
@@ -34,21 +37,19 @@ func (c Config) CheckEtcd(ctx context.Context) error {
 		}
 		return nil
 	}
-	host, _, err := net.SplitHostPort(c.EtcdListen)
+	advertised, err := c.etcdDefaultAddr(ctx)
 	if err != nil {
-		return fmt.Errorf("etcd-listen is %q: want host:port, such as 127.0.0.1:2379", c.EtcdListen)
+		return err
 	}
-	switch loopback, err := OnLoopback(ctx, host); {
-	case err != nil:
-		return fmt.Errorf("etcd-listen is %q: %w", c.EtcdListen, err)
-	case !loopback && !c.Insecure && c.TLS.IsZero():
-		return errEtcdExposed(c.EtcdListen)
+	switch host, _, _ := net.SplitHostPort(c.etcdAddrs()[advertised]); {
 	case c.Cluster.on() && !c.TLS.IsZero() && c.Cluster.TLS.IsZero():
 		return errors.New("etcd-listen with TLS requires TLS between members, because followers forward etcd requests: set peer-cert, peer-key and peer-ca")
 	case c.EtcdAdvertise == "" && wildcard(host):
-		return fmt.Errorf("etcd-listen is the wildcard %s: set etcd-advertise to the host:port that etcd clients dial", c.EtcdListen)
+		return fmt.Errorf("etcd-listen is the wildcard %s: set etcd-advertise to the host:port that etcd clients dial", c.etcdAddrs()[advertised])
 	case c.EtcdAdvertise == "":
 		return nil
+	case strings.Contains(c.EtcdAdvertise, ","):
+		return fmt.Errorf("etcd-advertise is the list %q: want the one host:port that all etcd clients can dial", c.EtcdAdvertise)
 	case len(c.EtcdAdvertise) > maxEtcdAdvertise:
 		return fmt.Errorf("etcd-advertise has %d bytes: want at most %d", len(c.EtcdAdvertise), maxEtcdAdvertise)
 	}
@@ -58,18 +59,40 @@ func (c Config) CheckEtcd(ctx context.Context) error {
 	return nil
 }
 
+func (c Config) etcdAddrs() []string { return strings.Split(c.EtcdListen, ",") }
+
+// etcdDefaultAddr checks the addresses of EtcdListen. It returns the index of the one to
+// advertise by default, which is the first that other machines can reach, or else 0.
+func (c Config) etcdDefaultAddr(ctx context.Context) (index int, err error) {
+	for i, addr := range slices.Backward(c.etcdAddrs()) {
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
+			return 0, fmt.Errorf("etcd-listen is %q: want host:port, such as 127.0.0.1:2379", addr)
+		}
+		switch loopback, err := OnLoopback(ctx, host); {
+		case err != nil:
+			return 0, fmt.Errorf("etcd-listen is %q: %w", addr, err)
+		case !loopback && !c.Insecure && c.TLS.IsZero():
+			return 0, errEtcdExposed(addr)
+		case !loopback:
+			index = i
+		}
+	}
+	return index, nil
+}
+
 func errEtcdExposed(addr string) error {
 	return fmt.Errorf("etcd-listen %s is reachable from other machines and has no TLS: set cert and key, use a loopback address, or set insecure", addr)
 }
 
 // etcdPort serves the etcd API. The zero value is a port that is turned off.
 type etcdPort struct {
-	listener net.Listener
-	url      string // for the member list
-	api      etcdrpc.API
-	ready    atomic.Bool // api has its service
-	grpc     *grpc.Server
-	http     *http.Server
+	listeners []net.Listener
+	url       string // for the member list
+	api       etcdrpc.API
+	ready     atomic.Bool // api has its service
+	grpc      *grpc.Server
+	http      *http.Server
 }
 
 // listenEtcd opens the etcd port, which turns clients away until [etcdPort.serve].
@@ -78,41 +101,66 @@ func (s *Server) listenEtcd(ctx context.Context) error {
 	if err := cfg.CheckEtcd(ctx); err != nil || cfg.EtcdListen == "" {
 		return err
 	}
-	l, err := cfg.listen(ctx, cfg.EtcdListen)
-	if err != nil {
-		return fmt.Errorf("etcd-listen: %w", err)
+	loopback, err := p.bind(ctx, cfg, cfg.Insecure || s.tls != nil)
+	index, checkErr := cfg.etcdDefaultAddr(ctx)
+	if err = cmp.Or(err, checkErr); err != nil {
+		p.closeListeners()
+		p.listeners = nil
+		return err
 	}
-	bound := l.Addr().(*net.TCPAddr)
-	if !bound.IP.IsLoopback() && !cfg.Insecure && s.tls == nil { // the name resolves differently now
-		return errors.Join(errEtcdExposed(bound.String()), l.Close())
+	host, _, _ := net.SplitHostPort(cfg.etcdAddrs()[index]) // a certificate may have the name only
+	advertised := cmp.Or(cfg.EtcdAdvertise, net.JoinHostPort(host, fmt.Sprint(p.listeners[index].Addr().(*net.TCPAddr).Port)))
+	p.url = s.tls.scheme() + "://" + advertised
+	p.api = etcdrpc.API{
+		Auth: s.auth, Tracker: s.tracker, Logger: cfg.Logger, PeerScheme: s.peerTLS.scheme(),
+		Metrics: http.HandlerFunc(s.serveHTTP), Hung: func() bool { return node.Hung(s.node) },
 	}
-	host, _, _ := net.SplitHostPort(cfg.EtcdListen) // a certificate may have the name only
-	advertised := cmp.Or(cfg.EtcdAdvertise, net.JoinHostPort(host, fmt.Sprint(bound.Port)))
-	host, _, _ = net.SplitHostPort(advertised)
-	p.listener, p.url = l, s.tls.scheme()+"://"+advertised
-	p.api = etcdrpc.API{Auth: s.auth, Tracker: s.tracker, Logger: cfg.Logger, PeerScheme: s.peerTLS.scheme()}
 	p.grpc = p.api.NewGRPCServer()
-	p.http = s.tracker.NewServer(checkOrigin(bound.IP.IsLoopback() && s.tls == nil, append([]string{hostName(host)}, cfg.AllowedHosts...), p.api.Handler()))
-	http2, http1 := s.tracker.Split(readyListener{l, &p.ready}, s.tls.preferringHTTP1())
-	go func() { _ = p.grpc.Serve(http2) }() // both end only when stopped
-	go func() { _ = p.http.Serve(http1) }()
+	p.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, append([]string{hostName(advertised)}, cfg.AllowedHosts...), p.api.Handler()))
+	for _, l := range p.listeners {
+		http2, http1 := s.tracker.Split(readyListener{l, &p.ready}, s.tls.forEtcdClients())
+		go func() { _ = p.grpc.Serve(http2) }() // both end only when stopped
+		go func() { _ = p.http.Serve(http1) }()
+	}
 	return nil
 }
 
+// bind opens the listeners, and reports whether all are on loopback.
+func (p *etcdPort) bind(ctx context.Context, cfg Config, mayExpose bool) (loopback bool, err error) {
+	loopback = true
+	for _, addr := range cfg.etcdAddrs() {
+		l, err := cfg.listen(ctx, addr)
+		if err != nil {
+			return false, fmt.Errorf("etcd-listen: %w", err)
+		}
+		p.listeners = append(p.listeners, l)
+		if loopback = loopback && l.Addr().(*net.TCPAddr).IP.IsLoopback(); !loopback && !mayExpose { // the name resolves differently now
+			return false, errEtcdExposed(l.Addr().String())
+		}
+	}
+	return loopback, nil
+}
+
+func (p *etcdPort) closeListeners() {
+	for _, l := range p.listeners {
+		_ = l.Close()
+	}
+}
+
 func (p *etcdPort) serve(s *service.Service) {
-	if p.listener != nil {
-		p.api.Service = s
-		p.ready.Store(true)
-		p.api.Logger.Info("serving the etcd API", "address", p.listener.Addr().String(), "url", p.url)
+	p.api.Service = s
+	p.ready.Store(true)
+	for _, l := range p.listeners {
+		p.api.Logger.Info("serving the etcd API", "address", l.Addr().String(), "url", p.url)
 	}
 }
 
 // stop sends clients to other members, lets their calls finish, and closes the port.
 func (p *etcdPort) stop(ctx context.Context) {
-	if p.listener == nil {
+	if p.listeners == nil {
 		return
 	}
-	_ = p.listener.Close()
+	p.closeListeners()
 	ctx, cancel := context.WithTimeout(ctx, etcdStopGrace)
 	defer cancel()
 	defer context.AfterFunc(ctx, p.grpc.Stop)()
@@ -148,23 +196,31 @@ func (p *portTLS) scheme() string {
 	return "https"
 }
 
-// preferringHTTP1 returns TLS settings under which only gRPC clients, which offer
-// nothing else, get HTTP/2. It returns nil for a port without TLS.
-func (p *portTLS) preferringHTTP1() *tls.Config {
+// etcdCiphers are the suites for TLS 1.2: forward secrecy and authenticated encryption.
+var etcdCiphers = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
+	tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// forEtcdClients returns the TLS settings of the etcd port, or nil without TLS. Only
+// gRPC clients, which offer nothing else, get HTTP/2. TLS 1.2 is accepted because etcd's
+// clients 3.5.0 to 3.5.7 stop there.
+func (p *portTLS) forEtcdClients() *tls.Config {
 	if p == nil {
 		return nil
 	}
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		current := p.set.Server()
 		current.NextProtos = []string{"http/1.1", "h2"}
+		current.MinVersion, current.CipherSuites = tls.VersionTLS12, etcdCiphers
 		return current, nil
 	}}
 }
 
-// EtcdAddr returns the address of the etcd port as host:port, or "" if it is off.
+// EtcdAddr returns the first address of the etcd port as host:port, or "" if it is off.
 func (s *Server) EtcdAddr() string {
-	if s.etcd.listener == nil {
+	if s.etcd.listeners == nil {
 		return ""
 	}
-	return s.etcd.listener.Addr().String()
+	return s.etcd.listeners[0].Addr().String()
 }

@@ -103,7 +103,7 @@ func (x *execution) deletes(op Op) (found bool) {
 	case *Delete:
 		x.scan(op.Span, func(*KeyValue) bool {
 			found = true
-			return x.visit(1)
+			return false
 		})
 	}
 	return found

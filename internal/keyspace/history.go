@@ -13,6 +13,32 @@ type history struct {
 	requested int64   // revision of the last compaction by a client or a restore
 	retained  int64   // bytes that only changes refers to
 	garbage   int64   // bytes that dropped elements of the array still refer to
+	large     extent  // of the newest large revision in changes, if there is one
+}
+
+// extent is the room that a revision takes in the history.
+type extent struct {
+	revision, bytes int64
+	changes         int
+}
+
+// The newest revision above one of these sizes does not count against the history's
+// limits. A large deletion would otherwise displace all revisions before it, and be
+// displaced by the next one, before any watch could read them.
+const (
+	largeChanges = HistoryChanges / 10
+	largeBytes   = HistoryBytes / 4
+)
+
+// noteLarge records a revision, given by its events, if it is large.
+func (h *history) noteLarge(events []Event) {
+	e := extent{changes: len(events)}
+	for _, event := range events {
+		e.revision, e.bytes = event.KV.ModRevision, e.bytes+event.retains()
+	}
+	if e.changes > largeChanges || e.bytes > largeBytes {
+		h.large = e
+	}
 }
 
 // A compaction leaves this much history for watches that are already running.
@@ -56,13 +82,21 @@ func (s *Store) oversized() bool {
 		return false
 	case s.changes[0].KV.ModRevision < s.requested:
 		return len(s.changes) > graceChanges || s.retained > graceBytes
+	case s.small:
+		return len(s.changes) > HistoryChanges || s.retained > HistoryBytes
 	}
-	return len(s.changes) > HistoryChanges || s.retained > HistoryBytes
+	return len(s.changes)-s.large.changes > HistoryChanges || s.retained-s.large.bytes > HistoryBytes
 }
 
 // trim drops whole revisions beyond the limits.
 func (s *Store) trim() {
+	if s.large.revision != s.revision {
+		s.noteLarge(s.since(s.revision))
+	}
 	for s.oversized() {
+		if s.changes[0].KV.ModRevision == s.large.revision {
+			s.large = extent{}
+		}
 		for s.first = s.changes[0].KV.ModRevision + 1; s.changes[0].KV.ModRevision < s.first; s.changes = s.changes[1:] {
 			s.retained -= s.changes[0].retains()
 			s.garbage += s.changes[0].retains() + versionOverhead
@@ -89,6 +123,15 @@ func (s *Store) Compact(revision int64) error {
 // CompactRevision returns the oldest revision that can be read or watched, or -1
 // if nothing has been compacted.
 func (s *Store) CompactRevision() int64 { return max(s.first, s.requested) }
+
+// TrimmedSoon returns the revision at which the oldest quarter of the history ends,
+// if the history is being trimmed automatically. Otherwise it returns 0.
+func (s *Store) TrimmedSoon() int64 {
+	if s.first <= s.requested || len(s.changes) == 0 {
+		return 0
+	}
+	return s.first + (s.revision-s.first)/4
+}
 
 // scanAt is scan at a past revision, at least the one before the history. A
 // version of that time is either still current or was replaced by a later change.

@@ -59,6 +59,12 @@ func (s *Store) Load(im Image) error {
 	if s.revision != im.Revision {
 		return fmt.Errorf("history ends at revision %d of %d", s.revision, im.Revision)
 	}
+	for from, i := 0, 1; i <= len(s.changes); i++ {
+		if i == len(s.changes) || s.changes[i].KV.ModRevision != s.changes[from].KV.ModRevision {
+			s.noteLarge(s.changes[from:i])
+			from = i
+		}
+	}
 	return nil
 }
 

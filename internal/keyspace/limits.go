@@ -9,22 +9,30 @@ import (
 // cluster version.
 const (
 	MaxKeyBytes     = 4 << 10
-	MaxRequestBytes = 512 << 10 // see [Txn.Size]
-	MaxTxnOps       = 128       // in one list; a nested transaction gets what its parents leave
-	MaxTxnItems     = 2048      // comparisons and operations over all levels and branches
+	MaxRequestBytes = 1536 << 10 // see [Txn.Size]
+	MaxTxnOps       = 128        // in one list; a nested transaction gets what its parents leave
+	MaxTxnItems     = 2048       // comparisons and operations over all levels and branches
 	MaxTxnDepth     = 8
 	MaxKeys         = 100_000
 	MaxBytes        = 64 << 20 // of current keys and values
 	MaxLeaseKeys    = 10_000
-	MaxWriteVisits  = 10_000       // keys visited by a transaction that can write
+	MaxWriteVisits  = 10_000       // keys visited by a transaction that can write, except those it deletes
 	MaxReadVisits   = 10 * MaxKeys // keys visited by a read-only transaction
-	MaxWriteResult  = 16 << 20     // bytes returned by a transaction that can write
+	MaxWriteResult  = 16 << 20     // bytes returned by a transaction that can write, except of keys it deletes
 	MaxReadResult   = 96 << 20     // bytes returned by a read-only transaction
 	HistoryChanges  = 100_000
 	HistoryBytes    = 32 << 20 // of replaced and deleted versions
 	MinLeaseTTL     = 2 * time.Second
 	MaxLeaseTTL     = 400 * 24 * time.Hour
 )
+
+// SmallRequestBytes replaces MaxRequestBytes under [Store.SetSmallLimits].
+const SmallRequestBytes = 512 << 10
+
+// SetSmallLimits selects the limits of cluster version 5 for the changes that follow.
+// Requests are then smaller, deleted keys count against the limits of a write, and
+// the history makes no room for a large revision.
+func (s *Store) SetSmallLimits(small bool) { s.small = small }
 
 // A revision is epoch<<counterBits + counter. It stays below 2^53 because
 // JavaScript clients convert it to a float. The last values of the counter are
@@ -52,6 +60,24 @@ var (
 	ErrLeaseExists    = errors.New("lease already exists")
 	ErrTTLTooLarge    = errors.New("lease TTL is too large")
 	ErrNotHolder      = errors.New("key does not hold the lock")
+)
+
+// LimitError is one of the errors above for a limit that etcd does not have.
+type LimitError struct {
+	Err   error
+	Limit string // a sentence for the user
+}
+
+// Error implements error.
+func (e *LimitError) Error() string { return e.Err.Error() + ": " + e.Limit }
+
+// Unwrap returns Err.
+func (e *LimitError) Unwrap() error { return e.Err }
+
+// The errors of [Txn.Validate] that name their limit.
+var (
+	ErrKeyTooLong    error = &LimitError{ErrTooLarge, "a key may have at most 4096 bytes"}
+	ErrTxnTooComplex error = &LimitError{ErrTooManyOps, "a transaction may have at most 2048 operations and 8 levels"}
 )
 
 // LeaseTTL returns the TTL that is granted for a request in seconds. It raises a

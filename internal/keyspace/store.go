@@ -24,6 +24,7 @@ type Store struct {
 	attached *btree.BTreeG[*KeyValue] // current versions with a lease, by lease and key
 	owners   *btree.BTreeG[Usage]     // by owner
 	history
+	small  bool        // see SetSmallLimits
 	forked atomic.Bool // a fork owns the spare capacity of the history
 }
 
@@ -49,7 +50,7 @@ func (s *Store) Fork() *Store {
 	// Clone writes to its receiver, so it gets copies of the tree headers.
 	keys, leases, attached, owners := *s.keys, *s.leases, *s.attached, *s.owners
 	f := &Store{
-		revision: s.revision, bytes: s.bytes, history: s.history,
+		revision: s.revision, bytes: s.bytes, history: s.history, small: s.small,
 		keys: keys.Clone(), leases: leases.Clone(), attached: attached.Clone(), owners: owners.Clone(),
 	}
 	if s.forked.Swap(true) {
@@ -123,6 +124,18 @@ func (s *Store) write(prev *KeyValue, key, value []byte, lease int64, owner uint
 func (s *Store) remove(kv *KeyValue) {
 	s.replace(kv, nil)
 	s.record(Event{&KeyValue{Key: kv.Key, ModRevision: s.revision}, kv})
+}
+
+// removeAll is remove for many versions. It allocates once, because a deletion of
+// the whole keyspace holds up the node's loop.
+func (s *Store) removeAll(versions []*KeyValue) {
+	tombstones := make([]KeyValue, len(versions))
+	s.changes = slices.Grow(s.changes, len(versions))
+	for i, kv := range versions {
+		tombstones[i] = KeyValue{Key: kv.Key, ModRevision: s.revision}
+		s.replace(kv, nil)
+		s.record(Event{&tombstones[i], kv})
+	}
 }
 
 // rollBack undoes the changes after a revision. No reader may have seen them.

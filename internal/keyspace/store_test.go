@@ -36,7 +36,7 @@ func apply(t *testing.T, s *Store, ops ...Op) Result {
 func refuse(t *testing.T, s *Store, want error, ops ...Op) {
 	t.Helper()
 	before, size := s.Image(), s.EncodedSize()
-	if _, err := s.Apply(then(ops...)); err != want {
+	if _, err := s.Apply(then(ops...)); !errors.Is(err, want) {
 		t.Errorf("got %v, want %v", err, want)
 	}
 	if err := s.Check(); err != nil || !reflect.DeepEqual(before, s.Image()) || size != s.EncodedSize() {
@@ -100,6 +100,7 @@ func TestKeyLimits(t *testing.T) {
 	}
 	refuse(t, s, ErrNoSpace, put("new"))
 	apply(t, s, put("new"), del(one("99999")))
+	s.SetSmallLimits(true)
 	refuse(t, s, ErrTooLarge, del(under("0")), del(one("new")))
 	if r := apply(t, s, del(under("0"))); r.Results[0].Count != MaxWriteVisits {
 		t.Errorf("deleted %d keys", r.Results[0].Count)
@@ -117,8 +118,8 @@ func TestKeyLimits(t *testing.T) {
 
 func TestByteLimit(t *testing.T) {
 	s := New()
-	for i := range MaxBytes / MaxRequestBytes {
-		apply(t, s, sized(fmt.Sprint(i), MaxRequestBytes))
+	for i := range MaxBytes / SmallRequestBytes {
+		apply(t, s, sized(fmt.Sprint(i), SmallRequestBytes))
 	}
 	refuse(t, s, ErrNoSpace, put("a"))
 	if cost := new(Pending).Add(s, then(&Put{Key: []byte("0"), IgnoreValue: true})); cost < 100 {
@@ -128,9 +129,67 @@ func TestByteLimit(t *testing.T) {
 	if _, err := s.Read(then(all, all)); err != ErrTooLarge {
 		t.Errorf("reading everything twice: %v", err)
 	}
-	c := Cursor{Span: all.Span, Next: apply(t, s, del(all.Span)).Revision}
-	if events, err := c.Read(s, 1); len(events) != MaxBytes/MaxRequestBytes {
-		t.Errorf("the newest revision has %d events: %v", len(events), err)
+	c := Cursor{Span: all.Span, Next: apply(t, s, &Delete{Span: all.Span, PrevKV: true}).Revision}
+	apply(t, s, put("next"))
+	if events, err := c.Read(s, 1); len(events) != MaxBytes/SmallRequestBytes {
+		t.Errorf("the deletion has %d events: %v", len(events), err)
+	}
+}
+
+func TestSmallLimits(t *testing.T) {
+	s := New()
+	s.SetSmallLimits(true)
+	refuse(t, s, ErrTooLarge, sized("a", SmallRequestBytes+1))
+	for i := range MaxWriteResult / SmallRequestBytes {
+		apply(t, s, sized(fmt.Sprint(i), SmallRequestBytes))
+	}
+	refuse(t, s.Fork(), ErrTooLarge, &Delete{Span: under(""), PrevKV: true})
+}
+
+// The deletion alone fills the history, so it used to displace the revision before it,
+// and the next write displaced the deletion.
+func TestWatchesOutliveDeletingEveryKey(t *testing.T) {
+	s := New()
+	s.Grant(1, 1, 0)
+	for i := range MaxKeys {
+		apply(t, s, put(fmt.Sprint(i)))
+	}
+	c := Cursor{Span: under(""), Next: s.Revision()}
+	refuse(t, s, ErrLeaseNotFound, del(under("")), leased("a", 2))
+	if !s.Deletes(then(del(under("")))) || apply(t, s, del(under(""))).Results[0].Count != MaxKeys {
+		t.Error("not every key was deleted")
+	}
+	apply(t, s, put("a"))
+	if events, err := c.Read(s, math.MaxInt); len(events) != MaxKeys+2 {
+		t.Errorf("got %d events, %v", len(events), err)
+	}
+	restarted := New()
+	if err := restarted.Load(s.Image()); err != nil {
+		t.Fatal(err)
+	}
+	for range HistoryChanges {
+		apply(t, s, put("a"))
+		if apply(t, restarted, put("a")); restarted.first != s.first {
+			t.Fatalf("after a restart the history starts at %d, and otherwise at %d", restarted.first, s.first)
+		}
+	}
+	if len(s.changes) != HistoryChanges || s.large != (extent{}) {
+		t.Errorf("%d changes remain, and room for %+v", len(s.changes), s.large)
+	}
+}
+
+func BenchmarkDeleteEveryKey(b *testing.B) {
+	s := New()
+	for i := range int64(MaxKeys) {
+		s.Grant(1+i%100, 1, 1)
+		if _, err := s.ApplyAs(then(leased(fmt.Sprint("/some/prefix/", i), 1+i%100)), 1, nil); err != nil {
+			b.Fatal(err)
+		}
+	}
+	for b.Loop() {
+		if _, err := s.Fork().Apply(then(del(under("")))); err != nil {
+			b.Fatal(err)
+		}
 	}
 }
 
@@ -151,8 +210,8 @@ func TestWatchBelowTrimmedHistory(t *testing.T) {
 	s, before := New(), heapBytes()
 	start := apply(t, s, put("idle"), put("changed"), put("deleted")).Revision + 1
 	apply(t, s, put("changed"), del(one("deleted")))
-	for range 2 * HistoryBytes / MaxRequestBytes {
-		apply(t, s, sized("big", MaxRequestBytes))
+	for range 2 * HistoryBytes / SmallRequestBytes {
+		apply(t, s, sized("big", SmallRequestBytes))
 	}
 	if used := heapBytes() - before; used > HistoryBytes+2*maxGarbage {
 		t.Errorf("the history holds %d bytes", used)

@@ -73,7 +73,11 @@ func (s *Store) ApplyAs(t *Txn, owner uint64, check func([]Event) error) (Result
 }
 
 func (s *Store) transact(t *Txn, b budget, owner uint64) (r Result, _ error) {
-	if err := t.Validate(); err != nil {
+	maxBytes := MaxRequestBytes
+	if s.small && b == writeBudget {
+		maxBytes = SmallRequestBytes
+	}
+	if err := t.validate(maxBytes); err != nil {
 		return r, err
 	}
 	x := s.begin(b)
@@ -164,7 +168,9 @@ func (x *execution) run(t *Txn, r *Result) {
 		case *Put:
 			r.Results[i] = x.put(op)
 		case *Delete:
-			r.Results[i] = x.delete(op)
+			if r.Results[i] = x.delete(op); !x.small {
+				continue // the size of the keyspace bounds what deletions return
+			}
 		case *Txn:
 			x.run(op, &r.Results[i])
 		}
@@ -203,14 +209,14 @@ func (x *execution) delete(d *Delete) (r Result) {
 	var found []*KeyValue
 	x.scan(d.Span, func(kv *KeyValue) bool {
 		found = append(found, kv)
-		return x.visit(1)
+		return !x.small || x.visit(1)
 	})
 	if x.err != nil {
 		return r
 	}
-	for _, kv := range found {
+	if len(found) > 0 {
 		x.revision = x.start + 1
-		x.remove(kv)
+		x.removeAll(found)
 	}
 	if d.PrevKV {
 		r.KVs = found

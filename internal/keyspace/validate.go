@@ -54,14 +54,16 @@ func (t *Txn) Size() (size, items int) {
 }
 
 // Validate makes the checks that do not depend on a store, in etcd's order.
-func (t *Txn) Validate() error {
+func (t *Txn) Validate() error { return t.validate(MaxRequestBytes) }
+
+func (t *Txn) validate(maxBytes int) error {
 	if err := validate(t, MaxTxnOps, 1); err != nil {
 		return err
 	}
 	switch size, items := t.Size(); {
 	case items > MaxTxnItems:
-		return ErrTooManyOps
-	case size > MaxRequestBytes:
+		return ErrTxnTooComplex
+	case size > maxBytes:
 		return ErrTooLarge
 	}
 	_, err := t.writes()
@@ -81,8 +83,10 @@ func validate(op Op, maxOps, depth int) (err error) {
 			errorIf(op.IgnoreLease && op.Lease != 0, ErrLeaseProvided))
 	case *Txn:
 		n := max(len(op.If), len(op.Then), len(op.Else))
-		if n > maxOps || depth > MaxTxnDepth {
+		if n > maxOps {
 			return ErrTooManyOps
+		} else if depth > MaxTxnDepth {
+			return ErrTxnTooComplex
 		}
 		for _, c := range op.If {
 			err = cmp.Or(err, c.validate())
@@ -102,7 +106,7 @@ func (s Span) validate() error {
 	if !s.single() {
 		limit++ // clients page by appending a zero byte to the last key
 	}
-	return cmp.Or(errorIf(len(s.Key) == 0, ErrEmptyKey), errorIf(max(len(s.Key), len(s.End)) > limit, ErrTooLarge))
+	return cmp.Or(errorIf(len(s.Key) == 0, ErrEmptyKey), errorIf(max(len(s.Key), len(s.End)) > limit, ErrKeyTooLong))
 }
 
 func errorIf(failed bool, err error) error {

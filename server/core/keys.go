@@ -87,6 +87,7 @@ func (s *State) mutableKeys() *keyspace.Store {
 	if s.keysShared {
 		s.keys, s.keysShared = s.keys.Fork(), false
 	}
+	s.keys.SetSmallLimits(s.version < LargeRequestVersion)
 	return s.keys
 }
 

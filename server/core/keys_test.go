@@ -152,7 +152,7 @@ func TestInvalidTxnIsRefusedAfterTheLog(t *testing.T) {
 		deep = keyTxn(deep.Txn)
 	}
 	r := mustApply(t, s, 0, deep, keyTxn(nil)).Results
-	if r[0].Keys.Err != keyspace.ErrTooManyOps || r[1].Keys.Err != keyspace.ErrKeyNotFound {
+	if !errors.Is(r[0].Keys.Err, keyspace.ErrTooManyOps) || r[1].Keys.Err != keyspace.ErrKeyNotFound {
 		t.Errorf("got %v and %v", r[0].Keys.Err, r[1].Keys.Err)
 	}
 }

@@ -96,6 +96,18 @@ func ListenAddress(target *string) pflag.Value {
 	return &value[string]{target, "address", func(s string) (string, error) { return s, CheckAddress(s, true) }}
 }
 
+// ListenAddresses is [ListenAddress] for a comma-separated list.
+func ListenAddresses(target *string) pflag.Value {
+	return &value[string]{target, "addresses", func(s string) (string, error) {
+		for addr := range strings.SplitSeq(s, ",") {
+			if err := CheckAddress(addr, true); err != nil {
+				return "", err
+			}
+		}
+		return s, nil
+	}}
+}
+
 // AddBool adds a boolean flag.
 func AddBool(fs *pflag.FlagSet, target *bool, name, usage string) {
 	fs.VarPF(&value[bool]{target, "bool", input.Bool}, name, "", usage).NoOptDefVal = "true"

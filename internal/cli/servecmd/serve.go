@@ -57,7 +57,7 @@ func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 	fs.Var(flags.ListenAddress(&s.listen), "listen", "`host:port` to listen on; port 0 picks a free one")
 	fs.Var(flags.ListenAddress(&s.metricsListen), "metrics-listen", "also serve /healthz, /readyz and /metrics on this `host:port`, over plain HTTP")
 	fs.StringVar(&s.allowedHosts, "allowed-hosts", "", "accept these names (`host,…`) in the Host header; otherwise a loopback port without TLS accepts only IP addresses and localhost")
-	fs.Var(flags.ListenAddress(&s.etcdListen), "etcd-listen", "serve the etcd v3 API on this `host:port`, with the TLS settings of --listen; see docs/etcd-api.md")
+	fs.Var(flags.ListenAddresses(&s.etcdListen), "etcd-listen", "serve the etcd v3 API on these addresses, `host:port,…`, with the TLS settings of --listen; see docs/etcd-api.md")
 	fs.StringVar(&s.etcdAdvertise, "etcd-advertise", "", "`host:port` where etcd clients reach this node; required when --etcd-listen is a wildcard")
 	s.log.Register(fs)
 	flags.AddBool(fs, &s.pprof, "pprof", "serve Go's profiles under /debug/pprof/")

@@ -113,6 +113,7 @@ var table = []row{
 	{"etcd.Compact", admins, `{"revision":1000000}`, "future revision", "kv/compaction"},
 	{"etcd.Watch", readers, `{"create_request":{"key":<team/a/>,"range_end":<team/a0>}}`, "", "watch"},
 	{"etcd.Watch", admins, `{"create_request":{"range_end":"AA=="}}`, "", "watch"},
+	{"etcd.AuthStatus", everyone, `{}`, "", "auth/status"},
 	{"etcd.LeaseGrant", users + ",neighbor", `{"TTL":60}`, "", "lease/grant"},
 	{"etcd.LeaseKeepAlive", admins + ",locker", `{"ID":$LEASE}`, "", "lease/keepalive"},
 	{"etcd.LeaseTimeToLive", admins + ",locker", `{"ID":$LEASE,"keys":true}`, "", "lease/timetolive"},

@@ -63,6 +63,10 @@ func statusOf(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
 	}
+	if e, ok := errors.AsType[*keyspace.LimitError](err); ok {
+		st := status.Convert(statusOf(e.Err))
+		return status.Error(st.Code(), st.Message()+": "+e.Limit)
+	}
 	for _, e := range etcdErrors {
 		if errors.Is(err, e.ours) {
 			return e.etcd
@@ -79,6 +83,21 @@ func statusOf(err error) error {
 		return status.Error(codes.Unavailable, "holdfast: "+e.Msg)
 	}
 	return status.Error(codes.Internal, "holdfast: "+err.Error())
+}
+
+// limitOf describes the limit behind an error whose text must stay etcd's own.
+func limitOf(err error) string {
+	switch {
+	case errors.Is(err, rpctypes.ErrGRPCRequestTooLarge):
+		return "a request may have at most 1.5 MiB"
+	case errors.Is(err, rpctypes.ErrGRPCTooManyOps):
+		return "a list in a transaction may have at most 128 operations"
+	case errors.Is(err, rpctypes.ErrGRPCLeaseTTLTooLarge):
+		return "a TTL may be at most 400 days"
+	case errors.Is(err, rpctypes.ErrGRPCNoSpace):
+		return "the keyspace holds at most 100,000 keys and 64 MiB, and a lease 10,000 keys; the disk and max-state-bytes also limit it"
+	}
+	return ""
 }
 
 func unsupported(name string) error {
@@ -100,6 +119,9 @@ func resultOf(err error) *driver.Error {
 	kind, ok := resultKinds[status.Code(err)]
 	if _, malformed := errors.AsType[malformedError](err); !ok || malformed {
 		kind = driver.Invalid
+	}
+	if errors.Is(err, rpctypes.ErrGRPCAuthFailed) || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+		kind = driver.Denied
 	}
 	return &driver.Error{Kind: kind, Msg: err.Error()}
 }

@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	// maxMessageBytes is what is read of a request in order to refuse it with etcd's error.
-	maxMessageBytes = 4 << 20
+	// maxMessageBytes is what is read of a request in order to refuse it with etcd's
+	// error. As in etcd, gRPC itself refuses a larger one by its announced length.
+	maxMessageBytes = 2 << 20
 	maxStreams      = 16_384 // of one connection
 	// requestTimeout is the time that a client has to send a unary request.
 	requestTimeout = 30 * time.Second
@@ -39,6 +40,7 @@ func (a *API) NewGRPCServer() *grpc.Server {
 		grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(4<<20), grpc.ConnectionTimeout(5*time.Second),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: time.Minute}),
+		grpc.RPCDecompressor(newInflater()), //nolint:staticcheck // its replacement is global, and also compresses responses
 		grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(s)
 			return unsupported(method)
@@ -52,7 +54,11 @@ func (a *API) NewGRPCServer() *grpc.Server {
 			Handler: func(_ any, s grpc.ServerStream) error {
 				client, _ := peer.FromContext(s.Context())
 				conn := client.LocalAddr.(*transport.ConnInfo)
-				return a.begin(conn, grpcStream{s, conn, !r.stream}).run(s.Context(), &r)
+				err := a.begin(conn, grpcStream{s, conn, !r.stream}).run(s.Context(), &r)
+				if limit := limitOf(err); limit != "" {
+					s.SetTrailer(metadata.Pairs("holdfast-limit", limit))
+				}
+				return err
 			},
 		})
 	}

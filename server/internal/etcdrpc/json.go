@@ -49,8 +49,7 @@ func (a *API) Handler() http.Handler {
 	mux.HandleFunc("/v2/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "holdfast: the etcd v2 API is not supported; use v3 (in Patroni, the etcd3 section)", http.StatusNotFound)
 	})
-	mux.HandleFunc("GET /version", a.serveVersion)
-	mux.HandleFunc("GET /health", a.serveHealth)
+	a.registerProbes(mux)
 	return mux
 }
 
@@ -134,7 +133,7 @@ func (s *jsonStream) receive(m proto.Message) error {
 	}
 	if s.body.N == 0 || proto.Size(m) > keyspace.MaxRequestBytes {
 		// A client that is still sending would be reset before it reads the response.
-		_, _ = io.CopyN(io.Discard, s.r.Body, 4*maxMessageBytes)
+		_, _ = io.CopyN(io.Discard, s.r.Body, 8*maxMessageBytes)
 		return keyspace.ErrTooLarge
 	}
 	if err != nil {
@@ -209,6 +208,9 @@ func (s *jsonStream) fail(err error) {
 	st := status.Convert(err)
 	code := cmp.Or(httpStatus[st.Code()], http.StatusInternalServerError)
 	body := map[string]any{"code": st.Code(), "message": st.Message()}
+	if limit := limitOf(err); limit != "" {
+		body["limit"] = limit
+	}
 	if s.streaming {
 		body["grpc_code"], body["http_code"], body["http_status"] = st.Code(), code, http.StatusText(code)
 		body = map[string]any{"error": body}

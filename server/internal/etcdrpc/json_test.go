@@ -37,7 +37,14 @@ func TestJSON(t *testing.T) {
 		status     int
 		want       string
 	}{
-		{"GET /version", "", 200, `{"etcdcluster":"3.5.0","etcdserver":"3.5.13","holdfast":"dev"}`},
+		{"GET /version", "", 200, `{"etcdcluster":"3.6.0","etcdserver":"3.6.0","holdfast":"dev","storage":"3.6.0"}`},
+		{"GET /livez", "", 200, "ok\n"},
+		{"GET /readyz?verbose&exclude=non_learner", "", 200, "[+]linearizable_read ok\nok\n"},
+		{"GET /readyz/non_learner", "", 200, "ok\n"},
+		{"GET /metrics", "", 200, "holdfast_"},
+		{"POST /v3/auth/status", "", 200, `"authRevision":"1"}`},
+		{"POST /v3/maintenance/status", "", 200, `"dbSizeQuota":"67108864"`},
+		{"POST /v3/cluster/member/list", "", 200, `"peerURLs":["http://` + addr},
 		{"GET /health", "", 200, `"health":"true"`},
 		{"POST /v3beta/cluster/member/list", "", 200, `"clientURLs":["http://` + addr},
 		{"POST /v3alpha/lease/grant", `{"ID":-7,"TTL":"600","retry":null}`, 200, `"ID":"-7","TTL":"600"}`},
@@ -56,8 +63,8 @@ func TestJSON(t *testing.T) {
 		{"POST /v3/kv/put", `{"key":"YQ=="} x`, 400, "malformed"},
 		{"POST /v3/kv/txn", `{"compare":[{"key":"YQ==","target":"CREATED"}],"success":[{"request_put":{"key":"YQ=="}}]}`, 400, "CREATED"},
 		{"POST /v3/kv/txn", strings.Repeat(`{"success":[{"request_txn":`, 20_000), 400, "malformed"},
-		{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 800_000) + `"}`, 400, "request is too large"},
-		{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 3<<20) + `"}`, 400, "request is too large"},
+		{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 2<<20) + `"}`, 400, `"limit":"a request may have at most 1.5 MiB"`},
+		{"POST /v3/kv/put", `{"key":"YQ==","value":"` + strings.Repeat("A", 6<<20) + `"}`, 400, "request is too large"},
 		{"POST /v3/maintenance/defragment", "", 501, `"code":12`},
 		{"GET /v2/keys", "", 404, "v2 API is not supported"},
 		{"POST /v3/kv/compaction", `{"revision":2}`, 200, `{"header":{"revision":"2"}}`},
@@ -121,7 +128,7 @@ func TestJSONStreamsKeepTheirConnection(t *testing.T) {
 		{"lease/keepalive", open(`{"ID":1}`) + "0\r\n\r\n", "is reused"},
 		{"lease/keepalive", whole(`{"ID":"x"}`), "is reused"},
 		{"watch", whole(compacted), "is reused"},
-		{"watch", open(compacted), "is closed"},
+		{"lease/keepalive", open(`{"ID":1} !`), "is closed"},
 	} {
 		conn := must(net.Dial("tcp", m.server.EtcdAddr()))(t)
 		in := bufio.NewReader(conn)

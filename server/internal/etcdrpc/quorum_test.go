@@ -17,10 +17,13 @@ func TestWithoutAQuorum(t *testing.T) {
 	events := m.Watch(needLeader, "k")
 	check(t, errors.Join(members[1].server.Stop(t.Context()), members[0].server.Stop(t.Context())))
 	// Patroni would read a 200 as an expired lease.
-	for _, line := range []string{"POST /v3/lease/keepalive", "GET /health"} {
+	for _, line := range []string{"POST /v3/lease/keepalive", "GET /health", "GET /readyz"} {
 		if status, body := request(t, m.server.EtcdAddr(), line, `{"ID":1}`); status != 503 {
 			t.Errorf("%s: %d %s", line, status, body)
 		}
+	}
+	if status, body := request(t, m.server.EtcdAddr(), "GET /livez", ""); status != 200 {
+		t.Errorf("/livez: %d %s", status, body)
 	}
 	last := <-events
 	for _, err := range []error{last.Err(), errOf(m.Put(needLeader, "k", ""))} {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -49,6 +50,7 @@ func routes() []route {
 		unary(pb.Maintenance_Status_FullMethodName, memberStatus, "maintenance/status"),
 		unary(pb.Maintenance_Alarm_FullMethodName, listAlarms, "maintenance/alarm"),
 		unary(pb.Auth_Authenticate_FullMethodName, authenticate, "auth/authenticate"),
+		unary(pb.Auth_AuthStatus_FullMethodName, authStatus, "auth/status"),
 		unary(grpc_health_v1.Health_Check_FullMethodName, checkHealth),
 	}
 }
@@ -90,6 +92,9 @@ type API struct {
 	Logger  *slog.Logger
 	// PeerScheme is the URL scheme of peer addresses in the member list.
 	PeerScheme string
+	// Metrics serves /metrics, and Hung reports whether /livez must fail.
+	Metrics http.Handler
+	Hung    func() bool
 }
 
 // stream carries the messages of one call, as gRPC or as JSON. One goroutine may

@@ -5,57 +5,98 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/keyspace"
 	"holdfast/server/internal/keywatch"
+	"holdfast/server/internal/service"
 )
 
 // fragmentBytes is the size at which a revision is split for a client that allows it.
 const fragmentBytes = 1 << 20
 
+// errResumeWatches ends a gRPC stream after a right was withdrawn. etcd's clients close
+// a cancelled watch without an error, but report one that they cannot resume.
+var errResumeWatches = status.Error(codes.Unavailable, "holdfast: the right to a watch was withdrawn")
+
+// watchCall is a call of Watch.
+type watchCall struct {
+	*call
+	json bool
+	end  context.CancelCauseFunc
+	// open counts the watches, and one more while the client can send requests.
+	open atomic.Int64
+}
+
 func watch(ctx context.Context, c *call) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	w := &watchCall{call: c}
+	_, w.json = c.stream.(*jsonStream)
+	ctx, w.end = context.WithCancelCause(ctx)
+	defer w.end(nil)
+	w.open.Add(1)
 	requests := make(chan keywatch.Request)
-	go func() {
-		if err := c.receiveWatches(ctx, requests); !errors.Is(err, io.EOF) { // watches outlive a half-close
-			cancel(err)
-		}
-	}()
-	_, isJSON := c.stream.(*jsonStream)
+	go w.receiveRequests(ctx, requests)
 	err := c.WatchKeys(ctx, requests, func(u *keywatch.Update) error {
 		c.ObserveRefusal("etcd.Watch", u.Refused)
-		err := c.sendUpdate(u)
-		code := status.Code(statusOf(u.Refused))
-		if err == nil && isJSON && (u.Compacted != 0 || code == codes.ResourceExhausted || code == codes.PermissionDenied) {
-			return io.EOF // Patroni ignores a cancellation, and would keep a stale cache
+		if u.Canceled {
+			defer w.closeOne()
 		}
-		return err
+		return c.sendUpdate(u)
 	})
-	if errors.Is(err, io.EOF) {
+	switch {
+	case errors.Is(err, io.EOF):
 		return nil
+	case errors.Is(err, service.ErrWatchWithdrawn) && !w.json:
+		return errResumeWatches
 	}
 	return err
 }
 
-func (c *call) receiveWatches(ctx context.Context, requests chan<- keywatch.Request) error {
+// closeOne ends a JSON stream on which nothing more can arrive. Patroni ignores the
+// cancellation of its watch, and would keep a stale cache.
+func (w *watchCall) closeOne() {
+	if w.open.Add(-1) == 0 && w.json {
+		w.end(io.EOF)
+	}
+}
+
+func (w *watchCall) receiveRequests(ctx context.Context, requests chan<- keywatch.Request) {
 	for {
 		var m pb.WatchRequest
-		if err := c.stream.receive(&m); err != nil {
-			return err
+		if err := w.stream.receive(&m); errors.Is(err, io.EOF) { // watches outlive a half-close
+			w.closeOne()
+			return
+		} else if err != nil {
+			w.end(err)
+			return
+		}
+		r := watchRequestOf(&m)
+		if _, creates := r.(keywatch.Create); creates {
+			w.open.Add(1)
 		}
 		select {
-		case requests <- watchRequestOf(&m):
+		case requests <- r:
 		case <-ctx.Done():
-			return ctx.Err()
+			return
 		}
 	}
+}
+
+// cancelReason returns etcd's text for a refused watch. Clients compare those about
+// credentials, which include the gRPC code, to decide whether to log in again.
+func cancelReason(refusal error) string {
+	err := statusOf(refusal)
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+		return err.Error()
+	}
+	return status.Convert(err).Message()
 }
 
 // watchRequestOf returns nil for an empty request, which is ignored as in etcd.
@@ -78,7 +119,7 @@ func watchRequestOf(m *pb.WatchRequest) keywatch.Request {
 func (c *call) sendUpdate(u *keywatch.Update) error {
 	m := &pb.WatchResponse{
 		Header: c.header(u.Revision), WatchId: u.ID, Created: u.Created, Canceled: u.Canceled,
-		CompactRevision: u.Compacted, CancelReason: status.Convert(statusOf(u.Refused)).Message(),
+		CompactRevision: u.Compacted, CancelReason: cancelReason(u.Refused),
 	}
 	size := 0
 	for _, e := range u.Events {

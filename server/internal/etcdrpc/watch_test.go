@@ -28,7 +28,7 @@ func testWatch(t *testing.T, m *member) {
 		{`create_request{key:"w" range_end:"x" watch_id:7 filters:NOPUT}`, `watch_id:7 created:true`},
 		{`create_request{key:"w" watch_id:7}`, refused + `"mvcc: duplicate watch ID provided on the WatchStream"`},
 		{`create_request{key:"w" range_end:"a"}`, refused + `"mvcc: watcher range is empty"`},
-		{`create_request{key:"` + strings.Repeat("w", 5000) + `"}`, refused + `"etcdserver: request is too large"`},
+		{`create_request{key:"` + strings.Repeat("w", 5000) + `"}`, refused + `"etcdserver: request is too large: a key may have at most 4096 bytes"`},
 		{`cancel_request{}`, `canceled:true`},
 		{`progress_request{}`, `watch_id:-1`},
 	} {

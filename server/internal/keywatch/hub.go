@@ -14,6 +14,9 @@ const (
 	MaxWatches = 50_000
 	// batchBytes is the usual size of an update. It always has whole revisions.
 	batchBytes = 32 << 10
+	// A new watch reads its backlog in larger updates, because etcd's clients expect
+	// catchUpRevisions revisions in one.
+	catchUpBytes, catchUpRevisions = 1 << 20, 1000
 )
 
 // Source returns the newest store, and a channel that is closed when there is a
@@ -106,6 +109,7 @@ func (h *Hub) add(w *watch) (revision int64, err error) {
 	if w.Next == 0 {
 		w.Next = revision + 1
 	}
+	w.told = w.Next - 1
 	w.Live = w.Next > h.store.CompactRevision()
 	w.enqueue(0)
 	return revision, nil

@@ -39,7 +39,8 @@ func (Cancel) isRequest()   {}
 func (Progress) isRequest() {}
 
 // Update is a message to the client. Unless it is Created or Canceled, the watch
-// has delivered every event up to Revision.
+// has delivered every event up to Revision. The exception is a part of a new watch's
+// backlog with 1,000 revisions or more, which has the current revision as in etcd.
 type Update struct {
 	ID, Revision      int64
 	Events            []keyspace.Event
@@ -55,6 +56,8 @@ type watch struct {
 	caughtUp    bool // at its last read
 	active      bool // has delivered events since the last NotifyIdle
 	progressDue bool
+	backlog     bool  // has not caught up since it was created
+	told        int64 // the client would resume after this revision
 
 	// Guarded by the hub's mutex.
 	queued bool
@@ -76,6 +79,7 @@ type Stream struct {
 	watches     map[int64]*watch
 	nextID      int64
 	progressDue bool
+	outdated    int64    // the watches were last checked against this revision
 	queue       []*watch // guarded by the hub's mutex
 }
 
@@ -113,7 +117,7 @@ func (s *Stream) Handle(request Request) (*Update, error) {
 	}
 	switch r := request.(type) {
 	case Create:
-		w := &watch{Create: r, stream: s}
+		w := &watch{Create: r, stream: s, backlog: true}
 		revision, err := s.create(w)
 		if err != nil {
 			return &Update{ID: NoWatch, Revision: s.hub.revision(), Created: true, Canceled: true, Refused: err}, nil
@@ -140,7 +144,7 @@ func (s *Stream) create(w *watch) (revision int64, err error) {
 	case w.Next < 0:
 		return 0, keyspace.ErrCompacted
 	case max(len(w.Key), len(w.End)-1) > keyspace.MaxKeyBytes:
-		return 0, keyspace.ErrTooLarge
+		return 0, keyspace.ErrKeyTooLong
 	case len(w.End) > 0 && string(w.End) != "\x00" && bytes.Compare(w.Key, w.End) >= 0:
 		return 0, ErrEmptyRange
 	case w.ID == 0:
@@ -169,19 +173,65 @@ func (s *Stream) NotifyIdle() {
 	}
 }
 
+// NotifyOutdated schedules an update for each watch whose client would resume at a
+// revision that is about to be trimmed. etcd keeps history until it is compacted, so
+// its clients do not expect to lose an idle watch when they reconnect.
+func (s *Stream) NotifyOutdated() {
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	before := s.hub.store.TrimmedSoon()
+	if before == s.outdated {
+		return
+	}
+	s.outdated = before
+	for _, w := range s.watches {
+		if w.told < before {
+			w.progressDue = true
+			w.enqueue(s.hub.store.Revision() + 1)
+		}
+	}
+}
+
+// FinalProgress returns an update for each watch that can resume at a later revision
+// than its client knows. It assumes that all earlier updates were delivered.
+func (s *Stream) FinalProgress() (updates []*Update) {
+	_, _ = s.hub.advance() // after a failure the hub's store is only older
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	for _, w := range s.watches {
+		revision := s.hub.store.Revision()
+		if w.queued {
+			revision = w.from - 1
+		}
+		if w.caughtUp && w.told < revision {
+			updates = append(updates, &Update{ID: w.ID, Revision: revision})
+		}
+	}
+	return updates
+}
+
 // Next returns the next update, or nil. Watches with a backlog take turns.
 func (s *Stream) Next() *Update {
 	w, store := s.dequeue()
 	if w == nil {
 		return s.progress(store.Revision())
 	}
-	events, err := w.Read(store, batchBytes)
+	size := batchBytes
+	if w.backlog {
+		size = catchUpBytes
+	}
+	events, err := w.Read(store, size)
 	if err != nil {
 		s.remove(w)
 		return &Update{ID: w.ID, Canceled: true, Compacted: store.CompactRevision()}
 	}
 	revision, _ := w.Progress(store)
-	if w.caughtUp = w.Next > store.Revision(); !w.caughtUp {
+	if w.backlog && countRevisions(events) >= catchUpRevisions {
+		revision = store.Revision()
+	}
+	if w.caughtUp = w.Next > store.Revision(); w.caughtUp {
+		w.backlog = false
+	} else {
 		s.hub.mu.Lock()
 		w.enqueue(0)
 		s.hub.mu.Unlock()
@@ -189,8 +239,19 @@ func (s *Stream) Next() *Update {
 	if len(events) == 0 && (!w.progressDue || w.Next != store.Revision()+1) {
 		return nil
 	}
-	w.progressDue, w.active = false, len(events) > 0
+	if w.progressDue, w.active, w.told = false, len(events) > 0, revision; w.active {
+		w.told = events[len(events)-1].KV.ModRevision
+	}
 	return &Update{ID: w.ID, Revision: revision, Events: events, Fragment: w.Fragment}
+}
+
+func countRevisions(events []keyspace.Event) (n int) {
+	for i, e := range events {
+		if i == 0 || e.KV.ModRevision != events[i-1].KV.ModRevision {
+			n++
+		}
+	}
+	return n
 }
 
 // dequeue returns the next watch to read, or nil if all have caught up with store.

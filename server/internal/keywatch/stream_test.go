@@ -83,6 +83,7 @@ func TestNoUpdateSkipsAnEvent(t *testing.T) {
 			"advance":  func(*rapid.T) { _, _ = hub.advance() },
 			"progress": func(t *rapid.T) { handle(t, stream, Progress{}) },
 			"idle":     func(*rapid.T) { stream.NotifyIdle() },
+			"stop":     func(*rapid.T) { receive(stream.FinalProgress()...) },
 			"read":     func(*rapid.T) { receive(read(stream, 2)...) },
 		})
 		_, _ = hub.advance()
@@ -112,6 +113,47 @@ func TestOnlyASlowWatchIsCompacted(t *testing.T) {
 	}
 	if u := read(slow, 1)[0]; !u.Canceled || u.Compacted != store.CompactRevision() {
 		t.Errorf("the slow watch got %+v", u)
+	}
+}
+
+// Without it, a client that reconnects after a crash would ask for a trimmed revision.
+func TestIdleWatchIsToldBeforeItsRevisionIsTrimmed(t *testing.T) {
+	store := keyspace.New()
+	hub := newHub(&store)
+	stream, updates := hub.NewStream(), 0
+	told := handle(t, stream, Create{Cursor: keyspace.Cursor{Span: keyspace.Prefix([]byte("idle"))}}).Revision
+	for range 300 {
+		put(t, &store, "busy", 500_000)
+		_, _ = hub.advance()
+		stream.NotifyOutdated()
+		for _, u := range read(stream, 2) {
+			told, updates = u.Revision, updates+1
+		}
+		if told < store.CompactRevision() {
+			t.Fatalf("the client knows revision %d, and the history starts at %d", told, store.CompactRevision())
+		}
+	}
+	if updates > 5 {
+		t.Errorf("%d updates for four turnovers of the history", updates)
+	}
+}
+
+func TestBacklogCarriesTheCurrentRevision(t *testing.T) {
+	for _, c := range []struct {
+		puts, size int
+		current    bool
+	}{{1000, 1, true}, {3000, 900, true}, {10, 400_000, false}} {
+		store := keyspace.New()
+		for range c.puts {
+			put(t, &store, "a", c.size)
+		}
+		stream := newHub(&store).NewStream()
+		handle(t, stream, Create{Cursor: keyspace.Cursor{Span: keyspace.Prefix(nil), Next: 1}})
+		// etcd would not have split the last case, so a client may resume after the header.
+		u := read(stream, 1)[0]
+		if want := map[bool]int64{true: store.Revision(), false: u.Events[len(u.Events)-1].KV.ModRevision}[c.current]; u.Revision != want {
+			t.Errorf("%+v: revision %d, want %d", c, u.Revision, want)
+		}
 	}
 }
 

@@ -5,17 +5,12 @@ import (
 	"errors"
 	"slices"
 
-	"holdfast/driver"
 	"holdfast/internal/keyspace"
 	"holdfast/internal/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
 )
-
-// errLogInAgain is not final to etcd clients, which reopen the stream with a new login.
-var errLogInAgain = Refuse(driver.Unavailable, "the access policy has changed: authenticate again")
 
 // covers reports whether a right is granted on every key of a span.
 func covers(who *policy.Identity, right policy.Right, s keyspace.Span) bool {
@@ -131,87 +126,4 @@ func (s *Service) ServePeerKeyRequest(ctx context.Context, r relay.Request, repl
 		return
 	}
 	s.serveKeyRequest(ctx, r, reply)
-}
-
-// watchGuard applies the caller's rights and quotas to a stream of key watches.
-type watchGuard struct {
-	call    *Call
-	stream  *keywatch.Stream
-	checked *access
-	watches map[int64]keyspace.Span
-	counted []func() // releases the quota of each watch but the first
-}
-
-// handle is [keywatch.Stream.Handle], which refuses a watch but not its stream.
-func (g *watchGuard) handle(ctx context.Context, r keywatch.Request) (*keywatch.Update, error) {
-	create, ok := r.(keywatch.Create)
-	if !ok {
-		return g.stream.Handle(r)
-	}
-	defer g.releaseUnused()
-	err := g.call.authorize(ctx, onKeys(policy.Read, create.Span))
-	if err == nil && !g.call.queueing {
-		err = g.call.meter(ctx)
-		if g.call.metered = false; err == nil && len(g.watches) > 0 { // each further watch is a request
-			var release func()
-			if release, err = g.call.takeWatch(); err == nil {
-				g.counted = append(g.counted, release)
-			}
-		}
-	}
-	if err != nil {
-		return &keywatch.Update{ID: keywatch.NoWatch, Revision: g.call.s.KeyRevision(), Created: true, Canceled: true, Refused: err}, nil
-	}
-	u, err := g.stream.Handle(r)
-	if err == nil && !u.Canceled {
-		g.watches[u.ID] = create.Span
-	}
-	return u, err
-}
-
-// deliver sends an update, which may be nil, unless the caller has lost the right to
-// it. It then cancels the watches that the caller may no longer have.
-func (g *watchGuard) deliver(u *keywatch.Update, send func(*keywatch.Update) error) (err error) {
-	a := g.call.access()
-	if a.Identity == policy.Nobody {
-		return errLogInAgain
-	}
-	if u != nil && (a == g.checked || len(u.Events) == 0 || covers(a.Identity, policy.Read, g.watches[u.ID])) {
-		if err = send(u); u.Canceled {
-			g.forget(u.ID)
-		}
-	}
-	if a == g.checked {
-		return err
-	}
-	g.checked = a
-	for id, span := range g.watches {
-		if err == nil && !covers(a.Identity, policy.Read, span) {
-			g.forget(id)
-			if u, err = g.stream.Handle(keywatch.Cancel{ID: id}); err == nil {
-				u.Refused = core.ErrDenied
-				err = send(u)
-			}
-		}
-	}
-	return err
-}
-
-func (g *watchGuard) forget(id int64) {
-	delete(g.watches, id)
-	g.releaseUnused()
-}
-
-func (g *watchGuard) releaseUnused() {
-	for len(g.counted) > max(len(g.watches)-1, 0) {
-		g.counted[0]()
-		g.counted = g.counted[1:]
-	}
-}
-
-func (g *watchGuard) close() {
-	g.stream.Close()
-	for id := range g.watches {
-		g.forget(id)
-	}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"holdfast/server/core"
@@ -37,13 +38,31 @@ func (c *Call) KeyMembers(ctx context.Context) (members []KeyMember, err error) 
 	return members, err
 }
 
-// KeyspaceSize returns the encoded size of this member's keyspace, with its history.
-func (c *Call) KeyspaceSize(ctx context.Context) (int64, error) {
+// IsLearner reports whether this member has no vote yet.
+func (s *Service) IsLearner(ctx context.Context) (learner bool, err error) {
+	self := s.node.Status().NodeID
+	err = s.node.View(ctx, true, func(r node.Reading) {
+		members, _ := r.State.Members()
+		learner = slices.ContainsFunc(members, func(m core.Member) bool { return m.ID == self && m.Learner })
+	})
+	return err == nil && learner, err
+}
+
+// KeyspaceSize returns the encoded size of this member's keyspace with its history,
+// and the bytes that count against its limit.
+func (c *Call) KeyspaceSize(ctx context.Context) (encoded, current int64, err error) {
 	store, _, err := node.Keys(c.s.node)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return store.EncodedSize(), c.admitKeys(ctx)
+	return store.EncodedSize(), store.Bytes(), c.admitKeys(ctx)
+}
+
+// KeyAuthStatus reports whether an access policy is in force, and its revision.
+func (c *Call) KeyAuthStatus(ctx context.Context) (enabled bool, revision uint64) {
+	c.s.syncPolicy(ctx)
+	p := node.Policy(c.s.node)
+	return p.Policy != nil, p.Revision
 }
 
 // CheckKeyspace returns nil if this member can serve a read, which must be

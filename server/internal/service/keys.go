@@ -25,6 +25,17 @@ var ErrStopped = node.ErrStopped
 
 var errNotUpgraded = Refuse(driver.Unavailable, "the etcd API is not available until every member is upgraded to cluster version %d", core.KeyspaceVersion)
 
+// The errors for a valid transaction that is too much work.
+var (
+	errReadLimit   = tooLarge("a read may visit at most 1,000,000 keys and return 96 MiB")
+	errWriteLimit  = tooLarge("besides the keys that it deletes, a write may visit at most 10,000 keys and return 16 MiB")
+	errSmallLimits = tooLarge("until every member is upgraded, a request may have at most 512 KiB, and a write may visit 10,000 keys and return 16 MiB")
+)
+
+func tooLarge(limit string) error {
+	return &keyspace.LimitError{Err: keyspace.ErrTooLarge, Limit: limit}
+}
+
 // keyService is what the service needs to serve the keyspace on any member.
 type keyService struct {
 	// Renewals have their own connection, so that they wait behind nothing else.
@@ -146,15 +157,26 @@ func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keys
 		return res, err
 	}
 	size, items := txn.Size()
+	upgraded := c.s.node.Status().Version >= core.LargeRequestVersion
+	if size > keyspace.SmallRequestBytes && !upgraded {
+		return res, errSmallLimits
+	}
 	if size += items * itemBytes; !c.s.keys.held.take(size) {
 		return res, relay.ErrOverloaded
 	}
 	defer c.s.keys.held.give(size)
 	if n := c.s.toRun(txn); txn.ReadOnly() {
-		res, err = c.readKeys(ctx, n, txn, stale)
+		if res, err = c.readKeys(ctx, n, txn, stale); errors.Is(err, keyspace.ErrTooLarge) {
+			err = errReadLimit
+		}
 	} else {
 		c.usePool(c.s.keys.results)
 		res, err = c.writeAs(ctx, n, func(a core.Actor) core.Command { return core.KVTxn{Txn: txn, Actor: a} })
+		if errors.Is(err, keyspace.ErrTooLarge) && upgraded {
+			err = errWriteLimit
+		} else if errors.Is(err, keyspace.ErrTooLarge) {
+			err = errSmallLimits
+		}
 		// A forwarded result is a copy. If it cannot be kept, the response is lost.
 		if size = resultBytes(&res); !c.s.keys.held.take(size) {
 			return keyspace.Result{}, relay.ErrUnknownOutcome

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"holdfast/internal/keyspace"
@@ -16,17 +17,6 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 	if err := c.admitKeys(ctx); err != nil {
 		return err
 	}
-	release, err := c.takeWatch() // covers the stream's first watch
-	if err != nil {
-		return err
-	}
-	defer release()
-	defer c.s.watchers.Add(-1)
-	if c.s.watchers.Add(1) > maxWatchers {
-		return keywatch.ErrTooMany
-	}
-	c.s.metrics.watchers.Inc()
-	defer c.s.metrics.watchers.Dec()
 	stream := c.s.keys.watches.NewStream()
 	guard := watchGuard{call: c, stream: stream, watches: map[int64]keyspace.Span{}}
 	defer guard.close()
@@ -42,22 +32,47 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 		case <-stream.Ready():
 			update, err = c.nextUpdate(ctx, stream)
 		case <-recheck:
+			stream.NotifyOutdated()
 		case <-idle:
 			stream.NotifyIdle()
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
 		if err == nil {
-			err = guard.deliver(update, send)
+			err = guard.check()
+		}
+		if errors.Is(err, ErrStopped) {
+			c.End()
+			sendFinalProgress(stream, update, send)
 		}
 		if err != nil {
+			return err
+		}
+		if update == nil {
+			continue
+		}
+		if update.Canceled {
+			guard.forget(update.ID)
+		}
+		if err := send(update); err != nil {
 			return err
 		}
 	}
 }
 
+// sendFinalProgress lets clients resume at the current revision, because older ones may
+// leave the history while they reconnect. It skips the watch of an unsent update.
+func sendFinalProgress(stream *keywatch.Stream, unsent *keywatch.Update, send func(*keywatch.Update) error) {
+	for _, u := range stream.FinalProgress() {
+		if (unsent == nil || unsent.ID != u.ID) && send(u) != nil {
+			return
+		}
+	}
+}
+
 // nextUpdate reads an update within the limits on reads. A large one waits in its
-// own pool, so that clients with a backlog do not delay the others.
+// own pool, so that clients with a backlog do not delay the others. An update that
+// was read is returned even with an error.
 func (c *Call) nextUpdate(ctx context.Context, stream *keywatch.Stream) (*keywatch.Update, error) {
 	events, backlog := c.s.keys.events, c.s.keys.backlog
 	if err := c.usePool(events).takeWorker(ctx, events.workers, nil); err != nil {
@@ -73,7 +88,7 @@ func (c *Call) nextUpdate(ctx context.Context, stream *keywatch.Stream) (*keywat
 		return update, nil
 	}
 	if err := c.usePool(backlog).takeWorker(ctx, backlog.workers, nil); err != nil {
-		return nil, err
+		return update, err
 	}
 	return update, c.read.reserve(ctx, size)
 }

@@ -40,10 +40,10 @@ var rules = map[string]rule{
 
 	"Record": public, "Report": public, // served to peers only
 
-	"etcd.Authenticate": public, "etcd.MemberList": public, "etcd.Check": public,
+	"etcd.Authenticate": public, "etcd.AuthStatus": public, "etcd.MemberList": public, "etcd.Check": public,
 	"etcd.LeaseKeepAlive": byOwner, "etcd.LeaseRevoke": byOwner,
-	"etcd.Txn": byRequest, "etcd.DeleteRange": byRequest, "etcd.Unlock": byRequest, "etcd.Resign": byRequest,
-	"etcd.Range": identified, "etcd.Put": identified, "etcd.Compact": identified, "etcd.Watch": identified,
+	"etcd.Txn": byRequest, "etcd.DeleteRange": byRequest, "etcd.Unlock": byRequest, "etcd.Resign": byRequest, "etcd.Watch": byRequest,
+	"etcd.Range": identified, "etcd.Put": identified, "etcd.Compact": identified,
 	"etcd.LeaseGrant": identified, "etcd.LeaseTimeToLive": identified, "etcd.LeaseLeases": identified,
 	"etcd.Lock": identified, "etcd.Campaign": identified, "etcd.Proclaim": identified, "etcd.Leader": identified,
 	"etcd.Observe": identified, "etcd.Status": identified, "etcd.Alarm": identified,

@@ -1,0 +1,70 @@
+package etcdrpc_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/port"
+	"holdfast/internal/testwait"
+	"holdfast/server"
+)
+
+// The client resumed at the revision of its last response, which had left the history.
+func TestIdleWatchSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	cfg, ctx := config(t), t.Context()
+	cfg.EtcdListen = port.For(t)
+	m := connect(t, must(server.Start(ctx, cfg))(t))
+	idle := m.Watch(ctx, "idle/", clientv3.WithPrefix())
+	for range 90 {
+		must(m.Put(ctx, "busy", strings.Repeat("x", 400_000)))(t)
+	}
+	last := m.revision(t)
+	check(t, m.server.Stop(ctx))
+	m = connect(t, must(server.Start(ctx, cfg))(t))
+	must(m.Put(ctx, "idle/a", ""))(t)
+	told := int64(0)
+	for res := range idle {
+		if check(t, res.Err()); len(res.Events) > 0 {
+			break
+		}
+		told = res.Header.Revision
+	}
+	if told != last {
+		t.Errorf("the last progress was at revision %d, want %d", told, last)
+	}
+}
+
+// A leader that handed over with writes in flight could not tell their outcome.
+func TestWritesSucceedWhileTheLeaderStops(t *testing.T) {
+	t.Parallel()
+	members := startCluster(t)
+	var writers sync.WaitGroup
+	var written atomic.Int64
+	var done atomic.Bool
+	for i := range 32 {
+		writers.Go(func() {
+			for !done.Load() {
+				if _, err := members[1+i%2].Put(t.Context(), fmt.Sprint(i), ""); err != nil {
+					t.Error(err)
+					return
+				}
+				written.Add(1)
+			}
+		})
+	}
+	defer writers.Wait()
+	defer done.Store(true)
+	awaitWrites := func() {
+		want := written.Load() + 200
+		testwait.Until(t, "more writes", func() bool { return written.Load() >= want || t.Failed() })
+	}
+	awaitWrites()
+	check(t, members[0].server.Stop(t.Context()))
+	awaitWrites()
+}
