@@ -107,7 +107,7 @@ test-simulator: test-beside
 
 race: test-all ## same as test-all
 
-compat: ## compare the Go API, commands, protobuf and metrics with the release
+compat: ## compare the Go API, commands, protobuf and metrics with each release
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs

@@ -39,18 +39,22 @@ func TestSurfaceGo(t *testing.T) {
 		}
 	}
 	slices.SortFunc(objects, func(a, b types.Object) int { return strings.Compare(fullName(a), fullName(b)) })
-	released, _ := os.ReadFile("testdata/surface-go.txt") // verify reports a missing file
+	eachRelease(t, func(t *testing.T, r release) { verifyAPI(t, r, objects) })
+}
+
+func verifyAPI(t *testing.T, r release, objects []types.Object) {
+	released, _ := os.ReadFile(r.path("surface-go.txt")) // verifyRelease reports a missing file
 	a := api{public: map[string]string{}}
 	for _, o := range objects {
 		named, ok := types.Unalias(o.Type()).(*types.Named)
-		if _, isType := o.(*types.TypeName); isType && ok && (*record || strings.Contains(string(released), "\n"+fullName(o)+" type ")) {
+		if _, isType := o.(*types.TypeName); isType && ok && (r.recording() || strings.Contains(string(released), "\n"+fullName(o)+" type ")) {
 			a.public[fullName(named.Obj())] = fullName(o)
 		}
 	}
 	for _, o := range objects {
 		a.addObject(o)
 	}
-	a.verify(t, "go")
+	a.verifyRelease(t, r, "go")
 }
 
 func fullName(o types.Object) string { return o.Pkg().Path() + "." + o.Name() }

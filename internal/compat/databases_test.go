@@ -44,8 +44,8 @@ func run(t *testing.T, stdin []byte, args ...string) []byte {
 }
 
 // fixturePostgres returns a new database with a dump of testdata loaded.
-func fixturePostgres(t *testing.T, name string, write func(t *testing.T, dsn string)) string {
-	dump := fixture(t, name+".pgdump", func() []byte {
+func (r release) fixturePostgres(t *testing.T, name string, write func(t *testing.T, dsn string)) string {
+	dump := r.fixture(t, name+".pgdump", func() []byte {
 		dsn := pgtest.Shared(t).Database(t)
 		t.Run("record", func(t *testing.T) { write(t, dsn) })
 		return run(t, nil, "pg_dump", "--format=custom", dsn)
@@ -55,7 +55,9 @@ func fixturePostgres(t *testing.T, name string, write func(t *testing.T, dsn str
 	return dsn
 }
 
-func TestFixturePostgresGates(t *testing.T) {
+func TestFixturePostgresGates(t *testing.T) { eachRelease(t, testFixturePostgresGates) }
+
+func testFixturePostgresGates(t *testing.T, r release) {
 	for name, open := range map[string]func(t *testing.T, dsn string) gate{
 		"postgres": func(t *testing.T, dsn string) gate {
 			return must(sqlgate.NewPostgres(t.Context(), openDB(t, "pgx", dsn), sqlgate.Config{Lock: lockName, Bound: time.Minute, Logger: quiet}))(t)
@@ -65,28 +67,32 @@ func TestFixturePostgresGates(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			checkMark(t, open(t, fixturePostgres(t, "gate-"+name, func(t *testing.T, dsn string) {
+			checkMark(t, open(t, r.fixturePostgres(t, "gate-"+name, func(t *testing.T, dsn string) {
 				check(t, open(t, dsn).Arm(t.Context(), token(mark)))
 			})))
 		})
 	}
 }
 
-func TestFixturePglock(t *testing.T) {
+func TestFixturePglock(t *testing.T) { eachRelease(t, testFixturePglock) }
+
+func testFixturePglock(t *testing.T, r release) {
 	acquire := func(t *testing.T, dsn string) fence.Token {
 		l := must(pglock.New(t.Context(), openDB(t, "pgx", dsn), nil))(t)
 		defer l.Close(context.Background())
 		return must(l.Acquire(t.Context(), lockName))(t).Token()
 	}
 	var last fence.Token
-	dsn := fixturePostgres(t, "pglock", func(t *testing.T, dsn string) { last = acquire(t, dsn) })
-	check(t, last.UnmarshalText(fixture(t, "pglock.token", func() []byte { return []byte(last.String()) })))
+	dsn := r.fixturePostgres(t, "pglock", func(t *testing.T, dsn string) { last = acquire(t, dsn) })
+	check(t, last.UnmarshalText(r.fixture(t, "pglock.token", func() []byte { return []byte(last.String()) })))
 	if next := acquire(t, dsn); next.Domain != last.Domain || next.Number <= last.Number {
 		t.Errorf("token %s does not follow %s", next, last)
 	}
 }
 
-func TestFixtureMariaDB(t *testing.T) {
+func TestFixtureMariaDB(t *testing.T) { eachRelease(t, testFixtureMariaDB) }
+
+func testFixtureMariaDB(t *testing.T, r release) {
 	s := mariatest.Shared(t)
 	client := func(program, dsn string, stdin []byte) []byte {
 		return run(t, stdin, program, "--no-defaults", "--skip-comments", "-uroot", "-h127.0.0.1", "-P"+strconv.Itoa(s.Port()), path.Base(dsn))
@@ -95,7 +101,7 @@ func TestFixtureMariaDB(t *testing.T) {
 		return must(sqlgate.NewMariaDB(t.Context(), openDB(t, "mysql", dsn), sqlgate.Config{Lock: lockName, Bound: time.Minute, Logger: quiet}))(t)
 	}
 	dsn := s.Database(t)
-	client("mariadb", dsn, fixture(t, "gate-mariadb.sql", func() []byte {
+	client("mariadb", dsn, r.fixture(t, "gate-mariadb.sql", func() []byte {
 		dsn := s.Database(t)
 		check(t, open(dsn).Arm(t.Context(), token(mark)))
 		return client("mariadb-dump", dsn, nil)
@@ -103,9 +109,11 @@ func TestFixtureMariaDB(t *testing.T) {
 	checkMark(t, open(dsn))
 }
 
-func TestFixtureRedis(t *testing.T) {
+func TestFixtureRedis(t *testing.T) { eachRelease(t, testFixtureRedis) }
+
+func testFixtureRedis(t *testing.T, r release) {
 	ctx := t.Context()
-	connect := func() *redis.Client {
+	start := func() *redis.Client {
 		c := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr, ContextTimeoutEnabled: true})
 		t.Cleanup(func() { c.Close() })
 		return c
@@ -120,8 +128,8 @@ func TestFixtureRedis(t *testing.T) {
 		Expires bool
 	}
 	keys := map[string]entry{}
-	check(t, json.Unmarshal(fixture(t, "redis.json", func() []byte {
-		c := connect()
+	check(t, json.Unmarshal(r.fixture(t, "redis.json", func() []byte {
+		c := start()
 		g, l := open(c)
 		check(t, g.Arm(ctx, token(mark)))
 		defer must(l.Acquire(ctx, lockName))(t).Release(ctx)
@@ -131,7 +139,7 @@ func TestFixtureRedis(t *testing.T) {
 		return must(json.MarshalIndent(keys, "", "\t"))(t)
 	}), &keys))
 
-	c := connect()
+	c := start()
 	for key, e := range keys {
 		var ttl time.Duration
 		if e.Expires {

@@ -1,12 +1,12 @@
-// Package compat tests the two compatibility promises against the released commit,
-// which testdata/release names.
+// Package compat tests the two compatibility promises against every release. Each
+// has a directory in testdata, named after its commit.
 //
-// The files testdata/surface-*.txt list what programs may rely on: the exported Go
-// API, commands and flags, protobuf definitions and metrics. Every line must still
-// hold; additions are free. The other files are data that the release stored, and
-// must still open. The script record writes all of them, by running these tests
-// with -record in a copy of the released commit.
+// The files surface-*.txt list what programs may rely on: the exported Go API,
+// commands and flags, protobuf definitions and metrics. Every line must still hold;
+// additions are free. The other files are data that the release stored, and must
+// still open. The script record writes a new release's directory, by running these
+// tests with -record in a copy of its commit. The directory never changes afterwards.
 //
-// The tests in mixed_test.go build the release from the git history and run it
+// The tests in mixed_test.go build each release from the git history and run it
 // beside this tree.
 package compat

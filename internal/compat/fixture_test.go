@@ -7,10 +7,40 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
-var record = flag.Bool("record", false, "write testdata; only for the script record")
+var record = flag.String("record", "", "write the testdata of this release; only for the script record")
+
+// A release is a released commit.
+type release string
+
+// releases lists them from the oldest to the newest.
+var releases = []release{"0cb21a2", withKeys}
+
+// withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
+// policy and guards for groups of rows.
+const withKeys release = "e099a7b"
+
+// eachRelease runs a subtest for every release.
+func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }
+
+// andLater runs a subtest for r and for every later release.
+func (r release) andLater(t *testing.T, test func(*testing.T, release)) {
+	if *record != "" && !slices.Contains(releases, release(*record)) {
+		t.Fatalf("add %s to the list of releases first", *record)
+	}
+	for _, r := range releases[slices.Index(releases, r):] {
+		if *record == "" || r.recording() {
+			t.Run(string(r), func(t *testing.T) { test(t, r) })
+		}
+	}
+}
+
+func (r release) recording() bool { return *record == string(r) }
+
+func (r release) path(name string) string { return filepath.Join("testdata", string(r), name) }
 
 var quiet = slog.New(slog.DiscardHandler)
 
@@ -30,20 +60,20 @@ func must[T any](v T, err error) func(testing.TB) T {
 	}
 }
 
-// fixture returns a file of testdata. With -record, write produces it first.
-func fixture(t *testing.T, name string, write func() []byte) []byte {
+// fixture returns a file that the release wrote. With -record, write produces it first.
+func (r release) fixture(t *testing.T, name string, write func() []byte) []byte {
 	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *record {
+	path := r.path(name)
+	if r.recording() {
 		check(t, os.WriteFile(path, write(), 0o644))
 	}
 	return must(os.ReadFile(path))(t)
 }
 
 // fixtureDir is fixture for a directory. It returns a temporary copy.
-func fixtureDir(t *testing.T, name string, write func(dir string)) string {
+func (r release) fixtureDir(t *testing.T, name string, write func(dir string)) string {
 	t.Helper()
-	data := fixture(t, name+".zip", func() []byte {
+	data := r.fixture(t, name+".zip", func() []byte {
 		dir := t.TempDir()
 		write(dir)
 		var b bytes.Buffer
@@ -55,4 +85,15 @@ func fixtureDir(t *testing.T, name string, write func(dir string)) string {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, must(zip.NewReader(bytes.NewReader(data), int64(len(data))))(t)))
 	return dir
+}
+
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	for name, content := range files {
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+	}
+}
+
+func readFile(t *testing.T, dir, name string) string {
+	t.Helper()
+	return string(must(os.ReadFile(filepath.Join(dir, name)))(t))
 }

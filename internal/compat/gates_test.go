@@ -68,7 +68,9 @@ func openDoor(t *testing.T, marks *door.Marks) gate {
 	return must(door.New(t.Context(), door.Config{Lock: lockName, Marks: marks, MaxRequest: time.Millisecond, Bound: time.Minute, Logger: quiet}))(t)
 }
 
-func TestFixtureEmbeddedGates(t *testing.T) {
+func TestFixtureEmbeddedGates(t *testing.T) { eachRelease(t, testFixtureEmbeddedGates) }
+
+func testFixtureEmbeddedGates(t *testing.T, r release) {
 	for name, open := range map[string]func(t *testing.T, dir string) gate{
 		"file": func(t *testing.T, dir string) gate {
 			return must(filegate.New(t.Context(), filegate.Config{Path: filepath.Join(dir, "ledger"), Lock: lockName, Bound: time.Minute, Logger: quiet}))(t)
@@ -81,14 +83,16 @@ func TestFixtureEmbeddedGates(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			checkMark(t, open(t, fixtureDir(t, "gate-"+name, func(dir string) {
+			checkMark(t, open(t, r.fixtureDir(t, "gate-"+name, func(dir string) {
 				t.Run("record", func(t *testing.T) { check(t, open(t, dir).Arm(t.Context(), token(mark))) })
 			})))
 		})
 	}
 }
 
-func TestFixtureS3(t *testing.T) {
+func TestFixtureS3(t *testing.T) { eachRelease(t, testFixtureS3) }
+
+func testFixtureS3(t *testing.T, r release) {
 	ctx := t.Context()
 	newStore := func() s3gate.Store {
 		backend := s3mem.New()
@@ -104,7 +108,7 @@ func TestFixtureS3(t *testing.T) {
 		return object, must(s3gate.NewPrefix(ctx, c))(t)
 	}
 	objects := map[string]string{}
-	check(t, json.Unmarshal(fixture(t, "gate-s3.json", func() []byte {
+	check(t, json.Unmarshal(r.fixture(t, "gate-s3.json", func() []byte {
 		store := newStore()
 		object, prefix := open(store)
 		check(t, object.Do(ctx, token(mark), func(_ context.Context, u *s3gate.Update) error {
@@ -135,17 +139,19 @@ func TestFixtureS3(t *testing.T) {
 	}
 }
 
-func TestFixtureIdempotency(t *testing.T) {
+func TestFixtureIdempotency(t *testing.T) { eachRelease(t, testFixtureIdempotency) }
+
+func testFixtureIdempotency(t *testing.T, r release) {
 	post := func(dir, answer string) string {
 		db := openSQLite(t, dir)
 		defer db.Close()
 		once := idempotency.Once(must(idempotency.NewKeys(t.Context(), db))(t), idempotency.Options{Logger: quiet})
-		r, w := httptest.NewRequest(http.MethodPost, "/pay", strings.NewReader("100")), httptest.NewRecorder()
-		r.Header.Set(idempotency.Header, "key")
-		once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) })).ServeHTTP(w, r)
+		req, w := httptest.NewRequest(http.MethodPost, "/pay", strings.NewReader("100")), httptest.NewRecorder()
+		req.Header.Set(idempotency.Header, "key")
+		once(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) })).ServeHTTP(w, req)
 		return w.Body.String()
 	}
-	if got := post(fixtureDir(t, "idempotency", func(dir string) { post(dir, "first") }), "second"); got != "first" {
+	if got := post(r.fixtureDir(t, "idempotency", func(dir string) { post(dir, "first") }), "second"); got != "first" {
 		t.Errorf("got %q, want the stored answer", got)
 	}
 }

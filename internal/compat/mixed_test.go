@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,14 +25,26 @@ import (
 	"holdfast/internal/testwait"
 )
 
-func TestBesideTheRelease(t *testing.T) {
-	tree, commit := t.TempDir(), strings.TrimSpace(string(must(os.ReadFile("testdata/release"))(t)))
-	run(t, run(t, nil, "git", "-C", root, "archive", commit), "tar", "-x", "-C", tree)
-	released, current := build(t, tree), build(t, root)
-	t.Run("rolling upgrade", func(t *testing.T) { rollingUpgrade(t, released, current) })
-	t.Run("upgrade to the etcd API", func(t *testing.T) { upgradeToEtcdAPI(t, released, current) })
+func TestBesideTheReleases(t *testing.T) {
+	current := build(t, root)
+	binaries := map[release]string{}
+	for _, r := range releases {
+		tree := t.TempDir()
+		run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
+		binaries[r] = build(t, tree)
+	}
+	t.Run("rolling upgrade", func(t *testing.T) {
+		eachRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, binaries[r], current) })
+	})
+	t.Run("upgrade to the etcd API", func(t *testing.T) { upgradeToEtcdAPI(t, binaries[releases[0]], current) })
+	t.Run("upgrade with keys and a policy", func(t *testing.T) {
+		withKeys.andLater(t, func(t *testing.T, r release) { upgradeWithKeys(t, binaries[r], current) })
+	})
 	for name, start := range engines {
-		t.Run(name, func(t *testing.T) { shareEngine(t, start(t), released, current) })
+		t.Run(name, func(t *testing.T) {
+			url := start(t)
+			eachRelease(t, func(t *testing.T, r release) { shareEngine(t, url, binaries[r], current) })
+		})
 	}
 }
 
@@ -78,7 +89,8 @@ func shareEngine(t *testing.T, url, released, current string) {
 	}
 }
 
-func startMembers(t *testing.T, binary string) (members []*process.Process, addrs []string) {
+// startMembers starts three members, with etcd ports at etcdAddrs if there are any.
+func startMembers(t *testing.T, binary string, etcdAddrs ...string) (members []*process.Process, addrs []string) {
 	peers := []string{port.For(t), port.For(t), port.For(t)}
 	for i, peer := range peers {
 		addrs = append(addrs, port.For(t))
@@ -86,6 +98,9 @@ func startMembers(t *testing.T, binary string) (members []*process.Process, addr
 			binary, "serve", "--name", fmt.Sprint("n", i), "--data", t.TempDir(), "--listen", addrs[i], "--peer-listen", peer,
 			"--initial-cluster", fmt.Sprintf("n0=%s,n1=%s,n2=%s", peers[0], peers[1], peers[2]), "--snapshot-every", "500",
 		}}
+		if etcdAddrs != nil {
+			p.Args = append(p.Args, "--etcd-listen", etcdAddrs[i])
+		}
 		check(t, p.Start())
 		t.Cleanup(func() { check(t, p.Stop()) })
 		members = append(members, p)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,14 +18,19 @@ import (
 	"holdfast/server/backup"
 )
 
-// serve starts a server on dir and connects to it.
-func serve(t *testing.T, dir string) (*server.Server, *cluster.Client) {
-	s := must(server.Start(t.Context(), server.Config{Listen: "127.0.0.1:0", Dir: dir, Logger: quiet, SnapshotEntries: 100}))(t)
+// serve starts a server on dir.
+func serve(t *testing.T, dir string) *server.Server {
+	s := must(server.Start(t.Context(), server.Config{Listen: "127.0.0.1:0", EtcdListen: "127.0.0.1:0", Dir: dir, Logger: quiet, SnapshotEntries: 100}))(t)
 	t.Cleanup(func() { _ = s.Stop(context.Background()) })
-	o := &cluster.Options{TTL: 24 * time.Hour, OpenTimeout: time.Minute, Label: "fixture", Host: "host"}
+	return s
+}
+
+// connect returns a client that presents a bearer token, unless that is empty.
+func connect(t *testing.T, s *server.Server, bearer string) *cluster.Client {
+	o := &cluster.Options{TTL: 24 * time.Hour, OpenTimeout: time.Minute, Label: "fixture", Host: "host", AuthToken: bearer}
 	c := must(cluster.Dial(t.Context(), s.Addr(), o))(t)
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
-	return s, c
+	return c
 }
 
 // populate stores one record of each kind under a prefix.
@@ -69,27 +73,41 @@ func describe(t *testing.T, c *cluster.Client) string {
 	return b.String()
 }
 
-// writeServerFixture leaves records both in a snapshot and in the log behind it.
-func writeServerFixture(t *testing.T, dir string) {
-	data := filepath.Join(dir, "data")
-	s, c := serve(t, data)
-	populate(t, c, "snapshot/")
+// forceSnapshot writes until the server has a snapshot besides its initial one.
+func forceSnapshot(t *testing.T, c *cluster.Client, data string) {
 	for i := range 100 {
 		must(c.Put(t.Context(), "value/counter", fmt.Append(nil, i), cluster.PutOptions{}))(t)
 	}
-	testwait.Until(t, "a snapshot", func() bool { return len(must(filepath.Glob(data+"/*/snap/*.snap"))(t)) > 0 })
+	testwait.Until(t, "a snapshot", func() bool { return len(must(filepath.Glob(data+"/*/snap/*.snap"))(t)) > 1 })
+}
+
+// restore restores a backup below dir, and returns the new data directory.
+func restore(t *testing.T, file, dir string) string {
+	data := filepath.Join(dir, "data")
+	_, _, err := backup.Restore(strings.NewReader(file), backup.Options{Dir: data, Today: time.Now(), Logger: quiet})
+	check(t, err)
+	return data
+}
+
+// writeServerFixture leaves records both in a snapshot and in the log behind it.
+func writeServerFixture(t *testing.T, dir string) {
+	data := filepath.Join(dir, "data")
+	s := serve(t, data)
+	c := connect(t, s, "")
+	populate(t, c, "snapshot/")
+	forceSnapshot(t, c, data)
 	last := populate(t, c, "log/")
 	var b bytes.Buffer
 	check(t, c.Backup(t.Context(), &b, cluster.BackupOptions{}))
-	for name, content := range map[string]string{"backup": b.String(), "state": describe(t, c), "token": last.String()} {
-		check(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
-	}
+	writeFiles(t, dir, map[string]string{"backup": b.String(), "state": describe(t, c), "token": last.String()})
 	check(t, s.Stop(t.Context()))
 }
 
-func TestFixtureServer(t *testing.T) {
-	dir := fixtureDir(t, "server", func(dir string) { writeServerFixture(t, dir) })
-	read := func(name string) string { return string(must(os.ReadFile(filepath.Join(dir, name)))(t)) }
+func TestFixtureServer(t *testing.T) { eachRelease(t, testFixtureServer) }
+
+func testFixtureServer(t *testing.T, r release) {
+	dir := r.fixtureDir(t, "server", func(dir string) { writeServerFixture(t, dir) })
+	read := func(name string) string { return readFile(t, dir, name) }
 	last, state := must(fence.ParseToken(read("token")))(t), read("state")
 	if last.String() != read("token") {
 		t.Errorf("token %s is now written %s", read("token"), last)
@@ -104,17 +122,14 @@ func TestFixtureServer(t *testing.T) {
 		}
 	}
 	t.Run("data directory", func(t *testing.T) {
-		_, c := serve(t, filepath.Join(dir, "data"))
+		c := connect(t, serve(t, filepath.Join(dir, "data")), "")
 		if got := describe(t, c); got != state {
 			t.Errorf("got\n%swant\n%s", got, state)
 		}
 		continues(t, c)
 	})
 	t.Run("backup", func(t *testing.T) {
-		restored := filepath.Join(t.TempDir(), "data")
-		_, _, err := backup.Restore(strings.NewReader(read("backup")), backup.Options{Dir: restored, Today: time.Now(), Logger: quiet})
-		check(t, err)
-		_, c := serve(t, restored)
+		c := connect(t, serve(t, restore(t, read("backup"), t.TempDir())), "")
 		got := describe(t, c)
 		for line := range strings.Lines(state) {
 			if strings.HasPrefix(line, "value/") && !strings.Contains(got, line) { // a restore ends all sessions

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"holdfast/internal/port"
 	"holdfast/server"
@@ -28,10 +29,14 @@ type surface []string
 
 func (s *surface) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
 
-// verify reports every fact of the release that s lacks.
+// verify reports every fact of any release that s lacks.
 func (s surface) verify(t *testing.T, name string) {
+	eachRelease(t, func(t *testing.T, r release) { s.verifyRelease(t, r, name) })
+}
+
+func (s surface) verifyRelease(t *testing.T, r release, name string) {
 	slices.Sort(s)
-	released := fixture(t, "surface-"+name+".txt", func() []byte { return []byte(strings.Join(s, "\n") + "\n") })
+	released := r.fixture(t, "surface-"+name+".txt", func() []byte { return []byte(strings.Join(s, "\n") + "\n") })
 	for fact := range strings.SplitSeq(strings.TrimSpace(string(released)), "\n") {
 		if _, found := slices.BinarySearch(s, fact); !found {
 			t.Errorf("removed or changed since the release: %s", fact)
@@ -85,7 +90,14 @@ func TestSurfaceCommands(t *testing.T) {
 
 func TestSurfaceProtobuf(t *testing.T) {
 	var s surface
-	file := holdfastv1.File_holdfast_v1_holdfast_proto
+	protoregistry.GlobalFiles.RangeFilesByPackage(holdfastv1.File_holdfast_v1_holdfast_proto.Package(), func(file protoreflect.FileDescriptor) bool {
+		s.addProtoFile(file)
+		return true
+	})
+	s.verify(t, "protobuf")
+}
+
+func (s *surface) addProtoFile(file protoreflect.FileDescriptor) {
 	s.addProtoTypes(file.Messages(), file.Enums())
 	for i := range file.Services().Len() {
 		methods := file.Services().Get(i).Methods()
@@ -94,7 +106,6 @@ func TestSurfaceProtobuf(t *testing.T) {
 			s.add("%s(%s stream=%t) %s stream=%t", m.FullName(), m.Input().Name(), m.IsStreamingClient(), m.Output().Name(), m.IsStreamingServer())
 		}
 	}
-	s.verify(t, "protobuf")
 }
 
 func (s *surface) addProtoTypes(messages protoreflect.MessageDescriptors, enums protoreflect.EnumDescriptors) {

@@ -1,0 +1,75 @@
+//go:build integration
+
+package compat
+
+import (
+	"database/sql"
+	"fmt"
+	"testing"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
+)
+
+// guardedWrites has one write for each kind of PostgreSQL guard, by its lock.
+var guardedWrites = map[string]string{
+	"invoices":   `UPDATE invoice SET id = id`,
+	"customer/7": `UPDATE orders SET id = id`,
+	"account/7":  `UPDATE account SET id = id`,
+}
+
+func installGuards(t *testing.T, db *sql.DB) {
+	check(t, sqlgate.GuardTable(t.Context(), db, sqlgate.Config{Lock: "invoices", Bound: time.Minute, Logger: quiet}, "invoice"))
+	check(t, sqlgate.GuardGroups(t.Context(), db, "", "orders", "customer/{customer_id}"))
+	check(t, sqlgate.GuardRows(t.Context(), db, "", "account", sqlgate.Rows{Token: "fence", Lock: "account/{id}"}))
+}
+
+// writeGuarded writes as a program without the Go library does.
+func writeGuarded(t *testing.T, db *sql.DB, lock string, number uint64) error {
+	offered := token(number)
+	offered.Lock = lock
+	_, err := db.ExecContext(t.Context(), fmt.Sprintf(`SELECT holdfast.holdfast_carry('%s', '1 minute'); %s`, offered, guardedWrites[lock]))
+	return err
+}
+
+func armGuard(t *testing.T, db *sql.DB, lock string, number uint64) {
+	armed := token(number)
+	armed.Lock = lock
+	g := must(sqlgate.NewPostgres(t.Context(), db, sqlgate.Config{Lock: lock, Bound: time.Minute, Logger: quiet}))(t)
+	check(t, g.Arm(t.Context(), armed))
+}
+
+// The guards that a release installed keep their marks and work with this tree's gates,
+// both before and after this tree installs its own. Those of the first release are
+// tested in package sqlgate, with their migration.
+func TestFixturePostgresGuards(t *testing.T) { withKeys.andLater(t, testFixturePostgresGuards) }
+
+func testFixturePostgresGuards(t *testing.T, r release) {
+	db := openDB(t, "pgx", r.fixturePostgres(t, "guards", func(t *testing.T, dsn string) {
+		db := openDB(t, "pgx", dsn)
+		must(db.Exec(`CREATE TABLE invoice (id int PRIMARY KEY); INSERT INTO invoice VALUES (1);
+			CREATE TABLE orders (id int PRIMARY KEY, customer_id int); INSERT INTO orders VALUES (1, 7);
+			CREATE TABLE account (id int PRIMARY KEY); INSERT INTO account VALUES (7)`))(t)
+		installGuards(t, db)
+		for lock := range guardedWrites {
+			armGuard(t, db, lock, mark)
+			check(t, writeGuarded(t, db, lock, mark))
+		}
+	}))
+	enforces := func(number uint64) {
+		for lock, write := range guardedWrites {
+			if _, err := db.Exec(write); sqlgate.RefusalKind(err) != fence.KindMalformed {
+				t.Errorf("%s without a token: %v", write, err)
+			}
+			if err := writeGuarded(t, db, lock, number-1); sqlgate.RefusalKind(err) != fence.KindStale {
+				t.Errorf("%s with an older token: %v", write, err)
+			}
+			check(t, writeGuarded(t, db, lock, number))
+			armGuard(t, db, lock, number+1)
+		}
+	}
+	enforces(mark)
+	installGuards(t, db)
+	enforces(mark + 1)
+}
