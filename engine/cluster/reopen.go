@@ -78,6 +78,7 @@ type clients struct {
 	holdfastv1connect.KeyServiceClient
 	holdfastv1connect.DiagnosticsServiceClient
 	holdfastv1connect.AccessServiceClient
+	holdfastv1connect.InventoryServiceClient
 }
 
 func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) clients {
@@ -85,6 +86,7 @@ func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) 
 		holdfastv1connect.NewLockServiceClient(h, url, opts...), holdfastv1connect.NewPeriodServiceClient(h, url, opts...),
 		holdfastv1connect.NewKeyServiceClient(h, url, opts...),
 		holdfastv1connect.NewDiagnosticsServiceClient(h, url, opts...), holdfastv1connect.NewAccessServiceClient(h, url, opts...),
+		holdfastv1connect.NewInventoryServiceClient(h, url, opts...),
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 
 // New returns the auth command.
 func New() *cobra.Command {
-	cmd := flags.Group("auth", "Manage the access policy, and check your own rights", applyCmd(), showCmd(), disableCmd(), whoamiCmd(), canCmd())
+	cmd := flags.Group("auth", "Manage the access policy, and check your own rights", applyCmd(), showCmd(), disableCmd(), whoamiCmd(), usageCmd(), canCmd())
 	remote.AddServerFlags(cmd)
 	remote.AddOperatorFlag(cmd)
 	return cmd

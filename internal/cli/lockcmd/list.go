@@ -1,6 +1,8 @@
 package lockcmd
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/cluster"
@@ -19,6 +21,10 @@ func lockListCmd() *cobra.Command {
 is free, open and has no value does not exist, and is not listed. -o json prints
 one object per line.
 
+With --etcd it lists the locks and elections of etcd clients instead, each with
+its holder and its first waiters, and other keys with a lease, such as Patroni's
+leader key.
+
 ` + exit.Help,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -28,7 +34,12 @@ one object per line.
 		},
 	}
 	format := flags.AddOutput(cmd)
+	var etcd bool
+	flags.AddBool(cmd.Flags(), &etcd, "etcd", "list the locks of the etcd API")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if etcd {
+			return listEtcdLocks(cmd, strings.Join(args, ""), *format)
+		}
 		prefix := ""
 		if len(args) == 1 && args[0] != "" {
 			prefix = args[0]
