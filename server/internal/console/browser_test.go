@@ -151,6 +151,9 @@ func (s scenario) reopen() {
 	}
 	s.visit("lock", "nightly")
 	runJob("monday")
+	s.find("nightly")
+	s.shows("tbody", "Closed", "Opens in 21h 3")
+	s.click("tbody a")
 	s.click("[data-key=closed] button")
 	s.shows("dialog", "monday")
 	s.server.post(s.t, "PeriodService/ReopenLock", `{"lock":"nightly"}`)
@@ -234,6 +237,7 @@ func (s scenario) restart() {
 }
 
 func TestConsoleOnFollower(t *testing.T) {
+	t.Parallel()
 	var members []member
 	var founders []string
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -251,6 +255,10 @@ func TestConsoleOnFollower(t *testing.T) {
 	leader := slices.IndexFunc(members, func(m member) bool { return strings.Contains(m.post(t, "LockService/GetStatus", `{}`), `"leader"`) })
 	p, c := openPage(t, members[(leader+1)%3]), members[leader].connect(t)
 	p.has(3, "[data-key=Members] .good")
+	p.await(`/n1.*v1.2.3.*n2.*v1.2.3.*n3.*v1.2.3/.test(document.querySelector("[data-key=Members]").textContent)`)
+	members[leader].post(t, "AccessService/ApplyPolicy", `{"remove":true,"by":"ann"}`)
+	p.visit("view", "audit")
+	p.shows("tbody", "remove-policy", "ann")
 	processes[(leader+2)%3].Kill()
 	p.visit("lock", "jobs")
 	p.shows(".title", "Free")
@@ -264,4 +272,8 @@ func TestConsoleOnFollower(t *testing.T) {
 	p.visit("lock", "jobs")
 	p.shows("#stale", "quorum")
 	p.shows(holders, "worker", "Unknown")
+	p.visit("view", "overview")
+	p.shows(".stats .bad", "No quorum")
+	p.shows("main", "1 of 3 members answer", "No answer")
+	p.inspect("no-quorum")
 }

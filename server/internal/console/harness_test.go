@@ -34,14 +34,14 @@ var shots = flag.String("shots", "", "write screenshots to this directory")
 const rootToken, viewerToken = "root-token-0123456789", "viewer-token-0123456789"
 
 // member is the configuration of a server in a child process.
-type member struct{ Name, Dir, Addr, Peer, Founders string }
+type member struct{ Name, Dir, Addr, Etcd, Peer, Founders string }
 
 func TestMain(m *testing.M) {
 	var c member
 	if json.Unmarshal([]byte(os.Getenv("CONSOLE_MEMBER")), &c) != nil {
 		os.Exit(m.Run())
 	}
-	cfg := server.Config{Dir: c.Dir, Listen: c.Addr, Console: true, Logger: slog.New(slog.DiscardHandler)}
+	cfg := server.Config{Dir: c.Dir, Listen: c.Addr, EtcdListen: c.Etcd, Version: "v1.2.3", Console: true, Logger: slog.New(slog.DiscardHandler)}
 	if cfg.Cluster.Name, cfg.Cluster.PeerListen = c.Name, c.Peer; c.Founders != "" {
 		cfg.Cluster.Founders, _ = server.ParseFounders(c.Founders)
 		cfg.ElectionTimeout = 2 * time.Second
@@ -212,9 +212,14 @@ func (p page) signIn(token string) {
 }
 
 // inspect checks accessibility and width in a light wide window and a dark narrow one.
+// Screenshots also cover the other two combinations.
 func (p page) inspect(name string) {
 	p.t.Helper()
-	for _, look := range []browser.Look{{Theme: "dark", Width: 390, Height: 800}, {Theme: "light", Width: 1280, Height: 800}} {
+	looks := []browser.Look{{Theme: "dark", Width: 390, Height: 800}, {Theme: "light", Width: 1280, Height: 800}}
+	if *shots != "" {
+		looks = append([]browser.Look{{Theme: "light", Width: 390, Height: 800}, {Theme: "dark", Width: 1280, Height: 800}}, looks...)
+	}
+	for _, look := range looks {
 		check(p.t, p.SetLook(look))
 		if found, err := p.Axe(); err != nil || len(found) > 0 {
 			p.t.Errorf("%s, %s: %.300q, %v", name, look.Theme, found[:min(len(found), 5)], err)
@@ -223,7 +228,7 @@ func (p page) inspect(name string) {
 		if *shots != "" {
 			png, err := p.Picture(true)
 			check(p.t, err)
-			check(p.t, os.WriteFile(filepath.Join(*shots, name+"-"+look.Theme+".png"), png, 0o644))
+			check(p.t, os.WriteFile(filepath.Join(*shots, fmt.Sprintf("%s-%s-%d.png", name, look.Theme, look.Width)), png, 0o644))
 		}
 	}
 }

@@ -6,7 +6,7 @@
 import { call, saveToken } from "./api.js";
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
-import { duration, ownerName, printable } from "./format.js";
+import { duration, printable } from "./format.js";
 
 const by = "console";
 const holderChanged = "The holder changed: this grant has already ended. Nothing was revoked.";
@@ -18,7 +18,7 @@ function notice(tone, text) {
 
 /** @param {string} lock @param {Owner | undefined} who @param {Record<string, string>} more */
 function facts(lock, who, more) {
-  const all = { Lock: lock, Owner: who ? ownerName(who) : "Unknown", Host: printable(who?.host), Session: who?.sessionId, ...more };
+  const all = { Lock: lock, Identity: who?.identity, Label: who ? printable(who.label) : "Unknown", Host: printable(who?.host), Session: who?.sessionId, ...more };
   return h("dl", { class: "facts" }, ...Object.entries(all).flatMap(([name, text]) => (text ? [h("dt", {}, name), h("dd", {}, text)] : [])));
 }
 

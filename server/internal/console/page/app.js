@@ -1,41 +1,57 @@
 // Routing and live updates. A view is reloaded as a whole when a long poll reports a
-// change, so the cost of an open page does not grow with the cluster's event rate.
+// change, or on a timer, so the cost of an open page does not grow with the event rate.
 
-/** @import {Child, Identity, View} from "./types.js" */
+/** @import {Child, Identity, Query, View} from "./types.js" */
 import { signIn } from "./actions.js";
 import { call, CallError, savedToken, saveToken } from "./api.js";
+import { loadAudit } from "./audit.js";
 import { byId, h, update } from "./dom.js";
+import { loadKeyLocks, loadLeases } from "./etcd.js";
 import { time } from "./format.js";
+import { loadIdentities } from "./identities.js";
 import { loadLock } from "./lock.js";
 import { loadLocks } from "./locks.js";
 import { loadOverview } from "./overview.js";
 import { loadRefusals } from "./refusals.js";
+import { loadSessions } from "./sessions.js";
 import { badge, button, href } from "./widgets.js";
 
 const minRefreshMs = 1000;
+const timedRefreshMs = 2000;
 const idleRefreshMs = 5000;
 const typingMs = 200;
+/** @type {{id: string, title: string, load: (query: Query) => Promise<View>, offered?: (who: Identity) => boolean | undefined}[]} */
 const tabs = [
   { id: "overview", title: "Overview", load: loadOverview },
-  { id: "locks", title: "Locks", load: loadLocks },
+  { id: "locks", title: "Locks", load: loadLocks, offered: (who) => who.readsLocks },
+  { id: "sessions", title: "Sessions", load: loadSessions },
+  { id: "etcd", title: "etcd", load: loadKeyLocks, offered: (who) => who.readsKeys },
+  { id: "identities", title: "Identities", load: loadIdentities, offered: (who) => who.enforced },
   { id: "refusals", title: "Refusals", load: loadRefusals },
+  { id: "audit", title: "Audit", load: loadAudit, offered: (who) => who.operator || !who.enforced },
 ];
 const search = /** @type {HTMLInputElement} */ (byId("prefix"));
 
-/** @type {{who?: Identity, view?: View, loadedAt?: number, problem?: string}} */
+/** @type {{who?: Identity, view?: View, loadedAt?: number, problem?: string, silent?: boolean}} */
 let state = {};
 let updates = new AbortController();
 let typing = 0;
 
 function route() {
   const params = new URLSearchParams(location.hash.slice(1));
-  const tab = tabs.find(({ id }) => id === (params.get("lock") ? "locks" : params.get("view"))) ?? tabs[0];
-  return { params, tab, load: params.get("lock") ? loadLock : tab.load };
+  const subview = params.get("lock") ? { id: "locks", load: loadLock } : params.get("view") === "leases" ? { id: "etcd", load: loadLeases } : undefined;
+  const tab = tabs.find(({ id }) => id === (subview?.id ?? params.get("view"))) ?? tabs[0];
+  return { params, tab, load: subview?.load ?? tab.load };
+}
+
+/** Returns the ID of the tab that the search box searches. */
+function searched() {
+  return route().tab.id === "etcd" || (state.who?.readsKeys && !state.who.readsLocks) ? "etcd" : "locks";
 }
 
 /** @param {string} title @param {string} [text] @param {() => Child} [action] @returns {View} */
 function message(title, text, action) {
-  return { title, render: () => [h("div", { class: "message" }, h("h1", {}, title), h("p", {}, text), action?.())] };
+  return { title, message: true, render: () => [h("div", { class: "message" }, h("h1", {}, title), h("p", {}, text), action?.())] };
 }
 
 /** Reads with a quorum, or else from this member alone. @param {AbortSignal} signal */
@@ -47,35 +63,38 @@ async function read(signal) {
     return { who, view: message("Sign in to Holdfast", text, () => button("Sign in", () => signIn(navigate), { class: "primary" })) };
   }
   try {
-    return { who, view: await load({ params, signal, allowStale: false }) };
+    return { who, view: await load({ params, signal, who, allowStale: false }) };
   } catch (error) {
     if (!(error instanceof CallError)) throw error;
     if (error.kind === "denied") return { who, view: message("Access denied", error.message) };
     if (error.kind === "invalid") return { who, view: message("Invalid request", error.message) };
     if (error.kind !== "unavailable" && error.kind !== "unreachable") throw error;
     const problem = "this member cannot reach a quorum. You are seeing its local copy, and holders may have changed.";
-    return { who, problem, view: await load({ params, signal, allowStale: true }) };
+    return { who, problem, view: await load({ params, signal, who, allowStale: true }) };
   }
 }
 
 /** Keeps the last data on screen. @param {Error} error */
 function failed(error) {
-  return { ...state, problem: `${error.message}. ${state.loadedAt ? `Last updated ${time(state.loadedAt)}. ` : ""}Retrying.` };
+  return { ...state, silent: true, problem: `${error.message}. ${state.loadedAt ? `Last updated ${time(state.loadedAt)}. ` : ""}Retrying.` };
 }
 
 function render() {
-  const { who, problem, view = message(problem ? "No data" : "Loading…") } = state;
+  const { who, problem, silent, view = message(problem ? "No data" : "Loading…") } = state;
   document.title = `${problem ? "(Stale) " : ""}${view.title} · Holdfast`;
-  update(byId("nav"), tabs.map((tab) => h("a", { href: href({ view: tab.id }), "aria-current": tab === route().tab ? "page" : "false" }, tab.title)));
+  update(byId("nav"), tabs.filter(({ offered }) => !offered || (who && offered(who))).map((tab) => (
+    h("a", { href: href({ view: tab.id }), "data-key": tab.id, "aria-current": tab === route().tab ? "page" : "false" }, tab.title))));
+  search.ariaLabel = `Find ${searched() === "etcd" ? "keys" : "locks"} by prefix`;
+  search.placeholder = `${search.ariaLabel}  ( / )`;
   update(byId("account"), [
-    problem ? badge("warn", "Stale") : view.poll && badge("good", "Live"),
+    problem ? badge("warn", "Stale") : !view.message && badge("good", "Live"),
     who?.identity && h("span", {}, who.identity),
     savedToken() ? button("Sign out", signOut) : who && !who.operator && button("Sign in", () => signIn(navigate)),
   ]);
   update(byId("stale"), [problem && h("p", { class: "warn" }, h("strong", {}, "Stale: "), problem)]);
   byId("view").classList.toggle("stale", Boolean(problem));
-  const source = view.poll && h("small", {}, `Revision ${view.poll.afterRevision ?? 0}, read ${time(state.loadedAt ?? 0)}`);
-  update(byId("view"), [...view.render(!problem), source]);
+  const source = !view.message && h("small", {}, `${view.poll ? `Revision ${view.poll.afterRevision ?? 0}, read` : "Read"} ${time(state.loadedAt ?? 0)}`);
+  update(byId("view"), [...view.render(!problem, !silent), source]);
 }
 
 /** @param {number} ms */
@@ -93,13 +112,17 @@ async function follow() {
     if (signal.aborted) return;
     state = next;
     render();
-    await Promise.all([sleep(minRefreshMs), state.problem || changed(state.view?.poll, signal)]);
+    await Promise.all([sleep(minRefreshMs), state.problem || changed(signal)]);
   }
 }
 
-/** @param {View["poll"]} poll @param {AbortSignal} signal */
-function changed(poll, signal) {
-  if (!poll?.afterRevision) return sleep(idleRefreshMs);
+/** @param {AbortSignal} signal */
+function changed(signal) {
+  const { who, view } = state;
+  const poll = view?.poll;
+  if (view?.message) return sleep(idleRefreshMs);
+  // A poll needs a right on locks, and must not take a watch from the identity's clients.
+  if (!poll?.afterRevision || !who?.readsLocks || who.quotas?.some(({ name }) => name === "watches")) return sleep(timedRefreshMs);
   // The next read shows whether a failure matters.
   return call("LockService/Poll", { ...poll, waitMs: idleRefreshMs }, signal).catch(() => undefined);
 }
@@ -118,8 +141,10 @@ function signOut() {
 
 function find() {
   clearTimeout(typing);
-  const address = href({ view: "locks", prefix: search.value.normalize() });
-  history[route().load === loadLocks ? "replaceState" : "pushState"](null, "", address);
+  const view = searched();
+  const address = href({ view, prefix: view === "locks" ? search.value.normalize() : search.value });
+  const { params } = route();
+  history[params.get("view") === view && !params.has("name") ? "replaceState" : "pushState"](null, "", address);
   navigate();
 }
 

@@ -18,6 +18,19 @@ export function duration(ms = 0) {
   return `${count(Math.floor(s / 86400))}d ${Math.floor(s / 3600) % 24}h`;
 }
 
+/** Formats a number of bytes in binary units. @param {number | string} [bytes] */
+export function size(bytes = 0) {
+  const units = ["B", "KiB", "MiB", "GiB"];
+  const power = Math.min(Math.floor(Math.log2(Math.max(Number(bytes), 1)) / 10), units.length - 1);
+  return `${Number((Number(bytes) / 1024 ** power).toFixed(1))} ${units[power]}`;
+}
+
+/** Formats the ID of an etcd lease as etcdctl does. @param {string} id */
+export function leaseID(id) {
+  const n = BigInt(id);
+  return n < 0 ? `-${(-n).toString(16).padStart(15, "0")}` : n.toString(16).padStart(16, "0");
+}
+
 /** Formats a time in the browser's time zone. @param {number | string} when */
 export function time(when) {
   const date = new Date(when);
@@ -34,11 +47,30 @@ export function ownerName(owner) {
   return printable(owner.label) || `session ${owner.sessionId}`;
 }
 
-/** Shows a value as text if it is UTF-8. @param {string} base64 */
-export function value(base64) {
+/** Encodes text as UTF-8 in base64. @param {string} text */
+export function base64(text) {
+  return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
+}
+
+/**
+ * Shows bytes as text if they are UTF-8, and otherwise escapes all but printable ASCII.
+ * @param {string} encoded base64
+ * @param {boolean} [cut] the last character may be incomplete
+ */
+export function bytesText(encoded, cut = false) {
+  const bytes = atob(encoded);
   try {
-    return printable(new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(base64), (c) => c.charCodeAt(0))));
+    return printable(new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)), { stream: cut }));
   } catch {
-    return `base64: ${base64}`;
+    return bytes.replace(/[^ -~]/g, (c) => `\\x${c.charCodeAt(0).toString(16).padStart(2, "0")}`);
+  }
+}
+
+/** Shows a value as text if it is UTF-8. @param {string} encoded base64 */
+export function value(encoded) {
+  try {
+    return printable(new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(encoded), (c) => c.charCodeAt(0))));
+  } catch {
+    return `base64: ${encoded}`;
   }
 }

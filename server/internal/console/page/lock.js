@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
 import { refusalCard } from "./refusals.js";
 import { timeline } from "./timeline.js";
-import { badge, button, card, lockState, owner, portion, stack, table } from "./widgets.js";
+import { badge, button, card, identityLink, lockState, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
 
 /** Loads one lock. @param {Query} query @returns {Promise<View>} */
 export async function loadLock({ params, allowStale, signal }) {
@@ -24,12 +24,13 @@ export async function loadLock({ params, allowStale, signal }) {
     render: (live) => [
       h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock)),
       live && allowed && !leads && leaderNotice(cluster),
-      lock.closedCause && closedNotice(inspection, live && allowed && leads),
+      lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
       timeline(inspection),
-      card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Session", "Mode", "Waiting for"],
-        queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), h("code", {}, w.sessionId), w.shared ? "Shared" : "Exclusive", duration(w.waitedMs)]),
+      card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for"],
+        queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
+          w.shared ? "Shared" : "Exclusive", duration(w.waitedMs)]),
         "No client is waiting.")),
       refusalCard(refusals),
     ],
@@ -43,23 +44,24 @@ function leaderNotice(cluster) {
     leader?.clientAddress && h("a", { href: `${location.protocol}//${leader.clientAddress}/console${location.hash}` }, `Open this lock on ${leader.name ?? "the leader"}`));
 }
 
-/** @param {Inspection} inspection @param {boolean} operate */
-function closedNotice(inspection, operate) {
-  const { closedCause, closedBy, opensInMs } = inspection.lock;
+/** @param {Inspection} inspection @param {boolean} live @param {boolean} operate */
+function closedNotice(inspection, live, operate) {
+  const { closedCause, closedBy } = inspection.lock;
   const period = closedCause === "once-per";
   const cause = period ? `${closedBy ? ownerName(closedBy) : "a client"} started a once-per period` : "a lock-delay is running, and cannot be shortened";
-  return h("p", { class: "notice warn", "data-key": "closed" }, `Closed for another ${duration(opensInMs)}: ${cause}.`,
+  return h("p", { class: "notice warn", "data-key": "closed" }, `Closed: ${cause}. It opens ${reopening(inspection.lock, live)}.`,
     period && operate && button("Reopen…", () => reopen(inspection), { class: "danger" }));
 }
 
 /** @param {Lock} lock @param {boolean} live @param {boolean} operate */
 function holders(lock, live, operate) {
   const { holders: list = [] } = lock;
-  const columns = ["Client", "Session", "Token", "Held for", "Lease left", ...(operate ? ["Action"] : [])];
+  const columns = ["Client", "Identity", "Session", "Token", "Held for", "Lease left", ...(operate ? ["Action"] : [])];
   return card("Holders", portion(list, lock.holderCount), table("Holders", columns, list.map((holder) => [
     holder.grant,
     owner(holder),
-    h("code", {}, holder.sessionId),
+    identityLink(holder.identity),
+    sessionLink(holder.sessionId),
     h("code", {}, holder.tokenNumber),
     stack(duration(holder.heldMs), live && `since ${time(Date.now() - Number(holder.heldMs ?? 0))}`),
     holder.revoked ? badge("warn", "Revoked") : live ? duration(holder.ttlLeftMs) : "Unknown",

@@ -1,41 +1,60 @@
-/** @import {Cluster, Deadlock, Member, Query, View} from "./types.js" */
+/** @import {Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration } from "./format.js";
-import { badge, card, lockLink, owner, portion, stack, table } from "./widgets.js";
-
-const expiryWarningMs = 30 * 86400_000;
+import { memberCard, unreachable, warnings } from "./members.js";
+import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
-export async function loadOverview({ allowStale, signal }) {
-  const [report, local, status] = await Promise.all([
+export async function loadOverview({ allowStale, signal, who }) {
+  const [report, { members: reports }] = await Promise.all([
     call("DiagnosticsService/Diagnose", { allowStale }, signal),
-    call("LockService/ClusterStatus", {}, signal),
-    call("LockService/GetStatus", {}, signal),
+    call("InventoryService/SurveyMembers", {}, signal),
   ]);
   const { cluster, queues = [], deadlocks = [] } = report;
-  const nodes = local.nodeId === cluster.nodeId ? [local] : [local, cluster];
+  const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
   const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
   return {
     title: "Overview",
     poll: { afterRevision: report.read.revision },
-    render: (live) => [
+    render: (live, answering) => [
       h("h1", {}, "Overview"),
       h("dl", { class: "stats" },
-        stat("Cluster", !live ? "Unknown" : degraded ? "Degraded" : "Healthy", `Term ${count(cluster.term)}`, live && !degraded ? "good" : "warn"),
-        stat("Locks", count(status.locks), `Sessions: ${count(status.sessions)}`),
-        stat("Waiters", count(report.waiters), `Longest queue: ${count(report.longestQueue)}`),
-        stat("Oldest waiter", queues[0] ? duration(queues[0].oldest.waitedMs) : "None", queues[0]?.lock)),
-      ...nodes.flatMap(warnings).map((text) => h("p", { class: "notice warn" }, text)),
+        !answering ? stat("Cluster", "No contact", "This member does not answer", "bad")
+          : !live ? stat("Cluster", "No quorum", `${reports.length} of ${cluster.members?.length} members answer`, "bad")
+            : stat("Cluster", degraded ? "Degraded" : "Healthy", `Term ${count(cluster.term)}`, degraded ? "warn" : "good"),
+        ...counts(report, who)),
+      report.totals && !report.totals.wholeCluster && h("small", { "data-key": "scope" }, "These counts cover your own sessions, and the locks that you may read."),
+      ...nodes.flatMap(warnings).sort().map((text) => h("p", { class: "notice warn" }, text)),
+      ...fullQuotas(who),
       report.incomplete && h("p", { class: "notice warn" }, "There are too many queues or holders to examine them all. The counts are lower bounds."),
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
         h("p", { class: "notice bad" }, "These sessions wait for each other. Holdfast will not break the cycle: stop one of the clients, or revoke its grant."),
         ...deadlocks.map(cycle)),
-      card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Waiting for"],
-        queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), duration(q.oldest.waitedMs)]), "No client is waiting for a lock.")),
-      members(cluster, local.nodeId, live),
+      who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
+        queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
+        "No client is waiting for a lock.")),
+      memberCard(cluster, reports, live ? "live" : answering ? "local" : "old"),
     ],
   };
+}
+
+/** A leader of an older release reports no totals. @param {Diagnosis} report @param {Identity} who */
+function counts({ totals, waiters, longestQueue, queues: [oldest] = [] }, who) {
+  return [
+    totals && stat("Sessions", count(totals.sessions), who.readsKeys ? `etcd leases: ${count(totals.leases)}` : ""),
+    ...(who.readsLocks ? [
+      totals && stat("Locks", count(totals.locks)),
+      stat("Waiters", count(waiters), `Longest queue: ${count(longestQueue)}`),
+      stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
+    ] : []),
+  ];
+}
+
+/** @param {Identity} who */
+function fullQuotas({ quotas = [] }) {
+  return quotas.filter(({ used, limit }) => used && BigInt(used) >= BigInt(limit)).map(({ name }) => (
+    h("p", { class: "notice warn" }, `Your ${name} quota is used up.`, h("a", { href: href({ view: "identities" }) }, "See your usage"))));
 }
 
 /** @param {string} name @param {string} figure @param {string} [detail] */
@@ -43,42 +62,9 @@ function stat(name, figure, detail, tone = "") {
   return h("div", { class: "card" }, h("dt", {}, name), h("dd", {}, h("strong", { class: tone }, figure), h("small", {}, detail)));
 }
 
-/** @param {Cluster} node */
-function warnings(node) {
-  const name = node.members?.find((m) => m.id === node.nodeId)?.name ?? "This server";
-  const found = node.ready ? [] : [`${name} is not ready: ${node.notReadyReason}.`];
-  for (const { use, file, validForMs } of node.certificates ?? []) {
-    if (Number(validForMs ?? 0) >= expiryWarningMs) continue;
-    const when = validForMs ? `expires in ${duration(validForMs)}` : "has expired";
-    found.push(`${name}: the ${use} ${file === "ca" ? "CA" : "certificate"} ${when}. Replace the file; no restart is needed.`);
-  }
-  return found;
-}
-
 /** @param {Deadlock} deadlock @param {number} i */
 function cycle({ steps, length }, i) {
-  const rows = table(`Cycle ${i + 1}`, ["Session", "Holds", "Wants", "Waiting for"],
-    steps.map((s) => [s.holds, owner(s.waiter), lockLink(s.holds), lockLink(s.waitsFor), duration(s.waiter.waitedMs)]));
+  const rows = table(`Cycle ${i + 1}`, ["Client", "Identity", "Holds", "Wants", "Waiting for"],
+    steps.map((s) => [s.holds, owner(s.waiter), identityLink(s.waiter.identity), lockLink(s.holds), lockLink(s.waitsFor), duration(s.waiter.waitedMs)]));
   return h("div", { "data-key": steps[0].holds }, rows, steps.length < length && h("p", { class: "empty" }, portion(steps, length)));
-}
-
-/** @param {Cluster} cluster @param {Member} member */
-function unreachable(cluster, member) {
-  return member.known && !member.reached && member.id !== cluster.nodeId;
-}
-
-/** @param {Cluster} cluster @param {string} self @param {boolean} live */
-function members(cluster, self, live) {
-  return card("Members", "", table("Members", ["Name", "Role", "State", "Entries behind", "Address"], (cluster.members ?? []).map((m) => {
-    const known = live && m.known;
-    const behind = BigInt(cluster.commitIndex ?? 0) - BigInt(m.matchIndex ?? 0);
-    return [
-      m.id,
-      stack(m.name ?? BigInt(m.id).toString(16).padStart(16, "0"), m.id === self && "serves this page"),
-      m.id === cluster.leaderId ? "Leader" : m.learner ? "Learner" : "Follower",
-      !known ? badge("plain", "Unknown") : unreachable(cluster, m) ? badge("bad", "Unreachable") : badge("good", "Reachable"),
-      known && count(behind > 0 ? behind : 0),
-      h("code", {}, m.clientAddress ?? (m.id === self && location.host)),
-    ];
-  })));
 }

@@ -2,15 +2,19 @@
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, printable, time } from "./format.js";
-import { badge, card, lockLink, stack, table } from "./widgets.js";
+import { badge, card, href, lockLink, stack, table } from "./widgets.js";
 
 /** Loads the newest refusals. @param {Query} query @returns {Promise<View>} */
-export async function loadRefusals({ allowStale, signal }) {
+export async function loadRefusals({ allowStale, signal, who }) {
   const { records = [], read } = await call("LockService/ListRefusals", { limit: 100, allowStale }, signal);
   return {
     title: "Refusals",
     poll: { afterRevision: read.revision },
-    render: () => [h("h1", {}, "Refusals"), refusalCard(records.map((record) => record.token).reverse())],
+    render: () => [
+      h("h1", {}, "Refusals"),
+      refusalCard(records.map((record) => record.token).reverse()),
+      who.enforced && h("p", {}, "Requests that a quota or a missing right refused are counted under ", h("a", { href: href({ view: "identities" }) }, "Identities"), "."),
+    ],
   };
 }
 

@@ -2,7 +2,7 @@
 // and has 64-bit integers as strings. IDs and tokens must stay strings: Number rounds them.
 
 /**
- * @typedef {{sessionId?: string, label?: string, host?: string}} Owner
+ * @typedef {{sessionId?: string, identity?: string, label?: string, host?: string}} Owner
  * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean, revoked?: boolean}} Holder
  * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean}} Waiter
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
@@ -12,13 +12,25 @@
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
  * @typedef {Read & {lock: Lock, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, refusals?: Refusal[]}} Inspection
- * @typedef {{id: string, name?: string, clientAddress?: string, learner?: boolean, known?: boolean, reached?: boolean, matchIndex?: string}} Member
+ * @typedef {{id: string, name?: string, clientAddress?: string, learner?: boolean, known?: boolean, reached?: boolean, matchIndex?: string,
+ *   receivesSnapshot?: boolean, supports?: number}} Member
  * @typedef {{nodeId: string, leaderId?: string, term?: string, commitIndex?: string, ready?: boolean, notReadyReason?: string,
- *   members?: Member[], certificates?: {use: string, file: string, validForMs?: string}[]}} Cluster
+ *   version?: string, clusterVersion: number, supports: number, members?: Member[], certificates?: {use: string, file: string, validForMs?: string}[]}} Cluster
  * @typedef {{steps: {waiter: Waiter, holds: string, waitsFor: string}[], length: number}} Deadlock
  * @typedef {Read & {waiters?: number, queueCount?: number, longestQueue?: number, queues?: {lock: string, waiters: number, oldest: Waiter}[],
- *   deadlockCount?: number, deadlocks?: Deadlock[], incomplete?: boolean, cluster: Cluster}} Diagnosis
- * @typedef {{enforced?: boolean, identity?: string, credential?: string, operator?: boolean}} Identity
+ *   deadlockCount?: number, deadlocks?: Deadlock[], incomplete?: boolean, cluster: Cluster,
+ *   totals?: {locks?: string, sessions?: string, leases?: string, wholeCluster?: boolean}}} Diagnosis
+ * @typedef {{enforced?: boolean, identity?: string, credential?: string, operator?: boolean, readsLocks?: boolean, readsKeys?: boolean,
+ *   quotas?: {name: string, limit: string, used?: string}[]}} Identity
+ * @typedef {{name: string, limit?: string, used?: string, refused?: string}} QuotaUsage
+ * @typedef {{name: string, roles?: string[], quotas: QuotaUsage[], denied?: string}} IdentityUsage
+ * @typedef {Owner & {id: string, lease?: string, ttlMs?: string, ttlLeftMs?: string, ageMs?: string, suspected?: boolean,
+ *   holds?: string[], holdsCount?: number, waitsFor?: string[], waitsCount?: number}} Session
+ * @typedef {{key: string, value?: string, valueSize?: number, queue?: string, place?: number, session?: Session}} LeasedKey
+ * @typedef {{session: Session, keys?: LeasedKey[], keyCount?: number}} Lease
+ * @typedef {{name: string, queue?: boolean, keys: LeasedKey[], keyCount: number}} KeyLock
+ * @typedef {{call: string, by?: string, credential?: string, peer?: string, on?: string, outcome: string, kind?: string, count: number, told: string}} AuditCall
+ * @typedef {Read & {nextPageToken?: string}} Page
  */
 
 /**
@@ -28,10 +40,15 @@
  *   "AccessService/Can": {allowed?: boolean},
  *   "DiagnosticsService/Diagnose": Diagnosis,
  *   "DiagnosticsService/InspectLock": Inspection,
+ *   "InventoryService/ListIdentities": Page & {identities?: IdentityUsage[], missingMembers?: string[]},
+ *   "InventoryService/ListKeyLocks": Page & {locks?: KeyLock[]},
+ *   "InventoryService/ListLeases": Page & {leases?: Lease[]},
+ *   "InventoryService/SurveyMembers": {members: Cluster[]},
  *   "LockService/ClusterStatus": Cluster,
- *   "LockService/GetStatus": {locks?: string, sessions?: string},
- *   "LockService/ListLocks": Read & {locks?: Lock[], nextPageToken?: string},
+ *   "LockService/ListAudit": Read & {records?: {revision: string, call: AuditCall}[]},
+ *   "LockService/ListLocks": Page & {locks?: Lock[]},
  *   "LockService/ListRefusals": Read & {records?: {revision: string, token: Refusal}[]},
+ *   "LockService/ListSessions": Page & {sessions?: Session[]},
  *   "LockService/Poll": object,
  *   "LockService/RevokeGrant": {revision?: string, revocationToken?: string, note?: string},
  *   "PeriodService/ReopenLock": {opensInMs?: string},
@@ -40,12 +57,13 @@
 
 /**
  * @typedef {Node | string | false | undefined} Child
- * @typedef {{params: URLSearchParams, allowStale: boolean, signal: AbortSignal}} Query
+ * @typedef {{params: URLSearchParams, allowStale: boolean, signal: AbortSignal, who: Identity}} Query
  *
  * @typedef {object} View One loaded page.
  * @property {string} title
- * @property {(live: boolean) => Child[]} render
- * @property {{afterRevision?: string, lock?: string, prefix?: string}} [poll] The request that waits for its next change.
+ * @property {(live: boolean, answering: boolean) => Child[]} render A view is not live without a quorum, even if its member still answers.
+ * @property {{afterRevision?: string, lock?: string, prefix?: string}} [poll] The request that waits for its next change, if there is one.
+ * @property {boolean} [message] It shows no data.
  */
 /** Makes this file a module. */
 export {};

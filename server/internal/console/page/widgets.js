@@ -1,15 +1,42 @@
 /** @import {Child, Lock, Owner} from "./types.js" */
 import { h } from "./dom.js";
-import { count, ownerName, printable } from "./format.js";
+import { count, duration, leaseID, ownerName, printable, time } from "./format.js";
 
 /** Returns the address of a view. @param {Record<string, string>} params */
 export function href(params) {
-  return `#${new URLSearchParams(params)}`;
+  return `#${new URLSearchParams(Object.entries(params).filter(([, text]) => text))}`;
 }
 
 /** Links to a lock. @param {string} name */
 export function lockLink(name) {
   return h("a", { class: "name", href: href({ lock: name }) }, name);
+}
+
+/** Links to a session. @param {string} [id] */
+export function sessionLink(id = "") {
+  return h("a", { class: "name id", href: href({ view: "sessions", session: id }) }, id);
+}
+
+/** Links to an etcd lease. @param {string} id */
+export function leaseLink(id) {
+  return h("a", { class: "name id", href: href({ view: "leases", lease: id }) }, leaseID(id));
+}
+
+/** Links to the sessions of an identity, if there is one. @param {string} [identity] */
+export function identityLink(identity) {
+  return identity === "(removed)" ? badge("warn", "Removed") : identity && h("a", { href: href({ view: "sessions", identity }) }, identity);
+}
+
+/** Links to the first and the next page of a list. @param {Record<string, string>} params @param {string} current @param {string} [next] */
+export function pages(params, current, next) {
+  const link = (/** @type {string} */ text, page = "") => h("a", { href: href({ ...params, page }), "data-key": text }, text);
+  return (current || next) && h("nav", { "aria-label": "Pages" }, current && link("First page"), next && link("Next page", next));
+}
+
+/** Lists a few items in a cell, and links to the rest. @param {Child[]} items @param {number} total @param {string} address */
+export function shortList(items, total, address) {
+  const shown = items.slice(0, 3);
+  return total > 0 && h("div", { class: "list" }, ...shown, total > shown.length && h("a", { href: address }, `and ${count(total - shown.length)} more`));
 }
 
 /** Builds a status label. @param {string} tone good, warn, bad, info or plain @param {string} text */
@@ -38,7 +65,8 @@ export function card(title, note, ...content) {
 }
 
 /**
- * Builds a table that scrolls, also by keyboard.
+ * Builds a table that scrolls, also by keyboard. It omits the column "Identity" if that
+ * is empty, as it is without an access policy.
  * @param {string} label
  * @param {string[]} columns
  * @param {[key: string, ...cells: Child[]][]} rows
@@ -46,14 +74,20 @@ export function card(title, note, ...content) {
  */
 export function table(label, columns, rows, empty) {
   if (rows.length === 0) return h("p", { class: "empty" }, empty);
-  const head = h("tr", {}, ...columns.map((name) => h("th", { scope: "col" }, name)));
-  const body = rows.map(([key, ...cells]) => h("tr", { "data-key": key }, ...columns.map((name, i) => h("td", { "data-label": name }, cells[i]))));
+  const shown = [...columns.entries()].filter(([i, name]) => name !== "Identity" || rows.some((row) => row[i + 1]));
+  const head = h("tr", {}, ...shown.map(([, name]) => h("th", { scope: "col" }, name)));
+  const body = rows.map(([key, ...cells]) => h("tr", { "data-key": key }, ...shown.map(([i, name]) => h("td", { "data-label": name }, cells[i]))));
   return h("div", { class: "scroll", role: "region", tabindex: "0", "aria-label": label }, h("table", {}, h("thead", {}, head), h("tbody", {}, ...body)));
 }
 
 /** Says how much of a list is shown. @param {unknown[]} shown @param {number} [total] */
 export function portion(shown, total = 0) {
   return shown.length < total ? `First ${count(shown.length)} of ${count(total)}` : total > 1 && `${count(total)} in total`;
+}
+
+/** Says when a closed lock opens. @param {Lock} lock @param {boolean} live */
+export function reopening({ opensInMs }, live) {
+  return `in ${duration(opensInMs)}${live ? `, on ${time(Date.now() + Number(opensInMs ?? 0))}` : ""}`;
 }
 
 /** Summarizes a lock's state. @param {Lock} lock */
