@@ -83,7 +83,9 @@ func (c *client) grant(ctx context.Context, op, name string, try bool, opts []Ac
 		return nil, err
 	}
 	g := &Grant{h: h, ctx: leaseContext{Context: h.ctx, h: h}}
-	h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
+	if !o.untilClose {
+		h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
+	}
 	return g, nil
 }
 
@@ -101,7 +103,9 @@ func (c *client) hold(ctx context.Context, op, name string, try bool, opts []Hol
 		return nil, err
 	}
 	g := &Hold{h: h, ctx: leaseContext{Context: h.ctx, h: h}}
-	h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
+	if !o.untilClose {
+		h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
+	}
 	return g, nil
 }
 

@@ -32,7 +32,8 @@ func (s State) String() string { return watchdog.State(s).String() }
 
 // A Grant is a held lock with a fencing token. It is safe for concurrent use. The
 // caller must release it. If both the grant and its context become unreachable, the
-// lock is abandoned as if the holder had crashed.
+// lock is abandoned as if the holder had crashed, with a warning on standard error.
+// [UntilClose] prevents that.
 type Grant struct {
 	h   *handle
 	ctx leaseContext

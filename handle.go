@@ -50,12 +50,6 @@ func newHandle(s *session, w *waiter, g driver.Grant) *handle {
 	return &handle{s: s, id: g.ID, lock: w.lock, token: g.Token, ctx: ctx, cancel: cancel}
 }
 
-// drops says that nothing leads to the handle any more.
-func (h *handle) drops() {
-	h.dropped.Store(true)
-	h.s.drops.Store(true) // after the handle's own: the tick looks here first
-}
-
 // lose, contend, confirm and attempted are called with s.mu held.
 
 func (h *handle) lose(a watchdog.Action, err error) {
@@ -231,19 +225,6 @@ func (h *handle) ask(ctx context.Context, failed bool) {
 		h.end(ErrReleased)
 	}
 	h.s.perform(h.s.mu.m.Release(now, h.id, failed), outcome{})
-}
-
-// drop gives up a grant to which nothing leads any more. s.mu is held.
-func (h *handle) drop() {
-	switch {
-	case h.asked || h.done:
-	case h.loss != nil:
-		h.asked = true
-		h.s.perform(h.s.mu.m.Release(h.s.now(), h.id, true), outcome{})
-	default:
-		h.s.say("grant dropped without a release", "lock", h.lock, "grant", h.id)
-		h.s.perform(h.s.mu.m.Fail(h.s.now(), h.id, watchdog.Dropped), outcome{})
-	}
 }
 
 // prepare makes a granted handle ready to hand out: its gates are armed and

@@ -52,7 +52,8 @@ type Options struct {
 	// the time since the last reading (up to a second). Tests that use virtual time
 	// should supply a clock based on package time.
 	Clock func() time.Duration
-	// Logger receives losses and failures. If nil, nothing is logged.
+	// Logger receives losses and failures. If nil, nothing is logged. The warning
+	// about an abandoned [Grant] always goes to standard error too.
 	Logger *slog.Logger
 	// OnPulse, if not nil, is called on one of the locker's goroutines after each
 	// keepalive succeeds or fails. It must return promptly.
@@ -162,11 +163,12 @@ type HoldOption interface {
 
 // acquireOptions is what the options of one call add up to.
 type acquireOptions struct {
-	gates     []Gate
-	alive     *aliveCheck
-	extension driver.Extension
-	queued    chan<- struct{}
-	err       error
+	gates      []Gate
+	alive      *aliveCheck
+	extension  driver.Extension
+	queued     chan<- struct{}
+	untilClose bool
+	err        error
 }
 
 type optionFunc func(*acquireOptions)
@@ -237,6 +239,14 @@ func Queued(c chan<- struct{}) HoldOption {
 		}
 		o.queued = c
 	})
+}
+
+// UntilClose keeps the lock even if the program discards its grant, as a daemon that
+// holds a lock for its whole life may do. The lock is held until the locker is closed,
+// unless it is released or lost earlier. Only the grant reports a loss, so work that
+// must stop then still needs [Grant.Context].
+func UntilClose() HoldOption {
+	return holdOptionFunc(func(o *acquireOptions) { o.untilClose = true })
 }
 
 // nameError refuses a lock's name, in the words of package fence.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -48,6 +49,7 @@ type session struct {
 		pulses  error    // why the last keepalive failed
 		ends    error    // why the last End failed
 		lines   []func() // to be logged
+		logging bool     // a goroutine writes them
 	}
 }
 
@@ -133,11 +135,7 @@ func (s *session) tick() {
 	defer s.mu.Unlock()
 	s.mu.set = false
 	if s.drops.Swap(false) {
-		for _, h := range s.mu.handles {
-			if h.dropped.Swap(false) {
-				h.drop()
-			}
-		}
+		s.abandonDropped()
 	}
 	s.perform(s.mu.m.Tick(s.now()), outcome{})
 }
@@ -218,20 +216,26 @@ func (s *session) perform(acts []watchdog.Action, o outcome) {
 // say logs a warning soon; s.mu is held. It does not wait for it: a log that
 // is stuck must keep nobody from learning that a grant is lost.
 func (s *session) say(msg string, args ...any) {
-	s.mu.lines = append(s.mu.lines, func() { s.c.o.Logger.Warn(msg, args...) })
+	if s.c.o.Logger.Handler() != slog.DiscardHandler {
+		s.mu.lines = append(s.mu.lines, func() { s.c.o.Logger.Warn(msg, args...) })
+	}
 }
 
 // log writes the lines that were said, in order.
 func (s *session) log() {
-	lines := s.mu.lines
-	s.mu.lines = nil
-	if len(lines) == 0 {
+	if len(s.mu.lines) == 0 || s.mu.logging {
 		return
 	}
+	lines := s.mu.lines
+	s.mu.lines, s.mu.logging = nil, true
 	go func() {
 		for _, line := range lines {
 			line()
 		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.logging = false
+		s.log()
 	}()
 }
 

@@ -40,6 +40,7 @@ func (m *Machine) changeGrant(n int, change func(*grant)) {
 	m.countGrant(g, -1)
 	change(g)
 	m.countGrant(g, +1)
+	m.deferred.remove(n)
 	switch {
 	case g.call != 0:
 		m.dueGrants.set(n, g.callAt+m.set.CallTimeout)
@@ -57,6 +58,9 @@ func (m *Machine) countGrant(g *grant, by int) {
 		return
 	}
 	m.out += by
+	if g.call != 0 {
+		m.unowned += by
+	}
 	if g.lost == 0 || g.lingers {
 		m.needing += by
 	}
@@ -82,5 +86,6 @@ func (m *Machine) forget(n int) {
 	delete(m.slots, g.id)
 	*g = grant{}
 	m.dueGrants.remove(n)
+	m.deferred.remove(n)
 	m.freeSlots.set(n, 0)
 }

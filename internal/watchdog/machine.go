@@ -29,6 +29,11 @@ type Request struct {
 // MaxLanes is how many acquires of one session may be unsettled at a time.
 const MaxLanes = 10_000
 
+// maxUnowned is how many releases that no owner waits for are in flight at a time. Grants
+// that were dropped together fall due together, and would otherwise queue up in front of
+// the process's other calls, time out and be sent again.
+const maxUnowned = 32
+
 // What [Machine.Begin] refuses.
 var (
 	// ErrOver: the session is over or ending; open a new one.
@@ -72,6 +77,8 @@ type Machine struct {
 	slots       map[string]int // the slots of the grants, by ID; never ranged over
 	needing     int            // requests and grants that keepalives are sent for
 	out         int            // grants that their owners have not given back
+	unowned     int            // those of them with a release in flight; see maxUnowned
+	deferred    agenda         // slots whose release is due and waits for its turn, all at 0
 
 	calls    map[CallID]call // in flight, given-up ones too
 	lastCall CallID
@@ -154,6 +161,7 @@ func (m *Machine) Clone() *Machine {
 	c := *m
 	c.lanes, c.freeLanes, c.dueRequests = slices.Clone(m.lanes), m.freeLanes.clone(), m.dueRequests.clone()
 	c.grants, c.freeSlots, c.dueGrants = slices.Clone(m.grants), m.freeSlots.clone(), m.dueGrants.clone()
+	c.deferred = m.deferred.clone()
 	c.slots, c.calls = maps.Clone(m.slots), maps.Clone(m.calls)
 	c.early, c.spare = slices.Clone(m.early), nil
 	return &c

@@ -79,6 +79,9 @@ func (m *Machine) turn(now Moment, acts []Action) []Action {
 	for d, ok := m.dueGrants.first(); ok && d.at <= now.At; d, ok = m.dueGrants.first() {
 		acts = m.turnGrant(now, d.n, acts)
 	}
+	for d, ok := m.deferred.first(); ok && m.unowned < maxUnowned; d, ok = m.deferred.first() {
+		acts = m.turnGrant(now, d.n, acts)
+	}
 	if m.needed() {
 		m.idle = false
 		if m.pulse.call == 0 && now.At >= m.pulse.next {
@@ -173,6 +176,9 @@ func (m *Machine) turnGrant(now Moment, slot int, acts []Action) []Action {
 	case g.call != 0:
 		acts = append(acts, Action{Kind: Abort, Call: g.call})
 		return m.settleRelease(now, call{id: g.call, grant: g.id}, Reply{}, acts)
+	case g.release && !g.asked && m.unowned >= maxUnowned:
+		m.dueGrants.remove(slot)
+		m.deferred.set(slot, 0)
 	case g.release:
 		a := Action{Send: CallRelease, Grant: g.id, Failed: g.failed}
 		m.changeGrant(slot, func(g *grant) {
