@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -38,6 +39,7 @@ type simRun struct {
 	progress simProgress
 	tally    sim.Tally
 	failed   []uint64
+	enough   atomic.Bool // of failures: no further world is started
 	started  time.Time
 }
 
@@ -82,15 +84,10 @@ func (r *simRun) run(ctx context.Context, from uint64, seeds int) (err error) {
 	if o.minutes > 0 {
 		end = r.started.Add(time.Duration(o.minutes * float64(time.Minute)))
 	}
-	given, shrunk, enough := 0, 0, make(chan struct{})
+	given, shrunk := 0, 0
 	fleet := simFleet{outcomes: make(chan simOutcome)}
 	fleet.next = func() (simOrder, bool) {
-		select {
-		case <-enough:
-			return simOrder{}, false
-		default:
-		}
-		if given == seeds && seeds > 0 || !end.IsZero() && time.Now().After(end) {
+		if r.enough.Load() || given == seeds && seeds > 0 || !end.IsZero() && time.Now().After(end) {
 			return simOrder{}, false
 		}
 		given++
@@ -114,9 +111,6 @@ func (r *simRun) run(ctx context.Context, from uint64, seeds int) (err error) {
 				continue
 			}
 			r.take(done)
-			if len(r.failed) == simMostFailures {
-				close(enough)
-			}
 		}
 	}
 }
@@ -130,6 +124,7 @@ func (r *simRun) take(done simOutcome) {
 		return
 	}
 	r.failed = append(r.failed, done.seed)
+	r.enough.Store(len(r.failed) >= simMostFailures)
 	r.progress.clear()
 	done.print(r.out, simOrder{Setup: r.flags.setup(done.seed), Bug: r.flags.bug})
 }

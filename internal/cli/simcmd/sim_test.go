@@ -3,6 +3,7 @@ package simcmd
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -67,5 +68,19 @@ func TestSimUnmetSituations(t *testing.T) {
 	r.tally.Worlds = 1 << 20
 	if err := r.unmet(); err != nil {
 		t.Errorf("all were met: %v", err)
+	}
+}
+
+// Worlds that were running still report after the last failure. Each that passed used to
+// end the run again, which panicked.
+func TestSimOutcomesAfterTheLastFailure(t *testing.T) {
+	t.Parallel()
+	r := simRun{out: io.Discard}
+	for seed := range uint64(simMostFailures + 2) {
+		if want := seed >= simMostFailures; r.enough.Load() != want {
+			t.Fatalf("after %d failures, enough is not %v", seed, want)
+		}
+		r.take(simOutcome{seed: seed, err: io.ErrUnexpectedEOF})
+		r.take(simOutcome{seed: seed})
 	}
 }
