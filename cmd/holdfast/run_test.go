@@ -36,6 +36,8 @@ func TestCasebookC57_ExitCodes(t *testing.T) {
 		busy.says("c57/busy", `"first"`, "grant "+h.Grant)
 		run(t, exit.Conflict, s.on(), "run", "c57/busy", "--wait", "100ms", "--", "touch", end).
 			says("not granted within 100ms", `"first"`, "grant "+h.Grant)
+		run(t, exit.Conflict, s.on(), "run", "c57/busy", "--wait", "0", "--", "touch", end).says("is held by")
+		run(t, 0, s.on(), "run", "c57/free", "--wait", "0s", "--no-wait", "--", "true")
 		run(t, 3, s.on(), "run", "c57/busy", "--no-wait", "--conflict-exit-code", "3", "--", "touch", end)
 		run(t, exit.Conflict, s.on(), "run", "c57/busy", "--limit", "2", "--no-wait", "--", "touch", end)
 		if readFile(end) != "" || holder.ended() {
@@ -78,9 +80,8 @@ func TestRunUsage(t *testing.T) {
 		{[]string{long, "--", "true"}, exit.Usage, "600 bytes"},
 		{[]string{"a\x1b[2J", "--", "true"}, exit.Usage, "control character"},
 		{[]string{"a", "--wait", "1s", "--no-wait", "--", "true"}, exit.Usage, "cannot be combined"},
-		{[]string{"a", "--wait", "0", "--", "true"}, exit.Usage, "at least 1ms"},
 		{[]string{"a", "--wait", "soon", "--", "true"}, exit.Usage, "want a number with its unit"},
-		{[]string{"a", "--wait", "-1s", "--", "true"}, exit.Usage, "at least 1ms"},
+		{[]string{"a", "--wait", "-1s", "--", "true"}, exit.Usage, "at least 0s"},
 		{[]string{"a", "--ttl", "10ms", "--", "true"}, exit.Usage, "want 1s to 24h0m0s"},
 		{[]string{"a", "--ttl", "25h", "--", "true"}, exit.Usage, "want 1s to 24h0m0s"},
 		{[]string{"a", "--ttl", "10s", "--grace", "6s", "--", "true"}, exit.Usage, "grace ≤ TTL ÷ 2"},

@@ -45,16 +45,18 @@ type link struct {
 	// lock. So neither a caller's context nor a locker is used while mu is held.
 	mu struct {
 		sync.Mutex
-		closed   bool
-		cur      *stream       // the stream in use; nil while there is none
-		changed  chan struct{} // closed and replaced when cur changes
-		why      error         // why there is none, as far as known
-		hint     string        // where the leader is said to be
-		silences int           // streams left for silence since one last recovered
-		least    time.Duration // no session has a shorter TTL; 0: there is none
-		seq      uint64
-		opens    map[*call]struct{}
-		sessions map[uint64]*session // those that streams must attach to
+		closed    bool
+		cur       *stream       // the stream in use; nil while there is none
+		changed   chan struct{} // closed and replaced when cur changes
+		why       error         // why there is none, as far as known
+		refusal   error         // of the last server that knew no leader
+		refusedAt time.Time
+		hint      string        // where the leader is said to be
+		silences  int           // streams left for silence since one last recovered
+		least     time.Duration // no session has a shorter TTL; 0: there is none
+		seq       uint64
+		opens     map[*call]struct{}
+		sessions  map[uint64]*session // those that streams must attach to
 	}
 }
 
@@ -175,7 +177,7 @@ func (l *link) giveUp(c *call, me caller, cause error) answer {
 	}
 	e := &driver.Error{Kind: driver.Unavailable, Outcome: outcomeOf(c)}
 	switch {
-	case l.mu.cur == nil:
+	case l.mu.cur == nil || l.leaderless():
 		e.Err = l.unreached(cause)
 	default:
 		e.Err = fmt.Errorf("no answer yet: %w", cause)
@@ -219,6 +221,9 @@ func (l *link) leaveLocked(st *stream, why error, hint string) {
 	st.spoken = st.spoken || wire.RemoteOf(why) != nil || errors.Is(why, errDirect) || errors.Is(why, errRotated)
 	if l.mu.cur == st {
 		l.mu.cur, l.mu.why, l.mu.hint = nil, fmt.Errorf("%s: %w", st.conn.addr, why), hint
+		if electing(why) && hint == "" {
+			l.mu.refusal, l.mu.refusedAt = l.mu.why, time.Now()
+		}
 		if errors.Is(why, errSilent) {
 			l.mu.silences++
 		}
@@ -267,10 +272,19 @@ func (l *link) stream(ctx context.Context, not *stream) (*stream, error) {
 // held.
 func (l *link) unreached(cause error) error {
 	why := l.mu.why
+	if l.leaderless() {
+		return fmt.Errorf("a server answered, but the cluster has no leader (%w): %w", cause, l.mu.refusal)
+	}
 	if why == nil {
 		return fmt.Errorf("no answer yet from %s: %w", strings.Join(l.endpoints, ", "), cause)
 	}
 	return fmt.Errorf("no server can be reached (%w): %w", cause, why)
+}
+
+// leaderless reports whether a server has just said that it knows no leader, and none
+// has served since. link.mu is held.
+func (l *link) leaderless() bool {
+	return l.mu.refusal != nil && time.Since(l.mu.refusedAt) < maxSilence && (l.mu.cur == nil || !l.mu.cur.useful)
 }
 
 // lose marks s as lost for ever and settles its calls. link.mu is held.

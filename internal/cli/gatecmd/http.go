@@ -168,7 +168,7 @@ func (s *gateHTTPSettings) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return exit.Usagef("--upstream: %w", err)
 	}
-	ctx, _, stop := interrupt.Notify(cmd.Context())
+	ctx, _, stop := interrupt.NotifyDaemon(cmd.Context())
 	defer stop()
 	marks, closeMarks, err := s.marks.open(ctx, log)
 	if s.marks.standby && ctx.Err() != nil {

@@ -68,9 +68,20 @@ func Sleep(ctx context.Context, d time.Duration) {
 // Notify returns a context that the first stop signal cancels. first returns that
 // signal, or 0; its result is final once stop has returned.
 func Notify(ctx context.Context) (_ context.Context, first func() syscall.Signal, stop func()) {
+	return notify(ctx, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
+}
+
+// NotifyDaemon is Notify for a server, which ignores SIGHUP from then on: tools send it
+// to ask for a reload, and a server reloads its files by itself.
+func NotifyDaemon(ctx context.Context) (_ context.Context, first func() syscall.Signal, stop func()) {
+	signal.Ignore(syscall.SIGHUP)
+	return notify(ctx, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM)
+}
+
+func notify(ctx context.Context, signals ...os.Signal) (_ context.Context, first func() syscall.Signal, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	c := make(chan os.Signal, 4)
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
+	for _, s := range signals {
 		if !signal.Ignored(s) {
 			signal.Notify(c, s)
 		}

@@ -25,6 +25,9 @@ func Unreachable(servers string, err error) error {
 	switch causes := tlsCauses(exit.Message(err)); {
 	case len(causes) > 0:
 		text = fmt.Sprintf("%s (tried %s)", strings.Join(causes, "; "), servers)
+	case noLeader.MatchString(text):
+		text = fmt.Sprintf("the lock service at %s answers, but has no leader: %s; a majority of its members must be running and connected; see 'holdfast cluster status'",
+			servers, noLeader.FindStringSubmatch(text)[1])
 	case hostRefusal.MatchString(text):
 		text = hostRefusal.FindString(text)
 	case strings.Contains(text, "403 Forbidden"):
@@ -38,6 +41,7 @@ func Unreachable(servers string, err error) error {
 }
 
 var (
+	noLeader = regexp.MustCompile(`the cluster has no leader \(.*?\): (.*)`)
 	hostPort = regexp.MustCompile(`\S+:\d+`)
 	// tlsCause matches the client library's explanation of a TLS mismatch, without the
 	// address before it and the transport's error after it.

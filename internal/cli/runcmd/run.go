@@ -57,7 +57,8 @@ CMD exits by itself do its daemons (setsid) keep running; they are listed.
 SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2 and SIGWINCH are forwarded
 once. After one of the first four, holdfast run waits for CMD without a limit,
 ends its remaining descendants, and then releases the lock. On a terminal,
-Ctrl-C and Ctrl-Z reach CMD directly.
+Ctrl-C and Ctrl-Z reach CMD directly. In a systemd unit, set KillMode=mixed:
+otherwise CMD gets SIGTERM twice, from systemd and from holdfast run.
 
 --arm KIND=PLACE arms a gate with the token before CMD starts, so that the
 resource refuses earlier holders. A missing gate is created. If arming fails,
@@ -121,7 +122,7 @@ func NewRun() *cobra.Command {
 func (f *runFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	f.jobFlags.register(cmd)
-	durationFlag(cmd, &f.wait, "wait", time.Millisecond, 0, "how long to wait for the lock after connecting (default: no limit)")
+	durationFlag(cmd, &f.wait, "wait", 0, 0, "how long to wait for the lock after connecting; 0 means --no-wait (default: no limit)")
 	flags.AddBool(fs, &f.noWait, "no-wait", "do not wait: exit with 75 if the lock is held")
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
@@ -137,8 +138,9 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if err != nil {
 		return nil, err
 	}
+	f.noWait = f.noWait || f.wait == 0 && cmd.Flags().Changed("wait")
 	switch {
-	case f.noWait && cmd.Flags().Changed("wait"):
+	case f.noWait && f.wait > 0:
 		return nil, exit.Usagef("--wait and --no-wait cannot be combined")
 	case f.shared && f.limit > 1:
 		return nil, exit.Usagef("--shared and --limit %d cannot be combined: a semaphore has no shared mode", f.limit)
@@ -234,7 +236,7 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
 const runExitHelp = `Exit codes:
   the command's own code, or 128+n if signal n ended it; except
   64       bad usage; nothing was started
-  69       no server reachable; nothing was started
+  69       no server reachable, or no quorum; nothing was started
   75       not acquired: busy, not granted in time, closed by --once-per, in
            use with another --limit, or a limit of the service is reached;
            nothing was started (--conflict-exit-code N replaces 75)
