@@ -16,6 +16,8 @@
 //   - network.go, cable.go, process.go, server.go, disk.go, certs.go: what is
 //     broken, and the means to break it;
 //   - faults.go: the faults; each says what it does and undoes it;
+//   - faults_lasting.go, witness.go, progress.go: the faults that stay, the healthy
+//     clients that must be served meanwhile, and the checks of their progress;
 //   - worker.go, task.go, locks.go, ledger.go: a client process, which is this
 //     program called as "chaos worker SPEC", what it does, and under which locks;
 //   - history.go, watch.go, readback.go: what the clients noted, what the service

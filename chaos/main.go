@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -40,7 +41,7 @@ func chaos() error {
 	binary := flag.String("holdfast", "bin/holdfast", "path of the server binary")
 	noGate := flag.Bool("no-gate", false, "bypass the gates and only pause clients; succeeds if the checkers detect the damage")
 	keep := flag.Bool("keep", false, "keep the directories of the runs")
-	only := flag.String("only", "", "inject only faults whose names contain this text")
+	only := flag.String("only", "", "inject only faults whose names contain one of these comma-separated texts")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -56,8 +57,8 @@ func chaos() error {
 		out: os.Stdout, unlock: 10 * time.Second,
 	}
 	fmt.Printf("chaos: %v, seed %d\n", *lasts, *seed)
-	for _, f := range faults {
-		if *only != "" && strings.Contains(f.kind, *only) {
+	for _, f := range slices.Concat(faults, lastingFaults) {
+		if *only != "" && slices.ContainsFunc(strings.Split(*only, ","), func(text string) bool { return strings.Contains(f.kind, text) }) {
 			s.only = append(s.only, f.kind)
 		}
 	}

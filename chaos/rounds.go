@@ -26,28 +26,29 @@ type strike struct {
 	served   time.Duration // from its end until every task had a grant again
 }
 
+// lastingEvery is how many rounds there are to one with a lasting fault.
+const lastingEvery = 4
+
 // rounds break things until the time is over: one fault at a time, and in one
-// of four rounds a second one while the first lasts. After each round everybody
+// of four rounds a second one while the first lasts. Lasting faults take turns, and
+// come alone, because they need a healthy majority. After each round everybody
 // must be served again.
 func (r *run) rounds(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.seed, uint64(r.settings.servers)))
-	var all []fault
-	for _, f := range faults {
-		if (r.real || !f.root) && (r.only == nil || slices.Contains(r.only, f.kind)) {
-			all = append(all, f)
-		}
-	}
+	all, lasting := r.selected(faults), r.selected(lastingFaults)
+	rng.Shuffle(len(lasting), func(i, j int) { lasting[i], lasting[j] = lasting[j], lasting[i] })
 	end := now() + int64(r.lasts)
-	for now() < end && ctx.Err() == nil && !r.broken() {
-		n := 1
-		if rng.IntN(4) == 0 {
-			n = 2
+	for round := 1; now() < end && ctx.Err() == nil && !r.broken() && len(all)+len(lasting) > 0; round++ {
+		var chosen []fault
+		switch {
+		case len(lasting) > 0 && (round%lastingEvery == 0 || len(all) == 0):
+			chosen, lasting = []fault{lasting[0]}, append(lasting[1:], lasting[0])
+		case rng.IntN(4) == 0:
+			chosen = []fault{draw(rng, all), draw(rng, all)}
+		default:
+			chosen = []fault{draw(rng, all)}
 		}
 		var group sync.WaitGroup
-		var chosen []fault
-		for range n {
-			chosen = append(chosen, draw(rng, all))
-		}
 		first := len(r.strikes)
 		for i, f := range chosen {
 			own := rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
@@ -60,6 +61,13 @@ func (r *run) rounds(ctx context.Context) {
 		r.calm(ctx, first)
 		pause(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
 	}
+}
+
+// selected returns the faults that this run can and shall inject.
+func (r *run) selected(list []fault) []fault {
+	return slices.DeleteFunc(slices.Clone(list), func(f fault) bool {
+		return f.root && !r.real || r.only != nil && !slices.Contains(r.only, f.kind)
+	})
 }
 
 // broken reports whether something is wrong already, so that going on would

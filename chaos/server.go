@@ -66,12 +66,18 @@ func (r *run) newServers(sites []*site) error {
 			"--operator-cert-name", strings.Join(operators, ","),
 			"--peer-cert", r.ca.path("peer-" + v.name + ".pem"), "--peer-key", r.ca.path("peer-" + v.name + ".key"), "--peer-ca", r.ca.path("ca.pem"),
 		}
+		if r.real {
+			v.argv = append(v.argv, "--etcd-listen", v.etcdAddr())
+		}
 		if err := os.MkdirAll(v.data, 0o755); err != nil {
 			return err
 		}
 	}
 	return nil
 }
+
+// etcdAddr is its port for etcd clients, which it has only in a namespace.
+func (v *server) etcdAddr() string { return v.ip + ":2379" }
 
 // begin starts it.
 func (v *server) begin() error {

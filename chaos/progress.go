@@ -1,0 +1,127 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+const (
+	// lastsFor is how long a lasting fault stays: longer than a witness's lease.
+	lastsFor = witnessTTL + 6*time.Second
+	// settleTime is the end of that time, in which the leader must stay the same and a
+	// member that applies nothing must not be ready.
+	settleTime = 6 * time.Second
+	// resumeWithin is five of the servers' default election timeouts.
+	resumeWithin = 5 * time.Second
+	// delaysPerGrant is how often a release and the next acquire can meet an injected
+	// delay: each waits for a sync in progress and for its own, on two members.
+	delaysPerGrant = 8
+)
+
+var errNotInjected = errors.New("the fault was not injected")
+
+// A trial is one lasting fault. It leaves a majority healthy, and demands progress
+// while the fault stays.
+type trial struct {
+	*blow
+	kind     string
+	witness  *witness
+	lead     *server       // at the start
+	follower *server       // one of them
+	delay    time.Duration // the latency that the fault adds to the majority
+}
+
+// lasting makes a fault of inject, which must call [trial.stay] or [trial.judgeClients]
+// before it undoes the fault.
+func lasting(kind string, inject func(context.Context, *trial) error) fault {
+	kind = lastingPrefix + kind
+	return fault{kind: kind, root: true, do: func(ctx context.Context, b *blow) (err error) {
+		t := &trial{blow: b, kind: kind}
+		t.witness, err = b.newWitness(ctx)
+		defer t.witness.close()
+		if err != nil {
+			return fmt.Errorf("starting the witness: %w", err)
+		}
+		pause(ctx, time.Second) // for the busy client's upgrade
+		if t.lead, err = b.lead(ctx); err != nil {
+			return err
+		}
+		if t.follower, err = b.any(); err != nil {
+			return err
+		}
+		return inject(ctx, t)
+	}}
+}
+
+const lastingPrefix = "lasting: "
+
+func (t *trial) object(format string, args ...any) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.judge.object("progress", "during %s: %s", t.kind, fmt.Sprintf(format, args...))
+}
+
+// stay waits while the fault lasts, and then judges the clients and the members.
+func (t *trial) stay(ctx context.Context) {
+	pause(ctx, lastsFor-settleTime)
+	before := t.statuses(ctx)
+	pause(ctx, settleTime)
+	after := t.statuses(ctx)
+	if t.judgeClients(ctx); ctx.Err() != nil {
+		return
+	}
+	for _, problem := range judgeMembers(before, after) {
+		t.object("%s", problem)
+	}
+}
+
+// statuses returns what the members that answer say of themselves, by name.
+func (t *trial) statuses(ctx context.Context) map[string]status {
+	all := map[string]status{}
+	for _, v := range t.servers {
+		if st, err := t.status(ctx, v); err == nil {
+			all[v.name] = st
+		}
+	}
+	return all
+}
+
+// judgeMembers compares the statuses at the start and the end of the settling time.
+func judgeMembers(before, after map[string]status) (problems []string) {
+	settled := false
+	for name, now := range after {
+		was, known := before[name]
+		if known && now.Ready && now.applied == was.applied {
+			problems = append(problems, fmt.Sprintf("%s is ready, but has applied nothing for %v", name, settleTime))
+		}
+		settled = settled || known && now.Role == "leader" && was.Role == "leader" && now.Term == was.Term && now.applied > was.applied
+	}
+	if !settled {
+		problems = append(problems, fmt.Sprintf("no member led for the last %v: first %+v, then %+v", settleTime, before, after))
+	}
+	return problems
+}
+
+// judgeClients checks what the witness has seen up to now.
+func (t *trial) judgeClients(ctx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+	limit := resumeWithin + delaysPerGrant*t.delay
+	grants, events := t.witness.grants.step(), t.witness.events.step()
+	fmt.Fprintf(t.out, "         longest gaps: %v between grants, %v in a watch; the limit is %v\n", grants.Round(time.Millisecond), events.Round(time.Millisecond), limit)
+	if err := t.witness.lost(); err != nil {
+		t.object("a healthy holder with a TTL of %v: %v", witnessTTL, err)
+	}
+	if grants > limit {
+		t.object("no grant for %v; the limit is %v", grants, limit)
+	}
+	// A watch first has to notice that its own connection is silent.
+	if events > limit+resumeWithin {
+		t.object("a watch neither delivered nor ended for %v", events)
+	}
+}
