@@ -21,6 +21,8 @@ func TestServeStopsCleanlyAndKeeps(t *testing.T) {
 	run(t, 0, s.on(), "run", "kept", "--once-per", "24h", "--", "true")
 	before, _ := s.lock(t, "kept")
 	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGINT} {
+		s.signal(unix.SIGHUP) // which tools send for a reload, and which used to stop it
+		run(t, 0, s.on(), "run", "after-hangup", "--", "true")
 		s.signal(sig)
 		s.expect(0)
 		if !strings.HasPrefix(s.stderr.String(), "{") {

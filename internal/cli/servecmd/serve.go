@@ -94,6 +94,7 @@ other even if an address changes; update the list only if all addresses change.
 
 SIGTERM or SIGINT stops the node cleanly, after it has transferred leadership; a
 second signal stops it immediately. Acknowledged changes also survive kill -9.
+SIGHUP is ignored: certificate and token files are reloaded when they change.
 
 ` + serveExitTable,
 		Args:        flags.ExactArgs(),
@@ -162,7 +163,11 @@ func serve(cmd *cobra.Command, s *serveSettings, ready func(w io.Writer, log *sl
 	if err := s.check(); err != nil {
 		return err
 	}
-	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
+	notify := interrupt.NotifyDaemon
+	if cmd.Name() == "dev" { // it ends with its terminal
+		notify = interrupt.Notify
+	}
+	ctx, interrupted, stop := notify(cmd.Context())
 	defer stop()
 	log, flush := daemon.StartLog(cmd, s.log)
 	defer flush()
