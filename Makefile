@@ -173,7 +173,7 @@ bench-programs: build
 	$(GO) build -C internal/tools -o ../../bin/etcd go.etcd.io/etcd/server/v3
 
 chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); some faults need root
-	@internal/tools/require 'make chaos' ip=iproute2 nft=nftables initdb=postgresql
+	@internal/tools/require 'make chaos' ip=iproute2 nft=nftables strace=strace initdb=postgresql
 	$(GO) build -o bin/chaos ./chaos
 	@echo "== control run with gates off and paused clients: the checkers must find corruption"
 	bin/chaos -no-gate -servers 3 -for 30s
