@@ -138,7 +138,7 @@ func (s *survey) print(cmd *cobra.Command) error {
 			log, release = output.Number(m.own.Applied), m.own.Version
 		}
 		if m.Known {
-			behind = output.Number(s.seen.Commit - min(m.Match, s.seen.Commit))
+			behind = output.Number(render.LogEnd(s.seen) - m.Match)
 		}
 		row := []string{m.Name, output.MemberID(m.ID), render.MemberRole(m.Member, s.seen.LeaderID), m.state(), log, behind, release, m.ClientAddr, m.PeerAddr}
 		if s.hashAt != 0 {

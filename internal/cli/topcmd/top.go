@@ -156,9 +156,9 @@ func memberRow(seen *cluster.ClusterStatus, m *cluster.Member) []string {
 	}
 	switch {
 	case m.ID == seen.NodeID:
-		log, behind = output.Number(seen.Applied), output.Number(seen.Commit-min(seen.Applied, seen.Commit))
+		log, behind = output.Number(seen.Applied), output.Number(render.LogEnd(seen)-min(max(seen.Applied, m.Match), render.LogEnd(seen)))
 	case m.Known:
-		log, behind = output.Number(m.Match), output.Number(seen.Commit-min(m.Match, seen.Commit))
+		log, behind = output.Number(m.Match), output.Number(render.LogEnd(seen)-m.Match)
 	}
 	return []string{render.MemberName(*m), render.MemberRole(*m, seen.LeaderID), state, log, behind, m.ClientAddr, m.PeerAddr}
 }
