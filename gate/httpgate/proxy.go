@@ -173,9 +173,12 @@ func (p *Proxy) forwardRead(w http.ResponseWriter, r *http.Request) {
 }
 
 // receive reads the start of r's body and returns the request to forward. If
-// there is none, it responds with 400. grace is the time that the client gets
+// there is none, it has responded. grace is the time that the client gets
 // once a newer holder waits.
 func (p *Proxy) receive(w http.ResponseWriter, r *http.Request, grace time.Duration) (out *http.Request, up *upload, ok bool) {
+	if answerAsLastHop(w, r) {
+		return nil, nil, false
+	}
 	up = newUpload(w, r)
 	up.client.grace = grace
 	out, _ = single(new(*r))

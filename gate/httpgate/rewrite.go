@@ -8,6 +8,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -68,6 +69,10 @@ func (p *Proxy) rewrite(r *httputil.ProxyRequest) {
 	}
 	out.Header.Del("Expect") // this server has answered it
 
+	addVia(in, out)
+	if n, limited := forwardsLeft(in); limited {
+		out.Header.Set("Max-Forwards", strconv.FormatUint(n-1, 10))
+	}
 	out.Header["X-Forwarded-For"] = in.Header["X-Forwarded-For"]
 	r.SetXForwarded()
 	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto", "Proxy-Authorization"} {

@@ -42,7 +42,7 @@ func newMessage(line string, header, trailer http.Header, body []byte, err error
 	m := message{line, fmt.Sprintf("%d bytes, sum %x, error %v", len(body), sha256.Sum256(body), err), header.Clone(), http.Header{}}
 	maps.Copy(m.Trailer, trailer)
 	// These describe one connection, or are documented additions.
-	for _, name := range []string{"Connection", "Content-Length", "Date", "Expect", "Te", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
+	for _, name := range []string{"Connection", "Content-Length", "Date", "Expect", "Te", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		delete(m.Header, name)
 	}
 	return m
