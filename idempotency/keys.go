@@ -29,8 +29,8 @@ type Keys struct{ db *sql.DB }
 
 // NewKeys creates the table holdfast_idempotency if it does not exist. db must be a
 // SQLite or PostgreSQL database whose driver accepts $1 placeholders. Commits must be
-// durable (in SQLite, the default synchronous=FULL), or a power failure can lose
-// keys.
+// durable (in SQLite, the default synchronous=FULL, and on macOS also fullfsync=ON), or
+// a power failure can lose keys.
 //
 // Keys never expire. Delete rows by begun_at once their operations can no longer be
 // retried.

@@ -81,8 +81,11 @@ func (s *sqliteStore) open(ctx context.Context) (unclean bool, err error) {
 	if mode == "off" || mode == "memory" {
 		return false, fmt.Errorf("%w: with journal_mode %q a crash can damage the file: want WAL or DELETE", ErrCannotFence, mode)
 	}
-	if _, err := s.conn.ExecContext(ctx, `PRAGMA main.synchronous = FULL`); err != nil {
-		return false, err
+	// Without fullfsync, macOS leaves a commit in the drive's cache.
+	for _, pragma := range []string{`PRAGMA main.synchronous = FULL`, `PRAGMA fullfsync = ON`} {
+		if _, err := s.conn.ExecContext(ctx, pragma); err != nil {
+			return false, err
+		}
 	}
 	err = s.inTransaction(ctx, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, sqliteSchema); err != nil {

@@ -70,3 +70,21 @@ func TestCanceledCallKeepsTheFileLock(t *testing.T) {
 		mustEnter(t, newDoor(t, door.Config{Marks: m, MaxRequest: time.Second}), 1).Leave()
 	})
 }
+
+// On macOS, a commit survives a power failure only with fullfsync.
+func TestMarksAreSyncedToTheMedium(t *testing.T) {
+	var queries []string
+	db := sql.OpenDB(basicDriver{filepath.Join(t.TempDir(), "marks.db"), func(query string) { queries = append(queries, query) }})
+	defer db.Close()
+	m, err := door.SQLiteMarks(t.Context(), db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, _, wrote := strings.Cut(strings.Join(queries, "\n"), "CREATE TABLE")
+	if !wrote || !strings.Contains(before, "synchronous = FULL") || !strings.Contains(before, "fullfsync = ON") {
+		t.Errorf("before its first write, the connection ran:\n%s", before)
+	}
+	if err := m.Close(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

@@ -356,10 +356,10 @@ func TestStepIsDurable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	settings := func() (got [3]int) {
+	settings := func() (got [4]int) {
 		t.Helper()
-		row := db.QueryRow(`SELECT b.timeout, s.synchronous, q.query_only FROM pragma_busy_timeout b, pragma_synchronous s, pragma_query_only q`)
-		if err := row.Scan(&got[0], &got[1], &got[2]); err != nil {
+		row := db.QueryRow(`SELECT b.timeout, s.synchronous, q.query_only, f.fullfsync FROM pragma_busy_timeout b, pragma_synchronous s, pragma_query_only q, pragma_fullfsync f`)
+		if err := row.Scan(&got[0], &got[1], &got[2], &got[3]); err != nil {
 			t.Fatal(err)
 		}
 		return got
@@ -373,15 +373,15 @@ func TestStepIsDurable(t *testing.T) {
 			return nil, err
 		}
 		err := snapshot.QueryRow(ctx, `SELECT synchronous FROM pragma_synchronous`).Scan(&other)
-		return stmts{sqlgate.Exec(`INSERT INTO ledger (token, value) SELECT ?, synchronous FROM pragma_synchronous`, token(5).String())}, err
+		return stmts{sqlgate.Exec(`INSERT INTO ledger (token, value) SELECT ?, synchronous || ' ' || fullfsync FROM pragma_synchronous, pragma_fullfsync`, token(5).String())}, err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &shop{t, path, &resource{path: path, db: db}, g}
-	s.wantValues("2")
-	if got := settings(); got != [3]int{1234, 0, 0} {
-		t.Errorf("busy_timeout, synchronous, query_only are %v afterwards, want 1234, 0, 0", got)
+	s.wantValues("2 1")
+	if got := settings(); got != [4]int{1234, 0, 0, 0} {
+		t.Errorf("busy_timeout, synchronous, query_only, fullfsync are %v afterwards, want 1234, 0, 0, 0", got)
 	}
 }
 

@@ -7,15 +7,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileLimit returns the number of files that this process may open.
-func fileLimit() uint64 {
-	var limit unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		return 1024 // what every system grants
-	}
-	return limit.Cur
-}
-
 // unread returns the bytes in the kernel's receive buffer, or 0 if that is unknown.
 func unread(c net.Conn) (n int) {
 	sc, ok := c.(syscall.Conn)

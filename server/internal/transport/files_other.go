@@ -1,0 +1,6 @@
+//go:build !unix
+
+package transport
+
+// fileLimit returns a number of open files that every system allows.
+func fileLimit() uint64 { return 1024 }
