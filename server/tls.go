@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -48,11 +47,9 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 	if err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
-	p := &portTLS{set: set, to: cfg.Registry, metrics: []prometheus.Collector{
-		reads, expiry(set, role, "cert", func(cert, _ time.Time) time.Time { return cert }),
-	}}
+	p := &portTLS{set: set, to: cfg.Registry, metrics: append(validityMetrics(set, role, "cert"), reads)}
 	if files.CA != "" {
-		p.metrics = append(p.metrics, expiry(set, role, "ca", func(_, ca time.Time) time.Time { return ca }))
+		p.metrics = append(p.metrics, validityMetrics(set, role, "ca")...)
 	}
 	for i, c := range p.metrics {
 		if err := p.to.Register(c); err != nil {
@@ -67,13 +64,28 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 	return p, nil
 }
 
-// expiry is when the certificates of a file expire, as Prometheus has times.
-func expiry(set *tlsfiles.Set, role tlsfiles.Role, file string, of func(cert, ca time.Time) time.Time) prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "holdfast", Name: "certificate_expiry_timestamp_seconds",
-		ConstLabels: prometheus.Labels{"use": string(role), "file": file},
-		Help:        "Earliest expiry of a certificate in the file, as a Unix timestamp.",
-	}, func() float64 { return float64(of(set.NotAfter()).Unix()) })
+// validityMetrics describes the certificate that expires first in a file, "cert" or "ca".
+func validityMetrics(set *tlsfiles.Set, role tlsfiles.Role, file string) []prometheus.Collector {
+	gauge := func(name, help string, read func() (cert, ca float64)) prometheus.Collector {
+		opts := prometheus.GaugeOpts{Namespace: "holdfast", Name: name, Help: help, ConstLabels: prometheus.Labels{"use": string(role), "file": file}}
+		return prometheus.NewGaugeFunc(opts, func() float64 {
+			cert, ca := read()
+			if file == "ca" {
+				return ca
+			}
+			return cert
+		})
+	}
+	return []prometheus.Collector{
+		gauge("certificate_expiry_timestamp_seconds", "Earliest expiry of a certificate in the file, as a Unix timestamp.", func() (float64, float64) {
+			cert, ca := set.NotAfter()
+			return float64(cert.Unix()), float64(ca.Unix())
+		}),
+		gauge("certificate_lifetime_seconds", "Whole validity period of the certificate that expires first in the file.", func() (float64, float64) {
+			cert, ca := set.Lifetime()
+			return cert.Seconds(), ca.Seconds()
+		}),
+	}
 }
 
 func (p *portTLS) unregister() {

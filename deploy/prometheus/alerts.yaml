@@ -1,15 +1,29 @@
-# These rules expect the scrape job "holdfast", with one cluster per namespace label.
+# The members of one cluster must share their job and namespace labels, and differ from
+# other clusters in one of them. The job may have any name.
 groups:
   - name: holdfast
     rules:
+      - record: holdfast:members:scraped
+        expr: count by (job, namespace) (holdfast_is_leader)
+      # Older releases lack holdfast_members, and so does a cluster that has vanished.
+      - record: holdfast:members:expected
+        expr: max by (job, namespace) (holdfast_members) or max_over_time(holdfast:members:scraped[1d])
+      # A target is a member if it was one within a day, or is in the job "holdfast".
+      - record: holdfast:member:down
+        expr: up{job="holdfast"} == 0 or (up == 0 and on (job, instance) last_over_time(holdfast_is_leader[1d]))
+      # A pod without an address is no target, so it shows only in the count.
       - alert: HoldfastMemberDown
-        expr: up{job="holdfast"} == 0
+        expr: >
+          holdfast:member:down
+          or on (job, namespace) (holdfast:members:expected unless holdfast:members:scraped >= holdfast:members:expected)
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped. Check the process and its host."
+          summary: '{{ or $labels.instance "A member" }} cannot be scraped. Check the process, its host and holdfast cluster status.'
       - alert: HoldfastNoLeader
-        expr: count by (job, namespace) (up{job="holdfast"}) unless on (job, namespace) holdfast_is_leader == 1
+        expr: >
+          (holdfast:members:expected or count by (job, namespace) (up{job="holdfast"}) or on () absent({__name__=~"holdfast_.+"}))
+          unless on (job, namespace) holdfast_is_leader == 1
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -47,6 +61,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is refusing new work. Its log names the limit."
+      - alert: HoldfastQuotaReached
+        expr: sum by (job, namespace, reason) (rate(holdfast_policy_refusals_total{reason!="denied"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests keep exceeding the quota {{ $labels.reason }}. Run holdfast auth usage to find the identity."
       - alert: HoldfastDiskAlmostFull
         expr: holdfast_disk_free_bytes < 512 * 1024 * 1024
         for: 5m
@@ -59,11 +79,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Over 1% of the log writes on {{ $labels.instance }} take more than 100 ms."
+      # A short-lived certificate counts only in the last fifth of its lifetime.
       - alert: HoldfastCertificateExpiring
-        expr: holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        expr: >
+          holdfast_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          unless holdfast_certificate_expiry_timestamp_seconds - time() > holdfast_certificate_lifetime_seconds / 5
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within seven days. Replace it; no restart is needed."
+          summary: "The {{ $labels.use }} {{ $labels.file }} of {{ $labels.instance }} expires soon. Renew it with holdfast cluster cert; no restart is needed."
       - alert: HoldfastQueueStalled
         expr: max by (job, namespace) (holdfast_oldest_waiter_seconds{kind="plain"}) > 900
         for: 1m

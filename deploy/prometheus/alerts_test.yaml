@@ -153,3 +153,109 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="HoldfastPossibleDeadlock"}', value: 1}
+  # A pod has no address, so its target is gone.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 2x60}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
+      - {series: 'up{job="pods",namespace="locks",instance="b"}', values: 1x30 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastMemberDown"}', value: 1}
+  # The same, in a release without holdfast_members.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastMemberDown"}', value: 1}
+  # A member is down in a job that also has other programs.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 2x60}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
+      - {series: 'up{job="pods",namespace="locks",instance="b"}', values: 1x30 0x30}
+      - {series: 'up{job="pods",namespace="locks",instance="other"}', values: 0x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastMemberDown"}', value: 1}
+  # One of two clusters vanishes.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x30 stale}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 1x30 stale}
+      - {series: 'holdfast_is_leader{job="pods",namespace="test",instance="b"}', values: 1x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastMemberDown"}', value: 1}
+          - {labels: '{alertname="HoldfastNoLeader"}', value: 1}
+  # The only cluster has been gone for over a day.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x30 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - {labels: '{alertname="HoldfastNoLeader"}', value: 1}
+  # One pod gets a new address, and another member is removed.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="a"}', values: 1x60}
+      - {series: 'holdfast_members{job="pods",namespace="locks",instance="a"}', values: 3x40 2x20}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b"}', values: 0x30 stale}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="b2"}', values: _x31 0x30}
+      - {series: 'holdfast_is_leader{job="pods",namespace="locks",instance="c"}', values: 0x40 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples: []
+  # A certificate of 24 hours reaches its last fifth.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_certificate_expiry_timestamp_seconds{job="pods",namespace="locks",instance="a"}', values: 20000x60}
+      - {series: 'holdfast_certificate_lifetime_seconds{job="pods",namespace="locks",instance="a"}', values: 86400x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastCertificateExpiring"}', value: 1}
+  # Its renewal ends the alert.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_certificate_expiry_timestamp_seconds{job="pods",namespace="locks",instance="a"}', values: 20000x55 89700x5}
+      - {series: 'holdfast_certificate_lifetime_seconds{job="pods",namespace="locks",instance="a"}', values: 86400x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples: []
+  # A quota refuses requests; denials do not count.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_policy_refusals_total{job="pods",namespace="locks",reason="locks",instance="a"}', values: 0x30 1+1x30}
+      - {series: 'holdfast_policy_refusals_total{job="pods",namespace="locks",reason="denied",instance="a"}', values: 0+1x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastQuotaReached"}', value: 1}

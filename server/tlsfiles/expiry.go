@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 )
 
@@ -34,6 +35,21 @@ func earliest(all []dated) (at time.Time) {
 func (s *Set) NotAfter() (cert, ca time.Time) {
 	m := s.current()
 	return earliest(m.chain), earliest(m.cas)
+}
+
+// Lifetime returns the whole validity periods of the two certificates that determine
+// [Set.NotAfter].
+func (s *Set) Lifetime() (cert, ca time.Duration) {
+	m := s.current()
+	return lifetime(m.chain), lifetime(m.cas)
+}
+
+func lifetime(all []dated) time.Duration {
+	if len(all) == 0 {
+		return 0
+	}
+	first := slices.MinFunc(all, func(a, b dated) int { return a.Cert.NotAfter.Compare(b.Cert.NotAfter) }).Cert
+	return first.NotAfter.Sub(first.NotBefore)
 }
 
 // warnings are the times before the end of a certificate at which it is

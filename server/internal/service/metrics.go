@@ -66,6 +66,7 @@ func newMetrics(s *Service) *metrics {
 	gauge("holdfast_revision", "The revision that this node has applied.", func() float64 { return float64(s.node.Status().Revision) })
 	gauge("holdfast_ready", "1 if this node can serve.", func() float64 { return one[s.node.Status().Ready] })
 	gauge("holdfast_has_leader", "1 if this node knows the leader.", func() float64 { return one[s.node.Status().LeaderID != 0] })
+	gauge("holdfast_members", "Members of the cluster, as this node knows them.", s.memberCounter())
 	gauge("holdfast_peer_members_reached", "Number of connected peers.", func() float64 { return float64(s.node.PeerStats().Reached) })
 	gauge("holdfast_peer_members_blocked", "Number of peers that answer pings while entries or forwarded calls do not get through.", func() float64 { return float64(s.node.PeerStats().Blocked) })
 
