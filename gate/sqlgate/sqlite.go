@@ -37,7 +37,7 @@ func (d sqlite) begin(ctx context.Context, conn *sql.Conn, urgent bool) (w writi
 	restore, err := setPragmas(ctx, conn, []pragma{
 		{name: "busy_timeout", want: 0},
 		{name: "synchronous", want: 2, orMore: true}, // FULL: what is committed stays
-		{name: "fullfsync", want: 1}, // on macOS, fsync leaves the data in the drive's cache
+		{name: "fullfsync", want: 1},                 // on macOS, fsync leaves the data in the drive's cache
 	})
 	if err != nil {
 		return w, err
