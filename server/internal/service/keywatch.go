@@ -17,6 +17,9 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 	if err := c.admitKeys(ctx); err != nil {
 		return err
 	}
+	if err := c.s.awaitCurrent(ctx); err != nil {
+		return err
+	}
 	stream := c.s.keys.watches.NewStream()
 	guard := watchGuard{call: c, stream: stream, watches: map[int64]keyspace.Span{}}
 	defer guard.close()
@@ -33,6 +36,7 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 			update, err = c.nextUpdate(ctx, stream)
 		case <-recheck:
 			stream.NotifyOutdated()
+			err = c.s.checkQuorum()
 		case <-idle:
 			stream.NotifyIdle()
 		case <-ctx.Done():
@@ -58,6 +62,14 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 			return err
 		}
 	}
+}
+
+// awaitCurrent refuses a watch on a member that would not deliver its events. The
+// short wait slows down clients that reconnect at once.
+func (s *Service) awaitCurrent(ctx context.Context) error {
+	for began := time.Now(); s.checkQuorum() != nil && time.Since(began) < shortHoldTime && pause(ctx, holdRetry); {
+	}
+	return s.checkQuorum()
 }
 
 // sendFinalProgress lets clients resume at the current revision, because older ones may
