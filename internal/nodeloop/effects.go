@@ -55,7 +55,7 @@ func (l effects) Role(r replica.Role) {
 	}
 	switch {
 	case r.Leads && !l.leading:
-		l.leading, l.progress.caughtUp = true, true
+		l.leading, l.progress.caughtUp, l.progress.returned = true, true, false
 		l.lease.Lead(l.now(), r.Term, l.State())
 		l.log.Info("leading", "term", r.Term, "index", l.State().Index())
 	case !r.Leads && l.leading:

@@ -20,6 +20,8 @@ const (
 // is behind until it has applied that index.
 type progress struct {
 	caughtUp bool // at least once since the start
+	returned bool // it was cut off or paused for long, and has not caught up since
+	tickAt   time.Duration
 
 	question   replica.Handle // the first unanswered one, or 0
 	sinceAsked time.Duration
@@ -37,6 +39,7 @@ func (l *Loop) patience() time.Duration { return max(l.electionTimeout(), time.S
 
 func (l *Loop) tickProgress() {
 	p, role, index := &l.progress, l.replica.Role(), l.State().Index()
+	l.checkAbsence(role)
 	_, last := l.replica.LastEntry()
 	due := last > index
 	if role.Elected {
@@ -45,7 +48,7 @@ func (l *Loop) tickProgress() {
 		l.askLeader()
 	}
 	switch {
-	case !due || index != p.applied || l.noQuorum() && role.Leader == 0:
+	case !due || index != p.applied:
 		p.idle = 0
 	case role.Leader != 0:
 		p.idle += l.cfg.Tick
@@ -54,13 +57,34 @@ func (l *Loop) tickProgress() {
 	l.judgeProgress(role, last-min(index, last))
 }
 
+// checkAbsence makes a node catch up again if it may have missed entries for long.
+func (l *Loop) checkAbsence(role replica.Role) {
+	p, now := &l.progress, l.now()
+	paused := p.tickAt != 0 && now-p.tickAt > stallLimit*l.patience() && !l.replica.Alone()
+	if p.tickAt = now; paused || l.noQuorum() && role.Leader == 0 {
+		p.returned, p.question, p.behind = true, 0, 0
+	} else if l.leading {
+		p.returned = false
+	}
+}
+
+// caughtUp reports whether the node may answer from its own state. One that has
+// lost its leader may, because nothing says that a newer state exists.
+func (l *Loop) caughtUp() bool {
+	return l.progress.caughtUp && (!l.progress.returned || l.replica.Role().Leader == 0)
+}
+
 // askLeader asks for the commit index when that is due. Raft may drop the question.
 func (l *Loop) askLeader() {
 	p := &l.progress
 	if p.sinceAsked += l.cfg.Tick; p.question != 0 {
 		p.behind += l.cfg.Tick
 	}
-	if l.replica.ReadPending() || p.caughtUp && p.sinceAsked < l.electionTimeout()/2 {
+	interval := l.electionTimeout() / 2
+	if p.question != 0 {
+		interval /= 2
+	}
+	if l.replica.ReadPending() || l.caughtUp() && p.sinceAsked < interval {
 		return
 	}
 	h := l.nextHandle()
@@ -73,7 +97,7 @@ func (l *Loop) askLeader() {
 // indexApplied is called when the node has applied the index that confirmed a read.
 func (l *Loop) indexApplied(h replica.Handle) {
 	if p := &l.progress; p.question != 0 && h >= p.question {
-		p.caughtUp, p.question, p.behind, p.idle = true, 0, 0, 0
+		p.caughtUp, p.returned, p.question, p.behind, p.idle = true, false, 0, 0, 0
 	}
 }
 

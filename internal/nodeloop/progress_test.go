@@ -211,6 +211,45 @@ func TestNotReadyUntilCaughtUp(t *testing.T) {
 	}
 }
 
+func TestNotReadyAfterAnAbsenceUntilCaughtUp(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		c := newBusyCluster(t, 3)
+		away := c.nodes[2]
+		c.drops = func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == 3 }
+		if c.pass(time.Second / 2); paused {
+			away.clock += time.Minute
+		} else {
+			c.lost = func(from, to uint64) bool { return from == 3 || to == 3 }
+			c.pass(10 * time.Second)
+			c.lost = func(_, _ uint64) bool { return false }
+		}
+		if c.pass(time.Second / 2); away.Status().Ready || away.Health().CaughtUp {
+			t.Errorf("paused %v: %+v", paused, away.Status())
+		}
+		c.drops = nil
+		if c.pass(time.Second); !away.Status().Ready {
+			t.Errorf("paused %v, after catching up: %s", paused, away.Status().Reason)
+		}
+	}
+}
+
+func TestIdleFollowersStayReadyWithoutWriting(t *testing.T) {
+	c, lead := newTestCluster(t, 3)
+	lead.cfg.SpaceInterval, c.nodes[1].cfg.SpaceInterval = time.Hour, time.Hour
+	before := 0
+	for i := range 200 {
+		for _, n := range c.nodes {
+			n.Tick()
+		}
+		if c.run(lead.cfg.Tick); i == 20 {
+			before = lead.jobs + c.nodes[1].jobs
+		}
+	}
+	if jobs := lead.jobs + c.nodes[1].jobs - before; jobs != 0 || !c.nodes[1].Status().Ready {
+		t.Errorf("%d disk jobs; %+v", jobs, c.nodes[1].Status())
+	}
+}
+
 // The leader used to keep a fixed number of entries, so a member whose snapshot took
 // long needed the next one at once.
 func TestLogIsKeptForAMemberThatReceivesASnapshot(t *testing.T) {

@@ -59,7 +59,7 @@ type Health struct {
 
 	DiskLatency time.Duration // of the recent writes, or the age of the running one
 	Demoted     bool          // it gave up leadership for being slow, and avoids it for a time
-	CaughtUp    bool          // it has had everything that was committed at its start
+	CaughtUp    bool          // it has applied what was committed when it started or came back
 	Stalled     bool          // it has a leader or is one, but applies no entries
 	Lagging     bool          // it is stalled, far behind, or unable to forward requests
 }
@@ -71,7 +71,7 @@ func (l *Loop) Health() Health {
 		LowSpace: l.space.level >= spaceLow, RefusesData: l.space.level >= spaceNoData, Room: l.space.room(),
 		NoQuorum: l.noQuorum(), TransferAt: l.members.transferAt, Overdue: l.leases.overdue,
 		DiskLatency: l.diskLatency(), Demoted: l.demoted(),
-		CaughtUp: l.progress.caughtUp, Stalled: l.progress.stalled, Lagging: l.progress.problem != "",
+		CaughtUp: l.caughtUp(), Stalled: l.progress.stalled, Lagging: l.progress.problem != "",
 	}
 }
 
@@ -120,8 +120,8 @@ func (l *Loop) Status() Status {
 		s.Reason = "no leader is elected"
 	case l.progress.problem != "":
 		s.Reason = l.progress.problem
-	case !l.progress.caughtUp:
-		s.Reason = "starting: catching up with the leader"
+	case !l.caughtUp():
+		s.Reason = "catching up with the leader"
 	}
 	s.Ready = s.Reason == ""
 	return s

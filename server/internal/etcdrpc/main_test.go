@@ -48,6 +48,7 @@ type member struct {
 	*clientv3.Client
 	server *server.Server
 	peers  *drivertest.Proxy // in front of its peer port
+	config server.Config     // of a cluster member
 }
 
 func config(t *testing.T) server.Config {
@@ -86,7 +87,7 @@ func startCluster(t *testing.T) []*member {
 	members := make([]*member, 3)
 	for i := range members {
 		members[i] = connect(t, must(servers[i], errs[i])(t))
-		members[i].peers = proxies[i]
+		members[i].peers, members[i].config = proxies[i], configs[i]
 		testwait.Until(t, "a read", func() bool { return errOf(members[i].Get(ctx, "k")) == nil })
 	}
 	testwait.Until(t, "a leader", func() bool {

@@ -37,10 +37,12 @@ function nameOf({ name, id }) {
 export function memberCard(cluster, reports, freshness) {
   const self = reports[0].nodeId;
   const members = [...(cluster.members ?? [])].sort((a, b) => names.compare(nameOf(a), nameOf(b)));
+  // The commit index alone would show no lag when entries reach no follower.
+  const logEnd = members.map((m) => BigInt(m.matchIndex ?? 0)).reduce((a, b) => (a > b ? a : b), BigInt(cluster.commitIndex ?? 0));
   return card("Members", `Cluster version ${cluster.clusterVersion}`, table("Members", ["Name", "Role", "State", "Entries behind", "Version", "Address"], members.map((m) => {
     const own = reports.find((report) => report.nodeId === m.id);
     const known = freshness === "live" && m.known;
-    const behind = BigInt(cluster.commitIndex ?? 0) - BigInt(m.matchIndex ?? 0);
+    const behind = logEnd - BigInt(m.matchIndex ?? 0);
     const supports = own?.supports ?? m.supports;
     return [
       m.id,
