@@ -80,6 +80,12 @@ func TestOperatingHasEveryMetric(t *testing.T) {
 	takes(t, c, "a", cluster.AcquireOptions{})
 	_ = c.ExpelSession(t.Context(), 1, "a test")
 	_, _ = c.Status(t.Context())
+	// The metrics about identities need a policy, and a caller that may read every lock.
+	if _, err := c.ApplyPolicy(t.Context(), `
+roles: {admin: [{allow: operate, locks: "*"}], monitor: [{allow: read, locks: "*"}]}
+identities: {ops: {roles: admin, tokens: ops-3f9c1e7a5b8d2046c1e7}, anonymous: {roles: monitor, quotas: {sessions: 5}}}`, ""); err != nil {
+		t.Fatal(err)
+	}
 
 	known := metricsOf(t, reg, s.Addr(), set.Client())
 	listed := map[string]bool{}

@@ -146,6 +146,7 @@ func (s teams) etcd() {
 	s.shows("main", markupKeyText, `<script>\u202e`)
 	s.hides("undefined")
 	s.inspect("etcd-locks")
+	s.await(`[...document.querySelectorAll(".scroll")].every((table) => table.scrollWidth <= table.clientWidth)`)
 	s.find("billing/m")
 	s.shows("[data-label=\"Holder's lease\"]", "694d7a1f3c02")
 	s.shows("[data-label=Waiting]", "1c5e90b2d417")

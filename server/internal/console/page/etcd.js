@@ -19,12 +19,12 @@ export async function loadKeyLocks({ params, allowStale, signal }) {
     render: (live) => [
       heading("etcd"),
       card(prefix ? `Starting with “${prefix}”` : "Locks, elections and other leased keys", pages({ view: "etcd", prefix }, pageToken, nextPageToken),
-        table("etcd locks", ["Name", "Holder's lease", "Identity", "Value", "Lease left", "Waiting"], locks.map((lock) => {
+        table("etcd locks", ["Name", "Holder's lease", "Identity", "Lease left", "Waiting", "Value"], locks.map((lock) => {
           const [holder, ...waiters] = lock.keys;
           return [
             lock.name, stack(lockLink(lock.name), lock.queue ? "Lock or election" : "Leased key"),
-            keyOwner(holder), identityLink(holder.session?.identity), value(holder, 60), holder.session && leaseLeft(holder.session, live),
-            shortList(waiters.map(keyOwner), lock.keyCount - 1, href({ view: "etcd", name: lock.name })),
+            keyOwner(holder), identityLink(holder.session?.identity), holder.session && leaseLeft(holder.session, live),
+            shortList(waiters.map(keyOwner), lock.keyCount - 1, href({ view: "etcd", name: lock.name })), value(holder, 20),
           ];
         }), "No key has a lease.")),
     ],

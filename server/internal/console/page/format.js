@@ -13,9 +13,10 @@ export function duration(ms = 0) {
   const s = Math.floor(Number(ms) / 1000);
   if (s < 1) return `${ms}ms`;
   if (s < 60) return `${s}s`;
-  if (s < 3600) return `${Math.floor(s / 60)}m ${s % 60}s`;
-  if (s < 86400) return `${Math.floor(s / 3600)}h ${Math.floor(s / 60) % 60}m`;
-  return `${count(Math.floor(s / 86400))}d ${Math.floor(s / 3600) % 24}h`;
+  const rest = (/** @type {number} */ n, /** @type {string} */ unit) => (n ? ` ${n}${unit}` : "");
+  if (s < 3600) return `${Math.floor(s / 60)}m${rest(s % 60, "s")}`;
+  if (s < 86400) return `${Math.floor(s / 3600)}h${rest(Math.floor(s / 60) % 60, "m")}`;
+  return `${count(Math.floor(s / 86400))}d${rest(Math.floor(s / 3600) % 24, "h")}`;
 }
 
 /** Formats a number of bytes in binary units. @param {number | string} [bytes] */

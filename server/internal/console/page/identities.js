@@ -24,7 +24,8 @@ export async function loadIdentities({ params, allowStale, signal }) {
           otherLimits(identity),
           refused(identity),
         ]), "This cluster has no access policy, so it has no identities.")),
-      identities.length > 0 && h("small", { "data-key": "note" }, "Refusals are counted since each member started. Watches are those of the busiest member."),
+      identities.length > 0 && h("small", { "data-key": "note" },
+        "Locks include waiting requests and leased keys. Watches are those of the busiest member. Refusals are counted since each member started."),
     ],
   };
 }

@@ -7,8 +7,10 @@ import { badge, card, href, identityLink, leaseLink, lockLink, pages, portion, s
 /** Loads a page of sessions, or one session. @param {Query} query @returns {Promise<View>} */
 export async function loadSessions({ params, allowStale, signal, who }) {
   const [identity, sessionId, pageToken] = ["identity", "session", "page"].map((name) => params.get(name) ?? "");
-  const { sessions = [], nextPageToken, read } = await call("LockService/ListSessions",
+  const { sessions: listed = [], nextPageToken, read } = await call("LockService/ListSessions",
     { identity, sessionId: sessionId || "0", pageToken, pageSize: 50, allowStale }, signal);
+  // A leader of an older release ignores the filter.
+  const sessions = listed.filter(({ id }) => !sessionId || id === sessionId);
   const title = sessionId ? `Session ${sessionId}` : "Sessions";
   const heading = sessionId ? "Client" : identity ? `Of identity ${identity}` : "Sessions that you may see";
   const empty = sessionId ? "This session has ended, or you may not see it." : "No session is open.";
@@ -17,7 +19,7 @@ export async function loadSessions({ params, allowStale, signal, who }) {
     poll: { afterRevision: read.revision },
     render: (live) => [
       h("h1", {}, title),
-      card(who.enforced || sessionId ? heading : "All sessions", pages({ view: "sessions", identity }, pageToken, nextPageToken),
+      card(who.enforced || sessionId ? heading : "All sessions", !sessionId && pages({ view: "sessions", identity }, pageToken, nextPageToken),
         table("Sessions", ["Session", "Identity", "Client", "Lease left", "Age", ...(sessionId ? [] : ["Holds", "Waits for"])], sessions.map((s) => [
           s.id,
           stack(s.lease ? leaseLink(s.lease) : sessionLink(s.id), s.lease && "etcd lease"),
