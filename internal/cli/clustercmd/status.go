@@ -25,10 +25,11 @@ status that each reports itself. --hash also checks that all members have the
 same state at the same log entry. It warns of certificates that expire within
 30 days.
 
-` + exit.Help,
+` + checkHelp + exit.Help,
 		Args: flags.ExactArgs(),
 	}
-	var hash bool
+	var hash, check bool
+	flags.AddBool(cmd.Flags(), &check, "check", "fail unless the cluster has a leader and all members are ready")
 	flags.AddBool(cmd.Flags(), &hash, "hash", "compare hashes of the members' states; each member must read its whole state")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -44,6 +45,9 @@ same state at the same log entry. It warns of certificates that expire within
 		}
 		if err == nil {
 			err = s.differ
+		}
+		if err == nil && check {
+			err = s.check()
 		}
 		return err
 	}
