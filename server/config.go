@@ -53,6 +53,10 @@ type Config struct {
 	// a certificate that it signed. The files are reloaded when they change. The zero
 	// value disables TLS.
 	TLS tlsfiles.Files
+	// ClientCertsOptional lets clients without a certificate use a token or password of
+	// the access policy. While there is no policy, they get nothing. It requires TLS.CA,
+	// and does not apply to the peer port.
+	ClientCertsOptional bool
 	// OperatorTokenFile names a file of NAME:TOKEN lines, which is reloaded when it
 	// changes. OperatorCertNames lists names in client certificates, and requires TLS.CA.
 	// A caller that presents such a certificate, or "Authorization: Bearer TOKEN", is an

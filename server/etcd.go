@@ -116,7 +116,7 @@ func (s *Server) listenEtcd(ctx context.Context) error {
 		Metrics: http.HandlerFunc(s.serveHTTP), Hung: func() bool { return node.Hung(s.node) },
 	}
 	p.grpc = p.api.NewGRPCServer()
-	p.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, append([]string{hostName(advertised)}, cfg.AllowedHosts...), p.api.Handler()))
+	p.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, append([]string{hostName(advertised)}, cfg.AllowedHosts...), s.guardPages(p.api.Handler())))
 	for _, l := range p.listeners {
 		http2, http1 := s.tracker.Split(readyListener{l, &p.ready}, s.tls.forEtcdClients())
 		go func() { _ = p.grpc.Serve(http2) }() // both end only when stopped

@@ -100,7 +100,7 @@ func (s *Server) start(ctx context.Context) error {
 		return err
 	}
 	// With TLS, the certificate already defeats DNS rebinding.
-	s.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, cfg.AllowedHosts, v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP))))
+	s.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, cfg.AllowedHosts, s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))))
 	served := make(chan error, 1)
 	go func() { served <- s.tls.serve(s.http, s.tracker.Listen(s.listener)) }()
 	if err = s.startNode(ctx); err == nil {
@@ -119,6 +119,9 @@ func (s *Server) start(ctx context.Context) error {
 
 func (s *Server) loadCredentials() (err error) {
 	operators := auth.Config{TokenFile: s.cfg.OperatorTokenFile, CertNames: s.cfg.OperatorCertNames, ProxyHost: s.proxyHost, Logger: s.cfg.Logger}
+	if s.cfg.ClientCertsOptional && s.cfg.TLS.CA == "" {
+		return errors.New("optional client certificates require the client CA")
+	}
 	if s.cfg.TLS.CA != "" {
 		operators.ClientCAs = func() *x509.CertPool {
 			_ = s.tls.set.Refresh() // on failure it logs, and keeps the old files

@@ -35,7 +35,7 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 	}, []string{"result"})
 	used, refused := reads.WithLabelValues("used"), reads.WithLabelValues("refused")
 	set, err := tlsfiles.Open(files, tlsfiles.Options{
-		Role: role, Logger: cfg.Logger, Every: cfg.certificatesEvery, Suits: suits,
+		Role: role, Logger: cfg.Logger, Every: cfg.certificatesEvery, Suits: suits, ClientCertOptional: cfg.ClientCertsOptional,
 		Changed: func(err error) {
 			if err != nil {
 				refused.Inc()

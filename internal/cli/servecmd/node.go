@@ -44,7 +44,7 @@ func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runni
 	}
 	cfg := server.Config{
 		MetricsListen: s.metricsListen, AllowedHosts: hosts, EtcdListen: s.etcdListen, EtcdAdvertise: s.etcdAdvertise,
-		Listen: s.listen, TLS: s.tls.Files(),
+		Listen: s.listen, TLS: s.tls.Files(), ClientCertsOptional: s.tls.clientCerts == certsOptional,
 		OperatorTokenFile: s.tls.tokens, OperatorCertNames: s.tls.operatorNames(), Dir: s.data, Insecure: s.insecure, SequencerKeys: s.sequencerKeys(), Pprof: s.pprof, Console: s.console,
 		Tick: s.cluster.heartbeat, ElectionTimeout: s.cluster.election,
 		Cluster: s.cluster.config(), MaxSessions: s.maxSessions, MaxStateBytes: int64(s.maxStateBytes), SnapshotEntries: uint64(s.snapshotEvery), Logger: log, Version: buildinfo.Read().Version,
