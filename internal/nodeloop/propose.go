@@ -35,7 +35,8 @@ type proposals struct {
 	gap                     time.Duration // least time between them
 	spare                   []proposal    // an applied entry's buffer, for reuse
 	gather                  gather
-	opens                   int // session opens that are queued or in flight
+	successor               uint64 // of a transfer that waits for inFlight to empty
+	opens                   int    // session opens that are queued or in flight
 	waiters                 map[waiterKey]func(Answer)
 }
 
@@ -73,7 +74,7 @@ func (q *proposals) answer(p proposal, a Answer) {
 // propose puts queued commands into one entry, if the pipeline has room.
 func (l *Loop) propose(now time.Duration) {
 	q := &l.proposals
-	if q.queued() == 0 || now < q.gatherUntil() {
+	if l.continueTransfer(now); q.queued() == 0 || now < q.gatherUntil() {
 		return
 	}
 	if q.gather = (gather{}); !l.leading || l.stopping || l.transferring(now) {

@@ -101,7 +101,24 @@ func (l *Loop) Transfer(to uint64, done func(error)) {
 
 func (l *Loop) startTransfer(to uint64) {
 	l.members.transferAt, l.changed = l.now(), true
+	if planned := l.leaving || l.members.transfer != nil; planned && len(l.proposals.inFlight) > 0 && !l.disk.silent {
+		l.proposals.successor = to
+		return
+	}
 	l.replica.TransferTo(to)
+}
+
+// continueTransfer starts a planned transfer once the entries in flight are applied.
+// Their outcome would otherwise be unknown, and etcd's clients do not resend a write.
+func (l *Loop) continueTransfer(now time.Duration) {
+	switch q := &l.proposals; {
+	case q.successor == 0:
+	case l.members.transferAt == 0: // another member leads
+		q.successor = 0
+	case len(q.inFlight) == 0 || now-l.members.transferAt >= l.electionTimeout()/2:
+		l.replica.TransferTo(q.successor)
+		q.successor, l.members.transferAt, l.changed = 0, now, true
+	}
 }
 
 // transferring reports whether a transfer is under way. Raft drops proposals
