@@ -126,15 +126,44 @@ func (s *Store) remove(kv *KeyValue) {
 	s.record(Event{&KeyValue{Key: kv.Key, ModRevision: s.revision}, kv})
 }
 
-// removeAll is remove for many versions. It allocates once, because a deletion of
-// the whole keyspace holds up the node's loop.
+// removeAll is remove for a range of consecutive versions. A large deletion holds up
+// the node's loop, so it indexes the remaining keys again if that is less work.
 func (s *Store) removeAll(versions []*KeyValue) {
 	tombstones := make([]KeyValue, len(versions))
 	s.changes = slices.Grow(s.changes, len(versions))
+	rebuild := len(versions) > degree+s.Len()-len(versions)+s.leases.Len()
 	for i, kv := range versions {
-		tombstones[i] = KeyValue{Key: kv.Key, ModRevision: s.revision}
-		s.replace(kv, nil)
+		if tombstones[i] = (KeyValue{Key: kv.Key, ModRevision: s.revision}); !rebuild {
+			s.replace(kv, nil)
+		}
 		s.record(Event{&tombstones[i], kv})
+	}
+	if rebuild {
+		s.keepOutside(versions[0], versions[len(versions)-1])
+	}
+}
+
+// keepOutside drops the current versions from first to last.
+func (s *Store) keepOutside(first, last *KeyValue) {
+	var kept []*KeyValue
+	keep := func(kv *KeyValue) bool {
+		if kv != last {
+			kept = append(kept, kv)
+		}
+		return true
+	}
+	s.keys.AscendLessThan(first, keep)
+	s.keys.AscendGreaterOrEqual(last, keep)
+	s.keys.Clear(false)
+	s.attached.Clear(false)
+	s.owners.Clear(false)
+	s.bytes = 0
+	for _, id := range s.Leases() {
+		_, keys := s.Lease(id)
+		s.countKeys(id, -keys)
+	}
+	for _, kv := range kept {
+		s.replace(nil, kv)
 	}
 }
 

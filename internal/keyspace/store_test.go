@@ -178,6 +178,25 @@ func TestWatchesOutliveDeletingEveryKey(t *testing.T) {
 	}
 }
 
+func TestDeletingMostKeysKeepsTheCounters(t *testing.T) {
+	s := New()
+	s.Grant(1, 1, 7)
+	keys := []string{"a", "z"}
+	for i := range 26 {
+		keys = append(keys, fmt.Sprint("m", i))
+	}
+	for _, key := range keys {
+		if _, err := s.ApplyAs(then(leased(key, 1)), 7, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before, s := s, s.Fork()
+	apply(t, s, del(under("m")))
+	if err := errors.Join(s.Check(), before.Check()); err != nil || fmt.Sprintf("%s", s.LeaseKeys(1)) != "[a z]" || s.UsageOf(7) != (Usage{7, 2, 2, 2}) || before.Len() != 28 {
+		t.Errorf("keys %s, usage %+v: %v", s.LeaseKeys(1), s.UsageOf(7), err)
+	}
+}
+
 func BenchmarkDeleteEveryKey(b *testing.B) {
 	s := New()
 	for i := range int64(MaxKeys) {
