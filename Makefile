@@ -50,7 +50,7 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 deps: ## check for the programs that test-all needs; as root on Debian, install them
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl python3=python3 jq=jq mypy=mypy flake8=flake8 openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer /usr/lib/python3/dist-packages/redis=python3-redis /usr/lib/python3/dist-packages/boto3=python3-boto3
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
-	@internal/tools/require-conda helm=kubernetes-helm docker-compose=docker-compose
+	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose
 	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client /usr/lib/python3/dist-packages/etcd3=python3-etcd3 /usr/lib/python3/dist-packages/etcd3gw=python3-etcd3gw
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)

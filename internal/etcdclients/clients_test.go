@@ -64,7 +64,7 @@ func awaitKeys(t *testing.T, client *clientv3.Client, prefix string, n int64) {
 func etcdctlScenario(t *testing.T, c *cluster, endpoint string) func(*testing.T) {
 	for _, step := range [][2]string{
 		{"put ctl/a before", "OK"}, {"get --prefix ctl/", "ctl/a\nbefore"}, {"lease grant 600", "TTL(600s)"}, {"lease list", "found "},
-		{"member list", "started, m2"}, {"endpoint health --cluster", "is healthy"}, {"endpoint status --cluster -w table", "3.5.13"},
+		{"member list", "started, m2"}, {"endpoint health --cluster", "is healthy"}, {"endpoint status --cluster -w table", "3.6.0"},
 		{"--user name:password get ctl/a", "before"},
 	} {
 		p := c.etcdctl(t, endpoint, strings.Fields(step[0])...)

@@ -3,7 +3,9 @@
 package etcdclients
 
 import (
+	"cmp"
 	"crypto/tls"
+	"flag"
 	"net"
 	"os"
 	"path/filepath"
@@ -49,10 +51,12 @@ type cluster struct {
 	files  []string // with mutual TLS: the CA, certificate and key
 }
 
+var holdfastProgram = flag.String("holdfast", "", "run this holdfast binary as the members, instead of the current code")
+
 func startCluster(t *testing.T, mutualTLS bool) *cluster {
 	dir := t.TempDir()
-	c := &cluster{config: etcdtest.Holdfast{Program: filepath.Join(dir, "holdfast")}}
-	check(t, os.Symlink(must(os.Executable())(t), c.config.Program))
+	c := &cluster{config: etcdtest.Holdfast{Program: filepath.Join(dir, "holdfast"), Relays: !mutualTLS}}
+	check(t, os.Symlink(cmp.Or(*holdfastProgram, must(os.Executable())(t)), c.config.Program))
 	if mutualTLS {
 		authority := tlstest.NewCA(t, "test CA")
 		cert, key, ca := authority.Write(dir, "all", tlstest.Certificate{CommonName: "test", DNSNames: []string{"m0", "m1", "m2", "localhost"}, IPs: []net.IP{{127, 0, 0, 1}}})
@@ -76,6 +80,20 @@ func (c *cluster) dial(t *testing.T, endpoints ...string) *clientv3.Client {
 	client := must(clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: c.config.TLS, Logger: zap.NewNop()}))(t)
 	t.Cleanup(func() { _ = client.Close() })
 	return client
+}
+
+func (c *cluster) login(t *testing.T, name, password string) *clientv3.Client {
+	client := must(clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), TLS: c.config.TLS, Username: name, Password: password, Logger: zap.NewNop()}))(t)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func (c *cluster) applyPolicy(t *testing.T, file string) {
+	p := program(c.config.Program, "auth", "apply", must(filepath.Abs(file))(t), "--server", c.NativeAddr(0))
+	if c.files != nil {
+		p.Args = append(p.Args, "--ca", c.files[0], "--cert", c.files[1], "--key", c.files[2])
+	}
+	check(t, p.Run())
 }
 
 // program returns a process that uses no proxy.

@@ -3,103 +3,20 @@
 package etcdclients
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"golang.org/x/sys/unix"
 
 	"holdfast/fence"
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/process"
 )
-
-const leaderKey = "/service/demo/leader"
-
-// patroniNode is Patroni with its PostgreSQL.
-type patroniNode struct {
-	*process.Process
-	name, rest, postgres string
-}
-
-func startPatroni(t *testing.T, c *cluster, name string) *patroniNode {
-	n := &patroniNode{program(must(process.Find("patroni", "patroni"))(t), "patroni.yml"), name, port.For(t), port.For(t)}
-	n.Account = must(process.AccountOf("postgres"))(t)
-	n.Dir = must(n.Account.TempDir("patroni", true))(t)
-	settings := map[string]string{
-		"NAME": name, "HOSTS": strings.Join(c.Endpoints(), ","), "REST": n.rest, "POSTGRES": n.postgres, "DIR": n.Dir,
-		"BIN": filepath.Dir(must(filepath.EvalSymlinks(must(process.Find("initdb", "postgresql"))(t)))(t)),
-	}
-	config := os.Expand(string(must(os.ReadFile("testdata/patroni.yml"))(t)), func(key string) string { return settings[key] })
-	check(t, os.WriteFile(filepath.Join(n.Dir, "patroni.yml"), []byte(config), 0o600))
-	check(t, n.Account.Own(filepath.Join(n.Dir, "patroni.yml")))
-	// Patroni stops PostgreSQL on this signal, also if the test binary dies.
-	n.Env, n.StopSignal = append(n.Env, "HOME="+n.Dir), syscall.SIGTERM
-	check(t, n.Start())
-	t.Cleanup(func() {
-		if n.crash(); t.Failed() {
-			t.Logf("log of %s:\n%s", name, n.Output())
-		}
-		_ = os.RemoveAll(n.Dir)
-	})
-	return n
-}
-
-// crash kills Patroni and the postmaster, whose children then exit.
-func (n *patroniNode) crash() {
-	if !n.Running() {
-		return
-	}
-	n.StopSignal = syscall.SIGKILL
-	_ = n.Stop()
-	text, _ := os.ReadFile(filepath.Join(n.Dir, "data", "postmaster.pid"))
-	if lines := strings.Split(string(text), "\n"); len(lines) > 6 {
-		var pid, key, segment int
-		if _, err := fmt.Sscan(lines[0]+" "+lines[6], &pid, &key, &segment); err == nil && pid > 1 {
-			_ = syscall.Kill(pid, syscall.SIGKILL)
-			_, _ = unix.SysvShmCtl(segment, unix.IPC_RMID, nil)
-		}
-	}
-}
-
-// query returns the one value of a statement, or its error as text.
-func (n *patroniNode) query(sql string) (result string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	conn, err := pgx.Connect(ctx, "postgres://postgres:test@"+n.postgres+"/postgres?sslmode=disable")
-	if err == nil {
-		defer conn.Close(ctx)
-		err = conn.QueryRow(ctx, sql).Scan(&result)
-	}
-	if err != nil {
-		return err.Error()
-	}
-	return result
-}
-
-func (n *patroniNode) await(t *testing.T, sql, want string) {
-	t.Helper()
-	tick := time.Tick(250 * time.Millisecond) // each query starts a backend
-	check(t, n.Await(fmt.Sprintf("%q on %s", want, n.name), func() bool { <-tick; return n.query(sql) == want }))
-}
-
-// awaitLoops waits until Patroni has logged a message three more times.
-func (n *patroniNode) awaitLoops(t *testing.T, message string) {
-	t.Helper()
-	want := strings.Count(n.Output(), message) + 3
-	check(t, n.Await(message, func() bool { return strings.Count(n.Output(), message) >= want }))
-}
 
 // narrator returns a function that prints the steps of a verbose run, for make patroni.
 func narrator() func(format string, args ...any) {
@@ -110,13 +27,6 @@ func narrator() func(format string, args ...any) {
 		}
 	}
 }
-
-const (
-	inRecovery  = "select pg_is_in_recovery()::text"
-	replication = "select status from pg_stat_wal_receiver"
-	leading     = "the leader with the lock"
-	following   = "following a leader"
-)
 
 func TestPatroni(t *testing.T) {
 	t.Parallel()
@@ -159,9 +69,8 @@ func TestPatroni(t *testing.T) {
 
 // confine applies the access policy, and returns a client with Patroni's password.
 func confine(t *testing.T, c *cluster) *clientv3.Client {
-	check(t, program(c.config.Program, "auth", "apply", must(filepath.Abs("testdata/policy.yaml"))(t), "--server", c.NativeAddr(0)).Run())
-	client := must(clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), Username: "patroni", Password: "test-password", Logger: zap.NewNop()}))(t)
-	t.Cleanup(func() { _ = client.Close() })
+	c.applyPolicy(t, "testdata/policy.yaml")
+	client := c.login(t, "patroni", "test-password")
 	_, outside := client.Put(t.Context(), "/service/demo2/leader", "db1")
 	_, anonymous := c.dial(t, c.Endpoints()...).Get(t.Context(), leaderKey)
 	if !errors.Is(outside, rpctypes.ErrPermissionDenied) || !errors.Is(anonymous, rpctypes.ErrUserEmpty) {

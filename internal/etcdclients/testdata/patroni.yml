@@ -1,17 +1,15 @@
-# The test fills in the variables. Only the hosts differ from a setup with etcd.
+# The test fills in the variables. Nothing differs from a setup with etcd.
 scope: demo
 name: $NAME
 etcd3:
-  hosts: "$HOSTS"
-  username: patroni
-  password: test-password
+$ETCD3
 restapi:
   listen: $REST
   connect_address: $REST
 watchdog:
   mode: "off"
 bootstrap:
-  dcs: { ttl: 20, loop_wait: 1, retry_timeout: 9 }
+  dcs: { $DCS }
   initdb: [no-sync, { locale: C }]
 postgresql:
   listen: $POSTGRES
