@@ -34,6 +34,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot serve requests. Its /readyz page gives the reason."
+      - alert: HoldfastNoProgress
+        expr: holdfast_no_progress == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not keeping up with the log. Run holdfast cluster status, and check its disk and network."
+      - alert: HoldfastPeerConnectionBlocked
+        expr: holdfast_peer_members_blocked > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pings pass between {{ $labels.instance }} and a peer, but data does not. Check the MTU and any firewall or proxy."
       - alert: HoldfastFrequentElections
         expr: sum by (job, namespace) (changes(holdfast_is_leader[15m])) > 8
         labels: {severity: warning}

@@ -259,3 +259,23 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="HoldfastQuotaReached"}', value: 1}
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_no_progress{job="holdfast"}'
+        values: 0x28 1 0 1x30
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastNoProgress"}', value: 1}
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_peer_members_blocked{job="holdfast"}'
+        values: 0x28 1 0 1x30
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastPeerConnectionBlocked"}', value: 1}
