@@ -16,6 +16,7 @@ import (
 type outcome struct {
 	err   error
 	grant driver.Grant
+	late  bool // the call has timed out before
 }
 
 // engineCall is one call of the engine that the machine asked for.
@@ -55,6 +56,9 @@ func (s *session) start(a watchdog.Action) {
 		if h := s.mu.handles[a.Grant]; h.values != nil {
 			ctx = context.WithoutCancel(h.values)
 		}
+	}
+	if s.async != nil {
+		ctx = asyncdriver.WithLate(ctx, c)
 	}
 	if c.limited() {
 		ctx, c.cancel = context.WithTimeout(ctx, s.c.o.CallTimeout)
@@ -120,11 +124,26 @@ func (c *engineCall) keepalive(ctx context.Context) {
 }
 
 // Done implements [asyncdriver.Receiver]. It settles any call but a keepalive.
-func (c *engineCall) Done(g driver.Grant, err error) {
+func (c *engineCall) Done(g driver.Grant, err error) { c.done(g, err, false) }
+
+// Late implements [asyncdriver.LateReceiver].
+func (c *engineCall) Late(g driver.Grant, p driver.Pulse, err error) {
+	if c.action.Send != watchdog.CallKeepalive {
+		c.done(g, err, true)
+		return
+	}
+	r := watchdog.Reply{Verdict: verdict(watchdog.CallKeepalive, err), Revoked: revocations(p.Revoked), Contended: p.Contended}
+	c.s.mu.Lock()
+	took := c.s.now().At - c.began
+	c.s.mu.Unlock()
+	go c.s.settle(c, r, outcome{err: err, late: true}, took) // it calls OnPulse, which may be slow
+}
+
+func (c *engineCall) done(g driver.Grant, err error, late bool) {
 	if c.w != nil && err == nil && g.ID == "" {
 		err = &driver.Error{Kind: driver.Internal, Lock: c.w.lock, Msg: "engine returned a grant without an ID"}
 	}
-	c.s.settle(c, watchdog.Reply{Verdict: verdict(c.action.Send, err), Grant: g.ID}, outcome{err: err, grant: g}, 0)
+	c.s.settle(c, watchdog.Reply{Verdict: verdict(c.action.Send, err), Grant: g.ID}, outcome{err: err, grant: g, late: late}, 0)
 }
 
 // verdict says what an error means for a call: whether asking again under the
@@ -190,7 +209,11 @@ func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.D
 	case watchdog.CallEnd:
 		s.mu.ends = ranInto(o.err)
 	}
-	s.perform(s.mu.m.Settle(s.now(), a.Call, r), o)
+	if o.late {
+		s.perform(s.mu.m.SettleLate(s.now(), *a, c.began, r), o)
+	} else {
+		s.perform(s.mu.m.Settle(s.now(), a.Call, r), o)
+	}
 	if a.Send != watchdog.CallKeepalive || s.c.o.OnPulse == nil {
 		s.mu.Unlock()
 		return

@@ -67,7 +67,11 @@ func (l *link) frame(st *stream, f *holdfastv1.ServerFrame) {
 	delete(st.sent, f.GetId())
 	st.paid(p)
 	if p.call != nil && p.call.settled && p.call.kind != callOpen {
-		return // nobody waits for it any more
+		if e := wire.FromErrorInfo(f.GetError()); e == nil || recorded(e.Kind) {
+			st.useful = true
+			p.call.settleLate(answer{err: e, frame: f, on: st})
+		}
+		return
 	}
 	if e := wire.FromErrorInfo(f.GetError()); e != nil {
 		if elsewhere(e) {
@@ -89,6 +93,16 @@ func (l *link) frame(st *stream, f *holdfastv1.ServerFrame) {
 		delete(l.mu.opens, p.call)
 		p.call.settle(answer{frame: f, on: st})
 	}
+}
+
+// recorded reports whether the service gives this refusal to every copy of a request.
+// After any other, such as a denial, a copy that was sent meanwhile may still succeed.
+func recorded(kind driver.Kind) bool {
+	switch kind {
+	case driver.Busy, driver.HeldByYou, driver.Closed, driver.SessionLost:
+		return true
+	}
+	return false
 }
 
 // elsewhere reports whether e says that another server, or this one later,
@@ -163,9 +177,12 @@ func (l *link) beat(st *stream, id uint64, p *pending, res *holdfastv1.KeepAlive
 		}
 		st.useful, st.served = true, true
 		for _, c := range calls {
-			if e != nil {
+			switch {
+			case e != nil:
 				c.settle(answer{err: e})
-			} else {
+			case c.settled:
+				c.settleLate(answer{pulse: told.GetAlive(), on: st})
+			default:
 				c.settle(answer{pulse: told.GetAlive()})
 			}
 		}

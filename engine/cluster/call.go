@@ -40,6 +40,9 @@ type call struct {
 	// callers wait for the final answer. There are several if a request was
 	// asked for again while it was under way.
 	callers []caller
+	// late, if not nil, takes an answer that comes after the callers have given up. It
+	// returns what to call once link.mu is free.
+	late func(answer) (notify func())
 }
 
 // A caller gets the final answer once, with link.mu held.
@@ -68,10 +71,19 @@ func (c *call) settle(a answer) {
 		return
 	}
 	c.end()
+	c.late = nil
 	for _, to := range c.callers {
 		to.deliver(a)
 	}
 	c.callers = nil
+}
+
+// settleLate hands on the answer to a call that is settled. link.mu is held.
+func (c *call) settleLate(a answer) {
+	if c.late != nil {
+		a.on.prompts = append(a.on.prompts, c.late(a))
+		c.late = nil
+	}
 }
 
 // drop takes one caller out. link.mu is held.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"holdfast/driver"
@@ -129,23 +130,38 @@ func (c *lockCall) Abort(err error) {
 	l := c.own.sess.link
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c.awaited != nil {
-		c.deliver(l.giveUp(c.awaited, c, err))
+	if c.awaited == nil {
+		return
 	}
+	if r, ok := c.receiver.(asyncdriver.LateReceiver); ok && errors.Is(err, context.DeadlineExceeded) {
+		c.awaited.late = func(a answer) func() {
+			g, err := c.result(a)
+			return func() { r.Late(g, driver.Pulse{}, err) }
+		}
+	}
+	c.deliver(l.giveUp(c.awaited, c, err))
+}
+
+// result interprets an answer, and notes what the session holds. link.mu is held.
+func (c *lockCall) result(a answer) (g driver.Grant, err error) {
+	s := c.own.sess
+	if m := c.frame.GetAcquire(); m != nil {
+		if g, err = c.acquired(m.Lock, a); err == nil {
+			s.held[g.ID] = g.Token
+		}
+		return g, err
+	}
+	if err = settledByEnd(a.err); err == nil {
+		delete(s.held, c.grant.ID)
+	}
+	return c.grant, err
 }
 
 // deliver records the result. The receiver is notified once link.mu is free.
 func (c *lockCall) deliver(a answer) {
-	s := c.own.sess
 	c.awaited = nil
-	if m := c.frame.GetAcquire(); m == nil {
-		if c.err = settledByEnd(a.err); c.err == nil {
-			delete(s.held, c.grant.ID)
-		}
-	} else if c.grant, c.err = c.acquired(m.Lock, a); c.err == nil {
-		s.held[c.grant.ID] = c.grant.Token
-	}
-	s.forgetIfDone()
+	c.grant, c.err = c.result(a)
+	c.own.sess.forgetIfDone()
 	if a.on != nil {
 		a.on.finished = append(a.on.finished, c)
 	} else {

@@ -70,6 +70,16 @@ func (st *stream) probeIfQuiet() time.Duration {
 	return probeInterval
 }
 
+// probeStall tells a slow server from a dead path: the answer to a probe needs neither
+// the disk nor other members, and restarts the silence limit. It does so once, so that a
+// server that answers nothing else is still left. link.mu is held.
+func (st *stream) probeStall() {
+	if !st.probed {
+		st.probed = true
+		st.push(newCall(callProbe, nil, probeFrame))
+	}
+}
+
 // probeFirstConnection checks the connection of the watches and unary calls, if the
 // stream's own messages have moved to a second one.
 func (st *stream) probeFirstConnection() {

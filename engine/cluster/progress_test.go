@@ -14,6 +14,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/driver/drivertest"
 	"holdfast/internal/sessionconn"
 	"holdfast/internal/testwait"
 	"holdfast/server"
@@ -227,4 +228,26 @@ func TestRedirectedCallKeepsAForwardedStream(t *testing.T) {
 	if s := must[*ClusterStatus](t)(c.leaderStatus(t.Context())); s.Server != leader {
 		t.Errorf("answered by %s, not by the leader %s", s.Server, leader)
 	}
+}
+
+// An answer that came after CallTimeout was discarded, so a service that always took
+// longer renewed no lease, and finished no try or release.
+func TestLateAnswersCount(t *testing.T) {
+	t.Parallel()
+	const timeout = 20 * time.Millisecond
+	var renewals pulses
+	proxy := newCutter(t, startService(t).addr)
+	proxy.Delay(drivertest.ToClient, 5*timeout)
+	c := must[*Client](t)(Dial(t.Context(), proxy.Addr(), &Options{TTL: time.Hour, KeepaliveInterval: timeout, CallTimeout: timeout, OnPulse: renewals.on}))
+	defer c.Close(t.Context()) // its own time limit is too short for a busy machine
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	defer cancel()
+	g := must[*holdfast.Grant](t)(c.Locker().TryAcquire(ctx, "a"))
+	if _, err := c.Locker().TryAcquire(ctx, "a"); !errors.Is(err, holdfast.ErrHeldByYou) {
+		t.Errorf("a second try: %v", err)
+	}
+	renewals.next(t, 1)
+	before := g.Deadline()
+	testwait.Until(t, "a longer lease", func() bool { left := g.Deadline(); defer func() { before = left }(); return left > before })
+	testwait.Until(t, "the release", func() bool { return g.Release(ctx) == nil && g.State() == holdfast.StateReleased })
 }

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/asyncdriver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -58,7 +59,16 @@ func endFrame(id uint64) *holdfastv1.ClientFrame {
 
 // do makes one call of the session.
 func (s *session) do(ctx context.Context, kind callKind, frame *holdfastv1.ClientFrame) answer {
-	a := s.link.do(ctx, newCall(kind, s, frame))
+	c := newCall(kind, s, frame)
+	if r := asyncdriver.LateOf(ctx); r != nil {
+		c.late = func(a answer) func() {
+			if a.err != nil {
+				return func() { r.Late(driver.Grant{}, driver.Pulse{}, a.err) }
+			}
+			return func() { r.Late(driver.Grant{}, wire.FromKeepAlive(a.pulse), nil) }
+		}
+	}
+	a := s.link.do(ctx, c)
 	s.link.mu.Lock()
 	defer s.link.mu.Unlock()
 	s.forgetIfDone()

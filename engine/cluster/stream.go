@@ -61,6 +61,7 @@ type stream struct {
 
 	readers int  // watches and unary calls that wait on the connection
 	probing bool // [stream.probe] runs
+	probed  bool // [stream.probeStall] has sent a probe, and nothing else was answered since
 }
 
 // pending is what one sent frame asks for: one call's answer, or the pulses of
@@ -350,6 +351,7 @@ func (st *stream) paid(p *pending) {
 	if !p.queued {
 		st.owed--
 	}
+	st.probed = st.probed && st.owed > 0 && p.call != nil && p.call.kind == callProbe
 }
 
 // recovered reports whether the stream has shown that the silence limit is long
@@ -389,6 +391,7 @@ func (st *stream) listen() {
 		st.watching = true
 		if silent >= successorDelay {
 			st.seekSuccessor()
+			st.probeStall()
 		}
 		st.watch.Reset(min(limit-silent, successorDelay-silent%successorDelay))
 		return

@@ -2,7 +2,11 @@
 // implements it spares the locker a goroutine, a context and a timer per call.
 package asyncdriver
 
-import "holdfast/driver"
+import (
+	"context"
+
+	"holdfast/driver"
+)
 
 // Session starts the calls of a [driver.Session] without waiting for their results.
 // Its methods do not block.
@@ -16,6 +20,27 @@ type Receiver interface {
 	// Done is called exactly once. It never runs on the goroutine that started or
 	// aborted the call, nor under a lock of the engine. It must not block.
 	Done(driver.Grant, error)
+}
+
+// A LateReceiver takes an answer that arrives after its call has timed out. Without it,
+// a service whose answers all take longer than the timeout would seem to give none. The
+// Receiver of a call may implement it, and blocking calls find it with [LateOf].
+type LateReceiver interface {
+	// Late is called at most once, under the same conditions as [Receiver.Done].
+	Late(driver.Grant, driver.Pulse, error)
+}
+
+type lateKey struct{}
+
+// WithLate returns a context for a blocking call whose late answer goes to r.
+func WithLate(ctx context.Context, r LateReceiver) context.Context {
+	return context.WithValue(ctx, lateKey{}, r)
+}
+
+// LateOf returns the receiver that [WithLate] set, or nil.
+func LateOf(ctx context.Context) LateReceiver {
+	r, _ := ctx.Value(lateKey{}).(LateReceiver)
+	return r
 }
 
 // Call is a call in progress.

@@ -317,6 +317,19 @@ func (m *Machine) Settle(now Moment, id CallID, r Reply) []Action {
 	return m.turn(now, m.settle(now, c, r, acts))
 }
 
+// SettleLate tells the answer to a call that was settled, or is about to be, as having
+// timed out. a is the action that started the call, at the instant sent.
+func (m *Machine) SettleLate(now Moment, a Action, sent Instant, r Reply) []Action {
+	acts := m.expire(now, m.buffer())
+	if a.Send == CallEnd && r.Verdict == Done {
+		r.Verdict = SessionLost // which counts whichever try it answers
+	}
+	if r.Verdict != Retry {
+		acts = m.settle(now, call{id: a.Call, kind: a.Send, sent: sent, request: a.Request, grant: a.Grant}, r, acts)
+	}
+	return m.turn(now, acts)
+}
+
 // backoff is how long to wait before try number failures + 1: it doubles from
 // an eighth of the interval (at most 100 ms) to half of it, and is spread over
 // its upper half.
