@@ -185,12 +185,25 @@ type backupJSON struct {
 	File string `json:"file"`
 	backup.Header
 	core.Size
+	Leases int         `json:"leases,omitempty"`
+	Policy *policyJSON `json:"policy,omitempty"`
+}
+
+type policyJSON struct {
+	Revision   uint64 `json:"revision"`
+	Identities int    `json:"identities"`
+	Roles      int    `json:"roles"`
 }
 
 func printBackup(w io.Writer, name string, h backup.Header, s *core.State, format string) error {
-	size := s.Size()
+	size, access := s.Size(), "none: after a restore, every client can use every name"
+	out := backupJSON{File: name, Header: h, Size: size, Leases: s.Keys().LeaseCount()}
+	if p, revision := s.Policy(); p != nil {
+		out.Policy = &policyJSON{revision, len(p.Document.Identities), len(p.Document.Roles)}
+		access = fmt.Sprintf("revision %d (identities: %d, roles: %d), with the hashes of its secrets", revision, out.Policy.Identities, out.Policy.Roles)
+	}
 	if format == flags.FormatJSON {
-		return output.JSON(w, backupJSON{name, h, size})
+		return output.JSON(w, out)
 	}
 	_, err := fmt.Fprintf(w, `%s: complete backup, checksum verified
   taken        %s by holdfast %s (server clock, for information only)
@@ -198,9 +211,11 @@ func printBackup(w io.Writer, name string, h backup.Header, s *core.State, forma
   state        index %d, term %d, revision %d, cluster version %d
   last number  %d
   contains     %d locks (%d closed), %d sessions with %d grants and %d waits, %d events, %d etcd keys
+  etcd leases  %d
+  policy       %s
   size         %d bytes of state, SHA-256 %s
 `, output.Printable(name), h.TakenAt.Format("2006-01-02 15:04:05Z"), output.Printable(h.Server), h.Domain, h.Incarnation, h.Epoch,
 		h.Index, h.Term, h.Revision, h.ClusterVersion, h.LastNumber,
-		size.Locks, size.Closed, size.Sessions, size.Grants, size.Waits, size.Events, size.Keys, h.StateBytes, h.StateHash)
+		size.Locks, size.Closed, size.Sessions, size.Grants, size.Waits, size.Events, size.Keys, out.Leases, access, h.StateBytes, h.StateHash)
 	return err
 }

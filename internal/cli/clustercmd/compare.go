@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
@@ -29,7 +30,11 @@ func (s *survey) compare(cmd *cobra.Command) {
 			return
 		}
 		pace := float64(now-min(first, now)) / time.Since(began).Seconds()
-		if s.hashes(cmd, now+uint64(pace*ahead.Seconds())) {
+		done, err := s.hashes(cmd, now+uint64(pace*ahead.Seconds()))
+		if err != nil {
+			s.differ = exit.WithCode(exit.Failure, fmt.Errorf("the states could not be compared: %w", err))
+		}
+		if done || err != nil {
 			return
 		}
 	}
@@ -52,16 +57,19 @@ func (s *survey) furthest(cmd *cobra.Command) (index uint64, err error) {
 }
 
 // hashes compares the states after one entry; false means that a hash is missing.
-func (s *survey) hashes(cmd *cobra.Command, index uint64) bool {
+// The error is a refusal that another attempt would meet again.
+func (s *survey) hashes(cmd *cobra.Command, index uint64) (done bool, refusal error) {
 	s.each(cmd, func(ctx context.Context, m *memberStatus) func() {
 		st, err := remote.MemberStatus(cmd, ctx, m.at(), cluster.ClusterStatusOptions{WithHash: true, HashIndex: index})
 		return func() {
 			if m.hash = ""; err == nil {
 				m.hash = st.StateHash
+			} else if kind := driver.KindOf(err); kind == driver.Denied || kind == driver.Unsupported || kind == driver.Invalid {
+				refusal = err
 			}
 		}
 	})
-	return s.checkHashes(index)
+	return refusal == nil && s.checkHashes(index), refusal
 }
 
 // each queries the reachable members in parallel and runs the returned functions
