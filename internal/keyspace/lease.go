@@ -4,13 +4,13 @@ package keyspace
 type lease struct {
 	id      int64
 	session uint64
-	owner   uint64
+	holder  Holder
 	keys    int
 }
 
 // Grant adds a lease with a nonzero ID that is not in use.
 func (s *Store) Grant(id int64, session, owner uint64) {
-	s.leases.ReplaceOrInsert(lease{id: id, session: session, owner: owner})
+	s.leases.ReplaceOrInsert(lease{id: id, session: session, holder: Holder{Owner: owner}})
 }
 
 // Revoke removes a lease and deletes its keys in one revision.

@@ -28,8 +28,26 @@ func (s *Store) charge(kv *KeyValue, sign int64) {
 	}
 }
 
-// LeaseOwner returns the owner of a lease, or 0.
-func (s *Store) LeaseOwner(id int64) uint64 {
+// Holder says whose a lease is. The store only keeps it for the access policy.
+type Holder struct {
+	Owner      uint64
+	Credential string
+	Withdrawn  int64
+}
+
+// LeaseHolder returns the holder of a lease, or the zero value.
+func (s *Store) LeaseHolder(id int64) Holder {
 	l, _ := s.leases.Get(lease{id: id})
-	return l.owner
+	return l.holder
+}
+
+// LeaseOwner returns the owner of a lease, or 0.
+func (s *Store) LeaseOwner(id int64) uint64 { return s.LeaseHolder(id).Owner }
+
+// SetLeaseHolder replaces the holder of a lease, if it exists.
+func (s *Store) SetLeaseHolder(id int64, h Holder) {
+	if l, ok := s.leases.Get(lease{id: id}); ok {
+		l.holder = h
+		s.leases.ReplaceOrInsert(l)
+	}
 }

@@ -8,13 +8,25 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Document is a policy as it is stored, in JSON. Its secrets are hashed.
 type Document struct {
 	Roles      map[string][]Rule       `json:"roles"`
 	Identities map[string]IdentitySpec `json:"identities"`
+	// RenewalGrace and LoginTTL replace their defaults. They need cluster version 6.
+	RenewalGrace *time.Duration `json:"renewal_grace,omitempty"`
+	LoginTTL     *time.Duration `json:"login_ttl,omitempty"`
+	// Applied is the leader's time in Unix milliseconds; see [Policy.Succeed].
+	Applied int64 `json:"applied,omitempty"`
 }
+
+// The defaults of a document's settings.
+const (
+	DefaultRenewalGrace = time.Hour
+	DefaultLoginTTL     = 12 * time.Hour
+)
 
 // Rule grants rights on prefixes of lock names and of etcd keys.
 type Rule struct {
@@ -34,6 +46,20 @@ func (d Document) Extension() string {
 			}
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(d.Identities)) {
+		switch spec := d.Identities[name]; {
+		case spec.SecondPassword != "":
+			return fmt.Sprintf("the second password of identity %q", name)
+		case spec.ID != 0 || len(spec.FormerNames) > 0:
+			return fmt.Sprintf("the former name of identity %q", name)
+		}
+	}
+	switch {
+	case d.RenewalGrace != nil:
+		return "renewal-grace"
+	case d.LoginTTL != nil:
+		return "login-ttl"
+	}
 	return ""
 }
 
@@ -44,6 +70,19 @@ type IdentitySpec struct {
 	Tokens       []string         `json:"tokens,omitempty"`
 	Password     string           `json:"password,omitempty"`
 	Quotas       map[string]int64 `json:"quotas,omitempty"`
+
+	// SecondPassword is valid beside Password. It needs cluster version 6, as the rest do.
+	SecondPassword string `json:"second_password,omitempty"`
+	// FormerNames are accepted as the user name of a login, oldest first.
+	FormerNames []string `json:"former_names,omitempty"`
+	// ID replaces the ID that derives from the name. [Policy.Succeed] sets it and Added.
+	ID    ID    `json:"id,omitempty"`
+	Added int64 `json:"added,omitempty"`
+}
+
+// Passwords returns the identity's hashed passwords.
+func (s IdentitySpec) Passwords() []string {
+	return slices.DeleteFunc([]string{s.Password, s.SecondPassword}, func(p string) bool { return p == "" })
 }
 
 // Everything is the prefix that covers all names.

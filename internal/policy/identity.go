@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// ID stands for an identity in the log and the state. It derives from the name, so
-// it survives changes of the policy. 0 marks what was created without a policy.
+// ID stands for an identity in the log and the state. It survives changes of the
+// policy, including a new name. 0 marks what was created without a policy.
 type ID = uint64
 
 // MaxID is the highest ID.
@@ -37,11 +37,13 @@ func (r *Rights) CanAll(right Right) bool { return r.Locks[right].Covers(Range{}
 // Identity is a compiled identity. It is immutable.
 type Identity struct {
 	*Rights
-	ID       ID
-	Name     string
-	Roles    []string
-	Quotas   [QuotaCount]int64 // 0 is unlimited
-	Password *Password         // nil if it has none
+	ID        ID
+	Name      string
+	Roles     []string
+	Quotas    [QuotaCount]int64 // 0 is unlimited
+	Passwords []*Password
+	// Added is the log's clock when the identity was added, if leases existed then.
+	Added int64
 }
 
 // The identities that no policy defines.

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The limits bound the time for which compiling pauses a replica.
@@ -16,7 +17,8 @@ const (
 	// MaxBytes is the size of the largest stored document.
 	MaxBytes = 512 << 10
 	// maxPrefixes counts a role's prefixes once per distinct list of roles that has it.
-	maxPrefixes = 20_000
+	maxPrefixes    = 20_000
+	maxFormerNames = 8
 )
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
@@ -29,6 +31,9 @@ type Policy struct {
 	identities   map[ID]*Identity
 	tokens       map[Digest]*Identity
 	certificates map[string]*Identity
+	names        map[string]*Identity
+	formerNames  map[string][]*Identity
+	credentials  map[Credential]*Identity
 }
 
 // ByID returns an identity, or [Nobody]. A nil policy returns [Unrestricted].
@@ -41,11 +46,28 @@ func (p *Policy) ByID(id ID) *Identity {
 
 // ByName returns an identity, or [Nobody].
 func (p *Policy) ByName(name string) *Identity {
-	if i := p.ByID(idOf(name)); i.Name == name {
-		return i
+	if p == nil {
+		return Nobody
 	}
-	return Nobody
+	return cmp.Or(p.names[name], Nobody)
 }
+
+// ByUser returns the identities as which a user name can log in: the one with that
+// name, and those that had it before.
+func (p *Policy) ByUser(name string) []*Identity {
+	if who := p.names[name]; who != nil {
+		return append([]*Identity{who}, p.formerNames[name]...)
+	}
+	return p.formerNames[name]
+}
+
+// RenewalGrace returns how long a removed or expired credential can renew its leases.
+func (p *Policy) RenewalGrace() time.Duration {
+	return *cmp.Or(p.Document.RenewalGrace, new(DefaultRenewalGrace))
+}
+
+// LoginTTL returns how long a login can go unused.
+func (p *Policy) LoginTTL() time.Duration { return *cmp.Or(p.Document.LoginTTL, new(DefaultLoginTTL)) }
 
 // ByToken returns the identity with a bearer token, or [Nobody].
 func (p *Policy) ByToken(sum Digest) *Identity { return cmp.Or(p.tokens[sum], Nobody) }
@@ -76,10 +98,17 @@ func Compile(stored string) (*Policy, error) {
 	}
 	c := compiler{merged: map[string]*Rights{}, Policy: &Policy{
 		Stored: stored, tokens: map[Digest]*Identity{}, certificates: map[string]*Identity{},
+		names: map[string]*Identity{}, formerNames: map[string][]*Identity{}, credentials: map[Credential]*Identity{},
 		identities: map[ID]*Identity{0: Nobody, nobodyID: Nobody, serverOperatorID: ServerOperator},
 	}}
 	if err := json.Unmarshal([]byte(stored), &c.Document); err != nil {
 		return nil, err
+	}
+	switch {
+	case c.RenewalGrace() < 0:
+		return nil, errors.New("renewal-grace must not be negative")
+	case c.LoginTTL() < time.Second:
+		return nil, errors.New("login-ttl must be at least 1s")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Document.Roles)) {
 		if err := cmp.Or(checkName(name), new(Rights).add(c.Document.Roles[name])); err != nil {
@@ -108,15 +137,15 @@ type compiler struct {
 }
 
 func (c *compiler) addIdentity(name string, spec IdentitySpec) (err error) {
-	i := &Identity{ID: idOf(name), Name: name, Roles: spec.Roles}
+	i := &Identity{ID: cmp.Or(spec.ID&MaxID, idOf(name)), Name: name, Roles: spec.Roles, Added: spec.Added}
 	if other := c.identities[i.ID]; other != nil {
 		return fmt.Errorf("its name has the same hash as %q: rename it", other.Name)
 	}
-	c.identities[i.ID] = i
+	c.identities[i.ID], c.names[name] = i, i
 	if i.Rights, err = c.merge(spec.Roles); err != nil {
 		return err
 	}
-	if name == Anonymous && len(spec.Tokens)+len(spec.Certificates)+len(spec.Password)+len(i.Locks[Operate])+len(i.Keys[Operate]) > 0 {
+	if name == Anonymous && len(spec.Tokens)+len(spec.Certificates)+len(spec.Passwords())+len(i.Locks[Operate])+len(i.Keys[Operate]) > 0 {
 		return errors.New("it stands for callers without a credential, so it can have neither a credential nor the operate right")
 	}
 	for _, quota := range slices.Sorted(maps.Keys(spec.Quotas)) {
@@ -128,10 +157,10 @@ func (c *compiler) addIdentity(name string, spec IdentitySpec) (err error) {
 			return fmt.Errorf("quota %s must be positive: omit it for no limit", q)
 		}
 	}
-	return c.addCredentials(i, spec)
+	return cmp.Or(c.addCredentials(i, spec), c.addPasswords(i, spec))
 }
 
-func (c *compiler) addCredentials(i *Identity, spec IdentitySpec) (err error) {
+func (c *compiler) addCredentials(i *Identity, spec IdentitySpec) error {
 	for _, token := range spec.Tokens {
 		sum, err := parseToken(token)
 		if err != nil {
@@ -140,7 +169,7 @@ func (c *compiler) addCredentials(i *Identity, spec IdentitySpec) (err error) {
 		if other := c.tokens[sum]; other != nil {
 			return fmt.Errorf("one of its tokens already belongs to %q", other.Name)
 		}
-		c.tokens[sum] = i
+		c.tokens[sum], c.credentials[TokenCredential(sum)] = i, i
 	}
 	for _, name := range spec.Certificates {
 		if name == "" {
@@ -149,12 +178,34 @@ func (c *compiler) addCredentials(i *Identity, spec IdentitySpec) (err error) {
 		if other := c.certificates[name]; other != nil {
 			return fmt.Errorf("certificate %.64q already belongs to %q", name, other.Name)
 		}
-		c.certificates[name] = i
+		c.certificates[name], c.credentials[CertificateCredential(name)] = i, i
 	}
-	if spec.Password != "" {
-		i.Password, err = ParsePassword(spec.Password)
+	return nil
+}
+
+func (c *compiler) addPasswords(i *Identity, spec IdentitySpec) error {
+	if len(spec.FormerNames) > maxFormerNames {
+		return fmt.Errorf("it has %d former names: want at most %d", len(spec.FormerNames), maxFormerNames)
 	}
-	return err
+	for _, name := range spec.FormerNames {
+		if err := checkName(name); err != nil {
+			return fmt.Errorf("former name %.64q: %w", name, err)
+		}
+		c.formerNames[name] = append(c.formerNames[name], i)
+	}
+	for _, text := range spec.Passwords() {
+		password, err := ParsePassword(text)
+		if err != nil {
+			return err
+		}
+		i.Passwords = append(i.Passwords, password)
+		c.credentials[PasswordCredential(i.Name, password)] = i
+		for _, name := range spec.FormerNames {
+			key := PasswordCredential(name, password)
+			c.credentials[key] = cmp.Or(c.credentials[key], i)
+		}
+	}
+	return nil
 }
 
 // merge returns the union of the rights of roles.

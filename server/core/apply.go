@@ -99,7 +99,7 @@ func (t *step) run(c Command) Result {
 		return t.setPolicy(c)
 	case Adopt:
 		return t.adopt(c)
-	case KVTxn, KVCompact, OpenLease, RevokeLease, SetEtcdURL:
+	case KVTxn, KVCompact, OpenLease, RevokeLease, SetEtcdURL, BindLease, ExtendLogin:
 		return t.runKeys(c)
 	}
 	broken("command %T has no handler", c)
@@ -139,6 +139,8 @@ func VersionOf(c Command) uint32 {
 		return KeyspaceVersion
 	case kindSetPolicy, kindAdopt, kindOwnedOpen, kindGuardedPut:
 		return PolicyVersion
+	case kindCredentialOpen, kindCredentialLease, kindCredentialAdopt, kindBindLease, kindExtendLogin:
+		return RotationVersion
 	}
 	return 1
 }

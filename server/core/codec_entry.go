@@ -48,8 +48,13 @@ const (
 	kindAdopt
 	kindOwnedOpen
 	kindGuardedPut
+	kindCredentialOpen
+	kindCredentialLease
+	kindCredentialAdopt
+	kindBindLease
+	kindExtendLogin
 
-	lastKind = kindGuardedPut
+	lastKind = kindExtendLogin
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
@@ -94,8 +99,6 @@ func kindOf(c Command) uint64 {
 		return kindKVTxn
 	case KVCompact:
 		return kindKVCompact
-	case OpenLease:
-		return kindOpenLease
 	case RevokeLease:
 		return kindRevokeLease
 	case SetEtcdURL:

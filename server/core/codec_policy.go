@@ -33,10 +33,50 @@ func (x *codec) policyCommand(kind uint64, c *Command) bool {
 			x.owner(&c.Owner)
 		})
 	default:
-		return false
+		if !x.credentialCommand(kind, c) {
+			return false
+		}
 	}
 	if x.reading() && kindOf(*c) != kind {
 		x.corrupt("a command of kind %d lacks its fields", kind)
+	}
+	return true
+}
+
+// credentialCommand is policyCommand for the kinds of [RotationVersion].
+func (x *codec) credentialCommand(kind uint64, c *Command) bool {
+	switch kind {
+	case kindCredentialOpen:
+		pass(x, c, func(x *codec, c *Open) {
+			x.open(c)
+			x.owner(&c.Owner)
+			x.text(&c.Credential, x.rest(), "credential")
+		})
+	case kindCredentialLease:
+		pass(x, c, func(x *codec, c *OpenLease) {
+			x.openLease(c)
+			x.text(&c.Credential, x.rest(), "credential")
+		})
+	case kindCredentialAdopt:
+		pass(x, c, func(x *codec, c *Adopt) {
+			x.session(&c.Session)
+			x.owner(&c.Owner)
+			x.text(&c.Credential, x.rest(), "credential")
+		})
+	case kindBindLease:
+		pass(x, c, func(x *codec, c *BindLease) {
+			x.signed(&c.Lease)
+			x.text(&c.Credential, x.rest(), "credential")
+			x.actor(&c.Actor)
+		})
+	case kindExtendLogin:
+		pass(x, c, func(x *codec, c *ExtendLogin) {
+			x.fixed(c.Token[:])
+			x.numbers(&c.Now, &c.Until)
+			x.actor(&c.Actor)
+		})
+	default:
+		return false
 	}
 	return true
 }
@@ -45,6 +85,9 @@ func (x *codec) policyCommand(kind uint64, c *Command) bool {
 func policyKind(c Command) uint64 {
 	switch c := c.(type) {
 	case Open:
+		if c.Credential != "" {
+			return kindCredentialOpen
+		}
 		if c.Owner != 0 {
 			return kindOwnedOpen
 		}
@@ -57,7 +100,19 @@ func policyKind(c Command) uint64 {
 	case SetPolicy:
 		return kindSetPolicy
 	case Adopt:
+		if c.Credential != "" {
+			return kindCredentialAdopt
+		}
 		return kindAdopt
+	case OpenLease:
+		if c.Credential != "" {
+			return kindCredentialLease
+		}
+		return kindOpenLease
+	case BindLease:
+		return kindBindLease
+	case ExtendLogin:
+		return kindExtendLogin
 	}
 	return 0
 }
@@ -80,13 +135,16 @@ func (x *codec) statePolicy(s *State) {
 	}
 }
 
-// policyUsage bounds the encoding of the policy and of the sessions' owners.
+// policyUsage bounds the encoding of the policy, the sessions' holders and the logins.
 func (s *State) policyUsage() (bytes int64) {
 	if s.version < PolicyVersion {
 		return 0
 	}
 	if s.policy != nil {
 		bytes = int64(len(s.policy.Stored))
+	}
+	if s.version >= RotationVersion {
+		bytes += int64(4 + 12*s.sessions.Len() + 33*len(s.logins.all()))
 	}
 	return bytes + 16 + 7*int64(s.sessions.Len())
 }

@@ -7,7 +7,9 @@ import (
 	"math"
 	"slices"
 
+	"holdfast/internal/keyspace"
 	"holdfast/internal/planted"
+	"holdfast/internal/policy"
 )
 
 // The encoding of a state: "HS", the format's version, the head, sessions with
@@ -15,11 +17,12 @@ import (
 // format 2 on audit records, from 3 on refused tokens, and a SHA-256 of all that.
 // From format 4 on a once-per closing includes its period. Format 5 adds a lease
 // ID to each session, owners, and the keyspace and access policy before the checksum.
+// Format 6 adds each session's credential, and the extended logins after the policy.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 5 // the newest; see stateFormatOf
+	stateFormat = 6 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the
@@ -157,6 +160,7 @@ func (x *codec) state(s *State) {
 	x.stateHistories(s)
 	x.stateKeys(s)
 	x.statePolicy(s)
+	x.stateLogins(s)
 }
 
 func (x *codec) stateSessions(s *State) {
@@ -185,6 +189,10 @@ func (x *codec) oneSession(s *State, v session, who identity) SessionID {
 		x.signed(&who.lease)
 		x.owner(&who.owner)
 	}
+	if x.format >= RotationVersion {
+		x.text(&who.credential, policy.MaxCredentialBytes, "credential")
+		x.signed(&who.withdrawn)
+	}
 	x.fixed(who.secret[:])
 	x.fixed(who.instance[:])
 	x.length(&who.ttl, "TTL")
@@ -202,6 +210,7 @@ func (x *codec) oneSession(s *State, v session, who identity) SessionID {
 		}
 		if who.lease != 0 {
 			s.keys.Grant(who.lease, uint64(v.id), who.owner)
+			s.keys.SetLeaseHolder(who.lease, keyspace.Holder(who.holder()))
 		} else if _, twice := s.secrets.ReplaceOrInsert(secret{hash: who.secret, id: v.id}); twice {
 			x.corrupt("two sessions have one secret")
 		}

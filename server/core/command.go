@@ -48,6 +48,7 @@ type Open struct {
 	Label      string
 	Host       string
 	Owner      uint64 // the identity whose rights and quotas apply, or 0
+	Credential string // of the caller; needs [RotationVersion]
 }
 
 // End ends a session at the wish of its owner, or of an operator.

@@ -18,7 +18,7 @@ type session struct {
 	tombs     int32 // tombstones
 }
 
-// identity is what a session was opened with. Only [Adopt] replaces it.
+// identity is what a session was opened with. Only [step.setHolder] replaces it.
 type identity struct {
 	secret   [32]byte
 	lease    int64 // ID of an etcd lease, which has no secret; 0 for a native session
@@ -28,6 +28,9 @@ type identity struct {
 	host     string
 	opened   Clock
 	owner    uint64 // in the access policy, or 0
+	// See [policy.Holder].
+	credential string
+	withdrawn  int64
 }
 
 // load is what counts against MaxPerSession.

@@ -40,6 +40,8 @@ type OpenLease struct {
 	TTL   time.Duration
 	Host  string
 	Actor Actor
+	// Credential is the caller's. It needs [RotationVersion].
+	Credential policy.Credential
 }
 
 // RevokeLease ends a lease and deletes its keys.
@@ -113,7 +115,7 @@ func (s *State) nativeSession(id SessionID) (session, bool) {
 	return x, ok && x.who.lease == 0
 }
 
-// runKeys applies one of the commands in this file.
+// runKeys applies a command of the etcd API.
 func (t *step) runKeys(c Command) Result {
 	if t.version < KeyspaceVersion {
 		return refuseKeys(TooNew, fmt.Errorf("the etcd API needs cluster version %d", KeyspaceVersion))
@@ -134,6 +136,10 @@ func (t *step) runKeys(c Command) Result {
 		r.Err = t.revokeLease(who, c.Lease)
 	case SetEtcdURL:
 		r.Err = t.setEtcdURL(c)
+	case BindLease:
+		r.Err = t.bindLease(c)
+	case ExtendLogin:
+		t.extendLogin(c)
 	}
 	if r.Err != nil {
 		return refuseKeys(Conflict, r.Err)
@@ -164,6 +170,7 @@ func (t *step) openLease(who *policy.Identity, c OpenLease) error {
 		lease: c.Lease, ttl: c.TTL, label: fmt.Sprintf("etcd lease %016x", c.Lease), host: c.Host, opened: t.clock, owner: who.ID,
 	}})
 	t.mutableKeys().Grant(c.Lease, uint64(c.ID), who.ID)
+	t.recordCredential(c.ID, who.ID, c.Credential)
 	t.emitOf(c.ID, Event{Kind: EventOpened})
 	t.touchSession(c.ID)
 	return nil

@@ -17,16 +17,17 @@ const PolicyVersion = KeyspaceVersion
 
 // RotationVersion is the cluster version that adds plain prefixes to the policy, and
 // lets sessions and leases follow their credentials through its changes.
-const RotationVersion = 6
+const RotationVersion = LargeRequestVersion
 
 // SetPolicy replaces the access policy, or removes it if Document is empty. Waiters
-// that lose their right leave their queues. Sessions and grants are not affected.
+// that lose their right leave their queues. No session or grant ends.
 type SetPolicy struct{ Document string }
 
-// Adopt gives an owner to a session that has none in the policy; see [State.Adoptable].
+// Adopt makes a caller the holder of a session; see [State.Adoptable].
 type Adopt struct {
-	Session SessionID
-	Owner   uint64
+	Session    SessionID
+	Owner      uint64
+	Credential policy.Credential // needs [RotationVersion]
 }
 
 func (SetPolicy) command() {}
@@ -53,6 +54,7 @@ func (t *step) setPolicy(c SetPolicy) Result {
 		return (&refusal{rule: rulePolicy}).saying(err)
 	}
 	t.policyRevision++
+	t.reassignSessions()
 	var waits []*wait
 	t.waits.Ascend(func(w *wait) bool {
 		waits = append(waits, w)
@@ -101,35 +103,6 @@ func (s *State) owner(id policy.ID) *policy.Identity {
 		return policy.Unrestricted
 	}
 	return s.policy.ByID(id)
-}
-
-// Adoptable reports whether c would change a session's owner: the session is older
-// than the policy, or its owner is anonymous or no longer defined and it fits into
-// the new owner's quotas.
-func (s *State) Adoptable(c Adopt) bool {
-	if s.policy == nil || c.Owner == 0 {
-		return false
-	}
-	x, ok := s.nativeSession(c.Session)
-	if !ok || x.who.owner == c.Owner {
-		return false
-	}
-	old, next := s.owner(x.who.owner), s.owner(c.Owner)
-	fits := s.openQuota(next, x.who.ttl) == 0 && !next.Exceeds(policy.Locks, s.AccountOf(c.Owner).Locks+int64(x.held+x.waiting))
-	return x.who.owner == 0 || fits && next != policy.Nobody && (old == policy.Nobody || old.Name == policy.Anonymous)
-}
-
-func (t *step) adopt(c Adopt) Result {
-	if t.Adoptable(c) {
-		x := t.mustSession(c.Session)
-		t.chargeSession(x, -1)
-		x.who = new(*x.who)
-		x.who.owner = c.Owner
-		t.chargeSession(x, 1)
-		t.sessions.ReplaceOrInsert(x)
-		t.dropDenied(t.waitsOf(x.id))
-	}
-	return Result{Status: Done}
 }
 
 // ReplacesPublished reports whether a put would replace a value that another caller
@@ -183,6 +156,10 @@ func (s *State) actorOf(c Command) (*policy.Identity, error) {
 	case OpenLease:
 		a = c.Actor
 	case RevokeLease:
+		a = c.Actor
+	case BindLease:
+		a = c.Actor
+	case ExtendLogin:
 		a = c.Actor
 	default:
 		return policy.Nobody, nil

@@ -66,7 +66,7 @@ func TestAccountsFollowTheState(t *testing.T) {
 		l, _ := s.Lock(name, 0)
 		acquire := Acquire{Session: id, Request: request, Lock: name, Value: value, OncePer: rarely(), LockDelay: rarely()}
 		commands := []Command{
-			openAs(id, owner), openAs(id, owner), Adopt{id, teamID}, End{ID: id, Operator: true}, acquire, acquire, acquire, acquire,
+			openAs(id, owner), openAs(id, owner), Adopt{Session: id, Owner: teamID}, End{ID: id, Operator: true}, acquire, acquire, acquire, acquire,
 			Release{Session: id, Grant: s.LastNumber()}, Reopen{name, l.Closing}, EndPeriod{Lock: name, Closing: l.Closing, LockDelay: 1},
 			Put{Session: id, Request: request, Lock: name, Value: value, Bind: lease == 0, Owner: owner}, Delete{Lock: name},
 			OpenLease{ID: 10 + id, Lease: lease, TTL: time.Minute, Actor: actor}, RevokeLease{lease, actor},

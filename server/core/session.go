@@ -45,6 +45,7 @@ func (t *step) open(c Open) Result {
 		secret: c.SecretHash, instance: c.Instance, ttl: c.TTL,
 		label: c.Label, host: c.Host, opened: t.clock, owner: c.Owner,
 	}})
+	t.recordCredential(c.ID, c.Owner, c.Credential)
 	t.secrets.ReplaceOrInsert(secret{hash: c.SecretHash, id: c.ID})
 	t.emitOf(c.ID, Event{Kind: EventOpened})
 	t.touchSession(c.ID)

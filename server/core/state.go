@@ -67,6 +67,7 @@ type State struct {
 
 	policy         *policy.Policy // nil without access control
 	policyRevision uint64
+	logins         *Logins                // may be nil
 	accounts       *btree.BTreeG[account] // by owner; derived
 
 	scratch []byte // for askedBy; not shared with clones

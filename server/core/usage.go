@@ -47,7 +47,9 @@ func (u *Usage) add(v Usage, sign int64) {
 
 func sessionUsage(bytes int) Usage { return Usage{Snapshot: int64(bytes), Sessions: int64(bytes)} }
 
-func (s session) usage() Usage    { return sessionUsage(104 + len(s.who.label) + len(s.who.host)) }
+func (s session) usage() Usage {
+	return sessionUsage(104 + len(s.who.label) + len(s.who.host) + len(s.who.credential))
+}
 func (e grantEntry) usage() Usage { return sessionUsage(112 + len(e.g.by)) }
 func (t tomb) usage() Usage       { return sessionUsage(24 + len(t.Lock) + len(t.By)) }
 

@@ -1,12 +1,16 @@
 package authcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
@@ -24,7 +28,8 @@ func applyCmd() *cobra.Command {
 		Long: `Replaces the cluster's access policy with a YAML file; - is standard input. From
 then on, whatever the policy does not allow is denied, also on the server's own
 machine. Secrets are hashed before they are sent. An invalid file, or one without
-an operator, changes nothing.
+an operator, changes nothing. To rotate a credential, list the new one beside the
+old one, switch the clients, and then remove the old one.
 
   roles:
     admin:
@@ -50,18 +55,19 @@ an operator, changes nothing.
 		if err != nil {
 			return exit.WithCode(exit.Usage, err)
 		}
-		p, err := policyfile.Parse(text, nil)
+		draft, err := policyfile.Read(text)
 		if err == nil {
-			err = p.CheckOperators(true)
+			err = draft.Outline.CheckOperators(true)
 		}
-		if err != nil {
+		if err == nil {
+			err = checkOrApply(cmd, draft, check)
+		} else {
+			err = policyfile.Error{Err: err}
+		}
+		if _, invalid := errors.AsType[policyfile.Error](err); invalid {
 			return exit.Usagef("%s: %w", args[0], err)
 		}
-		if check {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the policy is valid %s\n", summary(p))
-			return err
-		}
-		return withClient(cmd, func(client *cluster.Client) error { return apply(cmd, client, text, p) })
+		return err
 	}
 	return cmd
 }
@@ -80,14 +86,65 @@ func readPolicy(cmd *cobra.Command, path string) (string, error) {
 	return input.Text(data)
 }
 
-// apply sends p, which was parsed from text. Unchanged passwords keep their hashes.
-func apply(cmd *cobra.Command, client *cluster.Client, text string, p *policy.Policy) error {
-	current, _ := client.Policy(cmd.Context()) // a refusal recurs below, where it is audited
-	if previous, err := policyfile.Parse(current, nil); err == nil {
-		if p, err = policyfile.Parse(text, previous); err != nil {
-			return err
+func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, checkOnly bool) error {
+	warnings, objection := draft.Check(nil)
+	if checkOnly {
+		if objection != nil {
+			return objection
+		}
+		warn(cmd, warnings)
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "the policy is valid %s\n", summary(draft.Outline))
+		return err
+	}
+	client, err := remote.Dial(cmd)
+	if err != nil {
+		return cmp.Or(objection, err)
+	}
+	defer remote.Close(client)
+	current, err := client.Policy(cmd.Context())
+	if driver.KindOf(err) == driver.Denied {
+		// Let the server refuse a request without secrets, so that the attempt is audited.
+		_, err = client.ApplyPolicy(cmd.Context(), "", remote.OperatorName())
+	}
+	if err != nil {
+		return cmp.Or(objection, err)
+	}
+	previous, _ := policyfile.Parse(current, nil) // nil if there is none
+	if warnings, err = draft.Check(previous); err != nil {
+		return err
+	}
+	warn(cmd, warnings)
+	p, err := draft.Finish(cmd.Context(), previous, policyfile.HashOptions{Workers: runtime.GOMAXPROCS(0), Progress: hashProgress(cmd)})
+	if err != nil {
+		return err
+	}
+	return apply(cmd, client, p)
+}
+
+func warn(cmd *cobra.Command, warnings []string) {
+	for _, w := range warnings {
+		diag.Printer(cmd)("warning: %s", w)
+	}
+}
+
+// hashProgress reports on a job that takes more than a few seconds.
+func hashProgress(cmd *cobra.Command) func(done, total int) {
+	const manyPasswords, interval = 20, 5 * time.Second
+	var last time.Time
+	return func(done, total int) {
+		switch {
+		case last.IsZero():
+			if last = time.Now(); total >= manyPasswords {
+				diag.Printer(cmd)("hashing %d passwords, which is slow by design; to skip this, use the hashes from 'holdfast auth show'", total)
+			}
+		case time.Since(last) >= interval:
+			last = time.Now()
+			diag.Printer(cmd)("hashed %d of %d passwords", done, total)
 		}
 	}
+}
+
+func apply(cmd *cobra.Command, client *cluster.Client, p *policy.Policy) error {
 	hashed, err := policyfile.Format(p)
 	if err != nil {
 		return err

@@ -2,14 +2,12 @@
 package policyfile
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -25,8 +23,10 @@ import (
 const MaxBytes = 2 * policy.MaxBytes
 
 type file struct {
-	Roles      map[string][]rule   `yaml:"roles"`
-	Identities map[string]identity `yaml:"identities"`
+	RenewalGrace quotaText           `yaml:"renewal-grace,omitempty"`
+	LoginTTL     quotaText           `yaml:"login-ttl,omitempty"`
+	Roles        map[string][]rule   `yaml:"roles"`
+	Identities   map[string]identity `yaml:"identities"`
 }
 
 type rule struct {
@@ -40,6 +40,8 @@ type identity struct {
 	Certificates list                 `yaml:"certificates,flow,omitempty"`
 	Tokens       list                 `yaml:"tokens,omitempty"`
 	Password     string               `yaml:"password,omitempty"`
+	Passwords    list                 `yaml:"passwords,omitempty"`
+	FormerNames  list                 `yaml:"former-names,flow,omitempty"`
 	Quotas       map[string]quotaText `yaml:"quotas,omitempty"`
 }
 
@@ -62,27 +64,46 @@ func (q quotaText) MarshalYAML() (any, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Value: string(q)}, nil
 }
 
-// Parse validates a file and hashes its secrets. A password that is the same in the
-// previous policy, which may be nil, keeps its hash, so that its logins stay valid.
+// Draft is a well-formed file whose passwords are not hashed yet, which is slow.
+type Draft struct {
+	// Outline is the policy with a stand-in for each password that is not hashed.
+	Outline *policy.Policy
+
+	file    file
+	layout  layout
+	printed bool // the text is exactly what [Format] prints
+}
+
+// Parse is [Read] and [Draft.Finish].
 func Parse(text string, previous *policy.Policy) (*policy.Policy, error) {
+	d, err := Read(text)
+	if err != nil {
+		return nil, err
+	}
+	return d.Finish(context.Background(), previous, HashOptions{})
+}
+
+// Read decodes a file and checks its form. [Draft.Check] judges its content.
+func Read(text string) (*Draft, error) {
 	f, err := decode(text)
 	if err != nil {
 		return nil, err
 	}
-	doc := policy.Document{Roles: map[string][]policy.Rule{}, Identities: map[string]policy.IdentitySpec{}}
-	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
-		doc.Roles[name] = make([]policy.Rule, len(f.Roles[name]))
-		for i, r := range f.Roles[name] {
-			if doc.Roles[name][i], err = r.normalized(); err != nil {
-				return nil, fmt.Errorf("role %.64q: rule %d: %w", name, i+1, err)
-			}
-		}
+	d := &Draft{file: f}
+	if d.layout, err = readLayout(text); err != nil {
+		return nil, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(f.Identities)) {
-		if doc.Identities[name], err = f.Identities[name].spec(previous.ByName(name).Password); err != nil {
-			return nil, fmt.Errorf("identity %.64q: %w", name, err)
-		}
+	doc, err := f.document()
+	if err != nil {
+		return nil, err
 	}
+	again, _ := encode(f)
+	d.printed = again == text
+	d.Outline, err = compile(doc)
+	return d, err
+}
+
+func compile(doc policy.Document) (*policy.Policy, error) {
 	stored, err := json.Marshal(doc)
 	if err != nil {
 		return nil, err
@@ -90,64 +111,53 @@ func Parse(text string, previous *policy.Policy) (*policy.Policy, error) {
 	return policy.Compile(string(stored))
 }
 
-func decode(text string) (f file, err error) {
-	if len(text) > MaxBytes {
-		return f, fmt.Errorf("the policy has %d bytes: want at most %d", len(text), MaxBytes)
+func (f file) document() (doc policy.Document, err error) {
+	doc = policy.Document{Roles: map[string][]policy.Rule{}, Identities: map[string]policy.IdentitySpec{}}
+	if doc.RenewalGrace, err = parseSetting("renewal-grace", f.RenewalGrace); err != nil {
+		return doc, err
 	}
-	d := yaml.NewDecoder(strings.NewReader(text))
-	d.KnownFields(true)
-	switch err := d.Decode(&f); {
-	case errors.Is(err, io.EOF):
-		return f, errors.New("the policy is empty: want roles and identities")
-	case err != nil:
-		return f, explain(err)
-	case !errors.Is(d.Decode(new(yaml.Node)), io.EOF):
-		return f, errors.New("the policy has several YAML documents: want one")
+	if doc.LoginTTL, err = parseSetting("login-ttl", f.LoginTTL); err != nil {
+		return doc, err
 	}
-	return f, nil
+	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
+		doc.Roles[name] = make([]policy.Rule, len(f.Roles[name]))
+		for i, r := range f.Roles[name] {
+			if doc.Roles[name][i], err = r.normalized(); err != nil {
+				return doc, fmt.Errorf("role %.64q: rule %d: %w", name, i+1, err)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.Identities)) {
+		if doc.Identities[name], err = f.Identities[name].spec(); err != nil {
+			return doc, fmt.Errorf("identity %.64q: %w", name, err)
+		}
+	}
+	return doc, nil
 }
 
-var (
-	wrongType    = regexp.MustCompile(`(?s)cannot unmarshal .* into (\S+)$`)
-	unknownField = regexp.MustCompile(`(?s)field ([A-Za-z_-]*).* not found in type (\S+)$`)
-	wanted       = map[string]string{
-		"policyfile.file": "roles and identities", "policyfile.rule": "allow, locks and keys",
-		"policyfile.identity": "roles, certificates, tokens, password and quotas",
-		"[]policyfile.rule":   "a list of rules, each starting with '- allow:'", "[]string": "a list",
-		"string": "a single value", "policyfile.quotaText": "a single value",
+func parseSetting(name string, text quotaText) (*time.Duration, error) {
+	if text == "" {
+		return nil, nil
 	}
-)
+	d, err := input.Duration(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return &d, nil
+}
 
-// explain rewrites a YAML error without Go types, and without values, which may be secrets.
-func explain(err error) error {
-	types, ok := errors.AsType[*yaml.TypeError](err)
-	if !ok {
-		if strings.Contains(err.Error(), "alphabetic or numeric") {
-			return fmt.Errorf(`%w (write "*" in quotes)`, err)
-		}
-		if strings.Contains(err.Error(), "anchor") {
-			return errors.New("invalid YAML alias: put a value that starts with * or & in quotes")
-		}
-		return err
+// words splits items that cannot contain a separator, as in "allow: lock, write".
+func (l list) words() (words []string) {
+	for _, item := range l {
+		words = append(words, input.Fields(item)...)
 	}
-	first := types.Errors[0]
-	line, _, _ := strings.Cut(first, ":")
-	if m := unknownField.FindStringSubmatch(first); m != nil {
-		return fmt.Errorf("%s: unknown field %.16q: the fields here are %s", line, m[1], wanted[m[2]])
-	}
-	if m := wrongType.FindStringSubmatch(first); m != nil {
-		if want, ok := wanted[m[1]]; ok {
-			return fmt.Errorf("%s: want %s", line, want)
-		}
-		return fmt.Errorf("%s: want a mapping with names as keys", line)
-	}
-	return errors.New(first)
+	return words
 }
 
 func (r rule) normalized() (policy.Rule, error) {
 	out := policy.Rule{Keys: r.Keys}
-	for _, rights := range r.Allow {
-		out.Allow = append(out.Allow, input.Fields(strings.ToLower(rights))...)
+	for _, right := range r.Allow.words() {
+		out.Allow = append(out.Allow, strings.ToLower(right))
 	}
 	for _, prefix := range r.Locks {
 		prefix = norm.NFC.String(prefix)
@@ -159,8 +169,13 @@ func (r rule) normalized() (policy.Rule, error) {
 	return out, nil
 }
 
-func (i identity) spec(old *policy.Password) (spec policy.IdentitySpec, err error) {
-	spec = policy.IdentitySpec{Roles: i.Roles, Certificates: i.Certificates, Quotas: map[string]int64{}}
+// passwords returns the passwords of both fields as they are written.
+func (i identity) passwords() []string {
+	return slices.DeleteFunc(append([]string{i.Password}, i.Passwords...), func(p string) bool { return p == "" })
+}
+
+func (i identity) spec() (spec policy.IdentitySpec, err error) {
+	spec = policy.IdentitySpec{Roles: i.Roles.words(), Certificates: i.Certificates, FormerNames: i.FormerNames.words(), Quotas: map[string]int64{}}
 	for _, token := range i.Tokens {
 		if token, err = hashToken(input.Trim(token)); err != nil {
 			return spec, err
@@ -176,8 +191,19 @@ func (i identity) spec(old *policy.Password) (spec policy.IdentitySpec, err erro
 			return spec, fmt.Errorf("quota %s: %w", name, err)
 		}
 	}
-	spec.Password, err = hashPassword(i.Password, old)
-	return spec, err
+	passwords, fields := i.passwords(), []*string{&spec.Password, &spec.SecondPassword}
+	switch {
+	case len(passwords) > len(fields):
+		return spec, fmt.Errorf("it has %d passwords: want one, or two during a rotation", len(passwords))
+	case len(passwords) == 2 && passwords[0] == passwords[1]:
+		return spec, errors.New("its two passwords are the same")
+	}
+	for n, password := range passwords {
+		if *fields[n] = password; !isHashed(password) {
+			*fields[n] = policy.Password{Iterations: policy.Iterations}.String()
+		}
+	}
+	return spec, nil
 }
 
 func parseLimit(q policy.Quota, text string) (int64, error) {
@@ -189,30 +215,4 @@ func parseLimit(q policy.Quota, text string) (int64, error) {
 		return input.Size(text)
 	}
 	return input.Int(text)
-}
-
-// Format returns a file from which [Parse] makes the same policy.
-func Format(p *policy.Policy) (string, error) {
-	f := file{map[string][]rule{}, map[string]identity{}}
-	for name, rules := range p.Document.Roles {
-		f.Roles[name] = make([]rule, len(rules))
-		for i, r := range rules {
-			f.Roles[name][i] = rule{r.Allow, r.Locks, r.Keys}
-		}
-	}
-	for name, spec := range p.Document.Identities {
-		quotas := map[string]quotaText{}
-		for quota, limit := range spec.Quotas {
-			quotas[quota] = quotaText(strconv.FormatInt(limit, 10))
-			if q, _ := policy.ParseQuota(quota); q.IsDuration() {
-				quotas[quota] = quotaText(time.Duration(limit).String())
-			}
-		}
-		f.Identities[name] = identity{spec.Roles, spec.Certificates, spec.Tokens, spec.Password, quotas}
-	}
-	var out strings.Builder
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(f), e.Close())
-	return out.String(), err
 }

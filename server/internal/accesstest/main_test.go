@@ -57,15 +57,21 @@ func secretOf(name string) string {
 	return name + "-0123456789abcdef"
 }
 
+// cheapHash returns the stored form of a password that takes no time to check.
+func cheapHash(secret string) string {
+	password := policy.Password{Iterations: 1}
+	key, _ := password.Derive(secret)
+	password.Verifier = sha256.Sum256(key)
+	return password.String()
+}
+
 // policyOf returns a policy with an admin, and with identities given as
 // "NAME RIGHTS PREFIXES [QUOTAS]". The prefixes are of locks and of keys.
 func policyOf(identities ...string) string {
 	roles, users := "roles:\n", "identities:\n"
 	for _, line := range append(identities, `admin operate "*"`) {
 		f := strings.SplitN(line+" ", " ", 4)
-		password := policy.Password{Iterations: 1}
-		key, _ := password.Derive(secretOf(f[0]))
-		password.Verifier = sha256.Sum256(key)
+		password := cheapHash(secretOf(f[0]))
 		roles += fmt.Sprintf("  %s: [{allow: [%s], locks: [%s], keys: [%[3]s]}]\n", f[0], f[1], f[2])
 		users += fmt.Sprintf("  %s: {roles: %[1]s, certificates: %[1]s, tokens: %s, password: %q, quotas: {%s}}\n", f[0], secretOf(f[0]), password, f[3])
 	}
@@ -77,6 +83,7 @@ type member struct {
 	t     *testing.T
 	name  string
 	peers *drivertest.Proxy // in front of its peer port
+	cfg   server.Config
 }
 
 func config(t *testing.T) server.Config {
@@ -90,6 +97,7 @@ func newMember(t *testing.T, s *server.Server) *member {
 
 func start(t *testing.T, cfg server.Config) *member {
 	m := newMember(t, must(server.Start(t.Context(), cfg))(t))
+	m.cfg = cfg
 	m.awaitReady()
 	return m
 }
@@ -126,7 +134,7 @@ func startCluster(t *testing.T, change ...func(*server.Config)) []*member {
 	members := make([]*member, 3)
 	for i := range members {
 		members[i] = newMember(t, must(servers[i], errs[i])(t))
-		members[i].name, members[i].peers = founders[i].Name, proxies[i]
+		members[i].name, members[i].peers, members[i].cfg = founders[i].Name, proxies[i], configs[i]
 		members[i].awaitReady()
 	}
 	testwait.Until(t, "a leader", func() bool {

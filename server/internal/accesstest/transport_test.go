@@ -77,7 +77,8 @@ func (m *member) send(r request) (string, error) {
 	if strings.HasPrefix(r.method, "etcd.") {
 		addr = m.EtcdAddr()
 	}
-	client := connect.NewClient[dynamicpb.Message, dynamicpb.Message](http2, fmt.Sprintf("http://%s/%s/%s", addr, d.Parent().FullName(), d.Name()), protocols[r.protocol],
+	transport, scheme := m.via(http2)
+	client := connect.NewClient[dynamicpb.Message, dynamicpb.Message](transport, fmt.Sprintf("%s%s/%s/%s", scheme, addr, d.Parent().FullName(), d.Name()), protocols[r.protocol],
 		connect.WithResponseInitializer(func(_ connect.Spec, m any) error {
 			*m.(*dynamicpb.Message) = *dynamicpb.NewMessage(d.Output())
 			return nil
@@ -129,11 +130,12 @@ func (m *member) do(identity, method, format string, args ...any) string {
 
 // http makes a GET, or a POST with a body, and returns the first line of the response.
 func (m *member) http(identity, addr, path, body string) (string, error) {
-	req := must(http.NewRequestWithContext(m.t.Context(), http.MethodGet, "http://"+addr+path, strings.NewReader(encodeBytes(body))))(m.t)
+	client, scheme := m.via(http1)
+	req := must(http.NewRequestWithContext(m.t.Context(), http.MethodGet, scheme+addr+path, strings.NewReader(encodeBytes(body))))(m.t)
 	if authenticate(req.Header, identity); body != "" {
 		req.Method = http.MethodPost
 	}
-	res, err := http1.Do(req)
+	res, err := client.Do(req)
 	if err != nil {
 		return "", err
 	}

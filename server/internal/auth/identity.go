@@ -3,6 +3,7 @@ package auth
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/internal/policy"
@@ -13,20 +14,48 @@ type Subject struct {
 	Identity *policy.Identity
 	// Credential says what identified the caller, or why nothing did.
 	Credential string
-	// LeaseOwner is the identity whose leases the caller may renew. An expired login
-	// still has one, because some etcd clients never log in again for a keepalive.
-	LeaseOwner  policy.ID
-	certificate bool
+	// LoginExpires is the end of a login token's first period, which use extends. It is
+	// zero for other credentials.
+	LoginExpires time.Time
+
+	certificate string // the name that identified the caller
+	user        string // of a login
+	password    *policy.Password
 }
 
-// Resolve identifies a caller whose call began at a time. A token that is presented
+// HasCertificate reports whether a certificate identified the caller.
+func (s Subject) HasCertificate() bool { return s.certificate != "" }
+
+// Record returns what a session or lease stores about its holder's credential. That of
+// a login ends with its token, by which it is recognized after its password is gone.
+func (s Subject) Record(c Caller) policy.Credential {
+	switch {
+	case s.password != nil:
+		return policy.PasswordCredential(s.user, s.password) + policy.TokenCredential(c.TokenSum)
+	case c.HasToken():
+		return policy.TokenCredential(c.TokenSum)
+	case slices.Index(c.CertNames, s.certificate) >= policy.MaxCredentialNames:
+		return policy.CertificateCredential(s.certificate)
+	}
+	return policy.CertificateCredential(c.CertNames...)
+}
+
+// Presents reports whether the caller has a recorded credential, valid or not.
+func (c Caller) Presents(recorded policy.Credential) bool {
+	if c.HasToken() {
+		return !c.clear && strings.HasSuffix(recorded, policy.TokenCredential(c.TokenSum))
+	}
+	return recorded != "" && recorded == policy.CertificateCredential(c.CertNames...)
+}
+
+// Resolve identifies a caller, but does not judge a login's expiry. A token that is presented
 // decides alone, so that a wrong one is not hidden by a certificate. It reads no file.
-func (a *Authenticator) Resolve(p *policy.Policy, c Caller, began time.Time) Subject {
+func (a *Authenticator) Resolve(p *policy.Policy, c Caller) Subject {
 	is := func(who *policy.Identity, credential, otherwise string) Subject {
 		if who == policy.Nobody {
 			credential = otherwise
 		}
-		return Subject{Identity: who, Credential: credential, LeaseOwner: who.ID}
+		return Subject{Identity: who, Credential: credential}
 	}
 	if credential := a.ServerCredential(c); credential != "" {
 		return is(policy.ServerOperator, credential, "")
@@ -34,11 +63,8 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller, began time.Time) Sub
 	if c.clear {
 		return is(policy.Nobody, "", "the token was ignored because it crossed the network without TLS")
 	}
-	if who, expires := openLogin(p, c.Login); who != policy.Nobody {
-		if began.After(expires) {
-			return Subject{Identity: policy.Nobody, Credential: "the login has expired", LeaseOwner: who.ID}
-		}
-		return is(who, "password", "")
+	if login, ok := openLogin(p, c); ok {
+		return login
 	}
 	if c.HasToken() {
 		return is(p.ByToken(c.TokenSum), "token", "the token is not in the access policy")
@@ -49,7 +75,7 @@ func (a *Authenticator) Resolve(p *policy.Policy, c Caller, began time.Time) Sub
 	}
 	for _, name := range c.CertNames {
 		if who := p.ByCertificate(name); who != policy.Nobody {
-			return Subject{who, "certificate " + name, who.ID, true}
+			return Subject{Identity: who, Credential: "certificate " + name, certificate: name}
 		}
 		otherwise = "the certificate's names are not in the access policy"
 	}
@@ -84,7 +110,7 @@ func (a *Authenticator) Confirm(c Caller, s Subject) (credential string, err err
 	if c.Forwarded || s.Identity == policy.ServerOperator {
 		return a.Operator(c)
 	}
-	if s.certificate {
+	if s.HasCertificate() {
 		if err := a.verify(c.chain); err != nil {
 			return "", fmt.Errorf("the %s is no longer valid: %w; reconnect with a valid one", s.Credential, err)
 		}

@@ -82,7 +82,7 @@ func decodeRequest(b []byte) (r Request, err error) {
 	}
 	if entry, err := core.DecodeEntry(0, 0, b); err == nil && r.Kind == Write && len(entry.Commands) == 1 {
 		switch r.Command = entry.Commands[0]; r.Command.(type) {
-		case core.KVTxn, core.KVCompact, core.OpenLease, core.RevokeLease, core.SetEtcdURL:
+		case core.KVTxn, core.KVCompact, core.OpenLease, core.RevokeLease, core.SetEtcdURL, core.BindLease, core.ExtendLogin:
 			return r, nil
 		}
 	}

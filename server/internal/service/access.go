@@ -3,7 +3,6 @@ package service
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"time"
 
@@ -35,7 +34,13 @@ type access struct {
 	generation uint64
 	began      time.Time
 	usage      *usage // nil without a policy
+	// formerID is the identity that the caller had before its credential was removed
+	// during this call, or before its login expired.
+	formerID policy.ID
+	expired  time.Time // of such a login
 }
+
+func (a *access) actor() core.Actor { return core.Actor{ID: a.Identity.ID, Policy: a.applied.Revision} }
 
 var withoutPolicy = &access{Subject: auth.Subject{Identity: policy.Unrestricted}, applied: new(node.AppliedPolicy)}
 
@@ -49,23 +54,47 @@ func (c *Call) access() *access {
 		}
 		return withoutPolicy
 	}
-	old, generation := c.resolved.Load(), c.s.cfg.Auth.Generation()
-	if old != nil && old.applied == applied && old.generation == generation {
-		return old
+	a, generation := c.resolved.Load(), c.s.cfg.Auth.Generation()
+	if a == nil || a.applied != applied || a.generation != generation {
+		a = c.resolve(a, applied, generation)
+		c.resolved.Store(a)
 	}
-	a := &access{applied: applied, generation: generation, began: time.Now()}
+	if !a.LoginExpires.IsZero() {
+		c.extendLogin(a)
+	}
+	return a
+}
+
+// resolve identifies the caller under a policy. old is its previous access, or nil.
+func (c *Call) resolve(old *access, applied *node.AppliedPolicy, generation uint64) *access {
+	a := &access{Subject: c.s.cfg.Auth.Resolve(applied.Policy, c.caller), applied: applied, generation: generation, began: time.Now()}
+	if c.caller.Forwarded && c.s.cfg.OpenPeers {
+		a.Subject = auth.Subject{Identity: policy.Nobody, Credential: "the call was forwarded without TLS between members: call the leader directly"}
+	}
 	if old != nil {
 		a.began = old.began
 	}
-	if a.Subject = c.s.cfg.Auth.Resolve(applied.Policy, c.caller, a.began); c.caller.Forwarded && c.s.cfg.OpenPeers {
-		a.Subject = auth.Subject{Identity: policy.Nobody, Credential: "the call was forwarded without TLS between members: call the leader directly"}
-	}
-	if old != nil && (a.Identity == policy.Nobody || a.Identity.Name == policy.Anonymous) {
-		a.LeaseOwner = old.LeaseOwner // an open keepalive stream outlives its credential
+	if c.checkLogin(a); old != nil && a.formerID == 0 && (a.Identity == policy.Nobody || a.Identity.Name == policy.Anonymous) {
+		c.loseCredential(old, a)
 	}
 	a.usage = c.s.usageOf(a.Identity.ID)
-	c.resolved.Store(a)
 	return a
+}
+
+// loseCredential adjusts the access of a call in progress that has no identity of its own.
+func (c *Call) loseCredential(old, a *access) {
+	if a.formerID, a.expired = old.formerID, old.expired; old.Identity == policy.Nobody || old.Identity.Name == policy.Anonymous {
+		return
+	}
+	a.formerID = old.Identity.ID
+	switch who := a.applied.ByID(a.formerID); {
+	case c.queueing && who != policy.Nobody && who != policy.ServerOperator:
+		// As for native locks, a waiter needs its identity's right, not one credential.
+		a.Subject = auth.Subject{Identity: who, Credential: old.Credential}
+	case old.HasCertificate() && c.renewing.Load() && c.read.abort != nil:
+		// etcd clients present a replaced certificate only on a new connection.
+		go c.read.abort()
+	}
 }
 
 func (c *Call) identity() *policy.Identity { return c.access().Identity }
@@ -199,38 +228,6 @@ func (c *Call) admitRequest(ctx context.Context, cmd core.Command, n need) error
 		return noEffect(err) // a follower leaves the decision to the leader
 	}
 	return refusal
-}
-
-// adoptAttached gives the sessions of open streams their owners under a new policy.
-// Other sessions get theirs when their secret is next presented.
-func (s *Service) adoptAttached(ctx context.Context) {
-	state, _, err := s.snapshot(ctx, true)
-	if err != nil {
-		return // the streams end with this leader, and their sessions attach again
-	}
-	var commands []core.Adopt
-	for id, at := range s.attachments.all() {
-		if cmd := (core.Adopt{Session: id, Owner: at.stream.call.identity().ID}); state.Adoptable(cmd) {
-			commands = append(commands, cmd)
-		}
-	}
-	for batch := range slices.Chunk(commands, claimsPerView) {
-		for _, cmd := range batch[1:] {
-			s.node.Submit(cmd, nil)
-		}
-		if _, err := s.do(ctx, batch[0]); err != nil {
-			return
-		}
-	}
-}
-
-// adoptWhileWaiting is adoptAttached for the session of a unary call that waits.
-func (c *Call) adoptWhileWaiting(ctx context.Context, since *node.AppliedPolicy, id core.SessionID) {
-	select {
-	case <-since.Replaced:
-		c.s.node.Submit(core.Adopt{Session: id, Owner: c.identity().ID}, nil)
-	case <-ctx.Done():
-	}
 }
 
 func quote(name string) string { return strconv.Quote(Clip(name)) }

@@ -111,13 +111,6 @@ func (c *Call) writeAs(ctx context.Context, n need, command func(core.Actor) cor
 	return res.Result, res.Err
 }
 
-// mayRenew goes by the owner's ID, which stays valid when its identity is removed.
-func (s *Service) mayRenew(r relay.Request) bool {
-	store, _, _ := node.Keys(s.node)
-	owner := store.LeaseOwner(r.Lease)
-	return owner == r.Actor.ID || node.Policy(s.node).ByID(r.Actor.ID).Controls(owner)
-}
-
 // ServePeerKeyRequest is the [relay.Handler] for other members. Under a policy it
 // takes their word for a caller's identity only if they are authenticated.
 func (s *Service) ServePeerKeyRequest(ctx context.Context, r relay.Request, reply func(relay.Response)) {

@@ -31,7 +31,7 @@ func (c *Call) GrantLease(ctx context.Context, id, seconds int64) (KeyLease, err
 		id = int64(c.s.node.NewSessionID()) & maxLeaseID
 	}
 	res, err := c.writeAs(ctx, toGrantLease, func(a core.Actor) core.Command {
-		return core.OpenLease{ID: c.s.node.NewSessionID(), Lease: id, TTL: ttl, Host: sanitize(c.caller.Host()), Actor: a}
+		return core.OpenLease{ID: c.s.node.NewSessionID(), Lease: id, TTL: ttl, Host: sanitize(c.caller.Host()), Actor: a, Credential: c.credential(c.access())}
 	})
 	return KeyLease{ID: id, Revision: res.Revision, TTL: ttl}, err
 }
@@ -52,16 +52,10 @@ func (c *Call) RenewLease(ctx context.Context, id int64, submitted func()) (KeyL
 		return KeyLease{}, err
 	}
 	revision := c.s.KeyRevision() // taken first: a renewed lease was not revoked by then
-	a := c.access()
-	res := c.s.askLeader(ctx, relay.Request{Kind: relay.Renew, Lease: id, Actor: core.Actor{ID: a.LeaseOwner}}, submitted)
-	switch {
-	case !errors.Is(res.Err, core.ErrDenied):
-	case res.Policy <= a.applied.Revision:
-		res.Err = c.deny(a, "ownership of the lease")
-	case c.s.awaitPolicy(ctx, res.Policy) && c.access() != a:
-		return c.RenewLease(ctx, id, submitted)
-	default:
-		res.Err = relay.ErrNoLeader // this member lags
+	c.renewing.Store(true)
+	res := c.renew(ctx, id, submitted)
+	if errors.Is(res.Err, core.ErrDenied) {
+		res = c.renewAgain(ctx, id)
 	}
 	return KeyLease{ID: id, Revision: revision, TTL: res.TTL}, res.Err
 }

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (
 		return nil, 0, err
 	}
 	c.queueing = true
-	owner := c.identity().ID // who cleans up, even if the credential is withdrawn meanwhile
+	caller := c.identity().ID
 	put := &keyspace.Put{Key: fmt.Appendf(nil, "%s/%x", name, int64(maxLeaseID)), Value: value, Lease: lease}
 	if lease == 0 {
 		if err := txnOf(put).Validate(); err != nil {
@@ -67,7 +68,8 @@ func (c *Call) JoinQueue(ctx context.Context, name, value []byte, lease int64) (
 		leave := txnOf(&keyspace.Delete{Span: key})
 		leave.If = []keyspace.Compare{{Span: key, Target: keyspace.CompareMod, Number: own.ModRevision}}
 		_, _ = c.writeAs(context.WithoutCancel(ctx), anyCaller, func(a core.Actor) core.Command { // otherwise the key ends with its lease
-			return core.KVTxn{Txn: leave, Actor: core.Actor{ID: owner, Policy: a.Policy}}
+			// The lease's owner cleans up, even if the caller's credential was removed meanwhile.
+			return core.KVTxn{Txn: leave, Actor: core.Actor{ID: cmp.Or(c.s.leaseHolder(put.Lease).Owner, caller), Policy: a.Policy}}
 		})
 	}
 	return own, revision, err

@@ -170,6 +170,7 @@ func (c *Call) Txn(ctx context.Context, txn *keyspace.Txn, stale bool) (res keys
 			err = errReadLimit
 		}
 	} else {
+		c.claimLeases(ctx, txn)
 		c.usePool(c.s.keys.results)
 		res, err = c.writeAs(ctx, n, func(a core.Actor) core.Command { return core.KVTxn{Txn: txn, Actor: a} })
 		if errors.Is(err, keyspace.ErrTooLarge) && upgraded {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
+	"time"
 
 	"holdfast/driver"
 	"holdfast/internal/policy"
@@ -13,9 +13,6 @@ import (
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )
-
-// ErrNoPolicy is the answer to a login while access control is off.
-var ErrNoPolicy = errors.New("the cluster has no access policy")
 
 // ApplyPolicy replaces the policy with a YAML file, or removes it, for an operator.
 func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, by string) (revision uint64, err error) {
@@ -29,48 +26,75 @@ func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, by str
 		if err := cmp.Or(require(!remove || file == "", "policy and remove are mutually exclusive"), err); err != nil {
 			return err
 		}
-		var cmd core.SetPolicy
+		var p *policy.Policy
 		if !remove {
-			p, err := c.s.parsePolicy(file, state)
-			if err != nil {
+			if p, err = c.s.parsePolicy(ctx, file, state); err != nil {
 				return err
 			}
-			cmd.Document = p.Stored
 			op.on += fmt.Sprintf(" (identities: %d, roles: %d, hash %.8x)", len(p.Document.Identities), len(p.Document.Roles), sha256.Sum256([]byte(p.Stored)))
 		}
-		if _, err := c.operatorNow(""); err != nil { // the policy may have changed meanwhile
-			return err
-		}
-		ctx, cancel := c.s.untilStop(context.WithoutCancel(ctx))
-		defer cancel()
-		res, err := c.s.doAudited(ctx, op, cmd)
-		if revision = res.Number; err == nil {
-			c.s.adoptAttached(ctx)
-		}
+		revision, err = c.replacePolicy(ctx, op, p)
 		return err
 	})
 	return revision, err
 }
 
-func (s *Service) parsePolicy(file string, state *core.State) (*policy.Policy, error) {
+// replacePolicy makes p, which may be nil, the successor of the current policy.
+func (c *Call) replacePolicy(ctx context.Context, op *operation, p *policy.Policy) (revision uint64, err error) {
+	c.s.rotation.applying.Lock()
+	defer c.s.rotation.applying.Unlock()
+	state, now, err := c.s.snapshot(ctx, false)
+	if err != nil {
+		return 0, err
+	}
+	if previous, _ := state.Policy(); p != nil && state.Version() >= core.RotationVersion {
+		var added int64
+		if state.Keys().LeaseCount() > 0 {
+			added = max(int64(now.Clock), 1)
+		}
+		if p, err = p.Succeed(previous, time.Now(), added); err != nil {
+			return 0, Invalid("%v", err)
+		}
+	}
+	var cmd core.SetPolicy
+	if p != nil {
+		cmd.Document = p.Stored
+	}
+	if _, err := c.operatorNow(""); err != nil { // the policy may have changed meanwhile
+		return 0, err
+	}
+	ctx, cancel := c.s.untilStop(context.WithoutCancel(ctx))
+	defer cancel()
+	res, err := c.s.doAudited(ctx, op, cmd)
+	if err == nil {
+		c.s.adoptAttached(ctx)
+	}
+	return res.Number, err
+}
+
+func (s *Service) parsePolicy(ctx context.Context, file string, state *core.State) (*policy.Policy, error) {
 	switch {
 	case state.Version() < core.PolicyVersion:
 		return nil, Refuse(driver.Unsupported, "access control needs cluster version %d: upgrade every member", core.PolicyVersion)
 	case s.cfg.OpenPeers:
 		return nil, Refuse(driver.Unsupported, "access control needs TLS between members, because anyone who reaches the peer port can act as one: set --peer-cert, --peer-key and --peer-ca")
 	}
-	previous, _ := state.Policy()
-	p, err := policyfile.Parse(file, previous)
+	draft, err := policyfile.Read(file)
 	if err == nil {
-		err = p.CheckOperators(s.cfg.Auth.VerifiesCertificates())
+		err = draft.Outline.CheckOperators(s.cfg.Auth.VerifiesCertificates())
 	}
 	if err != nil {
 		return nil, Invalid("%v", err)
 	}
-	if err := state.CheckPolicyVersion(p); err != nil {
+	if err := state.CheckPolicyVersion(draft.Outline); err != nil {
 		return nil, Refuse(driver.Unsupported, "%v", err)
 	}
-	return p, nil
+	previous, _ := state.Policy()
+	p, err := draft.Finish(ctx, previous, policyfile.HashOptions{})
+	if ctx.Err() != nil {
+		return nil, noEffect(ctx.Err())
+	}
+	return p, require(err == nil, "%v", err)
 }
 
 // Policy returns the policy as YAML, or "" if there is none, for an operator.
@@ -134,16 +158,4 @@ func (c *Call) Can(ctx context.Context, rightName, lock string, key []byte, iden
 		return who.Can(right, lock), nil
 	}
 	return who.Keys[right].Has(string(key)), nil
-}
-
-// Login checks a password and returns a token for the etcd API.
-func (c *Call) Login(ctx context.Context, name, password string) (string, error) {
-	c.s.syncPolicy(ctx)
-	p := node.Policy(c.s.node).Policy
-	if p == nil {
-		return "", ErrNoPolicy
-	}
-	ctx, cancel := c.s.untilStop(ctx)
-	defer cancel()
-	return c.s.logins.Login(ctx, p, c.caller, name, password)
 }

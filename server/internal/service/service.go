@@ -54,6 +54,7 @@ type Service struct {
 	watchers    atomic.Int32
 	denials     denials
 	reports     reportLimiter
+	rotation    rotation
 	logins      *auth.Logins
 	usage       sync.Map // policy.ID → *usage
 	// stopping ends long waits at shutdown. Short calls run to completion.
@@ -70,6 +71,7 @@ func New(cfg Config) *Service {
 	s.node.OnLeader(s.leaderChanged)
 	s.startKeys()
 	go s.followOperatorTokens()
+	go s.closeLapsedStreams()
 	node.OnEvents(s.node, s.observeEvents)
 	return s
 }
@@ -96,8 +98,9 @@ type Call struct {
 	read   admission
 
 	resolved atomic.Pointer[access]
-	metered  bool // counted against the request rate
-	queueing bool // waits for an etcd lock, which uses no watch quota
+	renewing atomic.Bool // has renewed an etcd lease
+	metered  bool        // counted against the request rate
+	queueing bool        // waits for an etcd lock, which uses no watch quota
 
 	answeredByLeader bool // which has then counted a refusal
 }

@@ -26,7 +26,8 @@ type claim struct {
 	stored [32]byte
 	ttl    time.Duration
 	found  bool
-	adopt  bool // the session needs the caller as its owner
+	adopt  bool  // the session needs the caller as its owner
+	lapsed error // set if the session can no longer be renewed
 	err    error
 }
 
@@ -45,10 +46,18 @@ func (c *Call) checkOwner(ctx context.Context, id core.SessionID, secret Secret,
 	return cl.err
 }
 
+// checkRenewal is checkOwner for a keepalive.
+func (c *Call) checkRenewal(ctx context.Context, id core.SessionID, secret Secret) error {
+	cl := newClaim(id, secret)
+	c.checkClaims(ctx, true, []*claim{cl})
+	return cmp.Or(cl.err, cl.lapsed)
+}
+
 // checkClaims sets the error of each claim. It reports a session as lost only
 // after confirming leadership: a deposed leader may not know a new session.
 func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
-	owner := c.identity().ID
+	caller := c.adoption(0)
+	adoption := func(cl *claim) core.Adopt { cmd := caller; cmd.Session = cl.id; return cmd }
 	for _, stale := range []bool{true, false} {
 		open := slices.DeleteFunc(slices.Clone(claims), func(cl *claim) bool { return cl.err != nil || cl.found })
 		for batch := range slices.Chunk(open, claimsPerView) {
@@ -56,7 +65,8 @@ func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
 				for _, cl := range batch {
 					cl.stored, cl.found = r.State.SessionSecretHash(cl.id)
 					timing, _ := r.State.SessionTiming(cl.id)
-					cl.ttl, cl.adopt = timing.TTL, r.State.Adoptable(core.Adopt{Session: cl.id, Owner: owner})
+					cl.ttl, cl.adopt = timing.TTL, r.State.Adoptable(adoption(cl))
+					cl.lapsed = checkRenewable(r.State, cl.id)
 				}
 			}))
 			for _, cl := range batch {
@@ -74,7 +84,8 @@ func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
 			c.s.log.Warn("wrong secret for a session", "session", uint64(cl.id), "caller", c.caller)
 			cl.err = Refuse(driver.Denied, "wrong secret for session %d", cl.id)
 		case cl.adopt:
-			c.s.node.Submit(core.Adopt{Session: cl.id, Owner: owner}, nil) // repeated next time if it fails
+			cl.lapsed = nil
+			c.s.node.Submit(adoption(cl), nil) // repeated next time if it fails
 		}
 	}
 }
@@ -115,18 +126,31 @@ func (c *Call) OpenSession(ctx context.Context, r OpenRequest) (Opened, error) {
 	if err != nil {
 		return Opened{}, err
 	}
-	return await(ctx, func(done func(Opened, error)) { c.s.node.Submit(c.s.open(cmd, c.identity().ID, done)) })
+	return await(ctx, func(done func(Opened, error)) { c.s.node.Submit(c.open(cmd, c.access(), done)) })
 }
 
 // open completes a command, and returns it with the sink for its answer.
-func (s *Service) open(cmd core.Open, owner uint64, done func(Opened, error)) (core.Command, func(node.Answer)) {
-	cmd.ID, cmd.Owner = s.node.NewSessionID(), owner
+func (c *Call) open(cmd core.Open, caller *access, done func(Opened, error)) (core.Command, func(node.Answer)) {
+	s := c.s
+	cmd.ID, cmd.Owner, cmd.Credential = s.node.NewSessionID(), caller.Identity.ID, c.credential(caller)
 	return cmd, func(a node.Answer) {
 		if err := s.resultError(a.Result, a.Err); err != nil || a.Result.Session == cmd.ID {
 			done(Opened{cmd.ID, cmd.TTL}, err)
-		} else {
+		} else if caller.applied.Policy == nil {
 			s.resume(a.Result.Session, done)
+		} else {
+			go c.resumeIfRenewable(a.Result.Session, cmd.SecretHash, done)
 		}
+	}
+}
+
+func (c *Call) resumeIfRenewable(id core.SessionID, secret [32]byte, done func(Opened, error)) {
+	if err := c.checkRenewal(context.Background(), id, Secret{Hash: secret}); err == nil {
+		c.s.resume(id, done)
+	} else if kind := Classify(err).Kind; kind == driver.Denied || kind == driver.SessionLost {
+		done(Opened{}, err)
+	} else {
+		done(Opened{}, unknownEffect(err))
 	}
 }
 
@@ -146,7 +170,7 @@ type Lease = node.Pulse
 
 // KeepAlive renews a session. It calls submitted once the node has the keepalive.
 func (c *Call) KeepAlive(ctx context.Context, id core.SessionID, secret Secret, submitted func()) (Lease, error) {
-	if err := c.checkOwner(ctx, id, secret, true); err != nil {
+	if err := c.checkRenewal(ctx, id, secret); err != nil {
 		return Lease{}, err
 	}
 	return await(ctx, func(done func(Lease, error)) {

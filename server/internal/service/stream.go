@@ -139,7 +139,7 @@ func (st *Stream) Open(r OpenRequest, done func(Opened, error)) error {
 		return err
 	}
 	a := st.call.access()
-	open, sink := st.call.s.open(cmd, a.Identity.ID, func(o Opened, err error) {
+	open, sink := st.call.open(cmd, a, func(o Opened, err error) {
 		if st.leave(); err == nil {
 			_ = st.attach(o.ID, cmd.Instance, 0) // a late copy of an open yields to any attach
 		}
@@ -170,7 +170,7 @@ func (st *Stream) Attach(requests []AttachRequest) {
 		if st.ctx.Err() != nil {
 			return
 		}
-		err := cmp.Or(checkInstance(r.Instance), require(r.Number > 0, "number is 0: want 1, then one higher for each attach of this client process"), claims[i].err)
+		err := cmp.Or(checkInstance(r.Instance), require(r.Number > 0, "number is 0: want 1, then one higher for each attach of this client process"), claims[i].err, claims[i].lapsed)
 		if err == nil {
 			err = st.attach(r.Session, [16]byte(r.Instance), r.Number)
 		}

@@ -1,0 +1,59 @@
+package accesstest
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"holdfast/internal/pki"
+	"holdfast/server"
+	"holdfast/server/tlsfiles"
+)
+
+var authority = sync.OnceValues(func() (*pki.Pair, error) { return pki.NewCA("test") })
+
+func issue(t *testing.T, name string) *pki.Pair {
+	return must(must(authority())(t).Issue(x509.Certificate{
+		Subject: pkix.Name{CommonName: name + " host"}, DNSNames: []string{name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour),
+	}))(t)
+}
+
+// withTLS makes a member require certificates from clients and peers.
+func withTLS(t *testing.T) func(*server.Config) {
+	return func(c *server.Config) {
+		dir, pair := t.TempDir(), issue(t, c.Cluster.Name)
+		write := func(name string, data []byte) string {
+			check(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
+			return filepath.Join(dir, name)
+		}
+		c.TLS = tlsfiles.Files{Cert: write("cert", pair.CertPEM), Key: write("key", pair.KeyPEM), CA: write("ca", must(authority())(t).CertPEM)}
+		c.Cluster.TLS = c.TLS
+	}
+}
+
+// clientTLS presents a certificate for the name that is current at each handshake.
+func clientTLS(t *testing.T, name func() string) *tls.Config {
+	c := &tls.Config{RootCAs: x509.NewCertPool(), GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair := issue(t, name())
+		cert, err := tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)
+		return &cert, err
+	}}
+	c.RootCAs.AddCert(must(authority())(t).Cert)
+	return c
+}
+
+// via returns a client like plain that reaches the member, and the start of its URLs.
+func (m *member) via(plain *http.Client) (_ *http.Client, scheme string) {
+	if m.cfg.TLS.IsZero() {
+		return plain, "http://"
+	}
+	config := clientTLS(m.t, func() string { return "unknown" })
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: plain == http2, DisableKeepAlives: true}}, "https://"
+}
