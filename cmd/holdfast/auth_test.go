@@ -46,7 +46,20 @@ identities:
 	run(t, exit.Conflict, team, job("run", "team/a", "--ttl", "2h")...).says("max-ttl quota")
 	run(t, 0, team, "auth", "can", "lock", "team/a")
 	run(t, exit.Failure, ops, "auth", "can", "lock", "team/a", "--etcd", "--as", "team")
-	run(t, exit.Failure, team, "auth", "disable").says("lacks the operate right")
+	for _, line := range []string{"auth disable", "auth apply " + write("policy", file), "cluster status --hash"} {
+		p := run(t, exit.Failure, team, strings.Fields(line)...)
+		if p.says(`identity "team" lacks the`, "auth whoami"); strings.Contains(p.stderr.String(), "authenticate") {
+			t.Errorf("%s tells a known caller to authenticate: %s", line, p.stderr.String())
+		}
+	}
+	weak := write("weak", strings.Replace(file, "team-0123456789abcdef", "/etc/holdfast/team.token", 1))
+	run(t, exit.Usage, ops, "auth", "apply", weak).says("looks like the path of a file")
+	run(t, exit.Usage, nil, "auth", "apply", "--check", weak).says("looks like the path of a file")
+	backup := filepath.Join(dir, "backup")
+	run(t, 0, ops, "backup", backup)
+	if out := run(t, 0, nil, "backup", "verify", backup).stdout.String(); !strings.Contains(out, "revision 2 (identities: 2, roles: 2)") {
+		t.Errorf("backup verify does not describe the policy: %s", out)
+	}
 	run(t, 0, ops, "auth", "disable")
 	run(t, 0, srv.on(), "lock", "list")
 }

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
 	"holdfast/internal/policy"
+	"holdfast/internal/policy/policyfile"
 )
 
 // New returns the auth command.
@@ -92,8 +93,11 @@ func printIdentity(w io.Writer, who *cluster.Identity) error {
 		limit := strconv.FormatInt(q.Limit, 10)
 		name, isDuration := strings.CutSuffix(q.Name, "-ms")
 		if isDuration {
-			limit = (time.Duration(q.Limit) * time.Millisecond).String()
-		} else if q.Used != nil {
+			limit = policyfile.FormatDuration(time.Duration(q.Limit) * time.Millisecond)
+		} else if name == policy.StoredBytes.String() {
+			limit = policyfile.FormatSize(q.Limit)
+		}
+		if q.Used != nil {
 			limit = fmt.Sprintf("%d of %s", *q.Used, limit)
 		}
 		text += fmt.Sprintf("quota:       %s %s\n", name, limit)

@@ -55,9 +55,13 @@ func ExplainDenied(cmd *cobra.Command, err error) error {
 	switch {
 	case err == nil || hostRefusal.MatchString(err.Error()):
 		return err
-	case strings.Contains(err.Error(), "authentication required: "):
+	case strings.Contains(err.Error(), "authentication required: ") || strings.Contains(err.Error(), `identity "anonymous" lacks`):
 		flag = AuthTokenFlag
 	case driver.KindOf(err) != driver.Denied:
+		return err
+	case strings.Contains(err.Error(), "permission denied: "): // the caller is authenticated
+		return fmt.Errorf("%w; 'holdfast auth whoami' shows your roles, and an operator can change them", err)
+	case !strings.Contains(err.Error(), "operator") && !strings.Contains(err.Error(), "certificate"):
 		return err
 	}
 	if flags.Lookup(cmd, flag) == nil {
