@@ -127,7 +127,7 @@ var testMay = map[string][]string{
 	"engine/redlock":       {"internal/majority/majoritytest"},
 	"internal/foreign":     {"server/tlsfiles"},
 	"internal/input":       {"internal/pki"},
-	"internal/etcdclients": {"internal/cli", "server/tlsfiles"},
+	"internal/etcdclients": {"engine/cluster", "internal/cli", "server/tlsfiles"},
 	"internal/watchdog":    {},
 }
 
