@@ -129,7 +129,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	internal/tools/web/node_modules/.bin/eslint -c internal/tools/web/eslint.config.js .
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck internal/release/dist internal/release/debian/* internal/tools/require-conda
+	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-conda
 	mypy --strict --cache-dir /dev/null examples/python
 	flake8 examples/python
 	mypy --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
