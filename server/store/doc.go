@@ -10,6 +10,7 @@
 // a check at every open that the log continues its snapshot, has no hole, and
 // reaches as far as was ever acknowledged; and an order of snapshot, record
 // and purge in which a crash at any point leaves a complete store (D3, D4).
+// It repairs damage to the mark, and to log records that the newest snapshot covers.
 //
 // A directory holds
 //

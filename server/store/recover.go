@@ -18,18 +18,8 @@ import (
 // recover reads a member's directory, checks it, renews what a failed sync may
 // have left only in the page cache, and opens the log for writing.
 func (s *Store) recover() error {
-	sc, err := scanLog(s.walDir(), s.meta)
+	sc, m, err := s.readLog()
 	if err != nil {
-		return err
-	}
-	m, err := readMark(s.markPath())
-	if err != nil {
-		return err
-	}
-	if err := sc.reaches(m); err != nil {
-		return err
-	}
-	if err := s.hasRecord(sc, m); err != nil {
 		return err
 	}
 	chosen, err := s.chooseSnapshot(sc)
@@ -58,6 +48,70 @@ func (s *Store) recover() error {
 		return fmt.Errorf("%w: %w", ErrUnusable, err)
 	}
 	return nil
+}
+
+// readLog scans the log and compares it with the mark. It gets past damage to the mark,
+// and to the part of the log that the newest snapshot covers.
+func (s *Store) readLog() (*scan, mark, error) {
+	m, markErr := readMark(s.markPath())
+	if markErr != nil && !repairable(markErr) {
+		return nil, m, markErr
+	}
+	if err := s.finishRepair(); err != nil {
+		return nil, m, err
+	}
+	sc, damage := s.checkLog(m, markErr)
+	if damage != nil && !repairable(damage) {
+		return nil, m, damage
+	}
+	if damage != nil {
+		err := s.repairLog(m, markErr == nil)
+		if errors.Is(err, errNotCovered) {
+			err = damage
+		} else if err == nil {
+			s.log.Warn("repaired the log: the newest snapshot covers its damaged part and nothing is lost; check the disk", "cause", damageOf(damage))
+			sc, err = s.checkLog(m, markErr)
+		}
+		if err != nil {
+			return nil, m, err
+		}
+	}
+	if markErr != nil {
+		s.log.Warn("repaired the mark file from the log, which is intact; check the disk", "cause", markErr)
+	}
+	return sc, m, nil
+}
+
+// repairable reports whether err is about damaged or missing contents. A file that could
+// not be read may be intact, and the next start tries again.
+func repairable(err error) bool {
+	_, unread := errors.AsType[*os.PathError](err)
+	return errors.Is(err, ErrCorrupt) && (!unread || errors.Is(err, os.ErrNotExist))
+}
+
+// damageOf describes damage without its advice, which a repair has made needless.
+func damageOf(err error) string {
+	if e, ok := errors.AsType[*CorruptError](err); ok {
+		what, _, _ := strings.Cut(e.What, ": ")
+		return e.File + ": " + what
+	}
+	return err.Error()
+}
+
+// checkLog scans the log. If markErr says that there is no mark, the log must end
+// cleanly, in space that was never written: nothing could tell a torn write from damage.
+func (s *Store) checkLog(m mark, markErr error) (*scan, error) {
+	sc, err := scanLog(s.walDir(), s.meta)
+	switch {
+	case err != nil:
+		return nil, err
+	case markErr != nil && (sc.torn != nil || sc.tailEnd == sc.tailSize):
+		return nil, fmt.Errorf("%w; without it, the abrupt end of %s at byte %d may hide acknowledged entries: restore this node from a backup or replace it", markErr, sc.tail, sc.tailEnd)
+	}
+	if err := sc.reaches(m); err != nil {
+		return nil, err
+	}
+	return sc, s.hasRecord(sc, m)
 }
 
 // hasRecord refuses a log that lost the record of its newest snapshot and
@@ -205,7 +259,7 @@ func renewTail(sc *scan) error {
 		err = fileutil.Preallocate(to, max(wal.SegmentSizeBytes, sc.tailEnd), true)
 	}
 	if err == nil {
-		err = to.Sync()
+		err = fsync(to)
 	}
 	if cerr := to.Close(); err == nil {
 		err = cerr

@@ -214,7 +214,7 @@ func writeFileSync(path string, b []byte) error {
 	}
 	_, err = f.Write(b)
 	if err == nil {
-		err = f.Sync()
+		err = fsync(f)
 	}
 	if cerr := f.Close(); err == nil {
 		err = cerr
@@ -234,9 +234,12 @@ func syncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	err = d.Sync()
+	err = fsync(d)
 	if cerr := d.Close(); err == nil {
 		err = cerr
 	}
 	return err
 }
+
+// fsync syncs a file or a directory. Tests replace it to see the order of syncs.
+var fsync = (*os.File).Sync

@@ -117,12 +117,12 @@ func writeSnapshotFile(path string, sn *raftpb.Snapshot) error {
 	for _, p := range parts {
 		for at := 0; at < len(p) && err == nil; at += pieceBytes {
 			if _, err = f.Write(p[at:min(at+pieceBytes, len(p))]); err == nil && at+pieceBytes < len(p) {
-				err = f.Sync()
+				err = fsync(f)
 			}
 		}
 	}
 	if err == nil {
-		err = f.Sync()
+		err = fsync(f)
 	}
 	if cerr := f.Close(); err == nil {
 		err = cerr

@@ -1,0 +1,196 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// covered is a closed store whose newest snapshot covers a part of the log.
+type covered struct {
+	image image
+	want  Recovered
+	// The covered entries are in these segments, and end at this byte of the last one.
+	segments []string
+	end      int
+}
+
+// newCovered writes batches of covered entries, then uncovered ones before the
+// snapshot's record, then more after it.
+func newCovered(t *testing.T, batches, before, after int) covered {
+	w := newWorld(t)
+	w.term = 2
+	if err := w.s.Append(hardState(w.term, 1, 1), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	for range batches {
+		w.append(3, 300)
+	}
+	base, written := w.last, readImage(t, w.dir)
+	c := covered{segments: written.in(walIn, ".wal")}
+	c.end = bytes.LastIndex(written[c.segments[len(c.segments)-1]], []byte("xxx"))
+	for range before {
+		w.append(1, 20)
+	}
+	if err := w.s.SaveSnapshot(snapshotAt(base, w.term, "the state")); err != nil {
+		t.Fatal(err)
+	}
+	for range after {
+		w.append(1, 20)
+	}
+	w.close()
+	w.open()
+	c.want = w.s.Recovered()
+	w.close()
+	c.image = readImage(t, w.dir)
+	return c
+}
+
+// open opens a damaged copy, and fails the test if that succeeds with other contents.
+func (c covered) open(t *testing.T, dir string, damage func(image)) error {
+	t.Helper()
+	m := maps.Clone(c.image)
+	damage(m)
+	m.write(t, dir)
+	return c.reopen(t, dir)
+}
+
+func (c covered) reopen(t *testing.T, dir string) error {
+	t.Helper()
+	s, err := Open(Options{Dir: dir, Logger: quiet})
+	if err != nil {
+		return err
+	}
+	got := s.Recovered()
+	if !proto.Equal(got.Snapshot, c.want.Snapshot) || got.HardState.GetTerm() != c.want.HardState.GetTerm() || got.HardState.GetVote() != c.want.HardState.GetVote() ||
+		!slices.EqualFunc(got.Entries, c.want.Entries, func(a, b *raftpb.Entry) bool { return proto.Equal(a, b) }) {
+		t.Fatalf("found %v, want %v", got, c.want)
+	}
+	return s.Close()
+}
+
+func overwrite(name string, at int, with func(b []byte)) func(image) {
+	return func(m image) {
+		m[name] = slices.Clone(m[name])
+		with(m[name][at:])
+	}
+}
+
+func flipBit(bit int) func([]byte) { return func(b []byte) { b[0] ^= 1 << (bit % 8) } }
+
+// Every start read the whole log, and refused damage to entries that it had no use for.
+func TestCoveredDamageIsRepaired(t *testing.T) {
+	for name, c := range map[string]covered{
+		"snapshot at the end": newCovered(t, 2, 0, 0),
+		"later entries":       newCovered(t, 2, 2, 2),
+		"several segments":    newCovered(t, 40, 1, 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, last := filepath.Join(t.TempDir(), "data"), c.segments[len(c.segments)-1]
+			for _, segment := range c.segments {
+				end := used(c.image[segment])
+				for at := 0; at < end; at += 1 + end/130*len(c.segments) {
+					err := c.open(t, dir, overwrite(segment, at, flipBit(at)))
+					if isCovered := segment != last || at < c.end; err != nil && (isCovered || !errors.Is(err, ErrCorrupt)) {
+						t.Fatalf("a flipped bit at byte %d of %s: %v", at, segment, err)
+					}
+				}
+			}
+			damages := []func(image){overwrite(c.segments[0], 0, func(b []byte) { clear(b[:1024]) })}
+			for _, segment := range c.segments[:len(c.segments)-1] {
+				damages = append(damages, func(m image) { delete(m, segment) }, func(m image) { m[segment] = m[segment][:700] })
+			}
+			for i, damage := range damages {
+				for _, withMark := range []bool{true, false} {
+					err := c.open(t, dir, func(m image) {
+						if damage(m); !withMark {
+							delete(m, markIn)
+						}
+					})
+					if err := errors.Join(err, c.reopen(t, dir)); err != nil {
+						t.Errorf("damage %d, with a mark %t: %v", i, withMark, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// Whatever else is damaged, a start finds every entry and the vote or is refused.
+func TestRepairLosesNothing(t *testing.T) {
+	c, dir := newCovered(t, 2, 2, 2), filepath.Join(t.TempDir(), "data")
+	segment, refused := c.segments[0], 0
+	for at := c.end; at < used(c.image[segment]); at++ {
+		for _, other := range []func(image){overwrite(segment, 400, flipBit(0)), func(m image) { delete(m, markIn) }} {
+			if err := c.open(t, dir, func(m image) { other(m); overwrite(segment, at, flipBit(at/8))(m) }); errors.Is(err, ErrCorrupt) {
+				refused++
+			} else if err != nil {
+				t.Fatalf("byte %d: %v", at, err)
+			}
+		}
+	}
+	if refused == 0 {
+		t.Error("no damage was refused")
+	}
+}
+
+// The mark only tells a torn write from damage, so an intact log does not need it.
+func TestDamagedMarkIsRepaired(t *testing.T) {
+	c, dir := newCovered(t, 20, 1, 20), filepath.Join(t.TempDir(), "data")
+	segments := c.image.in(walIn, ".wal")
+	last := segments[len(segments)-1]
+	for name, damage := range map[string]func(image){
+		"missing":   func(m image) { delete(m, markIn) },
+		"empty":     func(m image) { m[markIn] = nil },
+		"truncated": func(m image) { m[markIn] = m[markIn][:100] },
+		"garbage":   func(m image) { m[markIn] = bytes.Repeat([]byte{0xa5}, markFileSize) },
+	} {
+		if err := c.open(t, dir, damage); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if m, err := readMark(filepath.Join(dir, markIn)); err != nil || m.index != c.want.HardState.GetCommit() {
+			t.Errorf("%s: the new mark is %+v: %v", name, m, err)
+		}
+		for what, cut := range map[string]func(image){
+			"a torn entry":     overwrite(last, bytes.LastIndex(c.image[last], []byte("xxx")), func(b []byte) { clear(b) }),
+			"a lost segment":   func(m image) { delete(m, last) },
+			"a truncated file": func(m image) { m[last] = m[last][:headEnd(m[last])] },
+		} {
+			if err := c.open(t, dir, func(m image) { damage(m); cut(m) }); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("%s, and %s: %v", name, what, err)
+			}
+		}
+	}
+}
+
+func TestInterruptedRepairIsRepeated(t *testing.T) {
+	c, dir := newCovered(t, 2, 1, 1), filepath.Join(t.TempDir(), "data")
+	crash := errors.New("crash")
+	for _, step := range []string{"repair", "finish repair", "renew"} {
+		m := maps.Clone(c.image)
+		overwrite(c.segments[0], 400, flipBit(0))(m)
+		m.write(t, dir)
+		_, err := Open(Options{Dir: dir, Logger: quiet, Fault: func(at string) error {
+			if at == step {
+				return crash
+			}
+			return nil
+		}})
+		if !errors.Is(err, crash) {
+			t.Fatalf("before %s: %v", step, err)
+		}
+		if err := c.reopen(t, dir); err != nil {
+			t.Errorf("after a crash before %s: %v", step, err)
+		}
+		if left, _ := os.ReadDir(filepath.Join(dir, group1)); len(left) != 3 {
+			t.Errorf("after a crash before %s the directory has %v", step, left)
+		}
+	}
+}
