@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+
+	"holdfast/server/internal/transport"
 )
 
 // listenForMetrics serves the probes and metrics on Config.MetricsListen, if set.
@@ -29,7 +31,7 @@ func (s *Server) listenForMetrics(ctx context.Context) error {
 	s.metricsAddr, s.closeMetrics = l.Addr().String(), func() { _ = srv.Close(); <-done }
 	go func() {
 		defer close(done)
-		if err := srv.Serve(s.tracker.Listen(l)); !errors.Is(err, http.ErrServerClosed) {
+		if err := srv.Serve(s.tracker.Listen(transport.Reserved{Listener: l})); !errors.Is(err, http.ErrServerClosed) {
 			s.cfg.Logger.Error("metrics listener failed", "error", err)
 		}
 	}()

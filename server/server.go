@@ -177,9 +177,9 @@ func (s *Server) startService() error {
 		conns := transport.NewHandoff(s.listener.Addr())
 		s.peerHTTP = s.tracker.NewServer(api.PeerHandler(cfg.Forward))
 		s.peerHTTP.Protocols.SetHTTP1(false)
-		http2, keys := s.tracker.Split(conns, nil)
+		http2, keys := s.tracker.Split(transport.Reserved{Listener: conns}, nil)
 		go func() { _ = s.peerHTTP.Serve(http2) }()
-		go s.relays.Serve(keys, s.service.ServePeerKeyRequest)
+		go s.relays.Serve(transport.Protect(keys), s.service.ServePeerKeyRequest)
 		closeKeys := sync.OnceValue(keys.Close)
 		if !cfg.Forward {
 			_ = closeKeys()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
@@ -54,6 +55,9 @@ func (a *API) NewGRPCServer() *grpc.Server {
 			Handler: func(_ any, s grpc.ServerStream) error {
 				client, _ := peer.FromContext(s.Context())
 				conn := client.LocalAddr.(*transport.ConnInfo)
+				use := conn.Begin()
+				defer use.End()
+				r.markPassive(&use)
 				err := a.begin(conn, grpcStream{s, conn, !r.stream}).run(s.Context(), &r)
 				if limit := limitOf(err); limit != "" {
 					s.SetTrailer(metadata.Pairs("holdfast-limit", limit))
@@ -66,6 +70,13 @@ func (a *API) NewGRPCServer() *grpc.Server {
 		server.RegisterService(&grpc.ServiceDesc{ServiceName: strings.Trim(name, "/"), Streams: methods}, nil)
 	}
 	return server
+}
+
+// markPassive lets the connection of a watch or an observer be evicted.
+func (r *route) markPassive(use *transport.Call) {
+	if r.stream && r.method != pb.Lease_LeaseKeepAlive_FullMethodName {
+		use.Passive(nil)
+	}
 }
 
 type grpcStream struct {

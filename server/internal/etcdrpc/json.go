@@ -66,6 +66,7 @@ func (a *API) serveJSON(w http.ResponseWriter, r *http.Request, route *route) {
 	if s.streaming {
 		_ = http.NewResponseController(w).EnableFullDuplex() // cannot fail on HTTP/1
 	}
+	route.markPassive(&s.request.Call)
 	err := a.begin(connOf(r), s).run(r.Context(), route)
 	if s.streaming {
 		s.stopReceiving()

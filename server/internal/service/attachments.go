@@ -86,6 +86,11 @@ func (a *attachments) countOn(st *Stream) int {
 	return len(st.sessions)
 }
 
+// Idle reports whether the stream has no session and no unanswered request.
+func (st *Stream) Idle() bool {
+	return st.unanswered.Load() == 0 && st.call.s.attachments.countOn(st) == 0
+}
+
 // sessionEnded detaches a session. Its stream remembers it, so that requests that
 // were already sent are told that the session is lost.
 func (a *attachments) sessionEnded(id core.SessionID) {

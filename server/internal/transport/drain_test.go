@@ -37,7 +37,7 @@ func drainTime(tracker *Tracker) time.Duration {
 func post(t *testing.T, tracker *Tracker, h http.HandlerFunc) net.Conn {
 	client, server := net.Pipe()
 	t.Cleanup(func() { client.Close() })
-	go tracker.track(h).ServeHTTP(httptest.NewRecorder(), &http.Request{Method: http.MethodPost, Body: tracker.add(server)})
+	go tracker.track(h).ServeHTTP(httptest.NewRecorder(), &http.Request{Method: http.MethodPost, Body: tracker.add(server, false)})
 	return client
 }
 

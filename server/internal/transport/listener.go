@@ -1,10 +1,24 @@
 package transport
 
-import "net"
+import (
+	"maps"
+	"net"
+	"slices"
+	"time"
+)
 
-// Listen tracks the connections of l. Those beyond the limit are closed at once,
-// so that their clients try another server.
+// reservedConns is the number of connections beyond the limit that members and probes
+// may have. They use some of the files that connLimit sets aside.
+const reservedConns = 16
+
+// Listen tracks the connections of l. At the limit, a new one takes the place of one
+// that is idle. If there is none it is closed at once, so that its client tries another
+// server.
 func (t *Tracker) Listen(l net.Listener) net.Listener { return listener{l, t} }
+
+// Reserved marks a listener for [Tracker.Listen] or [Tracker.Split] whose connections are
+// accepted even when busy clients have reached the limit.
+type Reserved struct{ net.Listener }
 
 type listener struct {
 	net.Listener
@@ -13,37 +27,76 @@ type listener struct {
 
 // Accept implements [net.Listener].
 func (l listener) Accept() (net.Conn, error) {
+	_, reserved := l.Listener.(Reserved)
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if tracked := l.tracker.add(c); tracked != nil {
+		if tracked := l.tracker.add(c, reserved); tracked != nil {
 			return tracked, nil
 		}
 		_ = c.Close()
 	}
 }
 
-func (t *Tracker) add(c net.Conn) *conn {
+func (t *Tracker) add(c net.Conn, reserved bool) *conn {
+	t.admission.Lock()
+	defer t.admission.Unlock()
+	limit := t.cfg.MaxConns
+	if reserved {
+		limit += reservedConns
+	}
+	t.evict(limit)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.conns) >= t.cfg.MaxConns {
-		if !t.full {
+	if len(t.conns) >= limit {
+		if !t.refusing {
 			t.cfg.Logger.Warn("too many connections: refusing new ones; raise the limit on open files", "connections", t.cfg.MaxConns)
 		}
-		t.full = true
+		t.refusing = true
 		return nil
 	}
-	t.full = t.full && len(t.conns) > t.cfg.MaxConns*9/10
-	tracked := &conn{Conn: c, tracker: t}
+	if len(t.conns) <= t.cfg.MaxConns*9/10 {
+		t.refusing, t.evicting = false, false
+	}
+	tracked := &conn{Conn: c, tracker: t, usage: usage{lastUsed: time.Now()}}
 	t.conns[tracked] = struct{}{}
 	return tracked
+}
+
+// evict closes idle connections until there are fewer than limit. It closes one percent
+// more, so that a large server does not search for each new connection.
+func (t *Tracker) evict(limit int) {
+	var conns []*conn
+	t.mu.Lock()
+	if len(t.conns) >= limit {
+		conns = slices.Collect(maps.Keys(t.conns))
+	}
+	t.mu.Unlock()
+	if conns == nil || time.Now().Before(t.searchAt) {
+		return
+	}
+	began := time.Now()
+	idle := evictionOrder(conns)
+	if len(idle) == 0 {
+		t.searchAt = time.Now().Add(10 * time.Since(began)) // bounds the time that vain searches take
+		return
+	}
+	if !t.evicting {
+		t.cfg.Logger.Warn("too many connections: closing idle ones; look for a client that leaks them, or raise the limit on open files",
+			"connections", t.cfg.MaxConns, "longest_idle", idle[0].conn.RemoteAddr().String())
+	}
+	t.evicting = true
+	for _, c := range idle[:min(len(idle), len(conns)-limit+1+limit/100)] {
+		_ = c.conn.Close()
+	}
 }
 
 type conn struct {
 	net.Conn
 	input
+	usage   usage
 	tracker *Tracker
 }
 

@@ -25,6 +25,8 @@ type Request struct {
 	http.ResponseWriter
 	// BeforeWrite, if set, is called before each write of the response.
 	BeforeWrite func()
+	// Call protects the request's connection from eviction.
+	Call
 
 	input
 	tracker *Tracker
@@ -48,6 +50,8 @@ func (t *Tracker) track(next http.Handler) http.Handler {
 		defer t.active.Add(-1)
 		r := &Request{ResponseWriter: w, tracker: t, control: http.NewResponseController(w)}
 		r.conn, _ = req.Context().Value(connKey{}).(net.Conn)
+		r.Call = usageOf(r.conn).begin()
+		defer r.End()
 		defer r.finish()
 		req = req.WithContext(context.WithValue(req.Context(), requestKey{}, r))
 		if req.ProtoMajor == 1 {

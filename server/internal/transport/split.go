@@ -55,7 +55,7 @@ func (t *Tracker) greet(ctx context.Context, raw net.Conn, config *tls.Config) (
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	c := &splitConn{Conn: raw, first: make([]byte, len(http2Prefix))}
-	c.info = ConnInfo{Addr: raw.LocalAddr(), Remote: raw.RemoteAddr().String(), Abort: func() { _ = raw.Close() }}
+	c.info = ConnInfo{Addr: raw.LocalAddr(), Remote: raw.RemoteAddr().String(), Abort: func() { _ = raw.Close() }, usage: usageOf(raw)}
 	if config != nil {
 		secure := tls.Server(raw, config)
 		if err := secure.Handshake(); err != nil {
@@ -77,7 +77,11 @@ type ConnInfo struct {
 	Remote string
 	TLS    *tls.ConnectionState // nil without TLS
 	Abort  func()               // closes the connection at once
+	usage  *usage
 }
+
+// Begin starts a call that is not an HTTP request of this package.
+func (c *ConnInfo) Begin() Call { return c.usage.begin() }
 
 // splitConn returns the bytes that Split has read before the rest.
 type splitConn struct {

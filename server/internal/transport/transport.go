@@ -1,6 +1,6 @@
 // Package transport tracks a server's connections and HTTP requests. It limits
-// their number, disconnects slow clients, and drains pending input after the
-// process was paused. Every listener that carries keepalives must use it.
+// their number, evicts idle ones, disconnects slow clients, and drains pending
+// input after the process was paused. Every listener that carries keepalives must use it.
 package transport
 
 import (
@@ -28,8 +28,11 @@ type Tracker struct {
 	cfg    Config
 	active atomic.Int64
 
+	admission          sync.Mutex // held while a connection is added
+	refusing, evicting bool       // and that was logged
+	searchAt           time.Time  // earliest time of the next search for idle connections
+
 	mu      sync.Mutex
-	full    bool // and that was logged
 	conns   map[*conn]struct{}
 	pending map[*Request]struct{} // requests that may still yield a keepalive
 }
@@ -40,7 +43,7 @@ func NewTracker(cfg Config) *Tracker {
 	return &Tracker{cfg: cfg, conns: map[*conn]struct{}{}, pending: map[*Request]struct{}{}}
 }
 
-// connLimit keeps 64 files, or half of a small limit, for the store.
+// connLimit keeps 64 files, or half of a small limit, for the store, members and probes.
 func connLimit(files uint64) int { return int(min(files-min(64, files/2), 1<<20)) }
 
 // Active returns the number of requests that are being served.
@@ -60,6 +63,11 @@ func (t *Tracker) NewServer(h http.Handler) *http.Server {
 		ErrorLog:          slog.NewLogLogger(t.cfg.Logger.Handler(), slog.LevelWarn),
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: 1000, SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, WriteByteTimeout: t.cfg.WriteTimeout},
+	}
+	srv.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateHijacked {
+			usageOf(c).begin() // it ends with the session stream that adopts it
+		}
 	}
 	srv.Protocols.SetHTTP1(true)
 	srv.Protocols.SetUnencryptedHTTP2(true)

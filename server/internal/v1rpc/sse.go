@@ -22,6 +22,7 @@ const heartbeatEvery = 10 * time.Second
 // serveEvents serves a watch as server-sent events.
 func serveEvents(w http.ResponseWriter, r *http.Request) {
 	c := callOf(r.Context())
+	c.request.Passive(nil)
 	out := &eventWriter{w: c.request, headOnly: r.Method == http.MethodHead}
 	w.Header().Set("Cache-Control", "no-store")
 	filter, after, err := eventsQuery(r)

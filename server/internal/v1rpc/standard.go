@@ -39,6 +39,7 @@ func StandardServices(running context.Context, ready func() bool) http.Handler {
 		request.Submitted() // it carries no keepalive
 		if r.ProtoMajor == 2 && path.Base(r.URL.Path) == "ServerReflectionInfo" {
 			request.Streaming()
+			request.Passive(nil)
 		}
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
@@ -68,6 +69,7 @@ func (h health) Check(_ context.Context, r *grpchealth.CheckRequest) (*grpchealt
 // Watch implements [grpchealth.Watcher]. The library sends only actual changes.
 func (health) Watch(ctx context.Context, _ *grpchealth.CheckRequest, recheck func()) (stop func(), err error) {
 	transport.RequestOf(ctx).Received()
+	transport.RequestOf(ctx).Passive(nil)
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		for tick := time.Tick(healthPoll); ; {

@@ -57,6 +57,7 @@ func (c *call) serveStream(ctx context.Context, conn *sessionConn) (err error) {
 		c.forwardStream(st.Stream, conn)
 		return context.Cause(st.Context())
 	}
+	c.request.Passive(st.Idle)
 	// After an upgrade no read of the request would notice its end.
 	defer context.AfterFunc(ctx, func() { st.Close(connect.NewError(connect.CodeCanceled, ctx.Err())) })()
 	messages := c.offerUpgrade(conn)

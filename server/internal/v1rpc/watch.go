@@ -12,6 +12,7 @@ import (
 )
 
 func watch(ctx context.Context, c *call, m *pb.WatchRequest, send func(*pb.WatchResponse) error) error {
+	c.request.Passive(nil)
 	var sent core.Revision
 	return c.Watch(ctx, service.Filter{Lock: m.Lock, Prefix: m.Prefix}, m.AfterRevision, 0, func(b service.Batch) error {
 		for _, r := range watchResponses(b.Moment, b.Events, sent, b.Revision) {

@@ -1,0 +1,131 @@
+package transport
+
+import (
+	"cmp"
+	"crypto/tls"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// newConnGrace is the time that a new connection has to start its next call before a
+// passive one is closed in its place.
+const newConnGrace = time.Second
+
+// usage records the calls on a connection, to decide whether it may be evicted.
+type usage struct {
+	mu       sync.Mutex
+	busy     int                   // calls that protect the connection
+	passive  map[*Call]func() bool // calls that do not while their function returns true
+	lastUsed time.Time             // when it was accepted, or a call ended or became passive
+}
+
+// A Call protects its connection from eviction until it ends or becomes passive.
+type Call struct{ usage *usage }
+
+func (u *usage) begin() Call {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.busy++
+	return Call{u}
+}
+
+// Passive marks a lasting call that holds no session and that its client can resume, such
+// as a watch. If idle is not nil, the call is passive only while that returns true.
+func (c *Call) Passive(idle func() bool) {
+	u := c.usage
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, already := u.passive[c]; !already {
+		u.busy--
+	}
+	if u.passive == nil {
+		u.passive = map[*Call]func() bool{}
+	}
+	u.passive[c], u.lastUsed = idle, time.Now()
+}
+
+// End ends the call.
+func (c *Call) End() {
+	u := c.usage
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, passive := u.passive[c]; !passive {
+		u.busy--
+	}
+	delete(u.passive, c)
+	u.lastUsed = time.Now()
+}
+
+// usageOf returns the record of a tracked connection, below any TLS.
+func usageOf(c net.Conn) *usage {
+	switch c := c.(type) {
+	case *conn:
+		return &c.usage
+	case *splitConn:
+		return c.info.usage
+	case *tls.Conn:
+		return usageOf(c.NetConn())
+	}
+	return new(usage)
+}
+
+// Protect returns a listener whose tracked connections are never evicted, for a protocol
+// that does not report its calls.
+func Protect(l net.Listener) net.Listener { return protectingListener{l} }
+
+type protectingListener struct{ net.Listener }
+
+// Accept implements [net.Listener].
+func (l protectingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil {
+		usageOf(c).begin()
+	}
+	return c, err
+}
+
+// candidate is a connection that may be evicted.
+type candidate struct {
+	conn     *conn
+	lastUsed time.Time
+	passive  bool
+}
+
+func (c *conn) candidate() (_ candidate, ok bool) {
+	u := &c.usage
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.busy > 0 {
+		return candidate{}, false
+	}
+	for _, idle := range u.passive {
+		if idle != nil && !idle() {
+			return candidate{}, false
+		}
+	}
+	return candidate{c, u.lastUsed, len(u.passive) > 0}, true
+}
+
+// evictionOrder lists the connections that may be closed: first those without a call,
+// then those with only passive ones, each starting with the least recently used. The few
+// that were used just now come last, because their clients are probably between two calls.
+func evictionOrder(conns []*conn) []candidate {
+	var unused, passive []candidate
+	for _, c := range conns {
+		if c, ok := c.candidate(); ok && c.passive {
+			passive = append(passive, c)
+		} else if ok {
+			unused = append(unused, c)
+		}
+	}
+	for _, list := range [][]candidate{unused, passive} {
+		slices.SortFunc(list, func(a, b candidate) int { return a.lastUsed.Compare(b.lastUsed) })
+	}
+	recent := max(0, len(unused)-cmp.Or(len(conns)/8, 1))
+	for recent < len(unused) && time.Since(unused[recent].lastUsed) >= newConnGrace {
+		recent++
+	}
+	return slices.Concat(unused[:recent], passive, unused[recent:])
+}
