@@ -1,6 +1,6 @@
 // Package gcpolicy paces the garbage collector of a server process. Go's default lets
 // the heap double, which collects a small state far too often and wastes memory
-// beside a large one. Setting GOGC turns the policy off; GOMEMLIMIT still applies.
+// beside a large one. Setting GOGC turns the policy off; a memory limit still applies.
 package gcpolicy
 
 import (
@@ -17,8 +17,6 @@ const (
 	minPercent = 50
 	// idlePercent replaces minPercent between bursts of work.
 	idlePercent = 10
-	// loadingPercent applies while the state is loaded, when little is garbage.
-	loadingPercent = 400
 	// runtimeMinHeap is the heap that the runtime scales instead of a smaller one.
 	runtimeMinHeap = 4 << 20
 
@@ -32,7 +30,8 @@ var (
 )
 
 // Start puts the policy in effect for the life of the process. Call loaded when the
-// server has read its state.
+// server has read its state. Loading has the same pace as any other work, so that a
+// restart fits into the memory in which the server ran.
 func Start() (loaded func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
@@ -50,13 +49,7 @@ func run() {
 	go releaseAfterBursts()
 }
 
-func adjust() {
-	if loading.Load() {
-		debug.SetGCPercent(loadingPercent)
-	} else {
-		debug.SetGCPercent(percent(read(liveBytes)))
-	}
-}
+func adjust() { debug.SetGCPercent(percent(read(liveBytes))) }
 
 func adjustAfterEachCycle() {
 	adjust()

@@ -20,7 +20,7 @@ func TestPercentFollowsTheHeap(t *testing.T) {
 		t.Error("the policy overrides GOGC")
 	}
 	t.Setenv("GOGC", "")
-	Start()()
+	defer Start()() // a faster pace while loading made a restart need more memory than a run
 	large := make([]byte, 4*minGrowth)
 	testwait.Until(t, "the pace of a large heap", func() bool { return current() <= minPercent })
 	runtime.KeepAlive(large)
