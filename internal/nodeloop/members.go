@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -14,9 +13,9 @@ import (
 const announceTicks = 5
 
 type membership struct {
-	list      []core.Member                  // as in the applied state
-	changes   map[replica.Handle]func(error) // proposed and not applied
-	upgrading bool                           // a new cluster version is queued or in flight
+	list    []core.Member                  // as in the applied state
+	changes map[replica.Handle]func(error) // proposed and not applied
+	upgrade upgrade
 
 	transfer   *transfer     // requested by an operator; nil if there is none
 	transferAt time.Duration // start of this leader's latest transfer, or 0
@@ -43,6 +42,9 @@ func (l *Loop) refreshMembers() {
 		l.failRemoved("its log")
 	}
 }
+
+// Fail ends the node with an error that its driver has found.
+func (l *Loop) Fail(err error) { l.fail(err) }
 
 func (l *Loop) failRemoved(source string) {
 	l.fail(fmt.Errorf("%w (according to %s): %s", ErrRemoved, source, RemovedAdvice))
@@ -119,32 +121,6 @@ func (l *Loop) tickMembers() {
 		}
 	}
 	l.raiseVersion()
-}
-
-// supports returns the newest cluster version that a member can apply, or 0.
-func (l *Loop) supports(id uint64) uint32 {
-	if id == l.cfg.ID || planted.On("I9-raised-too-soon") || planted.On("D9-unknown-skipped") {
-		return l.State().Supports()
-	}
-	return l.cfg.Peers.Peer(id).Supports
-}
-
-// raiseVersion proposes the newest version that every member can apply.
-func (l *Loop) raiseVersion() {
-	newest := l.State().Supports()
-	for _, m := range l.members.list {
-		newest = min(newest, l.supports(m.ID))
-	}
-	if newest <= l.State().Version() || l.members.upgrading {
-		return
-	}
-	l.members.upgrading = true
-	l.proposals.add(proposal{cmd: core.SetVersion{Version: newest}, reply: func(a Answer) {
-		l.members.upgrading = false
-		if a.Err == nil && a.Result.Status == core.Done {
-			l.log.Info("cluster version raised", "version", newest)
-		}
-	}}, true)
 }
 
 // withAddresses returns a member's entry with the addresses that it announced,
