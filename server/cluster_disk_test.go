@@ -223,7 +223,7 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 		slow := r.lines[[2]int{r.leader().i, away.i}]
 		slow.Restore()
 		up := make(chan error, 1)
-		ctx := t.Context()
+		ctx, stopWaiting := context.WithCancel(t.Context())
 		slow.Delay(drivertest.ToServer, 30*time.Millisecond)
 		go func() { up <- away.start(ctx) }()
 		image := filepath.Join(t.TempDir(), "image")
@@ -237,7 +237,7 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 		away.disk.door.Lock()
 		err := os.CopyFS(image, os.DirFS(away.cfg.Dir))
 		away.disk.door.Unlock()
-		slow.Restore()
+		stopWaiting() // it must get no further than the copy, or that would be a rollback
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -245,8 +245,12 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 			t.Fatal(err)
 		}
 		away.stop()
-		if parts, _ := filepath.Glob(filepath.Join(image, "incoming", "*.part")); len(parts) == 0 {
+		parts, _ := filepath.Glob(filepath.Join(image, "incoming", "*.part"))
+		if len(parts) == 0 {
 			t.Fatalf("round %d: the image has no part of a snapshot: the test shows nothing", round)
+		}
+		if err := os.Rename(parts[0], parts[0]+".old"); err != nil { // the next round waits for a new one
+			t.Fatal(err)
 		}
 		away.wipe()
 		if err := os.Rename(image, away.cfg.Dir); err != nil {

@@ -21,22 +21,23 @@ type kind byte
 
 // The kinds. Numbers are never used again for something else.
 const (
-	kindAsk      kind = 1  // JSON, a Question
-	kindTell     kind = 2  // JSON, its Answer
-	kindHello    kind = 3  // JSON, a Hello
-	kindWelcome  kind = 4  // JSON, a Welcome
-	kindRefusal  kind = 5  // JSON, a Refusal
-	kindMessage  kind = 6  // group, raft message
-	kindPing     kind = 7  // flags, number
-	kindPong     kind = 8  // flags, number
-	kindHead     kind = 9  // of a snapshot: group, size, SHA-256, raft message without data
-	kindChunk    kind = 10 // of a snapshot: offset, data
-	kindTaken    kind = 11 // JSON, a Refusal with an empty code if the snapshot was taken
-	kindFacts    kind = 12 // JSON, what the sender says of itself as Facts
-	kindFound    kind = 13 // JSON, what another member said of itself to the sender
-	kindReport   kind = 14 // JSON, a report
-	kindProgress kind = 15 // empty: the receiver of entries or a snapshot is making progress
-	kindPadding  kind = 16 // ignored, except that a probe's is echoed
+	kindAsk        kind = 1  // JSON, a Question
+	kindTell       kind = 2  // JSON, its Answer
+	kindHello      kind = 3  // JSON, a Hello
+	kindWelcome    kind = 4  // JSON, a Welcome
+	kindRefusal    kind = 5  // JSON, a Refusal
+	kindMessage    kind = 6  // group, raft message
+	kindPing       kind = 7  // flags, number
+	kindPong       kind = 8  // flags, number
+	kindHead       kind = 9  // of a snapshot: group, size, SHA-256, raft message without data
+	kindChunk      kind = 10 // of a snapshot: offset, data
+	kindTaken      kind = 11 // JSON, a Refusal with an empty code if the snapshot was taken
+	kindFacts      kind = 12 // JSON, what the sender says of itself as Facts
+	kindFound      kind = 13 // JSON, what another member said of itself to the sender
+	kindReport     kind = 14 // JSON, a report
+	kindProgress   kind = 15 // empty: the receiver of entries or a snapshot is making progress
+	kindPadding    kind = 16 // ignored, except that a probe's is echoed
+	kindDataReport kind = 17 // JSON, a DataReport
 )
 
 // ErrFrame is wrapped by the errors of a frame that is not well formed: the

@@ -112,6 +112,8 @@ type Hello struct {
 	Progress bool `json:"progress,omitempty"`
 	// Probe marks a forwarding connection that only tests the path.
 	Probe bool `json:"probe,omitempty"`
+	// Seen is the highest position that the receiver has reported to the sender.
+	Seen LogPosition `json:"seen,omitzero"`
 }
 
 // Welcome is the answer to a [Hello] that was accepted.
@@ -134,6 +136,8 @@ type Self struct {
 	// Version is the cluster's version as of now; it may be called by any
 	// goroutine. nil means that it is 1.
 	Version func() uint32
+	// Checker checks the members' data; it may be nil.
+	Checker Checker
 }
 
 func (s Self) version() uint32 {
@@ -148,6 +152,7 @@ func (s Self) hello(p purpose, to uint64) Hello {
 	return Hello{
 		Protocol: Protocol, Purpose: p, Incarnation: s.Incarnation, From: s.ID, To: to, Group: s.Group,
 		Version: s.version(), Supports: s.Supports, Name: s.Name, Addr: s.Addr, Progress: p == bulk || p == snapshot,
+		Seen: s.seen(to),
 	}
 }
 

@@ -112,12 +112,12 @@ func (n *lane) hasRoom(size int) bool {
 	return n.mu.conn != nil && raw(n.mu.conn).(*outConn).buffered()+size <= n.maxBacklog
 }
 
-// tell sends a member's name and addresses, unless the lane is down or full.
-func (n *lane) tell(k kind, f Facts) {
+// tell sends a control message, unless the lane is down or full.
+func (n *lane) tell(k kind, message any) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if frame := appendFrame(nil, k, encode(f)); n.hasRoom(len(frame)) {
-		_, _ = n.mu.conn.Write(frame) // the member repeats its announcement
+	if frame := appendFrame(nil, k, encode(message)); n.hasRoom(len(frame)) {
+		_, _ = n.mu.conn.Write(frame) // its sender repeats it
 	}
 }
 

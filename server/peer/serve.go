@@ -90,7 +90,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 			}
 		}
 		if why == nil {
-			why = p.refusesNow(h, known)
+			why = cmp.Or(self.checkData(h), p.refusesNow(h, known))
 		}
 	}
 	if why != nil {
@@ -248,6 +248,10 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 				return err
 			}
 			p.foundAt(f.ID, f.PeerAddr)
+		case kindDataReport:
+			if err := self.receiveDataReport(h.From, body); err != nil {
+				return err
+			}
 		default: // a newer release may say more
 		}
 	}

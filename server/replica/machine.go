@@ -283,7 +283,7 @@ func (m *Machine) Step(msg Message) {
 		return
 	}
 	m.heard[msg.GetFrom()] = m.ticks
-	m.guard(func() { _ = m.node.Step(msg.Message) })
+	m.step(msg.Message)
 }
 
 // SnapshotSent ends the transfer of a snapshot to a peer (D6).

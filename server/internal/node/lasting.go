@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"holdfast/server/core"
+	"holdfast/server/internal/integrity"
+	"holdfast/server/replica"
 	"holdfast/server/store"
 )
 
@@ -18,6 +20,7 @@ var lasting = []error{
 	ErrSetup, ErrRemoved, ErrBelongs, ErrHasData,
 	store.ErrNotOurs, store.ErrNewerFormat, store.ErrCorrupt,
 	core.ErrUnknownCommand, core.ErrNewerFormat, core.ErrCorrupt,
+	replica.ErrRolledBack, replica.ErrDiverged, integrity.ErrStopped,
 }
 
 // Lasting reports whether a server that did not start, or ended, with err would

@@ -83,10 +83,10 @@ func (n *Node) shutDown() {
 	n.offerState(nil)
 	n.hub.end(reason)
 	n.keys.end(reason)
+	n.err = n.checker.Close(n.loop.Err(), n.cfg.Peers.Name)
 	if n.port != nil {
 		n.port.Close()
 	}
-	n.err = n.loop.Err()
 	if err := n.disk.close(); err != nil && n.err == nil {
 		n.err = fmt.Errorf("%w: %w", ErrPoisoned, err)
 	}

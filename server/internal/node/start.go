@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/asynclog"
 	"holdfast/internal/nodeloop"
 	"holdfast/server/core"
+	"holdfast/server/internal/integrity"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
 	"holdfast/server/store"
@@ -33,6 +34,7 @@ type Node struct {
 	port   *peer.Port // nil: no port for members
 
 	identity identity
+	checker  *integrity.Checker
 
 	status                 atomic.Pointer[Status]
 	beat                   atomic.Uint64 // counts the loop's steps: it moves
@@ -92,6 +94,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.hooks.Started != nil {
 		cfg.hooks.Started(n)
 	}
+	n.checker.Start()
 	go n.run()
 	go n.detectHang()
 	select {
@@ -152,6 +155,9 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 		if err := n.setUp(ctx, s); err != nil {
 			return fmt.Errorf("setting up %s: %w", n.cfg.Dir, err)
 		}
+	}
+	if err := n.newChecker(s); err != nil {
+		return err
 	}
 	m, err := n.newReplica(s)
 	if err != nil {
