@@ -1,4 +1,4 @@
-// Package integrity stops a member whose data other members can prove wrong (D11).
+// Package integrity stops a member whose data other members can prove wrong (D12).
 //
 // Each member reports how far its disk has come, and remembers the reports of the
 // others. It repeats them whenever it connects, so a member that was started from an old
