@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -44,8 +45,9 @@ identities:
 	holder, err := cluster.Dial(t.Context(), srv.addr, &cluster.Options{AuthToken: "red" + secret, Label: "worker", Host: "h1", TTL: time.Hour})
 	check(err)
 	defer holder.Close(t.Context())
-	_, err = holder.Acquire(t.Context(), "job", cluster.AcquireOptions{})
+	grant, err := holder.Acquire(t.Context(), "job", cluster.AcquireOptions{})
 	check(err)
+	defer runtime.KeepAlive(grant) // a collected grant is released
 	start(t, blue, "run", "job", "--ttl", "1h", "--", "true")
 	eventually(t, "a waiter", func() bool {
 		l, err := holder.Get(t.Context(), "job", cluster.GetOptions{})

@@ -47,7 +47,7 @@ export function memberCard(cluster, reports, freshness) {
     return [
       m.id,
       stack(nameOf(m), m.id === self && "serves this page"),
-      m.id === cluster.leaderId ? "Leader" : m.learner ? "Learner" : "Follower",
+      m.id === cluster.leaderId ? "Leader" : m.learner ? "Learner" : known || own ? "Follower" : "Voter",
       known ? state(cluster, m, own) : freshness !== "local" ? badge("plain", "Unknown") : own ? badge("warn", "No quorum") : badge("bad", "No answer"),
       known && count(behind > 0 ? behind : 0),
       stack(own ? printable(own.version) : "Unknown", supports !== undefined && supports !== cluster.clusterVersion && `supports cluster version ${supports}`),
