@@ -1,0 +1,5 @@
+//go:build integration
+
+package progresstest
+
+const defaultSeeds = 30
