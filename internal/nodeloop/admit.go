@@ -63,8 +63,8 @@ func (l *Loop) queueLimit(r Request) int {
 // admit returns why a command cannot be queued, or nil.
 func (l *Loop) admit(r Request) error {
 	cmd, st, p := r.Command, l.State(), &l.proposals
-	if cmd == nil || size(cmd) > MaxEntryBytes {
-		return fmt.Errorf("%w: a command must not be larger than %d bytes", ErrOverloaded, MaxEntryBytes)
+	if limit := sizeLimit(cmd); cmd == nil || size(cmd) > limit {
+		return fmt.Errorf("%w: a command must not be larger than %d bytes", ErrOverloaded, limit)
 	}
 	if need := l.cfg.VersionOf(cmd); need > st.Version() {
 		return fmt.Errorf("%w: it needs version %d, and the cluster stays at %d until every member runs a release that supports %d (see holdfast cluster status)", ErrTooNew, need, st.Version(), need)

@@ -15,6 +15,15 @@ const (
 	MaxEntryBytes    = 1 << 20
 )
 
+// sizeLimit returns the largest [size] of a command. The largest etcd request exceeds
+// MaxEntryBytes, and has an entry to itself.
+func sizeLimit(cmd core.Command) int {
+	if _, ok := cmd.(core.KVTxn); ok {
+		return 2 * MaxEntryBytes
+	}
+	return MaxEntryBytes
+}
+
 // nextBatch removes the next entry's commands from the queues, by priority and
 // then by arrival. The first command always fits.
 func (l *Loop) nextBatch() (items []proposal) {

@@ -81,6 +81,8 @@ func testRefusals(t *testing.T, m *member) {
 	if after := m.revision(t); after != before {
 		t.Errorf("refused requests moved the revision from %d to %d", before, after)
 	}
+	must(kv.Put(ctx, &pb.PutRequest{Key: []byte("largest"), Value: make([]byte, 1536<<10-20)}))(t)
+	must(m.Delete(ctx, "largest"))(t)
 }
 
 // The response exceeds the memory budget for ranges, so the next one needs its room.
