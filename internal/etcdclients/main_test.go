@@ -4,8 +4,10 @@ package etcdclients
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"crypto/tls"
 	"flag"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -16,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cli"
+	"holdfast/internal/policy"
 	"holdfast/internal/testserver/etcdtest"
 	"holdfast/internal/testserver/process"
 	"holdfast/server/tlsfiles/tlstest"
@@ -88,8 +91,13 @@ func (c *cluster) login(t *testing.T, name, password string) *clientv3.Client {
 	return client
 }
 
-func (c *cluster) applyPolicy(t *testing.T, file string) {
-	p := program(c.config.Program, "auth", "apply", must(filepath.Abs(file))(t), "--server", c.NativeAddr(0))
+// applyPolicy gives "test-password" a cheap hash, because the clients allow a login only
+// a few seconds, also on a busy machine.
+func (c *cluster) applyPolicy(t *testing.T, template string) {
+	hash, file := policy.Password{Iterations: 1}, filepath.Join(t.TempDir(), "policy.yaml")
+	hash.Verifier = sha256.Sum256(must(hash.Derive("test-password"))(t))
+	check(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(must(os.ReadFile(template))(t)), "test-password", fmt.Sprintf("%q", hash))), 0o600))
+	p := program(c.config.Program, "auth", "apply", file, "--server", c.NativeAddr(0))
 	if c.files != nil {
 		p.Args = append(p.Args, "--ca", c.files[0], "--cert", c.files[1], "--key", c.files[2])
 	}

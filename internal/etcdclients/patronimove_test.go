@@ -25,8 +25,8 @@ func moveSteps(t *testing.T) []string {
 	return listItem.FindAllString(section, -1)
 }
 
-// testMove follows the page. A primary that starts before its standby has registered
-// in the new store stops replicating synchronously.
+// testMove follows the page. Patroni drops the synchronous standby when it restarts, and
+// restores it only once that standby has registered in the new store.
 func testMove(t *testing.T) {
 	const syncState = "select sync_state from pg_stat_replication"
 	old := must(etcdtest.Start(t.TempDir(), "--election-timeout", "3000"))(t)
@@ -53,6 +53,7 @@ func testMove(t *testing.T) {
 		case script != nil:
 			p := program("sh", "-ec", strings.ReplaceAll(script[1], "/service/main", "/service/demo"))
 			p.Env = append(p.Env, "PATRONICTL_CONFIG_FILE="+primary.configFile(), "OLD="+old.Endpoints()[0], "NEW="+c.Endpoints()[0])
+			p.Env = append(p.Env, "PRIMARY=postgres://postgres:test@"+primary.postgres+"/postgres")
 			check(t, p.Run())
 		case strings.Contains(step, "Stop Patroni on every node"):
 			check(t, primary.Stop())
@@ -71,6 +72,7 @@ func testMove(t *testing.T) {
 		}
 	}
 	old.Stop()
+	primary.await(t, "select (sourcefile like '%/postgresql.conf')::text from pg_settings where name = 'synchronous_standby_names'", "true")
 	primary.awaitLoops(t, "INFO: no action. I am (db1), "+leading) // not paused
 	<-stop
 	if states := <-seen; len(states) != 1 || !states["sync"] {

@@ -67,6 +67,9 @@ func newPatroni(t *testing.T, name, etcd3, dcs string) *patroniNode {
 	n.Account = must(process.AccountOf("postgres"))(t)
 	n.Dir = must(n.Account.TempDir("patroni", true))(t)
 	n.configure(t, etcd3)
+	// With pyOpenSSL installed, Patroni 3.0.2 cannot end a watch over TLS. This hides it.
+	check(t, os.WriteFile(filepath.Join(n.Dir, "OpenSSL.py"), []byte("raise ImportError\n"), 0o644))
+	n.Env = append(n.Env, "PYTHONPATH="+n.Dir)
 	// Patroni stops PostgreSQL on this signal, also if the test binary dies.
 	n.Env, n.StopSignal = append(n.Env, "HOME="+n.Dir), syscall.SIGTERM
 	check(t, n.Start())

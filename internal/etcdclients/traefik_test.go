@@ -38,7 +38,7 @@ func TestTraefik(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t, false), t.Context()
 	c.applyPolicy(t, "testdata/traefik-policy.yaml")
-	ops := c.login(t, "ops", "test-operator-password")
+	ops := c.login(t, "ops", "test-password")
 	route := func(rootKey, answer string) {
 		backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) }))
 		t.Cleanup(backend.Close)

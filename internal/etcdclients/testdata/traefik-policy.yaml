@@ -8,7 +8,7 @@ identities:
   ops:
     roles: [admin]
     tokens: [test-operator-token]
-    password: test-operator-password
+    password: test-password
   traefik:
     roles: [proxy]
     password: test-password

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -71,9 +72,19 @@ func (a *API) serveJSON(w http.ResponseWriter, r *http.Request, route *route) {
 	if s.streaming {
 		s.stopReceiving()
 	}
-	if err != nil {
+	if err != nil && !s.sent && mustChangeMember(r, err) {
+		panic(http.ErrAbortHandler) // closes the connection
+	} else if err != nil {
 		s.fail(err)
 	}
+}
+
+// mustChangeMember reports whether a client needs a broken connection instead of err.
+// Patroni tries another member only after a network error or its own timeout. After a
+// 503 it would stay with a member that is cut off, and never be promoted.
+func mustChangeMember(r *http.Request, err error) bool {
+	cutOff := errors.Is(err, rpctypes.ErrGRPCNoLeader) || errors.Is(err, rpctypes.ErrGRPCTimeout) || errors.Is(err, rpctypes.ErrGRPCStopped)
+	return cutOff && strings.HasPrefix(r.UserAgent(), "Patroni/")
 }
 
 // requestBody records whether a body was read to its end.

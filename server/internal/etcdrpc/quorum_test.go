@@ -4,6 +4,8 @@ package etcdrpc_test
 
 import (
 	"errors"
+	"net/http"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -24,6 +26,12 @@ func TestWithoutAQuorum(t *testing.T) {
 	}
 	if status, body := request(t, m.server.EtcdAddr(), "GET /livez", ""); status != 200 {
 		t.Errorf("/livez: %d %s", status, body)
+	}
+	patroni := must(http.NewRequestWithContext(t.Context(), "POST", "http://"+m.server.EtcdAddr()+"/v3/lease/keepalive", strings.NewReader(`{"ID":1}`)))(t)
+	patroni.Header.Set("User-Agent", "Patroni/3.0.2 Python/3.11.2 Linux")
+	if res, err := http.DefaultClient.Do(patroni); err == nil {
+		t.Errorf("Patroni got %s, after which it does not try another member", res.Status)
+		check(t, res.Body.Close())
 	}
 	last := <-events
 	for _, err := range []error{last.Err(), errOf(m.Put(needLeader, "k", ""))} {
