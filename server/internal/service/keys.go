@@ -95,7 +95,7 @@ func (c *Call) admitKeys(ctx context.Context) error {
 // will do, it does not wait for that without a leader.
 func (s *Service) localKeys(ctx context.Context, stale bool) (*keyspace.Store, error) {
 	revision, compacted := s.keys.seen.get()
-	for began := time.Now(); time.Since(began) < holdTime; {
+	for began := time.Now(); time.Since(began) < shortHoldTime || time.Since(began) < holdTime && !node.Behind(s.node); {
 		store, changed, err := node.Keys(s.node)
 		if err != nil || store.Revision() >= revision && max(store.CompactRevision(), 0) >= compacted || stale && node.NoQuorum(s.node) {
 			return store, err
@@ -111,8 +111,9 @@ func (s *Service) localKeys(ctx context.Context, stale bool) (*keyspace.Store, e
 }
 
 // readKeys admits a read and runs it on this member. Unless stale is set, it first
-// asks the leader which revision the read must see.
+// asks the leader which revision the read must see. So does a member that is behind.
 func (c *Call) readKeys(ctx context.Context, n need, txn *keyspace.Txn, stale bool) (res keyspace.Result, err error) {
+	stale = stale && !node.Behind(c.s.node)
 	if c.End(); !stale {
 		if at := c.s.askLeader(ctx, relay.Request{Kind: relay.ReadRevision}, nil); at.Err != nil || !c.s.awaitPolicy(ctx, at.Policy) {
 			return res, cmp.Or(at.Err, relay.ErrUnknownOutcome)
