@@ -190,7 +190,9 @@ func (x *codec) oneSession(s *State, v session, who identity) SessionID {
 		x.owner(&who.owner)
 	}
 	if x.format >= RotationVersion {
-		x.text(&who.credential, policy.MaxCredentialBytes, "credential")
+		credential := []byte(who.credential) // hashes, not text
+		x.raw(&credential, policy.MaxCredentialBytes, "credential")
+		who.credential = string(credential)
 		x.signed(&who.withdrawn)
 	}
 	x.fixed(who.secret[:])
