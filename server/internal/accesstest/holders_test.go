@@ -60,7 +60,7 @@ type jsonClient struct {
 }
 
 func (c *jsonClient) use(cred credential) {
-	transport := &http.Transport{TLSClientConfig: clientTLS(c.m.t, cred.certificate)}
+	transport := &http.Transport{TLSClientConfig: clientTLS(c.m.t, cred.certificate())}
 	c.m.t.Cleanup(transport.CloseIdleConnections)
 	if c.http, c.bearer = (&http.Client{Transport: transport, Timeout: time.Minute}), cred.token(); cred.kind == "password" {
 		c.bearer = field(must(c.etcd("auth/authenticate", `{"name":%q,"password":%q}`, cred.user, secretOf(cred.name)))(c.m.t), "token")
@@ -156,7 +156,7 @@ func startEtcdGRPC(m *member, prefix string, cred credential) *etcdGRPCHolder {
 }
 
 func (h *etcdGRPCHolder) use(cred credential) {
-	cfg := clientv3.Config{Endpoints: []string{"https://" + h.m.EtcdAddr()}, TLS: clientTLS(h.m.t, cred.certificate), Token: cred.token(), Logger: zap.NewNop()}
+	cfg := clientv3.Config{Endpoints: []string{"https://" + h.m.EtcdAddr()}, TLS: clientTLS(h.m.t, cred.certificate()), Token: cred.token(), Logger: zap.NewNop()}
 	if cred.kind == "password" {
 		cfg.Username, cfg.Password = cred.user, secretOf(cred.name)
 	}
@@ -225,7 +225,7 @@ func startNative(m, leader *member, prefix string, cred credential) *nativeHolde
 }
 
 func dialTLS(t *testing.T, m *member, cred credential, ttl time.Duration) *cluster.Client {
-	c := must(cluster.Dial(t.Context(), m.Addr(), &cluster.Options{AuthToken: cred.token(), TLS: clientTLS(t, cred.certificate), TTL: ttl, OpenTimeout: time.Minute}))(t)
+	c := must(cluster.Dial(t.Context(), m.Addr(), &cluster.Options{AuthToken: cred.token(), TLS: clientTLS(t, cred.certificate()), TTL: ttl, OpenTimeout: time.Minute}))(t)
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
 	return c
 }

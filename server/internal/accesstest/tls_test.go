@@ -38,13 +38,9 @@ func withTLS(t *testing.T) func(*server.Config) {
 	}
 }
 
-// clientTLS presents a certificate for the name that is current at each handshake.
-func clientTLS(t *testing.T, name func() string) *tls.Config {
-	c := &tls.Config{RootCAs: x509.NewCertPool(), GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		pair := issue(t, name())
-		cert, err := tls.X509KeyPair(pair.CertPEM, pair.KeyPEM)
-		return &cert, err
-	}}
+func clientTLS(t *testing.T, name string) *tls.Config {
+	pair := issue(t, name)
+	c := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{must(tls.X509KeyPair(pair.CertPEM, pair.KeyPEM))(t)}}
 	c.RootCAs.AddCert(must(authority())(t).Cert)
 	return c
 }
@@ -54,6 +50,6 @@ func (m *member) via(plain *http.Client) (_ *http.Client, scheme string) {
 	if m.cfg.TLS.IsZero() {
 		return plain, "http://"
 	}
-	config := clientTLS(m.t, func() string { return "unknown" })
+	config := clientTLS(m.t, "unknown")
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: plain == http2, DisableKeepAlives: true}}, "https://"
 }
