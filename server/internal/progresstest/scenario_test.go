@@ -40,6 +40,17 @@ type phase struct {
 	handsOver bool
 }
 
+// mild reports whether the victims can keep up. Two faults may add up to too much, and a
+// severe one may stand between another victim and the leader.
+func (p phase) mild() bool {
+	for _, faults := range p.victims {
+		if len(faults) > 1 || !faults[0].mild {
+			return false
+		}
+	}
+	return p.everywhere == nil
+}
+
 func (s scenario) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d members, %d bytes of keys, short session: %v", s.members, s.stateBytes, s.shortSession)
@@ -122,7 +133,7 @@ func (r *run) playPhase(p phase, probe *http.Client) (missed []string) {
 	for rank, m := range ranked {
 		if len(p.victims[rank]) == 0 {
 			core = append(core, m)
-		} else if len(p.victims[rank]) == 1 && p.victims[rank][0].mild && p.everywhere == nil {
+		} else if p.mild() {
 			keepingUp = append(keepingUp, m)
 		}
 	}
