@@ -238,6 +238,13 @@ func dial(t testing.TB, addr string, o *Options) *Client {
 // addresses of its members.
 func startCluster(t *testing.T, change ...func(*server.Config)) string {
 	t.Helper()
+	addrs, _ := startMembers(t, change...)
+	return addrs
+}
+
+// startMembers is startCluster, and also returns the servers.
+func startMembers(t *testing.T, change ...func(*server.Config)) (_ string, members []*server.Server) {
+	t.Helper()
 	var list []peer.Founder
 	for i := range 3 {
 		list = append(list, peer.Founder{Name: fmt.Sprint("n", i), Addr: port.For(t)})
@@ -265,12 +272,12 @@ func startCluster(t *testing.T, change ...func(*server.Config)) string {
 		if s == nil {
 			t.FailNow()
 		}
-		addrs = append(addrs, s.Addr())
+		addrs, members = append(addrs, s.Addr()), append(members, s)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			_ = s.Stop(ctx)
 		})
 	}
-	return strings.Join(addrs, ",")
+	return strings.Join(addrs, ","), members
 }

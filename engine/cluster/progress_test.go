@@ -251,3 +251,25 @@ func TestLateAnswersCount(t *testing.T) {
 	testwait.Until(t, "a longer lease", func() bool { left := g.Deadline(); defer func() { before = left }(); return left > before })
 	testwait.Until(t, "the release", func() bool { return g.Release(ctx) == nil && g.State() == holdfast.StateReleased })
 }
+
+// A leader that is cut off from its peers hears of no successor, and so kept the streams
+// of its waiters until their next keepalive.
+func TestWaiterLeavesADeposedLeader(t *testing.T) {
+	t.Parallel()
+	addrs, members := startMembers(t)
+	c := must[*Client](t)(Dial(t.Context(), addrs, &Options{TTL: time.Hour, CallTimeout: 500 * time.Millisecond}))
+	ctx, cancel := context.WithCancel(t.Context())
+	var waiter sync.WaitGroup
+	defer func() { cancel(); waiter.Wait(); _ = c.Close(ctx) }() // no leader confirms it
+	must[*holdfast.Grant](t)(c.Locker().Acquire(ctx, "a", holdfast.UntilClose()))
+	queued := make(chan struct{}, 1)
+	waiter.Go(func() { _, _ = c.Locker().Acquire(ctx, "a", holdfast.Queued(queued)) })
+	<-queued
+	st := currentStream(t, c)
+	for _, m := range members {
+		if m.Addr() != st.conn.addr {
+			_ = m.Stop(ctx)
+		}
+	}
+	testwait.Until(t, "the client leaves", func() bool { return st.ctx.Err() != nil })
+}

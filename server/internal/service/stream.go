@@ -202,6 +202,15 @@ func (st *Stream) KeepAlive(id core.SessionID, done func(Lease, error)) error {
 	return err
 }
 
+// Probe returns an error unless this member leads. A deposed leader that hears of no
+// successor keeps its streams, so their waiting clients must ask.
+func (st *Stream) Probe() error {
+	if s := st.call.s.node.Status(); s.LeaderID != s.NodeID {
+		return cmp.Or(node.Redirect(st.call.s.node), &NotLeaderError{Term: s.Term})
+	}
+	return nil
+}
+
 // Acquire asks for a lock, and calls queued if the request must wait. The wait has
 // no time limit here: the client cancels it.
 func (st *Stream) Acquire(r AcquireRequest, queued func(place int), done func(Grant, error)) error {

@@ -131,9 +131,9 @@ func (st *stream) submit(f *pb.ClientFrame) error {
 	case *pb.ClientFrame_Attach:
 		return nil
 	case *pb.ClientFrame_KeepAlives:
-		if len(b.KeepAlives.GetSessionIds()) == 0 { // every frame gets a response
+		if len(b.KeepAlives.GetSessionIds()) == 0 {
 			out.Body = &pb.ServerFrame_KeepAlives{KeepAlives: &pb.KeepAlivesResponse{}}
-			done(nil)
+			done(st.Probe())
 		}
 		return nil
 	case *pb.ClientFrame_Open:
