@@ -186,36 +186,29 @@ func slowLeaderLink(ctx context.Context, t *trial) error {
 
 // slowCatchUp restarts a follower behind a link of 300 kB/s, after the others have
 // dropped the entries that it lacks. It must catch up while writes go on.
-func slowCatchUp(ctx context.Context, t *trial) (err error) {
-	const limit = 90 * time.Second
+func slowCatchUp(ctx context.Context, t *trial) error {
 	v := t.follower
 	st, err := t.status(ctx, v)
 	if err != nil {
 		return errTaken
 	}
+	sent := t.linesWith(snapshotSent)
 	v.kill()
-	err = t.outrun(ctx, st.applied+outOfReach)
+	for tries := 0; tries < 10 && highestApplied(t.statuses(ctx)) <= st.applied+outOfReach; tries++ {
+		err = errors.Join(err, t.outrun(ctx, st.applied+outOfReach))
+	}
 	rules := ruleSet{in: drop("saddr", "limit rate over 300 kbytes/second", t.serverSites()...)}
-	return errors.Join(err, t.filterWhile(v, rules, func() {
+	err = errors.Join(err, t.filterWhile(v, rules, func() {
 		if err := v.begin(); err != nil {
 			t.object("%v", err)
 		}
-		defer t.judgeClients(ctx)
-		for end, target := time.Now().Add(limit), ^uint64(0); pause(ctx, time.Second); {
-			all := t.statuses(ctx)
-			if all[v.name].Ready && all[v.name].applied >= target {
-				return // it has what the others had a second ago
-			}
-			if time.Now().After(end) {
-				t.object("%s has not caught up within %v: %+v", v.name, limit, all)
-				return
-			}
-			target = 0
-			for _, st := range all {
-				target = max(target, st.applied)
-			}
-		}
+		t.awaitCatchUp(ctx, v)
+		t.judgeClients(ctx)
 	}))
+	if t.linesWith(snapshotSent) == sent {
+		err = errors.Join(err, fmt.Errorf("%w: no snapshot was sent", errNotInjected))
+	}
+	return err
 }
 
 // delaySyncs has strace delay each sync of the servers while the fault stays.

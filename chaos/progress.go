@@ -83,7 +83,7 @@ func (t *trial) stay(ctx context.Context) {
 func (t *trial) statuses(ctx context.Context) map[string]status {
 	all := map[string]status{}
 	for _, v := range t.servers {
-		if st, err := t.status(ctx, v); err == nil {
+		if st, err := t.statusWithin(ctx, v, resumeWithin); err == nil {
 			all[v.name] = st
 		}
 	}
@@ -124,4 +124,27 @@ func (t *trial) judgeClients(ctx context.Context) {
 	if events > limit+resumeWithin {
 		t.object("a watch neither delivered nor ended for %v", events)
 	}
+}
+
+// awaitCatchUp waits until a member is ready and has what the others had a second before.
+func (t *trial) awaitCatchUp(ctx context.Context, v *server) {
+	const limit = 2 * time.Minute
+	all := t.statuses(ctx)
+	for end := time.Now().Add(limit); pause(ctx, time.Second); {
+		target := highestApplied(all)
+		if all = t.statuses(ctx); all[v.name].Ready && all[v.name].applied >= target {
+			return
+		}
+		if time.Now().After(end) {
+			t.object("%s has not caught up within %v: %+v", v.name, limit, all)
+			return
+		}
+	}
+}
+
+func highestApplied(all map[string]status) (index uint64) {
+	for _, st := range all {
+		index = max(index, st.applied)
+	}
+	return index
 }

@@ -120,8 +120,12 @@ type status struct {
 }
 
 // status asks a server, from the hub.
-func (r *run) status(ctx context.Context, v *server) (st status, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+func (r *run) status(ctx context.Context, v *server) (status, error) {
+	return r.statusWithin(ctx, v, time.Second)
+}
+
+func (r *run) statusWithin(ctx context.Context, v *server, limit time.Duration) (st status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+v.addr+"/holdfast.v1.LockService/GetStatus", bytes.NewReader([]byte("{}")))
 	if err != nil {

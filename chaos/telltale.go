@@ -18,28 +18,32 @@ var telltales = []struct {
 }{
 	{"elections won", []string{"msg=leading "}},
 	{"early elections started", []string{"starting an early election"}},
-	{"snapshots sent", []string{"a snapshot was sent"}},
+	{"snapshots sent", []string{snapshotSent}},
 	{"snapshot transfers failed", []string{"sending a snapshot failed"}},
 	{"exits on a full disk", []string{"holdfast: ", "no space left on device"}},
 	{"handshakes refused for an expired certificate", []string{"a member's TLS handshake failed", "expired"}},
 }
 
+const snapshotSent = "a snapshot was sent"
+
 // tellsOf counts them.
 func (r *run) tellsOf() string {
-	counts := make([]int, len(telltales))
+	var all []string
+	for _, tell := range telltales {
+		all = append(all, fmt.Sprintf("%d %s", r.linesWith(tell.texts...), tell.what))
+	}
+	return strings.Join(all, ", ")
+}
+
+// linesWith counts the lines of the servers' logs that have all of the texts.
+func (r *run) linesWith(texts ...string) (n int) {
 	for _, v := range r.servers {
 		text, _ := os.ReadFile(v.said) // what is not there tells nothing
 		for line := range strings.Lines(string(text)) {
-			for i, tell := range telltales {
-				if !slices.ContainsFunc(tell.texts, func(text string) bool { return !strings.Contains(line, text) }) {
-					counts[i]++
-				}
+			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
+				n++
 			}
 		}
 	}
-	var all []string
-	for i, tell := range telltales {
-		all = append(all, fmt.Sprintf("%d %s", counts[i], tell.what))
-	}
-	return strings.Join(all, ", ")
+	return n
 }
