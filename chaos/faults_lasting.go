@@ -177,7 +177,7 @@ func slowLeaderLink(ctx context.Context, t *trial) error {
 		return err
 	}
 	began := time.Now()
-	if _, _ = t.status(ctx, t.lead); time.Since(began) < 2*t.delay {
+	if _, err = t.statusWithin(ctx, t.lead, patience); err == nil && time.Since(began) < 2*t.delay {
 		err = errNotInjected
 	}
 	t.stay(ctx)

@@ -76,6 +76,9 @@ func (n *network) make() error {
 	if err := ip(in(n.hub, lines)...); err != nil {
 		return err
 	}
+	if err := within(n.hub, func() error { return switchOff("sw0", plainFrames...) }); err != nil {
+		return err
+	}
 	for _, s := range n.sites {
 		if err := ip("netns add " + s.ns); err != nil {
 			return err
