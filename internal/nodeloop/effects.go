@@ -69,16 +69,7 @@ func (l effects) Role(r replica.Role) {
 
 func (l effects) Read(h replica.Handle) {
 	l.indexApplied(h)
-	r := &l.reads
-	if r.handle != h || !l.leading {
-		return
-	}
-	confirmed := r.confirming
-	r.handle, r.confirming, l.changed = 0, nil, true
-	l.lease.Confirmed(r.askedAt)
-	for _, read := range confirmed {
-		l.readReady(read)
-	}
+	l.roundConfirmed(h)
 }
 
 func (l effects) Unknown(h replica.Handle) {

@@ -21,6 +21,7 @@ type fitness struct {
 	blocked      bool // it could not lead a majority because of blocked connections
 	demotedUntil time.Duration
 	demotion     time.Duration // length of the latest one
+	distant      time.Duration // for how long its round trips to a majority have been slow
 }
 
 // otherVoters iterates over the voters except this node.
@@ -59,22 +60,57 @@ func (l *Loop) tickFitness() {
 		}
 	}
 	l.fitness.blocked = blocked && usable < l.quorum()
+	trip := l.majorityTrip()
+	if l.fitness.distant += l.cfg.Tick; trip < l.patience()*2/5 {
+		l.fitness.distant = 0
+	}
 	if !l.replica.Role().Elected || l.transferring(l.now()) {
 		return
 	}
 	switch stall, latency := l.progress.idle-stallLimit*l.patience(), l.sustainedLatency(); {
 	case l.fitness.blocked:
 		l.yieldTo(l.replacement(nil), "its connections to a majority are blocked", true)
-	case stall >= 0 && l.demoteFor(stall+l.patience()/2, "it has stopped committing entries", true):
-	case latency > 0:
-		l.demoteFor(latency, "its disk is much slower than those of the other members", false)
+	case stall >= 0 && l.demoteFor(l.fasterDisks(stall+l.patience()/2), "it has stopped committing entries", true):
+	case latency > 0 && l.demoteFor(l.fasterDisks(latency), "its disk is much slower than those of the other members", false):
+	case l.fitness.distant >= stallLimit*l.patience():
+		l.demoteFor(l.fasterLinks(trip), "its links are much slower than those between the other members", true)
 	}
 }
 
-// demoteFor yields to a majority whose disks are much faster than latency, and
-// reports whether there is one.
-func (l *Loop) demoteFor(latency time.Duration, reason string, force bool) bool {
-	to := l.replacement(func(p PeerStatus) bool { return p.Fit && !p.Demoted && p.DiskLatency <= latency/slowFactor })
+// majorityTrip returns the latest round trip to a majority, or 0 if there is none.
+func (l *Loop) majorityTrip() time.Duration {
+	trips := append(make([]time.Duration, 0, 8), 0)
+	for m := range l.otherVoters {
+		if p := l.cfg.Peers.Peer(m.ID); p.Connected {
+			trips = append(trips, p.Trip)
+		}
+	}
+	if slices.Sort(trips); len(trips) < l.quorum() {
+		return 0
+	}
+	return trips[l.quorum()-1]
+}
+
+// criterion reports whether a member is good enough for the majority of a candidate,
+// which may be that member itself.
+type criterion func(candidate PeerStatus, id uint64, member PeerStatus) bool
+
+// fasterDisks returns a replacement whose majority writes in much less than latency, or 0.
+func (l *Loop) fasterDisks(latency time.Duration) uint64 {
+	return l.replacement(func(_ PeerStatus, _ uint64, p PeerStatus) bool {
+		return !p.Connected || p.Fit && !p.Demoted && p.DiskLatency <= latency/slowFactor
+	})
+}
+
+// fasterLinks returns a replacement that reaches a majority in much less than trip, or 0.
+func (l *Loop) fasterLinks(trip time.Duration) uint64 {
+	return l.replacement(func(candidate PeerStatus, id uint64, p PeerStatus) bool {
+		return (!p.Connected || p.Fit && !p.Demoted) && candidate.Trips != nil && candidate.Trips[id] <= trip/slowFactor
+	})
+}
+
+// demoteFor yields to a faster member, and reports false if that is 0.
+func (l *Loop) demoteFor(to uint64, reason string, force bool) bool {
 	if to == 0 {
 		return false
 	}
@@ -90,18 +126,18 @@ func (l *Loop) demoteFor(latency time.Duration, reason string, force bool) bool 
 }
 
 // replacement returns the best voter that could lead a majority without this node,
-// or 0. If good is set, it must accept those members of the majority that are known.
-func (l *Loop) replacement(good func(PeerStatus) bool) uint64 {
-	acceptable := func(p PeerStatus) bool { return good == nil || !p.Connected || good(p) }
+// or 0. If good is set, it must accept all members of that majority.
+func (l *Loop) replacement(good criterion) uint64 {
 	return l.bestVoter(func(id uint64, p PeerStatus) bool {
+		acceptable := func(id uint64, member PeerStatus) bool { return good == nil || good(p, id, member) }
 		majority := 1
 		for m := range l.otherVoters {
 			other := l.cfg.Peers.Peer(m.ID)
-			if m.ID != id && acceptable(other) && (slices.Contains(p.Reaches, m.ID) || p.Reaches == nil && other.Fit) {
+			if m.ID != id && acceptable(m.ID, other) && (slices.Contains(p.Reaches, m.ID) || p.Reaches == nil && other.Fit) {
 				majority++
 			}
 		}
-		return acceptable(p) && majority >= l.quorum()
+		return acceptable(id, p) && majority >= l.quorum()
 	})
 }
 

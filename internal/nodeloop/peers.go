@@ -35,6 +35,9 @@ type PeerStatus struct {
 	DiskLatency time.Duration // see [Health]
 	Demoted     bool
 	Reaches     []uint64 // the members that it could lead; nil if it does not say
+	// Trip is the latest ping time from this node, and Trips are its own, by member.
+	Trip  time.Duration
+	Trips map[uint64]time.Duration
 	// Blocked is set if this node could not lead it: entries do not get there, or
 	// its forwarded requests do not get here.
 	Blocked bool

@@ -1,6 +1,7 @@
 package nodeloop
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,7 +17,8 @@ import (
 // busyCluster is a ticking cluster with one client that writes all the time.
 type busyCluster struct {
 	*testCluster
-	blocked func(from, to uint64) bool // what the transport reports
+	blocked func(from, to uint64) bool          // what the transport reports
+	trip    func(from, to uint64) time.Duration // likewise; may be nil
 	write   *Answer
 	// The time since the last write was answered, and the longest such time.
 	gap, longestGap time.Duration
@@ -55,6 +57,7 @@ func (c *busyCluster) pass(d time.Duration) {
 					n.peerStatus[o.cfg.ID] = PeerStatus{Connected: true, Fit: !h.Unfit, DiskLatency: h.DiskLatency, Demoted: h.Demoted, Blocked: c.blocked(n.cfg.ID, o.cfg.ID)}
 				}
 			}
+			c.reportTrips(n)
 			n.Tick()
 		}
 		if c.gap += tick; c.write != nil && c.write.Result.Status == core.Done {
@@ -66,6 +69,19 @@ func (c *busyCluster) pass(d time.Duration) {
 		}
 		c.run(tick / 2)
 		c.run(tick / 2)
+	}
+}
+
+func (c *busyCluster) reportTrips(n *testLoop) {
+	if c.trip == nil {
+		return
+	}
+	for id, p := range n.peerStatus {
+		p.Trip, p.Trips = c.trip(n.cfg.ID, id), map[uint64]time.Duration{}
+		for _, o := range c.nodes {
+			p.Trips[o.cfg.ID] = c.trip(id, o.cfg.ID)
+		}
+		n.peerStatus[id] = p
 	}
 }
 
@@ -124,6 +140,57 @@ func TestSlowOrHungLeaderHandsOverOnce(t *testing.T) {
 		if c.pass(2 * time.Minute); c.term() != 2 || c.longestGap > gap {
 			t.Errorf("syncs of %v: term %d, %v without a write", syncTime, c.term(), c.longestGap)
 		}
+	}
+}
+
+func TestDistantLeaderHandsOverOnlyToACloserMajority(t *testing.T) {
+	for othersTrip, term := range map[time.Duration]uint64{time.Millisecond: 2, 400 * time.Millisecond: 1} {
+		c := newBusyCluster(t, 3)
+		c.trip = func(from, to uint64) time.Duration {
+			if from == to {
+				return 0
+			} else if from == 1 || to == 1 {
+				return 600 * time.Millisecond
+			}
+			return othersTrip
+		}
+		if c.pass(time.Minute / 2); c.term() != term {
+			t.Errorf("%v between the others: term %d, want %d", othersTrip, c.term(), term)
+		}
+	}
+}
+
+// A repeated request used to void the answer to the first, so a leader with long round
+// trips confirmed nothing. The late answer must not cover what arrived after its request.
+func TestLateConfirmationCounts(t *testing.T) {
+	c, lead := newTestCluster(t, 3)
+	lead.send(core.Open{ID: 7, SecretHash: [32]byte{1}, TTL: time.Minute})
+	c.run(0)
+	var answered [2]int
+	var acks []replica.Message
+	c.drops = func(m replica.Message) bool {
+		if m.GetTo() == 1 {
+			acks = append(acks, m)
+		}
+		return m.GetTo() == 1
+	}
+	var firstAcks int
+	for i := range answered {
+		lead.Put(Request{Session: 7, Arrived: lead.clock, OnPulse: func(Pulse) { answered[i]++ }})
+		lead.Put(Request{Read: &Read{Done: func(Reading, error) { answered[i]++ }}})
+		c.run(0)
+		firstAcks = cmp.Or(firstAcks, len(acks))
+		for range 12 {
+			c.run(lead.cfg.Tick / 2)
+		}
+	}
+	lead.events.Messages = acks[:firstAcks]
+	if lead.run(); answered != [2]int{2, 0} {
+		t.Errorf("after the first confirmation: %v", answered)
+	}
+	lead.events.Messages = acks[firstAcks:]
+	if lead.run(); answered != [2]int{2, 2} {
+		t.Errorf("after the second confirmation: %v", answered)
 	}
 }
 

@@ -23,16 +23,25 @@ type Read struct {
 	Done   func(Reading, error)
 }
 
-// reads holds the unanswered reads and the read-index round in progress.
+// reads holds the unanswered reads and the read-index rounds in progress.
 type reads struct {
 	waiting    []*Read // for the next round
-	confirming []*Read // for the current round
+	confirming []*Read // for the rounds in progress
 	ready      []*Read // for their share of a turn
 	leaseWaits bool    // the lease machine needs the next round
 
-	handle  replica.Handle // of the current round; 0 if there is none
-	askedAt time.Duration
+	rounds []round // unanswered, oldest first; each repeats those before it
 }
+
+// round is one request for a read index.
+type round struct {
+	handle  replica.Handle
+	askedAt time.Duration
+	reads   int // it covers this many at the start of reads.confirming
+}
+
+// maxRounds bounds the unanswered rounds that are remembered.
+const maxRounds = 8
 
 func (r *reads) len() int { return len(r.waiting) + len(r.confirming) + len(r.ready) }
 
@@ -41,15 +50,40 @@ func (r *reads) len() int { return len(r.waiting) + len(r.confirming) + len(r.re
 func (l *Loop) confirmLeadership(now time.Duration) {
 	r := &l.reads
 	due := r.leaseWaits || len(r.waiting) > 0
-	if r.handle != 0 {
-		due = now-r.askedAt >= l.electionTimeout() && !planted.On("C4-read-asked-once")
+	if n := len(r.rounds); n > 0 {
+		due = now-r.rounds[n-1].askedAt >= l.electionTimeout() && !planted.On("C4-read-asked-once")
 	}
 	if !l.leading || !due {
 		return
 	}
 	r.confirming = append(r.confirming, r.waiting...)
-	r.waiting, r.leaseWaits, r.handle, r.askedAt = nil, false, l.nextHandle(), now
-	l.replica.ReadIndex(r.handle)
+	r.waiting, r.leaseWaits = nil, false
+	if len(r.rounds) == maxRounds {
+		r.rounds = slices.Delete(r.rounds, 0, 1)
+	}
+	h := l.nextHandle()
+	r.rounds = append(r.rounds, round{h, now, len(r.confirming)})
+	l.replica.ReadIndex(h)
+}
+
+// roundConfirmed answers what had arrived when a round began. A late answer counts
+// too, or a leader whose round trips exceed the election timeout would confirm nothing.
+func (l *Loop) roundConfirmed(h replica.Handle) {
+	r := &l.reads
+	i := slices.IndexFunc(r.rounds, func(r round) bool { return r.handle == h })
+	if i < 0 || !l.leading {
+		return
+	}
+	done := r.rounds[i]
+	confirmed := r.confirming[:done.reads]
+	r.rounds, r.confirming, l.changed = slices.Delete(r.rounds, 0, i+1), slices.Clone(r.confirming[done.reads:]), true
+	for k := range r.rounds {
+		r.rounds[k].reads -= done.reads
+	}
+	l.lease.Confirmed(done.askedAt)
+	for _, read := range confirmed {
+		l.readReady(read)
+	}
 }
 
 // readReady takes a read that may see the current state or any later one.

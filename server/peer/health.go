@@ -23,7 +23,8 @@ type Health struct {
 // report precedes each pong on a heartbeat connection. Older releases send none.
 type report struct {
 	Health
-	Reaches []uint64 `json:"reaches"`
+	Reaches []uint64                 `json:"reaches"`
+	Trips   map[uint64]time.Duration `json:"trips,omitempty"`
 	// The sender's forwarding connections to the receiver are in doubt, or blocked.
 	ForwardingDoubted bool `json:"forwarding_doubted,omitempty"`
 	ForwardingBlocked bool `json:"forwarding_blocked,omitempty"`
@@ -39,6 +40,9 @@ type Status struct {
 	Connected bool
 	// Reaches lists the members that it could lead; nil if its release does not say.
 	Reaches []uint64
+	// Trip is the latest ping time from this member, and Trips are its own, by member.
+	Trip  time.Duration
+	Trips map[uint64]time.Duration
 	// Blocked is set if this member could not lead it: entries do not get there, or
 	// its forwarded calls do not get here.
 	Blocked bool
@@ -80,21 +84,21 @@ func (l *link) status() Status {
 	if l.silent.Load() || !l.prompt.isUp() {
 		return Status{}
 	}
-	s := Status{Connected: true, Blocked: l.entriesBlocked(), ForwardingBlocked: l.forwardingBlocked()}
+	s := Status{Connected: true, Trip: time.Duration(l.lastTrip.Load()), Blocked: l.entriesBlocked(), ForwardingBlocked: l.forwardingBlocked()}
 	if r := l.report.Load(); r != nil {
-		s.Health, s.Reaches, s.Blocked = r.Health, r.Reaches, s.Blocked || r.ForwardingBlocked
+		s.Health, s.Reaches, s.Trips, s.Blocked = r.Health, r.Reaches, r.Trips, s.Blocked || r.ForwardingBlocked
 	}
 	return s
 }
 
 // reportFor returns this member's report to another.
 func (p *Port) reportFor(id uint64) report {
-	r := report{Health: Health{time.Duration(p.diskLatency.Load()), p.demoted.Load()}, Reaches: []uint64{}}
+	r := report{Health: Health{time.Duration(p.diskLatency.Load()), p.demoted.Load()}, Reaches: []uint64{}, Trips: map[uint64]time.Duration{}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for other, l := range p.mu.links {
 		if s := l.status(); s.Connected && !s.Blocked {
-			r.Reaches = append(r.Reaches, other)
+			r.Reaches, r.Trips[other] = append(r.Reaches, other), s.Trip
 		}
 		if theirs := l.report.Load(); other == id {
 			r.ForwardingDoubted, r.ForwardingBlocked = l.doubtedAt.Load() != 0, l.forwardingBlocked()

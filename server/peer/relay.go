@@ -16,6 +16,10 @@ import (
 // doubt on its path. Its users ping more often than that.
 const abandonedAfter = 900 * time.Millisecond
 
+// relayDialTimeout leaves a lease time for another attempt. The round trips of the
+// handshakes are added to it.
+const relayDialTimeout = 2 * time.Second
+
 // RelayLine opens a line to a member by which this one passes calls of clients
 // on. What goes over it is not this package's business. Both ends have
 // compared who they are, as on every line: whoever accepts it knows that a
@@ -31,7 +35,9 @@ func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 		return nil, fmt.Errorf("%w: this node has too many forwarding connections", ErrBusy)
 	}
 	overdue := time.AfterFunc(l.patience(), l.doubtForwarding)
-	c, r, err := l.dial(ctx, self, relay)
+	dialing, cancel := context.WithTimeout(ctx, relayDialTimeout+4*time.Duration(l.lastTrip.Load()))
+	defer cancel()
+	c, r, err := l.dial(dialing, self, relay)
 	if overdue.Stop(); err != nil {
 		if ctx.Err() == nil && !errors.As(err, new(*Refusal)) {
 			l.doubtForwarding()

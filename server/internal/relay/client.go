@@ -8,7 +8,6 @@ import (
 )
 
 const (
-	dialTimeout    = 2 * time.Second
 	queuedRequests = 256
 	// checkEvery is how often a link checks that its member answers and still leads.
 	checkEvery = 250 * time.Millisecond
@@ -28,7 +27,8 @@ type Client struct {
 }
 
 // NewClient returns a client that works until ctx ends. leader returns the current
-// leader, or 0 if there is none; calls to a replaced leader are abandoned.
+// leader, or 0 if there is none; calls to a replaced leader are abandoned. dial
+// must limit its own time.
 func NewClient(ctx context.Context, dial func(ctx context.Context, member uint64) (net.Conn, error), leader func() uint64) *Client {
 	return &Client{ctx: ctx, dial: dial, leader: leader, links: map[uint64]*clientLink{}}
 }
@@ -110,9 +110,7 @@ func (c *Client) linkTo(member uint64) *clientLink {
 
 func (c *Client) connect(l *clientLink, member uint64) {
 	defer close(l.dialed)
-	ctx, cancel := context.WithTimeout(l.ctx, dialTimeout)
-	defer cancel()
-	conn, err := c.dial(ctx, member)
+	conn, err := c.dial(l.ctx, member)
 	if err != nil {
 		l.end()
 		return

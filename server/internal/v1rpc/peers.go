@@ -44,14 +44,13 @@ var peerOptions = connect.WithClientOptions(wire.Limits(), connect.WithAcceptCom
 type Peers struct{ transport *http.Transport }
 
 // NewPeers returns a client that uses dial for authenticated peer connections.
+// dial must limit its own time.
 func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *Peers {
 	t := &http.Transport{
 		Protocols: new(http.Protocols), IdleConnTimeout: time.Minute, DisableCompression: true,
 		// A lost connection must be noticed well within a lease. Callers resend.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: 500 * time.Millisecond, PingTimeout: 1500 * time.Millisecond},
 		DialContext: func(ctx context.Context, _, addr string) (c net.Conn, err error) {
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-			defer cancel()
 			id, _, _ := strings.Cut(addr, memberDomain)
 			member, err := strconv.ParseUint(id, 16, 64)
 			if err == nil {
