@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/server/core"
+	"holdfast/server/lease"
 	"holdfast/server/replica"
 )
 
@@ -129,5 +130,22 @@ func TestWriteInFlightAtAStopMayHaveBeenApplied(t *testing.T) {
 	c.exchange()
 	if err := c.lead.Close(); !Unapplied(err) || inFlight.Err == nil || Unapplied(inFlight.Err) {
 		t.Errorf("a later request gets %v, and the one in flight %v", err, inFlight.Err)
+	}
+}
+
+// A drain that began before a stall may have missed the keepalives that arrived during it (B9).
+func TestOnlyTheLatestDrainCounts(t *testing.T) {
+	n := newTestLoop(t)
+	n.open(time.Minute)
+	drained := false
+	n.cfg.Observer.LeaseTurn = func(e *lease.Effects) { drained = drained || e.Confirm }
+	n.leases.lastDrain++ // one of an earlier leadership is still running
+	n.clock += time.Second
+	n.run()
+	for id := uint64(1); id <= 2; id++ {
+		n.Put(Request{Drained: id})
+		if n.run(); drained != (id == 2) {
+			t.Errorf("after drain %d of 2, the leader went on to confirm its leadership: %t", id, drained)
+		}
 	}
 }

@@ -90,3 +90,21 @@ func TestStartSyncsACopyOfTheLastSegment(t *testing.T) {
 		t.Errorf("the copy was synced: %t, and its directory after the rename: %t", copySynced, nameSynced)
 	}
 }
+
+// A member that forgot its vote could elect a second leader in the same term.
+func TestLostVoteIsRefused(t *testing.T) {
+	w := newWorld(t)
+	if err := w.s.Append(hardState(2, 0, 1), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	before := readImage(t, w.dir)
+	if err := w.s.Append(hardState(2, 3, 1), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	w.close()
+	before[markIn] = readImage(t, w.dir)[markIn]
+	before.write(t, w.dir)
+	if _, err := Open(Options{Dir: w.dir, Logger: quiet}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("without the vote's record: %v", err)
+	}
+}
