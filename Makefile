@@ -9,6 +9,7 @@ MODULES := . internal/tools $(ADAPTORS)
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
+PROGRESS_SEEDS ?= 40
 CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
@@ -102,6 +103,8 @@ test-simulator: test-beside
 	@nice $(INTEGRATION) -timeout 40m -v ./sim/... | grep -v '^=== '
 	@echo "== the simulator: $(SIMWORLDS) fixed seeds"
 	@nice $(GO) run ./cmd/holdfast sim --seeds $(SIMWORLDS)
+	@echo "== the progress test: $(PROGRESS_SEEDS) fixed seeds"
+	@nice $(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -seeds $(PROGRESS_SEEDS)
 	@echo "== the simulator's checkers, against injected bugs"
 	@nice $(GO) test -vet=off -tags planted,integration -run 'Planted' ./sim ./cmd/holdfast ./internal/cli/simcmd
 

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	seeds    = flag.Int("seeds", defaultSeeds, "number of seeds to run")
+	seeds    = flag.Int("seeds", 3, "number of seeds to run")
 	from     = flag.Int("from", 1, "first seed")
 	printLog = flag.Bool("log", false, "print the members' and clients' log of a failed run")
 )

@@ -1,5 +1,0 @@
-//go:build !integration
-
-package progresstest
-
-const defaultSeeds = 6
