@@ -7,11 +7,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/internal/testwait"
 )
 
 const chart = "helm/holdfast"
@@ -21,6 +24,9 @@ type probe struct {
 }
 
 type container struct {
+	Image string
+	Pull  string `yaml:"imagePullPolicy"`
+	Env   []struct{ Name, Value string }
 	Args  []string
 	Ports []struct {
 		Name   string
@@ -35,12 +41,15 @@ type container struct {
 }
 
 type secret struct {
-	Name  string
-	Items []struct{ Key, Path string }
+	Name     string
+	Optional bool
+	Items    []struct{ Key, Path string }
 }
 
 type podSpec struct {
 	config     map[string]string // the files of the volume "config"
+	Strategy   string
+	Init       []container `yaml:"initContainers"`
 	Containers []container
 	Volumes    []struct {
 		Name      string
@@ -52,7 +61,10 @@ type podSpec struct {
 func render(t *testing.T, values string) podSpec {
 	run(t, "helm", "lint", "--strict", chart, "--set", values)
 	var set struct {
-		Spec struct{ Template struct{ Spec podSpec } }
+		Spec struct {
+			Strategy struct{ Type string } `yaml:"updateStrategy"`
+			Template struct{ Spec podSpec }
+		}
 	}
 	var config struct{ Data map[string]string }
 	for file, into := range map[string]any{"statefulset": &set, "configmap": &config} {
@@ -62,7 +74,7 @@ func render(t *testing.T, values string) podSpec {
 		}
 	}
 	pod := set.Spec.Template.Spec
-	pod.config = config.Data
+	pod.config, pod.Strategy = config.Data, set.Spec.Strategy.Type
 	return pod
 }
 
@@ -87,33 +99,72 @@ func newRelease(t *testing.T) release {
 	return r
 }
 
-// start runs pod i with its volumes in dir, and waits for its liveness probe.
-func (r release) start(t *testing.T, pod podSpec, i int, dir string) (stop func()) {
+// mount fills a pod's volumes in dir, as the kubelet does at its start and after changes.
+func (r release) mount(t *testing.T, pod podSpec, dir string) {
+	run(t, "mkdir", "-p", dir+"/data")
 	for _, v := range pod.Volumes {
+		run(t, "mkdir", "-p", filepath.Join(dir, v.Name))
 		for _, s := range v.Projected.Sources {
+			from := filepath.Join(r.secrets, strings.TrimSuffix(s.Secret.Name, "-tls"))
+			if _, err := os.Stat(from); err != nil && s.Secret.Optional {
+				continue
+			}
 			for _, item := range s.Secret.Items {
-				from := filepath.Join(r.secrets, strings.TrimSuffix(s.Secret.Name, "-tls"), item.Key)
-				run(t, "install", "-Dm440", from, filepath.Join(dir, v.Name, item.Path))
+				run(t, "install", "-Dm440", filepath.Join(from, item.Key), filepath.Join(dir, v.Name, item.Path))
 			}
 		}
-	}
-	c, oldnew := pod.Containers[0], slices.Clone(r.dns)
-	for _, m := range c.Mounts {
-		run(t, "mkdir", "-p", filepath.Join(dir, m.Name))
-		oldnew = append(oldnew, "="+m.Path, "="+filepath.Join(dir, m.Name))
 	}
 	for name, text := range pod.config {
 		if err := os.WriteFile(filepath.Join(dir, "config", name), []byte(strings.NewReplacer(r.dns...).Replace(text)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var args []string
+}
+
+// args returns the arguments in pod i, with the paths of the container's own mounts.
+func (c container) args(i int, dir string) (args []string) {
 	for _, arg := range c.Args {
+		for _, m := range c.Mounts {
+			if before, after, ok := strings.Cut(arg, m.Path); ok && (before == "" || strings.HasSuffix(before, "=")) {
+				arg = before + filepath.Join(dir, m.Name) + after
+				break
+			}
+		}
 		args = append(args, strings.ReplaceAll(arg, "$(POD_NAME)", fmt.Sprint("holdfast-", i)))
 	}
-	stop = r.hosts[i].start(t, args, oldnew...)
-	c.await(t, r.hosts[i], c.Live)
-	return stop
+	return args
+}
+
+// start runs pod i with its volumes in dir, and waits for its liveness probe.
+func (r release) start(t *testing.T, pod podSpec, i int, dir string) (stop func()) {
+	r.mount(t, pod, dir)
+	for _, c := range pod.Init {
+		run(t, "holdfast", c.args(i, dir)...)
+	}
+	var stops []func()
+	for _, c := range pod.Containers {
+		stops = append(stops, r.hosts[i].start(t, c.args(i, dir), r.dns...))
+	}
+	pod.Containers[0].await(t, r.hosts[i], pod.Containers[0].Live)
+	return func() {
+		for _, stop := range stops {
+			stop()
+		}
+	}
+}
+
+// wantOwnKeysOnly checks every file that the server container of pod i can read.
+func (r release) wantOwnKeysOnly(t *testing.T, pod podSpec, i int, dir string) {
+	var keys []string
+	for _, m := range pod.Containers[0].Mounts {
+		keys = append(keys, strings.Fields(run(t, "find", filepath.Join(dir, m.Name), "-name", "*.key"))...)
+	}
+	if len(keys) != 2 {
+		t.Fatalf("the server can read %v, want its two keys", keys)
+	}
+	for _, key := range keys {
+		run(t, "cmp", key, filepath.Join(r.secrets, fmt.Sprint("holdfast-", i), filepath.Base(key)))
+	}
 }
 
 func (c container) await(t *testing.T, h host, p probe) {
@@ -132,7 +183,7 @@ func (r release) awaitReady(t *testing.T, pod podSpec) {
 	}
 }
 
-// The test follows docs/deploy.md: bootstrap, replace a lost volume, and restart.
+// The test follows docs/deploy.md: bootstrap, renew certificates, replace a lost volume, and restart.
 func TestHelmChart(t *testing.T) {
 	r, pod := newRelease(t), render(t, "replicas=3")
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
@@ -145,6 +196,13 @@ func TestHelmChart(t *testing.T) {
 		stops[i] = r.start(t, pod, i, dir)
 	}
 	r.awaitReady(t, pod)
+
+	run(t, "holdfast", "cluster", "cert", "renew", "holdfast-1", "--dir", r.secrets, "--valid-for", "2h")
+	r.mount(t, pod, dirs[1])
+	testwait.Until(t, "both renewed certificates to be in use", func() bool {
+		return len(regexp.MustCompile(`certificate_lifetime_seconds.file="cert".* 10(799|800)\n`).FindAllString(r.hosts[1].await(t, 7435, "/metrics"), -1)) == 2
+	})
+	r.wantOwnKeysOnly(t, pod, 1, dirs[1])
 
 	stops[0]()
 	pod, dirs[0] = render(t, "replaced={holdfast-0}"), t.TempDir()
@@ -171,6 +229,28 @@ func TestHelmChartGrowsWithoutTLS(t *testing.T) {
 	}
 	r.awaitReady(t, pod)
 	retry(t, "run", "job", "--", "true")
+}
+
+// With a rolling update, the controller deleted a pod while another was down, and did
+// so on every change of replicas, because that changed the pod template.
+func TestHelmUpgradeRestartsNoMember(t *testing.T) {
+	before, after := render(t, "replicas=3"), render(t, "replicas=4,initialReplicas=3,replaced={holdfast-1}")
+	if before.config, after.config = nil, nil; before.Strategy != "OnDelete" || !reflect.DeepEqual(before, after) {
+		t.Errorf("want the strategy OnDelete and equal pod templates:\n%+v\n%+v", before, after)
+	}
+}
+
+func TestHelmImageAndEnvironment(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=3":       "holdfast:" + find(t, chart+"/Chart.yaml", `appVersion: (v\S+)`) + " IfNotPresent [{POD_NAME }]",
+		"image.tag=latest": "holdfast:latest Always [{POD_NAME }]",
+		"image.tag=7,image.pullPolicy=Never,extraEnv[0].name=GOMEMLIMIT,extraEnv[0].value=1GiB": "holdfast:7 Never [{POD_NAME } {GOMEMLIMIT 1GiB}]",
+	} {
+		c := render(t, values).Containers[0]
+		if got := fmt.Sprintf("%s %s %v", c.Image, c.Pull, c.Env); got != want {
+			t.Errorf("%s: got %s, want %s", values, got, want)
+		}
+	}
 }
 
 func TestHelmChartRefusesBadValues(t *testing.T) {

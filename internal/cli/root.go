@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/gatecmd"
+	"holdfast/internal/cli/initcmd"
 	"holdfast/internal/cli/labcmd"
 	"holdfast/internal/cli/lockcmd"
 	"holdfast/internal/cli/output"
@@ -74,7 +75,7 @@ Some commands have more; see their --help.`
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())
 	addGroup(root, "Learning and testing", servecmd.NewDev(), drillcmd.New(), labcmd.New(), simcmd.New())
-	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), versionCmd())
+	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), versionCmd())
 	flags.Install(root)
 	disableUnsupported(root, runtime.GOOS)
 	return root

@@ -1,8 +1,11 @@
 # No image is published. Build deploy/Dockerfile and push it to your registry.
 image:
   repository: holdfast
-  tag: latest
-  pullPolicy: IfNotPresent
+  # If empty, the chart's appVersion. Give each build a tag of its own: under a reused
+  # tag, members would change release whenever a pod happens to restart.
+  tag: ""
+  # If empty, Always for the tag "latest" and IfNotPresent for others.
+  pullPolicy: ""
 imagePullSecrets: []
 
 # 1, 3, 5 or 7 at bootstrap. Changing it later does not change the membership: that
@@ -28,6 +31,11 @@ storage:
 
 # More flags for "holdfast serve", such as --max-sessions=200000.
 extraArgs: []
+# More of the server container's env, envFrom and volumeMounts, and of the pod's volumes.
+extraEnv: []
+extraEnvFrom: []
+extraVolumeMounts: []
+extraVolumes: []
 
 # There is no CPU limit, because throttling delays lease renewals.
 resources:

@@ -2,6 +2,8 @@ package initcmd
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,13 +46,16 @@ func certCommand(cmd *cobra.Command, validFor time.Duration, run func(*request) 
 	if validFor == 0 {
 		usage += " (default: that of the ones they replace)"
 	}
-	root := cmd.Flags().String("dir", defaultDir, "`directory` that 'holdfast cluster init' created")
+	root := cmd.Flags().String("dir", defaultDir, "`directory` that 'holdfast cluster init' created; not needed inside it")
 	cmd.Flags().Var(flags.Duration(&validFor, time.Hour, maxValidFor), "valid-for", usage)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range []string{"ca", "cert", "key"} { // inherited from "cluster"
 			if flags.Changed(cmd, name) {
 				return exit.Usagef("--%s has no effect here: certificates are signed by the authorities in --dir", name)
 			}
+		}
+		if _, err := os.Stat(filepath.Join(caDir, peerCA+".key")); err == nil && !flags.Changed(cmd, "dir") {
+			*root = "."
 		}
 		d, err := openClusterDir(*root)
 		if err != nil {

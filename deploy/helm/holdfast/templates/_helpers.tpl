@@ -7,3 +7,46 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "holdfast.domain" -}}
 {{ .Release.Name }}-members.{{ .Release.Namespace }}.svc
 {{- end }}
+
+{{/* What all containers of a pod have in common. */}}
+{{- define "holdfast.container" -}}
+{{- $tag := toString (default .Chart.AppVersion .Values.image.tag) -}}
+image: "{{ .Values.image.repository }}:{{ $tag }}"
+imagePullPolicy: {{ default (ternary "Always" "IfNotPresent" (eq $tag "latest")) .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+env:
+  - name: POD_NAME
+    valueFrom:
+      fieldRef: {fieldPath: metadata.name}
+{{- end }}
+
+{{/* A container that copies the pod's own keys to where the server reads them. */}}
+{{- define "holdfast.keyCopier" -}}
+{{ include "holdfast.container" . }}
+resources:
+  requests: {cpu: 10m, memory: 32Mi}
+  limits: {memory: 128Mi}
+volumeMounts:
+  - {name: secrets, mountPath: /secrets, readOnly: true}
+  - {name: tls, mountPath: /tls}
+{{- end }}
+
+{{/* Refuses to delete a pod that may still be a member. A removed member exits. */}}
+{{- define "holdfast.checkShrink" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+  {{- if gt (sub .spec.replicas $.Values.replicas) 1 }}
+    {{- fail (printf "the cluster has %v pods: lower replicas by one at a time, each after 'holdfast cluster remove'" .spec.replicas) }}
+  {{- end }}
+  {{- if gt (int .spec.replicas) (int $.Values.replicas) }}
+    {{- $last := printf "%s-%d" $.Release.Name (int $.Values.replicas) }}
+    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $last) }}
+      {{- if and (eq .type "Ready") (eq .status "True") }}
+        {{- fail (printf "%s is still a member: run 'holdfast cluster remove %s' before you lower replicas" $last $last) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,6 +1,7 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" .Release.Name) }}
 {{- fail "the release name must start with a letter and have at most 52 letters, digits and hyphens" }}
 {{- end }}
+{{- include "holdfast.checkShrink" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,7 +13,13 @@ spec:
   replicas: {{ .Values.replicas }}
   # No member is ready without the others, so they cannot start in order.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  # A rolling update of parallel pods ignores the disruption budget, and deletes a pod
+  # while another is down. deploy/helm/restart evicts them instead.
+  updateStrategy:
+    type: OnDelete
+    {{- if dig "spec" "updateStrategy" "rollingUpdate" false (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
+    rollingUpdate: null # removes the default that a release of chart 0.1.0 has
+    {{- end }}
   selector:
     matchLabels: {{- include "holdfast.selector" . | nindent 6 }}
   template:
@@ -46,14 +53,19 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "holdfast.selector" . | nindent 20 }}
         {{- end }}
+      {{- if .Values.tls.enabled }}
+      initContainers:
+        - name: await-keys
+          args: [copy-keys, /secrets/$(POD_NAME), /tls]
+          {{- include "holdfast.keyCopier" . | nindent 10 }}
+      {{- end }}
       containers:
         - name: holdfast
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
+          {{- include "holdfast.container" . | nindent 10 }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          envFrom: {{- toYaml .Values.extraEnvFrom | nindent 12 }}
           args:
             - serve
             - --name=$(POD_NAME)
@@ -66,12 +78,12 @@ spec:
             - --peer-advertise=$(POD_NAME).{{ include "holdfast.domain" . }}:7434
             - --config=/config/$(POD_NAME).yaml
             {{- if .Values.tls.enabled }}
-            - --cert=/tls/$(POD_NAME)/server.pem
-            - --key=/tls/$(POD_NAME)/server.key
-            - --ca=/tls/$(POD_NAME)/ca.pem
-            - --peer-cert=/tls/$(POD_NAME)/peer.pem
-            - --peer-key=/tls/$(POD_NAME)/peer.key
-            - --peer-ca=/tls/$(POD_NAME)/peer-ca.pem
+            - --cert=/tls/server.pem
+            - --key=/tls/server.key
+            - --ca=/tls/ca.pem
+            - --peer-cert=/tls/peer.pem
+            - --peer-key=/tls/peer.key
+            - --peer-ca=/tls/peer-ca.pem
             - {{ printf "--operator-cert-name=%s" .Values.tls.operatorCertName | quote }}
             {{- else }}
             - --insecure
@@ -93,30 +105,42 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /config, readOnly: true}
             {{- if .Values.tls.enabled }}
-            # A subPath mount would not receive renewed certificates.
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- if .Values.tls.enabled }}
+        # The pods of a StatefulSet cannot have different Secrets, and a subPath mount would
+        # not receive renewed files. This container gives the server its own keys only.
+        - name: renew-keys
+          args: [copy-keys, /secrets/$(POD_NAME), /tls, --follow]
+          {{- include "holdfast.keyCopier" . | nindent 10 }}
+        {{- end }}
       volumes:
         - name: config
           configMap:
             name: {{ .Release.Name }}-members
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       {{- if .Values.tls.enabled }}
         - name: tls
+          emptyDir: {medium: Memory}
+        # Lists more Secrets than exist, so that resizing leaves the pod template unchanged.
+        - name: secrets
           projected:
             defaultMode: 288 # 0440
             sources:
-              {{- range until (int .Values.replicas) }}
+              {{- range until (int (max .Values.replicas 9)) }}
               {{- $pod := printf "%s-%d" $.Release.Name . }}
               - secret:
                   name: {{ $pod }}-tls
+                  optional: true
                   items:
                     {{- range list "server.pem" "server.key" "ca.pem" "peer.pem" "peer.key" "peer-ca.pem" }}
                     - key: {{ . }}
