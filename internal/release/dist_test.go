@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -42,12 +43,36 @@ func drill(t *testing.T, binary string) {
 	contains(t, sh(t, t.TempDir(), `env -i "$1" drill`, binary), "CORRUPTED", "REFUSED", "WHOLE")
 }
 
+var (
+	codeBlock    = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	relativeLink = regexp.MustCompile(`(?:\]\(|\b(?:src|srcset|href)=")([^)"#:]+)[)"#]`)
+)
+
+// checkLinks requires every file that a page under dir links to.
+func checkLinks(t *testing.T, dir string) {
+	t.Helper()
+	links := 0
+	for page := range strings.SplitSeq(sh(t, dir, "find . -name '*.md'"), "\n") {
+		for _, m := range relativeLink.FindAllStringSubmatch(codeBlock.ReplaceAllString(sh(t, dir, `cat "$1"`, page), ""), -1) {
+			links++
+			if _, err := os.Stat(filepath.Join(dir, filepath.Dir(page), m[1])); err != nil {
+				t.Errorf("%s links to a missing file: %v", page, err)
+			}
+		}
+	}
+	if links < 100 {
+		t.Errorf("found only %d links", links)
+	}
+}
+
 func TestDist(t *testing.T) {
 	if os.Getenv("HOLDFAST_SOAK") == "" {
 		t.Setenv("DIST_BUILD", "go build") // the release flags would recompile every dependency
 	}
 	dir := t.TempDir()
-	sh(t, root, `make dist DIST="$1" VERSION=v1.2.3-rc1 TARGETS=linux/$2`, dir, runtime.GOARCH)
+	if out := sh(t, root, `make dist DIST="$1" VERSION=v1.2.3-rc1 TARGETS=linux/$2`, dir, runtime.GOARCH); strings.Contains(out, "needs:") {
+		t.Errorf("make dist asks for programs that it has:\n%s", out)
+	}
 	contains(t, sh(t, dir, "sha256sum --check SHA256SUMS"), ".tar.gz: OK", ".deb: OK")
 
 	t.Run("archive", func(t *testing.T) {
@@ -58,6 +83,7 @@ func TestDist(t *testing.T) {
 		if strings.Contains(sh(t, files, "go version -m holdfast"), "md2man") {
 			t.Error("the binary links the man page renderer")
 		}
+		checkLinks(t, files)
 		drill(t, filepath.Join(files, "holdfast"))
 	})
 	t.Run("deb", func(t *testing.T) {
@@ -65,8 +91,10 @@ func TestDist(t *testing.T) {
 		contains(t, sh(t, dir, `dpkg-deb --raw-extract *.deb "$1"; dpkg-deb --field *.deb`, files), "Version: 1.2.3~rc1")
 		contains(t, sh(t, files, "zcat usr/share/man/man1/holdfast-lock-list.1.gz"), ".TH", "--server")
 		contains(t, sh(t, files, ". usr/share/bash-completion/completions/holdfast; complete -p"), "holdfast")
-		contains(t, sh(t, files, "cat lib/systemd/system/holdfast.service"),
+		contains(t, sh(t, files, "cat usr/lib/systemd/system/holdfast.service"), "\nStartLimitIntervalSec=0\n\n[Service]",
 			"ExecStart=/usr/bin/holdfast serve --config "+sh(t, files, "cat DEBIAN/conffiles"))
+		contains(t, sh(t, files, "echo *"), "DEBIAN etc usr")
+		checkLinks(t, filepath.Join(files, "usr/share/doc/holdfast"))
 		drill(t, filepath.Join(files, "usr/bin/holdfast"))
 		serve(t, filepath.Join(files, "usr/bin/holdfast"), "--config", filepath.Join(files, "etc/holdfast/holdfast.yaml"))
 	})
