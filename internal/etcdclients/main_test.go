@@ -56,9 +56,12 @@ type cluster struct {
 
 var holdfastProgram = flag.String("holdfast", "", "run this holdfast binary as the members, instead of the current code")
 
-func startCluster(t *testing.T, mutualTLS bool) *cluster {
+func startCluster(t *testing.T, mutualTLS bool, options ...func(*etcdtest.Holdfast)) *cluster {
 	dir := t.TempDir()
-	c := &cluster{config: etcdtest.Holdfast{Program: filepath.Join(dir, "holdfast"), Relays: !mutualTLS}}
+	c := &cluster{config: etcdtest.Holdfast{Program: filepath.Join(dir, "holdfast")}}
+	for _, option := range options {
+		option(&c.config)
+	}
 	check(t, os.Symlink(cmp.Or(*holdfastProgram, must(os.Executable())(t)), c.config.Program))
 	if mutualTLS {
 		authority := tlstest.NewCA(t, "test CA")

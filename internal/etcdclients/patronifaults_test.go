@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"holdfast/internal/testserver/etcdtest"
 )
 
 const (
@@ -29,7 +31,7 @@ func TestPatroniScenarios(t *testing.T) {
 			testFailover(t, c, func(member int) { check(t, c.Signal(member, syscall.SIGSTOP)) })
 		},
 		"isolated member": func(t *testing.T) {
-			c := startCluster(t, false)
+			c := startCluster(t, false, func(h *etcdtest.Holdfast) { h.Relays = true })
 			var isolated string
 			testFailover(t, c, func(member int) { isolated = c.Endpoints()[member]; c.Cut(t, member) })
 			res := must(http.Get("http://" + isolated + "/readyz"))(t)

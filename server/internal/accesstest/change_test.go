@@ -2,6 +2,7 @@ package accesstest
 
 import (
 	"bytes"
+	"fmt"
 	"iter"
 	"os"
 	"path/filepath"
@@ -90,7 +91,7 @@ func TestWithdrawnRightOnKeys(t *testing.T) {
 	must(admin.Txn(ctx).Then(clientv3.OpPut("a/queue/last", ""), clientv3.OpPut("kept", "")).Commit())(t)
 
 	wantError(t, "permission denied", <-waiter)
-	if res, open := <-lost; open && !res.Canceled || len(res.Events) > 0 || len((<-kept).Events) != 1 {
+	if res := <-lost; !strings.Contains(fmt.Sprint(res.Err()), "permission denied") || len(res.Events) > 0 || len((<-kept).Events) != 1 {
 		t.Errorf("want only the unreadable watch cancelled: %v, %v", res.Events, res.Err())
 	}
 	must(a.KeepAliveOnce(ctx, lease))(t)

@@ -127,7 +127,7 @@ func (d *differential) equal(what string, request proto.Message, got, want any) 
 }
 
 // normalize removes identities, terms, a lease's remaining time, the order of
-// unordered lists, and the copy of an error message that older clients need.
+// unordered lists, and the fields that Holdfast adds to an error.
 func normalize(m map[string]any) map[string]any {
 	if result, ok := m["result"].(map[string]any); ok {
 		normalize(result)
@@ -145,6 +145,7 @@ func normalize(m map[string]any) map[string]any {
 	if m["error"] == m["message"] {
 		delete(m, "error")
 	}
+	delete(m, "limit")
 	return m
 }
 

@@ -227,7 +227,9 @@ func (s *jsonStream) fail(err error) {
 		body["grpc_code"], body["http_code"], body["http_status"] = st.Code(), code, http.StatusText(code)
 		body = map[string]any{"error": body}
 	} else {
-		body["error"] = st.Message()
+		if body["error"] = st.Message(); code == http.StatusUnauthorized {
+			s.w.Header().Set("WWW-Authenticate", st.Message())
+		}
 	}
 	s.write(code, body)
 }
