@@ -4,14 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"net/http/httptest"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
-
-	"holdfast/server/tlsfiles/tlstest"
 )
 
 // Incarnations are random numbers, so neither order means anything.
@@ -55,13 +55,11 @@ func greetOver(t *testing.T, c net.Conn, h Hello) error {
 }
 
 func TestCallerMustBeTheMemberThatItClaimsToBe(t *testing.T) {
-	ca := tlstest.NewCA(t, "ca")
-	cert, err := tls.X509KeyPair(ca.Issue(tlstest.Certificate{}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	donor, roots := httptest.NewTLSServer(nil), x509.NewCertPool() // only for its certificate
+	donor.Close()
+	roots.AddCert(donor.Certificate())
 	n := newNode(t, 1, func(c *Config, _ *Self) {
-		c.ListenTLS = func() *tls.Config { return &tls.Config{Certificates: []tls.Certificate{cert}} }
+		c.ListenTLS = func() *tls.Config { return &tls.Config{Certificates: donor.TLS.Certificates} }
 		c.Verify = func(_ tls.ConnectionState, name string) error {
 			if name != "n3" {
 				return fmt.Errorf("the certificate is for n3, not for %s", name)
@@ -80,7 +78,7 @@ func TestCallerMustBeTheMemberThatItClaimsToBe(t *testing.T) {
 		{2, prompt, ErrCertificate}, // its own name with another member's ID
 		{9, relay, ErrNoMember},     // the leader trusts what members say about their callers
 	} {
-		conn, err := tls.Dial("tcp", n.addr(), &tls.Config{RootCAs: ca.Pool()})
+		conn, err := tls.Dial("tcp", n.addr(), &tls.Config{RootCAs: roots})
 		if err != nil {
 			t.Fatal(err)
 		}
