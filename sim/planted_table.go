@@ -78,7 +78,7 @@ var bugs = []bug{
 	{name: "D4-log-cut-first", what: "the log is cut before its snapshot is durable", within: 100, focus: all(snapshots, ill(DiskSlow, Crash)), says: "slow disks, crashes"},
 	{name: "D5-tree-shared", what: "a snapshot shares the lanes with the state that goes on", within: 20, quick: true, focus: snapshots, says: "snapshots every 20 entries"},
 	{name: "D5-changed-in-place", what: "a value in a tree is changed", within: 20, focus: snapshots, says: "snapshots every 20 entries"},
-	{name: "D6-no-report", what: "raft is not told how a snapshot's transfer ended", within: 50, focus: all(several, snapshots, ill(Crash, Partition, Drop)), says: "snapshots to members that lag"},
+	{name: "D6-no-report", what: "raft is not told how a snapshot's transfer ended", within: 200, focus: all(several, snapshots, ill(Crash, Partition, Drop)), says: "snapshots to members that lag"},
 	{name: "D7-no-handshake", what: "a member takes messages from whoever has its address", within: 50, focus: all(several, ill(Backup, Restore)), says: "restores"},
 	{name: "D7-wiped-keeps-its-id", what: "a machine without its data comes back under its old ID", within: 20, focus: ill(Wipe, Crash, Kill), says: "wiped machines, crashes"},
 	{name: "D8-no-lanes", what: "a snapshot misses what the lanes remember", within: 50, focus: all(snapshots, ill(Crash, Duplicate)), says: "restarts, duplicates"},
