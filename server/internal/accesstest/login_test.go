@@ -31,7 +31,7 @@ func TestLoginInUseDoesNotExpire(t *testing.T) {
 		settings("login-ttl: 12h")
 		res, err := busy.etcd("lease/grant", `{"TTL":3600}`)
 		// Any use would extend the idle login, so wait for the expiry that is sealed in both.
-		for expiry := time.Now().Add(3 * time.Second); err == nil && time.Now().Before(expiry); time.Sleep(100 * time.Millisecond) {
+		for expiry := time.Now().Add(3 * time.Second); err == nil && time.Now().Before(expiry); <-time.After(100 * time.Millisecond) {
 			err = read(busy)
 		}
 		lease = field(res, "ID")

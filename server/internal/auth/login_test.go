@@ -61,7 +61,7 @@ func countingLogins() (*Logins, *atomic.Int64) {
 	l, checks := NewLogins(), new(atomic.Int64)
 	l.derive = func(p *policy.Password, password string) ([]byte, error) {
 		checks.Add(1)
-		time.Sleep(checkTime)
+		<-time.After(checkTime)
 		return p.Derive(password)
 	}
 	return l, checks
@@ -113,7 +113,7 @@ func TestGuessingStaysSlow(t *testing.T) {
 		want("without TLS", login(Caller{exposed: true}, "right", time.Minute), ErrClearPassword)
 		want("the first login", login(host(1), "right", time.Minute), nil)
 		want("a wrong password", login(host(2), "wrong", time.Minute), ErrBadPassword)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		for n := 1; n <= 50; n++ {
 			want("an impatient guess", login(host(n), fmt.Sprint(n), 25*time.Millisecond), ErrTooManyLogins)
 		}
@@ -122,10 +122,10 @@ func TestGuessingStaysSlow(t *testing.T) {
 		want("a new host during the flood", login(host(200), "right", time.Millisecond), nil)
 
 		before := checks.Load()
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second)
 		if n := checks.Load() - before; n < 9 || n > 11 {
 			t.Errorf("%d checks in the time of 20: want half", n)
 		}
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 	})
 }
