@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"holdfast/internal/nodeloop"
 	"holdfast/internal/testwait"
 	"holdfast/server/core"
@@ -67,16 +69,18 @@ func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 	n.restart()
 	turn := func(id uint64, v uint32) (version uint32) {
 		t.Helper()
-		if _, err := call(ctx, n.Node, true, func(l *nodeloop.Loop, done func(any, error)) {
-			if v > 0 {
-				says[id] = v
+		for range 2 { // the member must be heard again after it has named its version
+			if _, err := call(ctx, n.Node, true, func(l *nodeloop.Loop, done func(any, error)) {
+				if v > 0 {
+					says[id] = v
+				}
+				l.Tick()
+				done(nil, nil)
+			}); err != nil {
+				t.Fatal(err)
 			}
-			l.Tick()
-			done(nil, nil)
-		}); err != nil {
-			t.Fatal(err)
+			n.do(core.Tick{}) // behind whatever was proposed
 		}
-		n.do(core.Tick{}) // behind whatever was proposed
 		if err := n.View(ctx, true, func(r Reading) { version = r.State.Version() }); err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +138,17 @@ type versionedPeers struct {
 }
 
 func (p versionedPeers) Peer(id uint64) nodeloop.PeerStatus {
-	return nodeloop.PeerStatus{Supports: p.supports[id]}
+	return nodeloop.PeerStatus{Fit: true, Supports: p.supports[id]}
+}
+
+// Receive adds a sign of life from each member. Raft ignores it because of its old term.
+func (p versionedPeers) Receive() nodeloop.PeerEvents {
+	events := p.Peers.Receive()
+	for id := range p.supports {
+		alive := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &id, Term: new(uint64(1))}
+		events.Messages = append(events.Messages, replica.Message{Group: 1, Message: alive})
+	}
+	return events
 }
 
 func (n *testNode) stateWaiterCount() int {
