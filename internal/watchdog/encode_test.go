@@ -25,7 +25,7 @@ func busyMachine() *Machine {
 // encoding must show it.
 func TestEncodingHoldsTheWholeState(t *testing.T) {
 	derived := []string{"spare", // from the rest, or from where it stands
-		"set", "freeLanes", "dueRequests", "freeSlots", "dueGrants", "slots", "needing", "out",
+		"set", "freeLanes", "dueRequests", "freeSlots", "dueGrants", "slots", "needing", "out", "unowned", "deferred",
 		"lanes.request.id.Lane", "lanes.request.id.N", "calls.id",
 	}
 	m := busyMachine()
