@@ -41,7 +41,7 @@ func (a *API) NewGRPCServer() *grpc.Server {
 		grpc.StaticStreamWindowSize(64<<10), grpc.StaticConnWindowSize(4<<20), grpc.ConnectionTimeout(5*time.Second),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: time.Minute}),
-		grpc.RPCDecompressor(newInflater()), //nolint:staticcheck // its replacement is global, and also compresses responses
+		grpc.RPCDecompressor(newInflater()), //lint:ignore SA1019 its replacement is global, and also compresses responses
 		grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
 			method, _ := grpc.MethodFromServerStream(s)
 			return unsupported(method)
