@@ -80,9 +80,8 @@ identities:
 		{ops, "auth usage", `blue +1 +1 +0B +0 *\nops .*\nred +2 +2/2 +262B/1MiB +0 +locks: 1\n$`},
 		{red, "auth usage -o json", `^{"identity":"red",.*{"name":"locks","limit":2,"used":2,"refused":1}.*\n$`},
 	} {
-		out := run(t, 0, c.env, strings.Fields(c.line)...).stdout.String()
-		if t.Logf("%s:\n%s", c.line, out); !regexp.MustCompile(c.want).MatchString(out) {
-			t.Errorf("%s: want %s", c.line, c.want)
+		if out := run(t, 0, c.env, strings.Fields(c.line)...).stdout.String(); !regexp.MustCompile(c.want).MatchString(out) {
+			t.Errorf("%s: want %s, got\n%s", c.line, c.want, out)
 		}
 	}
 }

@@ -128,7 +128,7 @@ var testMay = map[string][]string{
 	"engine/redlock":       {"internal/majority/majoritytest"},
 	"internal/foreign":     {"server/tlsfiles"},
 	"internal/input":       {"internal/pki"},
-	"internal/etcdclients": {"engine/cluster", "internal/cli", "server/tlsfiles"},
+	"internal/etcdclients": {"engine/cluster", "internal/cli", "internal/policy", "server/tlsfiles"},
 	"internal/watchdog":    {},
 }
 

@@ -141,7 +141,7 @@ func TestJSONStreamsKeepTheirConnection(t *testing.T) {
 			must(io.ReadAll(res.Body))(t)
 			check(t, res.Body.Close())
 			_, _ = fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\n%s", whole(`{"key":"Yg=="}`))
-			next, err := http.ReadResponse(in, nil) //nolint:bodyclose // the connection is closed below
+			next, err := http.ReadResponse(in, nil) // the connection is closed below
 			if reused := err == nil && next.StatusCode == http.StatusOK; reused != (c.then == "is reused") || !reused && err == nil {
 				t.Errorf("%q: the next request got %v, %v", c, next, err)
 			}
