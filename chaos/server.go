@@ -178,7 +178,8 @@ func (r *run) ready(ctx context.Context, patience time.Duration) error {
 	for {
 		var missing []string
 		for _, v := range r.servers {
-			if st, err := r.status(ctx, v); err != nil || !st.Ready {
+			// During a flood of reads this process is so busy that its own handshake takes seconds.
+			if st, err := r.statusWithin(ctx, v, resumeWithin); err != nil || !st.Ready {
 				missing = append(missing, fmt.Sprintf("%s (%v)", v.name, err))
 			}
 		}
