@@ -53,13 +53,14 @@ func (c *Call) checkRenewal(ctx context.Context, id core.SessionID, secret Secre
 	return cmp.Or(cl.err, cl.lapsed)
 }
 
-// checkClaims sets the error of each claim. It reports a session as lost only
-// after confirming leadership: a deposed leader may not know a new session.
+// checkClaims sets the error of each claim. It reports a session as lost, or its
+// credential as lapsed, only after confirming leadership: another member may not know a
+// new session or policy.
 func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
 	caller := c.adoption(0)
 	adoption := func(cl *claim) core.Adopt { cmd := caller; cmd.Session = cl.id; return cmd }
 	for _, stale := range []bool{true, false} {
-		open := slices.DeleteFunc(slices.Clone(claims), func(cl *claim) bool { return cl.err != nil || cl.found })
+		open := slices.DeleteFunc(slices.Clone(claims), func(cl *claim) bool { return cl.err != nil || cl.found && cl.lapsed == nil })
 		for batch := range slices.Chunk(open, claimsPerView) {
 			err := noEffect(node.ViewUrgent(ctx, c.s.node, stale, urgent, func(r node.Reading) {
 				for _, cl := range batch {
