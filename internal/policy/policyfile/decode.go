@@ -107,7 +107,7 @@ func readLayout(text string) (layout, error) {
 		for i, n := range parent.Content {
 			switch pending = append(pending, n); {
 			case n.Style&yaml.TaggedStyle != 0 && !strings.HasPrefix(n.Tag, "!!"):
-				return l, fmt.Errorf("line %d: a value that starts with ! is a YAML tag, and tags are not resolved: insert the value itself, in quotes if it starts with !", n.Line)
+				return l, fmt.Errorf("line %d: a value that starts with ! is a YAML tag, and tags are not resolved: insert the value itself, in quotes if the ! is part of it", n.Line)
 			case parent.Kind == yaml.SequenceNode && n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0:
 				l.quotedItems[n.Value] = true
 			case parent.Kind == yaml.MappingNode && i%2 == 1:
@@ -117,5 +117,3 @@ func readLayout(text string) (layout, error) {
 	}
 	return l, err
 }
-
-//lint:file-ignore ST1005 one message ends by naming the character !
