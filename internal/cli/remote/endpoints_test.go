@@ -126,7 +126,7 @@ func connector(connect func(servers string) (*cluster.Client, error)) drivertest
 	return func(t testing.TB, endpoints []string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
 		servers := strings.Join(endpoints, ",")
 		client, err := connect(servers)
-		for try := 0; err != nil && try < 3; try++ { // a busy machine may outlast searchTimeout
+		for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); { // a busy machine may outlast searchTimeout
 			client, err = connect(servers)
 		}
 		if err != nil {
