@@ -42,11 +42,11 @@ test: ## run the fast tests (Go only, no root, about 3 minutes)
 	@echo "make test: all passed"
 
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
-ETCD_CLIENTS  := internal/etcdclients/testdata
+ETCD_CLIENTS  := internal/compat/etcdclients/testdata
 
 patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about a minute)
 	@internal/tools/require 'make patroni' $(PATRONI_NEEDS)
-	@$(INTEGRATION) -count 1 -v -run '^TestPatroni$$' ./internal/etcdclients | grep --line-buffered -v '^=== '
+	@$(INTEGRATION) -count 1 -v -run '^TestPatroni$$' ./internal/compat/etcdclients | grep --line-buffered -v '^=== '
 
 deps: ## check for the programs that test-all needs; as root on Debian, install them
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl python3=python3 jq=jq mypy=mypy flake8=flake8 openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer /usr/lib/python3/dist-packages/redis=python3-redis /usr/lib/python3/dist-packages/boto3=python3-boto3
@@ -60,7 +60,7 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 # time while the next ones compile, so the time that go test prints includes their wait.
 # The other lane has the packages that mostly wait, and then the simulator. internal/tidy
 # and the TestSurface tests run in make check.
-ALONE := ^holdfast/((bench|chaos|cmd|deploy|elect|engine/cluster|examples|internal/compat|internal/etcdclients|internal/release|lab|server/internal)(/|$$)|server$$)
+ALONE := ^holdfast/((bench|chaos|cmd|deploy|elect|engine/cluster|examples|internal/compat|internal/release|lab|server/internal)(/|$$)|server$$)
 ELSEWHERE := ^holdfast/(sim|internal/tidy)(/|$$)
 INTEGRATION = $(GO) test -tags integration -vet=off
 TESTS = nice $(INTEGRATION) -race -skip '^TestSurface' -timeout 40m -exec

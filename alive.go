@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // aliveCheck is a liveness callback; see [Alive].

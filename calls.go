@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/asyncdriver"
-	"holdfast/internal/ctxerr"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/watchdog"
 )
 
 // outcome is what one call brought, beside what the machine must know.

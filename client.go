@@ -17,7 +17,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/ctxerr"
+	"holdfast/internal/client/ctxerr"
 )
 
 // client opens sessions on a driver, one at a time, and hands requests to the

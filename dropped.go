@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // drops says that nothing leads to the handle any more.

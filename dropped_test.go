@@ -11,7 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/memlock"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // Without a logger, a discarded grant was abandoned in silence, and nothing could keep it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // Sentinel errors for use with [errors.Is]. Lockers and grants return them wrapped in

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // A State is the client's view of a grant, according to the local clock.

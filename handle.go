@@ -12,7 +12,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // handle is what a Grant and a Hold are made of. It must not lead back to

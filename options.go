@@ -9,7 +9,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // Limits and defaults of [Options].

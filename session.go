@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/asyncdriver"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/watchdog"
 )
 
 // clockCheck is the longest time between two looks at the clock while a

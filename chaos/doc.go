@@ -32,6 +32,6 @@
 // makes carries its process's number, and the next run removes what one that was
 // killed left behind (sweep.go).
 //
-// It may import anything public, wire, server's rooms, and internal/testserver/pgtest (ADR
+// It may import anything public, wire, server's rooms, and internal/testkit/pgtest (ADR
 // 0033). Start reading at main, then run.go.
 package main

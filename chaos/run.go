@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 	"holdfast/server/tlsfiles"
 )
 

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // TestMain puts a fresh holdfast, and the tools that "make deps" installs, on PATH.

@@ -18,8 +18,8 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/elect"
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/testserver/process"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/process"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/browser"
+	"holdfast/internal/testkit/browser"
 )
 
 // looks are the screens and settings that must be accessible.

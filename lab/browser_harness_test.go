@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/browser"
+	"holdfast/internal/testkit/browser"
 )
 
 // patience bounds every wait for something that should come at once. The

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/browser"
+	"holdfast/internal/testkit/browser"
 	"holdfast/lab"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/browser"
+	"holdfast/internal/testkit/browser"
 
 	"github.com/chromedp/chromedp/kb"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/browser"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/browser"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/lab"
 )
 

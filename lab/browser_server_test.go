@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/browser"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/browser"
 )
 
 // twoTabs gives two tabs of one person worlds of their own.

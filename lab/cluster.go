@@ -10,7 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
 )

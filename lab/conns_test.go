@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // A client that asks on and on and reads no answer is cut off.

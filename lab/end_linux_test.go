@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 const (

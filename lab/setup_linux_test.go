@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestStoppingMidSceneLeavesNothing(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // A message is one server-sent event.

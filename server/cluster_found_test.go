@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"

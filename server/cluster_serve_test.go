@@ -13,7 +13,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/wire"

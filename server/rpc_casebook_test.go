@@ -15,7 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"

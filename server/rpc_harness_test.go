@@ -23,7 +23,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/asynclog"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"

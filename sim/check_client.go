@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // clone makes two clients of one: a snapshot of its machine was started beside

@@ -10,8 +10,8 @@
 //     a policy; it must find nothing with all rules in, and each failure that
 //     the protocol names when its rule is taken out.
 //
-// The room may import internal/nodeloop, server/core, server/lease, server/replica,
-// internal/watchdog, internal/planted, fence and gate/memgate: the real ones.
+// The room may import internal/node/nodeloop, server/core, server/lease, server/replica,
+// internal/client/watchdog, internal/planted, fence and gate/memgate: the real ones.
 // What is invented here (time, network, disk) must be able to do everything
 // that the real thing can do, and nothing that it cannot; each part's doc says
 // where it falls short of that.
@@ -20,7 +20,7 @@
 //
 // [Draw] makes a [Setup] of a seed, [Run] lets it happen. A world is a queue of
 // events in true time; each process has a clock of its own, which may run fast
-// or slow, stand still or sleep. A server is the production loop (internal/nodeloop)
+// or slow, stand still or sleep. A server is the production loop (internal/node/nodeloop)
 // on a simulated process (server.go), API layer (serve.go), network (peers.go)
 // and disk (disk.go, volume.go).
 // A client is the real client machine, with workers that arm a gate,

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

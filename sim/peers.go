@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"

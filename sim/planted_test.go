@@ -212,7 +212,7 @@ func TestEachBugIsPlantedAndTold(t *testing.T) {
 	}
 	found := map[string]bool{}
 	on := regexp.MustCompile(`planted\.On\("([^"]+)"\)`)
-	for _, room := range []string{".", "../server/core", "../server/lease", "../server/replica", "../internal/watchdog", "../internal/nodeloop", "../internal/keyspace"} {
+	for _, room := range []string{".", "../server/core", "../server/lease", "../server/replica", "../internal/client/watchdog", "../internal/node/nodeloop", "../internal/node/keyspace"} {
 		files, err := os.ReadDir(room)
 		if err != nil {
 			t.Fatal(err)

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/client/watchdog"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/planted"
-	"holdfast/internal/watchdog"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 	"holdfast/server/replica"

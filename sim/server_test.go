@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/client/watchdog"
 	"holdfast/internal/planted"
-	"holdfast/internal/watchdog"
 	"holdfast/server/core"
 )
 

@@ -22,7 +22,7 @@ import (
 	"holdfast/engine/memlock"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 const insert = `INSERT INTO payment (invoice, amount) VALUES ($1, $2)`

@@ -5,7 +5,7 @@ import (
 	"database/sql"
 
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 // startMariaDB starts a server that syncs, with a table. The caller calls stop.

@@ -20,7 +20,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"

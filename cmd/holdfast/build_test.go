@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 func init() { withServers = mariatest.Main }

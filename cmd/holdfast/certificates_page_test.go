@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // pageBlock takes the blocks of a page that are run, and what each prints.

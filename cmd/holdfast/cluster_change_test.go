@@ -11,7 +11,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // joiner makes one more node, which is to join.

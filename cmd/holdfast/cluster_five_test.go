@@ -17,7 +17,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // followers are the nodes that run and do not lead.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // initCluster runs cluster init for members on free ports.

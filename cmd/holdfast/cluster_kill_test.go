@@ -19,7 +19,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // fleet is the nodes of one cluster, each a real process.

@@ -11,7 +11,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/clustercmd"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // TestAllNodesMoved: the nodes of a cluster get new addresses all at one time, as

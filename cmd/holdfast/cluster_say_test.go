@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server/core"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // rounds is how often the server is killed.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/proctable"
+	"holdfast/internal/platform/proctable"
 )
 
 // A detachedJob is a command whose steps leave its process group and ignore SIGTERM.

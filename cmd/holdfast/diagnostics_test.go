@@ -14,8 +14,8 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

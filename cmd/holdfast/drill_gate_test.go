@@ -14,9 +14,9 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
 	"holdfast/lab/stage"
 )
 

@@ -16,7 +16,7 @@ import (
 	"holdfast/internal/cli/drillcmd"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/stagecmd"
-	"holdfast/internal/proctable"
+	"holdfast/internal/platform/proctable"
 	"holdfast/lab/stage"
 )
 

@@ -21,7 +21,7 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/runcmd"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // An election is a file in which the commands of candidates write when they

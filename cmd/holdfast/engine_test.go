@@ -14,10 +14,10 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/testserver/etcdtest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testserver/zktest"
+	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/zktest"
 )
 
 // A foreignWorld is a lock system for tests: its servers, and how to name it.

@@ -20,7 +20,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // A minted is what one run of a service gave out, in the end.

@@ -18,8 +18,8 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 )
 
 // A valve is a line to a port that lets so many bytes of each connection

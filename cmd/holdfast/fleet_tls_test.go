@@ -23,7 +23,7 @@ import (
 	"holdfast/internal/cli/clustercmd"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )

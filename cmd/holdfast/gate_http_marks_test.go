@@ -20,7 +20,7 @@ import (
 	"holdfast/gate/httpgate"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gatecmd"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // marksDatabase starts a server whose databases are for marks.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // TestGateSQL guards a table and takes the guard away, each twice; what --print

@@ -29,9 +29,9 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gatecmd"
 	"holdfast/internal/cli/gateopen"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // A guardedPlace is a resource with a gate that a test has made, and the flags

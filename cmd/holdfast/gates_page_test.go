@@ -31,7 +31,7 @@ import (
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/gateopen"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // A goGate is a Go gate with access to the content that it guards.

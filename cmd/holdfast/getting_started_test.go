@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // TestGettingStarted runs the sh blocks of docs/getting-started.md in one shell

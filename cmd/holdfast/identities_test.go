@@ -12,7 +12,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 func TestCommandsShowIdentities(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/proctable"
+	"holdfast/internal/platform/proctable"
 )
 
 // A servedLab is a holdfast that serves the lab, and its address.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/render"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // watched are the events that a watch with -o json has printed.

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/proctable"
-	"holdfast/internal/testwait"
+	"holdfast/internal/platform/proctable"
+	"holdfast/internal/testkit/testwait"
 )
 
 // binaryVariable makes the test binary be holdfast: it then holds the same

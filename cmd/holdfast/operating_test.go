@@ -219,7 +219,7 @@ func TestOperatingLogLines(t *testing.T) {
 	logs, _, _ = strings.Cut(logs, "\n## ")
 	var source strings.Builder
 	var files []string
-	for _, pattern := range []string{"../../server/*.go", "../../server/*/*.go", "../../server/internal/*/*.go", "../../internal/nodeloop/*.go", "../../internal/asynclog/*.go"} {
+	for _, pattern := range []string{"../../server/*.go", "../../server/*/*.go", "../../server/internal/*/*.go", "../../internal/node/nodeloop/*.go", "../../internal/asynclog/*.go"} {
 		more, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

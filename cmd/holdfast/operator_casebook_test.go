@@ -20,7 +20,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

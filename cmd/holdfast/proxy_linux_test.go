@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/process"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/process"
 )
 
 // startNginx runs nginx with one location, and backend as the upstream "locks".

@@ -23,7 +23,7 @@ import (
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // twoHolders has the lock held once and again, and returns both tokens.

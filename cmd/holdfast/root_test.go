@@ -7,7 +7,7 @@ import (
 
 	"holdfast/internal/cli"
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/supervise"
+	"holdfast/internal/cli/supervise"
 )
 
 // execute runs a command line in this process; for those that end before anything

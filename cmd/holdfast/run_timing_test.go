@@ -17,7 +17,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/proctable"
+	"holdfast/internal/platform/proctable"
 )
 
 // C55: all of the group is ended, also what the shell started; what left the

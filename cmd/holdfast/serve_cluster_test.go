@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // What cannot become a cluster ends at once, with why.

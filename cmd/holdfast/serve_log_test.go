@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 )
 
 // brokenOutput returns a file on which every write blocks or fails.

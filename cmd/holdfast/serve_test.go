@@ -11,7 +11,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 func TestServeStopsCleanlyAndKeeps(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // faulty is a strace that makes system calls on a path fail in a process.

@@ -16,7 +16,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/render"
 	"holdfast/internal/cli/topcmd"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // The picture follows what happens, in every view.

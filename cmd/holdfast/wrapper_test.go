@@ -16,8 +16,8 @@ import (
 
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/proctable"
-	"holdfast/internal/supervise"
+	"holdfast/internal/cli/supervise"
+	"holdfast/internal/platform/proctable"
 )
 
 // fakeRunCommand runs a wrapper under a lease that needs no service:

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/testserver/dnstest"
+	"holdfast/internal/testkit/dnstest"
 )
 
 // UseTestResolver replaces [net.DefaultResolver] with the resolver that

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // With a short TTL the client moves on to the next server after 300 ms. If it also

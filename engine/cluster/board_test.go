@@ -10,7 +10,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // sightings runs an observer, and hands on what it sees as lines of text.

@@ -10,7 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/ctxerr"
+	"holdfast/internal/client/ctxerr"
 )
 
 // A Client is a connection to the Holdfast service. It provides a locker and the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )

@@ -15,8 +15,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestBadAddresses(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/internal/clientconfig"
+	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/input"
 	"holdfast/server/tlsfiles"
 )

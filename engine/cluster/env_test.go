@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/tlsfiles/tlstest"
 )

@@ -11,7 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // The cases here damage the line below HTTP/2: TCP connections are reset, or

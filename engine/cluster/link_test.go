@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )

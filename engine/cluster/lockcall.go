@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"holdfast/driver"
-	"holdfast/internal/asyncdriver"
+	"holdfast/internal/client/asyncdriver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )

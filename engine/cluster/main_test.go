@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server"
 	"holdfast/server/peer"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"holdfast/driver"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 func TestMembers(t *testing.T) {

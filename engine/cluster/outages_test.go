@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // fragile is a cluster of three processes, which may be killed.

@@ -16,7 +16,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/internal/sessionconn"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

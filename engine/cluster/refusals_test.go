@@ -8,7 +8,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/wire"
 )
 

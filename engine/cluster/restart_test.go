@@ -10,7 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // must returns v, and fails the test if there is an error.

@@ -22,7 +22,7 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/asyncdriver"
+	"holdfast/internal/client/asyncdriver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // deafDialer opens lines on which a request that holds a mark goes out and

@@ -11,7 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/internal/sessionconn"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

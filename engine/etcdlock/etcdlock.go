@@ -16,7 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // New returns a locker that stores its keys under prefix, which must end with a

@@ -19,7 +19,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // steady are the options of a client that outlives whatever a test does to

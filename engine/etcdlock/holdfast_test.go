@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"holdfast/internal/testserver/etcdtest"
-	"holdfast/internal/testserver/process"
+	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/process"
 )
 
 // onHoldfast is set in the environment to run this package's tests on Holdfast.

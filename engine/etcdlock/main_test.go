@@ -20,7 +20,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testserver/etcdtest"
+	"holdfast/internal/testkit/etcdtest"
 )
 
 // testPrefix is where the tests' locks are.

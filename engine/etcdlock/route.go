@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/driver"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // A route carries requests to etcd: through the caller's client, which rotates

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // PostgreSQL reports success for a commit whose wait for the standby is canceled.

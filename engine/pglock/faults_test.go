@@ -16,8 +16,8 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testwait"
 )
 
 const ttl = 4 * time.Second

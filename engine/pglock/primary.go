@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"holdfast"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 const (

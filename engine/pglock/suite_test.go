@@ -14,7 +14,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 func TestMain(m *testing.M) {

@@ -8,8 +8,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // What this engine cannot do is shown here, so that docs/engines.md can say it: if

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"holdfast/driver"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // What a demoted server has, or lacks, says nothing about the primary.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"holdfast"
-	"holdfast/internal/majority"
+	"holdfast/internal/client/majority"
 
 	"github.com/redis/go-redis/v9"
 )

@@ -20,10 +20,10 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
-	"holdfast/internal/majority"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/client/majority"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // long is a TTL that no test lives to see the end of.

@@ -16,8 +16,8 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // With the option, a lock is granted when the replica has it. If the replica does not

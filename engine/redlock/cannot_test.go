@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // What this engine cannot do is shown here, so that docs/engines.md can say it: if

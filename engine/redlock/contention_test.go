@@ -16,8 +16,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/majority/majoritytest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/client/majority/majoritytest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // requests is how many scripts the servers have run.

@@ -7,7 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"holdfast"
-	"holdfast/internal/majority"
+	"holdfast/internal/client/majority"
 )
 
 // most is how many servers a locker may have: each costs a request for each renewal.

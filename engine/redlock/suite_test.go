@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/majority/majoritytest"
+	"holdfast/internal/client/majority/majoritytest"
 )
 
 func TestMain(m *testing.M) { majoritytest.Main(m) }

@@ -14,8 +14,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testserver/zktest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/zktest"
 )
 
 // patience bounds what must happen at some time.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // errExpired says that the ensemble has ended the session.

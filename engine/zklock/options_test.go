@@ -15,7 +15,7 @@ import (
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func requestID(lane uint32, n uint64) driver.RequestID { return driver.RequestID{Lane: lane, N: n} }

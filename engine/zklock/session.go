@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // session implements [driver.Session]: one ZooKeeper session, which ends with

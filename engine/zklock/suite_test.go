@@ -17,7 +17,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testserver/zktest"
+	"holdfast/internal/testkit/zktest"
 )
 
 // shared is the ensemble of all tests that kill none of its servers.

@@ -16,7 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // DefaultRoot is the node below which everything is stored.

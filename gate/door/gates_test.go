@@ -21,7 +21,7 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // When the marks are lost, every gate ends what is inside: another process may let

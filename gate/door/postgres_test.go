@@ -15,8 +15,8 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testwait"
 )
 
 func init() {

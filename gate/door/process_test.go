@@ -15,8 +15,8 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
-	"holdfast/internal/testchild"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testchild"
+	"holdfast/internal/testkit/testwait"
 )
 
 const childEnv = "HOLDFAST_DOOR_TEST_MARKS"

@@ -18,7 +18,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/filegate"
-	"holdfast/internal/testchild"
+	"holdfast/internal/testkit/testchild"
 )
 
 // This test binary is also the other process: with childPath set it does what

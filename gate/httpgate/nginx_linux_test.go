@@ -18,7 +18,7 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testserver/process"
+	"holdfast/internal/testkit/process"
 )
 
 // nginx starts a real one in front of upstream, with nothing set but what it

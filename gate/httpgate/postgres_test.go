@@ -13,7 +13,7 @@ import (
 
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }

@@ -16,7 +16,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // newProxy serves a proxy before upstream, with the gate's endpoint.

@@ -12,8 +12,8 @@ import (
 
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/proxytest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/proxytest"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestProxyIsTransparent(t *testing.T) {

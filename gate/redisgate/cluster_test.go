@@ -10,9 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"holdfast/gate/redisgate"
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // startCluster starts two nodes, the first of which has all slots.

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

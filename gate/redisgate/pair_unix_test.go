@@ -14,7 +14,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/redistest"
 )
 
 // telling says what the gate's errors mean.

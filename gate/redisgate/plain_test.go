@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

@@ -15,7 +15,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/redistest"
 
 	"github.com/redis/go-redis/v9"
 )

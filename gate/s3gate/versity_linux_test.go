@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"holdfast/fence/fencetest"
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/process"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/process"
 )
 
 // versity is a second S3 server, which has nothing in common with the first: it

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // line is a TCP line to the server. It can be cut: the server gets what was

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 func TestMain(m *testing.M) {

@@ -16,7 +16,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 func TestMariaDBArmIsBoundedAndNamesWhoBlocks(t *testing.T) { armIsBounded(t, onMariaDB(t), "root@") }

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 func TestCasebookC01_StoppedProcessOnMariaDB(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 // mariaResource is a database of MariaDB with a ledger, and gates on it with

@@ -21,9 +21,9 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // newOwnServer returns a shop on a server that the test may crash.

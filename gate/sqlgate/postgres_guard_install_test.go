@@ -12,7 +12,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // psql runs a text as a person would.

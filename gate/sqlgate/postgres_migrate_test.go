@@ -15,7 +15,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // newReleasedShop loads a database that release 0cb21a2 guarded.

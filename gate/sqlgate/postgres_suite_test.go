@@ -20,7 +20,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // pgResource is a database of PostgreSQL with a ledger, and gates on it with

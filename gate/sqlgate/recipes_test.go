@@ -16,8 +16,8 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // codeBlocks returns the blocks of a language that follow a heading of the guide.

@@ -15,8 +15,8 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testwait"
 )
 
 // tester runs statements and checks the ledger outside any gate.

@@ -29,10 +29,10 @@ import (
 	"holdfast/internal/cli/sessioncmd"
 	"holdfast/internal/cli/simcmd"
 	"holdfast/internal/cli/stagecmd"
+	"holdfast/internal/cli/supervise"
 	"holdfast/internal/cli/tokencmd"
 	"holdfast/internal/cli/topcmd"
 	"holdfast/internal/cli/valuecmd"
-	"holdfast/internal/supervise"
 )
 
 // Execute runs one command line, prints its error if any, and returns the exit code.

@@ -23,9 +23,9 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/redisgate"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
 )
 
 func TestMain(m *testing.M) { os.Exit(mariatest.Main(func() int { return pgtest.Main(m) })) }

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 )
 
 // upgradeToEtcdAPI replaces three members one by one, each with an etcd port.

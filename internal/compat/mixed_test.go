@@ -16,13 +16,13 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/etcdtest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/process"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testserver/zktest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/process"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/zktest"
 )
 
 func TestBesideTheReleases(t *testing.T) {

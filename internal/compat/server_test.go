@@ -13,7 +13,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/backup"
 )

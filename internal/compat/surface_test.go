@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles/tlstest"

@@ -21,7 +21,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/etcdlock"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // etcd is an etcd cluster.

@@ -16,7 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/etcdlock"
-	"holdfast/internal/testserver/etcdtest"
+	"holdfast/internal/testkit/etcdtest"
 )
 
 func startEtcd(t *testing.T) *etcdtest.Cluster {

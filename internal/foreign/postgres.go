@@ -18,7 +18,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/pglock"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 	"holdfast/internal/input"
 )
 

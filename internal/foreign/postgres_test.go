@@ -14,9 +14,9 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
-	"holdfast/internal/testserver/partition"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/partition"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testwait"
 )
 
 func startPostgres(t *testing.T) *pgtest.Cluster {

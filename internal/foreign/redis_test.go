@@ -17,9 +17,9 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
 	"holdfast/engine/redlock"
-	"holdfast/internal/port"
-	"holdfast/internal/testserver/redistest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
 )
 
 func redisLibrary(t testing.TB, endpoints []string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {

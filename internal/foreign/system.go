@@ -11,7 +11,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/endpoint"
+	"holdfast/internal/client/endpoint"
 )
 
 // A System is a lock system that an address names. Nothing is sent before Open.

@@ -13,9 +13,9 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/testserver/dnstest"
-	"holdfast/internal/testserver/pgtest"
-	"holdfast/internal/testserver/redistest"
+	"holdfast/internal/testkit/dnstest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

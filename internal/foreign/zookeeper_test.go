@@ -9,8 +9,8 @@ import (
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/zklock"
-	"holdfast/internal/testserver/zktest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/zktest"
 )
 
 func TestZooKeeperEndpoints(t *testing.T) {

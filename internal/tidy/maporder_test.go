@@ -20,7 +20,7 @@ func TestNoMapOrder(t *testing.T) {
 		Dir:  root,
 		Mode: packages.NeedName | packages.NeedFiles | packages.NeedSyntax | packages.NeedTypes | packages.NeedTypesInfo,
 	}
-	loaded, err := packages.Load(cfg, "holdfast/server/core", "holdfast/server/lease", "holdfast/server/replica", "holdfast/internal/watchdog", "holdfast/internal/nodeloop", "holdfast/internal/keyspace")
+	loaded, err := packages.Load(cfg, "holdfast/server/core", "holdfast/server/lease", "holdfast/server/replica", "holdfast/internal/client/watchdog", "holdfast/internal/node/nodeloop", "holdfast/internal/node/keyspace")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // TestNothingComesAfterFreeze: what a worker said before it stood still has

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func token(n uint64) fence.Token {

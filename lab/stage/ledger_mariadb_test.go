@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/testserver/mariatest"
+	"holdfast/internal/testkit/mariatest"
 )
 
 func TestMakeDatabaseRefusesMySQL(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/proctable"
+	"holdfast/internal/platform/proctable"
 )
 
 // workerAttr keeps the terminal's signals from a worker.

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
 

@@ -15,7 +15,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // TestDisaster is the whole lesson, on workers of both kinds: A is paused

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
 )
 

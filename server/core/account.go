@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/btree"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // Account is what one identity uses of its quotas. It is derived from the state and

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 // The kinds of operations in a logged transaction. Never change one.

@@ -1,6 +1,6 @@
 package core
 
-import "holdfast/internal/policy"
+import "holdfast/internal/node/policy"
 
 func (x *codec) owner(id *uint64) { x.below(id, policy.MaxID, "owner") }
 

@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/internal/planted"
-	"holdfast/internal/policy"
 )
 
 // The encoding of a state: "HS", the format's version, the head, sessions with

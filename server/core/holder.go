@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 )
 
 // From [RotationVersion] on, each session and lease records the credential that keeps it

@@ -3,7 +3,7 @@ package core
 import (
 	"math"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // QueuedRequest is a waiting request, without its place in the queue.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 func keyTxn(ops ...keyspace.Op) KVTxn { return KVTxn{Txn: &keyspace.Txn{Then: ops}} }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // maxLogins bounds the extended logins of all identities together.

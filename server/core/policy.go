@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 )
 
 // The service layer authorizes callers. This file has the checks that depend on the

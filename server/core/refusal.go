@@ -3,7 +3,7 @@ package core
 import (
 	"fmt"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // A rule is what a refused command ran into. Lanes remember it by number, so

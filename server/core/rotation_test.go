@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 )
 
 func TestPlainPrefixNeedsItsVersion(t *testing.T) {

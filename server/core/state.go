@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/btree"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/internal/planted"
-	"holdfast/internal/policy"
 )
 
 // degree of most trees: at most 31 items a node, so that the first change

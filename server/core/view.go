@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // HasSession reports whether the session is live.

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestOnlyAMemberWhosePortIsGoneIsDown(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

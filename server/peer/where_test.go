@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 
 	"go.etcd.io/raft/v3/raftpb"
 )

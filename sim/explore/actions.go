@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 )
 

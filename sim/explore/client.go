@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 )
 

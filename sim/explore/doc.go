@@ -1,5 +1,5 @@
 // Package explore tries every order of events of a small world of real
-// machines: server/core and server/lease as the nodes, internal/watchdog as
+// machines: server/core and server/lease as the nodes, internal/client/watchdog as
 // the clients, fence.Judge as the gate. [Explore] is exhaustive to a depth and
 // returns the shortest story that breaks a property; [Flap], [Stall] and
 // [Patience] tell long stories under one policy, for failures that need a long

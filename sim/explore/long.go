@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 )
 
 // Flapping is a long story: the holder of x died, a patient waiter waits, and

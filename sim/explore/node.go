@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/watchdog"
+	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 )

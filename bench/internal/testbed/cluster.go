@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 )
 
 // Timeout limits every wait for a cluster.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
-	"holdfast/internal/testchild"
+	"holdfast/internal/testkit/testchild"
 )
 
 // A process is a writer as its parent sees it.

@@ -18,8 +18,8 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
-	"holdfast/internal/policy"
-	"holdfast/internal/policy/policyfile"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/node/policy/policyfile"
 )
 
 // New returns the auth command.

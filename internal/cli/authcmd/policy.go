@@ -17,8 +17,8 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
-	"holdfast/internal/policy"
-	"holdfast/internal/policy/policyfile"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/node/policy/policyfile"
 )
 
 func applyCmd() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 func usageCmd() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"holdfast/internal/cli/output"
-	"holdfast/internal/tty"
+	"holdfast/internal/cli/tty"
 )
 
 // A AsyncWriter prints a program's own messages without ever waiting for their

@@ -15,7 +15,7 @@ import (
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/servecmd"
 	"holdfast/internal/cli/stagecmd"
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/lab/stage"
 )
 

@@ -11,7 +11,7 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
 	"holdfast/internal/cli/gateopen"
-	"holdfast/internal/proxytest"
+	"holdfast/internal/testkit/proxytest"
 )
 
 func TestRoutedProxyIsTransparent(t *testing.T) {

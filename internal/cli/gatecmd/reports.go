@@ -8,7 +8,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/clientconfig"
+	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/input"
 	"holdfast/server/tlsfiles"
 )

@@ -5,7 +5,7 @@ import (
 	"runtime/metrics"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestPercentFollowsTheHeap(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestMemoryIsReleasedAfterABurst(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/clientconfig"
+	"holdfast/internal/client/clientconfig"
 )
 
 // TokenFileFlag is the name of the flag for an operator's token file.

@@ -7,7 +7,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/clientconfig"
+	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/input"
 )
 

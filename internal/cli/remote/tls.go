@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
-	"holdfast/internal/clientconfig"
+	"holdfast/internal/client/clientconfig"
 	"holdfast/server/tlsfiles"
 )
 

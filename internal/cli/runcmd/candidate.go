@@ -19,9 +19,9 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/supervise"
+	"holdfast/internal/cli/tty"
 	"holdfast/internal/foreign"
-	"holdfast/internal/supervise"
-	"holdfast/internal/tty"
 )
 
 // A campaign is this process's participation in an election.

@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/supervise"
+	"holdfast/internal/cli/supervise"
 )
 
 // maxElection leaves room for the suffix of the lock that a preferred candidate holds.

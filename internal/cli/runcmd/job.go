@@ -23,9 +23,9 @@ import (
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/cli/supervise"
 	"holdfast/internal/foreign"
-	"holdfast/internal/proctable"
-	"holdfast/internal/supervise"
+	"holdfast/internal/platform/proctable"
 )
 
 // A job is a command to run under a lock: what run and elect have in common.

@@ -8,7 +8,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/supervise"
+	"holdfast/internal/cli/supervise"
 )
 
 // checkNested refuses to wait for a lock that cannot be granted until this process

@@ -16,7 +16,7 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/supervise"
+	"holdfast/internal/cli/supervise"
 )
 
 // Limits of run's flags. The service enforces the same ones.

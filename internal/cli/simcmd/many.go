@@ -16,7 +16,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/tty"
+	"holdfast/internal/cli/tty"
 	"holdfast/sim"
 )
 

@@ -18,7 +18,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/tty"
+	"holdfast/internal/cli/tty"
 )
 
 // minRefresh is the least time between two queries. It grows after a slow one.

@@ -8,7 +8,7 @@ import (
 	"github.com/gdamore/tcell/v2"
 	"golang.org/x/term"
 
-	"holdfast/internal/tty"
+	"holdfast/internal/cli/tty"
 )
 
 // A terminal is a tcell screen together with the descriptor that it draws on.

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/browser"
+	"holdfast/internal/testkit/browser"
 )
 
 // patience bounds every wait for the page.

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 // credential is what a client presents. Each has a certificate, since the port requires one.

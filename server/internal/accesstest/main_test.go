@@ -15,9 +15,9 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/engine/cluster"
-	"holdfast/internal/policy"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/peer"
 	"holdfast/server/store"

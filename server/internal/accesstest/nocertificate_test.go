@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // Subject is who a caller is under a policy.

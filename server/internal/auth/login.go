@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // loginWait is how long a password waits for its check.

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 func policyWithPassword(t *testing.T, password string) *policy.Policy {

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 const (

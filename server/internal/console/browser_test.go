@@ -13,10 +13,10 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/browser"
-	"holdfast/internal/port"
-	"holdfast/internal/testchild"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/browser"
+	"holdfast/internal/testkit/testchild"
+	"holdfast/internal/testkit/testwait"
 	pb "holdfast/wire/holdfastv1"
 )
 

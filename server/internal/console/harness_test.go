@@ -21,9 +21,9 @@ import (
 	"connectrpc.com/connect"
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/browser"
-	"holdfast/internal/testchild"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/browser"
+	"holdfast/internal/testkit/testchild"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	pb "holdfast/wire/holdfastv1"
 	rpc "holdfast/wire/holdfastv1/holdfastv1connect"

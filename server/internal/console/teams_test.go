@@ -12,7 +12,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	pb "holdfast/wire/holdfastv1"
 )
 

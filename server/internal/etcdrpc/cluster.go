@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/internal/service"
 )
 

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestCalls(t *testing.T) {

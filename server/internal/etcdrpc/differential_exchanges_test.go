@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/policy"
-	"holdfast/internal/testserver/etcdtest"
-	"holdfast/internal/testwait"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/testwait"
 )
 
 const (

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/testserver/etcdtest"
+	"holdfast/internal/testkit/etcdtest"
 )
 
 var (

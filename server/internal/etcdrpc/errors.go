@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/driver"
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/keywatch"

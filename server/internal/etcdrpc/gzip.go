@@ -5,7 +5,7 @@ import (
 	"io"
 	"runtime"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 // inflater decompresses gRPC requests. A few kilobytes can expand to the largest

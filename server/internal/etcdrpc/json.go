@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/internal/transport"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 var identity = regexp.MustCompile(`"cluster_id":"\d+","member_id":"\d+",|,"raft_term":"\d+"`)

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 func rangeKeys(ctx context.Context, c *call, m *pb.RangeRequest) (*pb.RangeResponse, error) {

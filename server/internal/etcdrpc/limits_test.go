@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"holdfast/internal/port"
+	"holdfast/internal/harness/port"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"

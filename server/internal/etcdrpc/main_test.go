@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/driver/drivertest"
-	"holdfast/internal/port"
-	"holdfast/internal/testwait"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/peer"
 )

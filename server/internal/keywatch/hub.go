@@ -6,7 +6,7 @@ package keywatch
 import (
 	"sync"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 // NoWatch is the ID in an update about the whole stream, or about a refused watch.

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 // newHub returns a hub without a goroutine, so that the test decides when it advances.

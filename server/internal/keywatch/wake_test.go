@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 )
 
 func revisions(updates []*Update) (all []int64) {

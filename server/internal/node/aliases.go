@@ -1,7 +1,7 @@
 package node
 
 import (
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 

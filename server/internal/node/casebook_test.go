@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 	"holdfast/server/store"
@@ -200,7 +200,7 @@ func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 	if err != nil || len(files) < 8 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
-	loopFiles, _ := filepath.Glob("../../../internal/nodeloop/*.go")
+	loopFiles, _ := filepath.Glob("../../../internal/node/nodeloop/*.go")
 	files = append(files, loopFiles...)
 	nows := 0
 	for _, name := range files {

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
 
-	"holdfast/internal/nodeloop"
-	"holdfast/internal/testwait"
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

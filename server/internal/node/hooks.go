@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

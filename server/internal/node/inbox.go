@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 )
 
 // inbox implements [nodeloop.Clients] for concurrent callers.

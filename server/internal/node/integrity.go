@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/internal/integrity"
 	"holdfast/server/peer"
 	"holdfast/server/store"

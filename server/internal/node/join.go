@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/peer"
 	"holdfast/server/replica"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/nodeloop"
 )
 
 // keyFeed passes the newest keyspace from the loop to other goroutines.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
 )
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

@@ -12,8 +12,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/nodeloop"
-	"holdfast/internal/testwait"
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

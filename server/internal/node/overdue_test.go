@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/asynclog"
-	"holdfast/internal/nodeloop"
-	"holdfast/internal/testwait"
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 )

@@ -3,8 +3,8 @@ package node
 import (
 	"sync/atomic"
 
-	"holdfast/internal/nodeloop"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

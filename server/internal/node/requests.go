@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 

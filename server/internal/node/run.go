@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/asynclog"
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 	"holdfast/server/peer"

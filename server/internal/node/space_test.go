@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast/internal/asynclog"
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/internal/integrity"
 	"holdfast/server/peer"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/internal/nodeloop"
+	"holdfast/internal/node/nodeloop"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
 )
 

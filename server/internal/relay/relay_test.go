@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
 )
 

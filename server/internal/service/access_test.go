@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/policy"
-	"holdfast/internal/testwait"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/relay"

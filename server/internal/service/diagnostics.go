@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/contention"
 )

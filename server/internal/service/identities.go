@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

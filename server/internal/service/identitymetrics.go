@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/internal/node"
 )
 

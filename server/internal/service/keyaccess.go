@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"

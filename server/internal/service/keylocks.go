@@ -7,8 +7,8 @@ import (
 	"iter"
 	"slices"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/node"

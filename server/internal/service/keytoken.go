@@ -8,8 +8,8 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

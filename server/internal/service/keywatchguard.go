@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"holdfast/driver"
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 )

@@ -8,7 +8,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"holdfast/driver"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"

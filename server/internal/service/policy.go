@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/policy"
-	"holdfast/internal/policy/policyfile"
+	"holdfast/internal/node/policy"
+	"holdfast/internal/node/policy/policyfile"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 func TestRefusalLogIsLimited(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )

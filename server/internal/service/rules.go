@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"holdfast/driver"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 )
 
 // rule says who may start a call under a policy. The call's method then checks the

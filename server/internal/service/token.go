@@ -10,8 +10,8 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/fence/sequencer"
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

@@ -3,7 +3,7 @@ package service
 import (
 	"context"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"holdfast/driver"
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestDrainWaitsForKernelBuffer(t *testing.T) {

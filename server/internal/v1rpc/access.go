@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"holdfast/internal/policy"
+	"holdfast/internal/node/policy"
 	pb "holdfast/wire/holdfastv1"
 )
 

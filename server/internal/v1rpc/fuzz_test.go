@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
-	"holdfast/internal/testwait"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"

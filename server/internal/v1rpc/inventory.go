@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"holdfast/internal/keyspace"
-	"holdfast/internal/policy"
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/policy"
 	"holdfast/server/internal/service"
 	pb "holdfast/wire/holdfastv1"
 	rpc "holdfast/wire/holdfastv1/holdfastv1connect"

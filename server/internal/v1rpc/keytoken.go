@@ -3,7 +3,7 @@ package v1rpc
 import (
 	"context"
 
-	"holdfast/internal/keyspace"
+	"holdfast/internal/node/keyspace"
 	pb "holdfast/wire/holdfastv1"
 )
 

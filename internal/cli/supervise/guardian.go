@@ -1,0 +1,325 @@
+//go:build linux || darwin
+
+package supervise
+
+import (
+	"errors"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/internal/platform/proctable"
+)
+
+// A guardian is the command's parent, and the subreaper of all its descendants. It
+// leaves the exited command a zombie until the end, so that the kernel cannot give the
+// group's ID to unrelated processes.
+type guardian struct {
+	conn   *conn
+	parent int // the wrapper
+	pgid   int // the child, and its group
+	stub   int // socket to the stub
+	grace  time.Duration
+
+	lease schedule // set by the wrapper
+	drain schedule // for those that outlive the child in its group
+	stop  schedule // once the group was asked to end, whatever the lease says
+
+	execs     chan int // gets exec's error number, 0 for none; nil once it is known
+	orphaned  bool     // the wrapper is gone
+	exited    instant  // when the command exited, or 0
+	lingering bool     // reportLingering was sent
+	denied    bool     // reportDenied was sent
+	done      bool
+
+	tripwires tripwires
+	endAll    bool // daemons must exit too
+	notified  bool // they were sent a stop signal
+	killing   bool // SIGKILL is repeated until all have exited
+}
+
+func guardMain(fds []int, grace time.Duration, path string, argv []string) int {
+	markAsGuardian()
+	l, err := newConn(fds[0])
+	if err != nil {
+		return 1
+	}
+	g := &guardian{conn: l, parent: unix.Getppid(), grace: grace, tripwires: tripwires{}}
+	if err := g.start(path, argv, fds[1:]); err != nil {
+		g.failed(err)
+		return 1
+	}
+	dropStdio()
+	return g.run()
+}
+
+// start forks the stub as leader of its own group, and ties the group to the
+// wrapper's life.
+func (g *guardian) start(path string, argv []string, lifeline []int) error {
+	// Orphans of the child come to the guardian: it can find those that left
+	// the group, and no zombie keeps a group alive.
+	if err := adoptOrphans(); err != nil {
+		return err
+	}
+	pair, err := socketPair()
+	if err != nil {
+		return os.NewSyscallError("socketpair", err)
+	}
+	stub := append([]string{ChildCommand, strconv.Itoa(pair[1]), strconv.Itoa(os.Getpid()), path}, argv...)
+	g.pgid, err = spawnSelf(stub, os.Environ(), helperAttr(syscall.SIGKILL), pair[1])
+	unix.Close(pair[1])
+	if err != nil {
+		return err
+	}
+	g.stub = pair[0]
+	if err := armGuardian(lifeline, g.pgid); err != nil {
+		unix.Close(g.stub) // the stub ends by itself
+		return err
+	}
+	return nil
+}
+
+// caught lists signals that must not end the guardian. They are caught rather than
+// ignored, because the command would inherit an ignored signal.
+var caught = []os.Signal{
+	unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2,
+	unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU, unix.SIGPIPE, unix.SIGALRM, unix.SIGWINCH, unix.SIGCHLD, unix.SIGCONT,
+}
+
+// scanInterval is the shortest pause between two searches for detached descendants.
+const scanInterval = 100 * time.Millisecond
+
+func (g *guardian) run() int {
+	signals := make(chan os.Signal, 16)
+	signal.Notify(signals, caught...)
+	timer, err := newBootTimer()
+	if err != nil {
+		g.failed(err)
+		return 1 // the stub dies with its parent
+	}
+	defer timer.close()
+	orders := make(chan order, 16)
+	go receive(g.conn.file, orders)
+	changes := make(chan childChange, 16)
+	go watchChild(g.pgid, changes)
+	sweep := time.NewTicker(20 * time.Millisecond)
+	defer sweep.Stop()
+	scan := time.NewTimer(scanInterval / 4)
+	defer scan.Stop()
+	g.conn.send(report{Event: reportStarted, PID: g.pgid})
+	for !g.done {
+		var sweeps <-chan time.Time
+		if g.exited != 0 || g.killing {
+			sweeps = sweep.C
+		}
+		select {
+		case o, ok := <-orders:
+			if !ok {
+				g.orphan()
+				orders = nil
+				break
+			}
+			g.handleOrder(o)
+		case errno := <-g.execs:
+			g.execDone(errno)
+		case c := <-changes:
+			g.handleChange(c)
+		case s := <-signals:
+			g.handleSignal(s)
+		case <-timer.C:
+		case <-scan.C:
+			began := time.Now()
+			g.tripwires.scan(g.pgid)
+			scan.Reset(min(max(scanInterval, 100*time.Since(began)), 2*time.Second)) // about 1% of a core
+		case <-sweeps:
+			g.sweep()
+		}
+		timer.set(g.enforce(bootNow()))
+	}
+	if !g.orphaned {
+		for range orders { // wait for the wrapper to close the socket
+		}
+	}
+	return 0
+}
+
+func (g *guardian) handleOrder(o order) {
+	switch o.Op {
+	case orderExec:
+		g.endAll = g.endAll || o.Service
+		_, _ = unix.Write(g.stub, []byte{1})
+		g.execs = make(chan int, 1)
+		go readErrno(g.stub, g.execs)
+	case orderExtend:
+		g.lease.extend(o.TermAt, o.KillAt)
+	case orderEnd:
+		g.lease.end(bootNow(), o.KillAt)
+	case orderSignal:
+		g.endAll = g.endAll || IsStopSignal(syscall.Signal(o.Signal))
+		g.kill(syscall.Signal(o.Signal))
+	case orderKill:
+		g.stop.killBy(o.KillAt)
+	}
+}
+
+// readErrno sends the stub's exec error, or 0 when a successful exec closes the
+// socket.
+func readErrno(stub int, to chan<- int) {
+	var errno [1]byte
+	if n, _ := readRetry(stub, errno[:]); n == 1 {
+		to <- int(errno[0])
+		return
+	}
+	to <- 0
+}
+
+// orphan kills the command because the wrapper, which renews the lease, is gone.
+func (g *guardian) orphan() {
+	if g.orphaned {
+		return
+	}
+	g.orphaned, g.endAll = true, true
+	g.kill(unix.SIGKILL)
+}
+
+func (g *guardian) handleSignal(s os.Signal) {
+	if unix.Getppid() != g.parent {
+		g.orphan()
+	}
+	if s == unix.SIGCHLD {
+		reapChildren(g.killing && g.endAll, g.pgid)
+	}
+}
+
+func (g *guardian) execDone(errno int) {
+	g.execs = nil
+	unix.Close(g.stub)
+	if errno != 0 {
+		g.conn.send(report{Event: reportExecFailed, Errno: errno})
+		return
+	}
+	g.conn.send(report{Event: reportRunning})
+}
+
+// A childChange reports that the command stopped or exited.
+type childChange struct {
+	stopped   bool
+	signalled bool // ended by a signal
+	status    int  // the exit code, or the signal
+}
+
+func (g *guardian) handleChange(c childChange) {
+	if c.stopped {
+		g.conn.send(report{Event: reportStopped, Signal: c.status})
+		return
+	}
+	if g.execs != nil {
+		g.execDone(<-g.execs) // the stub is dead, so this is known
+	}
+	g.exited = bootNow()
+	g.drain.extend(g.exited+g.grace, g.exited+2*g.grace)
+	r := report{Event: reportExited}
+	if c.signalled {
+		r.Signal = c.status
+	} else {
+		r.Code = c.status
+	}
+	g.conn.send(r)
+	// Ctrl-C and kill(1) stop the command without passing through the wrapper.
+	g.endAll = g.endAll || c.signalled || IsStopSignal(syscall.Signal(c.status-codeSignal))
+	if g.endAll && !g.notified {
+		signalEach(detached(os.Getpid(), g.pgid), unix.SIGTERM)
+	}
+	g.sweep()
+}
+
+// enforce sends the signals that are due and returns the next due time.
+func (g *guardian) enforce(now instant) instant {
+	if g.done {
+		return 0
+	}
+	term, kill, next := g.lease.due(now)
+	drainTerm, drainKill, drainNext := g.drain.due(now)
+	_, stopKill, stopNext := g.stop.due(now)
+	g.endAll = g.endAll || term
+	if term || drainTerm {
+		g.kill(unix.SIGTERM)
+		// A stopped process acts on SIGTERM only once it is continued.
+		g.kill(unix.SIGCONT)
+	}
+	if term {
+		g.conn.send(report{Event: reportTermed})
+	}
+	if kill || drainKill || stopKill {
+		g.kill(unix.SIGKILL)
+	}
+	return earliest(next, earliest(drainNext, stopNext))
+}
+
+// lingerNotice is how long processes may outlive the command before they are reported.
+const lingerNotice = 250 * time.Millisecond
+
+// sweep finishes once the command and the processes that must exit with it are gone.
+func (g *guardian) sweep() {
+	if g.killing {
+		g.kill(unix.SIGKILL) // one may have been forked meanwhile
+	}
+	if g.exited == 0 {
+		return
+	}
+	var left []proctable.Process
+	waiting := reapChildren(false, g.pgid)
+	if waiting && g.endAll {
+		left = descendants()
+	} else if waiting {
+		all, err := proctable.List()
+		left = append(proctable.GroupMembers(all, g.pgid), detachedSteps(g.pgid)...)
+		waiting = err != nil || len(left) > 0
+	}
+	if len(left) > 0 && !g.lingering && bootNow() >= g.exited+min(g.grace, lingerNotice) {
+		g.lingering = true
+		g.conn.send(report{Event: reportLingering, Processes: proctable.WithCommandLines(left)})
+	}
+	if waiting {
+		return
+	}
+	g.done = true
+	g.tripwires.clear()
+	_, _ = unix.Wait4(g.pgid, nil, unix.WNOHANG, nil)
+	g.conn.send(report{Event: reportEnded, Processes: proctable.WithCommandLines(descendants())})
+}
+
+// kill signals the command's group. With endAll, terminating signals also go to
+// detached descendants; SIGHUP does not, because it often means "reload".
+func (g *guardian) kill(s syscall.Signal) {
+	if g.done {
+		return
+	}
+	var others []proctable.Process
+	if g.endAll && IsStopSignal(s) && s != unix.SIGHUP {
+		others, g.notified = detached(os.Getpid(), g.pgid), true // before their parents exit
+	} else if !g.endAll && (s == unix.SIGTERM || s == unix.SIGKILL) {
+		others = detachedSteps(g.pgid)
+	}
+	denied := signalGroup(g.pgid, s)
+	signalEach(others, s)
+	if s == unix.SIGKILL {
+		g.killing = true
+		denied = g.endAll && killTree(os.Getpid()) || denied
+	}
+	if denied && !g.denied {
+		g.denied = true
+		g.conn.send(report{Event: reportDenied, Signal: int(s)})
+	}
+}
+
+// failed reports why nothing was started. The guardian must exit afterwards.
+func (g *guardian) failed(err error) {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	g.conn.send(report{Event: reportFailed, Errno: int(errno), Reason: err.Error()})
+	g.conn.finish()
+}

@@ -1,0 +1,84 @@
+// Package supervise runs a command under a lease and terminates it before the
+// lease can pass to another holder. Running a command needs Linux or macOS.
+//
+// Three processes share the work:
+//
+//	wrapper        calls Run; holds the lease, forwards signals, owns the terminal
+//	└─ guardian    this binary again; enforces the deadlines and reaps orphans
+//	   └─ command  leads its own process group
+//
+// The wrapper and the guardian follow the same schedule, so either can terminate
+// the command while the other is stopped. If either dies, the kernel kills the
+// command's process group (see lifeline) and the other kills the remaining
+// descendants.
+//
+// macOS lacks the kernel features for this, and system_portable.go approximates them.
+// The build tag "portable" selects that code on Linux, so that it can be tested there.
+package supervise
+
+import (
+	"context"
+	"os"
+	"syscall"
+	"time"
+
+	"holdfast/internal/platform/proctable"
+)
+
+// The hidden subcommands that HelperMain handles. They bypass flag parsing, because
+// the user's arguments follow them.
+const (
+	GuardCommand = "__guard" // FDS GRACE PATH ARGV…
+	ChildCommand = "__child" // FD PARENT PATH ARGV…
+)
+
+// A Lease limits how long a command may run. *holdfast.Grant implements it.
+type Lease interface {
+	// Deadline returns the time left without another renewal.
+	Deadline() time.Duration
+	// Context is canceled, with a cause, when the lease is lost.
+	Context() context.Context
+}
+
+// A Command describes what to run and how to supervise it.
+type Command struct {
+	Path  string   // from LookPath
+	Args  []string // including argv[0]
+	Env   []string
+	Grace time.Duration // between SIGTERM and SIGKILL
+
+	// Service marks a command that the caller may start again. A stop signal
+	// leaves a service Grace to exit; other commands may take any time.
+	Service bool
+
+	Lease   Lease
+	Renewed <-chan struct{}  // optional; receives after each renewal
+	Signals <-chan os.Signal // to forward; see Notify
+
+	Logf    func(format string, args ...any) // must not block
+	Explain func(error) string               // words the cause of a loss for Logf
+}
+
+// A Result reports how a command ended.
+type Result struct {
+	Err         error               // why the command never started
+	Lost        error               // why the lease ended the command
+	Code        int                 // exit code, as a shell reports it
+	Interrupted bool                // ended by Ctrl-C or Ctrl-\ on the terminal
+	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
+}
+
+// An ExecError reports why a command cannot be executed.
+type ExecError struct {
+	Code      int  // 126 or 127, as a shell reports it
+	Transient bool // a retry may succeed
+	text      string
+}
+
+// Error implements error.
+func (e *ExecError) Error() string { return e.text }
+
+// IsStopSignal reports whether s asks a process to exit.
+func IsStopSignal(s os.Signal) bool {
+	return s == syscall.SIGHUP || s == syscall.SIGINT || s == syscall.SIGQUIT || s == syscall.SIGTERM
+}

@@ -1,0 +1,172 @@
+package majority
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"holdfast/driver"
+	"holdfast/internal/client/endpoint"
+)
+
+// Driver is the driver of one client. Its grants have no tokens.
+type Driver struct {
+	nodes []*node
+	all   []int // the indexes of nodes
+	most  int   // how many are more than half
+	close context.CancelFunc
+
+	assumeNoEviction bool
+}
+
+// New returns a driver whose locks are held by who has them on most of the
+// servers. The clients stay the caller's, who closes them after the driver.
+func New(clients ...*redis.Client) *Driver {
+	ctx, cancel := context.WithCancel(context.Background())
+	d := &Driver{most: len(clients)/2 + 1, close: cancel}
+	for i, c := range clients {
+		n := &node{ctx: ctx, given: c, addr: c.Options().Addr}
+		n.route.Store(n.newRoute(endpoint.Address{Endpoint: n.addr, Addr: n.addr}))
+		n.bell = &bell{node: n}
+		d.nodes = append(d.nodes, n)
+		d.all = append(d.all, i)
+	}
+	return d
+}
+
+// Replicated has each lock granted only once so many replicas of each server have
+// confirmed that they have its key. It is called before the first session is opened.
+func (d *Driver) Replicated(replicas int) {
+	for _, n := range d.nodes {
+		n.replicas = replicas
+		n.confirming = make(chan struct{}, max(1, n.given.Options().PoolSize/2))
+	}
+}
+
+// AssumeNoEviction accepts servers that do not report their maxmemory-policy. It is
+// called before the first session is opened.
+func (d *Driver) AssumeNoEviction() { d.assumeNoEviction = true }
+
+// Close stops listening for released locks.
+func (d *Driver) Close() error {
+	d.close()
+	return nil
+}
+
+// openBound is how long a server may take to say what it is, and openGrace how much
+// longer than most others: an evicting one should not slip through because it is slow.
+const (
+	openBound = 5 * time.Second
+	openGrace = 250 * time.Millisecond
+)
+
+// Open looks at the servers; nothing is stored before a lock is asked for. A
+// server that may evict keys is refused (C68), and so is one that is given twice.
+func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
+	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (map[string]string, error) { return n.findPrimary(ctx, true) })
+	if err != nil {
+		return nil, err
+	}
+	seen := map[string]int{}
+	for _, a := range answers {
+		if a.err != nil {
+			continue
+		}
+		addr := d.nodes[a.node].addr
+		policy, run := a.said["maxmemory_policy"], a.said["run_id"]
+		if policy == "" && !d.assumeNoEviction {
+			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
+				"redis at %s does not report its maxmemory-policy: if it is noeviction, add ?maxmemory-policy=noeviction to the address (in Go: redislock.AssumeNoEviction or redlock.NewAssumingNoEviction)", addr)}
+		}
+		if policy != "" && policy != "noeviction" {
+			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
+				"redis at %s may evict locks when its memory is full (maxmemory-policy is %q): set it to noeviction, or use a dedicated server for locks", addr, policy)}
+		}
+		if other, twice := seen[run]; twice && run != "" {
+			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
+				"%s and %s are the same redis: each server counts once", d.nodes[other].addr, addr)}
+		}
+		seen[run] = a.node
+	}
+	var id [16]byte
+	rand.Read(id[:])
+	s := &session{d: d, ttl: req.TTL, id: hex.EncodeToString(id[:]), who: who(req)}
+	s.mu.last = make(map[uint32]uint64)
+	s.mu.requests = make(map[driver.RequestID]*request)
+	return s, nil
+}
+
+func who(req driver.OpenRequest) string {
+	switch {
+	case req.Host == "":
+		return req.Label
+	case req.Label == "":
+		return "a client on " + req.Host
+	}
+	return req.Label + " on " + req.Host
+}
+
+// An answer is what one server said.
+type answer[A any] struct {
+	node int
+	said A
+	err  error
+}
+
+// ask asks all servers at once, each for bound at most, and returns their
+// answers, with an error if fewer than most had one. It does not wait for the
+// slow ones: once most have answered, the others get as long again, and grace; and
+// enough, if not nil, may say that the answers so far will do. What was asked goes on
+// when ask has returned, also when ctx ends.
+func ask[A any](ctx context.Context, d *Driver, bound, grace time.Duration, enough func([]answer[A]) bool, call func(context.Context, int, *node) (A, error)) ([]answer[A], error) {
+	if err := ctx.Err(); err != nil {
+		return nil, unavailable(err)
+	}
+	came := make(chan answer[A], len(d.nodes))
+	for i, n := range d.nodes {
+		go func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bound)
+			defer cancel()
+			said, err := call(ctx, i, n)
+			came <- answer[A]{i, said, err}
+		}()
+	}
+	var all []answer[A]
+	var errs []error
+	permanent := 0 // errors that a retry would meet again
+	var slow <-chan time.Time
+	began := time.Now()
+	for waiting := true; waiting && len(all) < len(d.nodes); {
+		select {
+		case a := <-came:
+			all = append(all, a)
+			if a.err != nil {
+				errs = append(errs, fmt.Errorf("redis at %s: %w", d.nodes[a.node].addr, a.err))
+				if kind := kindOf(a.err); kind != driver.Unavailable {
+					if permanent++; len(d.nodes)-permanent < d.most {
+						return all, &driver.Error{Kind: kind, Outcome: driver.No, Err: errors.Join(errs...)}
+					}
+				}
+			} else if len(all)-len(errs) == d.most {
+				slow = time.After(time.Since(began) + 2*moment + grace)
+			}
+			waiting = enough == nil || !enough(all)
+		case <-slow:
+			waiting = false
+		case <-ctx.Done():
+			errs = append(errs, ctx.Err())
+			return all, unavailable(errors.Join(errs...))
+		}
+	}
+	if len(all)-len(errs) < d.most {
+		return all, unavailable(errors.Join(errs...))
+	}
+	return all, nil
+}
+
+func unavailable(err error) error { return &driver.Error{Kind: driver.Unavailable, Err: err} }

@@ -1,0 +1,123 @@
+package nodeloop
+
+import (
+	"slices"
+
+	"holdfast/internal/node/keyspace"
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+)
+
+// An entry is applied in one turn, which must stay far shorter than a stall even
+// on a shared core. These are the server's bounds for one entry.
+const (
+	MaxEntryCommands = 1024
+	MaxEntryBytes    = 1 << 20
+)
+
+// sizeLimit returns the largest [size] of a command. The largest etcd request exceeds
+// MaxEntryBytes, and has an entry to itself.
+func sizeLimit(cmd core.Command) int {
+	if _, ok := cmd.(core.KVTxn); ok {
+		return 2 * MaxEntryBytes
+	}
+	return MaxEntryBytes
+}
+
+// nextBatch removes the next entry's commands from the queues, by priority and
+// then by arrival. The first command always fits.
+func (l *Loop) nextBatch() (items []proposal) {
+	q, st := &l.proposals, l.State()
+	bytes, ends, data := 0, 0, int64(0)
+	var keys keyspace.Pending
+	for _, e := range q.inFlight {
+		// Each unapplied command may add a grant or wait that endCost cannot see.
+		data, ends = data+e.data, ends+len(e.items)
+		for _, p := range e.items {
+			ends += keyCost(st, &keys, p.cmd)
+		}
+	}
+	items = slices.Grow(q.spare, min(q.queued(), l.cfg.EntryCommands))
+	q.spare = nil
+	for _, queue := range []*[]proposal{&q.lease, &q.urgent, &q.ordinary} {
+		for i, p := range *queue {
+			cost := endCost(st, p.cmd) + keyCost(st, &keys, p.cmd)
+			bytes, ends = bytes+size(p.cmd), ends+cost
+			// An older cluster version cannot apply audit records.
+			audited := p.audit != nil && (st.Version() >= core.VersionOf(*p.audit) || planted.On("I9-proposed-too-soon"))
+			if audited {
+				bytes += size(*p.audit)
+			}
+			tooCostly := (cost > 0 || len(q.inFlight) > 0) && ends > l.cfg.EntryEnds && !planted.On("D8-work-without-bound")
+			if len(items) > 0 && (len(items) >= l.cfg.EntryCommands || bytes > MaxEntryBytes || tooCostly) {
+				clear((*queue)[:i])
+				*queue = (*queue)[i:]
+				return items
+			}
+			// The state has changed since the command was queued.
+			if err := l.admitStorage(p.cmd, data); err != nil && p.client {
+				notify(l.cfg.Observer.Refused, err)
+				q.answer(p, Answer{Err: err})
+				continue
+			}
+			items, data = append(items, p), data+dataBytes(p.cmd)
+			if audited {
+				items = append(items, proposal{cmd: *p.audit, reply: func(Answer) {}})
+			}
+		}
+		clear(*queue)
+		*queue = (*queue)[:0]
+	}
+	return items
+}
+
+// endCost is the number of grants, waits and lanes that a command removes.
+func endCost(st *core.State, cmd core.Command) int {
+	switch c := cmd.(type) {
+	case core.End:
+		return st.EndCost(c.ID)
+	case core.Expire:
+		return st.EndCost(c.ID)
+	case core.Release:
+		return st.GrantEndCost(c.Grant, !c.Failed)
+	case core.Revoke:
+		return st.RevokeCost(c)
+	case core.Reopen:
+		return st.ReopenCost(c.Lock)
+	case core.Cancel:
+		if req, r, ok := st.Lane(c.Session, c.Request.Lane); ok && req == c.Request && r.Status == core.Granted {
+			return st.GrantEndCost(r.Grant.Number, false)
+		}
+	}
+	return 0
+}
+
+// size is about how many bytes a command takes in the log.
+func size(cmd core.Command) int {
+	const fixed = 160
+	switch c := cmd.(type) {
+	case core.Open:
+		return fixed + len(c.Label) + len(c.Host)
+	case core.Acquire:
+		return fixed + len(c.Lock) + len(c.Value)
+	case core.Put:
+		return fixed + len(c.Lock) + len(c.Value)
+	case core.Delete:
+		return fixed + len(c.Lock)
+	case core.Revoke:
+		return fixed + len(c.Lock) + len(c.By)
+	case core.EndPeriod:
+		return fixed + len(c.Lock) + len(c.By)
+	case core.Audit:
+		return fixed + len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
+	case core.TokenRefused:
+		return fixed + len(c.Lock) + len(c.Gate) + len(c.Use) + len(c.Kind) + len(c.Offered.Lock) + len(c.Seen.Lock) + len(c.Place) + len(c.From) + len(c.Peer) + len(c.First) + len(c.Last)
+	case core.SetPolicy:
+		return fixed + len(c.Document)
+	case core.Suspect:
+		return fixed + 10*len(c.Sessions)
+	case core.Clear:
+		return fixed + 10*len(c.Sessions)
+	}
+	return fixed + keySize(cmd)
+}

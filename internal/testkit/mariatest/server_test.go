@@ -1,0 +1,69 @@
+//go:build integration
+
+package mariatest_test
+
+import (
+	"database/sql"
+	"os"
+	"strings"
+	"testing"
+
+	"holdfast/internal/testkit/mariatest"
+)
+
+func TestMain(m *testing.M) { os.Exit(mariatest.Main(m.Run)) }
+
+func open(t *testing.T, dsn string) *sql.DB {
+	t.Helper()
+	db, err := sql.Open("mysql", dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func query(t *testing.T, db *sql.DB, text string) (answer string) {
+	t.Helper()
+	if err := db.QueryRow(text).Scan(&answer); err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	return answer
+}
+
+// The server answers on both ways, keeps what was committed over a crash, and
+// gives each test a database of its own.
+func TestServer(t *testing.T) {
+	s := mariatest.Shared(t)
+	first, second := open(t, s.Database(t)), open(t, s.Database(t))
+	name := query(t, first, `SELECT database()`)
+	if other := query(t, second, `SELECT database()`); other == name {
+		t.Errorf("two tests share the database %s", name)
+	}
+	for _, text := range []string{`CREATE TABLE kept (v text)`, `INSERT INTO kept VALUES ('still here')`} {
+		if _, err := first.Exec(text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.End(); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Run(); err != nil {
+		t.Fatal(err)
+	}
+	if got := query(t, open(t, s.TCP(name)), `SELECT v FROM kept`); got != "still here" {
+		t.Errorf("after a crash the table says %q", got)
+	}
+}
+
+// A setting that the server does not know is an error, with its log.
+func TestBadOption(t *testing.T) {
+	s, err := mariatest.Start("--no-such-setting")
+	if err == nil {
+		s.Stop()
+		t.Fatal("a server with an unknown setting was started")
+	}
+	if !strings.Contains(err.Error(), "no-such-setting") {
+		t.Errorf("the error is %v; want the server's words", err)
+	}
+}

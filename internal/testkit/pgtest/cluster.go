@@ -1,0 +1,147 @@
+package pgtest
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/process"
+)
+
+// A Cluster is one running PostgreSQL server.
+type Cluster struct {
+	dir     string // data in data/, the socket in the directory itself
+	port    int
+	free    func() // gives the port back
+	options []string
+	onDisk  bool     // not in memory, even where there is such a place
+	primary *Cluster // set for a replica
+	account process.Account
+	server  process.Process
+}
+
+// Start makes a cluster and starts it. Each option is a server setting
+// ("max_connections=200"). The caller calls Stop.
+func Start(options ...string) (*Cluster, error) { return start(&Cluster{options: options}) }
+
+// StartOnDisk is Start for measurements: the data is below the temporary
+// directory (TMPDIR), and what is committed is synced.
+func StartOnDisk(options ...string) (*Cluster, error) {
+	return start(&Cluster{options: append(options, "fsync=on"), onDisk: true})
+}
+
+func start(c *Cluster) (*Cluster, error) {
+	addrs, free, err := port.Reserve(1)
+	if err != nil {
+		return nil, err
+	}
+	c.port, c.free = int(netip.MustParseAddrPort(addrs[0]).Port()), free
+	if err = c.create(); err == nil {
+		err = c.Run()
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
+}
+
+// create initializes the data directory.
+func (c *Cluster) create() error {
+	initdb, err := process.Find("initdb", "postgresql")
+	if err != nil {
+		return err
+	}
+	if c.account, err = process.AccountOf("postgres"); err != nil {
+		return err
+	}
+	if c.dir, err = c.account.TempDir("pgtest-", c.onDisk); err != nil {
+		return err
+	}
+	// SIGQUIT is PostgreSQL's immediate shutdown.
+	c.server = process.Process{Dir: c.dir, Account: c.account, StopSignal: syscall.SIGQUIT}
+	if c.primary != nil {
+		return c.copyPrimary()
+	}
+	c.server.Args = []string{initdb, "--no-sync", "-A", "trust", "-U", "postgres", "--locale=C", "-E", "UTF8", "-D", c.data()}
+	return c.server.Run()
+}
+
+func (c *Cluster) data() string { return filepath.Join(c.dir, "data") }
+
+// Run starts the server of a cluster that does not run, and waits until it
+// answers.
+func (c *Cluster) Run() error {
+	postgres, err := process.Find("postgres", "postgresql")
+	if err != nil {
+		return err
+	}
+	args := []string{postgres, "-D", c.data(), "-p", strconv.Itoa(c.port), "-k", c.dir, "-c", "listen_addresses=127.0.0.1",
+		"-c", "fsync=off", "-c", "max_connections=300", "-c", "shared_buffers=16MB", "-c", "autovacuum_naptime=1h", "-c", "max_prepared_transactions=10"}
+	for _, o := range c.options {
+		args = append(args, "-c", o)
+	}
+	c.server.Args = args
+	if err := c.server.Start(); err != nil {
+		return err
+	}
+	return await(&c.server, c.DSN("postgres"))
+}
+
+// await waits until the server accepts connections at dsn.
+func await(server *process.Process, dsn string) error {
+	db, err := sql.Open("pgx", dsn)
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	return server.Await("a connection", func() bool { return db.Ping() == nil })
+}
+
+// DSN returns the address of a database, over the server's socket.
+func (c *Cluster) DSN(database string) string {
+	return fmt.Sprintf("postgres://postgres@/%s?host=%s&port=%d", url.PathEscape(database), url.QueryEscape(c.dir), c.port)
+}
+
+// TCP returns the address of a database, over the loopback.
+func (c *Cluster) TCP(database string) string {
+	return fmt.Sprintf("postgres://postgres@127.0.0.1:%d/%s", c.port, url.PathEscape(database))
+}
+
+// Port returns the server's port, on the loopback.
+func (c *Cluster) Port() int { return c.port }
+
+// Log returns what the server wrote so far.
+func (c *Cluster) Log() string { return c.server.Output() }
+
+// End ends the server without a checkpoint, as a crash would, and keeps the
+// data; Run starts it again.
+func (c *Cluster) End() error { return c.server.Stop() }
+
+// RunAsStandby starts the server of a cluster that does not run as a standby,
+// which can be read and not written.
+func (c *Cluster) RunAsStandby() error {
+	signal := filepath.Join(c.data(), "standby.signal")
+	if err := os.WriteFile(signal, nil, 0o600); err != nil {
+		return err
+	}
+	if err := c.account.Own(signal); err != nil {
+		return err
+	}
+	return c.Run()
+}
+
+// Stop ends the server and removes everything.
+func (c *Cluster) Stop() error {
+	err := c.server.Stop()
+	c.free()
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
