@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -106,14 +106,14 @@ func (f *fixture) must(err error) {
 	}
 }
 
-func (f *fixture) start(addr string, args ...string) *process.Process {
-	p := &process.Process{Args: slices.Concat(f.command, []string{"--server", addr}, args)}
+func (f *fixture) start(addr string, args ...string) *proc.Program {
+	p := &proc.Program{Args: slices.Concat(f.command, []string{"--server", addr}, args)}
 	f.must(p.Start())
 	f.Cleanup(func() { _ = p.Stop() })
 	return p
 }
 
-func (f *fixture) expect(p *process.Process, text string) {
+func (f *fixture) expect(p *proc.Program, text string) {
 	f.Helper()
 	testwait.Until(f, text, func() bool { return !p.Running() || strings.Contains(p.Output(), text) })
 	if !strings.Contains(p.Output(), text) {

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // startNginx runs nginx with one location, and backend as the upstream "locks".
@@ -32,11 +32,11 @@ http {
 	if err := os.WriteFile(filepath.Join(dir, "conf"), config, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	path, err := process.Find("nginx", "nginx")
+	path, err := proc.Find("nginx", "nginx")
 	if err != nil {
 		t.Fatal(err)
 	}
-	nginx := &process.Process{Args: []string{path, "-p", dir, "-e", "stderr", "-c", "conf"}}
+	nginx := &proc.Program{Args: []string{path, "-p", dir, "-e", "stderr", "-c", "conf"}}
 	if err := nginx.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/etcdtest"
-	"holdfast/internal/testkit/process"
 )
 
 // onHoldfast is set in the environment to run this package's tests on Holdfast.
@@ -25,7 +25,7 @@ func startCluster(dir string, flags ...string) (*etcdtest.Cluster, error) {
 func TestSuiteOnHoldfast(t *testing.T) {
 	t.Parallel()
 	const etcdOnly = "KeepalivesAndWaitsDoNotLogIn|WaitAfterTheTokenExpired|Rights|DeniedForAMoment|OutOfSpace"
-	suite := process.Process{
+	suite := proc.Program{
 		Args: []string{os.Args[0], "-test.timeout=20m", "-test.skip=^Test(SuiteOnHoldfast|" + etcdOnly + ")$"},
 		Env:  []string{onHoldfast + "=1", "HOLDFAST_MEASURE="},
 	}

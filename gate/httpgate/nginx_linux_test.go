@@ -18,7 +18,7 @@ import (
 	"holdfast/fence/sequencer"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // nginx starts a real one in front of upstream, with nothing set but what it
@@ -42,11 +42,11 @@ http {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	program, err := process.Find("nginx", "nginx-light")
+	program, err := proc.Find("nginx", "nginx-light")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &process.Process{Args: []string{program, "-p", dir, "-e", "stderr", "-c", config}}
+	server := &proc.Program{Args: []string{program, "-p", dir, "-e", "stderr", "-c", config}}
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

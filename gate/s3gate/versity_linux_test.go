@@ -17,7 +17,7 @@ import (
 
 	"holdfast/fence/fencetest"
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // versity is a second S3 server, which has nothing in common with the first: it
@@ -51,7 +51,7 @@ func newVersity(t testing.TB) func(fencetest.T) string {
 		t.Fatal(err)
 	}
 	addr := port.For(t)
-	server := &process.Process{Args: []string{program, "--port", addr, "--access", accessKey, "--secret", secretKey, "--region", region, "--quiet", "posix", t.TempDir()}}
+	server := &proc.Program{Args: []string{program, "--port", addr, "--access", accessKey, "--secret", secretKey, "--region", region, "--quiet", "posix", t.TempDir()}}
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -17,9 +17,9 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/etcdtest"
 	"holdfast/internal/testkit/pgtest"
-	"holdfast/internal/testkit/process"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/zktest"
@@ -90,11 +90,11 @@ func shareEngine(t *testing.T, url, released, current string) {
 }
 
 // startMembers starts three members, with etcd ports at etcdAddrs if there are any.
-func startMembers(t *testing.T, binary string, etcdAddrs ...string) (members []*process.Process, addrs []string) {
+func startMembers(t *testing.T, binary string, etcdAddrs ...string) (members []*proc.Program, addrs []string) {
 	peers := []string{port.For(t), port.For(t), port.For(t)}
 	for i, peer := range peers {
 		addrs = append(addrs, port.For(t))
-		p := &process.Process{StopSignal: syscall.SIGTERM, Args: []string{
+		p := &proc.Program{StopSignal: syscall.SIGTERM, Args: []string{
 			binary, "serve", "--name", fmt.Sprint("n", i), "--data", t.TempDir(), "--listen", addrs[i], "--peer-listen", peer,
 			"--initial-cluster", fmt.Sprintf("n0=%s,n1=%s,n2=%s", peers[0], peers[1], peers[2]), "--snapshot-every", "500",
 		}}
@@ -151,7 +151,7 @@ func rollingUpgrade(t *testing.T, released, current string) {
 	}
 	operator := dial()
 	grant := must(operator.Locker().Acquire(ctx, "current"))(t)
-	holder := &process.Process{StopSignal: syscall.SIGTERM, Args: []string{
+	holder := &proc.Program{StopSignal: syscall.SIGTERM, Args: []string{
 		released, "run", "released", "--server", servers, "--ttl", "30s", "--", "sh", "-c", `echo "$HOLDFAST_TOKEN"; exec sleep 600`,
 	}}
 	check(t, holder.Start())

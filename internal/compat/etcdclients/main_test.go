@@ -18,9 +18,9 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cli"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/testkit/etcdtest"
-	"holdfast/internal/testkit/process"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -108,12 +108,12 @@ func (c *cluster) applyPolicy(t *testing.T, template string) {
 }
 
 // program returns a process that uses no proxy.
-func program(args ...string) *process.Process {
-	return &process.Process{Args: args, Env: []string{"no_proxy=127.0.0.1,localhost", "NO_PROXY=127.0.0.1,localhost"}}
+func program(args ...string) *proc.Program {
+	return &proc.Program{Args: args, Env: []string{"no_proxy=127.0.0.1,localhost", "NO_PROXY=127.0.0.1,localhost"}}
 }
 
-func (c *cluster) etcdctl(t *testing.T, endpoint string, args ...string) *process.Process {
-	p := program(must(process.Find("etcdctl", "etcd-client"))(t), "--endpoints", endpoint, "--dial-timeout=1m", "--command-timeout=1m")
+func (c *cluster) etcdctl(t *testing.T, endpoint string, args ...string) *proc.Program {
+	p := program(must(proc.Find("etcdctl", "etcd-client"))(t), "--endpoints", endpoint, "--dial-timeout=1m", "--command-timeout=1m")
 	if c.files != nil {
 		p.Args = append(p.Args, "--cacert", c.files[0], "--cert", c.files[1], "--key", c.files[2])
 	}
@@ -121,14 +121,14 @@ func (c *cluster) etcdctl(t *testing.T, endpoint string, args ...string) *proces
 	return p
 }
 
-func start(t *testing.T, p *process.Process) *process.Process {
+func start(t *testing.T, p *proc.Program) *proc.Program {
 	t.Helper()
 	check(t, p.Start())
 	t.Cleanup(func() { _ = p.Stop() })
 	return p
 }
 
-func awaitOutput(t *testing.T, p *process.Process, text string) {
+func awaitOutput(t *testing.T, p *proc.Program, text string) {
 	t.Helper()
 	printed := func() bool { return strings.Contains(p.Output(), text) }
 	if err := p.Await(text, printed); !printed() {

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 const (
@@ -32,7 +32,7 @@ const (
 
 // patroniNode is Patroni with its PostgreSQL.
 type patroniNode struct {
-	*process.Process
+	*proc.Program
 	name, rest, postgres, dcs string
 }
 
@@ -47,7 +47,7 @@ func (c *cluster) patroniSection(t *testing.T) string {
 	if c.files == nil {
 		return section
 	}
-	account := must(process.AccountOf("postgres"))(t)
+	account := must(proc.AccountOf("postgres"))(t)
 	dir := must(account.TempDir("patroni-tls", true))(t)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	section += "\nprotocol: https"
@@ -63,8 +63,8 @@ func (c *cluster) patroniSection(t *testing.T) string {
 // newPatroni starts a node. etcd3 has the lines of that section, and dcs the settings
 // of a new cluster, separated by commas.
 func newPatroni(t *testing.T, name, etcd3, dcs string) *patroniNode {
-	n := &patroniNode{program(must(process.Find("patroni", "patroni"))(t), "patroni.yml"), name, port.For(t), port.For(t), dcs}
-	n.Account = must(process.AccountOf("postgres"))(t)
+	n := &patroniNode{program(must(proc.Find("patroni", "patroni"))(t), "patroni.yml"), name, port.For(t), port.For(t), dcs}
+	n.Account = must(proc.AccountOf("postgres"))(t)
 	n.Dir = must(n.Account.TempDir("patroni", true))(t)
 	n.configure(t, etcd3)
 	// With pyOpenSSL installed, Patroni 3.0.2 cannot end a watch over TLS. This hides it.
@@ -89,7 +89,7 @@ func (n *patroniNode) configure(t *testing.T, etcd3 string) {
 	settings := map[string]string{
 		"NAME": n.name, "REST": n.rest, "POSTGRES": n.postgres, "DIR": n.Dir, "DCS": n.dcs,
 		"ETCD3": "  " + strings.ReplaceAll(etcd3, "\n", "\n  "),
-		"BIN":   filepath.Dir(must(filepath.EvalSymlinks(must(process.Find("initdb", "postgresql"))(t)))(t)),
+		"BIN":   filepath.Dir(must(filepath.EvalSymlinks(must(proc.Find("initdb", "postgresql"))(t)))(t)),
 	}
 	config := os.Expand(string(must(os.ReadFile("testdata/patroni.yml"))(t)), func(key string) string { return settings[key] })
 	check(t, os.WriteFile(n.configFile(), []byte(config), 0o600))

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	native "holdfast/engine/cluster"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 const goHolderName = "go-holder"
@@ -66,7 +66,7 @@ func holdInGo(ctx context.Context) error {
 // holders are the clients that must lose nothing.
 type holders struct {
 	page                                *page
-	goHolder, primary, standby, etcdctl *process.Process
+	goHolder, primary, standby, etcdctl *proc.Program
 	patroni                             *patroniNode
 	patroniCA, patroniSection           string
 	held                                string // the state when they had started
@@ -76,7 +76,7 @@ const termBegan = "a term began"
 
 func startPageClients(t *testing.T, p *page) *holders {
 	h := &holders{page: p}
-	keep := func(name string, client *process.Process) *process.Process {
+	keep := func(name string, client *proc.Program) *proc.Program {
 		t.Cleanup(func() {
 			if t.Failed() {
 				t.Logf("%s:\n%s", name, client.Output())
@@ -84,7 +84,7 @@ func startPageClients(t *testing.T, p *page) *holders {
 		})
 		return start(t, client)
 	}
-	account := must(process.AccountOf("postgres"))(t)
+	account := must(proc.AccountOf("postgres"))(t)
 	dir := must(account.TempDir("patroni-ca", true))(t)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	h.patroniCA = filepath.Join(dir, "ca.pem")
@@ -96,7 +96,7 @@ func startPageClients(t *testing.T, p *page) *holders {
 	h.goHolder.Env = p.environment("billing")
 	awaitOutput(t, keep("the Go holder", h.goHolder), "watched")
 
-	elect := func() *process.Process {
+	elect := func() *proc.Program {
 		return p.holdfast("web.token", "elect", "web/primary", "--ttl", "30s", "--", "sh", "-c", "echo "+termBegan+"; exec sleep 3600")
 	}
 	h.primary = keep("the primary", elect())
@@ -123,15 +123,15 @@ func (h *holders) copyToPatroni(t *testing.T) string {
 	return strings.ReplaceAll(section, h.page.file("client/ca.pem"), h.patroniCA)
 }
 
-func (h *holders) etcdCommand(t *testing.T, credential string, args ...string) *process.Process {
+func (h *holders) etcdCommand(t *testing.T, credential string, args ...string) *proc.Program {
 	dir := h.page.file(credential)
 	return program(append([]string{
-		must(process.Find("etcdctl", "etcd-client"))(t), "--endpoints", h.page.addresses(2379), "--dial-timeout=1m", "--command-timeout=1m",
+		must(proc.Find("etcdctl", "etcd-client"))(t), "--endpoints", h.page.addresses(2379), "--dial-timeout=1m", "--command-timeout=1m",
 		"--cacert", dir + "/ca.pem", "--cert", dir + "/cert.pem", "--key", dir + "/key.pem",
 	}, args...)...)
 }
 
-func outputOf(t *testing.T, p *process.Process) string {
+func outputOf(t *testing.T, p *proc.Program) string {
 	t.Helper()
 	check(t, p.Run())
 	return p.Output()
@@ -156,7 +156,7 @@ func (h *holders) state(t *testing.T) string {
 	return strings.Join(fields, "\n") + "\n" + h.patroni.query("select pg_postmaster_start_time()::text || pg_is_in_recovery()::text")
 }
 
-func awaitMore(t *testing.T, p *process.Process, text string) {
+func awaitMore(t *testing.T, p *proc.Program, text string) {
 	t.Helper()
 	seen := strings.Count(p.Output(), text)
 	check(t, p.Await(text, func() bool { return strings.Count(p.Output(), text) > seen }))

@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // A page runs the code blocks of docs/production.md in one shell. Only the network is
 // replaced, by a random one on loopback.
 type page struct {
-	shell    *process.Process
+	shell    *proc.Program
 	net, dir string // the first three bytes of the addresses; the cluster's directory
 	program  string
 	headings []string // of each block
@@ -87,7 +87,7 @@ func (p *page) environment(credential string) []string {
 	return append(env, "HOLDFAST_CERT="+p.file(credential+"/cert.pem"), "HOLDFAST_KEY="+p.file(credential+"/key.pem"))
 }
 
-func (p *page) holdfast(credential string, args ...string) *process.Process {
+func (p *page) holdfast(credential string, args ...string) *proc.Program {
 	cmd := program(append([]string{p.program}, args...)...)
 	cmd.Env = append(cmd.Env, p.environment(credential)...)
 	return cmd

@@ -16,11 +16,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // startTraefik starts a proxy on addr whose routes are under rootKey.
-func startTraefik(t *testing.T, c *cluster, addr, rootKey string) *process.Process {
+func startTraefik(t *testing.T, c *cluster, addr, rootKey string) *proc.Program {
 	path, err := exec.LookPath("traefik")
 	if err != nil {
 		if path, err = exec.LookPath(must(filepath.Abs("../../../bin/tools/bin/traefik"))(t)); err != nil {

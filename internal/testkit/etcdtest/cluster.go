@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/partition"
-	"holdfast/internal/testkit/process"
 )
 
 // A Cluster is three members that know each other.
@@ -37,7 +37,7 @@ type member struct {
 	advertised string      // the URL that its peers dial
 	native     string      // of a Holdfast member's own API
 	tls        *tls.Config // for a client; nil without TLS
-	process.Process
+	proc.Program
 }
 
 // program has the go command build etcd, and returns where it is.

@@ -14,7 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql" // also the driver "mysql"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // A Server is one running MariaDB.
@@ -22,7 +22,7 @@ type Server struct {
 	dir    string // data in data/, the socket in the directory itself
 	port   int
 	free   func() // gives the port back
-	server process.Process
+	server proc.Program
 }
 
 // Start makes a server and starts it. Each option is a server setting
@@ -50,11 +50,11 @@ func start(onDisk bool, options []string) (*Server, error) {
 
 // create initializes the data directory and prepares the server's command line.
 func (s *Server) create(onDisk bool, options []string) error {
-	mariadbd, err := process.Find("mariadbd", "mariadb-server")
+	mariadbd, err := proc.Find("mariadbd", "mariadb-server")
 	if err != nil {
 		return err
 	}
-	account, err := process.AccountOf("mysql")
+	account, err := proc.AccountOf("mysql")
 	if err != nil {
 		return err
 	}
@@ -62,11 +62,11 @@ func (s *Server) create(onDisk bool, options []string) error {
 		return err
 	}
 	env := []string{"TMPDIR=" + s.dir} // a place where the account may write
-	s.server = process.Process{Dir: s.dir, Env: env, Account: account, Args: append([]string{
+	s.server = proc.Program{Dir: s.dir, Env: env, Account: account, Args: append([]string{
 		mariadbd, "--no-defaults", "--datadir=" + s.data(), "--socket=" + s.socket(), "--port=" + strconv.Itoa(s.port), "--bind-address=127.0.0.1",
 		"--skip-name-resolve", "--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--max-connections=200",
 	}, options...)}
-	install := process.Process{Dir: s.dir, Env: env, Account: account, Args: []string{
+	install := proc.Program{Dir: s.dir, Env: env, Account: account, Args: []string{
 		"mariadb-install-db", "--no-defaults", "--datadir=" + s.data(), "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve",
 	}}
 	return install.Run()

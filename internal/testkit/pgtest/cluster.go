@@ -14,7 +14,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // A Cluster is one running PostgreSQL server.
@@ -25,8 +25,8 @@ type Cluster struct {
 	options []string
 	onDisk  bool     // not in memory, even where there is such a place
 	primary *Cluster // set for a replica
-	account process.Account
-	server  process.Process
+	account proc.Account
+	server  proc.Program
 }
 
 // Start makes a cluster and starts it. Each option is a server setting
@@ -56,18 +56,18 @@ func start(c *Cluster) (*Cluster, error) {
 
 // create initializes the data directory.
 func (c *Cluster) create() error {
-	initdb, err := process.Find("initdb", "postgresql")
+	initdb, err := proc.Find("initdb", "postgresql")
 	if err != nil {
 		return err
 	}
-	if c.account, err = process.AccountOf("postgres"); err != nil {
+	if c.account, err = proc.AccountOf("postgres"); err != nil {
 		return err
 	}
 	if c.dir, err = c.account.TempDir("pgtest-", c.onDisk); err != nil {
 		return err
 	}
 	// SIGQUIT is PostgreSQL's immediate shutdown.
-	c.server = process.Process{Dir: c.dir, Account: c.account, StopSignal: syscall.SIGQUIT}
+	c.server = proc.Program{Dir: c.dir, Account: c.account, StopSignal: syscall.SIGQUIT}
 	if c.primary != nil {
 		return c.copyPrimary()
 	}
@@ -80,7 +80,7 @@ func (c *Cluster) data() string { return filepath.Join(c.dir, "data") }
 // Run starts the server of a cluster that does not run, and waits until it
 // answers.
 func (c *Cluster) Run() error {
-	postgres, err := process.Find("postgres", "postgresql")
+	postgres, err := proc.Find("postgres", "postgresql")
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (c *Cluster) Run() error {
 }
 
 // await waits until the server accepts connections at dsn.
-func await(server *process.Process, dsn string) error {
+func await(server *proc.Program, dsn string) error {
 	db, err := sql.Open("pgx", dsn)
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // Pooler starts a real PgBouncer before the cluster, which pools by mode: session,
@@ -15,7 +15,7 @@ import (
 // with the test.
 func (c *Cluster) Pooler(t testing.TB, mode string) (dsn func(database string) string) {
 	t.Helper()
-	pgbouncer, err := process.Find("pgbouncer", "pgbouncer")
+	pgbouncer, err := proc.Find("pgbouncer", "pgbouncer")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ pool_mode = %[4]s
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	server := &process.Process{Args: []string{pgbouncer, config}, Dir: dir, Account: c.account}
+	server := &proc.Program{Args: []string{pgbouncer, config}, Dir: dir, Account: c.account}
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 package pgtest
 
-import "holdfast/internal/testkit/process"
+import "holdfast/internal/harness/proc"
 
 // StartReplica starts a streaming standby of c. The caller calls Stop.
 func (c *Cluster) StartReplica() (*Cluster, error) {
@@ -9,7 +9,7 @@ func (c *Cluster) StartReplica() (*Cluster, error) {
 
 // copyPrimary fills the data directory from a base backup.
 func (c *Cluster) copyPrimary() error {
-	backup, err := process.Find("pg_basebackup", "postgresql")
+	backup, err := proc.Find("pg_basebackup", "postgresql")
 	if err != nil {
 		return err
 	}

@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // Standby starts a standby from a base backup of c, and stops it when the test
 // ends. It follows no server until the caller sets primary_conninfo.
 func (c *Cluster) Standby(t testing.TB) *Cluster {
 	t.Helper()
-	backup, err := process.Find("pg_basebackup", "postgresql")
+	backup, err := proc.Find("pg_basebackup", "postgresql")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func (c *Cluster) Standby(t testing.TB) *Cluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Stop() })
-	s.server = process.Process{Dir: s.dir, Account: s.account, StopSignal: syscall.SIGQUIT}
+	s.server = proc.Program{Dir: s.dir, Account: s.account, StopSignal: syscall.SIGQUIT}
 	s.server.Args = []string{backup, "--no-sync", "--checkpoint=fast", "-d", c.TCP("postgres"), "-D", s.data()}
 	if err = s.server.Run(); err == nil {
 		err = s.RunAsStandby()

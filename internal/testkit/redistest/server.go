@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/process"
+	"holdfast/internal/harness/proc"
 )
 
 // patience bounds one command.
@@ -26,7 +26,7 @@ type Server struct {
 	Addr string
 
 	t      testing.TB
-	server process.Process
+	server proc.Program
 	ahead  string // the file that says how far its clock is ahead
 }
 
@@ -50,7 +50,7 @@ func StartSentinel(t testing.TB) *Server {
 // launch starts a server with more in its environment, and optionally a configuration file.
 func launch(t testing.TB, environment, settings []string, config ...string) *Server {
 	t.Helper()
-	path, err := process.Find("redis-server", "redis-server")
+	path, err := proc.Find("redis-server", "redis-server")
 	if err != nil {
 		t.Fatal(err)
 	}

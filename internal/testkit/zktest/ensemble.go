@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/partition"
-	"holdfast/internal/testkit/process"
 )
 
 // Tick is the ensemble's tickTime: sessions end at multiples of it.
@@ -38,7 +38,7 @@ type Server struct {
 	Addr string
 
 	dir    string
-	server process.Process
+	server proc.Program
 }
 
 // Start makes an ensemble and returns when it has a leader. Each setting is a
@@ -55,7 +55,7 @@ func (e *Ensemble) Isolate(t testing.TB, follower int) { e.peers.Isolate(t, foll
 
 func start(e *Ensemble, settings []string) (*Ensemble, error) {
 	var err error
-	if e.dir, err = (process.Account{}).TempDir("zktest-", false); err != nil {
+	if e.dir, err = (proc.Account{}).TempDir("zktest-", false); err != nil {
 		return nil, err
 	}
 	if err = e.start(settings); err != nil {
@@ -159,7 +159,7 @@ func (e *Ensemble) Stop() error {
 }
 
 func (s *Server) start() error {
-	java, err := process.Find("java", "default-jre-headless")
+	java, err := proc.Find("java", "default-jre-headless")
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
-// Package process runs the servers that tests start. It collects their output,
+// Package proc runs the servers that tests start. It collects their output,
 // waits until they are ready, and on Linux has the kernel end them when the test
 // binary dies.
-package process
+package proc
 
 import (
 	"bytes"
@@ -18,8 +18,8 @@ import (
 // timeout bounds the start and the stop of a server.
 const timeout = 2 * time.Minute
 
-// A Process is a program that can be started, stopped and started again.
-type Process struct {
+// A Program is a program that can be started, stopped and started again.
+type Program struct {
 	Args    []string // the program and its arguments
 	Dir     string
 	Env     []string // added to this process's environment
@@ -33,7 +33,7 @@ type Process struct {
 }
 
 // Start starts the program, which must not be running.
-func (p *Process) Start() error {
+func (p *Program) Start() error {
 	if p.StopSignal == 0 {
 		p.StopSignal = syscall.SIGKILL
 	}
@@ -61,7 +61,7 @@ func (p *Process) Start() error {
 }
 
 // Run starts the program and waits for it to exit successfully.
-func (p *Process) Run() error {
+func (p *Program) Run() error {
 	if err := p.Start(); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (p *Process) Run() error {
 }
 
 // Running reports whether the program was started and has not exited.
-func (p *Process) Running() bool {
+func (p *Program) Running() bool {
 	select {
 	case <-p.exited:
 		return false
@@ -83,7 +83,7 @@ func (p *Process) Running() bool {
 }
 
 // Await polls cond. It fails if the program exits or two minutes pass first.
-func (p *Process) Await(what string, cond func() bool) error {
+func (p *Program) Await(what string, cond func() bool) error {
 	deadline := time.After(timeout)
 	for !cond() {
 		select {
@@ -98,11 +98,11 @@ func (p *Process) Await(what string, cond func() bool) error {
 }
 
 // Signal sends a signal to the running program.
-func (p *Process) Signal(sig os.Signal) error { return p.cmd.Process.Signal(sig) }
+func (p *Program) Signal(sig os.Signal) error { return p.cmd.Process.Signal(sig) }
 
 // Stop sends StopSignal and waits for the exit. It does nothing if the program is
 // not running.
-func (p *Process) Stop() error {
+func (p *Program) Stop() error {
 	if !p.Running() {
 		return nil
 	}
@@ -116,13 +116,13 @@ func (p *Process) Stop() error {
 }
 
 // Output returns what the program has printed, over all its starts.
-func (p *Process) Output() string {
+func (p *Program) Output() string {
 	p.output.mu.Lock()
 	defer p.output.mu.Unlock()
 	return p.output.text.String()
 }
 
-func (p *Process) failure(what string) error {
+func (p *Program) failure(what string) error {
 	output := p.Output()
 	return fmt.Errorf("%s: %s\n%s", filepath.Base(p.Args[0]), what, output[max(0, len(output)-4000):])
 }
