@@ -40,9 +40,8 @@ func (a Account) Own(path string) error {
 	return os.Chown(path, int(a.credential.Uid), int(a.credential.Gid))
 }
 
-// attributes has a process run as the account, in a group of its own, and get a
-// signal when this process ends. The server must not drop root's rights by itself:
-// it would lose that signal.
-func (a Account) attributes(end syscall.Signal) *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Credential: a.credential, Pdeathsig: end, Setpgid: true}
+// attributes runs a process as the account, in its own group. The server must not drop
+// root's rights by itself, because that clears its parent-death signal.
+func (a Account) attributes() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Credential: a.credential, Setpgid: true}
 }

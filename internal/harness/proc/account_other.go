@@ -13,5 +13,4 @@ func AccountOf(string) (Account, error) { return Account{}, nil }
 // Own does nothing: the file is this user's.
 func (Account) Own(string) error { return nil }
 
-// attributes asks for nothing: only Linux ends a process with its parent.
-func (Account) attributes(syscall.Signal) *syscall.SysProcAttr { return nil }
+func (Account) attributes() *syscall.SysProcAttr { return nil }

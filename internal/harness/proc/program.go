@@ -1,62 +1,73 @@
-// Package proc runs the servers that tests start. It collects their output,
-// waits until they are ready, and on Linux has the kernel end them when the test
-// binary dies.
 package proc
 
 import (
-	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 )
 
-// timeout bounds the start and the stop of a server.
+// timeout bounds the start and the stop of a program.
 const timeout = 2 * time.Minute
 
-// A Program is a program that can be started, stopped and started again.
-type Program struct {
-	Args    []string // the program and its arguments
-	Dir     string
-	Env     []string // added to this process's environment
-	Account Account
-	// StopSignal ends the program at once. The default is SIGKILL.
-	StopSignal syscall.Signal
+// ErrRunning is the error of starting a program that is running.
+var ErrRunning = errors.New("the program is already running")
 
-	cmd    *exec.Cmd
-	exited chan struct{}
-	output buffer
+// A Program is a command that can be started, stopped and started again. Its methods
+// are safe for concurrent use. Its fields may be changed between starts.
+type Program struct {
+	Args    []string // the executable and its arguments
+	Dir     string
+	Env     []string // added to [Environ]
+	Account Account
+	// StopSignal is sent by Stop, and when this process dies. The default is SIGKILL.
+	StopSignal syscall.Signal
+	// LogFile is a file that the output is appended to. By default it is kept in memory.
+	LogFile string
+	// LogWriter receives the output instead. If it writes to LogFile, Output still works.
+	LogWriter io.Writer
+
+	output  Buffer
+	mu      sync.Mutex
+	process *Process
+	stopped bool // the exit of process is expected
 }
 
-// Start starts the program, which must not be running.
+// Start starts the program, or returns [ErrRunning].
 func (p *Program) Start() error {
-	if p.StopSignal == 0 {
-		p.StopSignal = syscall.SIGKILL
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.process.Running() {
+		return ErrRunning
 	}
 	cmd := exec.Command(p.Args[0], p.Args[1:]...)
-	cmd.Dir, cmd.Env = p.Dir, append(os.Environ(), p.Env...)
-	cmd.Stdout, cmd.Stderr = &p.output, &p.output
-	cmd.WaitDelay = time.Second // a child of the server may keep the output open
-	cmd.SysProcAttr = p.Account.attributes(p.StopSignal)
-	started, exited := make(chan error), make(chan struct{})
-	go func() {
-		// The kernel sends the parent-death signal when this thread exits.
-		runtime.LockOSThread()
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			_ = cmd.Wait() // Run reads the status from ProcessState
-			close(exited)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = p.Dir, append(Environ(), p.Env...), p.Account.attributes()
+	switch {
+	case p.LogWriter != nil:
+		cmd.Stdout = p.LogWriter
+	case p.LogFile != "":
+		log, err := os.OpenFile(p.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		if err != nil {
+			return err
 		}
-	}()
-	if err := <-started; err != nil {
+		defer log.Close()
+		cmd.Stdout = log
+	default:
+		cmd.Stdout = &p.output
+	}
+	cmd.Stderr = cmd.Stdout
+	process, err := start(cmd, cmp.Or(p.StopSignal, syscall.SIGKILL))
+	if err != nil {
 		return err
 	}
-	p.cmd, p.exited = cmd, exited
+	p.process, p.stopped = process, false
 	return nil
 }
 
@@ -65,21 +76,32 @@ func (p *Program) Run() error {
 	if err := p.Start(); err != nil {
 		return err
 	}
-	<-p.exited
-	if !p.cmd.ProcessState.Success() {
-		return p.failure(p.cmd.ProcessState.String())
+	if err := p.Process().Wait(); err != nil {
+		return p.failure(err.Error())
 	}
 	return nil
 }
 
+// Process returns the latest run of the program, or nil before the first.
+func (p *Program) Process() *Process {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.process
+}
+
 // Running reports whether the program was started and has not exited.
-func (p *Program) Running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return p.cmd != nil
+func (p *Program) Running() bool { return p.Process().Running() }
+
+// Err returns an error with the end of the output if the program has exited, and none
+// of Stop, StopWith and Kill was called since its start.
+func (p *Program) Err() error {
+	p.mu.Lock()
+	process, stopped := p.process, p.stopped
+	p.mu.Unlock()
+	if process == nil || stopped || process.Running() {
+		return nil
 	}
+	return p.failure(fmt.Sprintf("exited unexpectedly (%v)", process.cmd.ProcessState))
 }
 
 // Await polls cond. It fails if the program exits or two minutes pass first.
@@ -87,7 +109,10 @@ func (p *Program) Await(what string, cond func() bool) error {
 	deadline := time.After(timeout)
 	for !cond() {
 		select {
-		case <-p.exited:
+		case <-p.Process().Done():
+			if cond() {
+				return nil // it was the program's last act
+			}
 			return p.failure("exited during the wait for " + what)
 		case <-deadline:
 			return p.failure("timed out waiting for " + what)
@@ -98,71 +123,45 @@ func (p *Program) Await(what string, cond func() bool) error {
 }
 
 // Signal sends a signal to the running program.
-func (p *Program) Signal(sig os.Signal) error { return p.cmd.Process.Signal(sig) }
+func (p *Program) Signal(sig os.Signal) error { return p.Process().Signal(sig) }
 
-// Stop sends StopSignal and waits for the exit. It does nothing if the program is
-// not running.
-func (p *Program) Stop() error {
-	if !p.Running() {
+// Stop is [Program.StopWith] with StopSignal.
+func (p *Program) Stop() error { return p.StopWith(cmp.Or(p.StopSignal, syscall.SIGKILL)) }
+
+// Kill is [Program.StopWith] with SIGKILL.
+func (p *Program) Kill() { _ = p.StopWith(os.Kill) }
+
+// StopWith sends sig and waits for the exit. After two minutes it kills the program
+// and returns an error. It does nothing if the program is not running.
+func (p *Program) StopWith(sig os.Signal) error {
+	p.mu.Lock()
+	process := p.process
+	p.stopped = true
+	p.mu.Unlock()
+	if !process.Running() {
 		return nil
 	}
-	_ = p.Signal(p.StopSignal) // it may have just exited
-	select {
-	case <-p.exited:
-		return nil
-	case <-time.After(timeout):
-		return p.failure("did not exit")
+	if err := process.Stop(sig, timeout); err != nil {
+		return p.failure(err.Error())
 	}
+	return nil
 }
 
 // Output returns what the program has printed, over all its starts.
 func (p *Program) Output() string {
-	p.output.mu.Lock()
-	defer p.output.mu.Unlock()
-	return p.output.text.String()
+	if p.LogFile == "" {
+		return p.output.String()
+	}
+	text, _ := os.ReadFile(p.LogFile) // missing before the first start
+	return string(text)
+}
+
+// Tail returns the end of [Program.Output], for an error message.
+func (p *Program) Tail() string {
+	output := p.Output()
+	return strings.TrimSpace(strings.ToValidUTF8(output[max(0, len(output)-4000):], ""))
 }
 
 func (p *Program) failure(what string) error {
-	output := p.Output()
-	return fmt.Errorf("%s: %s\n%s", filepath.Base(p.Args[0]), what, output[max(0, len(output)-4000):])
-}
-
-type buffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-// Find looks for a program in PATH and then where Debian keeps servers. Its error
-// names the Debian package to install.
-func Find(name, debianPackage string) (string, error) {
-	if path, err := exec.LookPath(name); err == nil {
-		return path, nil
-	}
-	for _, dir := range []string{"/usr/sbin", "/usr/lib/postgresql/*/bin"} {
-		if found, _ := filepath.Glob(filepath.Join(dir, name)); len(found) > 0 {
-			return found[len(found)-1], nil
-		}
-	}
-	return "", fmt.Errorf("%s not found (Debian: apt-get install %s)", name, debianPackage)
-}
-
-// TempDir creates a directory that the account owns, in memory if possible unless
-// onDisk is set. Its path is short enough for a Unix socket.
-func (a Account) TempDir(prefix string, onDisk bool) (dir string, err error) {
-	if !onDisk {
-		dir, err = os.MkdirTemp("/dev/shm", prefix)
-	}
-	if onDisk || err != nil {
-		dir, err = os.MkdirTemp("", prefix)
-	}
-	if err != nil {
-		return "", err
-	}
-	return dir, a.Own(dir)
+	return fmt.Errorf("%s: %s\n%s", filepath.Base(p.Process().cmd.Args[0]), what, p.Tail())
 }
