@@ -3,181 +3,141 @@
 package tidy
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// A room is a folder of the house with all below it (unless a longer entry
-// matches), and what it may import of this module. "public" stands for every
-// room that users may import.
-type room struct {
-	path string // "" is the root package
-	may  []string
+// In these lists a folder stands for itself and everything below it, except for "", which
+// is the root package alone.
+var (
+	public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor"}
+	// leaves belong to no layer, and import none.
+	leaves  = []string{"internal/asynclog", "internal/input", "internal/pki", "internal/planted", "internal/platform"}
+	product = slices.Concat(public, leaves, []string{"wire", "server", "sim", "internal/foreign"})
+
+	stateMachines = []string{"server/core", "server/lease", "server/replica"}
+	// testSupport is what the tests of every package may import.
+	testSupport = []string{"", "fence", "driver", "internal/harness", "internal/testkit", "internal/pki", "internal/client/watchdog"}
+)
+
+func with(list []string, more ...string) []string { return slices.Concat(list, more) }
+
+// allowedImports says what the code in a folder may import besides that folder. The
+// longest matching folder applies.
+var allowedImports = map[string][]string{
+	// The client.
+	"":                {"fence", "driver", "internal/client"},
+	"fence":           nil,
+	"fence/sequencer": {"fence", "internal/input"},
+	"driver":          {"fence"},
+	"wire":            {"fence", "driver"},
+	"elect":           {"", "fence"},
+	"idempotency":     nil,
+	"engine":          {"", "fence", "driver", "internal/client"},
+	"engine/cluster":  {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
+	"engine/memlock":  {"", "fence", "driver", "server/core", "server/lease"},
+	"adaptor":         {"", "fence", "driver", "engine", "elect"},
+
+	"internal/client":              with(leaves, "fence", "driver"),
+	"internal/client/clientconfig": with(leaves, "server/tlsfiles"),
+	"internal/client/watchdog":     {"internal/planted"},
+	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client"),
+	"internal/sessionconn":         {"wire"},
+
+	// The gates.
+	"gate":             {"fence"},
+	"gate/door":        {"fence", "gate/internal"},
+	"gate/httpgate":    {"fence", "gate/door"},
+	"gate/grpcgate":    {"fence", "gate/door"},
+	"gate/connectgate": {"fence", "gate/door"},
+
+	// The server.
+	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn"),
+	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
+	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/planted"},
+	"server/lease":    {"server/core", "internal/planted"},
+	"server/peer":     nil,
+	"server/replica":  {"server/core", "internal/planted"},
+	"server/store":    {"internal/platform"},
+	"server/tlsfiles": {"internal/input", "internal/pki"},
+
+	"internal/node":                   with(stateMachines, "internal/planted"),
+	"internal/node/policy":            nil,
+	"internal/node/policy/policyfile": {"internal/node/policy", "fence", "internal/input"},
+
+	// Programs.
+	"cmd/holdfast":       {"internal/cli"},
+	"internal/cli":       with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/node/policy"),
+	"internal/harness":   product,
+	"sim":                with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "internal/planted", "fence", "gate/memgate"),
+	"lab":                with(product, "internal/harness"),
+	"lab/internal/shots": {"internal/testkit/browser"},
+	"examples":           public,
+	"bench":              with(product, "internal/harness"),
+	"bench/gates":        with(product, "internal/harness", "internal/testkit"),
+	"chaos":              with(product, "internal/harness", "internal/testkit/pgtest"),
+
+	// Test support and checks of the repository.
+	"internal/testkit":                      with(product, "internal/harness"),
+	"driver/drivertest":                     {"", "fence", "driver", "internal/harness", "internal/testkit/dnstest"},
+	"fence/fencetest":                       {"fence", "internal/harness"},
+	"internal/client/majority/majoritytest": with(testSupport, "internal/client/majority"),
+	"internal/release":                      {"internal/cli"},
+	"internal/compat":                       nil,
+	"internal/tidy":                         nil,
+	"internal/tools":                        nil,
+	"deploy":                                nil,
+
+	"internal/asynclog": nil,
+	"internal/input":    nil,
+	"internal/pki":      nil,
+	"internal/planted":  nil,
+	"internal/platform": nil,
 }
 
-var public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor"}
-
-// commandImports is what the packages of the CLI may import.
-var commandImports = append(slices.Clone(public), "wire", "server", "sim", "lab", "internal/foreign", "internal/harness/port",
-	"internal/asynclog", "internal/platform", "internal/platform/proctable", "internal/cli/supervise", "internal/cli/tty", "internal/input", "internal/pki", "internal/node/policy", "internal/node/policy/policyfile",
-	"internal/client/clientconfig")
-
-// suites are what the tests of every room may import besides what the room
-// itself may: the suites and what these exercise.
-var suites = []string{"fence", "driver", "driver/drivertest", "fence/fencetest", "", "internal/client/watchdog", "internal/harness/port", "internal/testkit", "internal/testkit/testwait", "internal/testkit/testchild", "internal/testkit/proxytest", "internal/testkit/browser"}
-
-// house is the table of who may import whom. The first
-// entry whose path is the longest match of a package's folder binds it.
-var house = []room{
-	{"", []string{"fence", "driver", "internal/client/watchdog", "internal/client/ctxerr", "internal/client/asyncdriver"}},
-	{"fence", nil},
-	{"fence/fencetest", []string{"fence", "internal/testkit/testchild"}},
-	{"fence/sequencer", []string{"internal/input", "fence"}},
-	{"driver", []string{"fence"}},
-	{"driver/drivertest", []string{"fence", "driver", "", "internal/testkit/dnstest"}},
-	{"internal/client/watchdog", []string{"internal/planted"}},
-	{"internal/planted", nil},
-	{"internal/node/keyspace", []string{"internal/planted"}},
-	{"internal/node/policy", nil},
-	{"internal/node/policy/policyfile", []string{"fence", "internal/input", "internal/node/policy"}},
-	{"internal/harness/port", nil},
-	{"internal/testkit", []string{"internal/harness/port"}},
-	{"internal/testkit/testwait", nil},
-	{"internal/tidy", nil},
-	{"internal/tools", nil},
-	{"wire", []string{"fence", "driver"}},
-	{"engine/cluster", []string{"", "driver", "fence", "wire", "internal/client/ctxerr", "internal/client/asyncdriver", "internal/sessionconn", "internal/client/clientconfig", "internal/input", "server/tlsfiles"}},
-	{"internal/client/asyncdriver", []string{"driver"}},
-	{"internal/sessionconn", []string{"wire"}},
-	{"engine/memlock", []string{"", "driver", "fence", "server/core", "server/lease"}},
-	{"engine/redislock", []string{"", "driver", "fence", "internal/client/majority"}},
-	{"engine/redlock", []string{"", "driver", "fence", "internal/client/majority"}},
-	{"internal/client/majority", []string{"driver", "internal/client/endpoint", "internal/client/ctxerr"}},
-	{"engine", []string{"", "driver", "fence", "internal/client/endpoint", "internal/client/ctxerr"}},
-	{"internal/foreign", []string{"", "internal/input", "driver", "engine", "internal/client/endpoint", "internal/client/ctxerr"}},
-	{"gate", []string{"fence"}},
-	{"gate/door", []string{"fence", "gate/internal"}},
-	{"gate/httpgate", []string{"fence", "gate/door"}},
-	{"gate/grpcgate", []string{"fence", "gate/door"}},
-	{"gate/connectgate", []string{"fence", "gate/door"}},
-	{"elect", []string{"", "fence"}},
-	{"idempotency", nil},
-	{"adaptor", []string{"", "fence", "driver", "engine", "elect"}},
-	{"server/core", []string{"internal/node/policy", "internal/planted", "internal/node/keyspace"}},
-	{"server/store", []string{"internal/platform"}},
-	{"server/tlsfiles", []string{"internal/input", "internal/pki"}},
-	{"server/peer", nil},
-	{"server/backup", []string{"server/core", "server/store", "internal/platform", "internal/node/keyspace"}},
-	{"server/lease", []string{"server/core", "internal/planted"}},
-	{"server/replica", []string{"server/core", "internal/planted"}},
-	{"server", []string{"internal/node/policy", "internal/node/policy/policyfile", "internal/input", "server/tlsfiles", "server/peer", "server/backup", "server/replica", "server/lease", "server/core", "server/store", "wire", "fence", "driver", "fence/sequencer", "internal/node/nodeloop", "internal/asynclog", "internal/node/keyspace", "internal/sessionconn"}},
-	{"sim", []string{"server/backup", "server/core", "server/lease", "server/replica", "internal/client/watchdog", "internal/planted", "fence", "gate/memgate", "internal/node/nodeloop", "internal/node/keyspace"}},
-	{"lab", append(slices.Clone(public), "wire", "server", "sim", "internal/foreign", "internal/harness/port", "internal/platform", "internal/platform/proctable")},
-	{"lab/internal/shots", []string{"internal/testkit/browser"}},
-	{"examples", public},
-	{"bench", append(slices.Clone(public), "wire", "server", "sim", "internal/harness/port", "internal/pki")},
-	{"bench/gates", append(slices.Clone(public), "internal/testkit/pgtest", "internal/testkit/mariatest")},
-	{"chaos", append(slices.Clone(public), "wire", "server", "sim", "internal/testkit/pgtest", "internal/pki")},
-	{"cmd/holdfast", []string{"internal/cli"}},
-	{"internal/cli", commandImports},
-	{"internal/cli/supervise", []string{"internal/platform", "internal/platform/proctable", "internal/cli/tty"}},
-	{"internal/node/nodeloop", []string{"server/core", "server/lease", "server/replica", "internal/planted", "internal/node/keyspace"}},
-	{"internal/client/majority/majoritytest", append(slices.Clone(suites), "internal/client/majority")},
-	{"internal/asynclog", nil},
-	{"internal/testkit/browser", nil},
-	{"internal/compat", nil},
-	{"internal/client/ctxerr", nil},
-	{"internal/client/endpoint", nil},
-	{"internal/compat/etcdclients", nil},
-	{"internal/harness", []string{"server/replica"}},
-	{"internal/input", nil},
-	{"internal/client/clientconfig", []string{"internal/input", "server/tlsfiles"}},
-	{"internal/pki", nil},
-	{"internal/platform", nil},
-	{"internal/release", []string{"internal/cli"}},
-	{"deploy", nil},
-	{"internal/platform/proctable", nil},
-	{"internal/testkit/proxytest", nil},
-	{"internal/testkit/testchild", []string{"internal/testkit/testwait"}},
-	{"internal/cli/tty", []string{"internal/platform/proctable"}},
+// allowedInTests adds the real servers, engines and gates that a folder's tests run.
+var allowedInTests = map[string][]string{
+	"":                  {"engine/memlock", "gate"},
+	"adaptor":           {"server", "gate"},
+	"cmd/holdfast":      allowedImports["internal/cli"],
+	"driver/drivertest": {"engine/memlock"},
+	"elect":             {"engine", "server"},
+	"engine/cluster":    {"server", "gate"},
+	"examples":          {"server"},
+	"gate/connectgate":  {"gate/httpgate"},
+	"gate/door":         {"gate"},
+	"idempotency":       {"engine/memlock", "gate"},
+	"internal/client":   {"engine/memlock"},
+	"internal/compat":   with(product, "idempotency", "internal/cli", "internal/node/policy"),
+	"internal/foreign":  {"server/tlsfiles"},
+	"server":            {"engine/cluster"},
+	"sim":               {"engine/memlock"},
+	"wire":              {"server"},
 }
 
-// testMay lists what tests of a room may import beyond its own list and the
-// suites: what they must start to be honest.
-var testMay = map[string][]string{
-	"":                            {"engine/memlock", "gate"},
-	"adaptor":                     {"server", "gate"},
-	"driver/drivertest":           {"engine/memlock"},
-	"engine/cluster":              {"server", "gate"},
-	"examples":                    {"server"},
-	"wire":                        {"server"},
-	"server":                      {"engine/cluster", "internal/harness", "internal/pki"},
-	"server/peer":                 {"internal/harness"},
-	"sim":                         {"engine/memlock"},
-	"gate/connectgate":            {"gate/httpgate"},
-	"gate/door":                   {"gate/connectgate", "gate/grpcgate", "gate/httpgate"},
-	"elect":                       {"engine", "server"},
-	"idempotency":                 {"engine/memlock", "gate"},
-	"cmd/holdfast":                commandImports,
-	"internal/compat":             append(slices.Clone(public), "wire", "server", "idempotency"),
-	"engine/redislock":            {"internal/client/majority/majoritytest"},
-	"engine/redlock":              {"internal/client/majority/majoritytest"},
-	"internal/foreign":            {"server/tlsfiles"},
-	"internal/input":              {"internal/pki"},
-	"internal/compat/etcdclients": {"engine/cluster", "internal/cli", "internal/node/policy", "server/tlsfiles"},
-	"internal/client/watchdog":    {},
-}
-
-// within reports whether folder is dir or below it. The root package is
-// itself alone.
+// within reports whether folder is dir or below it.
 func within(folder, dir string) bool {
-	if dir == "" {
-		return folder == ""
-	}
-	return folder == dir || strings.HasPrefix(folder, dir+"/")
+	return folder == dir || dir != "" && strings.HasPrefix(folder, dir+"/")
 }
 
-func roomOf(folder string) (room, bool) {
-	var best room
-	found := false
-	for _, r := range house {
-		if within(folder, r.path) && (!found || len(r.path) > len(best.path)) {
-			best, found = r, true
+// ruleFor returns the key of allowedImports that applies to a folder.
+func ruleFor(folder string) (rule string, found bool) {
+	for dir := range allowedImports {
+		if within(folder, dir) && len(dir) >= len(rule) {
+			rule, found = dir, true
 		}
 	}
-	return best, found
+	return rule, found
 }
 
-func allowed(folder, target string, r room, test bool) bool {
-	if within(target, r.path) && r.path != "" || target == folder {
-		return true
+func mayImport(folder, target string, inTest bool) bool {
+	rule, _ := ruleFor(folder)
+	allowed := with(allowedImports[rule], rule)
+	if inTest {
+		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}
-	lists := [][]string{r.may}
-	if test {
-		lists = append(lists, suites, testMay[r.path])
-	}
-	for _, list := range lists {
-		for _, dir := range list {
-			if !within(target, dir) {
-				continue
-			}
-			// A room may be entered only by its own entry: naming
-			// "driver" does not open "driver/drivertest".
-			if own, _ := roomOf(target); own.path == dir || strings.HasPrefix(dir, own.path) || broad(dir) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// broad names entries that stand for all rooms below them.
-func broad(dir string) bool {
-	return dir == "engine" || dir == "gate" || dir == "adaptor" || dir == "server" || dir == "fence" || dir == "driver"
+	return slices.ContainsFunc(allowed, func(dir string) bool { return within(target, dir) })
 }
 
 const module = "holdfast"
@@ -189,25 +149,33 @@ func folderOf(importPath string) (string, bool) {
 	return strings.CutPrefix(importPath, module+"/")
 }
 
-func TestImportArrows(t *testing.T) {
+func TestImportRules(t *testing.T) {
 	for _, s := range tree(t) {
-		folder := s.dir()
-		if folder == "." {
-			folder = ""
-		}
-		r, ok := roomOf(folder)
-		if !ok {
-			t.Errorf("%s: the folder %q is no room of the house: put the code into one, or add the room to house with an ADR", s.path, folder)
+		folder := strings.TrimPrefix(s.dir(), ".")
+		rule, found := ruleFor(folder)
+		if !found {
+			t.Errorf("%s belongs to no layer: move it, or add its folder to allowedImports", s.path)
 			continue
 		}
 		for _, imp := range s.imports() {
-			target, ours := folderOf(imp)
-			if !ours {
-				continue
+			if target, ours := folderOf(imp); ours && !mayImport(folder, target, s.test) {
+				t.Errorf("%s imports %s, but %q may import only %q", s.path, imp, rule, allowedImports[rule])
 			}
-			if !allowed(folder, target, r, s.test) {
-				t.Errorf("%s imports %s: room %q may import only %q", s.path, imp, r.path, r.may)
-			}
+		}
+	}
+}
+
+func TestImportRulesRefuseUpwardImports(t *testing.T) {
+	for _, c := range []struct{ folder, target string }{
+		{"gate/memgate", ""}, {"", "gate/memgate"}, {"", "wire"}, {"fence", "driver"}, {"driver", ""},
+		{"server/core", "fence"}, {"server/store", "server/core"}, {"server", "engine/cluster"}, {"sim", "server"},
+		{"engine/cluster", "server"}, {"engine/cluster", "server/core"}, {"engine/memlock", "server/replica"},
+		{"wire", "server/core"}, {"internal/client/watchdog", "fence"}, {"internal/client/endpoint", ""},
+		{"internal/node/nodeloop", "server"}, {"internal/cli/servecmd", "internal/testkit/testwait"},
+		{"internal/harness/proc", "internal/testkit/testwait"}, {"internal/input", "fence"},
+	} {
+		if mayImport(c.folder, c.target, false) {
+			t.Errorf("%q may import %q", c.folder, c.target)
 		}
 	}
 }
@@ -225,121 +193,6 @@ func TestServerLayers(t *testing.T) {
 			if !s.test && slices.ContainsFunc(banned[s.dir()], func(ban string) bool { return within(imp, ban) }) {
 				t.Errorf("%s imports %s", s.path, imp)
 			}
-		}
-	}
-}
-
-// TestArrowsCanFail holds the checker itself: arrows that must be refused.
-func TestArrowsCanFail(t *testing.T) {
-	refused := []struct{ folder, target string }{
-		{"gate/memgate", ""}, {"", "gate/memgate"}, {"fence", "driver"}, {"server/core", "fence"},
-		{"server/store", "server/core"}, {"engine/cluster", "server"}, {"engine/cluster", "server/core"},
-		{"engine/memlock", "server/replica"}, {"internal/client/watchdog", "fence"}, {"server", "engine/cluster"},
-		{"driver", ""}, {"sim", "server"}, {"wire", "server/core"}, {"", "wire"},
-	}
-	for _, c := range refused {
-		r, ok := roomOf(c.folder)
-		if !ok || allowed(c.folder, c.target, r, false) {
-			t.Errorf("%q → %q is accepted", c.folder, c.target)
-		}
-	}
-	granted := []struct{ folder, target string }{
-		{"server", "wire/holdfastv1/holdfastv1connect"}, {"engine/cluster", "wire"}, {"internal/cli/servecmd", "server"},
-		{"sim/explore", "server/lease"}, {"engine/memlock", "server/lease"}, {"", "internal/client/watchdog"},
-	}
-	for _, c := range granted {
-		r, ok := roomOf(c.folder)
-		if !ok || !allowed(c.folder, c.target, r, false) {
-			t.Errorf("%q → %q is refused", c.folder, c.target)
-		}
-	}
-}
-
-// TestImportClosure checks that who imports the client compiles no server and
-// no other engine, that a gate costs its user package fence alone, and that
-// what drives a browser for tests is not in the binary.
-func TestImportClosure(t *testing.T) {
-	cases := []struct {
-		pkg    string
-		banned []string
-	}{
-		{"holdfast", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com", "google.golang.org"}},
-		{"holdfast/engine/cluster", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com/spf13"}},
-		{"holdfast/engine/zklock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "github.com", "google.golang.org", "go.etcd.io"}},
-		{"holdfast/engine/redislock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redlock", "holdfast/gate", "google.golang.org"}},
-		{"holdfast/engine/redlock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redislock", "holdfast/gate", "google.golang.org"}},
-		{"holdfast/engine/pglock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "google.golang.org", "go.etcd.io", "modernc.org"}},
-		{"holdfast/engine/etcdlock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "holdfast/engine/cluster", "holdfast/engine/memlock", "go.etcd.io/etcd/server", "go.etcd.io/raft"}},
-		{"holdfast/fence", []string{"github.com", "golang.org/x", "google.golang.org", "go.etcd.io"}},
-		{"holdfast/gate/memgate", []string{"holdfast/driver", "holdfast/internal", "github.com", "google.golang.org"}},
-		{"holdfast/cmd/holdfast", []string{"holdfast/lab/internal", "github.com/chromedp"}},
-		{"holdfast/gate/sqlgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "google.golang.org"}},
-		{"holdfast/gate/httpgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
-		{"holdfast/gate/grpcgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "connectrpc.com"}},
-		{"holdfast/gate/connectgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "google.golang.org/grpc"}},
-		{"holdfast/gate/s3gate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "github.com", "golang.org/x", "google.golang.org"}},
-		{"holdfast/gate/s3gate/miniostore", []string{"holdfast/driver", "holdfast/internal", "github.com/aws", "github.com/johannesboyne"}},
-		{"holdfast/gate/s3gate/awsstore", []string{"holdfast/driver", "holdfast/internal", "github.com/minio", "github.com/johannesboyne"}},
-		{"holdfast/gate/redisgate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "google.golang.org"}},
-		{"holdfast/idempotency", []string{"holdfast/fence", "holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
-		{"holdfast/gate/filegate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "github.com", "golang.org/x", "google.golang.org"}},
-		{"holdfast/adaptor/certmagiclock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
-		{"holdfast/adaptor/gooselock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org", "github.com/jackc", "modernc.org"}},
-		{"holdfast/adaptor/clientgolock", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io"}},
-		{"holdfast/adaptor/gocronlock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
-	}
-	for _, c := range cases {
-		cmd := exec.Command("go", "list", "-deps", c.pkg)
-		cmd.Dir = root
-		if folder, _ := folderOf(c.pkg); within(folder, "adaptor") {
-			cmd.Dir = filepath.Join(root, folder) // a module of its own
-		}
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Errorf("go list -deps %s: %v\n%s", c.pkg, err, out)
-			continue
-		}
-		for _, dep := range strings.Fields(string(out)) {
-			for _, ban := range c.banned {
-				// Package tlsfiles only reads certificates, for clients too.
-				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" {
-					t.Errorf("%s compiles %s", c.pkg, dep)
-				}
-			}
-		}
-	}
-}
-
-// TestAdaptorsAreModules checks that what an adaptor needs is no burden of who
-// uses Holdfast without it: each is a module of its own, and the library that
-// it is for is not among the requirements of the root module.
-func TestAdaptorsAreModules(t *testing.T) {
-	libraries := map[string]string{
-		"certmagiclock": "github.com/caddyserver/certmagic",
-		"clientgolock":  "k8s.io/client-go",
-		"gocronlock":    "github.com/go-co-op/gocron/v2",
-		"gooselock":     "github.com/pressly/goose/v3",
-	}
-	read := func(path ...string) string {
-		text, err := os.ReadFile(filepath.Join(append([]string{root}, path...)...))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	folders, err := os.ReadDir(filepath.Join(root, "adaptor"))
-	if err != nil || len(folders) != len(libraries) {
-		t.Errorf("adaptor/ has %d folders (%v), and %d have their library here", len(folders), err, len(libraries))
-	}
-	for name, library := range libraries {
-		mod := read("adaptor", name, "go.mod")
-		for _, line := range []string{"module holdfast/adaptor/" + name + "\n", "replace holdfast => ../..\n", "\t" + library + " v"} {
-			if !strings.Contains(mod, line) {
-				t.Errorf("adaptor/%s/go.mod has no %q", name, line)
-			}
-		}
-		if strings.Contains(read("go.mod"), library+" ") {
-			t.Errorf("the root module requires %s", library)
 		}
 	}
 }

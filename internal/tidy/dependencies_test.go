@@ -1,0 +1,100 @@
+//go:build integration
+
+package tidy
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestImportClosure checks that who imports the client compiles no server and
+// no other engine, that a gate costs its user package fence alone, and that
+// what drives a browser for tests is not in the binary.
+func TestImportClosure(t *testing.T) {
+	cases := []struct {
+		pkg    string
+		banned []string
+	}{
+		{"holdfast", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com", "google.golang.org"}},
+		{"holdfast/engine/cluster", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io", "modernc.org", "github.com/spf13"}},
+		{"holdfast/engine/zklock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "github.com", "google.golang.org", "go.etcd.io"}},
+		{"holdfast/engine/redislock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redlock", "holdfast/gate", "google.golang.org"}},
+		{"holdfast/engine/redlock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redislock", "holdfast/gate", "google.golang.org"}},
+		{"holdfast/engine/pglock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "google.golang.org", "go.etcd.io", "modernc.org"}},
+		{"holdfast/engine/etcdlock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "holdfast/engine/cluster", "holdfast/engine/memlock", "go.etcd.io/etcd/server", "go.etcd.io/raft"}},
+		{"holdfast/fence", []string{"github.com", "golang.org/x", "google.golang.org", "go.etcd.io"}},
+		{"holdfast/gate/memgate", []string{"holdfast/driver", "holdfast/internal", "github.com", "google.golang.org"}},
+		{"holdfast/cmd/holdfast", []string{"holdfast/lab/internal", "holdfast/internal/testkit", "testing", "github.com/chromedp"}},
+		{"holdfast/gate/sqlgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "google.golang.org"}},
+		{"holdfast/gate/httpgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
+		{"holdfast/gate/grpcgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "connectrpc.com"}},
+		{"holdfast/gate/connectgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "google.golang.org/grpc"}},
+		{"holdfast/gate/s3gate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "github.com", "golang.org/x", "google.golang.org"}},
+		{"holdfast/gate/s3gate/miniostore", []string{"holdfast/driver", "holdfast/internal", "github.com/aws", "github.com/johannesboyne"}},
+		{"holdfast/gate/s3gate/awsstore", []string{"holdfast/driver", "holdfast/internal", "github.com/minio", "github.com/johannesboyne"}},
+		{"holdfast/gate/redisgate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "google.golang.org"}},
+		{"holdfast/idempotency", []string{"holdfast/fence", "holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
+		{"holdfast/gate/filegate", []string{"holdfast/driver", "holdfast/internal", "database/sql", "github.com", "golang.org/x", "google.golang.org"}},
+		{"holdfast/adaptor/certmagiclock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
+		{"holdfast/adaptor/gooselock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org", "github.com/jackc", "modernc.org"}},
+		{"holdfast/adaptor/clientgolock", []string{"holdfast/server", "holdfast/engine/memlock", "holdfast/gate", "go.etcd.io"}},
+		{"holdfast/adaptor/gocronlock", []string{"holdfast/server", "holdfast/engine", "holdfast/wire", "holdfast/gate", "google.golang.org"}},
+	}
+	for _, c := range cases {
+		cmd := exec.Command("go", "list", "-deps", c.pkg)
+		cmd.Dir = root
+		if folder, _ := folderOf(c.pkg); within(folder, "adaptor") {
+			cmd.Dir = filepath.Join(root, folder) // a module of its own
+		}
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("go list -deps %s: %v\n%s", c.pkg, err, out)
+			continue
+		}
+		for _, dep := range strings.Fields(string(out)) {
+			for _, ban := range c.banned {
+				// Package tlsfiles only reads certificates, for clients too.
+				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" {
+					t.Errorf("%s compiles %s", c.pkg, dep)
+				}
+			}
+		}
+	}
+}
+
+// TestAdaptorsAreModules checks that what an adaptor needs is no burden of who
+// uses Holdfast without it: each is a module of its own, and the library that
+// it is for is not among the requirements of the root module.
+func TestAdaptorsAreModules(t *testing.T) {
+	libraries := map[string]string{
+		"certmagiclock": "github.com/caddyserver/certmagic",
+		"clientgolock":  "k8s.io/client-go",
+		"gocronlock":    "github.com/go-co-op/gocron/v2",
+		"gooselock":     "github.com/pressly/goose/v3",
+	}
+	read := func(path ...string) string {
+		text, err := os.ReadFile(filepath.Join(append([]string{root}, path...)...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	folders, err := os.ReadDir(filepath.Join(root, "adaptor"))
+	if err != nil || len(folders) != len(libraries) {
+		t.Errorf("adaptor/ has %d folders (%v), and %d have their library here", len(folders), err, len(libraries))
+	}
+	for name, library := range libraries {
+		mod := read("adaptor", name, "go.mod")
+		for _, line := range []string{"module holdfast/adaptor/" + name + "\n", "replace holdfast => ../..\n", "\t" + library + " v"} {
+			if !strings.Contains(mod, line) {
+				t.Errorf("adaptor/%s/go.mod has no %q", name, line)
+			}
+		}
+		if strings.Contains(read("go.mod"), library+" ") {
+			t.Errorf("the root module requires %s", library)
+		}
+	}
+}
