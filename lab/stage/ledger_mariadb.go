@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/url"
 	"os"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/dsn"
 )
 
 const mariaPlace = "mariadb:"
@@ -28,35 +28,7 @@ func IsMariaDB(dsn string) bool { return strings.HasPrefix(dsn, "mysql://") }
 
 // ParseMariaDB understands mysql://user:password@host:port/database, with
 // ?tls=true (or skip-verify) after it for TLS, or ?socket=/path for a socket.
-func ParseMariaDB(dsn string) (*mysql.Config, error) {
-	u, err := url.Parse(dsn)
-	if err != nil {
-		return nil, fmt.Errorf("want mysql://user:password@host:port/database: %w", errors.Unwrap(err))
-	}
-	if u.Scheme != "mysql" || u.User.Username() == "" {
-		return nil, errors.New("want mysql://user:password@host:port/database")
-	}
-	c := mysql.NewConfig()
-	c.User, c.Net, c.Addr, c.DBName = u.User.Username(), "tcp", u.Host, strings.TrimPrefix(u.Path, "/")
-	c.Passwd, _ = u.User.Password()
-	for name, values := range u.Query() {
-		switch name {
-		case "tls":
-			c.TLSConfig = values[0]
-		case "socket":
-			c.Net, c.Addr = "unix", values[0]
-		default:
-			return nil, fmt.Errorf("mysql://…?%s: want only tls (true or skip-verify) and socket (a path)", name)
-		}
-	}
-	// The driver's own check, and its default port.
-	whole, err := mysql.ParseDSN(c.FormatDSN())
-	if err != nil {
-		return nil, err
-	}
-	whole.Logger = &mysql.NopLogger{} // its errors say the same
-	return whole, nil
-}
+func ParseMariaDB(address string) (*mysql.Config, error) { return dsn.ParseMariaDB(address) }
 
 // connectMariaDB returns a database at the server of DSNVariable; "" is the one
 // that is named there.

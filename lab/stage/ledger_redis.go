@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
+	"holdfast/internal/dsn"
 )
 
 const redisPlace = "redis:"
@@ -22,45 +22,16 @@ const redisPlace = "redis:"
 // gives. All its keys begin with key.
 func RedisPlace(key string) string { return redisPlace + key }
 
-// IsRedis reports whether dsn is the address of a Redis, and of nothing else.
-func IsRedis(dsn string) bool {
-	return strings.HasPrefix(dsn, "redis://") || strings.HasPrefix(dsn, "rediss://")
-}
+// IsRedis reports whether address is a Redis URL.
+func IsRedis(address string) bool { return dsn.IsRedis(address) }
 
-// CheckRedis refuses what is no address of a Redis.
-func CheckRedis(dsn string) error {
-	if !IsRedis(dsn) {
-		return errors.New("want redis://user:password@host:6379/0, or rediss:// for TLS")
-	}
-	_, err := redis.ParseURL(dsn)
-	return err
-}
+// CheckRedis returns an error unless address is a valid Redis URL.
+func CheckRedis(address string) error { return dsn.CheckRedis(address) }
 
-// ConnectRedis returns a client of the server at dsn, or of the cluster that it
+// ConnectRedis returns a client of the server at address, or of the cluster that it
 // belongs to.
-func ConnectRedis(ctx context.Context, dsn string) (redis.UniversalClient, error) {
-	options, err := redis.ParseURL(dsn)
-	if err != nil {
-		return nil, err
-	}
-	options.ContextTimeoutEnabled = true
-	client := redis.NewClient(options)
-	info, err := client.Info(ctx, "cluster").Result()
-	if err != nil {
-		return nil, errors.Join(err, client.Close())
-	}
-	if !strings.Contains(info, "cluster_enabled:1") {
-		return client, nil
-	}
-	if err := client.Close(); err != nil {
-		return nil, err
-	}
-	of, err := redis.ParseClusterURL(dsn)
-	if err != nil {
-		return nil, err
-	}
-	of.ContextTimeoutEnabled = true
-	return redis.NewClusterClient(of), nil
+func ConnectRedis(ctx context.Context, address string) (redis.UniversalClient, error) {
+	return dsn.ConnectRedis(ctx, address)
 }
 
 // redisBook is a ledger in a list of Redis, with a JSON object a line.

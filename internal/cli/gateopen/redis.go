@@ -9,7 +9,7 @@ import (
 	"holdfast/gate/redisgate"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
-	"holdfast/lab/stage"
+	"holdfast/internal/dsn"
 )
 
 func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
@@ -17,10 +17,10 @@ func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
 	if key == "" {
 		key = redisgate.DefaultKey(p.Lock)
 	}
-	if err := stage.CheckRedis(at); err != nil {
+	if err := dsn.CheckRedis(at); err != nil {
 		return nil, nil, exit.Usagef("--dsn: %w", err)
 	}
-	client, err := stage.ConnectRedis(ctx, at)
+	client, err := dsn.ConnectRedis(ctx, at)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -15,7 +15,7 @@ import (
 
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/exit"
-	"holdfast/lab/stage"
+	"holdfast/internal/dsn"
 )
 
 func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
@@ -54,7 +54,7 @@ func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
 }
 
 func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
-	config, err := stage.ParseMariaDB(p.Place)
+	config, err := dsn.ParseMariaDB(p.Place)
 	if err != nil {
 		return nil, nil, exit.Usagef("--dsn: %w", err)
 	}
