@@ -104,7 +104,7 @@ func TestDescendantsDieWithWrapperOrGuardian(t *testing.T) {
 			if name == "both" {
 				forking = ""
 			}
-			j := startDetached(t, nil, forking, fakeRunCommand, "1h", "1s", "24h")
+			j := startDetached(t, nil, forking, fakeRunCommand, "1h", "1s", forever)
 			wrapper := j.cmd.Process.Pid
 			guardian := guardOf(t, wrapper)
 			if name == "both" { // only the groups that the guardian has seen are covered
@@ -159,7 +159,7 @@ func TestInheritedChildrenAreSpared(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "pid")
 	p, pids := family(t, func(argv ...string) *program {
-		p := newProgram(t, nil, append([]string{fakeRunCommand, "1h", "1s", "24h"}, argv...)...)
+		p := newProgram(t, nil, append([]string{fakeRunCommand, "1h", "1s", forever}, argv...)...)
 		p.cmd.Path, p.cmd.Args = "/bin/sh", append([]string{"sh", "-c", `sleep 90 >&- 2>&- & echo $! >"$0"; exec "$@"`, file}, p.cmd.Args...)
 		return p.start()
 	})
@@ -201,7 +201,7 @@ func TestRunKeepsRenewingWhileItsCommandIsStopped(t *testing.T) {
 func TestStepsDoNotOutliveTheCommand(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "pid")
-	run(t, 1, nil, fakeRunCommand, "1h", "100ms", "24h", "sh", "-c",
+	run(t, 1, nil, fakeRunCommand, "1h", "100ms", forever, "sh", "-c",
 		`timeout 90 sh -c 'trap "" TERM; echo $$ >"$0"; exec sleep 90' "$0" & until [ -s "$0" ]; do sleep 0.01; done; exit 1`, file)
 	if alive(pidFrom(t, file)) {
 		t.Error("the step outlived the command")

@@ -15,7 +15,7 @@ func TestPortableSupervisorEndsOrphans(t *testing.T) {
 	t.Parallel()
 	for _, s := range []unix.Signal{unix.SIGTERM, unix.SIGKILL} {
 		file := filepath.Join(t.TempDir(), "pid")
-		p := start(t, nil, fakeRunCommand, "1h", "100ms", "24h", "sh", "-c",
+		p := start(t, nil, fakeRunCommand, "1h", "100ms", forever, "sh", "-c",
 			`setsid sh -c 'trap "" TERM; echo $$ >"$0"; exec sleep 90' "$0" & wait`, file)
 		pid := pidFrom(t, file)
 		p.signal(s)

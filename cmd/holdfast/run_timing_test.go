@@ -209,16 +209,16 @@ func TestCasebookC60_OncePerPeriod(t *testing.T) {
 }
 
 // The schedule is kept by the guardian, and by the wrapper if the guardian is
-// stopped.
+// stopped. TestEitherKillsAtTheDeadline in package supervise checks the instant.
 func TestScheduleIsKeptByEither(t *testing.T) {
 	t.Parallel()
 	for name, stopped := range map[string]string{"both": "", "guardian stopped": "guardian", "wrapper stopped": "wrapper"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			began := time.Now()
+			expire := filepath.Join(t.TempDir(), "expire")
 			p, pids := family(t, func(argv ...string) *program {
 				// None of the family heeds SIGTERM.
-				return start(t, nil, append([]string{fakeRunCommand, "4s", "500ms", "1ms", "sh", "-c", `trap '' TERM; exec "$@"`, "x"}, argv...)...)
+				return start(t, nil, append([]string{fakeRunCommand, "4s", "500ms", expire, "sh", "-c", `trap '' TERM; exec "$@"`, "x"}, argv...)...)
 			})
 			guard := guardOf(t, p.cmd.Process.Pid)
 			switch stopped {
@@ -228,12 +228,8 @@ func TestScheduleIsKeptByEither(t *testing.T) {
 			case "wrapper":
 				unix.Kill(p.cmd.Process.Pid, unix.SIGSTOP)
 			}
+			create(t, expire)
 			gone(t, pids...)
-			// A wrapper that relied on the guardian alone would take two more
-			// seconds to find that it does not answer.
-			if took := time.Since(began); took > 4*time.Second+1900*time.Millisecond {
-				t.Errorf("the group ended after %v, want at the deadline of 4s", took)
-			}
 			if stopped == "wrapper" {
 				unix.Kill(p.cmd.Process.Pid, unix.SIGCONT)
 			}
@@ -248,8 +244,8 @@ func TestTermThenKill(t *testing.T) {
 	t.Parallel()
 	t.Run("ignored", func(t *testing.T) {
 		t.Parallel()
-		began := time.Now()
-		start(t, nil, fakeRunCommand, "3s", "500ms", "1ms", "sh", "-c", `trap '' TERM; while :; do sleep 0.05; done`).
+		began, expire := time.Now(), filepath.Join(t.TempDir(), "expire")
+		start(t, nil, fakeRunCommand, "3s", "500ms", expire, "sh", "-c", `trap '' TERM; : >"$1"; while :; do sleep 0.05; done`, "x", expire).
 			expect(exit.Lost).says("SIGTERM")
 		if took := time.Since(began); took < 2900*time.Millisecond {
 			t.Errorf("killed after %v, want not before the deadline of 3s", took)
@@ -258,8 +254,8 @@ func TestTermThenKill(t *testing.T) {
 	t.Run("stopped", func(t *testing.T) {
 		t.Parallel()
 		mark := filepath.Join(t.TempDir(), "mark")
-		// It has 3 s to set its trap: SIGTERM comes a grace before the deadline.
-		start(t, nil, fakeRunCommand, "8s", "5s", "1ms", "sh", "-c", `trap 'echo bye >"$1"; exit 3' TERM; kill -STOP $$; while :; do sleep 0.05; done`, "x", mark).
+		expire := filepath.Join(t.TempDir(), "expire") // created once the trap is set
+		start(t, nil, fakeRunCommand, "8s", "5s", expire, "sh", "-c", `trap 'echo bye >"$1"; exit 3' TERM; : >"$2"; kill -STOP $$; while :; do sleep 0.05; done`, "x", mark, expire).
 			expect(exit.Lost)
 		if readFile(mark) != "bye\n" {
 			t.Error("the stopped command could not act on SIGTERM")
@@ -283,13 +279,15 @@ func TestDescendantsEndWhileOneSupervisorIsStopped(t *testing.T) {
 	for _, stopped := range []string{"wrapper", "guardian"} {
 		t.Run(stopped, func(t *testing.T) {
 			t.Parallel()
-			j := startDetached(t, nil, "fork", fakeRunCommand, "4s", "500ms", "1ms")
+			expire := filepath.Join(t.TempDir(), "expire")
+			j := startDetached(t, nil, "fork", fakeRunCommand, "4s", "500ms", expire)
 			pid := j.cmd.Process.Pid
 			waitForDroppedStdin(t, pid)
 			if stopped == "guardian" {
 				pid = guardOf(t, pid)
 			}
 			kill(pid, unix.SIGSTOP)
+			create(t, expire)
 			eventually(t, "all descendants to exit", j.allExited)
 			kill(j.cmd.Process.Pid, unix.SIGCONT)
 			j.expect(exit.Lost)

@@ -98,7 +98,7 @@ func (s *screen) exits(code int) {
 }
 
 func fakeArgs(t *testing.T, argv ...string) []string {
-	return append([]string{binary(t), fakeRunCommand, "30s", "2s", "24h"}, argv...)
+	return append([]string{binary(t), fakeRunCommand, "30s", "2s", forever}, argv...)
 }
 
 // C59: the terminal passes through: the command is its foreground group.
@@ -146,7 +146,7 @@ func TestTerminalJobControl(t *testing.T) {
 	t.Parallel()
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
-	line := output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 30s 2s 24h "
+	line := output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 30s 2s '' "
 	s.keys(line + "sh -c 'echo be''gun; read -r line; echo \"g''ot <$line>\"'\n")
 	s.shows("begun")
 	s.keys("\x1a")
@@ -172,7 +172,7 @@ func TestTerminalStoppedPastTheLease(t *testing.T) {
 	mark := filepath.Join(t.TempDir(), "mark")
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
-	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms 1ms bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms / bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
 	s.shows("begun")
 	shell := groupOf(t, s.cmd.Process.Pid, "bash")
 	if len(shell) != 1 {
@@ -196,7 +196,7 @@ func TestTerminalToStop(t *testing.T) {
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
 	s.keys("stty tostop\n")
-	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 1s 300ms 1ms sleep 1000\n")
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 1s 300ms / sleep 1000\n")
 	s.shows("SIGTERM")
 	s.shows("lost:")
 	s.keys("exit\n")
@@ -207,7 +207,7 @@ func TestTerminalToStop(t *testing.T) {
 func TestStopSelfIsContinued(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "pid")
-	p := newProgram(t, nil, fakeRunCommand, "1h", "2s", "24h", "sh", "-c", `echo $$ >"$0"; exec sleep 1000`, file)
+	p := newProgram(t, nil, fakeRunCommand, "1h", "2s", forever, "sh", "-c", `echo $$ >"$0"; exec sleep 1000`, file)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // an orphaned group cannot stop
 	p.start()
 	pid := pidFrom(t, file)

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,12 +22,15 @@ import (
 )
 
 // fakeRunCommand runs a wrapper under a lease that needs no service:
-// TTL GRACE RENEWALS CMD ARG…; the lease is renewed all the time for the
-// duration RENEWALS, and then no more. Its deadline is printed to stderr.
+// TTL GRACE FILE CMD ARG…. The lease is renewed continuously until FILE exists, so
+// never if that is "/".
 const fakeRunCommand = "__fakerun"
 
+// forever is a FILE for fakeRunCommand that never exists.
+const forever = ""
+
 func fakeRun(args []string) int {
-	var d [3]time.Duration
+	var d [2]time.Duration
 	for i := range d {
 		var err error
 		if d[i], err = time.ParseDuration(args[i]); err != nil {
@@ -38,7 +42,7 @@ func fakeRun(args []string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return err.(*supervise.ExecError).Code
 	}
-	l := &fakeLease{start: time.Now(), ttl: d[0], renewals: d[2]}
+	l := &fakeLease{ttl: d[0], until: args[2], expiry: time.Now().Add(d[0])}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	time.AfterFunc(l.Deadline(), l.expire)
 	tell := diag.NewAsyncWriter(os.Stderr)
@@ -63,16 +67,22 @@ func fakeRun(args []string) int {
 }
 
 type fakeLease struct {
-	ctx           context.Context
-	cancel        context.CancelCauseFunc
-	start         time.Time
-	ttl, renewals time.Duration
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	ttl    time.Duration
+	until  string // the file that ends the renewals
+
+	mu     sync.Mutex
+	expiry time.Time
 }
 
 func (l *fakeLease) Deadline() time.Duration {
-	now := time.Since(l.start)
-	renewed := min(now, l.renewals)
-	return max(0, renewed+l.ttl-now)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, err := os.Stat(l.until); err != nil {
+		l.expiry = time.Now().Add(l.ttl)
+	}
+	return max(0, time.Until(l.expiry))
 }
 
 func (l *fakeLease) Context() context.Context { return l.ctx }
@@ -88,7 +98,7 @@ func (l *fakeLease) expire() {
 // fake starts a wrapper whose lease is renewed for ever.
 func fake(t *testing.T, argv ...string) *program {
 	t.Helper()
-	return start(t, nil, append([]string{fakeRunCommand, "30s", "2s", "24h"}, argv...)...)
+	return start(t, nil, append([]string{fakeRunCommand, "30s", "2s", forever}, argv...)...)
 }
 
 func TestWrapperExitCodes(t *testing.T) {
@@ -181,7 +191,7 @@ func TestArgumentsTooLong(t *testing.T) {
 	for n := 130 << 10; n > 100<<10 && !refused; n -= 50 {
 		p := newProgram(t, nil)
 		p.cmd = exec.Command("sh", "-c", `ulimit -s 512; exec "$0" "$@"`, binary(t),
-			fakeRunCommand, "30s", "2s", "24h", "truth", strings.Repeat("x", n/2), strings.Repeat("x", n/2))
+			fakeRunCommand, "30s", "2s", forever, "truth", strings.Repeat("x", n/2), strings.Repeat("x", n/2))
 		p.cmd.Env = []string{binaryVariable + "=1", "PATH=" + dir}
 		p.cmd.Stderr = p.stderr
 		if code := p.start().wait(); code == exit.NotExecutable && strings.Contains(p.stderr.String(), "holdfast:") {
@@ -210,7 +220,7 @@ func TestLingeringGroup(t *testing.T) {
 	t.Run("is ended", func(t *testing.T) {
 		t.Parallel()
 		pidFile := filepath.Join(t.TempDir(), "pid")
-		p := start(t, nil, fakeRunCommand, "30s", "2s", "24h", "sh", "-c", `sleep 1004 & echo $! >"$1"; exit 5`, "x", pidFile)
+		p := start(t, nil, fakeRunCommand, "30s", "2s", forever, "sh", "-c", `sleep 1004 & echo $! >"$1"; exit 5`, "x", pidFile)
 		pid := pidFrom(t, pidFile)
 		p.expect(5).says("still running", "sleep 1004")
 		gone(t, pid)
@@ -257,7 +267,7 @@ func TestDescriptorsPass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newProgram(t, nil, fakeRunCommand, "30s", "2s", "24h", "sh", "-c", script)
+	p := newProgram(t, nil, fakeRunCommand, "30s", "2s", forever, "sh", "-c", script)
 	p.cmd.ExtraFiles = []*os.File{file}
 	p.start().expect(0)
 	if readFile(file.Name()) != "hello\nhello\n" {
@@ -274,7 +284,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 	dir := t.TempDir()
 	ready, end := filepath.Join(dir, "ready"), filepath.Join(dir, "end")
 	p := newProgram(t, nil)
-	p.cmd = exec.Command("sh", "-c", `trap '' HUP; exec "$@"`, "x", binary(t), fakeRunCommand, "30s", "2s", "24h",
+	p.cmd = exec.Command("sh", "-c", `trap '' HUP; exec "$@"`, "x", binary(t), fakeRunCommand, "30s", "2s", forever,
 		"bash", "-c", `echo $$ >"$2"; `+untilFile+`exit 3`, "x", end, ready)
 	p.start()
 	pid := pidFrom(t, ready)
@@ -323,7 +333,7 @@ func TestOutputEndsWithTheCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	p := newProgram(t, nil, fakeRunCommand, "30s", "2s", "24h", "sh", "-c", `echo all; exec >&-; exec 2>&-; sleep 1000`)
+	p := newProgram(t, nil, fakeRunCommand, "30s", "2s", forever, "sh", "-c", `echo all; exec >&-; exec 2>&-; sleep 1000`)
 	p.cmd.Stdout = w
 	p.start()
 	w.Close()

@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"context"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -40,6 +41,41 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 	w.extend()
 	if w.backup.killAt != before || w.deadline != before {
 		t.Errorf("the end was moved by %v after SIGTERM", w.backup.killAt-before)
+	}
+}
+
+// Each supervisor sends SIGKILL itself at the deadline. A wrapper that relied on a
+// stopped guardian would need two more seconds to find that it does not answer.
+func TestEitherKillsAtTheDeadline(t *testing.T) {
+	const deadline = time.Hour
+	sleeper := func() *exec.Cmd {
+		cmd := exec.CommandContext(t.Context(), "sleep", "1000")
+		cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cmd.Wait() })
+		return cmd
+	}
+	afterSIGTERM := schedule{killAt: deadline, set: true, termed: true}
+	guarded, wrapped, unresponsive := sleeper(), sleeper(), sleeper()
+	g := &guardian{pgid: guarded.Process.Pid, lease: afterSIGTERM}
+	w := &wrapper{
+		cmd: Command{Logf: t.Logf}, pgid: wrapped.Process.Pid, backup: afterSIGTERM,
+		guardPID: unresponsive.Process.Pid, gone: make(chan error, 1),
+	}
+	for name, c := range map[string]struct {
+		enforce func(instant) instant
+		command *exec.Cmd
+	}{"guardian": {g.enforce, guarded}, "wrapper": {w.enforceBackup, wrapped}} {
+		if next := c.enforce(deadline - 1); next != deadline {
+			t.Errorf("the %s sets its timer to %v, want %v", name, next, deadline)
+		}
+		c.enforce(deadline)
+		_ = c.command.Process.Signal(unix.SIGTERM) // has no effect after SIGKILL
+		if err := c.command.Wait(); err == nil || err.Error() != "signal: killed" {
+			t.Errorf("the %s's command ended with %v, want SIGKILL", name, err)
+		}
 	}
 }
 
