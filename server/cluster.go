@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 )
@@ -224,8 +223,8 @@ func (c Config) listenForPeers(ctx context.Context, clients string) (PeerConfig,
 
 // PeerAddr returns the address of the peer port, or "" for a standalone server.
 func (s *Server) PeerAddr() string {
-	if node.Port(s.node) == nil {
+	if s.node.Port() == nil {
 		return ""
 	}
-	return node.Port(s.node).Addr().String()
+	return s.node.Port().Addr().String()
 }

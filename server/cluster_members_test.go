@@ -45,7 +45,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 		there.Refuse()
 		back.Refuse()
 		if other.node != nil {
-			there.Retarget(node.Port(other.node).Addr().String())
+			there.Retarget(other.node.Port().Addr().String())
 			there.Restore()
 		}
 	}
@@ -59,11 +59,11 @@ func (r *rig) operator() *service.Call { return operatorOf(r.leader().node) }
 // add starts a node that joins, and adds it.
 func (r *rig) add(m *rigNode) {
 	r.t.Helper()
-	var node *Node
+	var n *node.Node
 	started := make(chan error, 1)
 	go func() {
 		var err error
-		node, err = m.launch(r.t.Context())
+		n, err = m.launch(r.t.Context())
 		started <- err
 	}()
 	m.says("the node is not a member yet")
@@ -73,7 +73,7 @@ func (r *rig) add(m *rigNode) {
 	if err := <-started; err != nil {
 		r.t.Fatal(err)
 	}
-	m.node = node
+	m.node = n
 }
 
 // tryAdd asks the leader to add a node, again while it is not reached or the
@@ -150,7 +150,7 @@ func (r *rig) voters(want string) {
 // acknowledged is checked.
 type load struct {
 	r       *rig
-	nodes   func() []*Node
+	nodes   func() []*node.Node
 	stop    chan struct{}
 	workers sync.WaitGroup
 	mu      sync.Mutex
@@ -163,8 +163,8 @@ type load struct {
 func (r *rig) startLoad(workers int) *load {
 	all := &load{r: r, stop: make(chan struct{}), grants: map[uint64]bool{}}
 	var mu sync.Mutex
-	var nodes []*Node
-	all.nodes = func() []*Node {
+	var nodes []*node.Node
+	all.nodes = func() []*node.Node {
 		mu.Lock()
 		defer mu.Unlock()
 		return nodes
@@ -395,7 +395,7 @@ func TestMembersComeAndGoUnderLoad(t *testing.T) {
 func (r *rig) cut(from, to int) { r.lines[[2]int{from, to}].Cut() }
 
 // operatorOf starts an operator's call at a node that has no client port.
-func operatorOf(n *Node) *service.Call {
+func operatorOf(n *node.Node) *service.Call {
 	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
 	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
 }

@@ -114,7 +114,7 @@ func TestJoinerDies(t *testing.T) {
 	d := r.joiner()
 	started := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
-	var ran *Node // it may have learnt of its addition just before the end
+	var ran *node.Node // it may have learnt of its addition just before the end
 	go func() {
 		var err error
 		ran, err = d.launch(ctx)

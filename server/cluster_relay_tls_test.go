@@ -13,7 +13,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -119,7 +118,7 @@ func TestRelayMakesNoOperator(t *testing.T) {
 	t.Parallel()
 	r := startRelaying(t)
 	ctx := t.Context()
-	line, err := node.Port(r.follower.node).RelayLine(ctx, r.lead.node.Status().NodeID)
+	line, err := r.follower.node.Port().RelayLine(ctx, r.lead.node.Status().NodeID)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,14 +38,14 @@ type rigNode struct {
 	cfg  NodeConfig
 	disk *faultyStorage
 	log  *logBuffer
-	node *Node // nil: down
+	node *node.Node // nil: down
 }
 
 // dial goes by the line to a member, or straight to the node itself.
 func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	to := int(addr[0] - 'a')
 	if to == m.i {
-		return new(net.Dialer).DialContext(ctx, "tcp", node.Port(m.node).Addr().String())
+		return new(net.Dialer).DialContext(ctx, "tcp", m.node.Port().Addr().String())
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", m.rig.lines[[2]int{m.i, to}].Addr())
 }
@@ -128,7 +128,7 @@ func (m *rigNode) start(ctx context.Context) (err error) {
 }
 
 // launch is start for a goroutine of its own: it does not touch m.node.
-func (m *rigNode) launch(ctx context.Context) (*Node, error) {
+func (m *rigNode) launch(ctx context.Context) (*node.Node, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -141,11 +141,11 @@ func (m *rigNode) launch(ctx context.Context) (*Node, error) {
 	}
 	cfg := m.cfg
 	cfg.Peers.Listener = l
-	node, err := StartNode(ctx, cfg)
+	n, err := node.Start(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", rigName(m.i), err)
 	}
-	return node, nil
+	return n, nil
 }
 
 func (m *rigNode) stop() {

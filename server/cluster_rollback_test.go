@@ -66,7 +66,7 @@ func (r *rig) grants(name string, n int) {
 	for _, m := range r.nodes {
 		for _, other := range r.but(m) {
 			eventually(r.t, "a report", func() bool {
-				return m.node == nil || other.node == nil || node.Seen(m.node, other.node.Status().NodeID) >= index
+				return m.node == nil || other.node == nil || m.node.Seen(other.node.Status().NodeID) >= index
 			})
 		}
 	}
@@ -79,7 +79,7 @@ func TestRolledBackMemberStops(t *testing.T) {
 		"same leader": func(*rig, []*rigNode) {},
 		"new leader": func(r *rig, _ []*rigNode) {
 			old := r.leader()
-			eventually(r.t, "a new leader", func() bool { _ = node.HandOver(r.t.Context(), old.node); return r.leader() != old })
+			eventually(r.t, "a new leader", func() bool { _ = old.node.HandOver(r.t.Context()); return r.leader() != old })
 		},
 		"all restarted": func(r *rig, others []*rigNode) {
 			for _, m := range others {
@@ -204,7 +204,7 @@ func TestVersionWaitsForAStoppedMember(t *testing.T) {
 	restart(first, 0)
 	restart(undone, 0)
 	id := undone.node.Status().NodeID
-	eventually(t, "the upgrade is known", func() bool { v, _ := node.Port(first.node).Supports(id); return v > old })
+	eventually(t, "the upgrade is known", func() bool { v, _ := first.node.Port().Supports(id); return v > old })
 	undone.stop()
 	restart(last, 0)
 	eventually(t, "the first member leads", func() bool {

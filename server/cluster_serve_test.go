@@ -14,7 +14,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/harness/port"
-	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -164,7 +163,7 @@ func TestStreamsGoToTheLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	lead.until("the stream is open", func() bool { return lead.gauge("holdfast_streams") == 1 })
-	if err := node.HandOver(ctx, lead.node); err != nil {
+	if err := lead.node.HandOver(ctx); err != nil {
 		t.Fatal(err)
 	}
 	_, err := st.Receive()

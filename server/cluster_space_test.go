@@ -88,7 +88,7 @@ func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
 // keepAlive renews a session at whoever answers, until what it returns is
 // called; the session must live as long.
 func (r *rig) keepAlive(s core.SessionID) (stop func()) {
-	var nodes []*Node
+	var nodes []*node.Node
 	for _, m := range r.nodes {
 		nodes = append(nodes, m.node)
 	}

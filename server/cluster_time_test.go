@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // handOver moves leadership to another member and waits until it has moved.
@@ -23,7 +22,7 @@ func (r *rig) handOver() {
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()
 	eventually(r.t, "another leader", func() bool { // raft gives a handover up that takes long
-		err := node.HandOver(ctx, old.node)
+		err := old.node.HandOver(ctx)
 		if err != nil {
 			r.t.Fatal(err)
 		}

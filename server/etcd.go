@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/server/internal/etcdrpc"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 )
 
@@ -113,7 +112,7 @@ func (s *Server) listenEtcd(ctx context.Context) error {
 	p.url = s.tls.scheme() + "://" + advertised
 	p.api = etcdrpc.API{
 		Auth: s.auth, Tracker: s.tracker, Logger: cfg.Logger, PeerScheme: s.peerTLS.scheme(),
-		Metrics: http.HandlerFunc(s.serveHTTP), Hung: func() bool { return node.Hung(s.node) },
+		Metrics: http.HandlerFunc(s.serveHTTP), Hung: func() bool { return s.node.Hung() },
 	}
 	p.grpc = p.api.NewGRPCServer()
 	p.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, append([]string{hostName(advertised)}, cfg.AllowedHosts...), s.guardPages(p.api.Handler())))

@@ -27,7 +27,7 @@ var quietLog = slog.New(slog.DiscardHandler)
 
 // testNode is a node with a client's habits.
 type testNode struct {
-	*Node
+	*node.Node
 	t *testing.T
 }
 

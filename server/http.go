@@ -12,7 +12,6 @@ import (
 
 	"holdfast/fence/sequencer"
 	"holdfast/server/internal/console"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 	"holdfast/server/internal/v1rpc"
 )
@@ -74,7 +73,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	case <-s.node.Done():
 		plain(w, http.StatusServiceUnavailable, fmt.Sprintf("the node has stopped: %v", s.node.Err()))
 	default:
-		if node.Hung(s.node) {
+		if s.node.Hung() {
 			plain(w, http.StatusServiceUnavailable, "the node loop is not making progress")
 			return
 		}

@@ -8,7 +8,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -21,7 +20,7 @@ func TestFullOfNewWork(t *testing.T) {
 	w := start(t)
 	a := w.open("a", time.Minute)
 	held := a.acquire("held")
-	node.LimitQueue(w.node, room)
+	w.node.LimitQueue(room)
 	s := w.overConnect()
 	calls := map[string]func() *driver.Error{
 		"keepalive": func() *driver.Error { _, err := a.keepAlive(); return err },
@@ -44,7 +43,7 @@ func TestFullOfNewWork(t *testing.T) {
 			w.node.Submit(core.Put{Lock: "x"}, func(Answer) {})
 		}
 		waiting := func() int {
-			return node.Queued(w.node)
+			return w.node.Queued()
 		}
 		answered := make(chan *driver.Error, 1)
 		go func() { answered <- call() }()

@@ -27,7 +27,7 @@ import (
 // Server is a running node and its ports. It is safe for concurrent use.
 type Server struct {
 	cfg          Config
-	node         *Node
+	node         *node.Node
 	service      *service.Service
 	auth         *auth.Authenticator
 	keys         *signing.Keys
@@ -153,14 +153,14 @@ func (s *Server) startNode(ctx context.Context) error {
 		MaxSessions: s.cfg.MaxSessions, MaxStateBytes: s.cfg.MaxStateBytes, SnapshotEntries: s.cfg.SnapshotEntries,
 	}
 	*node.HooksOf(&cfg) = s.cfg.nodeHooks
-	s.node, err = StartNode(ctx, cfg)
+	s.node, err = node.Start(ctx, cfg)
 	return err
 }
 
 func (s *Server) startService() error {
 	cfg := service.Config{Node: s.node, Logger: s.cfg.Logger, Version: s.cfg.Version, Auth: s.auth, Keys: s.keys, AuditBegun: s.cfg.auditBegun, EtcdURL: s.etcd.url}
 	cfg.Certificates = s.certificates
-	port := node.Port(s.node)
+	port := s.node.Port()
 	if port != nil {
 		s.peers = v1rpc.NewPeers(port.RelayLine)
 		// Session secrets that arrive over TLS must not go on to the leader without it.
@@ -204,7 +204,7 @@ func (s *Server) run(served <-chan error) {
 	case err := <-served:
 		s.err = fmt.Errorf("client listener failed: %w", err)
 	}
-	node.StepAside(ctx, s.node)
+	s.node.StepAside(ctx)
 	s.service.Stop()
 	s.stopStandard()
 	s.etcd.stop(ctx)
@@ -249,7 +249,7 @@ func (s *Server) Addr() string { return s.listener.Addr().String() }
 
 // Beat returns a counter that rises at least once per tick while the node loop
 // runs, for process supervisors.
-func (s *Server) Beat() uint64 { return node.Beat(s.node) }
+func (s *Server) Beat() uint64 { return s.node.Beat() }
 
 // Wait blocks until the server has stopped. It returns nil after a clean
 // [Server.Stop], and the cause otherwise.

@@ -20,7 +20,6 @@ import (
 	"holdfast/driver"
 	"holdfast/server/backup"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -124,7 +123,7 @@ func TestAStreamFillsItsOwnConnectionFirst(t *testing.T) {
 		}
 		frame := s.say(frameKeepAlive(ids...))
 		inbox := func() int {
-			return node.Queued(w.node)
+			return w.node.Queued()
 		}
 		w.until("the stream is full", func() bool { return inbox() >= service.MaxUnanswered })
 		settled := time.NewTimer(200 * time.Millisecond)

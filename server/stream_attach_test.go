@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/server/internal/node"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -208,7 +207,7 @@ func TestDrainWaitsForKeepalivesOfDetachedSessions(t *testing.T) {
 		answered <- err
 	}()
 	w.until("its secret is being checked", func() bool {
-		return node.Queued(w.node) == 1
+		return w.node.Queued() == 1
 	})
 	done := make(chan struct{})
 	w.tracker.Drain(func() { close(done) })

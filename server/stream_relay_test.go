@@ -10,7 +10,6 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -110,7 +109,7 @@ func TestStreamsArePassedOn(t *testing.T) {
 		t.Errorf("at the leader: %v", h)
 	}
 	beside.lockBy("m")
-	if err := node.HandOver(ctx, lead.node); err != nil {
+	if err := lead.node.HandOver(ctx); err != nil {
 		t.Fatal(err)
 	}
 	for _, st := range []*sessionStream{s, beside} {
@@ -151,7 +150,7 @@ func TestStreamToADeadLeader(t *testing.T) {
 	t.Parallel()
 	worlds := startServers(t, 3)
 	lead, follower := worlds[0], worlds[1]
-	node.Port(follower.node).SetMembers(nil, nil) // no lines go out
+	follower.node.Port().SetMembers(nil, nil) // no lines go out
 	if _, err := streamBy(t.Context(), t, follower.rpc, lead.Addr()).Receive(); sentAway(err) != lead.Addr() || driver.OutcomeOf(wire.FromError(err)) != driver.No {
 		t.Errorf("%v", err)
 	}

@@ -3,7 +3,6 @@ package server
 import (
 	"testing"
 
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 )
 
@@ -22,7 +21,7 @@ func TestAStreamThatEndedSendsNothingOn(t *testing.T) {
 	}
 	s.say(frameKeepAlive(ids...))
 	inbox := func() int {
-		return node.Queued(w.node)
+		return w.node.Queued()
 	}
 	w.until("the stream is full", func() bool { return inbox() >= service.MaxUnanswered })
 	w.service.Stop()

@@ -14,7 +14,6 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -36,7 +35,7 @@ func TestLeaderWithoutAQuorumVouchesForNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, w := range worlds[1:] {
-		node.Port(w.node).Close()
+		w.node.Port().Close()
 	}
 	soon := func() context.Context {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)

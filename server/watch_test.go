@@ -14,7 +14,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -195,7 +194,7 @@ func TestPollWithoutAWaitTellsOldEvents(t *testing.T) {
 	}
 	before := poll(&holdfastv1.PollRequest{}).GetRevision()
 	g := a.acquire("x")
-	node.ForgetEvents(w.node, core.Revision(poll(&holdfastv1.PollRequest{}).GetRevision()))
+	w.node.ForgetEvents(core.Revision(poll(&holdfastv1.PollRequest{}).GetRevision()))
 	if r := poll(&holdfastv1.PollRequest{Lock: "x", AfterRevision: before}); len(r.GetEvents()) != 1 || r.GetEvents()[0].GetToken() != g.GetToken() {
 		t.Errorf("polled: %v", r)
 	}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -11,7 +12,7 @@ import (
 type Image struct {
 	State *core.State
 	Term  uint64 // raft's, at least that of the state's last entry
-	Info  ReadInfo
+	Info  nodeloop.ReadInfo
 }
 
 // Image takes an image of the state, on the node's loop, in a time that does
@@ -20,6 +21,6 @@ type Image struct {
 // before. While an image is kept, what the state changes costs memory twice.
 // The errors are those of [Node.View].
 func (n *Node) Image(ctx context.Context, stale bool) (Image, error) {
-	r, err := Read(ctx, n, stale)
+	r, err := n.Read(ctx, stale)
 	return Image{State: r.State, Term: r.Term, Info: r.Info}, err
 }

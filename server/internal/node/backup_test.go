@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/server/store"
@@ -167,8 +168,8 @@ func TestNodeOnARestoredDirectory(t *testing.T) {
 	t.Parallel()
 	n := startTestNode(t, nil)
 	s := n.open("holder", time.Minute)
-	got := make(chan Answer, 4)
-	n.Submit(core.Acquire{Session: s, Request: core.Request{N: 1}, Lock: "delayed", LockDelay: 2 * time.Second}, func(a Answer) { got <- a })
+	got := make(chan nodeloop.Answer, 4)
+	n.Submit(core.Acquire{Session: s, Request: core.Request{N: 1}, Lock: "delayed", LockDelay: 2 * time.Second}, func(a nodeloop.Answer) { got <- a })
 	held := n.granted(got)
 	n.do(core.Put{Lock: "value", Value: []byte("stays")})
 	file := n.backup()
@@ -185,7 +186,7 @@ func TestNodeOnARestoredDirectory(t *testing.T) {
 		if st := r.Status(); st.Domain != old.Domain || st.Incarnation == old.Incarnation || st.Epoch != begun.Epoch || st.NodeID != begun.NodeID || st.Sessions != 0 || st.Revision <= old.Revision {
 			t.Fatalf("round %d: status %+v", round, st)
 		}
-		if p := r.keepalive(s); p.Err != ErrSessionLost {
+		if p := r.keepalive(s); p.Err != nodeloop.ErrSessionLost {
 			t.Errorf("the session of the backup: %+v", p)
 		}
 		for i := range 2 {
@@ -212,7 +213,7 @@ func TestNodeOnARestoredDirectory(t *testing.T) {
 }
 
 // nextGrant waits for a grant that may come after a wait.
-func (n *testNode) nextGrant(got <-chan Answer) *core.Grant {
+func (n *testNode) nextGrant(got <-chan nodeloop.Answer) *core.Grant {
 	n.t.Helper()
 	for {
 		a := n.next(got)

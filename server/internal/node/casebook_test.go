@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
@@ -268,7 +269,7 @@ func TestStallDrains(t *testing.T) {
 	testwait.Until(t, "connections are drained", func() bool { return done.Load() != nil })
 	for left, late := ttl, 0; late < 20; {
 		jump.Add(int64(quickTick)) // less than a stall
-		if err := n.View(t.Context(), true, func(r Reading) { left = r.TTLLeft(a) }); err != nil {
+		if err := n.View(t.Context(), true, func(r nodeloop.Reading) { left = r.TTLLeft(a) }); err != nil {
 			t.Fatal(err)
 		}
 		if left == 0 {
@@ -293,7 +294,7 @@ func TestSentAgain(t *testing.T) {
 	first := n.acquire(b, 0, 1, "l")
 	n.waiting(first)
 	second := n.acquire(b, 0, 1, "l")
-	if x := n.next(first); !errors.Is(x.Err, ErrReplaced) {
+	if x := n.next(first); !errors.Is(x.Err, nodeloop.ErrReplaced) {
 		t.Errorf("the older call gets %+v", x)
 	}
 	n.waiting(second)
@@ -316,12 +317,12 @@ func TestViewGivesUp(t *testing.T) {
 	n := startTestNode(t, nil)
 	free := make(chan struct{})
 	held := make(chan struct{})
-	go n.View(context.Background(), true, func(Reading) { close(held); <-free })
+	go n.View(context.Background(), true, func(nodeloop.Reading) { close(held); <-free })
 	<-held
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	ran := false
-	if err := n.View(ctx, false, func(Reading) { ran = true }); !errors.Is(err, context.Canceled) {
+	if err := n.View(ctx, false, func(nodeloop.Reading) { ran = true }); !errors.Is(err, context.Canceled) {
 		t.Errorf("View says %v", err)
 	}
 	close(free)

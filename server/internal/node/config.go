@@ -35,15 +35,15 @@ type Config struct {
 	// Registerer gets the node's metrics; nil for none.
 	Registerer prometheus.Registerer
 	// MaxSessions is how many sessions may be open, 1 or more; default
-	// 100,000. Beyond it an open is refused with [ErrOverloaded].
+	// 100,000. Beyond it an open is refused with [nodeloop.ErrOverloaded].
 	MaxSessions int
 	// MaxPending is how many submitted commands may wait for the loop, 1 or
 	// more; default 65,536. Beyond it new work is refused with
-	// [ErrOverloaded]; keepalives, releases, cancels and ends are taken up to
+	// [nodeloop.ErrOverloaded]; keepalives, releases, cancels and ends are taken up to
 	// twice that.
 	MaxPending int
 	// MaxStateBytes is the quota for values and once-per records; default
-	// 256 MiB. Beyond it new ones are refused with [ErrOverloaded]; existing data
+	// 256 MiB. Beyond it new ones are refused with [nodeloop.ErrOverloaded]; existing data
 	// stays usable. Sessions and their locks may take as much again, and at
 	// least 512 MiB.
 	MaxStateBytes int64

@@ -100,7 +100,7 @@ func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 	s.failAt.Store(s.calls.Load() + 1)
 	got := n.acquire(a, 0, 2, "m")
 	ans := n.next(got)
-	if !errors.Is(ans.Err, ErrUnknownOutcome) || !errors.Is(ans.Err, ErrPoisoned) || !errors.Is(ans.Err, errDisk) {
+	if !errors.Is(ans.Err, nodeloop.ErrUnknownOutcome) || !errors.Is(ans.Err, nodeloop.ErrPoisoned) || !errors.Is(ans.Err, errDisk) {
 		t.Errorf("the command in flight gets %v", ans.Err)
 	}
 	select {
@@ -108,20 +108,20 @@ func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("the node does not end")
 	}
-	if err := n.Err(); !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) {
+	if err := n.Err(); !errors.Is(err, nodeloop.ErrPoisoned) || !errors.Is(err, errDisk) {
 		t.Errorf("Err is %v", err)
 	}
 	calls := s.calls.Load()
 	if ok, why := n.Ready(); ok || !strings.Contains(why, "input/output error") {
 		t.Errorf("ready %v, %q", ok, why)
 	}
-	if ans := n.next(n.acquire(a, 0, 3, "n")); !errors.Is(ans.Err, ErrPoisoned) || errors.Is(ans.Err, ErrUnknownOutcome) {
+	if ans := n.next(n.acquire(a, 0, 3, "n")); !errors.Is(ans.Err, nodeloop.ErrPoisoned) || errors.Is(ans.Err, nodeloop.ErrUnknownOutcome) {
 		t.Errorf("a command afterwards gets %v", ans.Err)
 	}
-	if p := n.keepalive(a); !errors.Is(p.Err, ErrPoisoned) {
+	if p := n.keepalive(a); !errors.Is(p.Err, nodeloop.ErrPoisoned) {
 		t.Errorf("a keepalive afterwards gets %v", p.Err)
 	}
-	if err := n.View(context.Background(), true, func(Reading) { t.Error("viewed") }); !errors.Is(err, ErrPoisoned) {
+	if err := n.View(context.Background(), true, func(nodeloop.Reading) { t.Error("viewed") }); !errors.Is(err, nodeloop.ErrPoisoned) {
 		t.Errorf("a view afterwards gets %v", err)
 	}
 	if s.calls.Load() != calls {
@@ -195,7 +195,7 @@ func TestLowDisk(t *testing.T) {
 		core.Acquire{Session: a, Request: core.Request{Lane: 1, N: 1}, Lock: "m"},
 		core.Put{Lock: "v", Value: []byte("x")},
 	} {
-		if _, err := n.Do(context.Background(), cmd); !errors.Is(err, ErrOverloaded) || !strings.Contains(err.Error(), "free space") {
+		if _, err := n.Do(context.Background(), cmd); !errors.Is(err, nodeloop.ErrOverloaded) || !strings.Contains(err.Error(), "free space") {
 			t.Errorf("%T gets %v", cmd, err)
 		}
 	}
@@ -223,10 +223,10 @@ func TestOverload(t *testing.T) {
 	answers := make(chan error, 500)
 	refused := 0
 	for i := range uint64(200) {
-		n.Submit(core.Acquire{Session: a, Request: core.Request{Lane: uint32(i + 1), N: 1}, Lock: fmt.Sprint("x", i)}, func(x Answer) { answers <- x.Err })
+		n.Submit(core.Acquire{Session: a, Request: core.Request{Lane: uint32(i + 1), N: 1}, Lock: fmt.Sprint("x", i)}, func(x nodeloop.Answer) { answers <- x.Err })
 	}
-	freed := make(chan Answer, 1)
-	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x Answer) { freed <- x })
+	freed := make(chan nodeloop.Answer, 1)
+	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x nodeloop.Answer) { freed <- x })
 	if p := n.keepalive(a); p.Err != nil {
 		t.Errorf("a keepalive under overload gets %v", p.Err)
 	}
@@ -234,7 +234,7 @@ func TestOverload(t *testing.T) {
 	for range 200 {
 		select {
 		case err := <-answers:
-			if errors.Is(err, ErrOverloaded) {
+			if errors.Is(err, nodeloop.ErrOverloaded) {
 				refused++
 			} else if err != nil {
 				t.Error(err)
@@ -250,7 +250,7 @@ func TestOverload(t *testing.T) {
 		t.Errorf("a release under overload gets %v", x.Err)
 	}
 	n.open("c", time.Minute)
-	if _, err := n.Do(context.Background(), core.Open{ID: 5, SecretHash: [32]byte{5}, TTL: time.Minute}); !errors.Is(err, ErrOverloaded) || !strings.Contains(err.Error(), "3 sessions") {
+	if _, err := n.Do(context.Background(), core.Open{ID: 5, SecretHash: [32]byte{5}, TTL: time.Minute}); !errors.Is(err, nodeloop.ErrOverloaded) || !strings.Contains(err.Error(), "3 sessions") {
 		t.Errorf("a session too many gets %v", err)
 	}
 	n.open("a", time.Minute) // again: it is there already
@@ -264,7 +264,7 @@ func TestOverload(t *testing.T) {
 func TestHugeCommand(t *testing.T) {
 	n := startTestNode(t, nil)
 	for _, cmd := range []core.Command{nil, core.Put{Lock: "v", Value: make([]byte, nodeloop.MaxEntryBytes)}} {
-		if _, err := n.Do(context.Background(), cmd); !errors.Is(err, ErrOverloaded) {
+		if _, err := n.Do(context.Background(), cmd); !errors.Is(err, nodeloop.ErrOverloaded) {
 			t.Errorf("%T gets %v", cmd, err)
 		}
 	}
@@ -279,7 +279,7 @@ func TestWatchdogOfTheLoop(t *testing.T) {
 		c.OnHang = func(reason string) { hung <- reason }
 	})
 	free := make(chan struct{})
-	go n.View(context.Background(), true, func(Reading) { <-free })
+	go n.View(context.Background(), true, func(nodeloop.Reading) { <-free })
 	select {
 	case reason := <-hung:
 		if !strings.Contains(reason, "has made no progress") {
@@ -288,11 +288,11 @@ func TestWatchdogOfTheLoop(t *testing.T) {
 	case <-time.After(patience):
 		t.Error("a hung loop is not noticed")
 	}
-	if ready, _ := n.Ready(); ready || !Hung(n.Node) {
-		t.Errorf("with a hung loop: ready %v, hung %v", ready, Hung(n.Node))
+	if ready, _ := n.Ready(); ready || !n.Hung() {
+		t.Errorf("with a hung loop: ready %v, hung %v", ready, n.Hung())
 	}
 	close(free)
-	testwait.Until(t, "the node is ready again", func() bool { return n.Status().Ready && !Hung(n.Node) })
+	testwait.Until(t, "the node is ready again", func() bool { return n.Status().Ready && !n.Hung() })
 }
 
 func TestStop(t *testing.T) {
@@ -306,14 +306,14 @@ func TestStop(t *testing.T) {
 	s.door.Lock()
 	flying := n.acquire(a, 0, 2, "m")
 	testwait.Until(t, "the command is in flight", func() bool {
-		return Queued(n.Node) == 0
+		return n.Queued() == 0
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Millisecond)
 	defer cancel()
 	if err := n.Stop(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Stop with a hung disk says %v", err)
 	}
-	if x := n.next(n.acquire(a, 0, 3, "n")); !errors.Is(x.Err, ErrStopped) || errors.Is(x.Err, ErrUnknownOutcome) {
+	if x := n.next(n.acquire(a, 0, 3, "n")); !errors.Is(x.Err, nodeloop.ErrStopped) || errors.Is(x.Err, nodeloop.ErrUnknownOutcome) {
 		t.Errorf("a command while stopping gets %v", x.Err)
 	}
 	s.door.Unlock()
@@ -323,7 +323,7 @@ func TestStop(t *testing.T) {
 	if err := n.Stop(context.Background()); err != nil {
 		t.Error(err)
 	}
-	if x := n.next(wait); !errors.Is(x.Err, ErrUnknownOutcome) || !errors.Is(x.Err, ErrStopped) {
+	if x := n.next(wait); !errors.Is(x.Err, nodeloop.ErrUnknownOutcome) || !errors.Is(x.Err, nodeloop.ErrStopped) {
 		t.Errorf("a waiting acquire gets %v", x.Err)
 	}
 	if err := n.Err(); err != nil {

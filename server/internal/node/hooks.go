@@ -61,25 +61,25 @@ func HooksFrom(ctx context.Context) (Hooks, bool) {
 func HooksOf(c *Config) *Hooks { return &c.hooks }
 
 // Queued returns the number of requests that the loop has not taken yet.
-func Queued(n *Node) int {
+func (n *Node) Queued() int {
 	n.in.mu.Lock()
 	defer n.in.mu.Unlock()
 	return n.in.queue.Len()
 }
 
 // LimitQueue changes the capacity of a running node's inbox, for tests.
-func LimitQueue(n *Node, limit int) {
+func (n *Node) LimitQueue(limit int) {
 	n.in.mu.Lock()
 	defer n.in.mu.Unlock()
 	n.in.queue.Limit = limit
 }
 
 // ForgetEvents empties the cache of recent events, for tests.
-func ForgetEvents(n *Node, current core.Revision) { n.hub.start(current) }
+func (n *Node) ForgetEvents(current core.Revision) { n.hub.start(current) }
 
 // HandOver starts a leadership transfer if n leads and does not wait for the
 // result, for tests.
-func HandOver(ctx context.Context, n *Node) error {
+func (n *Node) HandOver(ctx context.Context) error {
 	_, err := call(ctx, n, true, func(l *nodeloop.Loop, done func(bool, error)) { done(l.HandOver("a test"), nil) })
 	return err
 }

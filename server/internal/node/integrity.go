@@ -43,4 +43,4 @@ func (n checkedNode) Fail(err error) {
 }
 
 // Seen returns the highest entry that another member has reported to n, for tests.
-func Seen(n *Node, member uint64) uint64 { return n.checker.Seen(member).Commit }
+func (n *Node) Seen(member uint64) uint64 { return n.checker.Seen(member).Commit }

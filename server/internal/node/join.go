@@ -53,7 +53,7 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 			reasons = append(reasons, fmt.Sprintf("the node at %s does not belong to a cluster", addr))
 			continue
 		case slices.Contains(a.Removed, j.me.facts.ID):
-			return nil, "", fmt.Errorf("%w (according to %s): %s", ErrRemoved, addr, nodeloop.RemovedAdvice)
+			return nil, "", fmt.Errorf("%w (according to %s): %s", nodeloop.ErrRemoved, addr, nodeloop.RemovedAdvice)
 		}
 		i := slices.IndexFunc(a.Members, func(m peer.Facts) bool { return m.ID == j.me.facts.ID })
 		if i < 0 {
@@ -115,7 +115,7 @@ func firstOf(dir string, meta store.Meta, found *raftpb.Snapshot) (*raftpb.Snaps
 const lookUpTimeout = 2 * time.Second
 
 // LookUp asks who listens at an address, for a member that is to be added.
-func LookUp(ctx context.Context, n *Node, addr string) (peer.Answer, error) {
+func (n *Node) LookUp(ctx context.Context, addr string) (peer.Answer, error) {
 	if n.port == nil {
 		return peer.Answer{}, fmt.Errorf("%w: this node has no peer port: start it with --name, --peer-listen and its advertised addresses", replica.ErrBadMember)
 	}

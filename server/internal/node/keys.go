@@ -39,15 +39,15 @@ func (f *keyFeed) end(err error) { f.publish(f.newest.Load().store, err) }
 // Keys returns this member's newest keyspace, which may lag behind the leader's.
 // The channel is closed when the revision rises or the node stops. The error says
 // why the node has stopped.
-func Keys(n *Node) (s *keyspace.Store, changed <-chan struct{}, err error) {
+func (n *Node) Keys() (s *keyspace.Store, changed <-chan struct{}, err error) {
 	v := n.keys.newest.Load()
 	return v.store, v.changed, v.err
 }
 
 // ReadKeys returns a keyspace with every write that was answered before the call.
 // Errors are as for [Node.View].
-func ReadKeys(ctx context.Context, n *Node) (s *keyspace.Store, err error) {
-	err = n.View(ctx, false, func(r Reading) { s = r.State.Keys() })
+func (n *Node) ReadKeys(ctx context.Context) (s *keyspace.Store, err error) {
+	err = n.View(ctx, false, func(r nodeloop.Reading) { s = r.State.Keys() })
 	return s, err
 }
 
@@ -59,8 +59,8 @@ type LeaseInfo struct {
 }
 
 // ReadLease looks up a lease after confirming leadership.
-func ReadLease(ctx context.Context, n *Node, lease int64) (info LeaseInfo, err error) {
-	err = n.View(ctx, false, func(r Reading) {
+func (n *Node) ReadLease(ctx context.Context, lease int64) (info LeaseInfo, err error) {
+	err = n.View(ctx, false, func(r nodeloop.Reading) {
 		id, found := r.State.LeaseSession(lease)
 		timing, _ := r.State.SessionTiming(id)
 		info = LeaseInfo{Found: found, TTL: timing.TTL, Left: r.TTLLeft(id), Keys: r.State.Keys()}
@@ -69,12 +69,9 @@ func ReadLease(ctx context.Context, n *Node, lease int64) (info LeaseInfo, err e
 }
 
 // KeepaliveLease is [Node.Keepalive] for a lease ID.
-func KeepaliveLease(n *Node, lease int64, sink func(Pulse)) {
+func (n *Node) KeepaliveLease(lease int64, sink func(nodeloop.Pulse)) {
 	n.in.put(nodeloop.LeaseKeepalive(lease, n.now(), sink))
 }
-
-// Unapplied reports whether err proves that a command never reached the log.
-func Unapplied(err error) bool { return nodeloop.Unapplied(err) }
 
 // gauges returns the keyspace's metrics, which are computed when scraped.
 func (f *keyFeed) gauges() []prometheus.Collector {

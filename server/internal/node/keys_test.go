@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -15,10 +16,10 @@ func TestKeysArePublishedAndSurviveARestart(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	n := startTestNode(t, func(c *Config) { c.Registerer, c.SnapshotEntries = registry, 2 })
 	n.do(core.SetVersion{Version: core.KeyspaceVersion})
-	empty, changed, _ := Keys(n.Node)
+	empty, changed, _ := n.Keys()
 	n.do(core.OpenLease{ID: 1, Lease: 7, TTL: time.Hour})
 	n.do(core.KVTxn{Txn: &keyspace.Txn{Then: []keyspace.Op{&keyspace.Put{Key: []byte("key"), Lease: 7}}}})
-	written, stopped, _ := Keys(n.Node)
+	written, stopped, _ := n.Keys()
 	if <-changed; empty.Len() != 0 || written.Len() != 1 {
 		t.Errorf("%d keys before the put and %d after it", empty.Len(), written.Len())
 	}
@@ -26,10 +27,10 @@ func TestKeysArePublishedAndSurviveARestart(t *testing.T) {
 	old := n.Node
 	n.restart()
 	<-stopped
-	if _, _, err := Keys(old); !errors.Is(err, ErrStopped) {
+	if _, _, err := old.Keys(); !errors.Is(err, nodeloop.ErrStopped) {
 		t.Errorf("a stopped node: %v", err)
 	}
-	if l, err := ReadLease(t.Context(), n.Node, 7); err != nil || !l.Found || l.Left <= 0 || l.Left > l.TTL || len(l.Keys.LeaseKeys(7)) != 1 {
+	if l, err := n.ReadLease(t.Context(), 7); err != nil || !l.Found || l.Left <= 0 || l.Left > l.TTL || len(l.Keys.LeaseKeys(7)) != 1 {
 		t.Errorf("after the restart: %+v, %v", l, err)
 	}
 	families, err := registry.Gather()

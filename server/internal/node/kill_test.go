@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/store"
 )
@@ -61,8 +62,8 @@ func childLoad(n *Node, i int) error {
 		}
 	}
 	for k := last + 1; ; k++ {
-		got := make(chan Answer, 2)
-		n.Submit(core.Acquire{Session: s.Session, Request: core.Request{N: k}, Lock: fmt.Sprint("lock", i)}, func(a Answer) { got <- a })
+		got := make(chan nodeloop.Answer, 2)
+		n.Submit(core.Acquire{Session: s.Session, Request: core.Request{N: k}, Lock: fmt.Sprint("lock", i)}, func(a nodeloop.Answer) { got <- a })
 		a := <-got
 		switch {
 		case a.Err != nil:
@@ -87,7 +88,7 @@ func childRelease(n *Node, id core.SessionID, k uint64) error {
 		return err
 	}
 	var held []core.Grant
-	if err := n.View(ctx, false, func(r Reading) { v, _ := r.State.Session(id); held = v.Grants }); err != nil {
+	if err := n.View(ctx, false, func(r nodeloop.Reading) { v, _ := r.State.Session(id); held = v.Grants }); err != nil {
 		return err
 	}
 	for _, g := range held {
@@ -99,7 +100,7 @@ func childRelease(n *Node, id core.SessionID, k uint64) error {
 }
 
 func lane(n *Node, id core.SessionID) (r core.Result, last uint64, err error) {
-	err = n.View(context.Background(), false, func(x Reading) {
+	err = n.View(context.Background(), false, func(x nodeloop.Reading) {
 		q, res, _ := x.State.Lane(id, 0)
 		r, last = res, q.N
 	})

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/internal/integrity"
 	"holdfast/server/replica"
@@ -17,7 +18,7 @@ var ErrSetup = errors.New("this node is misconfigured")
 // itself is not among them: a port or a directory in use, a disk that is full,
 // a file that is not there yet.
 var lasting = []error{
-	ErrSetup, ErrRemoved, ErrBelongs, ErrHasData,
+	ErrSetup, nodeloop.ErrRemoved, ErrBelongs, ErrHasData,
 	store.ErrNotOurs, store.ErrNewerFormat, store.ErrCorrupt,
 	core.ErrUnknownCommand, core.ErrNewerFormat, core.ErrCorrupt,
 	replica.ErrRolledBack, replica.ErrDiverged, integrity.ErrStopped,

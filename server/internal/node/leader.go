@@ -13,12 +13,12 @@ import (
 type leaderWatch struct {
 	mu          sync.Mutex
 	last        uint64
-	subscribers []func(*NotLeaderError)
+	subscribers []func(*nodeloop.NotLeaderError)
 }
 
 // OnLeader registers who is told, on a goroutine of its own, each time this
 // node learns that another member leads than before; it may be this one.
-func (n *Node) OnLeader(fn func(*NotLeaderError)) {
+func (n *Node) OnLeader(fn func(*nodeloop.NotLeaderError)) {
 	n.leaders.mu.Lock()
 	defer n.leaders.mu.Unlock()
 	n.leaders.subscribers = append(n.leaders.subscribers, fn)
@@ -29,24 +29,24 @@ func (n *Node) roleChanged(r replica.Role) {
 	defer n.leaders.mu.Unlock()
 	if r.Leader != 0 && r.Leader != n.leaders.last {
 		for _, fn := range n.leaders.subscribers {
-			go fn(&NotLeaderError{Leader: r.Leader, Addr: n.loop.Member(r.Leader).ClientAddr, Term: r.Term})
+			go fn(&nodeloop.NotLeaderError{Leader: r.Leader, Addr: n.loop.Member(r.Leader).ClientAddr, Term: r.Term})
 		}
 	}
 	n.leaders.last = r.Leader
 }
 
 // Redirect says who leads, if that is another member that clients can go to.
-func Redirect(n *Node) *NotLeaderError {
+func (n *Node) Redirect() *nodeloop.NotLeaderError {
 	s := n.status.Load()
 	if s.LeaderAddr == "" || s.LeaderID == s.NodeID {
 		return nil
 	}
-	return &NotLeaderError{Leader: s.LeaderID, Addr: s.LeaderAddr, Term: s.Term}
+	return &nodeloop.NotLeaderError{Leader: s.LeaderID, Addr: s.LeaderAddr, Term: s.Term}
 }
 
 // StepAside hands leadership over, if this node leads and another one can, and
 // waits until it is done, but not for long: it stops.
-func StepAside(ctx context.Context, n *Node) {
+func (n *Node) StepAside(ctx context.Context) {
 	limit := 2 * n.cfg.ElectionTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -6,19 +6,20 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
 // hold lets a session take many locks, each on a lane of its own or not.
 func (n *testNode) hold(s core.SessionID, locks int, change func(*core.Acquire)) {
 	n.t.Helper()
-	done := make(chan Answer, locks)
+	done := make(chan nodeloop.Answer, locks)
 	for i := range locks {
 		cmd := core.Acquire{Session: s, Request: core.Request{N: uint64(i) + 1}, Lock: fmt.Sprintf("many/%06d", i)}
 		if change != nil {
 			change(&cmd)
 		}
-		n.Submit(cmd, func(a Answer) { done <- a })
+		n.Submit(cmd, func(a nodeloop.Answer) { done <- a })
 	}
 	for range locks {
 		n.granted(done)
@@ -34,10 +35,10 @@ func TestManyKeepalivesOfALargeSession(t *testing.T) {
 	a := n.open("a", time.Minute)
 	n.hold(a, core.MaxPerSession, nil)
 	const keepalives = 20_000
-	got := make(chan Pulse, keepalives)
+	got := make(chan nodeloop.Pulse, keepalives)
 	begun := time.Now()
 	for range keepalives {
-		n.Keepalive(a, func(p Pulse) { got <- p })
+		n.Keepalive(a, func(p nodeloop.Pulse) { got <- p })
 	}
 	late := time.NewTimer(patience)
 	for i := range keepalives {
@@ -59,10 +60,10 @@ func TestOpenAgainWhenFull(t *testing.T) {
 	a := n.open("a", time.Minute)
 	n.hold(a, core.MaxPerSession, nil)
 	const opens = 20_000
-	got := make(chan Answer, opens)
+	got := make(chan nodeloop.Answer, opens)
 	begun := time.Now()
 	for range opens {
-		n.Submit(core.Open{ID: n.NewSessionID(), SecretHash: sha256.Sum256([]byte("a")), TTL: time.Minute}, func(a Answer) { got <- a })
+		n.Submit(core.Open{ID: n.NewSessionID(), SecretHash: sha256.Sum256([]byte("a")), TTL: time.Minute}, func(a nodeloop.Answer) { got <- a })
 	}
 	late := time.NewTimer(patience)
 	for i := range opens {
@@ -89,11 +90,11 @@ func TestManySessionsEndInSeveralEntries(t *testing.T) {
 	}
 	before := n.settled().Applied
 	blocked, release := make(chan struct{}), make(chan struct{})
-	go n.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+	go n.View(t.Context(), true, func(nodeloop.Reading) { close(blocked); <-release })
 	<-blocked
-	ended, order := make(chan Answer, sessions), make(chan core.SessionID, sessions)
+	ended, order := make(chan nodeloop.Answer, sessions), make(chan core.SessionID, sessions)
 	for _, id := range ids {
-		n.Submit(core.End{ID: id}, func(a Answer) { order <- id; ended <- a })
+		n.Submit(core.End{ID: id}, func(a nodeloop.Answer) { order <- id; ended <- a })
 	}
 	close(release)
 	for i := range sessions {
@@ -105,7 +106,7 @@ func TestManySessionsEndInSeveralEntries(t *testing.T) {
 		}
 	}
 	var now uint64
-	if err := n.View(t.Context(), true, func(r Reading) { now = r.Info.Index }); err != nil {
+	if err := n.View(t.Context(), true, func(r nodeloop.Reading) { now = r.Info.Index }); err != nil {
 		t.Fatal(err)
 	}
 	if now-before < 3 {

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"testing"
 	"time"
+
+	"holdfast/internal/node/nodeloop"
 )
 
 // blockedLog returns a logger whose output is a pipe without a reader.
@@ -32,7 +34,7 @@ func TestHangExitsWithABlockedLog(t *testing.T) {
 	if dir := os.Getenv(dirVariable); dir != "" {
 		n, err := Start(t.Context(), Config{Dir: dir, Logger: blockedLog(t), hooks: Hooks{HangCheck: 10 * time.Millisecond}})
 		if err == nil {
-			err = n.View(t.Context(), true, func(Reading) { select {} })
+			err = n.View(t.Context(), true, func(nodeloop.Reading) { select {} })
 		}
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // Cluster says what this node knows of its cluster; it need not lead.
-func (n *Node) Cluster(ctx context.Context) (ClusterView, error) {
-	return call(ctx, n, true, func(l *nodeloop.Loop, done func(ClusterView, error)) { done(l.Cluster(), nil) })
+func (n *Node) Cluster(ctx context.Context) (nodeloop.ClusterView, error) {
+	return call(ctx, n, true, func(l *nodeloop.Loop, done func(nodeloop.ClusterView, error)) { done(l.Cluster(), nil) })
 }
 
 // ChangeMembers changes the membership by one step; this node must lead. Its
@@ -42,7 +42,7 @@ const maxStateWaiters = 256
 type stateWaiter func(*core.State) bool
 
 // StateAt returns the state right after an entry, which may be applied later,
-// within ctx. index 0 is now. A node that is past it says [ErrPassed].
+// within ctx. index 0 is now. A node that is past it says [nodeloop.ErrPassed].
 func (n *Node) StateAt(ctx context.Context, index uint64) (*core.State, error) {
 	st, err := call(ctx, n, true, func(l *nodeloop.Loop, done func(*core.State, error)) {
 		waiter := func(st *core.State) bool {
@@ -52,7 +52,7 @@ func (n *Node) StateAt(ctx context.Context, index uint64) (*core.State, error) {
 			case index == 0 || index == st.Index():
 				done(st.Clone(), nil)
 			case index < st.Index():
-				done(nil, fmt.Errorf("%w: it has applied entry %d: request an entry after %d", ErrPassed, st.Index(), index))
+				done(nil, fmt.Errorf("%w: it has applied entry %d: request an entry after %d", nodeloop.ErrPassed, st.Index(), index))
 			default:
 				return ctx.Err() != nil
 			}
@@ -62,12 +62,12 @@ func (n *Node) StateAt(ctx context.Context, index uint64) (*core.State, error) {
 		switch {
 		case waiter(l.State()):
 		case len(n.stateWaiters) >= maxStateWaiters:
-			done(nil, fmt.Errorf("%w: %d requests are already waiting for an entry: try again later", ErrOverloaded, maxStateWaiters))
+			done(nil, fmt.Errorf("%w: %d requests are already waiting for an entry: try again later", nodeloop.ErrOverloaded, maxStateWaiters))
 		default:
 			n.stateWaiters = append(n.stateWaiters, waiter)
 		}
 	})
-	if errors.Is(err, ErrUnknownOutcome) {
+	if errors.Is(err, nodeloop.ErrUnknownOutcome) {
 		return nil, fmt.Errorf("waiting for entry %d: %w", index, context.Cause(ctx))
 	}
 	return st, err

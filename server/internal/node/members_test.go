@@ -43,7 +43,7 @@ func TestHashAtAnEntry(t *testing.T) {
 	if is := <-got; is != want || want == "" {
 		t.Errorf("hash %s, want %s", is, want)
 	}
-	if _, err := n.StateAt(t.Context(), at); !errors.Is(err, ErrPassed) {
+	if _, err := n.StateAt(t.Context(), at); !errors.Is(err, nodeloop.ErrPassed) {
 		t.Errorf("an entry of the past: %v", err)
 	}
 	soon, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -81,7 +81,7 @@ func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 			}
 			n.do(core.Tick{}) // behind whatever was proposed
 		}
-		if err := n.View(ctx, true, func(r Reading) { version = r.State.Version() }); err != nil {
+		if err := n.View(ctx, true, func(r nodeloop.Reading) { version = r.State.Version() }); err != nil {
 			t.Fatal(err)
 		}
 		return version
@@ -93,7 +93,7 @@ func TestCasebookC11_NewerCommandIsRefusedBeforeTheLog(t *testing.T) {
 		t.Fatalf("version %d with a member that knows 1", v)
 	}
 	before := n.settled().Applied
-	if _, err := n.Do(ctx, core.Put{Lock: "new"}); !errors.Is(err, ErrTooNew) {
+	if _, err := n.Do(ctx, core.Put{Lock: "new"}); !errors.Is(err, nodeloop.ErrTooNew) {
 		t.Errorf("a newer command: %v", err)
 	}
 	if n.settled().Applied != before {
@@ -170,7 +170,7 @@ func TestRemovedNodeEnds(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("it goes on")
 	}
-	if err := n.Err(); !errors.Is(err, ErrRemoved) || !strings.Contains(err.Error(), "empty data directory") {
+	if err := n.Err(); !errors.Is(err, nodeloop.ErrRemoved) || !strings.Contains(err.Error(), "empty data directory") {
 		t.Errorf("it ends with %v", err)
 	}
 	again, err := Start(t.Context(), n.cfg)
@@ -178,7 +178,7 @@ func TestRemovedNodeEnds(t *testing.T) {
 		<-again.Done()
 		err = again.Err()
 	}
-	if !errors.Is(err, ErrRemoved) {
+	if !errors.Is(err, nodeloop.ErrRemoved) {
 		t.Errorf("it starts with %v", err)
 	}
 }
@@ -196,7 +196,7 @@ func TestEntriesThatNeverCome(t *testing.T) {
 		all.Go(func() { _, _ = n.StateAt(gone, never) })
 	}
 	testwait.Until(t, "they wait", func() bool { return waiting() == maxStateWaiters })
-	if _, err := n.StateAt(t.Context(), never); !errors.Is(err, ErrOverloaded) {
+	if _, err := n.StateAt(t.Context(), never); !errors.Is(err, nodeloop.ErrOverloaded) {
 		t.Errorf("one too many: %v", err)
 	}
 	cancel()

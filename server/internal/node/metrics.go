@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"holdfast/internal/node/nodeloop"
 )
 
 // nodeMetrics are what a node counts. All are kept even without a Registerer.
@@ -99,7 +101,7 @@ func (m *nodeMetrics) unregister() {
 }
 
 // show takes over what a status says.
-func (m *nodeMetrics) show(s Status) {
+func (m *nodeMetrics) show(s nodeloop.Status) {
 	m.leader.Set(gaugeOf(s.Role == "leader"))
 	m.applied.Set(float64(s.Applied))
 	m.sessions.Set(float64(s.Sessions))

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/store"
@@ -83,24 +84,24 @@ func (n *testNode) open(name string, ttl time.Duration) core.SessionID {
 }
 
 // acquire submits and returns the channel of answers.
-func (n *testNode) acquire(s core.SessionID, lane uint32, number uint64, lock string) <-chan Answer {
-	got := make(chan Answer, 4)
-	n.Submit(core.Acquire{Session: s, Request: core.Request{Lane: lane, N: number}, Lock: lock}, func(a Answer) { got <- a })
+func (n *testNode) acquire(s core.SessionID, lane uint32, number uint64, lock string) <-chan nodeloop.Answer {
+	got := make(chan nodeloop.Answer, 4)
+	n.Submit(core.Acquire{Session: s, Request: core.Request{Lane: lane, N: number}, Lock: lock}, func(a nodeloop.Answer) { got <- a })
 	return got
 }
 
-func (n *testNode) next(got <-chan Answer) Answer {
+func (n *testNode) next(got <-chan nodeloop.Answer) nodeloop.Answer {
 	n.t.Helper()
 	select {
 	case a := <-got:
 		return a
 	case <-time.After(patience):
 		n.t.Fatal("no answer")
-		return Answer{}
+		return nodeloop.Answer{}
 	}
 }
 
-func (n *testNode) granted(got <-chan Answer) *core.Grant {
+func (n *testNode) granted(got <-chan nodeloop.Answer) *core.Grant {
 	n.t.Helper()
 	a := n.next(got)
 	if a.Err != nil || a.Result.Status != core.Granted {
@@ -109,32 +110,32 @@ func (n *testNode) granted(got <-chan Answer) *core.Grant {
 	return a.Result.Grant
 }
 
-func (n *testNode) waiting(got <-chan Answer) {
+func (n *testNode) waiting(got <-chan nodeloop.Answer) {
 	n.t.Helper()
 	if a := n.next(got); a.Err != nil || a.Result.Status != core.Waiting {
 		n.t.Fatalf("answer is %+v, %+v", a, a.Result.Refusal)
 	}
 }
 
-func (n *testNode) keepalive(s core.SessionID) Pulse {
+func (n *testNode) keepalive(s core.SessionID) nodeloop.Pulse {
 	n.t.Helper()
-	got := make(chan Pulse, 1)
-	n.Keepalive(s, func(p Pulse) { got <- p })
+	got := make(chan nodeloop.Pulse, 1)
+	n.Keepalive(s, func(p nodeloop.Pulse) { got <- p })
 	select {
 	case p := <-got:
 		return p
 	case <-time.After(patience):
 		n.t.Fatal("no answer to a keepalive")
-		return Pulse{}
+		return nodeloop.Pulse{}
 	}
 }
 
 // settled is the status after everything that was answered so far: it is
 // published at the end of a turn of the loop, and answers go out within.
-func (n *testNode) settled() Status {
+func (n *testNode) settled() nodeloop.Status {
 	n.t.Helper()
 	for range 2 {
-		if err := n.View(context.Background(), true, func(Reading) {}); err != nil {
+		if err := n.View(context.Background(), true, func(nodeloop.Reading) {}); err != nil {
 			n.t.Fatal(err)
 		}
 	}
@@ -143,7 +144,7 @@ func (n *testNode) settled() Status {
 
 func (n *testNode) hash() (h [32]byte, index uint64) {
 	n.t.Helper()
-	err := n.View(context.Background(), false, func(r Reading) { h, index = r.State.Hash(), r.Info.Index })
+	err := n.View(context.Background(), false, func(r nodeloop.Reading) { h, index = r.State.Hash(), r.Info.Index })
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -167,7 +168,7 @@ func TestNodeLife(t *testing.T) {
 	if second := n.granted(wait); second.Number != 2 || second.Session != b {
 		t.Errorf("second grant is %+v", second)
 	}
-	if p := n.keepalive(12345); !errors.Is(p.Err, ErrSessionLost) {
+	if p := n.keepalive(12345); !errors.Is(p.Err, nodeloop.ErrSessionLost) {
 		t.Errorf("pulse of nobody's session is %+v", p)
 	}
 	st := n.settled()
@@ -219,7 +220,7 @@ func TestPulseTellsOfRevokes(t *testing.T) {
 	first, second := n.granted(n.acquire(a, 0, 1, "l")), n.granted(n.acquire(a, 1, 1, "m"))
 	n.do(core.Revoke{Lock: "l", Grant: first.Number, Cause: core.ByOperator, By: "kim"})
 	n.do(core.Revoke{Lock: "m", Grant: second.Number, Now: true, Cause: core.ByOperator, By: "lee"})
-	want := []Revocation{
+	want := []nodeloop.Revocation{
 		{Grant: first.Number, Lock: "l", Cause: core.ByOperator, By: "kim"},
 		{Grant: second.Number, Lock: "m", Cause: core.ByOperator, By: "lee", Gone: true},
 	}
@@ -261,14 +262,14 @@ const patience = testwait.Timeout
 func TestReadIsImmutable(t *testing.T) {
 	n := startTestNode(t, nil)
 	a := n.open("a", time.Hour)
-	r, err := Read(t.Context(), n.Node, false)
+	r, err := n.Read(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ago, heard := r.Heard(a)
 	left := r.TTLLeft(a)
-	if !heard || left <= 0 || left > time.Hour || NoQuorum(n.Node) {
-		t.Fatalf("heard %v, %v left, no quorum %v", heard, left, NoQuorum(n.Node))
+	if !heard || left <= 0 || left > time.Hour || n.NoQuorum() {
+		t.Fatalf("heard %v, %v left, no quorum %v", heard, left, n.NoQuorum())
 	}
 	n.keepalive(a)
 	n.do(core.End{ID: a})

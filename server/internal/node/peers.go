@@ -68,7 +68,7 @@ func (c PeerConfig) listed(name string) string {
 }
 
 // Port returns the peer port, or nil if the node has none.
-func Port(n *Node) *peer.Port { return n.port }
+func (n *Node) Port() *peer.Port { return n.port }
 
 // PeerStats counts what the port for members did; the zero value without one.
 func (n *Node) PeerStats() peer.Stats {

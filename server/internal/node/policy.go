@@ -3,7 +3,6 @@ package node
 import (
 	"sync/atomic"
 
-	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 )
@@ -21,7 +20,7 @@ func (p *AppliedPolicy) Logins() *core.Logins { return p.logins.Load() }
 
 // Policy returns this member's policy. It is at least as new as any state, keyspace
 // or event that was obtained from the node before the call.
-func Policy(n *Node) *AppliedPolicy { return n.policy.Load() }
+func (n *Node) Policy() *AppliedPolicy { return n.policy.Load() }
 
 func (n *Node) publishPolicy(st *core.State) {
 	p, revision := st.Policy()
@@ -38,6 +37,3 @@ func (n *Node) publishPolicy(st *core.State) {
 		close(old.Replaced)
 	}
 }
-
-// IsRetry reports whether a request has already been executed.
-func IsRetry(st *core.State, cmd core.Command) bool { return nodeloop.IsRetry(st, cmd) }

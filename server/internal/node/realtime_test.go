@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 )
@@ -28,7 +29,7 @@ func TestNodeExpiry(t *testing.T) {
 	if took := time.Since(start); took < time.Second || took > 10*time.Second {
 		t.Errorf("a silent session with a TTL of 1s held on for %v", took)
 	}
-	if p := n.keepalive(a); !errors.Is(p.Err, ErrSessionLost) {
+	if p := n.keepalive(a); !errors.Is(p.Err, nodeloop.ErrSessionLost) {
 		t.Errorf("pulse of an expired session is %+v", p)
 	}
 }
@@ -40,7 +41,7 @@ func TestCasebookC18_TTLIsNeverNonsense(t *testing.T) {
 	const ttl = 2 * time.Second
 	a := n.open("a", ttl)
 	look := func(stale bool) {
-		err := n.View(context.Background(), stale, func(r Reading) {
+		err := n.View(context.Background(), stale, func(r nodeloop.Reading) {
 			if left := r.TTLLeft(a); left < 0 || left > ttl {
 				t.Errorf("stale %v: %v left of %v", stale, left, ttl)
 			}
@@ -54,7 +55,7 @@ func TestCasebookC18_TTLIsNeverNonsense(t *testing.T) {
 				t.Errorf("reading is %+v, clock %d", r.Info, r.Clock)
 			}
 		})
-		if err != nil && !errors.As(err, new(*NotLeaderError)) {
+		if err != nil && !errors.As(err, new(*nodeloop.NotLeaderError)) {
 			t.Fatal(err)
 		}
 	}
@@ -65,7 +66,7 @@ func TestCasebookC18_TTLIsNeverNonsense(t *testing.T) {
 	look(true)
 	look(false)
 	alive := func() (ok bool) {
-		if err := n.View(context.Background(), false, func(r Reading) { ok = r.State.HasSession(a) }); err != nil {
+		if err := n.View(context.Background(), false, func(r nodeloop.Reading) { ok = r.State.HasSession(a) }); err != nil {
 			t.Fatal(err)
 		}
 		return ok
@@ -80,10 +81,10 @@ func TestHungDisk(t *testing.T) {
 	a := n.open("a", time.Second)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
 	s.door.Lock()
-	release := make(chan Answer, 1)
-	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x Answer) { release <- x })
+	release := make(chan nodeloop.Answer, 1)
+	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x nodeloop.Answer) { release <- x })
 	testwait.Until(t, "the node says that its disk hangs", func() bool {
-		n.Keepalive(a, func(Pulse) {})
+		n.Keepalive(a, func(nodeloop.Pulse) {})
 		ok, why := n.Ready()
 		return !ok && strings.Contains(why, "disk: a write has not returned")
 	})
@@ -91,11 +92,11 @@ func TestHungDisk(t *testing.T) {
 		t.Errorf("a healthy session is told %v while the disk hangs", p.Err)
 	}
 	testwait.Until(t, "new work is refused", func() bool {
-		n.Keepalive(a, func(Pulse) {})
+		n.Keepalive(a, func(nodeloop.Pulse) {})
 		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 		defer cancel()
 		_, err := n.Do(ctx, core.Open{ID: 99, SecretHash: [32]byte{9}, TTL: time.Second})
-		return errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "disk")
+		return errors.Is(err, nodeloop.ErrOverloaded) && strings.Contains(err.Error(), "disk")
 	})
 	select {
 	case x := <-release:
@@ -107,7 +108,7 @@ func TestHungDisk(t *testing.T) {
 		t.Errorf("the release gets %+v", x)
 	}
 	testwait.Until(t, "the node is ready again", func() bool {
-		n.Keepalive(a, func(Pulse) {})
+		n.Keepalive(a, func(nodeloop.Pulse) {})
 		ok, _ := n.Ready()
 		return ok
 	})
@@ -151,17 +152,17 @@ func TestWorkIsNoHang(t *testing.T) {
 	blocked, release := make(chan struct{}), make(chan struct{})
 	var views sync.WaitGroup
 	views.Go(func() {
-		n.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+		n.View(t.Context(), true, func(nodeloop.Reading) { close(blocked); <-release })
 	})
 	<-blocked
 	const busy = 8
 	for range busy {
 		views.Go(func() {
-			n.View(t.Context(), true, func(Reading) { <-time.After(60 * time.Millisecond) })
+			n.View(t.Context(), true, func(nodeloop.Reading) { <-time.After(60 * time.Millisecond) })
 		})
 	}
 	testwait.Until(t, "all wait for one turn", func() bool {
-		return Queued(n.Node) == busy
+		return n.Queued() == busy
 	})
 	close(release)
 	views.Wait()

@@ -29,27 +29,21 @@ func (n *Node) NewSessionID() core.SessionID {
 // the goroutine that calls Submit, and must not block.
 //
 // Submitting an acquire with the same session, lane and number again while it
-// waits is the same request: the older sink gets [ErrReplaced], the new one
-// the answer. An open beyond MaxSessions is refused with [ErrOverloaded].
-func (n *Node) Submit(cmd core.Command, sink func(Answer)) {
+// waits is the same request: the older sink gets [nodeloop.ErrReplaced], the new one
+// the answer. An open beyond MaxSessions is refused with [nodeloop.ErrOverloaded].
+func (n *Node) Submit(cmd core.Command, sink func(nodeloop.Answer)) {
 	if sink == nil {
-		sink = func(Answer) {}
+		sink = func(nodeloop.Answer) {}
 	}
 	n.in.put(nodeloop.Request{Command: cmd, OnAnswer: sink})
 }
 
-// Submission holds the arguments of [Node.Submit]. Sink must not be nil.
-type Submission struct {
-	Command core.Command
-	Sink    func(Answer)
-}
-
-// SubmitBatch submits commands together, so that they can share a log entry. It
-// does not keep the slice.
-func SubmitBatch(n *Node, batch []Submission) {
+// SubmitBatch submits commands together, so that they can share a log entry. Each
+// request must have an OnAnswer. It does not keep the slice.
+func (n *Node) SubmitBatch(batch []nodeloop.Request) {
 	n.in.mu.Lock()
-	for _, s := range batch {
-		n.in.putLocked(nodeloop.Request{Command: s.Command, OnAnswer: s.Sink})
+	for _, r := range batch {
+		n.in.putLocked(r)
 	}
 	n.in.mu.Unlock()
 	n.in.wake()
@@ -64,13 +58,13 @@ func (n *Node) Do(ctx context.Context, cmd core.Command) (core.Result, error) {
 
 // DoAudited is Do for a command whose record goes into the same entry: both are
 // applied, or neither is.
-func DoAudited(ctx context.Context, n *Node, cmd core.Command, record core.Audit) (core.Result, error) {
+func (n *Node) DoAudited(ctx context.Context, cmd core.Command, record core.Audit) (core.Result, error) {
 	return n.doCommand(ctx, cmd, &record)
 }
 
 func (n *Node) doCommand(ctx context.Context, cmd core.Command, record *core.Audit) (core.Result, error) {
 	got := make(chan outcome[core.Result], 2)
-	n.in.put(nodeloop.Request{Command: cmd, Audit: record, OnAnswer: func(a Answer) { got <- outcome[core.Result]{a.Result, a.Err} }})
+	n.in.put(nodeloop.Request{Command: cmd, Audit: record, OnAnswer: func(a nodeloop.Answer) { got <- outcome[core.Result]{a.Result, a.Err} }})
 	return await(ctx, got)
 }
 
@@ -96,14 +90,14 @@ func await[T any](ctx context.Context, got <-chan outcome[T]) (none T, _ error) 
 	case o := <-got:
 		return o.value, o.err
 	case <-ctx.Done():
-		return none, fmt.Errorf("%w: no answer in time: %w", ErrUnknownOutcome, context.Cause(ctx))
+		return none, fmt.Errorf("%w: no answer in time: %w", nodeloop.ErrUnknownOutcome, context.Cause(ctx))
 	}
 }
 
 // Keepalive says that the client of a session was heard at this instant. The
 // sink is called exactly once, under the same rules as that of
 // [Node.Submit], once leadership was confirmed after this instant (B5).
-func (n *Node) Keepalive(session core.SessionID, sink func(Pulse)) {
+func (n *Node) Keepalive(session core.SessionID, sink func(nodeloop.Pulse)) {
 	n.in.put(nodeloop.Request{Session: session, OnPulse: sink, Arrived: n.now()})
 }
 
@@ -112,29 +106,29 @@ func (n *Node) Keepalive(session core.SessionID, sink func(Pulse)) {
 // everything that was answered before View was called. fn must be short, must
 // not block, and must not keep the Reading.
 //
-// The error is nil if and only if fn was called: else a [*NotLeaderError],
+// The error is nil if and only if fn was called: else a [*nodeloop.NotLeaderError],
 // ErrOverloaded, ErrStopped, ErrPoisoned, or that of ctx.
-func (n *Node) View(ctx context.Context, stale bool, fn func(Reading)) error {
-	return ViewUrgent(ctx, n, stale, false, fn)
+func (n *Node) View(ctx context.Context, stale bool, fn func(nodeloop.Reading)) error {
+	return n.ViewUrgent(ctx, stale, false, fn)
 }
 
 // ViewUrgent is View; urgent is for what must be read before something urgent can be
 // submitted.
-func ViewUrgent(ctx context.Context, n *Node, stale, urgent bool, fn func(Reading)) error {
+func (n *Node) ViewUrgent(ctx context.Context, stale, urgent bool, fn func(nodeloop.Reading)) error {
 	return n.view(ctx, nodeloop.Read{Stale: stale, Urgent: urgent}, fn)
 }
 
 // Read returns an immutable Reading that any goroutine may use and keep. It
 // costs the loop constant time. Freshness and errors are as for [Node.View].
-func Read(ctx context.Context, n *Node, stale bool) (r Reading, err error) {
-	err = n.view(ctx, nodeloop.Read{Stale: stale, Detach: true}, func(got Reading) { r = got })
+func (n *Node) Read(ctx context.Context, stale bool) (r nodeloop.Reading, err error) {
+	err = n.view(ctx, nodeloop.Read{Stale: stale, Detach: true}, func(got nodeloop.Reading) { r = got })
 	return r, err
 }
 
-func (n *Node) view(ctx context.Context, read nodeloop.Read, fn func(Reading)) error {
+func (n *Node) view(ctx context.Context, read nodeloop.Read, fn func(nodeloop.Reading)) error {
 	var claimed atomic.Bool // by the loop to run fn, or by the caller to give up
 	done := make(chan error, 1)
-	read.Done = func(r Reading, err error) {
+	read.Done = func(r nodeloop.Reading, err error) {
 		if err == nil && claimed.CompareAndSwap(false, true) {
 			fn(r)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
@@ -42,18 +43,18 @@ func TestNodeWithoutQuorum(t *testing.T) {
 	if ok, why := n.Ready(); ok || why != "no leader is elected" {
 		t.Errorf("ready %v, %q", ok, why)
 	}
-	testwait.Until(t, "the node reports the missing quorum", func() bool { return NoQuorum(node) })
+	testwait.Until(t, "the node reports the missing quorum", func() bool { return node.NoQuorum() })
 	notLeader := func(what string, err error) {
 		t.Helper()
-		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
+		if _, ok := errors.AsType[*nodeloop.NotLeaderError](err); !ok {
 			t.Errorf("%s gets %v", what, err)
 		}
 	}
 	_, err = n.Do(context.Background(), core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Second})
 	notLeader("an open", err)
 	notLeader("a keepalive", n.keepalive(1).Err)
-	notLeader("a view", n.View(context.Background(), false, func(Reading) { t.Error("viewed") }))
-	if err := n.View(context.Background(), true, func(r Reading) {
+	notLeader("a view", n.View(context.Background(), false, func(nodeloop.Reading) { t.Error("viewed") }))
+	if err := n.View(context.Background(), true, func(r nodeloop.Reading) {
 		if !r.Info.Stale || r.Info.Age < 10*time.Millisecond || r.Info.Index != 1 {
 			t.Errorf("reading is %+v", r.Info)
 		}

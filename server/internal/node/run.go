@@ -88,7 +88,7 @@ func (n *Node) shutDown() {
 		n.port.Close()
 	}
 	if err := n.disk.close(); err != nil && n.err == nil {
-		n.err = fmt.Errorf("%w: %w", ErrPoisoned, err)
+		n.err = fmt.Errorf("%w: %w", nodeloop.ErrPoisoned, err)
 	}
 	n.met.unregister()
 	asynclog.Flush(n.log)

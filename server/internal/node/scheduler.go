@@ -84,7 +84,7 @@ func (s *scheduler) wakeBy(at, now time.Duration) {
 // AfterAnswers calls fn once the loop has delivered the answers that are ready, or
 // at once if it is idle. A sink uses it to send the answers of a whole entry
 // together. fn must not block.
-func AfterAnswers(n *Node, fn func()) {
+func (n *Node) AfterAnswers(fn func()) {
 	s := &n.in.scheduler
 	s.mu.Lock()
 	later := s.turning

@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/replica"
@@ -74,7 +75,7 @@ func (v *smallVolume) SaveSnapshot(snap *raftpb.Snapshot) error {
 func (n *testNode) admitted(cmd core.Command) bool {
 	n.t.Helper()
 	_, err := n.Do(n.t.Context(), cmd)
-	if err != nil && !errors.Is(err, ErrOverloaded) {
+	if err != nil && !errors.Is(err, nodeloop.ErrOverloaded) {
 		n.t.Fatalf("%T: %v", cmd, err)
 	}
 	return err == nil

@@ -36,7 +36,7 @@ type Node struct {
 	identity identity
 	checker  *integrity.Checker
 
-	status                 atomic.Pointer[Status]
+	status                 atomic.Pointer[nodeloop.Status]
 	beat                   atomic.Uint64 // counts the loop's steps: it moves
 	hung, noQuorum, behind atomic.Bool
 	led                    chan struct{} // signalled when a leader is known
@@ -229,12 +229,12 @@ func (n *Node) newReplica(s *store.Store) (*replica.Machine, error) {
 		return nil, fmt.Errorf("%w: the snapshot in %s has incarnation %016x, but the directory has %016x: restore it from a backup", ErrSetup, n.cfg.Dir, got, s.Meta().Incarnation)
 	}
 	if m.Removed() {
-		return nil, fmt.Errorf("%w: %s", ErrRemoved, nodeloop.RemovedAdvice)
+		return nil, fmt.Errorf("%w: %s", nodeloop.ErrRemoved, nodeloop.RemovedAdvice)
 	}
 	return m, nil
 }
 
-// Stop ends the node cleanly: new requests get [ErrStopped], the entry in
+// Stop ends the node cleanly: new requests get [nodeloop.ErrStopped], the entry in
 // flight is finished, the store is flushed and closed. If ctx ends first Stop
 // returns its error, and the node ends as soon as its disk lets it. Stop may
 // be called more than once; it returns what [Node.Err] does.
@@ -252,7 +252,7 @@ func (n *Node) Stop(ctx context.Context) error {
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err says, once Done is closed, why the node ended: nil after Stop, else for
-// example an error that is [ErrPoisoned].
+// example an error that is [nodeloop.ErrPoisoned].
 func (n *Node) Err() error {
 	select {
 	case <-n.done:

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"holdfast/internal/node/nodeloop"
 )
 
 // The hang detector checks the loop once a second. After this many checks
@@ -15,7 +17,7 @@ const (
 )
 
 // Status says what the node is doing, as of its loop's last turn.
-func (n *Node) Status() Status {
+func (n *Node) Status() nodeloop.Status {
 	s := *n.status.Load()
 	if n.hung.Load() {
 		s.Ready, s.Reason = false, "the node's loop is not responding"
@@ -30,21 +32,21 @@ func (n *Node) Ready() (bool, string) {
 }
 
 // Beat returns a counter that rises while the loop makes progress.
-func Beat(n *Node) uint64 { return n.beat.Load() }
+func (n *Node) Beat() uint64 { return n.beat.Load() }
 
 // Hung reports whether the loop has made no progress for three seconds.
-func Hung(n *Node) bool { return n.hung.Load() }
+func (n *Node) Hung() bool { return n.hung.Load() }
 
 // NoQuorum reports whether the node has been without a leader for longer than
 // an election takes. Its state may then be arbitrarily stale.
-func NoQuorum(n *Node) bool { return n.noQuorum.Load() }
+func (n *Node) NoQuorum() bool { return n.noQuorum.Load() }
 
 // Behind reports whether the node's state is known to be out of date: it has not
 // caught up since it started, or it has stopped applying entries.
-func Behind(n *Node) bool { return n.behind.Load() }
+func (n *Node) Behind() bool { return n.behind.Load() }
 
 // CannotForward reports whether forwarding connections to the leader are blocked.
-func CannotForward(n *Node) bool {
+func (n *Node) CannotForward() bool {
 	return n.port != nil && n.port.Status(n.status.Load().LeaderID).ForwardingBlocked
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -39,7 +40,7 @@ type hub struct {
 
 // OnEvents makes the loop call fn with the events of each entry that it applies. fn
 // must neither block nor keep the slice. It replaces an earlier function.
-func OnEvents(n *Node, fn func([]core.Event)) { n.hub.observer.Store(&fn) }
+func (n *Node) OnEvents(fn func([]core.Event)) { n.hub.observer.Store(&fn) }
 
 // start sets the revision from which on publish is called.
 func (h *hub) start(at core.Revision) {
@@ -153,7 +154,7 @@ type Watch struct {
 
 // Watch starts to watch the events after a revision, on any node; it may lag
 // behind the leader there, but never skips. A revision that the node has not
-// reached yet is waited for. The error is [ErrCompacted], ErrStopped or
+// reached yet is waited for. The error is [nodeloop.ErrCompacted], ErrStopped or
 // ErrPoisoned.
 func (n *Node) Watch(after core.Revision) (*Watch, error) {
 	w := &Watch{node: n, after: after}
@@ -171,16 +172,16 @@ func (n *Node) Watch(after core.Revision) (*Watch, error) {
 
 // Next waits for events and returns them in order, the events of one revision
 // always together, with the revision up to which the watcher has now seen
-// everything. A watcher that fell behind what is kept gets [ErrCompacted]:
+// everything. A watcher that fell behind what is kept gets [nodeloop.ErrCompacted]:
 // it must load the state anew and watch from its revision.
 func (w *Watch) Next(ctx context.Context) ([]core.Event, core.Revision, error) {
-	events, revision, err := NextEvents(ctx, w, watchBatch)
+	events, revision, err := w.NextEvents(ctx, watchBatch)
 	return slices.Clone(events), revision, err
 }
 
 // NextEvents is [Watch.Next] with at most limit events, unless one revision
 // alone has more. The events are shared with other watchers, and read only.
-func NextEvents(ctx context.Context, w *Watch, limit int) ([]core.Event, core.Revision, error) {
+func (w *Watch) NextEvents(ctx context.Context, limit int) ([]core.Event, core.Revision, error) {
 	for {
 		events, kept, wait, err := w.node.hub.read(w.after, limit)
 		if err == nil && !kept {
@@ -208,13 +209,13 @@ func NextEvents(ctx context.Context, w *Watch, limit int) ([]core.Event, core.Re
 
 // older asks the state for events that are no longer in the hub.
 func (w *Watch) older(ctx context.Context, limit int) ([]core.Event, error) {
-	r, err := Read(ctx, w.node, true)
+	r, err := w.node.Read(ctx, true)
 	if err != nil {
 		return nil, err
 	}
 	events, ok := w.node.hub.large.eventsAfter(r.State, w.after, limit)
 	if !ok {
-		return nil, fmt.Errorf("%w: revision %d", ErrCompacted, w.after)
+		return nil, fmt.Errorf("%w: revision %d", nodeloop.ErrCompacted, w.after)
 	}
 	return events, nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -65,10 +66,10 @@ func TestWatch(t *testing.T) {
 	if err := n.Stop(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := again.Next(context.Background()); !errors.Is(err, ErrStopped) {
+	if _, _, err := again.Next(context.Background()); !errors.Is(err, nodeloop.ErrStopped) {
 		t.Errorf("a watch of a stopped node says %v", err)
 	}
-	if _, err := n.Watch(0); !errors.Is(err, ErrStopped) {
+	if _, err := n.Watch(0); !errors.Is(err, nodeloop.ErrStopped) {
 		t.Errorf("Watch of a stopped node says %v", err)
 	}
 }
@@ -129,10 +130,10 @@ func TestSlowWatcher(t *testing.T) {
 	if count < 64*250 {
 		t.Errorf("%d events of %d", count, 64*250)
 	}
-	if _, _, err := slow.Next(context.Background()); !errors.Is(err, ErrCompacted) {
+	if _, _, err := slow.Next(context.Background()); !errors.Is(err, nodeloop.ErrCompacted) {
 		t.Errorf("the slow watcher gets %v", err)
 	}
-	if _, err := n.Watch(1); !errors.Is(err, ErrCompacted) {
+	if _, err := n.Watch(1); !errors.Is(err, nodeloop.ErrCompacted) {
 		t.Errorf("Watch from long ago says %v", err)
 	}
 }

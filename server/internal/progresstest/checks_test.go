@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"holdfast/server/internal/node"
 )
 
 const (
@@ -186,7 +184,7 @@ func (r *run) checkEqualStates() {
 	for deadline := time.Now().Add(noticeLimit); ; pass(r.t.Context(), checkInterval) {
 		hashes, indexes := map[[32]byte]bool{}, map[uint64]bool{}
 		for _, m := range r.members {
-			reading, err := node.Read(r.t.Context(), m.node, true)
+			reading, err := m.node.Read(r.t.Context(), true)
 			if err != nil {
 				r.failf("reading the state of %s: %v", m.Name, err)
 				return

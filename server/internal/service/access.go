@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
@@ -47,7 +48,7 @@ var withoutPolicy = &access{Subject: auth.Subject{Identity: policy.Unrestricted}
 // access returns the caller's current identity, from any goroutine. Unless something
 // has changed it costs three atomic loads, so streams call it for each frame.
 func (c *Call) access() *access {
-	applied := node.Policy(c.s.node)
+	applied := c.s.node.Policy()
 	if applied.Policy == nil {
 		if c.caller.NoCertificate {
 			return c.s.lockedOut(applied)
@@ -147,7 +148,7 @@ func (s *Service) syncPolicy(ctx context.Context) {
 
 // awaitPolicy reports whether this member reaches a revision of the policy in time.
 func (s *Service) awaitPolicy(ctx context.Context, revision uint64) bool {
-	for p := node.Policy(s.node); p.Revision < revision; p = node.Policy(s.node) {
+	for p := s.node.Policy(); p.Revision < revision; p = s.node.Policy() {
 		select {
 		case <-p.Replaced:
 		case <-time.After(holdTime):
@@ -167,7 +168,7 @@ func (s *Service) followOperatorTokens() {
 		case <-s.node.Done():
 			return
 		case <-tick:
-			if node.Policy(s.node).Policy != nil {
+			if s.node.Policy().Policy != nil {
 				s.cfg.Auth.Reload()
 			}
 		}
@@ -223,7 +224,7 @@ func (c *Call) admitRequest(ctx context.Context, cmd core.Command, n need) error
 		return err
 	}
 	retry := false
-	err := c.s.node.View(ctx, false, func(r node.Reading) { retry = node.IsRetry(r.State, cmd) })
+	err := c.s.node.View(ctx, false, func(r nodeloop.Reading) { retry = nodeloop.IsRetry(r.State, cmd) })
 	if err != nil || retry {
 		return noEffect(err) // a follower leaves the decision to the leader
 	}

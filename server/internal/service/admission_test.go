@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
-	"holdfast/server/internal/node"
 )
 
 // startRead admits a read with a response of n bytes. An abort ends it.
@@ -83,9 +83,9 @@ func TestWatchersAreLimited(t *testing.T) {
 // The end of a session is one revision, however many locks it held.
 func TestWatchersShareLargeRevisions(t *testing.T) {
 	s, n := startService(t)
-	n.Submit(core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Hour}, func(node.Answer) {})
+	n.Submit(core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Hour}, func(nodeloop.Answer) {})
 	for i := range uint64(500) {
-		n.Submit(core.Acquire{Session: 1, Request: core.Request{N: i + 1}, Lock: fmt.Sprint(i)}, func(node.Answer) {})
+		n.Submit(core.Acquire{Session: 1, Request: core.Request{N: i + 1}, Lock: fmt.Sprint(i)}, func(nodeloop.Answer) {})
 	}
 	last, putErr := n.Do(t.Context(), core.Put{Lock: "last"})
 	if _, err := n.Do(t.Context(), core.End{ID: 1}); err != nil || putErr != nil {
@@ -103,7 +103,7 @@ func TestWatchersShareLargeRevisions(t *testing.T) {
 		if a, b := lastEvent(), lastEvent(); a != b {
 			t.Errorf("each watcher has its own copy from the %s", source)
 		}
-		node.ForgetEvents(n, last.Revision+1)
+		n.ForgetEvents(last.Revision + 1)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 const (
@@ -67,7 +67,7 @@ func (c *Call) operate(ctx context.Context, op *operation, do func() error) erro
 // doAudited proposes a command and its record in one log entry.
 func (s *Service) doAudited(ctx context.Context, op *operation, cmd core.Command) (core.Result, error) {
 	op.recorded = true
-	res, err := node.DoAudited(ctx, s.node, cmd, op.record(0, "", 1))
+	res, err := s.node.DoAudited(ctx, cmd, op.record(0, "", 1))
 	return res, s.resultError(res, err)
 }
 
@@ -122,7 +122,7 @@ func (s *Service) logAudit(op *operation, outcome core.AuditOutcome, err error) 
 // RecordAudit commits a record if this member leads. Adapters may offer it to
 // peers only. A cluster whose version has no audit records ignores it.
 func (s *Service) RecordAudit(ctx context.Context, record core.Audit) error {
-	if _, err := s.do(ctx, record); !errors.Is(err, node.ErrTooNew) {
+	if _, err := s.do(ctx, record); !errors.Is(err, nodeloop.ErrTooNew) {
 		return err
 	}
 	return nil
@@ -141,7 +141,7 @@ func (s *Service) commitAudit(ctx context.Context, record core.Audit, retry bool
 			}
 			err = s.cfg.Peers.RecordAudit(ctx, leader, record)
 		}
-		if e := Classify(err); !retry || e.Kind != driver.Unavailable || e.Outcome != driver.No || errors.Is(err, node.ErrStopped) || errors.Is(err, node.ErrPoisoned) {
+		if e := Classify(err); !retry || e.Kind != driver.Unavailable || e.Outcome != driver.No || errors.Is(err, nodeloop.ErrStopped) || errors.Is(err, nodeloop.ErrPoisoned) {
 			return err
 		}
 		select {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/backup"
-	"holdfast/server/internal/node"
 )
 
 const (
@@ -24,7 +24,7 @@ func (c *Call) Backup(ctx context.Context, stale bool, maxVersion uint32, by str
 	return c.operate(ctx, op, func() error {
 		defer s.backups.Add(-1)
 		if s.backups.Add(1) > maxBackups {
-			return fmt.Errorf("%w: %d backups are in progress: try again when one has finished", node.ErrOverloaded, maxBackups)
+			return fmt.Errorf("%w: %d backups are in progress: try again when one has finished", nodeloop.ErrOverloaded, maxBackups)
 		}
 		if err := s.begin(ctx, op); err != nil && !stale {
 			return err

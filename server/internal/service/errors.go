@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/replica"
 )
 
 // NotLeaderError is in the chain of an error that names the leader.
-type NotLeaderError = node.NotLeaderError
+type NotLeaderError = nodeloop.NotLeaderError
 
 // RevisionError is in the chain of an error that reports a revision: the one that
 // a compare-and-set found, or the one to watch from.
@@ -37,14 +37,14 @@ var errorKinds = []struct {
 	kind driver.Kind
 	errs []error
 }{
-	{driver.Overloaded, []error{node.ErrOverloaded}},
-	{driver.Unsupported, []error{node.ErrTooNew}},
-	{driver.SessionLost, []error{node.ErrSessionLost}},
-	{driver.NotFound, []error{node.ErrCompacted, node.ErrPassed, replica.ErrNoMember}},
+	{driver.Overloaded, []error{nodeloop.ErrOverloaded}},
+	{driver.Unsupported, []error{nodeloop.ErrTooNew}},
+	{driver.SessionLost, []error{nodeloop.ErrSessionLost}},
+	{driver.NotFound, []error{nodeloop.ErrCompacted, nodeloop.ErrPassed, replica.ErrNoMember}},
 	{driver.Busy, []error{replica.ErrChangePending, replica.ErrLagging}},
 	{driver.Invalid, []error{replica.ErrBadMember}},
-	{driver.Conflict, []error{node.ErrNoTransfer, replica.ErrMemberExists, replica.ErrRemovedID, replica.ErrLosesQuorum}},
-	{driver.Unavailable, []error{node.ErrStopped, node.ErrPoisoned, ErrUnreachable}},
+	{driver.Conflict, []error{nodeloop.ErrNoTransfer, replica.ErrMemberExists, replica.ErrRemovedID, replica.ErrLosesQuorum}},
+	{driver.Unavailable, []error{nodeloop.ErrStopped, nodeloop.ErrPoisoned, ErrUnreachable}},
 }
 
 // Classify returns a new error with the kind and outcome of err. The outcome is
@@ -58,7 +58,7 @@ func Classify(err error) *driver.Error {
 		e.Outcome, e.Msg = driver.No, redirect.Error()
 		return e
 	}
-	if errors.Is(err, node.ErrUnknownOutcome) {
+	if errors.Is(err, nodeloop.ErrUnknownOutcome) {
 		e.Msg = err.Error() + ": resend the same request to learn whether it took effect"
 		return e
 	}
@@ -70,7 +70,7 @@ func Classify(err error) *driver.Error {
 	}
 	if cancelled(err) {
 		e.Msg = fmt.Sprintf("the caller stopped waiting (%v): resend the same request", err)
-	} else if !errors.Is(err, node.ErrReplaced) {
+	} else if !errors.Is(err, nodeloop.ErrReplaced) {
 		e.Kind = driver.Internal
 	}
 	return e

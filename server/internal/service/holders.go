@@ -89,7 +89,7 @@ func checkRenewable(s *core.State, id core.SessionID) error {
 func (s *Service) closeLapsedStreams() {
 	reason := unknownEffect(Refuse(driver.Unavailable, "the stream's credential was removed from the access policy: connect again with a valid one"))
 	for {
-		applied, wait := node.Policy(s.node), time.Duration(math.MaxInt64)
+		applied, wait := s.node.Policy(), time.Duration(math.MaxInt64)
 		if applied.Policy != nil {
 			wait = s.closeLapsed(reason)
 		}
@@ -124,7 +124,7 @@ func (s *Service) closeLapsed(reason error) (wait time.Duration) {
 }
 
 func (s *Service) leaseHolder(lease int64) policy.Holder {
-	store, _, _ := node.Keys(s.node)
+	store, _, _ := s.node.Keys()
 	return policy.Holder(store.LeaseHolder(lease))
 }
 
@@ -150,7 +150,7 @@ func (c *Call) renewsAs(a *access, h policy.Holder) policy.ID {
 // identity is removed. A member with an older policy cannot prolong a removed credential.
 func (s *Service) mayRenew(r relay.Request) bool {
 	h := s.leaseHolder(r.Lease)
-	p := node.Policy(s.node)
+	p := s.node.Policy()
 	if p.Lapsed(h, time.Now()) && r.Actor.Policy != p.Revision {
 		return false
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/node/policy"
-	"holdfast/server/internal/node"
 )
 
 // maxMetricIdentities bounds the number of series: an identity has at most 19.
@@ -35,7 +34,7 @@ func (identityMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements [prometheus.Collector].
 func (m identityMetrics) Collect(ch chan<- prometheus.Metric) {
-	if node.Policy(m.s.node).Policy == nil || node.Hung(m.s.node) {
+	if m.s.node.Policy().Policy == nil || m.s.node.Hung() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(m.s.stopping, time.Second)

@@ -8,7 +8,6 @@ import (
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
 )
 
@@ -43,7 +42,7 @@ func (s *Service) toRun(txn *keyspace.Txn) need {
 		if who == policy.Unrestricted {
 			return ""
 		}
-		store, _, _ := node.Keys(s.node)
+		store, _, _ := s.node.Keys()
 		return unless(who != policy.Nobody && mayRun(who, store, txn), "a right on a key of the request")
 	}
 }
@@ -114,7 +113,7 @@ func (c *Call) writeAs(ctx context.Context, n need, command func(core.Actor) cor
 // ServePeerKeyRequest is the [relay.Handler] for other members. Under a policy it
 // takes their word for a caller's identity only if they are authenticated.
 func (s *Service) ServePeerKeyRequest(ctx context.Context, r relay.Request, reply func(relay.Response)) {
-	if s.cfg.OpenPeers && node.Policy(s.node).Policy != nil && r.Kind != relay.Renew && r.Kind != relay.ReadRevision {
+	if s.cfg.OpenPeers && s.node.Policy().Policy != nil && r.Kind != relay.Renew && r.Kind != relay.ReadRevision {
 		reply(relay.Response{Err: core.ErrDenied})
 		return
 	}

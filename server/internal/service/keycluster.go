@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
 )
 
@@ -25,7 +25,7 @@ func (c *Call) KeyMembers(ctx context.Context) (members []KeyMember, err error) 
 		return nil, err
 	}
 	self := c.s.node.Status().NodeID
-	err = c.s.node.View(ctx, true, func(r node.Reading) {
+	err = c.s.node.View(ctx, true, func(r nodeloop.Reading) {
 		current, _ := r.State.Members()
 		for _, m := range current {
 			url := r.State.EtcdURL(m.ID)
@@ -41,7 +41,7 @@ func (c *Call) KeyMembers(ctx context.Context) (members []KeyMember, err error) 
 // IsLearner reports whether this member has no vote yet.
 func (s *Service) IsLearner(ctx context.Context) (learner bool, err error) {
 	self := s.node.Status().NodeID
-	err = s.node.View(ctx, true, func(r node.Reading) {
+	err = s.node.View(ctx, true, func(r nodeloop.Reading) {
 		members, _ := r.State.Members()
 		learner = slices.ContainsFunc(members, func(m core.Member) bool { return m.ID == self && m.Learner })
 	})
@@ -51,7 +51,7 @@ func (s *Service) IsLearner(ctx context.Context) (learner bool, err error) {
 // KeyspaceSize returns the encoded size of this member's keyspace with its history,
 // and the bytes that count against its limit.
 func (c *Call) KeyspaceSize(ctx context.Context) (encoded, current int64, err error) {
-	store, _, err := node.Keys(c.s.node)
+	store, _, err := c.s.node.Keys()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -61,7 +61,7 @@ func (c *Call) KeyspaceSize(ctx context.Context) (encoded, current int64, err er
 // KeyAuthStatus reports whether an access policy is in force, and its revision.
 func (c *Call) KeyAuthStatus(ctx context.Context) (enabled bool, revision uint64) {
 	c.s.syncPolicy(ctx)
-	p := node.Policy(c.s.node)
+	p := c.s.node.Policy()
 	return p.Policy != nil, p.Revision
 }
 
@@ -79,12 +79,12 @@ func (c *Call) CheckKeyspace(ctx context.Context, stale bool) error {
 }
 
 // NodeStatus returns this member's identity and role.
-func (s *Service) NodeStatus() node.Status { return s.node.Status() }
+func (s *Service) NodeStatus() nodeloop.Status { return s.node.Status() }
 
 // KeyRevision returns the newest revision of the keyspace that this member knows.
 func (s *Service) KeyRevision() int64 {
 	revision, _ := s.keys.seen.get()
-	if store, _, err := node.Keys(s.node); err == nil {
+	if store, _, err := s.node.Keys(); err == nil {
 		return max(revision, store.Revision())
 	}
 	return revision
@@ -98,7 +98,7 @@ func (s *Service) StreamContext(ctx context.Context, needLeader bool) (context.C
 	if needLeader {
 		go func() {
 			for pause(ctx, quorumCheck) {
-				if node.NoQuorum(s.node) {
+				if s.node.NoQuorum() {
 					cancel(relay.ErrNoLeader)
 				}
 			}
@@ -122,7 +122,7 @@ func (s *Service) tryPublishEtcdURL() bool {
 	if !st.Ready || st.Version < core.KeyspaceVersion {
 		return false
 	}
-	err := s.node.View(s.stopping, true, func(r node.Reading) { recorded = r.State.EtcdURL(st.NodeID) })
+	err := s.node.View(s.stopping, true, func(r nodeloop.Reading) { recorded = r.State.EtcdURL(st.NodeID) })
 	if err == nil && (recorded != "" || s.cfg.EtcdURL != "") {
 		err = s.askLeader(s.stopping, relay.Request{Kind: relay.Write, Command: core.SetEtcdURL{Member: st.NodeID, URL: s.cfg.EtcdURL}}, nil).Err
 	}

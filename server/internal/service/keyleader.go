@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
@@ -49,7 +50,7 @@ func (s *Service) askLeader(ctx context.Context, r relay.Request, submitted func
 // to be cut off gives up early, so that the client has time to try another.
 func (s *Service) holdLimit(r relay.Request) time.Duration {
 	switch {
-	case !node.NoQuorum(s.node) && !node.CannotForward(s.node):
+	case !s.node.NoQuorum() && !s.node.CannotForward():
 		return holdTime
 	case r.Kind == relay.Renew:
 		return 0
@@ -113,21 +114,21 @@ func (s *Service) relay(ctx context.Context, via *relay.Client, leader uint64, r
 func (s *Service) serveKeyRequest(ctx context.Context, r relay.Request, reply func(relay.Response)) {
 	switch r.Kind {
 	case relay.Write:
-		s.node.Submit(r.Command, func(a node.Answer) {
+		s.node.Submit(r.Command, func(a nodeloop.Answer) {
 			if keys := a.Result.Keys; a.Err == nil && keys != nil {
-				reply(relay.Response{Result: keys.Result, Policy: node.Policy(s.node).Revision, Err: keys.Err})
+				reply(relay.Response{Result: keys.Result, Policy: s.node.Policy().Revision, Err: keys.Err})
 			} else {
 				reply(relay.Response{Err: relayError(s.resultError(a.Result, a.Err))})
 			}
 		})
 	case relay.Renew:
 		if !s.mayRenew(r) {
-			reply(relay.Response{Policy: node.Policy(s.node).Revision, Err: core.ErrDenied})
+			reply(relay.Response{Policy: s.node.Policy().Revision, Err: core.ErrDenied})
 			return
 		}
-		node.KeepaliveLease(s.node, r.Lease, func(p node.Pulse) {
-			if errors.Is(p.Err, node.ErrSessionLost) {
-				p = node.Pulse{}
+		s.node.KeepaliveLease(r.Lease, func(p nodeloop.Pulse) {
+			if errors.Is(p.Err, nodeloop.ErrSessionLost) {
+				p = nodeloop.Pulse{}
 			}
 			reply(relay.Response{TTL: p.TTL, Err: relayError(p.Err)})
 		})
@@ -140,14 +141,14 @@ func (s *Service) readAsLeader(ctx context.Context, r relay.Request) relay.Respo
 	var info node.LeaseInfo
 	var err error
 	if r.Kind == relay.ReadLease || r.Kind == relay.ReadLeaseKeys {
-		info, err = node.ReadLease(ctx, s.node, r.Lease)
+		info, err = s.node.ReadLease(ctx, r.Lease)
 	} else {
-		info.Keys, err = node.ReadKeys(ctx, s.node)
+		info.Keys, err = s.node.ReadKeys(ctx)
 	}
 	if err != nil {
 		return relay.Response{Err: relayError(err)}
 	}
-	p := node.Policy(s.node)
+	p := s.node.Policy()
 	who, err := core.ActorOf(p.Policy, p.Revision, r.Actor)
 	readsAll := err == nil && who.Keys[policy.Read].Covers(policy.Range{})
 	if err == nil && !readsAll && !who.Controls(info.Keys.LeaseOwner(r.Lease)) {
@@ -181,9 +182,9 @@ func relayError(err error) error {
 		return nil
 	case errors.Is(err, keyspace.ErrNoSpace):
 		return keyspace.ErrNoSpace
-	case errors.Is(err, node.ErrOverloaded):
+	case errors.Is(err, nodeloop.ErrOverloaded):
 		return relay.ErrOverloaded
-	case node.Unapplied(err):
+	case nodeloop.Unapplied(err):
 		return relay.ErrNoLeader
 	}
 	return relay.ErrUnknownOutcome

@@ -10,10 +10,10 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/node/keyspace"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
 )
 
@@ -21,7 +21,7 @@ import (
 const versionWait = time.Second
 
 // ErrStopped ends the streams and waiting calls of a server that stops.
-var ErrStopped = node.ErrStopped
+var ErrStopped = nodeloop.ErrStopped
 
 var errNotUpgraded = Refuse(driver.Unavailable, "the etcd API is not available until every member is upgraded to cluster version %d", core.KeyspaceVersion)
 
@@ -52,13 +52,13 @@ func (s *Service) startKeys() {
 	few := cap(s.pools.lists.workers)
 	k.lookups, k.lists = newPool(cores, 256), newPool(few, 4)
 	k.events, k.backlog, k.results = newPool(cores, 0), newPool(few, 0), newPool(cores, 0)
-	if port := node.Port(s.node); port != nil {
+	if port := s.node.Port(); port != nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() { <-s.node.Done(); cancel() }()
 		leader := func() uint64 { return s.node.Status().LeaderID }
 		k.calls, k.renewals = relay.NewClient(ctx, port.RelayLine, leader), relay.NewClient(ctx, port.RelayLine, leader)
 	}
-	k.watches = keywatch.NewHub(func() (*keyspace.Store, <-chan struct{}, error) { return node.Keys(s.node) })
+	k.watches = keywatch.NewHub(func() (*keyspace.Store, <-chan struct{}, error) { return s.node.Keys() })
 	go s.publishEtcdURL()
 }
 
@@ -95,9 +95,9 @@ func (c *Call) admitKeys(ctx context.Context) error {
 // will do, it does not wait for that without a leader.
 func (s *Service) localKeys(ctx context.Context, stale bool) (*keyspace.Store, error) {
 	revision, compacted := s.keys.seen.get()
-	for began := time.Now(); time.Since(began) < shortHoldTime || time.Since(began) < holdTime && !node.Behind(s.node); {
-		store, changed, err := node.Keys(s.node)
-		if err != nil || store.Revision() >= revision && max(store.CompactRevision(), 0) >= compacted || stale && node.NoQuorum(s.node) {
+	for began := time.Now(); time.Since(began) < shortHoldTime || time.Since(began) < holdTime && !s.node.Behind(); {
+		store, changed, err := s.node.Keys()
+		if err != nil || store.Revision() >= revision && max(store.CompactRevision(), 0) >= compacted || stale && s.node.NoQuorum() {
 			return store, err
 		}
 		select {
@@ -113,7 +113,7 @@ func (s *Service) localKeys(ctx context.Context, stale bool) (*keyspace.Store, e
 // readKeys admits a read and runs it on this member. Unless stale is set, it first
 // asks the leader which revision the read must see. So does a member that is behind.
 func (c *Call) readKeys(ctx context.Context, n need, txn *keyspace.Txn, stale bool) (res keyspace.Result, err error) {
-	stale = stale && !node.Behind(c.s.node)
+	stale = stale && !c.s.node.Behind()
 	if c.End(); !stale {
 		if at := c.s.askLeader(ctx, relay.Request{Kind: relay.ReadRevision}, nil); at.Err != nil || !c.s.awaitPolicy(ctx, at.Policy) {
 			return res, cmp.Or(at.Err, relay.ErrUnknownOutcome)

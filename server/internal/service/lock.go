@@ -8,9 +8,9 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // AcquireRequest asks for a lock. Without Wait and Forever it does not queue.
@@ -50,7 +50,7 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 	if r.Wait > 0 {
 		timeout = time.After(r.Wait)
 	}
-	applied := node.Policy(c.s.node)
+	applied := c.s.node.Policy()
 	cmd, err := r.Command()
 	if err == nil {
 		err = c.checkOwner(ctx, cmd.Session, secret, false)
@@ -61,8 +61,8 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 	if err != nil {
 		return Grant{}, err
 	}
-	final := make(chan node.Answer, 1)
-	c.s.node.Submit(cmd, func(a node.Answer) {
+	final := make(chan nodeloop.Answer, 1)
+	c.s.node.Submit(cmd, func(a nodeloop.Answer) {
 		if a.Final() {
 			final <- a
 		} else if applied.Policy == nil {
@@ -82,7 +82,7 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	case <-c.s.stopping.Done():
-		err = node.ErrStopped
+		err = nodeloop.ErrStopped
 	}
 	return Grant{}, &driver.Error{
 		Kind: driver.Unavailable, Outcome: driver.Unknown, Lock: cmd.Lock, Err: err,
@@ -91,7 +91,7 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 }
 
 // grant interprets the final answer to an acquire.
-func (s *Service) grant(a node.Answer, req core.Request) (Grant, error) {
+func (s *Service) grant(a nodeloop.Answer, req core.Request) (Grant, error) {
 	if err := cmp.Or(s.resultError(a.Result, a.Err), laneError(a.Result, req, core.Granted)); err != nil {
 		return Grant{}, err
 	}
@@ -170,7 +170,7 @@ func (c *Call) changeValue(ctx context.Context, v ValueChange, command func(core
 		d.Token, err = c.s.now().writeToken(v.Token, v.Lock)
 	}
 	if err == nil && v.Secret != nil {
-		err = c.checkOwner(ctx, v.Session, *v.Secret, node.Urgent(command(d)))
+		err = c.checkOwner(ctx, v.Session, *v.Secret, nodeloop.Urgent(command(d)))
 	}
 	if err != nil {
 		return 0, err

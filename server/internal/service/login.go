@@ -8,7 +8,6 @@ import (
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
 )
 
@@ -22,7 +21,7 @@ var ErrNoPolicy = errors.New("the cluster has no access policy")
 // Login checks a password and returns a token for the etcd API.
 func (c *Call) Login(ctx context.Context, user, password string) (string, error) {
 	c.s.syncPolicy(ctx)
-	p := node.Policy(c.s.node).Policy
+	p := c.s.node.Policy().Policy
 	if p == nil {
 		return "", ErrNoPolicy
 	}

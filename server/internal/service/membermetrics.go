@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/server/internal/node"
+	"holdfast/internal/node/nodeloop"
 )
 
 // memberCounter returns the source of holdfast_members. While the node loop does not
@@ -13,10 +13,10 @@ import (
 func (s *Service) memberCounter() func() float64 {
 	var last atomic.Int64
 	return func() float64 {
-		if !node.Hung(s.node) {
+		if !s.node.Hung() {
 			ctx, cancel := context.WithTimeout(s.stopping, time.Second)
 			defer cancel()
-			_ = s.node.View(ctx, true, func(r node.Reading) {
+			_ = s.node.View(ctx, true, func(r nodeloop.Reading) {
 				members, _ := r.State.Members()
 				last.Store(int64(len(members)))
 			})

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 	"holdfast/server/replica"
 )
@@ -19,7 +19,7 @@ import (
 const hashWait = 5 * time.Second
 
 // Cluster is the cluster as one member sees it.
-type Cluster = node.ClusterView
+type Cluster = nodeloop.ClusterView
 
 // Cluster returns this member's view, whether or not it is ready.
 func (c *Call) Cluster(ctx context.Context) (Cluster, error) {
@@ -166,7 +166,7 @@ func (r MemberRef) String() string {
 }
 
 func (r MemberRef) find(v Cluster) (m core.Member, err error) {
-	switch i := slices.IndexFunc(v.Members, func(m node.MemberView) bool { return m.ID == r.ID || r.Name != "" && m.Name == r.Name }); {
+	switch i := slices.IndexFunc(v.Members, func(m nodeloop.MemberView) bool { return m.ID == r.ID || r.Name != "" && m.Name == r.Name }); {
 	case r == MemberRef{}:
 		return m, Invalid("the member is missing: want its name or its id, as ClusterStatus shows them")
 	case r.Name != "" && r.ID != 0:
@@ -188,7 +188,7 @@ func describeMember(m core.Member) string {
 
 // lookUp asks a joining node for its details and its newest cluster version.
 func (s *Service) lookUp(ctx context.Context, n core.Member, incarnation uint64) (core.Member, uint32, error) {
-	a, err := node.LookUp(ctx, s.node, n.PeerAddr)
+	a, err := s.node.LookUp(ctx, n.PeerAddr)
 	switch {
 	case err != nil:
 		return n, 0, err

@@ -19,10 +19,10 @@ const needsPolicy = "a client certificate is required while the cluster has no a
 // AdmitWithoutCertificate returns nil if callers that have no client certificate may
 // be served, which requires an access policy.
 func (s *Service) AdmitWithoutCertificate(ctx context.Context) error {
-	if node.Policy(s.node).Policy == nil {
+	if s.node.Policy().Policy == nil {
 		s.syncPolicy(ctx)
 	}
-	switch st, enforced := s.node.Status(), node.Policy(s.node).Policy != nil; {
+	switch st, enforced := s.node.Status(), s.node.Policy().Policy != nil; {
 	case enforced && st.Version >= noCertificateVersion:
 		return nil
 	case !st.Ready: // a policy may be in the part of the log that this member lacks
@@ -40,7 +40,7 @@ func (c *Call) admitWithoutCertificate(ctx context.Context, r rule) error {
 		return err
 	}
 	go func(abort func()) {
-		for p := node.Policy(c.s.node); p.Policy != nil; p = node.Policy(c.s.node) {
+		for p := c.s.node.Policy(); p.Policy != nil; p = c.s.node.Policy() {
 			select {
 			case <-p.Replaced:
 			case <-ctx.Done():

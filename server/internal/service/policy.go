@@ -11,7 +11,6 @@ import (
 	"holdfast/internal/node/policy"
 	"holdfast/internal/node/policy/policyfile"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // ApplyPolicy replaces the policy with a YAML file, or removes it, for an operator.
@@ -147,7 +146,7 @@ func (c *Call) Can(ctx context.Context, rightName, lock string, key []byte, iden
 		if _, err := c.operatorNow(""); err != nil {
 			return false, err
 		}
-		if who = node.Policy(c.s.node).ByName(identity); who == policy.Nobody {
+		if who = c.s.node.Policy().ByName(identity); who == policy.Nobody {
 			return false, Refuse(driver.NotFound, "the access policy has no identity %s", quote(identity))
 		}
 	case right == policy.Operate && lock != "":

@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/server/internal/contention"
-	"holdfast/server/internal/node"
 )
 
 // queueMetrics analyzes the queues when it is scraped, at most once per second.
@@ -65,7 +64,7 @@ func (m *queueMetrics) analyze() contention.Report {
 	if st := s.node.Status(); st.LeaderID != st.NodeID {
 		return contention.Report{} // only the leader's clock advances between entries
 	}
-	if !node.Hung(s.node) {
+	if !s.node.Hung() {
 		ctx, cancel := context.WithTimeout(s.stopping, time.Second)
 		defer cancel()
 		if state, info, err := s.snapshot(ctx, true); err == nil {

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // refusalDelay slows down a client that retries a refused request at once.
@@ -86,7 +86,7 @@ func (c *Call) pace(ctx context.Context) error {
 }
 
 // submitExempt is [Call.pace] for a frame. It does not hold up the stream's keepalives.
-func (st *Stream) submitExempt(cmd core.Command, sink func(node.Answer)) {
+func (st *Stream) submitExempt(cmd core.Command, sink func(nodeloop.Answer)) {
 	a := st.call.access()
 	if a.takeExempt() {
 		st.submit(cmd, sink)
@@ -94,7 +94,7 @@ func (st *Stream) submitExempt(cmd core.Command, sink func(node.Answer)) {
 	}
 	go func() {
 		if err := a.slowDown(st.ctx); err != nil {
-			sink(node.Answer{Err: unknownEffect(err)})
+			sink(nodeloop.Answer{Err: unknownEffect(err)})
 		} else {
 			st.call.s.node.Submit(cmd, sink)
 		}
@@ -130,12 +130,12 @@ func (c *Call) takeWatch() (release func(), err error) {
 
 // refusedFrame is a request of a stream that fails unless it turns out to be a retry.
 type refusedFrame struct {
-	node.Submission
+	nodeloop.Request
 	err error
 }
 
 // admit is [Call.admitRequest] for a frame. The refusals of a message share one lookup.
-func (st *Stream) admit(a *access, lacks string, cmd core.Command, sink func(node.Answer)) {
+func (st *Stream) admit(a *access, lacks string, cmd core.Command, sink func(nodeloop.Answer)) {
 	err := st.call.deny(a, lacks)
 	if err == nil && !a.takeRequest() {
 		err = errRate
@@ -143,7 +143,7 @@ func (st *Stream) admit(a *access, lacks string, cmd core.Command, sink func(nod
 	if err == nil {
 		st.submit(cmd, sink)
 	} else {
-		st.refused = append(st.refused, refusedFrame{node.Submission{Command: cmd, Sink: sink}, err})
+		st.refused = append(st.refused, refusedFrame{nodeloop.Request{Command: cmd, OnAnswer: sink}, err})
 	}
 }
 
@@ -151,16 +151,16 @@ func (st *Stream) admit(a *access, lacks string, cmd core.Command, sink func(nod
 func (st *Stream) flushRefused() {
 	frames := st.refused
 	st.refused = nil
-	err := node.ViewUrgent(st.ctx, st.call.s.node, true, true, func(r node.Reading) {
+	err := st.call.s.node.ViewUrgent(st.ctx, true, true, func(r nodeloop.Reading) {
 		for i, f := range frames {
-			if node.IsRetry(r.State, f.Command) {
+			if nodeloop.IsRetry(r.State, f.Command) {
 				frames[i].err = nil
 			}
 		}
 	})
 	for _, f := range frames {
 		if f.err == nil {
-			st.submitExempt(f.Command, f.Sink)
+			st.submitExempt(f.Command, f.OnAnswer)
 		}
 	}
 	time.AfterFunc(refusalDelay, func() {
@@ -169,7 +169,7 @@ func (st *Stream) flushRefused() {
 				f.err = unknownEffect(err)
 			}
 			if f.err != nil {
-				f.Sink(node.Answer{Err: f.err})
+				f.OnAnswer(nodeloop.Answer{Err: f.err})
 			}
 		}
 	})

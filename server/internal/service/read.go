@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 // ReadInfo describes the state from which a result was read.
 type ReadInfo struct {
 	Moment
-	node.ReadInfo
+	nodeloop.ReadInfo
 	Revision core.Revision
 	// Heard returns the time since this leader last heard from a session.
 	Heard func(core.SessionID) (ago time.Duration, ok bool)
@@ -41,7 +41,7 @@ type ReadInfo struct {
 
 // snapshot returns an immutable state. Unless stale is set, a quorum confirmed it.
 func (s *Service) snapshot(ctx context.Context, stale bool) (*core.State, ReadInfo, error) {
-	r, err := node.Read(ctx, s.node, stale)
+	r, err := s.node.Read(ctx, stale)
 	if err != nil {
 		return nil, ReadInfo{}, noEffect(err)
 	}
@@ -151,7 +151,7 @@ func listRecords[T any](ctx context.Context, c *Call, n need, limit uint32, stal
 
 // Status returns this member's status without asking any other, and on request
 // the hash of its state.
-func (c *Call) Status(ctx context.Context, withHash bool) (st node.Status, hash string, err error) {
+func (c *Call) Status(ctx context.Context, withHash bool) (st nodeloop.Status, hash string, err error) {
 	if st = c.s.node.Status(); c.identity() == policy.Nobody {
 		st.Sessions, st.Locks, st.LastNumber = 0, 0, 0
 	}

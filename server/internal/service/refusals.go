@@ -8,9 +8,9 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 const (
@@ -110,9 +110,9 @@ func (s *Service) RecordRefusals(ctx context.Context, records []core.Command) (e
 	if slices.ContainsFunc(records, func(c core.Command) bool { _, ok := c.(core.TokenRefused); return !ok }) {
 		return Invalid("only refused tokens can be recorded by this call")
 	}
-	answers := make(chan node.Answer, len(records))
+	answers := make(chan nodeloop.Answer, len(records))
 	for _, cmd := range records {
-		s.node.Submit(cmd, func(a node.Answer) { answers <- a })
+		s.node.Submit(cmd, func(a nodeloop.Answer) { answers <- a })
 	}
 	for range records {
 		select {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
@@ -72,7 +73,7 @@ func New(cfg Config) *Service {
 	s.startKeys()
 	go s.followOperatorTokens()
 	go s.closeLapsedStreams()
-	node.OnEvents(s.node, s.observeEvents)
+	s.node.OnEvents(s.observeEvents)
 	return s
 }
 
@@ -117,7 +118,7 @@ func (c *Call) Caller() auth.Caller { return c.caller }
 // untilStop returns a context that also ends when the server stops.
 func (s *Service) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(s.stopping, func() { cancel(node.ErrStopped) })
+	stop := context.AfterFunc(s.stopping, func() { cancel(nodeloop.ErrStopped) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 

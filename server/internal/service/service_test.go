@@ -11,6 +11,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
@@ -51,15 +52,15 @@ func TestEveryRefusalHasAKind(t *testing.T) {
 		outcome driver.Outcome
 	}{
 		{&NotLeaderError{Addr: "b:1", Term: 4}, driver.Unavailable, driver.No},
-		{node.ErrOverloaded, driver.Overloaded, driver.No},
-		{node.ErrUnknownOutcome, driver.Unavailable, driver.Unknown},
-		{fmt.Errorf("%w: %w", node.ErrStopped, node.ErrUnknownOutcome), driver.Unavailable, driver.Unknown},
-		{fmt.Errorf("%w: %w", node.ErrPoisoned, node.ErrUnknownOutcome), driver.Unavailable, driver.Unknown},
-		{node.ErrStopped, driver.Unavailable, driver.No},
-		{node.ErrPoisoned, driver.Unavailable, driver.No},
-		{node.ErrReplaced, driver.Unavailable, driver.Unknown},
-		{node.ErrSessionLost, driver.SessionLost, driver.No},
-		{node.ErrCompacted, driver.NotFound, driver.No},
+		{nodeloop.ErrOverloaded, driver.Overloaded, driver.No},
+		{nodeloop.ErrUnknownOutcome, driver.Unavailable, driver.Unknown},
+		{fmt.Errorf("%w: %w", nodeloop.ErrStopped, nodeloop.ErrUnknownOutcome), driver.Unavailable, driver.Unknown},
+		{fmt.Errorf("%w: %w", nodeloop.ErrPoisoned, nodeloop.ErrUnknownOutcome), driver.Unavailable, driver.Unknown},
+		{nodeloop.ErrStopped, driver.Unavailable, driver.No},
+		{nodeloop.ErrPoisoned, driver.Unavailable, driver.No},
+		{nodeloop.ErrReplaced, driver.Unavailable, driver.Unknown},
+		{nodeloop.ErrSessionLost, driver.SessionLost, driver.No},
+		{nodeloop.ErrCompacted, driver.NotFound, driver.No},
 		{fmt.Errorf("what is this"), driver.Internal, driver.Unknown},
 	} {
 		if e := Classify(fmt.Errorf("call: %w", c.err)); e.Kind != c.kind || e.Outcome != c.outcome {
@@ -155,7 +156,7 @@ func TestARepeatedOpenOfALostSession(t *testing.T) {
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if e := ask(); e.Kind != driver.Unavailable || e.Outcome != driver.Unknown || !errors.Is(e, node.ErrStopped) {
+	if e := ask(); e.Kind != driver.Unavailable || e.Outcome != driver.Unknown || !errors.Is(e, nodeloop.ErrStopped) {
 		t.Errorf("got %v, %v: %v", e.Kind, e.Outcome, e)
 	}
 }

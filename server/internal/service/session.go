@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // Secret is a caller's proof that it owns a session.
@@ -62,7 +62,7 @@ func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
 	for _, stale := range []bool{true, false} {
 		open := slices.DeleteFunc(slices.Clone(claims), func(cl *claim) bool { return cl.err != nil || cl.found && cl.lapsed == nil })
 		for batch := range slices.Chunk(open, claimsPerView) {
-			err := noEffect(node.ViewUrgent(ctx, c.s.node, stale, urgent, func(r node.Reading) {
+			err := noEffect(c.s.node.ViewUrgent(ctx, stale, urgent, func(r nodeloop.Reading) {
 				for _, cl := range batch {
 					cl.stored, cl.found = r.State.SessionSecretHash(cl.id)
 					timing, _ := r.State.SessionTiming(cl.id)
@@ -131,10 +131,10 @@ func (c *Call) OpenSession(ctx context.Context, r OpenRequest) (Opened, error) {
 }
 
 // open completes a command, and returns it with the sink for its answer.
-func (c *Call) open(cmd core.Open, caller *access, done func(Opened, error)) (core.Command, func(node.Answer)) {
+func (c *Call) open(cmd core.Open, caller *access, done func(Opened, error)) (core.Command, func(nodeloop.Answer)) {
 	s := c.s
 	cmd.ID, cmd.Owner, cmd.Credential = s.node.NewSessionID(), caller.Identity.ID, c.credential(caller)
-	return cmd, func(a node.Answer) {
+	return cmd, func(a nodeloop.Answer) {
 		if err := s.resultError(a.Result, a.Err); err != nil || a.Result.Session == cmd.ID {
 			done(Opened{cmd.ID, cmd.TTL}, err)
 		} else if caller.applied.Policy == nil {
@@ -167,7 +167,7 @@ func (s *Service) resume(id core.SessionID, done func(Opened, error)) {
 }
 
 // Lease is the response to a keepalive.
-type Lease = node.Pulse
+type Lease = nodeloop.Pulse
 
 // KeepAlive renews a session. It calls submitted once the node has the keepalive.
 func (c *Call) KeepAlive(ctx context.Context, id core.SessionID, secret Secret, submitted func()) (Lease, error) {
@@ -182,7 +182,7 @@ func (c *Call) KeepAlive(ctx context.Context, id core.SessionID, secret Secret, 
 
 func (s *Service) keepAlive(id core.SessionID, done func(Lease, error)) {
 	s.node.Keepalive(id, func(l Lease) {
-		if errors.Is(l.Err, node.ErrSessionLost) {
+		if errors.Is(l.Err, nodeloop.ErrSessionLost) {
 			s.attachments.sessionEnded(id)
 			l.Err = sessionLost(id)
 		}

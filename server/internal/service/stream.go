@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // MaxUnanswered is the number of requests that one stream may have at the node,
@@ -34,8 +34,8 @@ type Stream struct {
 	cancel   context.CancelCauseFunc
 	detached func(id core.SessionID, reason string)
 
-	batch      []node.Submission // until Flush
-	refused    []refusedFrame    // likewise
+	batch      []nodeloop.Request // until Flush
+	refused    []refusedFrame     // likewise
 	unanswered atomic.Int64
 	answered   chan struct{}
 
@@ -51,7 +51,7 @@ func (c *Call) OpenStream(unreached string, detached func(id core.SessionID, rea
 	a := &c.s.attachments
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	leader := node.Redirect(c.s.node)
+	leader := c.s.node.Redirect()
 	if leader != nil && (c.local || unreached != leader.Addr) {
 		return nil, leader
 	}
@@ -80,22 +80,22 @@ func (st *Stream) Flush() {
 		st.flushRefused()
 	}
 	if len(st.batch) > 0 {
-		node.SubmitBatch(st.call.s.node, st.batch)
+		st.call.s.node.SubmitBatch(st.batch)
 		clear(st.batch)
 		st.batch = st.batch[:0]
 	}
 }
 
-func (st *Stream) submit(cmd core.Command, sink func(node.Answer)) {
+func (st *Stream) submit(cmd core.Command, sink func(nodeloop.Answer)) {
 	const maxBatch = 512
-	if st.batch = append(st.batch, node.Submission{Command: cmd, Sink: sink}); len(st.batch) == maxBatch {
+	if st.batch = append(st.batch, nodeloop.Request{Command: cmd, OnAnswer: sink}); len(st.batch) == maxBatch {
 		st.Flush()
 	}
 }
 
 // AfterAnswers calls fn, which must not block, once the answers that are ready have
 // been delivered. The adapter can then send them in one message.
-func (st *Stream) AfterAnswers(fn func()) { node.AfterAnswers(st.call.s.node, fn) }
+func (st *Stream) AfterAnswers(fn func()) { st.call.s.node.AfterAnswers(fn) }
 
 // enter waits until the stream may submit another request.
 func (st *Stream) enter() error {
@@ -206,7 +206,7 @@ func (st *Stream) KeepAlive(id core.SessionID, done func(Lease, error)) error {
 // successor keeps its streams, so their waiting clients must ask.
 func (st *Stream) Probe() error {
 	if s := st.call.s.node.Status(); s.LeaderID != s.NodeID {
-		return cmp.Or(node.Redirect(st.call.s.node), &NotLeaderError{Term: s.Term})
+		return cmp.Or(st.call.s.node.Redirect(), &NotLeaderError{Term: s.Term})
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (st *Stream) Acquire(r AcquireRequest, queued func(place int), done func(Gr
 		return err
 	}
 	caller, request, waiting := st.call.access(), cmd.Request, false
-	st.admit(caller, lacksOnLock(caller.Identity, policy.Lock, cmd.Lock), cmd, func(a node.Answer) {
+	st.admit(caller, lacksOnLock(caller.Identity, policy.Lock, cmd.Lock), cmd, func(a nodeloop.Answer) {
 		if !waiting {
 			st.leave()
 		}
@@ -237,7 +237,7 @@ func (st *Stream) Free(cmd core.Command, done func(error)) error {
 	s := st.call.s
 	id, err := checkFree(cmd)
 	if err = st.enterFor(id, cmp.Or(err, checkSessionID(id))); err == nil {
-		st.submitExempt(cmd, func(a node.Answer) { st.leave(); done(st.call.freed(cmd, s.resultError(a.Result, a.Err))) })
+		st.submitExempt(cmd, func(a nodeloop.Answer) { st.leave(); done(st.call.freed(cmd, s.resultError(a.Result, a.Err))) })
 	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
 		done(nil)
 		return nil

@@ -3,9 +3,9 @@ package service
 import (
 	"context"
 
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
-	"holdfast/server/internal/node"
 )
 
 // runValueChange authorizes and runs a put or delete.
@@ -23,7 +23,7 @@ func (c *Call) runValueChange(ctx context.Context, lock string, cmd core.Command
 	}
 	put.Guarded, put.Owner = true, c.identity().ID
 	if c.valueOperator(lock) != "" {
-		if err := c.s.node.View(ctx, false, func(r node.Reading) { put.Operator = r.State.ReplacesPublished(put) }); err != nil {
+		if err := c.s.node.View(ctx, false, func(r nodeloop.Reading) { put.Operator = r.State.ReplacesPublished(put) }); err != nil {
 			return core.Result{}, noEffect(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
@@ -165,7 +166,7 @@ func (c *Call) newWatcher(ctx context.Context, f Filter, after *uint64, maxEvent
 			return nil, MustReload(latest, "revision %d is ahead of this service, which is at %d", w.at, latest)
 		}
 	}
-	if w.source, err = c.s.node.Watch(w.at); errors.Is(err, node.ErrCompacted) {
+	if w.source, err = c.s.node.Watch(w.at); errors.Is(err, nodeloop.ErrCompacted) {
 		return nil, MustReload(current, "the events after revision %d are no longer kept", w.at)
 	}
 	if err == nil {
@@ -179,10 +180,10 @@ func (c *Call) newWatcher(ctx context.Context, f Filter, after *uint64, maxEvent
 }
 
 func (s *Service) checkQuorum() error {
-	if node.NoQuorum(s.node) || node.Hung(s.node) {
+	if s.node.NoQuorum() || s.node.Hung() {
 		return errNoQuorum
 	}
-	if node.Behind(s.node) {
+	if s.node.Behind() {
 		return errBehind
 	}
 	return nil
@@ -228,10 +229,10 @@ func (w *watcher) fetch(ctx context.Context, wait time.Duration) (err error) {
 	if len(w.pending) == 0 {
 		timed, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
-		w.pending, _, err = node.NextEvents(timed, w.source, w.maxEvents)
+		w.pending, _, err = w.source.NextEvents(timed, w.maxEvents)
 	}
 	switch {
-	case errors.Is(err, node.ErrCompacted):
+	case errors.Is(err, nodeloop.ErrCompacted):
 		return MustReload(w.call.s.node.Status().Revision, "this watcher fell behind: the events after revision %d are no longer kept", w.at)
 	case err == nil || errors.Is(err, context.DeadlineExceeded):
 		return context.Cause(ctx)

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
-	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
@@ -40,7 +40,7 @@ func TestAPulseFitsIntoAFrame(t *testing.T) {
 	p := service.Lease{TTL: time.Minute}
 	const grants = core.MaxPerSession + core.MaxTombstones
 	for i := range uint64(grants) {
-		p.Revoked = append(p.Revoked, node.Revocation{
+		p.Revoked = append(p.Revoked, nodeloop.Revocation{
 			Grant: 1<<62 + i, Lock: strings.Repeat("l", core.MaxLockName), Cause: core.ByMaxHold,
 			By: strings.Repeat("b", core.MaxLabel), Gone: true,
 		})
