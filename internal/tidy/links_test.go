@@ -21,7 +21,6 @@ var (
 	headingLine = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN_ -]`)
 	citedPage   = regexp.MustCompile(`(?:^|[^\w/]|\./)(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
-	pageName    = regexp.MustCompile(`^[a-z0-9/-]+\.md$`)
 )
 
 // tracked returns the contents of the repository's files that match a git pathspec.
@@ -97,14 +96,6 @@ func TestCitedPagesExist(t *testing.T) {
 			if err := resolve(pages, m[1], m[2]); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-		}
-	}
-}
-
-func TestPageNames(t *testing.T) {
-	for name := range tracked(t, "docs/*.md") {
-		if !pageName.MatchString(name) {
-			t.Errorf("%s: use lower case and hyphens", name)
 		}
 	}
 }

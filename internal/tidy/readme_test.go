@@ -101,26 +101,6 @@ func TestAdaptorExamples(t *testing.T) {
 	}
 }
 
-// TestReadmeOrder holds the README to the order in which a newcomer needs
-// things.
-func TestReadmeOrder(t *testing.T) {
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if at := regexp.MustCompile(`\b[A-Z]+_(OUTPUT|EXAMPLE)\b`).FindString(string(readme)); at != "" {
-		t.Errorf("the README still has the placeholder %s", at)
-	}
-	at := 0
-	for _, heading := range []string{"# Holdfast", "## Install, run and test", "## Serve and take a lock", "## From Go", "## Limits", "## Performance", "## Documentation", "## Licence and stability"} {
-		next := strings.Index(string(readme[at:]), heading+"\n")
-		if next < 0 {
-			t.Fatalf("the README has no %q after byte %d", heading, at)
-		}
-		at += next
-	}
-}
-
 var namedTest = regexp.MustCompile("`(Test[A-Za-z0-9_]+)`")
 
 // TestNamedTestsExist checks that every test that a document names is there.

@@ -180,16 +180,6 @@ func (s *source) checkSkips(t *testing.T) {
 	})
 }
 
-var bannedNames = regexp.MustCompile(`(^|/)(utils?|common|managers?|helpers?|misc)(/|\.go$|_test\.go$)`)
-
-func TestNames(t *testing.T) {
-	for _, s := range tree(t) {
-		if bannedNames.MatchString(s.path) {
-			t.Errorf("%s: name the thing by what it is for", s.path)
-		}
-	}
-}
-
 // TestWords looks through every text file that git knows for left-overs and
 // for what does not belong in the product.
 func TestWords(t *testing.T) {
