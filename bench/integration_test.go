@@ -4,18 +4,14 @@ package main
 
 import (
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"holdfast/bench/internal/report"
+	"holdfast/internal/testkit/testbin"
 )
 
 func TestRunsAreMerged(t *testing.T) {
-	binary, out, data := filepath.Join(t.TempDir(), "holdfast"), t.TempDir(), t.TempDir()
-	if text, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, text)
-	}
+	binary, out, data := testbin.Holdfast(t), t.TempDir(), t.TempDir()
 	t.Setenv("TMPDIR", data)
 	for _, names := range []string{"handoff,kill,idle,policy", "one-node,tls,delay-2ms"} {
 		if err := run(t.Context(), []string{

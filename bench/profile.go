@@ -18,6 +18,7 @@ import (
 type profiler struct {
 	dir, name string
 	cluster   *testbed.Cluster
+	servers   bool // profile them too
 	pending   []chan error
 }
 
@@ -36,7 +37,7 @@ func (p *profiler) start(ctx context.Context, d time.Duration) {
 		pprof.StopCPUProfile()
 		return profile.Bytes(), err
 	})
-	if !p.cluster.Pprof {
+	if !p.servers {
 		return
 	}
 	leader, err := p.cluster.RecentLeader(ctx)
@@ -49,7 +50,7 @@ func (p *profiler) start(ctx context.Context, d time.Duration) {
 			if err != nil {
 				return nil, err
 			}
-			return systems.Fetch(ctx, p.cluster, n, fmt.Sprint("/debug/pprof/profile?seconds=", max(1, int(d.Seconds()))), "")
+			return systems.Fetch(ctx, p.cluster.Cluster, n, fmt.Sprint("/debug/pprof/profile?seconds=", max(1, int(d.Seconds()))))
 		})
 	}
 }

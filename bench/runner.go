@@ -13,6 +13,7 @@ import (
 
 	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // A runner runs workloads, reusing a cluster for as long as a later one needs it.
@@ -28,14 +29,16 @@ type runner struct {
 }
 
 type clusterKey struct {
-	server testbed.Server
+	server localcluster.Server
 	config testbed.Config
 	fresh  bool
 }
 
 func (r *runner) keyOf(w workload, s system) clusterKey {
 	w.cluster.Size = cmp.Or(w.cluster.Size, 3)
-	w.cluster.Pprof = s.pprof && r.profileDir != ""
+	if r.profileDir != "" {
+		w.cluster.PprofFlag = s.pprof
+	}
 	return clusterKey{s.server, w.cluster, w.fresh}
 }
 
@@ -115,7 +118,7 @@ func (r *runner) runRound(ctx context.Context, w workload, s system, n int) (rou
 		r.clusters[key] = t.cluster
 		t.warmup += s.warmup
 	}
-	t.profiler = &profiler{dir: r.profileDir, name: fmt.Sprintf("%s.%s.%d", w.name, s.name, n), cluster: t.cluster}
+	t.profiler = &profiler{dir: r.profileDir, name: fmt.Sprintf("%s.%s.%d", w.name, s.name, n), cluster: t.cluster, servers: s.pprof != ""}
 	runtime.GC() // no system pays for the garbage of the previous one
 	round, err = w.measure(ctx, t)
 	if err = errors.Join(err, t.profiler.wait()); err != nil || w.fresh {
@@ -125,7 +128,7 @@ func (r *runner) runRound(ctx context.Context, w workload, s system, n int) (rou
 }
 
 func (r *runner) stop(key clusterKey) {
-	r.clusters[key].Stop()
+	r.clusters[key].Close()
 	delete(r.clusters, key)
 }
 

@@ -8,14 +8,15 @@ import (
 	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/systems"
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // A system is a server and a way to connect to it.
 type system struct {
 	name   string
-	server testbed.Server // comparable: equal servers share a cluster
+	server localcluster.Server // comparable: equal servers share a cluster
 	dial   systems.Dialer
-	pprof  bool          // the server can serve CPU profiles
+	pprof  string        // the flag that makes the server serve CPU profiles, if it has one
 	warmup time.Duration // extra load before the first round on a new cluster
 }
 
@@ -46,10 +47,10 @@ const sharedClients = 4
 // workloads returns all workloads in the order in which they run.
 func workloads(s settings) []workload {
 	var (
-		holdfast   = system{name: report.Holdfast, server: systems.Holdfast{Binary: s.holdfast}, dial: systems.DialHoldfast, pprof: true}
-		etcdAPI    = system{name: report.Holdfast, server: systems.Holdfast{Binary: s.holdfast, EtcdAPI: true}, dial: systems.DialEtcdAPI, pprof: true}
-		etcd       = system{name: report.Etcd, server: systems.Etcd{Binary: s.etcd}, dial: systems.DialEtcd, pprof: true}
-		etcdLeader = system{name: report.EtcdLeader, server: etcd.server, dial: systems.DialEtcdLeader, pprof: true}
+		holdfast   = system{name: report.Holdfast, server: systems.Holdfast{Binary: s.holdfast}, dial: systems.DialHoldfast, pprof: "--pprof"}
+		etcdAPI    = system{name: report.Holdfast, server: systems.Holdfast{Binary: s.holdfast, EtcdAPI: true}, dial: systems.DialEtcdAPI, pprof: "--pprof"}
+		etcd       = system{name: report.Etcd, server: systems.Etcd{Binary: s.etcd}, dial: systems.DialEtcd, pprof: "--enable-pprof"}
+		etcdLeader = system{name: report.EtcdLeader, server: etcd.server, dial: systems.DialEtcdLeader, pprof: "--enable-pprof"}
 		redis      = system{name: report.Redis, server: systems.Redis{}, dial: systems.DialRedis}
 		// The JVM needs time to compile the hot paths.
 		zookeeper = system{name: report.ZooKeeper, server: systems.ZooKeeper{ClassPath: s.zookeeper}, dial: systems.DialZooKeeper, warmup: 10 * s.duration}

@@ -53,7 +53,7 @@ func Measure(ctx context.Context, s Service, o Options) (r Result, err error) {
 	if err != nil {
 		return r, fmt.Errorf("starting %s: %w", s.Name(), err)
 	}
-	defer cluster.Stop()
+	defer cluster.Close()
 	openCtx, cancel := context.WithTimeout(ctx, testbed.Timeout)
 	defer cancel()
 	client, err := s.Open(openCtx, nodesOf(cluster.Nodes...))

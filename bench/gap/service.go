@@ -2,13 +2,13 @@ package gap
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
 	"holdfast/bench/internal/load"
 	"holdfast/bench/internal/systems"
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // A Service is a lock service whose nodes are processes.
@@ -90,53 +90,53 @@ func (e Etcd) Open(ctx context.Context, nodes []Node) (Acquirer, error) {
 	return open(ctx, systems.DialEtcd, nodes)
 }
 
-func command(s testbed.Server, i int, nodes []Node) []string {
+func command(s localcluster.Server, i int, nodes []Node) []string {
 	c := clusterOf(nodes...)
 	argv, _ := s.Command(c, c.Nodes[i]) // fails only for servers with configuration files
 	return argv
 }
 
-func status(ctx context.Context, s testbed.Server, n Node) (Status, error) {
+func status(ctx context.Context, s localcluster.Server, n Node) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	c := clusterOf(n)
 	st, err := s.Status(ctx, c, c.Nodes[0])
-	return Status(st), err
+	return Status{Leads: st.GetRole() == localcluster.RoleLeader, Ready: st.GetReady(), Applied: st.GetAppliedIndex()}, err
 }
 
 func open(ctx context.Context, dial systems.Dialer, nodes []Node) (Acquirer, error) {
-	pool, err := load.Open(ctx, clusterOf(nodes...), dial, 1, 1)
+	pool, err := load.Open(ctx, &testbed.Cluster{Cluster: clusterOf(nodes...)}, dial, 1, 1)
 	if err != nil {
 		return nil, err
 	}
 	return pool, nil
 }
 
-func clusterOf(nodes ...Node) *testbed.Cluster {
-	c := &testbed.Cluster{HTTP: http.DefaultClient}
+func clusterOf(nodes ...Node) *localcluster.Cluster {
+	var all []*localcluster.Node
 	for _, n := range nodes {
-		c.Nodes = append(c.Nodes, &testbed.Node{Name: n.Name, Dir: n.Dir, Client: n.Client, Peer: n.Peer, PeerListen: n.Peer})
+		all = append(all, &localcluster.Node{Name: n.Name, Dir: n.Dir, Client: n.Client, Peer: n.Peer, PeerListen: n.Peer})
 	}
-	return c
+	return localcluster.FromNodes(localcluster.Config{}, all...)
 }
 
-func nodesOf(all ...*testbed.Node) (nodes []Node) {
+func nodesOf(all ...*localcluster.Node) (nodes []Node) {
 	for _, n := range all {
 		nodes = append(nodes, Node{Name: n.Name, Dir: n.Dir, Client: n.Client, Peer: n.Peer})
 	}
 	return nodes
 }
 
-// server adapts a Service to the testbed.
+// server adapts a Service to [localcluster.Server].
 type server struct{ service Service }
 
-// Command implements [testbed.Server].
-func (s server) Command(c *testbed.Cluster, n *testbed.Node) ([]string, error) {
+// Command implements [localcluster.Server].
+func (s server) Command(c *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
 	return s.service.Command(slices.Index(c.Nodes, n), nodesOf(c.Nodes...)), nil
 }
 
-// Status implements [testbed.Server].
-func (s server) Status(ctx context.Context, _ *testbed.Cluster, n *testbed.Node) (testbed.Status, error) {
+// Status implements [localcluster.Server].
+func (s server) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
 	st, err := s.service.Status(ctx, nodesOf(n)[0])
-	return testbed.Status(st), err
+	return &localcluster.Status{Role: systems.Role(st.Leads), Ready: st.Ready, AppliedIndex: st.Applied}, err
 }

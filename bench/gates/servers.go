@@ -1,13 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"os/exec"
 	"path/filepath"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"google.golang.org/grpc"
@@ -18,34 +16,27 @@ import (
 	"holdfast/gate/door"
 	"holdfast/gate/grpcgate"
 	"holdfast/gate/redisgate"
+	"holdfast/internal/harness/proc"
 )
 
 // startRedis starts a server on a socket in dir. The caller calls stop.
 func startRedis(ctx context.Context, dir string) (client *redis.Client, stop func(), err error) {
 	socket := filepath.Join(dir, "redis")
-	server := exec.CommandContext(ctx, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
+	server := &proc.Program{Args: []string{"redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", ""}}
 	if err := server.Start(); err != nil {
 		return nil, nil, err
 	}
 	client = redis.NewClient(&redis.Options{Network: "unix", Addr: socket, ContextTimeoutEnabled: true})
 	stop = func() {
 		client.Close()
-		_ = server.Process.Kill()
-		_ = server.Wait() // it was killed
+		server.Kill()
 	}
-	bounded, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for {
-		if err = client.Ping(bounded).Err(); err == nil {
-			return client, stop, nil
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-bounded.Done():
-			stop()
-			return nil, nil, errors.Join(errors.New("redis-server does not answer"), err)
-		}
+	err = server.Await("a response", func() bool { return ctx.Err() != nil || client.Ping(ctx).Err() == nil })
+	if err = cmp.Or(err, ctx.Err()); err != nil {
+		stop()
+		return nil, nil, err
 	}
+	return client, stop, nil
 }
 
 func openRedis(ctx context.Context, dir string) (pair, error) {

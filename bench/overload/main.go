@@ -85,10 +85,10 @@ func run(ctx context.Context, scenario string) error {
 
 // flood stores values of 4 KiB, and holds locks while the load reads them.
 func (b *testbed) flood(ctx context.Context, values int) error {
-	value := make([]byte, 4096)
+	rpc, value := b.leader.RPC(), make([]byte, 4096)
 	for i := range values {
 		rand.Read(value)
-		if _, err := b.leader.rpc.Put(ctx, connect.NewRequest(&pb.PutRequest{Lock: fmt.Sprint("value/", i), Value: value})); err != nil {
+		if _, err := rpc.Put(ctx, connect.NewRequest(&pb.PutRequest{Lock: fmt.Sprint("value/", i), Value: value})); err != nil {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (b *testbed) flood(ctx context.Context, values int) error {
 		return err
 	}
 	target := b.leader
-	for _, m := range b.members {
+	for _, m := range b.cluster.Nodes {
 		if *follower && m != b.leader {
 			target = m
 		}
@@ -122,23 +122,23 @@ func (b *testbed) pauses(ctx context.Context, streams int) error {
 		return err
 	}
 	defer stop()
-	for deadline := time.Now().Add(10 * time.Second); b.leader.streams() < streams && sleep(ctx, 100*time.Millisecond); {
+	for deadline := time.Now().Add(10 * time.Second); b.streams(ctx) < streams && sleep(ctx, 100*time.Millisecond); {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("only %d streams are open: the leader may have changed during setup", b.leader.streams())
+			return fmt.Errorf("only %d streams are open: the leader may have changed during setup", b.streams(ctx))
 		}
 	}
 	if err := b.hold(ctx); err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := b.leader.acquire(ctx, ttl); err != nil {
+	if err := b.acquire(ctx, ttl); err != nil {
 		return err
 	}
 	wait, cancel := context.WithTimeout(ctx, 6*ttl)
 	var paused time.Duration
 	var pauser sync.WaitGroup
 	pauser.Go(func() {
-		for process := b.leader.cmd.Process; sleep(wait, time.Second-pauseFor); {
+		for process := b.leader.Process(); sleep(wait, time.Second-pauseFor); {
 			at := time.Now()
 			_ = process.Signal(syscall.SIGSTOP) // if it is gone, the acquire fails
 			sleep(wait, pauseFor)
@@ -146,14 +146,14 @@ func (b *testbed) pauses(ctx context.Context, streams int) error {
 			paused += time.Since(at)
 		}
 	})
-	err = b.leader.acquire(wait, time.Minute)
+	err = b.acquire(wait, time.Minute)
 	took := time.Since(began)
 	cancel()
 	if pauser.Wait(); err != nil {
 		return fmt.Errorf("no grant after %.1f s: %w", took.Seconds(), err)
 	}
 	fmt.Printf("%-14s %d of %d holders lost; dead holder replaced after %.1f s (limit %.1f s, with %.1f s paused); %d streams open\n",
-		b.scenario, b.lost(), holders, took.Seconds(), (2*ttl + paused).Seconds(), paused.Seconds(), b.leader.streams())
+		b.scenario, b.lost(), holders, took.Seconds(), (2*ttl + paused).Seconds(), paused.Seconds(), b.streams(ctx))
 	if b.lost() > 0 || took > 2*ttl+paused {
 		return errors.New("want no lost holder and a grant within the limit")
 	}

@@ -65,15 +65,15 @@ func TestCasebookC13_VeryManySessionsThroughAFailOver(t *testing.T) {
 func ends(t *testing.T, ctx context.Context, tr *trial, since time.Time, left int) (first, last time.Duration) {
 	t.Helper()
 	all := float64(tr.sessions)
-	last, err := await(ctx, since, "the ends of the silent sessions", tr.fleet.nodes, func() bool {
+	last, err := tr.await(ctx, since, "the ends of the silent sessions", func() bool {
 		open := 0.0
-		for _, n := range tr.fleet.nodes { // one of them leads
-			m, err := n.metrics(ctx)
+		for _, n := range tr.fleet.Nodes { // one of them leads
+			m, err := n.Metrics(ctx)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if m["holdfast_sessions_overdue"] > 0 {
-				t.Errorf("%s says that sessions are overdue", n.name)
+				t.Errorf("%s says that sessions are overdue", n.Name)
 			}
 			open = max(open, m["holdfast_sessions"])
 		}

@@ -141,7 +141,7 @@ func measure(ctx context.Context, s settings, dir string, f figures) (summary, e
 	if err != nil {
 		return summary{}, err
 	}
-	defer nodes.killAll()
+	defer nodes.Close()
 	t := &trial{settings: s, fleet: nodes, figures: f, dir: dir}
 	defer t.close()
 	err = t.run(ctx)

@@ -18,7 +18,7 @@ import (
 
 // asNode says that a process of this test binary is to be a node, so that
 // nothing need be built, and the nodes run with the race detector, too.
-const asNode = "HOLDFAST_SCALE_TEST_NODE"
+const asNode = "HOLDFAST_TEST_SCALE_NODE"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asNode) != "" {
@@ -75,10 +75,10 @@ func newTestTrial(t *testing.T, sessions, lines int, ttl time.Duration) *trial {
 	tr := &trial{settings: s, fleet: f, figures: figures{out: out, progress: out, began: time.Now()}, dir: t.TempDir()}
 	t.Cleanup(func() {
 		tr.close()
-		f.killAll()
+		f.Close()
 		if t.Failed() {
-			for _, n := range f.nodes {
-				t.Logf("log of %s ends with\n%s", n.name, n.lastWords())
+			for _, n := range f.Nodes {
+				t.Logf("log of %s ends with\n%s", n.Name, n.Tail())
 			}
 		}
 	})

@@ -27,13 +27,6 @@ func (t *trial) grow(ctx context.Context) error {
 		t.measurePairs(&t.summary.full), t.measureMemory(&t.summary.churned))
 }
 
-func (f *fleet) pids() (pids []int) {
-	for _, n := range f.nodes {
-		pids = append(pids, n.cmd.Process.Pid)
-	}
-	return pids
-}
-
 // measurePairs runs 512 workers on the public client. Their names are scattered
 // among the held ones, so that lookups do not stay in a cached part of the index.
 func (t *trial) measurePairs(result *report.Round) step {
@@ -42,17 +35,13 @@ func (t *trial) measurePairs(result *report.Round) step {
 		t.doing("acquiring and releasing for %v with %d locks held", t.duration, t.held)
 		ctx, cancel := context.WithTimeout(ctx, 2*(testbed.Timeout+t.duration))
 		defer cancel()
-		c := &testbed.Cluster{}
-		for _, n := range t.fleet.nodes {
-			c.Nodes = append(c.Nodes, &testbed.Node{Client: n.addr})
-		}
-		pool, err := load.Open(ctx, c, systems.DialHoldfast, clients, clients)
+		pool, err := load.Open(ctx, t.fleet, systems.DialHoldfast, clients, clients)
 		if err != nil {
 			return err
 		}
 		defer pool.Close()
 		*result, err = load.Pairs{
-			Workers: workers, Warmup: t.duration / 16, Duration: t.duration, Servers: t.fleet.pids(),
+			Workers: workers, Warmup: t.duration / 16, Duration: t.duration, Servers: t.fleet.PIDs(),
 			Name: func(worker, _ int) string {
 				l := t.lines[worker%len(t.lines)]
 				return fmt.Sprintf("scale/%02d/%06d/w%d", l.number, rand.N(len(l.sessions)), worker)
@@ -79,7 +68,7 @@ func (t *trial) rest(ctx context.Context) error {
 // of sessions and garbage, by the number of locks.
 func (t *trial) measureMemory(result *report.Round) step {
 	return func(context.Context) error {
-		usage, err := testbed.ReadUsage(t.fleet.pids()...)
+		usage, err := testbed.ReadUsage(t.fleet.PIDs()...)
 		if err != nil {
 			return err
 		}

@@ -8,11 +8,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"holdfast/bench/internal/testbed"
 	"holdfast/engine/cluster"
 )
 
@@ -20,7 +20,7 @@ import (
 type trial struct {
 	settings
 	figures
-	fleet *fleet
+	fleet *testbed.Cluster
 	lines []*line
 	probe *probe
 	dir   string
@@ -67,22 +67,16 @@ func runSteps(ctx context.Context, steps ...step) error {
 
 func (t *trial) found(ctx context.Context) error {
 	t.doing("starting three nodes")
-	began := time.Now()
-	for _, n := range t.fleet.nodes {
-		if err := n.start(); err != nil {
-			return err
-		}
-	}
-	if _, err := awaitReady(ctx, began, t.fleet.nodes...); err != nil {
+	if err := t.fleet.Start(ctx, t.fleet.Nodes...); err != nil {
 		return err
 	}
 	if t.pprof {
-		for _, n := range t.fleet.nodes {
-			t.doing("%s: pid %d, http://%s/debug/pprof/", n.name, n.cmd.Process.Pid, n.addr)
+		for _, n := range t.fleet.Nodes {
+			t.doing("%s: pid %d, http://%s/debug/pprof/", n.Name, n.Process().PID(), n.Client)
 		}
 	}
 	var err error
-	t.probe, err = startProbe(ctx, t.fleet.addresses(), t.ttl)
+	t.probe, err = startProbe(ctx, t.fleet.Endpoints(), t.ttl)
 	return err
 }
 
@@ -100,7 +94,7 @@ func (t *trial) eachLine(do func(l *line) error) error {
 }
 
 func (t *trial) newLine(number, sessions int) *line {
-	return newLine(number, sessions, t.ttl, strings.Split(t.fleet.addresses(), ","), func(why error) { t.doing("connection %d: %v; reconnecting", number, why) })
+	return newLine(number, sessions, t.ttl, strings.Split(t.fleet.Endpoints(), ","), func(why error) { t.doing("connection %d: %v; reconnecting", number, why) })
 }
 
 // share returns connection i's part of total.
@@ -195,20 +189,20 @@ func (t *trial) beatsMissed() error {
 
 // weigh tells what each node takes.
 func (t *trial) weigh(ctx context.Context) error {
-	for _, n := range t.fleet.nodes {
-		st, err := n.status(ctx, false)
+	for _, n := range t.fleet.Nodes {
+		st, err := n.Status(ctx)
 		if err != nil {
 			return err
 		}
-		m, err := n.metrics(ctx)
+		m, err := n.Metrics(ctx)
 		if err != nil {
 			return err
 		}
-		rss, most, err := n.memory()
+		rss, most, err := memory(n)
 		if err != nil {
 			return err
 		}
-		t.tell(n.name+", "+st.Role, "%s resident (peak %s), Go heap %s in use; %s sessions, %s locks",
+		t.tell(n.Name+", "+st.Role, "%s resident (peak %s), Go heap %s in use; %d sessions, %d locks",
 			megabytes(rss), megabytes(most), megabytes(m["go_memstats_heap_inuse_bytes"]), st.Sessions, st.Locks)
 	}
 	began := time.Now()
@@ -223,18 +217,18 @@ func (t *trial) weigh(ctx context.Context) error {
 func (t *trial) hash(ctx context.Context) error {
 	t.doing("hashing the state of each node")
 	var took time.Duration
-	_, err := await(ctx, time.Now(), "equal states", t.fleet.nodes, func() bool {
-		seen := map[string]string{}
-		for _, n := range t.fleet.nodes {
+	_, err := t.await(ctx, time.Now(), "equal states", func() bool {
+		seen := map[uint64]string{}
+		for _, n := range t.fleet.Nodes {
 			began := time.Now()
-			st, err := n.status(ctx, true)
+			st, err := n.StatusWithHash(ctx)
 			if err != nil {
 				return false
 			}
 			took = time.Since(began)
 			seen[st.AppliedIndex] = st.StateHash
 		}
-		return len(seen) <= len(t.fleet.nodes)
+		return len(seen) <= len(t.fleet.Nodes)
 	})
 	t.tell("hash of one node's state", "%s", seconds(took))
 	return err
@@ -249,8 +243,8 @@ const (
 func (t *trial) snapshot(ctx context.Context) error {
 	t.doing("writing until each node has taken a snapshot")
 	before := map[*node]float64{}
-	for _, n := range t.fleet.nodes {
-		m, err := n.metrics(ctx)
+	for _, n := range t.fleet.Nodes {
+		m, err := n.Metrics(ctx)
 		if err != nil {
 			return err
 		}
@@ -267,7 +261,7 @@ func (t *trial) snapshot(ctx context.Context) error {
 	t.probe.reset()
 	began := time.Now()
 	taken := map[*node]bool{}
-	for n := uint64(1); len(taken) < len(t.fleet.nodes); n++ {
+	for n := uint64(1); len(taken) < len(t.fleet.Nodes); n++ {
 		if n > 4000 {
 			return errors.New("no snapshot was taken")
 		}
@@ -277,8 +271,8 @@ func (t *trial) snapshot(ctx context.Context) error {
 		if n%10 != 0 {
 			continue
 		}
-		for _, node := range t.fleet.nodes {
-			m, err := node.metrics(ctx)
+		for _, node := range t.fleet.Nodes {
+			m, err := node.Metrics(ctx)
 			if err != nil {
 				return err
 			}
@@ -290,17 +284,17 @@ func (t *trial) snapshot(ctx context.Context) error {
 	gap, grants := t.probe.gap()
 	t.tell("time until every node had a snapshot", "%s, in which the probe had %d grants", seconds(time.Since(began)), grants)
 	t.tell("  longest time without a grant", "%s", seconds(gap))
-	for _, n := range t.fleet.nodes {
-		m, err := n.metrics(ctx)
+	for _, n := range t.fleet.Nodes {
+		m, err := n.Metrics(ctx)
 		if err != nil {
 			return err
 		}
-		rss, most, err := n.memory()
+		rss, most, err := memory(n)
 		if err != nil {
 			return err
 		}
-		t.tell("  "+n.name, "snapshot of %s; mean time to encode %s, to write %s; loop iterations over 0.2 s: %.0f; %s resident (peak %s)",
-			megabytes(float64(n.snapshotBytes())), mean(m, "encode"), mean(m, "write"), longTurns(m), megabytes(rss), megabytes(most))
+		t.tell("  "+n.Name, "snapshot of %s; mean time to encode %s, to write %s; loop iterations over 0.2 s: %.0f; %s resident (peak %s)",
+			megabytes(float64(snapshotBytes(n))), mean(m, "encode"), mean(m, "write"), longTurns(m), megabytes(rss), megabytes(most))
 	}
 	if err := c.persist(ctx, func() error { return c.endAll(ctx) }); err != nil {
 		return err
@@ -326,21 +320,20 @@ func longTurns(m map[string]float64) float64 {
 
 // restartFollower kills a follower and starts it again.
 func (t *trial) restartFollower(ctx context.Context) error {
-	lead, err := t.fleet.leader(ctx)
+	lead, _, err := t.fleet.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	n := t.fleet.others(lead)[0]
-	t.doing("killing and restarting follower %s", n.name)
-	n.kill()
+	n := t.fleet.Others(lead)[0]
+	t.doing("killing and restarting follower %s", n.Name)
+	n.Kill()
 	began := time.Now()
-	if err := n.start(); err != nil {
+	if err := n.Start(); err != nil {
 		return err
 	}
-	took, err := await(ctx, began, "the follower to be ready with all locks", t.fleet.nodes, func() bool {
-		st, err := n.status(ctx, false)
-		locks, _ := strconv.Atoi(st.Locks) // omitted if zero
-		return err == nil && st.Ready && locks >= t.held
+	took, err := t.await(ctx, began, "the follower to be ready with all locks", func() bool {
+		st, err := n.Status(ctx)
+		return err == nil && st.Ready && int(st.Locks) >= t.held
 	})
 	if err != nil {
 		return err
@@ -353,60 +346,57 @@ func (t *trial) restartFollower(ctx context.Context) error {
 // regrowFollower lets a follower start without its log and snapshots: it keeps
 // who it is by joining as a new member.
 func (t *trial) regrowFollower(ctx context.Context) error {
-	lead, err := t.fleet.leader(ctx)
+	lead, _, err := t.fleet.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	old := t.fleet.others(lead)[0]
-	t.doing("replacing %s with an empty member", old.name)
-	old.kill()
+	old := t.fleet.Others(lead)[0]
+	t.doing("replacing %s with an empty member", old.Name)
+	old.Kill()
 	var peers []string
-	for _, n := range t.fleet.others(old) {
-		peers = append(peers, n.peer)
+	for _, n := range t.fleet.Others(old) {
+		peers = append(peers, n.Peer)
 	}
 	command := func(args ...string) error {
-		text, err := exec.CommandContext(ctx, t.binary, append([]string{"cluster"}, append(args, "--server", lead.addr)...)...).CombinedOutput()
+		text, err := exec.CommandContext(ctx, t.binary, append([]string{"cluster"}, append(args, "--server", lead.Client)...)...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("cluster %s: %w: %s", args[0], err, text)
 		}
 		return nil
 	}
-	if err := command("remove", old.name); err != nil {
+	if err := command("remove", old.Name); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(old.dir); err != nil {
+	if err := os.RemoveAll(old.Dir); err != nil {
 		return err
 	}
-	old.name, old.dir = old.name+"-new", filepath.Join(t.dir, old.name+"-new")
-	old.args = []string{
-		"serve", "--name", old.name, "--data", old.dir, "--listen", old.addr, "--peer-listen", old.peer,
-		"--join", strings.Join(peers, ","), "--max-sessions", strconv.Itoa(t.sessions + 100), "--log-format", "json",
-	}
+	old.Name, old.Dir = old.Name+"-new", filepath.Join(t.dir, old.Name+"-new")
+	old.InitialCluster, old.Flags = "", append(old.Flags, "--join", strings.Join(peers, ","))
 	t.probe.reset()
 	began := time.Now()
-	if err := old.start(); err != nil {
+	if err := old.Start(); err != nil {
 		return err
 	}
 	var refused error // until it listens
-	if _, err := await(ctx, began, "the new member", t.fleet.nodes, func() bool {
-		refused = command("add", old.name, "--peer", old.peer)
+	if _, err := t.await(ctx, began, "the new member", func() bool {
+		refused = command("add", old.Name, "--peer", old.Peer)
 		return refused == nil || time.Since(began) > time.Minute
 	}); err != nil || refused != nil {
 		return errors.Join(err, refused)
 	}
-	took, err := awaitReady(ctx, began, old)
-	if err != nil {
+	if _, err := old.AwaitReady(ctx, 0); err != nil {
 		return err
 	}
-	caught, err := await(ctx, began, "the new member to catch up", t.fleet.nodes, func() bool {
-		a, err := lead.status(ctx, false)
-		b, err2 := old.status(ctx, false)
+	took := time.Since(began)
+	caught, err := t.await(ctx, began, "the new member to catch up", func() bool {
+		a, err := lead.Status(ctx)
+		b, err2 := old.Status(ctx)
 		return err == nil && err2 == nil && b.Sessions == a.Sessions && b.Locks == a.Locks
 	})
 	if err != nil {
 		return err
 	}
-	voter, err := await(ctx, began, "the new member's vote", t.fleet.nodes, func() bool {
+	voter, err := t.await(ctx, began, "the new member's vote", func() bool {
 		st, err := t.probe.client.ClusterStatus(ctx, cluster.ClusterStatusOptions{})
 		return err == nil && !slices.ContainsFunc(st.Members, func(m cluster.Member) bool { return m.Learner })
 	})
@@ -415,7 +405,7 @@ func (t *trial) regrowFollower(ctx context.Context) error {
 	}
 	gap, _ := t.probe.gap()
 	t.tell("member replacement", "ready after %s; caught up from a snapshot of %s after %s; voting after %s",
-		seconds(took), megabytes(float64(old.snapshotBytes())), seconds(caught), seconds(voter))
+		seconds(took), megabytes(float64(snapshotBytes(old))), seconds(caught), seconds(voter))
 	t.tell("  longest time without a grant", "%s", seconds(gap))
 	return t.beatsMissed()
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"time"
 )
 
@@ -26,15 +25,15 @@ func (t *trial) reconnect(ctx context.Context) (attached time.Duration, err erro
 // killLeader kills the leader: what matters is when the next grant comes, and
 // that no session of a living client ends, then or in the time after.
 func (t *trial) killLeader(ctx context.Context) error {
-	lead, err := t.fleet.leader(ctx)
+	lead, _, err := t.fleet.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	t.doing("killing %s, the leader", lead.name)
+	t.doing("killing %s, the leader", lead.Name)
 	t.pauseBeats()
 	t.probe.reset()
 	began := time.Now()
-	lead.kill()
+	lead.Kill()
 	back := make(chan error, 1)
 	var took time.Duration
 	go func() {
@@ -42,7 +41,7 @@ func (t *trial) killLeader(ctx context.Context) error {
 		took, err = t.reconnect(ctx)
 		back <- err
 	}()
-	if _, err := t.fleet.leader(ctx); err != nil {
+	if _, _, err := t.fleet.Leader(ctx); err != nil {
 		return err
 	}
 	elected := time.Since(began)
@@ -58,14 +57,11 @@ func (t *trial) killLeader(ctx context.Context) error {
 	if err := t.whole(ctx); err != nil {
 		return err
 	}
-	if err := lead.start(); err != nil {
+	began = time.Now()
+	if err := t.fleet.Start(ctx, lead); err != nil {
 		return err
 	}
-	ready, err := awaitReady(ctx, time.Now(), lead)
-	if err != nil {
-		return err
-	}
-	t.tell("  restart of the old leader", "%s", seconds(ready))
+	t.tell("  restart of the old leader", "%s", seconds(time.Since(began)))
 	return t.beatsMissed()
 }
 
@@ -75,18 +71,13 @@ func (t *trial) whole(ctx context.Context) error {
 	if err := t.eachLine(func(l *line) error { return l.persist(ctx, func() error { return l.keepAlive(ctx) }) }); err != nil {
 		return err
 	}
-	n, err := t.fleet.leader(ctx)
+	n, st, err := t.fleet.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	st, err := n.status(ctx, false)
-	if err != nil {
-		return err
-	}
-	sessions, _ := strconv.Atoi(st.Sessions)
-	locks, _ := strconv.Atoi(st.Locks)
+	sessions, locks := int(st.Sessions), int(st.Locks)
 	if sessions < t.sessions || locks < t.locks {
-		return fmt.Errorf("%s has %d sessions and %d locks", n.name, sessions, locks)
+		return fmt.Errorf("%s has %d sessions and %d locks", n.Name, sessions, locks)
 	}
 	t.tell("  sessions lost", "0 of %d; %d locks held", t.sessions, locks)
 	return nil
@@ -98,7 +89,7 @@ func (t *trial) backup(ctx context.Context) error {
 	file := filepath.Join(t.dir, "backup")
 	t.probe.reset()
 	began := time.Now()
-	if text, err := exec.CommandContext(ctx, t.binary, "backup", file, "--server", t.fleet.addresses()).CombinedOutput(); err != nil {
+	if text, err := exec.CommandContext(ctx, t.binary, "backup", file, "--server", t.fleet.Endpoints()).CombinedOutput(); err != nil {
 		return fmt.Errorf("backup: %w: %s", err, text)
 	}
 	took := time.Since(began)
@@ -121,18 +112,12 @@ func (t *trial) restartAll(ctx context.Context) error {
 	t.doing("killing and restarting all nodes")
 	t.pauseBeats()
 	t.probe.reset()
-	t.fleet.killAll()
+	t.fleet.KillAll()
 	began := time.Now()
-	for _, n := range t.fleet.nodes {
-		if err := n.start(); err != nil {
-			return err
-		}
-	}
-	took, err := awaitReady(ctx, began, t.fleet.nodes...)
-	if err != nil {
+	if err := t.fleet.Start(ctx, t.fleet.Nodes...); err != nil {
 		return err
 	}
-	t.tell("restart of all nodes after kill -9", "%s", seconds(took))
+	t.tell("restart of all nodes after kill -9", "%s", seconds(time.Since(began)))
 	heard, err := t.reconnect(ctx)
 	if err != nil {
 		return fmt.Errorf("after all were restarted: %w", err)

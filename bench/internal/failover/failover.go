@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // A Probe is a set of workers that keep acquiring locks and record each grant.
@@ -69,7 +70,7 @@ func (p *Probe) Interrupt(ctx context.Context, sig syscall.Signal, window time.D
 	if err := testbed.Wait(ctx, 500*time.Millisecond+rand.N(500*time.Millisecond)); err != nil {
 		return Outage{}, err
 	}
-	old, _, err := p.cluster.Leader(ctx, nil)
+	old, _, err := p.cluster.Elected(ctx)
 	if err != nil {
 		return Outage{}, err
 	}
@@ -77,7 +78,7 @@ func (p *Probe) Interrupt(ctx context.Context, sig syscall.Signal, window time.D
 	if err != nil {
 		return out, err
 	}
-	_, st, err := p.cluster.Leader(ctx, old)
+	_, st, err := p.cluster.Elected(ctx, old)
 	if err != nil {
 		return out, err
 	}
@@ -89,21 +90,27 @@ func (p *Probe) Interrupt(ctx context.Context, sig syscall.Signal, window time.D
 	if err != nil {
 		return out, err
 	}
-	return out, p.cluster.AwaitReady(ctx, old, st.Applied)
+	_, err = old.AwaitReady(ctx, st.AppliedIndex)
+	return out, err
 }
 
 // observe signals the leader and waits until every worker is served again.
-func (p *Probe) observe(ctx context.Context, leader *testbed.Node, sig syscall.Signal, window time.Duration) (out Outage, err error) {
+func (p *Probe) observe(ctx context.Context, leader *localcluster.Node, sig syscall.Signal, window time.Duration) (out Outage, err error) {
 	p.line.forget()
 	signalled := p.line.now()
 	var electedAfter time.Duration
 	elected := make(chan error, 1)
 	go func() {
-		_, _, err := p.cluster.Leader(ctx, leader)
+		_, _, err := p.cluster.Elected(ctx, leader)
 		electedAfter = p.line.now() - signalled
 		elected <- err
 	}()
-	if err := leader.Signal(sig); err != nil {
+	if sig == syscall.SIGSTOP {
+		err = leader.Signal(sig)
+	} else {
+		err = leader.StopWith(sig)
+	}
+	if err != nil {
 		return out, err
 	}
 	gone := p.line.now()

@@ -14,14 +14,15 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // Etcd runs etcd with default settings.
 type Etcd struct{ Binary string }
 
-// Command implements [testbed.Server].
-func (e Etcd) Command(c *testbed.Cluster, n *testbed.Node) ([]string, error) {
-	members := c.Each(func(n *testbed.Node) string { return n.Name + "=" + c.URL(n.Peer) })
+// Command implements [localcluster.Server].
+func (e Etcd) Command(c *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
+	members := c.Each(func(n *localcluster.Node) string { return n.Name + "=" + c.URL(n.Peer) })
 	argv := []string{
 		e.Binary, "--name", n.Name, "--data-dir", n.Dir, "--log-level", "error",
 		"--listen-client-urls", c.URL(n.Client), "--advertise-client-urls", c.URL(n.Client),
@@ -30,37 +31,33 @@ func (e Etcd) Command(c *testbed.Cluster, n *testbed.Node) ([]string, error) {
 	}
 	if c.TLS {
 		for _, prefix := range []string{"--", "--peer-"} {
-			argv = append(argv, prefix+"client-cert-auth", prefix+"trusted-ca-file", c.CAFile,
+			argv = append(argv, prefix+"client-cert-auth", prefix+"trusted-ca-file", c.CA.CertFile(),
 				prefix+"cert-file", n.CertFile, prefix+"key-file", n.KeyFile)
 		}
 		// If HTTP shares a TLS port with gRPC, etcd serves gRPC through net/http,
 		// which is slower.
-		argv = append(argv, "--listen-client-http-urls", c.URL(n.Extra))
-		n.HTTP = n.Extra
+		argv = append(argv, "--listen-client-http-urls", c.URL(n.Etcd))
 	}
-	if c.Pprof {
-		argv = append(argv, "--enable-pprof")
-	}
-	return argv, nil
+	return append(argv, n.Flags...), nil
 }
 
-// Status implements [testbed.Server]. It reads the metrics, which need no quorum.
-func (Etcd) Status(ctx context.Context, c *testbed.Cluster, n *testbed.Node) (testbed.Status, error) {
-	metrics, err := Fetch(ctx, c, n, "/metrics", "")
+// Status implements [localcluster.Server]. It reads the metrics, which need no quorum.
+func (Etcd) Status(ctx context.Context, c *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
+	metrics, err := Fetch(ctx, c, n, "/metrics")
 	if err != nil {
-		return testbed.Status{}, err
+		return nil, err
 	}
 	return etcdStatus(bytes.NewReader(metrics))
 }
 
-func etcdStatus(metrics io.Reader) (st testbed.Status, err error) {
-	found := 0
+func etcdStatus(metrics io.Reader) (*localcluster.Status, error) {
+	st, found := &localcluster.Status{}, 0
 	s := bufio.NewScanner(metrics)
 	for s.Scan() {
 		name, value, _ := strings.Cut(s.Text(), " ")
 		switch name {
 		case "etcd_server_is_leader":
-			st.Leads = value == "1"
+			st.Role = Role(value == "1")
 		case "etcd_server_has_leader":
 			st.Ready = value == "1"
 		case "etcd_server_proposals_applied_total":
@@ -68,7 +65,7 @@ func etcdStatus(metrics io.Reader) (st testbed.Status, err error) {
 			if err != nil {
 				return st, err
 			}
-			st.Applied = uint64(applied)
+			st.AppliedIndex = uint64(applied)
 		default:
 			continue
 		}
@@ -100,7 +97,7 @@ func DialEtcdLeader(ctx context.Context, c *testbed.Cluster) (Client, error) {
 
 // DialEtcdAPI connects etcd's Go client to all nodes of a [Holdfast] cluster.
 func DialEtcdAPI(_ context.Context, c *testbed.Cluster) (Client, error) {
-	return dialEtcd(c, c.Each(func(n *testbed.Node) string { return n.Extra }))
+	return dialEtcd(c, c.Each(func(n *localcluster.Node) string { return n.Etcd }))
 }
 
 func dialEtcd(c *testbed.Cluster, endpoints []string) (Client, error) {

@@ -3,8 +3,6 @@ package systems
 import (
 	"strings"
 	"testing"
-
-	"holdfast/bench/internal/testbed"
 )
 
 func TestEtcdStatus(t *testing.T) {
@@ -14,7 +12,7 @@ etcd_server_is_leader 0
 etcd_server_proposals_applied_total 1.234567e+06
 etcd_server_proposals_pending 0
 `
-	if st, err := etcdStatus(strings.NewReader(metrics)); err != nil || st != (testbed.Status{Ready: true, Applied: 1234567}) {
+	if st, err := etcdStatus(strings.NewReader(metrics)); err != nil || st.Role != "follower" || !st.Ready || st.AppliedIndex != 1234567 {
 		t.Errorf("got %+v, %v", st, err)
 	}
 	if _, err := etcdStatus(strings.NewReader("etcd_server_is_leader 1\n")); err == nil {

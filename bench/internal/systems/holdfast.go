@@ -2,56 +2,40 @@ package systems
 
 import (
 	"context"
-	"encoding/json"
-	"strings"
 	"sync/atomic"
+
+	"connectrpc.com/connect"
 
 	"holdfast"
 	"holdfast/bench/internal/testbed"
 	"holdfast/engine/cluster"
+	"holdfast/internal/harness/localcluster"
+	"holdfast/wire/holdfastv1"
 )
 
 // Holdfast runs holdfast serve with default settings.
 type Holdfast struct {
 	Binary  string
-	EtcdAPI bool // serve etcd's API on each node's extra port
+	EtcdAPI bool // serve etcd's API on each node's Etcd address
 }
 
-// Command implements [testbed.Server].
-func (h Holdfast) Command(c *testbed.Cluster, n *testbed.Node) ([]string, error) {
-	members := c.Each(func(n *testbed.Node) string { return n.Name + "=" + n.Peer })
-	argv := []string{
-		h.Binary, "serve", "--name", n.Name, "--data", n.Dir, "--listen", n.Client,
-		"--peer-listen", n.PeerListen, "--initial-cluster", strings.Join(members, ","), "--log-level", "warn",
-	}
-	if n.Peer != n.PeerListen {
-		argv = append(argv, "--peer-advertise", n.Peer)
-	}
-	if c.TLS {
-		argv = append(argv, "--ca", c.CAFile, "--cert", n.CertFile, "--key", n.KeyFile,
-			"--peer-ca", c.CAFile, "--peer-cert", n.CertFile, "--peer-key", n.KeyFile)
-	}
-	if c.Pprof {
-		argv = append(argv, "--pprof")
-	}
+// Command implements [localcluster.Server].
+func (h Holdfast) Command(_ *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
+	n.Command = []string{h.Binary, "serve"}
+	argv := append(n.ServeArgs(), "--log-level", "warn")
 	if h.EtcdAPI {
-		argv = append(argv, "--etcd-listen", n.Extra)
+		argv = append(argv, "--etcd-listen", n.Etcd)
 	}
 	return argv, nil
 }
 
-// Status implements [testbed.Server].
-func (Holdfast) Status(ctx context.Context, c *testbed.Cluster, n *testbed.Node) (testbed.Status, error) {
-	var st struct {
-		Role         string
-		Ready        bool
-		AppliedIndex uint64 `json:",string"`
+// Status implements [localcluster.Server].
+func (Holdfast) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
+	res, err := n.RPC().GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+	if err != nil {
+		return nil, err
 	}
-	body, err := Fetch(ctx, c, n, "/holdfast.v1.LockService/GetStatus", "{}")
-	if err == nil {
-		err = json.Unmarshal(body, &st)
-	}
-	return testbed.Status{Leads: st.Role == "leader", Ready: st.Ready, Applied: st.AppliedIndex}, err
+	return res.Msg, nil
 }
 
 // DialHoldfast connects the public Go client, with default options, to all nodes.
@@ -73,7 +57,7 @@ func DialHoldfastAs(token string) Dialer {
 // ConnectHoldfast returns the Go client itself, connected to all nodes.
 func ConnectHoldfast(ctx context.Context, c *testbed.Cluster, o cluster.Options) (*cluster.Client, error) {
 	o.TLS = c.ClientTLS
-	return cluster.Dial(ctx, strings.Join(c.Each(clientAddr), ","), &o)
+	return cluster.Dial(ctx, c.Endpoints(), &o)
 }
 
 type holdfastClient struct {

@@ -13,23 +13,24 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // Redis runs one Redis server with appendfsync always, without TLS.
 type Redis struct{}
 
-// Command implements [testbed.Server].
-func (Redis) Command(_ *testbed.Cluster, n *testbed.Node) ([]string, error) {
+// Command implements [localcluster.Server].
+func (Redis) Command(_ *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
 	return []string{
 		"redis-server", "--bind", "127.0.0.1", "--port", portOf(n.Client), "--dir", n.Dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "",
 	}, os.Mkdir(n.Dir, 0o700)
 }
 
-// Status implements [testbed.Server].
-func (Redis) Status(ctx context.Context, _ *testbed.Cluster, n *testbed.Node) (testbed.Status, error) {
+// Status implements [localcluster.Server].
+func (Redis) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
 	text, err := exchange(ctx, n.Client, "PING\r\nQUIT\r\n")
-	return testbed.Status{Leads: true, Ready: strings.HasPrefix(text, "+PONG")}, err
+	return &localcluster.Status{Role: localcluster.RoleLeader, Ready: strings.HasPrefix(text, "+PONG")}, err
 }
 
 const compareAndDelete = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return 0`

@@ -4,15 +4,11 @@
 package systems
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"io"
-	"net/http"
-	"strings"
 	"time"
 
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // sessionTTL is Holdfast's default, which the other systems are given too.
@@ -58,26 +54,20 @@ func (s sharedSession) Acquire(ctx context.Context, name string) (Lock, error) {
 // End implements [Session].
 func (sharedSession) End(context.Context) {}
 
-func clientAddr(n *testbed.Node) string { return n.Client }
+func clientAddr(n *localcluster.Node) string { return n.Client }
 
-// Fetch requests a path from n over HTTP. A non-empty body is posted as JSON.
-func Fetch(ctx context.Context, c *testbed.Cluster, n *testbed.Node, path, body string) ([]byte, error) {
-	method := http.MethodGet
-	if body != "" {
-		method = http.MethodPost
+// Role returns the role in the status of a server that says only whether it is the leader.
+func Role(leader bool) string {
+	if leader {
+		return localcluster.RoleLeader
 	}
-	req, err := http.NewRequestWithContext(ctx, method, c.URL(cmp.Or(n.HTTP, n.Client))+path, strings.NewReader(body))
-	if err != nil {
-		return nil, err
+	return "follower"
+}
+
+// Fetch requests a path from n over HTTP.
+func Fetch(ctx context.Context, c *localcluster.Cluster, n *localcluster.Node, path string) ([]byte, error) {
+	if _, etcd := c.Server.(Etcd); etcd && c.TLS {
+		return c.Get(ctx, n.Etcd, path) // see Etcd.Command
 	}
-	req.Header.Set("Content-Type", "application/json")
-	res, err := c.HTTP.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", req.URL, res.Status)
-	}
-	return io.ReadAll(res.Body)
+	return c.Get(ctx, n.Client, path)
 }

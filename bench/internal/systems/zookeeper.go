@@ -15,20 +15,21 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"holdfast/bench/internal/testbed"
+	"holdfast/internal/harness/localcluster"
 )
 
 // ZooKeeper runs ZooKeeper with the timing of its sample configuration and the
 // JVM's defaults. It does not support TLS or delayed links.
 type ZooKeeper struct{ ClassPath string }
 
-// Command implements [testbed.Server].
-func (z ZooKeeper) Command(c *testbed.Cluster, n *testbed.Node) ([]string, error) {
+// Command implements [localcluster.Server].
+func (z ZooKeeper) Command(c *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
 	config := []string{
 		"tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0", "admin.enableServer=false",
 		"dataDir=" + n.Dir, "clientPortAddress=127.0.0.1", "clientPort=" + portOf(n.Client),
 	}
 	for i, member := range c.Nodes {
-		config = append(config, fmt.Sprintf("server.%d=%s:%s", i+1, member.Peer, portOf(member.Extra)))
+		config = append(config, fmt.Sprintf("server.%d=%s:%s", i+1, member.Peer, portOf(member.Etcd)))
 	}
 	file := filepath.Join(n.Dir, "zoo.cfg")
 	err := errors.Join(
@@ -59,10 +60,10 @@ func exchange(ctx context.Context, addr, request string) (string, error) {
 	return string(response), nil
 }
 
-// Status implements [testbed.Server].
-func (ZooKeeper) Status(ctx context.Context, _ *testbed.Cluster, n *testbed.Node) (testbed.Status, error) {
+// Status implements [localcluster.Server].
+func (ZooKeeper) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
 	text, err := exchange(ctx, n.Client, "srvr")
-	return testbed.Status{Leads: strings.Contains(text, "Mode: leader"), Ready: strings.Contains(text, "Mode: ")}, err
+	return &localcluster.Status{Role: Role(strings.Contains(text, "Mode: leader")), Ready: strings.Contains(text, "Mode: ")}, err
 }
 
 // DialZooKeeper connects to a random node, as the client does by default. Locks

@@ -1,206 +1,98 @@
-// Package testbed runs the servers of a benchmark as processes on loopback,
-// optionally with TLS or delayed links, and reads their resource use.
+// Package testbed runs the cluster of a benchmark, optionally with delayed links, and
+// reads its resource use.
 package testbed
 
 import (
 	"context"
-	"crypto/tls"
-	"fmt"
-	"net/http"
 	"os"
-	"path/filepath"
-	"slices"
+	"strings"
 	"sync"
 	"time"
 
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/harness/localcluster"
 )
 
 // Timeout limits every wait for a cluster.
 const Timeout = time.Minute
-
-// A Server describes how to run one kind of server.
-type Server interface {
-	// Command writes any configuration files of n and returns its command line.
-	Command(c *Cluster, n *Node) ([]string, error)
-	// Status returns n's own view of its state.
-	Status(ctx context.Context, c *Cluster, n *Node) (Status, error)
-}
-
-// Status is the state of one node.
-type Status struct {
-	Leads   bool
-	Ready   bool
-	Applied uint64 // index of the last applied log entry, if known
-}
 
 // Config describes a cluster.
 type Config struct {
 	Size      int
 	TLS       bool          // mutual TLS for clients and between members
 	RoundTrip time.Duration // added between members, half in each direction
-	Pprof     bool          // serve /debug/pprof/
+	PprofFlag string        // makes the servers serve /debug/pprof/
 }
 
 // A Cluster is a set of running servers.
 type Cluster struct {
-	Config
-	Nodes     []*Node
-	CAFile    string
-	ClientTLS *tls.Config // nil without TLS
-	HTTP      *http.Client
-
-	server   Server
-	cleanups []func()
+	*localcluster.Cluster
 
 	mu       sync.Mutex
-	leader   *Node // cached by RecentLeader
+	leader   *localcluster.Node // cached by RecentLeader
 	leaderAt time.Time
 }
 
 // Start starts a cluster in a new directory under parent and waits until every
-// node is ready. The caller must call Stop.
-func Start(ctx context.Context, s Server, cfg Config, parent string) (*Cluster, error) {
-	c := &Cluster{Config: cfg, server: s}
-	err := c.prepare(parent)
-	if err == nil {
-		err = c.start(ctx)
-	}
-	if err != nil {
-		c.Stop()
-		return nil, err
-	}
-	return c, nil
-}
-
-// prepare creates the directory, addresses, relays and certificates.
-func (c *Cluster) prepare(parent string) error {
+// node is ready. The caller must call Close.
+func Start(ctx context.Context, s localcluster.Server, cfg Config, parent string) (*Cluster, error) {
 	dir, err := os.MkdirTemp(parent, "holdfast-bench-")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c.cleanups = append(c.cleanups, func() { _ = os.RemoveAll(dir) })
-	for i := range c.Size {
-		addrs, free, err := port.Reserve(3)
-		if err != nil {
-			return err
+	var links []*faultproxy.Proxy
+	cleanup := func() {
+		for _, link := range links {
+			_ = link.Close()
 		}
-		c.cleanups = append(c.cleanups, free)
-		name := fmt.Sprint("n", i+1)
-		n := &Node{Name: name, Dir: filepath.Join(dir, name), Client: addrs[0], Peer: addrs[1], PeerListen: addrs[1], Extra: addrs[2]}
-		if c.RoundTrip > 0 {
-			relay, err := startRelay(n.PeerListen, c.RoundTrip/2)
-			if err != nil {
-				return err
+		_ = os.RemoveAll(dir)
+	}
+	local := localcluster.Config{
+		Server: s, Size: cfg.Size, Dir: dir, TLS: cfg.TLS, Flags: strings.Fields(cfg.PprofFlag),
+		LogFiles: true, Timeout: Timeout, StatusTimeout: 2 * time.Second,
+	}
+	if cfg.RoundTrip > 0 {
+		local.Prepare = func(_ int, n *localcluster.Node) error {
+			link, err := faultproxy.Start(faultproxy.Config{Target: n.Peer, Latency: cfg.RoundTrip / 2})
+			if err == nil {
+				links = append(links, link)
+				n.Peer, n.PeerListen = link.Addr(), n.Peer
 			}
-			c.cleanups = append(c.cleanups, func() { _ = relay.Close() })
-			n.Peer = relay.Addr().String()
-		}
-		c.Nodes = append(c.Nodes, n)
-	}
-	if c.TLS {
-		if err := c.issueCertificates(dir); err != nil {
 			return err
 		}
 	}
-	c.HTTP = &http.Client{Transport: &http.Transport{TLSClientConfig: c.ClientTLS.Clone()}}
-	c.cleanups = append(c.cleanups, c.HTTP.CloseIdleConnections)
-	return nil
-}
-
-func (c *Cluster) start(ctx context.Context) (err error) {
-	for _, n := range c.Nodes {
-		if n.argv, err = c.server.Command(c, n); err != nil {
-			return err
-		}
-		if err := n.Start(); err != nil {
-			return err
-		}
-		c.cleanups = append(c.cleanups, n.Kill)
-	}
-	for _, n := range c.Nodes {
-		if err := c.AwaitReady(ctx, n, 0); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Stop kills the servers and removes their data.
-func (c *Cluster) Stop() {
-	for _, cleanup := range slices.Backward(c.cleanups) {
+	c, err := localcluster.Start(ctx, local)
+	if err != nil {
 		cleanup()
+		return nil, err
 	}
-	c.cleanups = nil
+	c.OnClose(cleanup)
+	return &Cluster{Cluster: c}, nil
 }
 
-// URL returns the base URL of one of the cluster's addresses.
-func (c *Cluster) URL(addr string) string {
-	if c.TLS {
-		return "https://" + addr
-	}
-	return "http://" + addr
-}
-
-// Each returns f of each node.
-func (c *Cluster) Each(f func(*Node) string) []string {
-	var all []string
-	for _, n := range c.Nodes {
-		all = append(all, f(n))
-	}
-	return all
-}
-
-func (c *Cluster) status(ctx context.Context, n *Node) (Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	return c.server.Status(ctx, c, n)
-}
-
-// AwaitReady waits until n is ready and has applied the given log index.
-func (c *Cluster) AwaitReady(ctx context.Context, n *Node, index uint64) error {
-	var last error
-	err := Poll(ctx, func() bool {
-		var st Status
-		st, last = c.status(ctx, n)
-		return n.hasExited() || last == nil && st.Ready && st.Applied >= index
-	})
-	switch {
-	case n.hasExited():
-		return fmt.Errorf("%s exited unexpectedly:\n%s", n.Name, n.logTail())
-	case err != nil:
-		return fmt.Errorf("%s is not ready: %w (last status error: %v)\n%s", n.Name, err, last, n.logTail())
-	}
-	return nil
-}
-
-// Leader waits until a node other than except, which may be nil, is the leader.
-func (c *Cluster) Leader(ctx context.Context, except *Node) (leader *Node, st Status, err error) {
-	err = Poll(ctx, func() bool {
-		for _, n := range c.Nodes {
-			if n == except {
-				continue
-			}
-			if s, err := c.status(ctx, n); err == nil && s.Leads {
+// Elected waits until a node other than the given ones reports that it is the leader.
+// Unlike Leader, it does not wait until that node is ready, which would add to the
+// measured length of an election.
+func (c *Cluster) Elected(ctx context.Context, except ...*localcluster.Node) (leader *localcluster.Node, st *localcluster.Status, err error) {
+	err = c.Await(ctx, "a leader", func(ctx context.Context) bool {
+		for _, n := range c.Others(except...) {
+			if s, err := n.Status(ctx); err == nil && s.Role == localcluster.RoleLeader {
 				leader, st = n, s
 				return true
 			}
 		}
 		return false
 	})
-	if err != nil {
-		return nil, st, fmt.Errorf("waiting for a leader: %w", err)
-	}
-	return leader, st, nil
+	return leader, st, err
 }
 
 // RecentLeader returns a node that was the leader within the last second, so that
 // hundreds of new clients share one lookup.
-func (c *Cluster) RecentLeader(ctx context.Context) (*Node, error) {
+func (c *Cluster) RecentLeader(ctx context.Context) (*localcluster.Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.leaderAt) > time.Second {
-		leader, _, err := c.Leader(ctx, nil)
+		leader, _, err := c.Elected(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -213,7 +105,7 @@ func (c *Cluster) RecentLeader(ctx context.Context) (*Node, error) {
 func (c *Cluster) PIDs() []int {
 	var pids []int
 	for _, n := range c.Nodes {
-		pids = append(pids, n.process.Pid)
+		pids = append(pids, n.Process().PID())
 	}
 	return pids
 }

@@ -29,7 +29,7 @@ type Config struct {
 	LogFiles bool
 	// Prepare, if set, adjusts node i before its name and addresses are used.
 	Prepare func(i int, n *Node) error
-	// Server, if set, runs another kind of server. Command, Flags and EtcdAPI are unused.
+	// Server, if set, supplies the command lines and the status of the nodes.
 	Server Server
 
 	Timeout       time.Duration // of each wait; the default is one minute
@@ -38,7 +38,8 @@ type Config struct {
 
 // A Server describes how to run a server other than Holdfast.
 type Server interface {
-	// Command writes any configuration files of n and returns its command line.
+	// Command writes any configuration files of n and returns its command line. It is
+	// called before n's first start.
 	Command(c *Cluster, n *Node) ([]string, error)
 	// Status returns n's Role, Ready and, if known, AppliedIndex.
 	Status(ctx context.Context, c *Cluster, n *Node) (*Status, error)
@@ -57,13 +58,24 @@ type Cluster struct {
 
 // New prepares a cluster and starts nothing. The caller must call Close.
 func New(cfg Config) (*Cluster, error) {
-	cfg.Timeout, cfg.StatusTimeout = cmp.Or(cfg.Timeout, time.Minute), cmp.Or(cfg.StatusTimeout, 5*time.Second)
-	c := &Cluster{Config: cfg, HTTP: &http.Client{}}
+	c := FromNodes(cfg)
 	if err := c.prepare(); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// FromNodes returns a cluster of nodes whose names and addresses the caller chose.
+// It reserves no ports and issues no certificates.
+func FromNodes(cfg Config, nodes ...*Node) *Cluster {
+	cfg.Timeout, cfg.StatusTimeout = cmp.Or(cfg.Timeout, time.Minute), cmp.Or(cfg.StatusTimeout, 5*time.Second)
+	c := &Cluster{Config: cfg, Nodes: nodes, HTTP: &http.Client{}}
+	for _, n := range nodes {
+		n.cluster = c
+	}
+	c.listMembers()
+	return c
 }
 
 func (c *Cluster) prepare() (err error) {
@@ -82,11 +94,15 @@ func (c *Cluster) prepare() (err error) {
 			return err
 		}
 	}
+	c.listMembers()
+	return nil
+}
+
+func (c *Cluster) listMembers() {
 	members := c.Each(func(n *Node) string { return n.Name + "=" + n.Peer })
 	for _, n := range c.Nodes {
 		n.InitialCluster = strings.Join(members, ",")
 	}
-	return nil
 }
 
 // AddNode prepares one more node. It is not a member until the caller makes it one.

@@ -37,7 +37,7 @@ func (n *Node) Start() (err error) {
 	defer n.starting.Unlock()
 	if n.cluster.Server == nil {
 		n.Args = n.ServeArgs()
-	} else {
+	} else if n.Args == nil {
 		n.Args, err = n.cluster.Server.Command(n.cluster, n)
 	}
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -119,14 +120,18 @@ func (c *Cluster) FindLeader(ctx context.Context, except ...*Node) (*Node, *Stat
 	}
 	nodes := c.Others(except...)
 	answers := make(chan answer, len(nodes))
+	var requests sync.WaitGroup
+	defer requests.Wait() // the caller may change the nodes afterwards
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	for _, n := range nodes {
-		go func() {
+		requests.Go(func() {
 			a := answer{node: n}
 			if n.Running() {
 				a.status, _ = n.Status(ctx) // a node that does not answer is not the leader
 			}
 			answers <- a
-		}()
+		})
 	}
 	for range nodes {
 		if a := <-answers; a.status.GetRole() == RoleLeader && a.status.GetReady() {
