@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,110 +17,19 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testwait"
 )
 
-// A valve is a line to a port that lets so many bytes of each connection
-// through, and no more before it is opened further. What stands still is not
-// broken: nobody is told.
-type valve struct {
-	addr string
-	mu   sync.Mutex
-	cond sync.Cond
-	most int64 // bytes of each connection; negative: all
-	held int   // connections that stand still
-}
-
-func newValve(t *testing.T, to string) *valve {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	v := &valve{addr: l.Addr().String(), most: -1}
-	v.cond.L = &v.mu
-	var running sync.WaitGroup
-	open := map[net.Conn]bool{}
-	t.Cleanup(func() {
-		l.Close()
-		v.set(-1)
-		v.mu.Lock()
-		for c := range open {
-			c.Close()
-		}
-		v.mu.Unlock()
-		running.Wait()
-	})
-	running.Go(func() {
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", to)
-			if err != nil {
-				near.Close()
-				continue
-			}
-			v.mu.Lock()
-			open[near], open[far] = true, true
-			v.mu.Unlock()
-			running.Go(func() { v.carry(far, near, true) })
-			running.Go(func() { v.carry(near, far, false) })
-		}
-	})
-	return v
-}
-
-// carry copies until either end is gone, and then ends both.
-func (v *valve) carry(to, from net.Conn, counted bool) {
-	defer to.Close()
-	defer from.Close()
-	buf, passed := make([]byte, 16<<10), int64(0)
-	for {
-		n, err := from.Read(buf)
-		if passed += int64(n); counted {
-			v.wait(passed)
-		}
-		if _, werr := to.Write(buf[:n]); err != nil || werr != nil {
-			return
-		}
-	}
-}
-
-func (v *valve) wait(passed int64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for v.most >= 0 && passed > v.most {
-		v.held++
-		v.cond.Wait()
-		v.held--
-	}
-}
-
-// set says how much of each connection may pass.
-func (v *valve) set(most int64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.most = most
-	v.cond.Broadcast()
-}
-
-func (v *valve) standing() int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.held
-}
-
-// newValvedFleet founds a cluster of three nodes, of which the others reach the
-// third through a valve.
-func newValvedFleet(t *testing.T, flags ...string) (*fleet, *valve) {
+// newProxiedFleet starts a cluster of three nodes, of which the others reach the
+// third through a proxy.
+func newProxiedFleet(t *testing.T, flags ...string) (*fleet, *faultproxy.Proxy) {
 	t.Helper()
 	p := &fleet{t: t}
 	listen := []string{port.For(t), port.For(t), port.For(t)}
-	v := newValve(t, listen[2])
-	seen := []string{listen[0], listen[1], v.addr}
+	v := faultproxy.For(t, faultproxy.Config{Target: listen[2]})
+	seen := []string{listen[0], listen[1], v.Addr()}
 	list := fmt.Sprintf("n1=%s,n2=%s,n3=%s", seen[0], seen[1], seen[2])
 	for i := range listen {
 		addr := port.For(t)
@@ -232,7 +140,7 @@ func (h *held) outrun(n *fleetNode, round int) {
 //
 // It is not parallel: its load would be one for the tests that measure times.
 func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
-	p, v := newValvedFleet(t, "--log-level", "info", "--snapshot-every", strconv.Itoa(snapshotEvery))
+	p, v := newProxiedFleet(t, "--log-level", "info", "--snapshot-every", strconv.Itoa(snapshotEvery))
 	defer p.hangUp()
 	env := []string{remote.EnvServer + "=" + p.addresses()}
 	h := p.hold(env)
@@ -247,25 +155,25 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 		}
 		h.outrun(f, round)
 		for _, most := range []int64{40_000, 1<<20 + 100_000, 4<<20 + 100_000, 7<<20 + rand.Int64N(1<<20)} {
-			v.set(most)
+			v.Limit(faultproxy.ToServer, most)
 			f.begin(t)
-			eventually(t, "a transfer that stands still", func() bool { return v.standing() > 0 })
+			eventually(t, "a stalled transfer", func() bool { return v.Holding() > 0 })
 			eventually(t, "a part of the snapshot", func() bool { files, n := f.incoming(".part"); return files > 0 && n >= (most-50_000)>>20<<20 })
 			if files, _ := f.incoming(".snap"); files > 0 {
 				t.Errorf("%d bytes let through, and there is a whole snapshot", most)
 			}
 			p.kill(f)
-			v.set(-1)
-			eventually(t, "no line to the dead", func() bool { return v.standing() == 0 })
+			v.Restore()
+			eventually(t, "no connection to the dead node", func() bool { return v.Holding() == 0 })
 		}
 		// The leader dies while it sends; the other one leads, and can commit
 		// nothing before the follower has the state.
-		v.set(3<<20 + rand.Int64N(1<<20))
+		v.Limit(faultproxy.ToServer, 3<<20+rand.Int64N(1<<20))
 		f.begin(t)
-		eventually(t, "a transfer that stands still", func() bool { return v.standing() > 0 })
+		eventually(t, "a stalled transfer", func() bool { return v.Holding() > 0 })
 		dead := p.leader()
 		p.kill(dead)
-		v.set(-1)
+		v.Restore()
 		if p.leader() == f {
 			t.Error("a node without the log leads")
 		}

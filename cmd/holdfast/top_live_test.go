@@ -14,8 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
 	"holdfast/internal/cli/topcmd"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/port"
 )
 
@@ -202,10 +204,11 @@ func TestTopServerGoneAndBack(t *testing.T) {
 func TestTopSilentLine(t *testing.T) {
 	t.Parallel()
 	s := scene(t)
-	line := newCable(t, s.addr)
-	r := topOn(t, 120, 30, line.on())
+	proxy := faultproxy.For(t, faultproxy.Config{Target: s.addr})
+	r := topOn(t, 120, 30, []string{remote.EnvServer + "=" + proxy.Addr()})
 	r.shows("a/invoices", "connected")
-	line.cut()
+	proxy.Cut()
+	eventually(t, "a stalled request", func() bool { return proxy.Faults().Stalled > 0 })
 	eventually(t, "that nobody answers, on the screen", func() bool {
 		text := r.vt.text()
 		return strings.Contains(text, "NO ANSWER") || strings.Contains(text, "CONNECTION LOST") || strings.Contains(text, "waiting for an answer")

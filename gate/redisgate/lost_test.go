@@ -5,135 +5,114 @@ package redisgate_test
 import (
 	"bytes"
 	"errors"
-	"io"
-	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testwait"
 
 	"github.com/redis/go-redis/v9"
 )
 
-// A line stands between clients and a server. A request that has the word INCR
-// in it can meet a fate: it is passed on or not, and the client, which never sees
-// the answer, is cut off before or after that.
-type line struct {
+// A proxy applies a fault to requests that contain INCR, and then closes their
+// connection. The client never sees the reply.
+type proxy struct {
+	*faultproxy.Proxy
 	server *redistest.Server
-	addr   string
-	meet   atomic.Pointer[fate] // nil: all is well
+	fault  atomic.Pointer[fault] // nil if there is none
+	want   int                   // faults that the test has ordered
 }
 
-type fate func(pass, cut func())
+// A fault may call pass, which forwards the request and waits for its reply, and cut,
+// which disconnects the client early.
+type fault func(pass, cut func())
 
-func newLine(t *testing.T, server *redistest.Server) *line {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { listener.Close() })
-	l := &line{server: server, addr: listener.Addr().String()}
-	go func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go l.carry(client)
-		}
-	}()
-	return l
+func newProxy(t *testing.T, server *redistest.Server) *proxy {
+	p := &proxy{server: server}
+	p.Proxy = faultproxy.For(t, faultproxy.Config{Target: server.Addr, NewFilter: p.filter})
+	t.Cleanup(func() {
+		testwait.Until(t, "every fault to meet a request", func() bool { return p.Faults().Filtered >= p.want })
+	})
+	return p
 }
 
-func (l *line) carry(client net.Conn) {
-	defer client.Close()
-	up, err := net.Dial("tcp", l.server.Addr)
-	if err != nil {
-		return
-	}
-	defer up.Close()
-	var cut atomic.Bool
-	answered := make(chan struct{}, 1)
-	go func() {
-		answer := make([]byte, 1<<16)
-		for {
-			n, err := up.Read(answer)
-			if err != nil {
-				return
-			}
-			if cut.Load() {
-				answered <- struct{}{}
-				return
-			}
-			if _, err := client.Write(answer[:n]); err != nil {
-				return
-			}
+func (p *proxy) filter(c *faultproxy.Conn) faultproxy.Filter {
+	var faulty atomic.Bool
+	replied := make(chan struct{})
+	reply := sync.OnceFunc(func() { close(replied) })
+	return func(d faultproxy.Direction, data []byte) []byte {
+		if faulty.Load() {
+			reply()
+			<-c.Done() // the reply is never delivered
+			return data
 		}
-	}()
-	request := make([]byte, 1<<16)
-	for {
-		n, err := client.Read(request)
-		if err != nil {
-			return
+		f := p.fault.Load()
+		if f == nil || d == faultproxy.ToClient || !bytes.Contains(data, []byte("INCR")) {
+			return data
 		}
-		if meet := l.meet.Load(); meet != nil && bytes.Contains(request[:n], []byte("INCR")) {
-			cut.Store(true)
-			(*meet)(func() {
-				if _, err := up.Write(request[:n]); err == nil {
-					<-answered
+		faulty.Store(true)
+		defer c.Close()
+		(*f)(func() {
+			if _, err := c.Server.Write(data); err == nil {
+				select {
+				case <-replied:
+				case <-c.Done():
 				}
-			}, func() { client.Close() })
-			return
-		}
-		if _, err := io.Copy(up, bytes.NewReader(request[:n])); err != nil {
-			return
-		}
+			}
+		}, func() { c.Client.Close() })
+		return nil
 	}
 }
 
-// next is the fate of the next request, and of none after it.
-func (l *line) next(f fate) {
-	once := fate(func(pass, cut func()) {
-		l.meet.Store(nil)
+// always applies f to all later requests.
+func (p *proxy) always(f fault) {
+	p.want++
+	p.fault.Store(&f)
+}
+
+// next applies f to the next request only.
+func (p *proxy) next(f fault) {
+	p.always(func(pass, cut func()) {
+		p.fault.Store(nil)
 		f(pass, cut)
 	})
-	l.meet.Store(&once)
 }
 
 var incr = redisgate.Command{"INCR", "n"}
 
-// lossy returns a gate behind a line that loses things, armed with token 5, and a
+// lossy returns a gate behind a proxy, armed with token 5, and a
 // client that is not.
-func lossy(t *testing.T, bound time.Duration) (*redisgate.Gate, *line, *redis.Client) {
+func lossy(t *testing.T, bound time.Duration) (*redisgate.Gate, *proxy, *redis.Client) {
 	t.Helper()
 	s := redistest.Start(t)
-	l := newLine(t, s)
-	g := openFor(t, connect(t, l.addr, 0), bound)
+	p := newProxy(t, s)
+	g := openFor(t, connect(t, p.Addr(), 0), bound)
 	if err := do(t, g, 5, incr); err != nil {
 		t.Fatal(err)
 	}
-	return g, l, connect(t, s.Addr, 0)
+	return g, p, connect(t, s.Addr, 0)
 }
 
 // An answer that is lost is asked for again, and the commands run once.
 func TestLostAnswer(t *testing.T) {
-	g, l, direct := lossy(t, time.Minute)
-	l.next(func(pass, _ func()) { pass() })
+	g, p, direct := lossy(t, time.Minute)
+	p.next(func(pass, _ func()) { pass() })
 	if err := do(t, g, 5, incr); err != nil {
 		t.Errorf("the answer was lost: Do got %v", err)
 	}
 	wantValue(t, direct, "n", "2")
-	l.next(func(_, _ func()) {})
+	p.next(func(_, _ func()) {})
 	if err := do(t, g, 5, incr); err != nil {
 		t.Errorf("the request was lost: Do got %v", err)
 	}
 	wantValue(t, direct, "n", "3")
-	l.next(func(pass, _ func()) { pass() })
+	p.next(func(pass, _ func()) { pass() })
 	if err := do(t, g, 5, incr, redisgate.Command{"LPUSH", "n", "x"}); !errors.Is(err, redisgate.ErrPartial) {
 		t.Errorf("the answer that a command failed was lost: Do got %v; want ErrPartial", err)
 	}
@@ -143,7 +122,7 @@ func TestLostAnswer(t *testing.T) {
 // A newer token arms before the answer is asked for again: nobody can say any
 // more whether the commands ran, and they never will.
 func TestLostAnswerAndNewerToken(t *testing.T) {
-	g, l, direct := lossy(t, time.Minute)
+	g, p, direct := lossy(t, time.Minute)
 	newer := open(t, direct)
 	for _, c := range []struct {
 		token uint64
@@ -153,7 +132,7 @@ func TestLostAnswerAndNewerToken(t *testing.T) {
 		if err := g.Arm(t.Context(), token(c.token)); err != nil {
 			t.Fatal(err)
 		}
-		l.next(func(pass, _ func()) {
+		p.next(func(pass, _ func()) {
 			if c.ran {
 				pass()
 			}
@@ -172,14 +151,17 @@ func TestLostAnswerAndNewerToken(t *testing.T) {
 // finds that it has run: also when the gate has forgotten its outcome.
 func TestLateRequest(t *testing.T) {
 	const forgetful = 250 // more outcomes than the record keeps
-	g, l, direct := lossy(t, time.Minute)
+	g, p, direct := lossy(t, time.Minute)
 	for i, between := range []int{0, forgetful} {
 		release, passed := make(chan struct{}), make(chan struct{})
-		l.next(func(pass, cut func()) {
+		p.next(func(pass, cut func()) {
 			defer close(passed)
 			cut()
-			<-release
-			pass()
+			select {
+			case <-release:
+				pass()
+			case <-t.Context().Done():
+			}
 		})
 		if err := do(t, g, 5, incr); err != nil {
 			t.Errorf("the request was held up: Do got %v", err)
@@ -202,14 +184,13 @@ func TestLateRequest(t *testing.T) {
 // what is still under way is told as such.
 func TestSilentServer(t *testing.T) {
 	t.Parallel()
-	g, l, direct := lossy(t, 2*time.Second)
-	silent := fate(func(_, _ func()) {})
-	l.meet.Store(&silent)
+	g, p, direct := lossy(t, 2*time.Second)
+	p.always(func(_, _ func()) {})
 	if err := do(t, g, 5, incr); !errors.Is(err, redisgate.ErrOutcomeUnknown) {
 		t.Errorf("Do got %v; want ErrOutcomeUnknown", err)
 	}
 	wantValue(t, direct, "n", "1")
-	l.server.Stop()
+	p.server.Stop()
 	if err := g.Arm(t.Context(), token(6)); !errors.Is(err, fence.ErrUndrained) {
 		t.Errorf("without a server Arm got %v; want fence.ErrUndrained", err)
 	}
@@ -224,8 +205,8 @@ func TestLostAnswerThenError(t *testing.T) {
 		"the right is withdrawn": {"ACL", "SETUSER", "default", "-evalsha"},
 		"the record is damaged":  {"HDEL", redisgate.DefaultKey("invoices"), "version"},
 	} {
-		g, l, direct := lossy(t, time.Minute)
-		l.next(func(pass, _ func()) {
+		g, p, direct := lossy(t, time.Minute)
+		p.next(func(pass, _ func()) {
 			pass()
 			if err := direct.Do(t.Context(), command...).Err(); err != nil {
 				t.Error(err)

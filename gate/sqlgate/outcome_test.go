@@ -128,10 +128,10 @@ func TestPostgresFailoverIsNoSuccess(t *testing.T) {
 	promoted.exec(`SELECT pg_promote()`)
 	promoted.useTransactionIDs(100)
 	for _, client := range pgClients {
-		p := lineTo(t, primary.Port())
+		p := newProxy(t, primary.Port())
 		err := s.writeWith(client, fmt.Sprintf("postgres://postgres@%s/postgres", p.Addr()), func(int) {
-			p.port.Store(int64(replica.Port()))
-			p.cut()
+			p.Retarget(loopback(replica.Port()))
+			p.dropReplies(t)
 		})
 		s.wantError(client, err, sqlgate.ErrOutcomeUnknown)
 	}
@@ -212,8 +212,8 @@ func TestMariaDBFailoverIsNoRollback(t *testing.T) {
 	s.gate = s.another(db)
 	s.gate.SetReached(func(context.Context, string) {
 		s.gate.SetBound(time.Second)
-		p.port.Store(int64(other.Port()))
-		p.cut()
+		p.Retarget(loopback(other.Port()))
+		p.dropReplies(t)
 	})
 	s.wantError("Do", s.write(33, "v"), sqlgate.ErrOutcomeUnknown)
 	s.await(`SELECT COUNT(*) = 1 FROM ledger`)

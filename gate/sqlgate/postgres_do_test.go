@@ -225,9 +225,9 @@ func TestPostgresLimits(t *testing.T) {
 // The limit of a connection is shown without its unit.
 func TestPostgresLimitOfTheConnection(t *testing.T) {
 	s := newPGShop(t, "")
-	p := s.newLine()
+	_, dsn := s.proxy()
 	for own, want := range map[string]string{"0": "10000", "7000": "7000", "70000": "10000"} {
-		g := s.another(openPG(t, p.dsn+"&tcp_user_timeout="+own))
+		g := s.another(openPG(t, dsn+"&tcp_user_timeout="+own))
 		err := g.Do(t.Context(), token(1), nil, func(_ context.Context, tx *sql.Tx) error {
 			var got string
 			err := tx.QueryRow(`SELECT current_setting('tcp_user_timeout')`).Scan(&got)

@@ -29,8 +29,8 @@ func TestPostgresStoppedReaderIsEnded(t *testing.T) {
 	if err := s.write(33, "by 33"); err != nil {
 		t.Fatal(err)
 	}
-	p := s.newLine()
-	g := s.another(openPG(t, p.dsn))
+	p, dsn := s.proxy()
+	g := s.another(openPG(t, dsn))
 	g.SetBound(2 * time.Second)
 	err := g.Do(t.Context(), token(33), nil, func(ctx context.Context, tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'late'`); err != nil {
@@ -41,8 +41,8 @@ func TestPostgresStoppedReaderIsEnded(t *testing.T) {
 			return err
 		}
 		defer rows.Close()
-		p.stall()
-		defer p.flow()
+		resume := p.stallReplies(t)
+		defer resume()
 		if err := s.gate.Arm(ctx, token(34)); err != nil {
 			return fmt.Errorf("arming: %w", err)
 		}
@@ -63,8 +63,8 @@ func TestGuardedTableStoppedReaderIsEnded(t *testing.T) {
 	if err := s.write(33, "by 33"); err != nil {
 		t.Fatal(err)
 	}
-	p := s.newLine()
-	tx, err := openPG(t, p.dsn).BeginTx(t.Context(), nil)
+	p, dsn := s.proxy()
+	tx, err := openPG(t, dsn).BeginTx(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,8 +79,8 @@ func TestGuardedTableStoppedReaderIsEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer rows.Close()
-	p.stall()
-	defer p.flow()
+	resume := p.stallReplies(t)
+	defer resume()
 	err = s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
 		return err

@@ -174,8 +174,10 @@ func commitReplyIsLost(t *testing.T, newShop func(*testing.T) serverShop) {
 		}
 		g.SetReached(func(_ context.Context, point string) {
 			if point == s.beforeCommit {
-				p.refuse.Store(!back)
-				p.cut()
+				if !back {
+					p.Refuse()
+				}
+				p.dropReplies(t)
 			}
 		})
 		err := g.Do(t.Context(), token(33), nil, func(ctx context.Context, tx anyTx) error { return put(ctx, tx, 33, "v") })

@@ -96,7 +96,7 @@ type serverShop struct {
 	config sqlgate.Config
 	open   func(*sql.DB, sqlgate.Config) (anyGate, error)
 	// proxied connects through a proxy that can lose replies.
-	proxied func() (*line, *sql.DB)
+	proxied func() (*proxy, *sql.DB)
 	// beforeCommit is the last point that a Do reaches.
 	beforeCommit string
 }
@@ -109,9 +109,9 @@ func (s *pgShop) shared() serverShop {
 			g, err := sqlgate.NewPostgres(s.Context(), db, c)
 			return wrap(g), err
 		},
-		proxied: func() (*line, *sql.DB) {
-			p := s.newLine()
-			return p, openPG(s.T, p.dsn)
+		proxied: func() (*proxy, *sql.DB) {
+			p, dsn := s.proxy()
+			return p, openPG(s.T, dsn)
 		},
 	}
 }
@@ -130,8 +130,8 @@ func (s *mariaShop) shared() serverShop {
 			}
 			return wrap(g), nil
 		},
-		proxied: func() (*line, *sql.DB) {
-			p := lineTo(s.T, mariatest.Shared(s.T).Port())
+		proxied: func() (*proxy, *sql.DB) {
+			p := newProxy(s.T, mariatest.Shared(s.T).Port())
 			return p, openMaria(s.T, fmt.Sprintf("root@tcp(%s)/%s", p.Addr(), path.Base(s.dsn)))
 		},
 	}

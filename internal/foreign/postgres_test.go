@@ -56,7 +56,9 @@ func startPostgresPair(t *testing.T) *postgresPair {
 		p.addrs = append(p.addrs, fmt.Sprint("127.0.0.1:", c.Port()))
 		relay, err := p.peers.Relay(p.addrs[i], i, func([]byte) int { return 1 - i })
 		check(t, err)
-		execute(t, p.servers[1-i], `ALTER SYSTEM SET primary_conninfo = 'postgres://postgres@`+relay+`'`, `SELECT pg_reload_conf()`)
+		// Isolate waits for traffic, of which an idle standby has only its status reports.
+		execute(t, p.servers[1-i], `ALTER SYSTEM SET wal_receiver_status_interval = 1`,
+			`ALTER SYSTEM SET primary_conninfo = 'postgres://postgres@`+relay+`'`, `SELECT pg_reload_conf()`)
 	}
 	return p
 }

@@ -3,10 +3,7 @@
 package foreign
 
 import (
-	"bufio"
 	"context"
-	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +14,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/redislock"
 	"holdfast/engine/redlock"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testwait"
@@ -124,38 +122,12 @@ func TestRedisMistakes(t *testing.T) {
 
 // managed returns an address of s at which INFO has neither policy nor run ID.
 func managed(t *testing.T, s *redistest.Server) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
 	hide := strings.NewReplacer("maxmemory_policy:", "xxxxxxxxx_xxxxxx:", "run_id:", "xxx_xx:")
-	return relay(t, l, s.Addr, hide.Replace)
-}
-
-// relay passes the connections of l on to target. edit, if any, changes each reply line.
-func relay(t *testing.T, l net.Listener, target string, edit func(string) string) string {
-	t.Cleanup(func() { l.Close() })
-	serve := func(client net.Conn) {
-		defer client.Close()
-		server, err := net.Dial("tcp", target)
-		if err != nil {
-			return
-		}
-		go func() { _, _ = io.Copy(server, client); server.Close() }()
-		if edit == nil {
-			_, _ = io.Copy(client, server)
-			return
-		}
-		for lines := bufio.NewReader(server); err == nil; {
-			var line string
-			line, err = lines.ReadString('\n')
-			_, _ = io.WriteString(client, edit(line))
-		}
-	}
-	go func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			go serve(client)
-		}
-	}()
-	return l.Addr().String()
+	p := faultproxy.For(t, faultproxy.Config{Target: s.Addr, NewFilter: func(*faultproxy.Conn) faultproxy.Filter {
+		return func(_ faultproxy.Direction, data []byte) []byte { return []byte(hide.Replace(string(data))) }
+	}})
+	t.Cleanup(func() { testwait.Until(t, "an edited reply", func() bool { return p.Faults().Filtered > 0 }) })
+	return p.Addr()
 }
 
 func TestRedisHidesItsPolicy(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/dnstest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
@@ -93,7 +94,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	relay(t, l, redistest.Start(t).Addr, nil)
+	faultproxy.For(t, faultproxy.Config{Listener: l, Target: redistest.Start(t).Addr})
 	if s, err := take(t, "redis://"+l.Addr().String(), ca); err != nil || s.Trouble() != nil {
 		t.Error(err, s.Trouble())
 	}
@@ -114,7 +115,7 @@ func TestTLSToOneAddressOfAName(t *testing.T) {
 	for prefix, target := range map[string]string{"redis://": redistest.Start(t).Addr, "etcd://root:secret@": etcd.Endpoints()[0]} {
 		l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2"}})
 		check(t, err)
-		_, port, _ := net.SplitHostPort(relay(t, l, target, nil))
+		_, port, _ := net.SplitHostPort(faultproxy.For(t, faultproxy.Config{Listener: l, Target: target}).Addr())
 		silent, err := net.Listen("tcp", "127.0.0.2:"+port)
 		check(t, err)
 		defer silent.Close()
