@@ -1,0 +1,98 @@
+// Package servertest runs Holdfast servers in the test's own process. For servers that
+// must be killed or paused, see holdfast/internal/harness/localcluster.
+package servertest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"testing"
+
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/server"
+	"holdfast/server/peer"
+)
+
+// A Server is a running server. It is stopped when the test ends, and the test fails
+// if it ended with an error.
+type Server struct {
+	*server.Server
+	// Config is what the server was started with. Pass it to [Start] to restart a
+	// stopped server on the same data.
+	Config server.Config
+	// Peers is the proxy in front of a cluster member's peer port, if it has one.
+	Peers *faultproxy.Proxy
+}
+
+// Start starts a server. By default it has a temporary directory, a free loopback
+// port and no log.
+func Start(t testing.TB, cfg server.Config) *Server {
+	t.Helper()
+	s := &Server{Config: cfg}
+	start(t, s)
+	return s
+}
+
+// StartCluster starts three members, named m0 to m2, and does not wait for a leader.
+// The change functions are applied to each configuration in that order. Members reach
+// each other through [Server.Peers], unless a change sets Cluster.PeerAdvertise.
+func StartCluster(t testing.TB, change ...func(*server.Config)) []*Server {
+	t.Helper()
+	members, founders := make([]*Server, 3), make([]peer.Founder, 3)
+	for i := range members {
+		s := &Server{}
+		c := &s.Config.Cluster
+		c.Name, c.PeerListen, c.Founders = fmt.Sprint("m", i), port.For(t), founders
+		for _, f := range change {
+			f(&s.Config)
+		}
+		members[i], founders[i] = s, peer.Founder{Name: c.Name, Addr: c.PeerAdvertise}
+		if c.PeerAdvertise == "" {
+			s.Peers = faultproxy.For(t, faultproxy.Config{Target: c.PeerListen})
+			founders[i].Addr = s.Peers.Addr()
+		}
+	}
+	start(t, members...)
+	return members
+}
+
+// start starts the servers concurrently, because founders wait for each other.
+func start(t testing.TB, servers ...*Server) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	defer cancel()
+	errs := make([]error, len(servers))
+	var starting sync.WaitGroup
+	for i, s := range servers {
+		c := &s.Config
+		c.Listen, c.Logger = cmp.Or(c.Listen, "127.0.0.1:0"), cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+		if c.Dir == "" {
+			c.Dir = t.TempDir()
+		}
+		starting.Go(func() { s.Server, errs[i] = server.Start(ctx, *c) })
+	}
+	starting.Wait()
+	for _, s := range servers {
+		if s.Server != nil {
+			t.Cleanup(func() { s.Shutdown(t) })
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Shutdown stops the server, and fails the test if it ended with an error.
+func (s *Server) Shutdown(t testing.TB) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	defer cancel()
+	if err := s.Stop(ctx); err != nil {
+		t.Errorf("stop: %v", err)
+	}
+}

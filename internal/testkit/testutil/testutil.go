@@ -1,0 +1,59 @@
+// Package testutil has the small helpers that many tests need. It imports nothing of
+// this module, so the tests of any package can use it.
+package testutil
+
+import (
+	"database/sql"
+	"os"
+	"testing"
+)
+
+// A T is the part of [testing.TB] that the gates' conformance suite also provides.
+type T interface {
+	Helper()
+	Cleanup(func())
+	Fatalf(format string, args ...any)
+}
+
+// Check ends the test if err is not nil.
+func Check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Must is [Check] for a call that also returns a value: Must(os.Open(name))(t).
+func Must[V any](v V, err error) func(testing.TB) V {
+	return func(t testing.TB) V {
+		t.Helper()
+		Check(t, err)
+		return v
+	}
+}
+
+// MemoryDir returns a temporary directory, in memory if the system offers that. Syncs
+// there do not depend on how busy the disk is. Its path is short enough for a Unix socket.
+func MemoryDir(t T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/dev/shm", "holdfast-")
+	if err != nil {
+		dir, err = os.MkdirTemp("", "holdfast-")
+	}
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
+}
+
+// OpenDB opens a database that is closed when the test ends.
+func OpenDB(t T, driver, dsn string) *sql.DB {
+	t.Helper()
+	db, err := sql.Open(driver, dsn)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	t.Cleanup(func() { db.Close() })
+	return db
+}
