@@ -5,13 +5,9 @@ package elect_test
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"os"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast"
 	"holdfast/driver"
@@ -19,6 +15,8 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -27,55 +25,6 @@ import (
 
 // patience is how long a test waits for what must come.
 const patience = time.Minute
-
-// service is a server in this process, which can be stopped and started again
-// on the same data and address.
-type service struct {
-	t    *testing.T
-	dir  string
-	addr string
-	srv  *server.Server
-}
-
-func startService(t *testing.T) *service {
-	t.Helper()
-	// In memory, where there is such a thing: leases of two seconds should
-	// not depend on how busy the disk is just now.
-	dir, err := os.MkdirTemp("/dev/shm", "holdfast-elect-")
-	if err != nil {
-		dir = t.TempDir()
-	}
-	s := &service{t: t, dir: dir, addr: port.For(t)}
-	t.Cleanup(func() {
-		if s.srv != nil {
-			s.stop()
-		}
-		_ = os.RemoveAll(dir)
-	})
-	s.start()
-	return s
-}
-
-func (s *service) start() {
-	s.t.Helper()
-	srv, err := server.Start(context.Background(), server.Config{
-		Listen: s.addr, Dir: s.dir, Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
-	})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.srv, s.addr = srv, srv.Addr()
-}
-
-func (s *service) stop() {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	if err := s.srv.Stop(ctx); err != nil {
-		s.t.Errorf("stop: %v", err)
-	}
-	s.srv = nil
-}
 
 func dial(t *testing.T, addr, label string, ttl time.Duration) *cluster.Client {
 	t.Helper()
@@ -90,7 +39,8 @@ func dial(t *testing.T, addr, label string, ttl time.Duration) *cluster.Client {
 // arena is an election on a real service, and what an observer saw of it.
 type arena struct {
 	*testing.T
-	*service
+	server    *servertest.Server
+	addr      string
 	ttl       time.Duration // of the candidates
 	watcher   *cluster.Client
 	primaries chan elect.Primary
@@ -101,7 +51,9 @@ type arena struct {
 
 func newArena(t *testing.T, ttl time.Duration) *arena {
 	t.Helper()
-	a := &arena{T: t, service: startService(t), ttl: ttl, primaries: make(chan elect.Primary, 1000)}
+	// A reserved port survives a restart, and short leases must not wait for the disk.
+	a := &arena{T: t, addr: port.For(t), ttl: ttl, primaries: make(chan elect.Primary, 1000)}
+	a.server = servertest.Start(t, server.Config{Listen: a.addr, Dir: testutil.MemoryDir(t)})
 	a.watcher = dial(t, a.addr, "watcher", ttl)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -265,7 +217,7 @@ func TestCasebookC32_RealService(t *testing.T) {
 		}
 	}, nothing, true)
 	change("service away for longer than the lease", func(*rival) {
-		a.stop()
+		a.server.Shutdown(a.T)
 		testwait.Until(a, "everybody to hear of it", func() bool {
 			for _, r := range rivals {
 				if r.Standing().Stands() {
@@ -274,7 +226,7 @@ func TestCasebookC32_RealService(t *testing.T) {
 			}
 			return true
 		})
-		a.start()
+		a.server = servertest.Start(a.T, a.server.Config)
 	}, nothing, false)
 }
 

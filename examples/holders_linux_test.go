@@ -4,19 +4,17 @@ package examples
 
 import (
 	"context"
-	"io"
-	"log/slog"
-	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -89,10 +87,8 @@ type fixture struct {
 
 func newFixture(t *testing.T, command []string) *fixture {
 	f := &fixture{T: t, command: slices.Concat(command, []string{"--steps=1000", "--file", filepath.Join(t.TempDir(), "report")})}
-	s, err := server.Start(t.Context(), server.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)})
-	f.must(err)
-	t.Cleanup(func() { f.must(s.Stop(context.Background())) })
-	f.addr = s.Addr()
+	f.addr = servertest.Start(t, server.Config{}).Addr()
+	var err error
 	f.client, err = cluster.Dial(t.Context(), f.addr, &cluster.Options{TTL: time.Hour})
 	f.must(err)
 	t.Cleanup(func() { f.must(f.client.Close(context.Background())) })
@@ -132,25 +128,15 @@ func (f *fixture) revoke(now bool) {
 	f.must(err)
 }
 
-// relay forwards connections to the server until cut is called, and drops them
-// from then on.
+// relay forwards connections to the server until cut is called, and resets them from
+// then on. The test fails if the holder never meets the fault.
 func (f *fixture) relay() (addr string, cut func()) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	f.must(err)
-	ctx, cut := context.WithCancel(f.Context())
-	var copies sync.WaitGroup
-	f.Cleanup(func() { l.Close(); copies.Wait() })
-	copies.Go(func() {
-		for in, err := l.Accept(); err == nil; in, err = l.Accept() {
-			out, err := new(net.Dialer).DialContext(ctx, "tcp", f.addr)
-			if err != nil {
-				in.Close()
-				continue
-			}
-			context.AfterFunc(ctx, func() { in.Close() })
-			copies.Go(func() { _, _ = io.Copy(in, out); in.Close() })
-			copies.Go(func() { _, _ = io.Copy(out, in); out.Close() })
-		}
-	})
-	return l.Addr().String(), cut
+	p := faultproxy.For(f, faultproxy.Config{Target: f.addr})
+	return p.Addr(), func() {
+		p.Refuse()
+		p.Reset()
+		f.Cleanup(func() {
+			testwait.Until(f, "a reset connection", func() bool { return p.Faults() != faultproxy.Faults{} })
+		})
+	}
 }

@@ -4,12 +4,11 @@ package lab
 
 import (
 	"context"
-	"log/slog"
-	"path/filepath"
 	"testing"
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server"
 )
 
@@ -19,11 +18,7 @@ import (
 // The revision in the service's status can lag behind its responses.
 func TestARoundBeginsAfterTheEarlierRuns(t *testing.T) {
 	t.Parallel()
-	service, err := server.Start(t.Context(), server.Config{Listen: "127.0.0.1:0", Dir: filepath.Join(t.TempDir(), "service"), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { service.Stop(context.Background()) })
+	service := servertest.Start(t, server.Config{})
 	client, err := cluster.Dial(t.Context(), service.Addr(), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/asynclog"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -34,8 +34,7 @@ const patience = time.Minute
 
 // logBuffer is what a server logged, one JSON object a line.
 type logBuffer struct {
-	mu     sync.Mutex
-	buf    bytes.Buffer
+	proc.Buffer
 	logger *slog.Logger // flushed before the buffer is read
 }
 
@@ -45,19 +44,11 @@ func (b *logBuffer) async(log *slog.Logger) *slog.Logger {
 	return b.logger
 }
 
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
 func (b *logBuffer) String() string {
 	if b.logger != nil {
 		asynclog.Flush(b.logger)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
+	return b.Buffer.String()
 }
 
 // lines are the records whose text contains all of parts.

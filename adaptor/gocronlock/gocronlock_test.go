@@ -3,7 +3,6 @@ package gocronlock_test
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/engine/memlock"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server"
 )
 
@@ -188,15 +188,7 @@ func TestTaskWantsItsLock(t *testing.T) {
 // hosts starts a Holdfast service, and returns what dials it as one more host.
 func hosts(t *testing.T) func() *cluster.Client {
 	t.Helper()
-	srv, err := server.Start(t.Context(), server.Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := srv.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	srv := servertest.Start(t, server.Config{})
 	return func() *cluster.Client {
 		t.Helper()
 		c, err := cluster.Dial(t.Context(), srv.Addr(), nil)

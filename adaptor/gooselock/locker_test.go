@@ -23,6 +23,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
@@ -61,15 +62,7 @@ func newService(t *testing.T) *memlock.Service {
 	return s
 }
 
-func open(t *testing.T, driver, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open(driver, dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
-}
+var open = testutil.OpenDB
 
 func newLocker(t *testing.T, h *host, opts ...holdfast.AcquireOption) *gooselock.Locker {
 	t.Helper()

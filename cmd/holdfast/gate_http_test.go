@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gatecmd"
 	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -30,21 +30,8 @@ type gateProxy struct {
 	url, marks string
 }
 
-// shortDir is a directory whose path leaves room for a socket's name.
-func shortDir(t interface {
-	Fatalf(string, ...any)
-	Cleanup(func())
-}) string {
-	dir, err := os.MkdirTemp("/dev/shm", "gate-") // no test cuts the power
-	if err != nil {
-		dir, err = os.MkdirTemp("", "gate-")
-	}
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
-}
+// shortDir returns a directory whose path leaves room for a socket's name.
+var shortDir = testutil.MemoryDir
 
 // startGateProxy starts one with marks in a file, and waits until it serves.
 func startGateProxy(t *testing.T, marks, upstream string, flags ...string) *gateProxy {

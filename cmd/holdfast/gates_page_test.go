@@ -32,6 +32,7 @@ import (
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testutil"
 )
 
 // A goGate is a Go gate with access to the content that it guards.
@@ -53,12 +54,7 @@ type recipeSite struct {
 	example string
 }
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var noError = testutil.Check
 
 func fileSite(t *testing.T, dir string) recipeSite {
 	noError(t, os.Symlink("0.json", filepath.Join(dir, "summary.json")))

@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -23,6 +22,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/servecmd"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -59,14 +59,7 @@ func TestOperatingHasEveryMetric(t *testing.T) {
 	cert, key, caFile := ca.Write(dir, "server", tlstest.Certificate{})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s, err := server.Start(t.Context(), server.Config{
-		Listen: "127.0.0.1:0", Dir: filepath.Join(dir, "data"), Registry: reg, Logger: slog.New(slog.DiscardHandler),
-		TLS: tlsfiles.Files{Cert: cert, Key: key},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Stop(context.Background()) })
+	s := servertest.Start(t, server.Config{Registry: reg, TLS: tlsfiles.Files{Cert: cert, Key: key}})
 	set, err := tlsfiles.Open(tlsfiles.Files{CA: caFile}, tlsfiles.Options{Role: tlsfiles.Client})
 	if err != nil {
 		t.Fatal(err)

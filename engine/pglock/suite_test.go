@@ -15,6 +15,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
 	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -33,14 +34,9 @@ type world struct {
 }
 
 func open(t testing.TB, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("pgx", dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	db := testutil.OpenDB(t, "pgx", dsn)
 	db.SetMaxOpenConns(20)
 	db.SetMaxIdleConns(20)
-	t.Cleanup(func() { db.Close() })
 	return db
 }
 

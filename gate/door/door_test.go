@@ -15,6 +15,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
+	"holdfast/internal/testkit/testutil"
 )
 
 func token(n uint64) fence.Token {
@@ -45,12 +46,7 @@ func mustEnter(t *testing.T, d *door.Door, n uint64) *door.Visit {
 
 // open opens marks in a file as one process does.
 func open(t *testing.T, path string) (*door.Marks, error) {
-	t.Helper()
-	db, err := sql.Open("sqlite", "file:"+path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
+	db := testutil.OpenDB(t, "sqlite", "file:"+path)
 	return door.SQLiteMarks(t.Context(), db)
 }
 

@@ -16,6 +16,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -30,15 +31,7 @@ func init() {
 	}
 }
 
-func openDB(t *testing.T, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("pgx", dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
-}
+func openDB(t *testing.T, dsn string) *sql.DB { return testutil.OpenDB(t, "pgx", dsn) }
 
 // postgresMarks opens marks as a process does.
 func postgresMarks(t *testing.T, dsn string, o door.PostgresOptions) (*door.Marks, error) {

@@ -20,6 +20,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/filegate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // resource is a directory with a ledger for each lock: a file has one lock.
@@ -30,17 +31,8 @@ type resource struct {
 	paths []string
 }
 
-// newDir returns a new directory, in memory where there is such a thing, for
-// the tests sync often, and none of them cuts the power.
-func newDir(t fencetest.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "filegate-test-")
-	if err != nil {
-		dir = t.TempDir()
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
-}
+// The tests sync often, and none of them cuts the power.
+var newDir = testutil.MemoryDir
 
 func newResource(t fencetest.T) fencetest.Resource {
 	return &resource{dir: newDir(t), bound: time.Second}

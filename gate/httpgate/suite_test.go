@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +22,7 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // quiet keeps refusals out of the tests' output.
@@ -172,17 +172,8 @@ func onSQLite() fencetest.Harness {
 	}}
 }
 
-// newPath returns the path of a database in a new directory: one in memory
-// where there is such a thing, for none of the tests cuts the power.
-func newPath(t fencetest.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "httpgate-test-")
-	if err != nil {
-		dir = t.TempDir()
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return filepath.Join(dir, "marks.db")
-}
+// newPath returns the path of a new database in memory, since no test cuts the power.
+func newPath(t fencetest.T) string { return filepath.Join(testutil.MemoryDir(t), "marks.db") }
 
 func openMarks(t fencetest.T, path string) *door.Marks {
 	t.Helper()

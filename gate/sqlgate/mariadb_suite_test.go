@@ -18,6 +18,7 @@ import (
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testutil"
 )
 
 // mariaResource is a database of MariaDB with a ledger, and gates on it with
@@ -33,13 +34,8 @@ type mariaResource struct {
 const mariaLedger = `CREATE TABLE ledger (id bigint AUTO_INCREMENT PRIMARY KEY, token varchar(2048) NOT NULL, value text CHECK (value <> 'fail'))`
 
 func openMaria(t fencetest.T, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("mysql", dsn)
-	if err != nil {
-		t.Fatalf("open %s: %v", dsn, err)
-	}
+	db := testutil.OpenDB(t, "mysql", dsn)
 	db.SetMaxIdleConns(10)
-	t.Cleanup(func() { db.Close() })
 	return db
 }
 

@@ -14,17 +14,10 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/testutil"
 )
 
-func open(t *testing.T, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("sqlite", dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
-}
+func open(t *testing.T, dsn string) *sql.DB { return testutil.OpenDB(t, "sqlite", dsn) }
 
 func config() sqlgate.Config {
 	return sqlgate.Config{Lock: "invoices", Dialect: sqlgate.SQLite, Bound: 2 * time.Second, Logger: slog.New(slog.DiscardHandler)}

@@ -21,6 +21,7 @@ import (
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
 	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
 )
 
 // pgResource is a database of PostgreSQL with a ledger, and gates on it with
@@ -50,15 +51,7 @@ var pgShared struct {
 	made int
 }
 
-func openPG(t fencetest.T, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("pgx", dsn)
-	if err != nil {
-		t.Fatalf("open %s: %v", dsn, err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
-}
+func openPG(t fencetest.T, dsn string) *sql.DB { return testutil.OpenDB(t, "pgx", dsn) }
 
 // newPG makes the ledger; more settings may follow the search path in options.
 func newPG(t *testing.T, f fencetest.T, options string) *pgResource {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -14,33 +13,18 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/testutil"
 
 	_ "modernc.org/sqlite"
 )
 
 // openDB opens a database file the way a program would.
 func openDB(t fencetest.T, path string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("sqlite", "file:"+path+"?_pragma=journal_mode(WAL)")
-	if err != nil {
-		t.Fatalf("open %s: %v", path, err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
+	return testutil.OpenDB(t, "sqlite", "file:"+path+"?_pragma=journal_mode(WAL)")
 }
 
-// newPath returns the path of a database in a new directory: one in memory
-// where there is such a thing, for the tests commit often, and none of them
-// cuts the power.
-func newPath(t fencetest.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "sqlgate-test-")
-	if err != nil {
-		dir = t.TempDir()
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return filepath.Join(dir, "data.db")
-}
+// newPath returns the path of a new database in memory, since no test cuts the power.
+func newPath(t fencetest.T) string { return filepath.Join(testutil.MemoryDir(t), "data.db") }
 
 const createLedger = `CREATE TABLE IF NOT EXISTS ledger (id INTEGER PRIMARY KEY, token TEXT NOT NULL, value TEXT CHECK (value <> 'fail'))`
 

@@ -14,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -25,12 +26,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
 // openURL makes a locker as the CLI does.
 func openURL(t testing.TB, url string, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {

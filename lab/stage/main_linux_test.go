@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,6 +14,8 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -103,7 +104,7 @@ const (
 type play struct {
 	t       *testing.T
 	kind    string
-	srv     *server.Server
+	srv     *servertest.Server
 	path    string
 	ledger  *Ledger
 	watcher *cluster.Client
@@ -122,16 +123,10 @@ func kinds(t *testing.T, test func(t *testing.T, p *play)) {
 
 func newPlay(t *testing.T, kind string) *play {
 	t.Helper()
-	dir := memoryDir(t)
+	dir := testutil.MemoryDir(t)
 	p := &play{t: t, kind: kind, path: filepath.Join(dir, "ledger.sqlite")}
+	p.srv = servertest.Start(t, server.Config{Dir: filepath.Join(dir, "service")})
 	var err error
-	p.srv, err = server.Start(context.Background(), server.Config{
-		Listen: "127.0.0.1:0", Dir: filepath.Join(dir, "service"), Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(p.stopService)
 	if p.ledger, err = OpenLedger(t.Context(), p.path, testLock); err != nil {
 		t.Fatal(err)
 	}
@@ -143,22 +138,7 @@ func newPlay(t *testing.T, kind string) *play {
 	return p
 }
 
-// memoryDir is a directory in memory, where there is such a thing: leases of a
-// second should not depend on how busy the disk is just now.
-func memoryDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "holdfast-stage-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
-
-func (p *play) stopService() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	_ = p.srv.Stop(ctx)
-}
+func (p *play) stopService() { p.srv.Shutdown(p.t) }
 
 func (p *play) spec(name, value string) WorkerSpec {
 	return WorkerSpec{Name: name, Value: value, TTL: longTTL, Server: p.srv.Addr(), Lock: testLock, Ledger: p.path, Fencing: BySwitch}

@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/testkit/testutil"
 	"holdfast/server/core"
 	"holdfast/server/store"
 )
@@ -332,12 +333,7 @@ func TestRestoreIntoAnEmptyDirectory(t *testing.T) {
 	}
 }
 
-func mustDo(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var mustDo = testutil.Check
 
 // survivor is a member's directory with a snapshot and entries after it, of
 // which only the first are known to be committed.

@@ -6,13 +6,15 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"holdfast/internal/harness/proc"
 )
 
 // What happens all the time is told every minute, with how often.
 func TestSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var n notes
-		log := &safeBuffer{}
+		log := &proc.Buffer{}
 		to := slog.New(slog.NewTextHandler(log, nil))
 		second := time.NewTicker(time.Second)
 		defer second.Stop()

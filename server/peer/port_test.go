@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -30,7 +31,7 @@ type node struct {
 	*Port
 	t    *testing.T
 	self Self
-	log  *safeBuffer
+	log  *proc.Buffer
 	dir  string
 
 	mu          sync.Mutex
@@ -41,30 +42,13 @@ type node struct {
 	told        []Facts
 }
 
-type safeBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *safeBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *safeBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
 func newNode(t *testing.T, id uint64, change ...func(*Config, *Self)) *node {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{t: t, log: &safeBuffer{}, dir: filepath.Join(t.TempDir(), "incoming"), unreachable: map[uint64]int{}, sent: map[uint64][]bool{}}
+	n := &node{t: t, log: &proc.Buffer{}, dir: filepath.Join(t.TempDir(), "incoming"), unreachable: map[uint64]int{}, sent: map[uint64][]bool{}}
 	n.self = Self{Incarnation: 7, ID: id, Group: 1, Name: fmt.Sprint("n", id), Supports: 1}
 	cfg := Config{Listener: l, Dir: n.dir, Election: 100 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(n.log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	for _, c := range change {
@@ -236,7 +220,7 @@ func TestRefusals(t *testing.T) {
 			if !errors.Is(got, c.want) {
 				t.Errorf("refused with %v, want %v", got, c.want)
 			}
-			for side, log := range map[string]*safeBuffer{"dialling": a.log, "dialled": b.log} {
+			for side, log := range map[string]*proc.Buffer{"dialling": a.log, "dialled": b.log} {
 				testwait.Until(t, "a line in the log of the "+side+" side", func() bool { return strings.Contains(log.String(), c.want.Error()) })
 			}
 			if a.Reached(2) {

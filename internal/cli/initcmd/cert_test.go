@@ -19,22 +19,12 @@ import (
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
 	"holdfast/internal/pki"
+	"holdfast/internal/testkit/testutil"
 )
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		check(t, err)
-		return v
-	}
-}
+func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, err) }
 
 // A testDir is the output of "cluster init".
 type testDir struct {

@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/server/tlsfiles/tlstest"
 )
 
@@ -33,20 +34,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		check(t, err)
-		return v
-	}
-}
+func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, err) }
 
 type cluster struct {
 	*etcdtest.Cluster

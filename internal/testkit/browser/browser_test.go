@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/internal/testkit/browser"
+	"holdfast/internal/testkit/testutil"
 
 	"github.com/chromedp/chromedp/kb"
 )
@@ -45,12 +46,7 @@ func serve(t *testing.T, markup string) string {
 	return server.URL
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
 // misdeeds are what a page may do wrong, each with the fault that must be
 // heard.

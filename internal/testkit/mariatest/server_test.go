@@ -9,19 +9,12 @@ import (
 	"testing"
 
 	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testutil"
 )
 
 func TestMain(m *testing.M) { os.Exit(mariatest.Main(m.Run)) }
 
-func open(t *testing.T, dsn string) *sql.DB {
-	t.Helper()
-	db, err := sql.Open("mysql", dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
-	return db
-}
+func open(t *testing.T, dsn string) *sql.DB { return testutil.OpenDB(t, "mysql", dsn) }
 
 func query(t *testing.T, db *sql.DB, text string) (answer string) {
 	t.Helper()

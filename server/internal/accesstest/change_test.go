@@ -143,9 +143,10 @@ func TestFollowerThatLagsBehindThePolicy(t *testing.T) {
 	leader.do("admin", "ApplyPolicy", `{"remove":true}`)
 	follower.do("", "etcd.Range", `{"key":<a>}`)
 
-	follower.peers.Cut() // it can still call the leader, but receives no entries
-	defer follower.peers.Restore()
+	follower.Peers.Cut() // it can still call the leader, but receives no entries
+	defer follower.Peers.Restore()
 	leader.apply()
+	testwait.Until(t, "a stalled message", func() bool { return follower.Peers.Faults().Stalled > 0 })
 	native := errOf(follower.try("", "Put", `{"lock":"a"}`))
 	etcd := errOf(follower.try("", "etcd.Put", `{"key":<unauthorized>}`))
 	if native == nil || etcd == nil || strings.Contains(leader.do("admin", "etcd.Range", `{"key":<unauthorized>}`), "kvs") {

@@ -1,20 +1,19 @@
 package accesstest
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	pb "holdfast/wire/holdfastv1"
@@ -157,22 +156,9 @@ func TestEtcdLeasesAndLocksAreListedWithinRights(t *testing.T) {
 }
 
 // logBuffer collects the logs of several members.
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
+type logBuffer struct{ proc.Buffer }
 
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.text.Write(p)
-}
-
-func (b *logBuffer) count(text string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return strings.Count(b.text.String(), text)
-}
+func (b *logBuffer) count(text string) int { return strings.Count(b.String(), text) }
 
 func (m *member) metrics(identity, addr string) string {
 	req := must(http.NewRequestWithContext(m.t.Context(), http.MethodGet, "http://"+addr+"/metrics", nil))(m.t)

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
-	"holdfast/server"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -106,7 +106,7 @@ func TestCertificatesIdentifyOnBothAPIs(t *testing.T) {
 	authority, cfg, ctx := tlstest.NewCA(t, "CA"), config(t), t.Context()
 	cert, key, ca := authority.Write(t.TempDir(), "server", tlstest.Certificate{IPs: []net.IP{{127, 0, 0, 1}}})
 	cfg.TLS, cfg.OperatorCertNames = tlsfiles.Files{Cert: cert, Key: key, CA: ca}, []string{"ops"}
-	m := newMember(t, must(server.Start(ctx, cfg))(t))
+	m := servertest.Start(t, cfg)
 	dial := func(name, token string) (*cluster.Client, *clientv3.Client) {
 		cert, key, _ := authority.Write(t.TempDir(), name, tlstest.Certificate{CommonName: name})
 		secure := &tls.Config{RootCAs: authority.Pool(), Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))(t)}}

@@ -44,7 +44,7 @@ func TestLoginInUseDoesNotExpire(t *testing.T) {
 	testwait.Until(t, "the end of renewals", func() bool { return idle.renewLease(lease) != nil })
 
 	check(t, leader.Stop(t.Context()))
-	members[0] = start(t, leader.cfg)
+	members[0] = start(t, leader.Config)
 	for _, busy.m = range members {
 		testwait.Until(t, "a read and a renewal with the login in use", func() bool { return read(busy) == nil && busy.renewLease(lease) == nil })
 	}

@@ -4,41 +4,28 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"log/slog"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"holdfast/driver/drivertest"
 	"holdfast/engine/cluster"
-	"holdfast/internal/harness/port"
 	"holdfast/internal/node/policy"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
-	"holdfast/server/peer"
 	"holdfast/server/store"
 )
 
 func init() { store.SetSegmentBytes(256 << 10) }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		check(t, err)
-		return v
-	}
-}
+func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, err) }
 
 func errOf[T any](_ T, err error) error { return err }
 
@@ -79,25 +66,16 @@ func policyOf(identities ...string) string {
 }
 
 type member struct {
-	*server.Server
-	t     *testing.T
-	name  string
-	peers *drivertest.Proxy // in front of its peer port
-	cfg   server.Config
+	*servertest.Server
+	t *testing.T
 }
 
 func config(t *testing.T) server.Config {
-	return server.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0", EtcdListen: "127.0.0.1:0", Pprof: true, Logger: slog.New(slog.DiscardHandler)}
-}
-
-func newMember(t *testing.T, s *server.Server) *member {
-	t.Cleanup(func() { check(t, s.Stop(context.Background())) })
-	return &member{Server: s, t: t}
+	return server.Config{Dir: t.TempDir(), EtcdListen: "127.0.0.1:0", Pprof: true}
 }
 
 func start(t *testing.T, cfg server.Config) *member {
-	m := newMember(t, must(server.Start(t.Context(), cfg))(t))
-	m.cfg = cfg
+	m := &member{servertest.Start(t, cfg), t}
 	m.awaitReady()
 	return m
 }
@@ -109,32 +87,10 @@ func (m *member) awaitReady() {
 // startCluster returns three members, the leader first. Its long election timeout
 // keeps the leader in place on a busy machine.
 func startCluster(t *testing.T, change ...func(*server.Config)) []*member {
-	var founders [3]peer.Founder
-	var configs [3]server.Config
-	var proxies [3]*drivertest.Proxy
-	for i := range configs {
-		configs[i] = config(t)
-		configs[i].ElectionTimeout = 2 * time.Second
-		configs[i].Cluster = server.ClusterConfig{Name: fmt.Sprint("m", i), PeerListen: port.For(t), Founders: founders[:]}
-		for _, f := range change {
-			f(&configs[i])
-		}
-		proxies[i] = drivertest.NewProxy(t, configs[i].Cluster.PeerListen)
-		founders[i] = peer.Founder{Name: configs[i].Cluster.Name, Addr: proxies[i].Addr()}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var servers [3]*server.Server
-	var errs [3]error
-	var started sync.WaitGroup
-	for i := range configs {
-		started.Go(func() { servers[i], errs[i] = server.Start(ctx, configs[i]) })
-	}
-	started.Wait()
-	members := make([]*member, 3)
-	for i := range members {
-		members[i] = newMember(t, must(servers[i], errs[i])(t))
-		members[i].name, members[i].peers, members[i].cfg = founders[i].Name, proxies[i], configs[i]
+	defaults := func(c *server.Config) { c.EtcdListen, c.Pprof, c.ElectionTimeout = "127.0.0.1:0", true, 2*time.Second }
+	var members []*member
+	for i, s := range servertest.StartCluster(t, slices.Insert(change, 0, defaults)...) {
+		members = append(members, &member{s, t})
 		members[i].awaitReady()
 	}
 	testwait.Until(t, "a leader", func() bool {

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,10 +15,9 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
-	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -27,7 +25,7 @@ import (
 // optionalCluster has three members on which client certificates are optional.
 type optionalCluster struct {
 	t               *testing.T
-	members         [3]*server.Server
+	members         []*servertest.Server
 	certified, bare *tls.Config
 }
 
@@ -36,19 +34,12 @@ func startOptionalCluster(t *testing.T) *optionalCluster {
 	cert, key, root := ca.Write(t.TempDir(), "all", tlstest.Certificate{CommonName: "root", DNSNames: []string{"m0", "m1", "m2"}, IPs: []net.IP{{127, 0, 0, 1}}})
 	c := &optionalCluster{t: t, bare: &tls.Config{RootCAs: ca.Pool()}}
 	c.certified = &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))(t)}}
-	founders := []peer.Founder{{Name: "m0", Addr: port.For(t)}, {Name: "m1", Addr: port.For(t)}, {Name: "m2", Addr: port.For(t)}}
-	var errs [3]error
-	var started sync.WaitGroup
-	for i, f := range founders {
-		cfg := config(t)
+	c.members = servertest.StartCluster(t, func(cfg *server.Config) {
 		cfg.TLS, cfg.ClientCertsOptional, cfg.OperatorCertNames = tlsfiles.Files{Cert: cert, Key: key, CA: root}, true, []string{"root"}
-		cfg.Console, cfg.ElectionTimeout = true, 2*time.Second
-		cfg.Cluster = server.ClusterConfig{Name: f.Name, PeerListen: f.Addr, Founders: founders, TLS: cfg.TLS}
-		started.Go(func() { c.members[i], errs[i] = server.Start(t.Context(), cfg) })
-	}
-	started.Wait()
-	for i, s := range c.members {
-		newMember(t, must(s, errs[i])(t))
+		cfg.EtcdListen, cfg.Pprof, cfg.Console, cfg.ElectionTimeout = "127.0.0.1:0", true, true, 2*time.Second
+		cfg.Cluster.TLS = cfg.TLS
+	})
+	for _, s := range c.members {
 		testwait.Until(t, "a linearizable read", func() bool { return strings.HasPrefix(c.ask(c.certified, "", s.EtcdAddr(), "/health", ""), "200") })
 	}
 	return c
@@ -111,7 +102,7 @@ func (c *optionalCluster) wantNothingServed() {
 	}
 }
 
-func (c *optionalCluster) etcd(s *server.Server, name string) *clientv3.Client {
+func (c *optionalCluster) etcd(s *servertest.Server, name string) *clientv3.Client {
 	client := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: c.bare, Username: name, Password: secretOf(name), Logger: zap.NewNop()}))(c.t)
 	c.t.Cleanup(func() { _ = client.Close() })
 	return client
@@ -164,7 +155,7 @@ identities:
 }
 
 // keepAliveStream renews a lease once, and leaves the stream open.
-func (c *optionalCluster) keepAliveStream(s *server.Server, lease string) *http.Response {
+func (c *optionalCluster) keepAliveStream(s *servertest.Server, lease string) *http.Response {
 	more, end := io.Pipe()
 	c.t.Cleanup(func() { _ = end.Close() })
 	req := must(http.NewRequestWithContext(c.t.Context(), http.MethodPost, "https://"+s.EtcdAddr()+"/v3/lease/keepalive", io.MultiReader(strings.NewReader(`{"ID":"`+lease+`"}`+"\n"), more)))(c.t)

@@ -40,7 +40,7 @@ func TestQuotasHoldAcrossLeadersAndConcurrentRequests(t *testing.T) {
 		if requests.Wait(); [2]int32{opened.Load(), granted.Load()} != want {
 			t.Errorf("round %d: %d sessions and %d locks, want %v", round, opened.Load(), granted.Load(), want)
 		}
-		must(m.native("admin").TransferLeadership(t.Context(), members[round+1].name, 0, ""))(t)
+		must(m.native("admin").TransferLeadership(t.Context(), members[round+1].Config.Cluster.Name, 0, ""))(t)
 		for _, m := range members {
 			m.awaitReady()
 		}

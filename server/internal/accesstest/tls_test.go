@@ -47,7 +47,7 @@ func clientTLS(t *testing.T, name string) *tls.Config {
 
 // via returns a client like plain that reaches the member, and the start of its URLs.
 func (m *member) via(plain *http.Client) (_ *http.Client, scheme string) {
-	if m.cfg.TLS.IsZero() {
+	if m.Config.TLS.IsZero() {
 		return plain, "http://"
 	}
 	config := clientTLS(m.t, "unknown")

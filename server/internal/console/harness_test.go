@@ -23,6 +23,7 @@ import (
 
 	"holdfast/internal/testkit/browser"
 	"holdfast/internal/testkit/testchild"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	pb "holdfast/wire/holdfastv1"
@@ -51,12 +52,7 @@ func TestMain(m *testing.M) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testutil.Check
 
 func quote(v any) string {
 	text, _ := json.Marshal(v)

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -61,11 +61,12 @@ func TestWriteWithALostResponseIsNotRepeated(t *testing.T) {
 	members := startCluster(t)
 	leader, follower, result := members[0], members[1], make(chan error, 1)
 	must(follower.Put(t.Context(), "connect", ""))(t)
-	leader.peers.Stall(drivertest.ToClient)
+	leader.server.Peers.Stall(faultproxy.ToClient)
 	go func() { result <- errOf(follower.Put(t.Context(), "once", "")) }()
 	leader.awaitKeys(t, "once", 1)
-	leader.peers.Reset()
-	leader.peers.Restore()
+	testwait.Until(t, "a stalled response", func() bool { return leader.server.Peers.Faults().Stalled > 0 })
+	leader.server.Peers.Reset()
+	leader.server.Peers.Restore()
 	if err := <-result; !errors.Is(err, rpctypes.ErrTimeout) {
 		t.Errorf("got %v, want an unknown outcome", err)
 	}

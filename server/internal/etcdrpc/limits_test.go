@@ -1,7 +1,6 @@
 package etcdrpc_test
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -127,11 +127,12 @@ func TestSettings(t *testing.T) {
 	cfg := config(t)
 	second := port.For(t)
 	cfg.EtcdListen, cfg.EtcdAdvertise = cfg.EtcdListen+","+second, "locks.example:2379"
-	m := connect(t, must(server.Start(t.Context(), cfg))(t))
+	m := connect(t, servertest.Start(t, cfg))
 	must(m.Status(t.Context(), second))(t)
 	if got := must(m.MemberList(t.Context()))(t).Members[0].ClientURLs; !slices.Equal(got, []string{"http://locks.example:2379"}) {
 		t.Errorf("advertised %q", got)
 	}
+	cfg = m.server.Config
 	cfg.Dir, cfg.EtcdListen = t.TempDir(), m.server.EtcdAddr()
 	if _, err := server.Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "etcd-listen") {
 		t.Errorf("start on a port in use: %v", err)
@@ -142,8 +143,7 @@ func TestClientVersions(t *testing.T) {
 	t.Parallel()
 	cfg, authority := config(t), tlstest.NewCA(t, "test CA")
 	cfg.TLS.Cert, cfg.TLS.Key, _ = authority.Write(t.TempDir(), "server", tlstest.Certificate{CommonName: "server", IPs: []net.IP{{127, 0, 0, 1}}})
-	s := must(server.Start(t.Context(), cfg))(t)
-	t.Cleanup(func() { check(t, s.Stop(context.Background())) })
+	s := servertest.Start(t, cfg)
 	tls12 := &tls.Config{RootCAs: authority.Pool(), MaxVersion: tls.VersionTLS12}
 	client := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: tls12, RejectOldCluster: true, Logger: zap.NewNop()}))(t)
 	defer client.Close()

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
-	"holdfast/server"
 )
 
 // Patroni reads with serializable, and a restarted member gave it the name of a former primary.
@@ -24,8 +24,8 @@ func TestRestartedMemberGivesNoOldAnswers(t *testing.T) {
 	check(t, old.server.Stop(t.Context()))
 	testwait.Until(t, "a write", func() bool { return errOf(leader.Put(t.Context(), "primary", "current")) == nil })
 
-	old.peers.Cut()
-	m := connect(t, must(server.Start(t.Context(), old.config))(t))
+	old.server.Peers.Cut()
+	m := connect(t, servertest.Start(t, old.server.Config))
 	const read = `{"key":"cHJpbWFyeQ==","serializable":true}`
 	if code, body := request(t, m.server.EtcdAddr(), "POST /v3/kv/range", read); code != 503 {
 		t.Errorf("a serializable read got %d %s", code, body)
@@ -36,7 +36,8 @@ func TestRestartedMemberGivesNoOldAnswers(t *testing.T) {
 		t.Errorf("a watch got %v, %v", res, err)
 	}
 
-	old.peers.Restore()
+	testwait.Until(t, "a stalled message", func() bool { return old.server.Peers.Faults().Stalled > 0 })
+	old.server.Peers.Restore()
 	testwait.Until(t, "an answer", func() bool {
 		res, err := m.Get(t.Context(), "primary", clientv3.WithSerializable())
 		if err == nil && string(res.Kvs[0].Value) != "current" {

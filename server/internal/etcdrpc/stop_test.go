@@ -10,8 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
-	"holdfast/server"
 )
 
 // The client resumed at the revision of its last response, which had left the history.
@@ -19,14 +19,14 @@ func TestIdleWatchSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	cfg, ctx := config(t), t.Context()
 	cfg.EtcdListen = port.For(t)
-	m := connect(t, must(server.Start(ctx, cfg))(t))
+	m := connect(t, servertest.Start(t, cfg))
 	idle := m.Watch(ctx, "idle/", clientv3.WithPrefix())
 	for range 90 {
 		must(m.Put(ctx, "busy", strings.Repeat("x", 400_000)))(t)
 	}
 	last := m.revision(t)
 	check(t, m.server.Stop(ctx))
-	m = connect(t, must(server.Start(ctx, cfg))(t))
+	m = connect(t, servertest.Start(t, cfg))
 	must(m.Put(ctx, "idle/a", ""))(t)
 	told := int64(0)
 	for res := range idle {

@@ -14,7 +14,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/cluster"
-	"holdfast/server"
+	"holdfast/internal/testkit/servertest"
 )
 
 func TestKeyToken(t *testing.T) {
@@ -23,7 +23,7 @@ func TestKeyToken(t *testing.T) {
 	cfg.SequencerKeys = []string{filepath.Join(t.TempDir(), "key.pem")}
 	der := must(x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))))(t)
 	check(t, os.WriteFile(cfg.SequencerKeys[0], pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
-	m := connect(t, must(server.Start(ctx, cfg))(t))
+	m := connect(t, servertest.Start(t, cfg))
 	native := must(cluster.Dial(ctx, m.server.Addr(), nil))(t)
 	defer native.Close(context.Background())
 	for i := range 2 {

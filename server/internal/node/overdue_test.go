@@ -3,11 +3,9 @@
 package node
 
 import (
-	"bytes"
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/asynclog"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
@@ -77,19 +76,4 @@ func TestCasebookC78_AlarmForSessionsThatDoNotEnd(t *testing.T) {
 }
 
 // logBuffer is what a server logged, one JSON object a line.
-type logBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
+type logBuffer = proc.Buffer
