@@ -11,6 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
@@ -23,7 +24,7 @@ import (
 // is told, too. (Of a revoke and an expulsion the record is in the entry itself:
 // TestRecordStaysWithItsCommand.)
 func TestCrashBetweenRecordAndAct(t *testing.T) {
-	disk := &faultyStorage{}
+	disk := &faultdisk.Store{}
 	images := map[string]string{}
 	w := start(t, func(c *Config) {
 		n := NodeConfig{}
@@ -31,8 +32,8 @@ func TestCrashBetweenRecordAndAct(t *testing.T) {
 		c.nodeHooks = *node.HooksOf(&n)
 		c.auditBegun = func(call string) {
 			image := filepath.Join(t.TempDir(), "image")
-			disk.door.Lock()
-			defer disk.door.Unlock()
+			disk.Hang()
+			defer disk.Resume()
 			if err := os.CopyFS(image, os.DirFS(c.Dir)); err != nil {
 				t.Error(err)
 			}

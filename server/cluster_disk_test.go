@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 )
@@ -52,11 +53,11 @@ func TestCasebookC02_LeaderStuckInADiskWrite(t *testing.T) {
 	g := r.acquire(a, 1, "l")
 	old := r.leader()
 	rest := r.but(old)
-	old.disk.door.Lock()
+	old.disk.Hang()
 	open := true
 	defer func() {
 		if open {
-			old.disk.door.Unlock()
+			old.disk.Resume()
 		}
 	}()
 	stuck := make(chan Answer, 2)
@@ -73,7 +74,7 @@ func TestCasebookC02_LeaderStuckInADiskWrite(t *testing.T) {
 			t.Fatal("the stuck leader answered a renewal")
 		}
 	}
-	old.disk.door.Unlock()
+	old.disk.Resume()
 	open = false
 	eventually(t, "it follows again", func() bool { r.renewed(a, rest...); ok, _ := old.node.Ready(); return ok })
 	r.renewed(a, r.nodes...)
@@ -96,8 +97,8 @@ func TestCasebookC03_LeadersDiskHangs(t *testing.T) {
 	s := r.open("a", time.Hour)
 	old := r.leader()
 	rest := r.but(old)
-	old.disk.door.Lock()
-	defer old.disk.door.Unlock()
+	old.disk.Hang()
+	defer old.disk.Resume()
 	old.node.Submit(core.Put{Lock: "x"}, func(Answer) {})
 	lead := r.leaderAmong(rest...)
 	if res, err := lead.node.Do(t.Context(), core.Acquire{Session: s, Request: core.Request{N: 1}, Lock: "l"}); err != nil || res.Status != core.Granted {
@@ -126,7 +127,7 @@ func TestFollowersDiskHangs(t *testing.T) {
 	r := newCluster(t, 3)
 	lead := r.leader()
 	sick := r.other(lead)
-	sick.disk.door.Lock()
+	sick.disk.Hang()
 	s := r.open("a", time.Hour)
 	sick.says("the node sends no messages")
 	lead.stop() // now nobody has a quorum
@@ -136,7 +137,7 @@ func TestFollowersDiskHangs(t *testing.T) {
 			t.Fatalf("%s leads with one disk that works", rigName(m.i))
 		}
 	}
-	sick.disk.door.Unlock()
+	sick.disk.Resume()
 	r.leaderAmong(r.but(lead)...)
 	r.start(lead)
 	r.acquire(s, 1, "l")
@@ -150,14 +151,14 @@ func TestCasebookC04_NodeThatCannotPersist(t *testing.T) {
 	s := r.open("a", time.Hour)
 	g := r.acquire(s, 1, "l")
 	old := r.leader()
-	old.disk.failAt.Store(old.disk.calls.Load() + 1)
+	old.disk.FailAt.Store(old.disk.Calls.Load() + 1)
 	old.node.Submit(core.Put{Lock: "x"}, func(Answer) {})
 	select {
 	case <-old.node.Done():
 	case <-time.After(patience):
 		t.Fatal("the node does not end")
 	}
-	if err := old.node.Err(); !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) {
+	if err := old.node.Err(); !errors.Is(err, ErrPoisoned) || !errors.Is(err, faultdisk.ErrIO) {
 		t.Errorf("it ended with %v", err)
 	}
 	old.node = nil
@@ -178,7 +179,7 @@ func TestCasebookC05_FailedSyncInACluster(t *testing.T) {
 	k := r.keep()
 	l := r.startLoad(2)
 	for _, sick := range r.nodes {
-		sick.disk.failAt.Store(sick.disk.calls.Load() + 1)
+		sick.disk.FailAt.Store(sick.disk.Calls.Load() + 1)
 		select {
 		case <-sick.node.Done():
 		case <-time.After(patience):
@@ -235,9 +236,9 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 		})
 		slow.Stall(drivertest.ToServer) // until it is copied
 		// What the disk has now is what it would have after a kill.
-		away.disk.door.Lock()
+		away.disk.Hang()
 		err := os.CopyFS(image, os.DirFS(away.cfg.Dir))
-		away.disk.door.Unlock()
+		away.disk.Resume()
 		stopWaiting() // it must get no further than the copy, or that would be a rollback
 		if err != nil {
 			t.Fatal(err)

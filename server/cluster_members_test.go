@@ -16,6 +16,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
@@ -26,7 +27,7 @@ import (
 // started.
 func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 	i := len(r.nodes)
-	m := &rigNode{rig: r, i: i, disk: &faultyStorage{}, log: &logBuffer{}}
+	m := &rigNode{rig: r, i: i, disk: &faultdisk.Store{}, log: &logBuffer{}}
 	m.cfg = NodeConfig{
 		Dir: filepath.Join(r.t.TempDir(), "data"), Tick: clusterTick,
 		Logger: m.log.async(slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))),

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
@@ -36,7 +37,7 @@ type rigNode struct {
 	rig  *rig
 	i    int
 	cfg  NodeConfig
-	disk *faultyStorage
+	disk *faultdisk.Store
 	log  *logBuffer
 	node *node.Node // nil: down
 }
@@ -64,7 +65,7 @@ func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 		list = append(list, peer.Founder{Name: rigName(i), Addr: rigName(i) + ".test:7434"})
 	}
 	for i := range n {
-		m := &rigNode{rig: r, i: i, disk: &faultyStorage{}, log: &logBuffer{}}
+		m := &rigNode{rig: r, i: i, disk: &faultdisk.Store{}, log: &logBuffer{}}
 		m.cfg = NodeConfig{
 			Dir: filepath.Join(t.TempDir(), "data"), Tick: clusterTick,
 			Logger: m.log.async(slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))),

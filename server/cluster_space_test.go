@@ -42,7 +42,7 @@ func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
 
 	old := r.leader()
 	rest := r.but(old)
-	old.disk.low.Store(true)
+	old.disk.Low.Store(true)
 	r.leaderAmong(rest...)
 	old.says("too little disk space")
 	old.full()
@@ -51,7 +51,7 @@ func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
 
 	// A follower that has even less lets its log not grow, and takes no
 	// snapshot. The others go on, and do not make it their leader.
-	old.disk.starved.Store(true)
+	old.disk.Starved.Store(true)
 	stood := old.applied()
 	eventually(t, "it stands still", func() bool {
 		was := stood
@@ -69,15 +69,15 @@ func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
 		t.Errorf("leadership to the node whose disk is full: %v", err)
 	}
 
-	old.disk.starved.Store(false)
-	old.disk.low.Store(false)
+	old.disk.Starved.Store(false)
+	old.disk.Low.Store(false)
 	eventually(t, "it is back by itself", func() bool { ok, _ := old.node.Ready(); return ok })
 	k.check()
 
 	l.end()
 	r.allFull(a, b, g)
 	for _, m := range r.nodes {
-		m.disk.low.Store(false)
+		m.disk.Low.Store(false)
 	}
 	r.leader()
 	r.acquire(a, 2, "held")
@@ -120,7 +120,7 @@ func (r *rig) keepAlive(s core.SessionID) (stop func()) {
 func (r *rig) allFull(a, b core.SessionID, g *core.Grant) {
 	r.t.Helper()
 	for _, m := range r.nodes {
-		m.disk.low.Store(true)
+		m.disk.Low.Store(true)
 	}
 	for _, m := range r.nodes {
 		m.full()

@@ -2,18 +2,13 @@ package server
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/internal/node"
-	"holdfast/server/replica"
 	"holdfast/server/store"
 )
 
@@ -43,75 +38,10 @@ func (n *testNode) settled() Status {
 	return n.Status()
 }
 
-// faultyStorage is the real store with a door that a test can close, and with
-// errors.
-type faultyStorage struct {
-	replica.Storage
-	door   sync.RWMutex // write-locked: calls hang
-	calls  atomic.Int64
-	failAt atomic.Int64 // the call that fails; 0: none
-	low    atomic.Bool
-	// starved: so low that even a follower lets its log not grow.
-	starved atomic.Bool
-}
-
-var errDisk = errors.New("input/output error")
-
-// enter waits at the door, and keeps it from closing until the call is over.
-func (s *faultyStorage) enter() (leave func(), err error) {
-	s.door.RLock()
-	if n := s.calls.Add(1); n == s.failAt.Load() {
-		s.door.RUnlock()
-		return nil, errDisk
-	}
-	return s.door.RUnlock, nil
-}
-
-func (s *faultyStorage) Append(hs *raftpb.HardState, entries []*raftpb.Entry, received *raftpb.Snapshot) error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.Append(hs, entries, received)
-}
-
-func (s *faultyStorage) SaveSnapshot(snap *raftpb.Snapshot) error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.SaveSnapshot(snap)
-}
-
-func (s *faultyStorage) Probe() error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.Probe()
-}
-
-func (s *faultyStorage) Space() (free, reserve uint64, err error) {
-	free, reserve, err = s.Storage.Space()
-	if s.low.Load() {
-		free, reserve = 1<<30-1, 1<<30
-	}
-	if s.starved.Load() {
-		free = reserve/2 - 1
-	}
-	return free, reserve, err
-}
-
-// faulty puts a faultyStorage under a node.
-func faulty(s *faultyStorage) func(*NodeConfig) {
+// faulty puts s under a node.
+func faulty(s *faultdisk.Store) func(*NodeConfig) {
 	return func(c *NodeConfig) {
-		node.HooksOf(c).Storage = func(under replica.Storage) replica.Storage {
-			s.Storage = under
-			return s
-		}
+		node.HooksOf(c).Storage = s.Wrap
 		node.HooksOf(c).SpaceEvery = 10 * time.Millisecond
 	}
 }

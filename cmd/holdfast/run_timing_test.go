@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/platform/proctable"
 )
 
@@ -67,20 +68,21 @@ func TestCasebookC56_EndsBeforeTheNextBegins(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			term, last, second := filepath.Join(dir, "term"), filepath.Join(dir, "last"), filepath.Join(dir, "second")
-			line := newCable(t, s.addr)
+			proxy := faultproxy.For(t, faultproxy.Config{Target: s.addr})
 			name := "c56/" + strings.ReplaceAll(c.name, " ", "-")
 			onTerm := ""
 			if c.ends {
 				onTerm = "; exit 0"
 			}
-			first := start(t, line.on(), "run", name, "--ttl", c.ttl.String(), "--grace", c.grace.String(), "--",
+			first := start(t, []string{remote.EnvServer + "=" + proxy.Addr()}, "run", name, "--ttl", c.ttl.String(), "--grace", c.grace.String(), "--",
 				"bash", "-c", `trap 'date +%s%N >"$1"`+onTerm+`' TERM; while :; do date +%s%N >"$2.new" && mv "$2.new" "$2"; read -t 0.01 _ <>/dev/null || :; done`, "x", term, last)
 			s.holds(t, name)
 			eventually(t, "the first command", func() bool { return readFile(last) != "" })
 			next := start(t, s.on(), "run", name, "--ttl", "15s", "--", "sh", "-c", `date +%s%N >"$1"`, "x", second)
 			eventually(t, "the second in the queue", func() bool { l, _ := s.lock(t, name); return l.Waiters == 1 })
 			cut := time.Now()
-			line.cut()
+			proxy.Cut()
+			eventually(t, "a stalled keepalive", func() bool { return proxy.Faults().Stalled > 0 })
 			first.expect(exit.Lost).says(name)
 			next.expect(0)
 			// What was renewed last before the cut is not known to the test,

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
@@ -98,7 +99,7 @@ func replayDir(t *testing.T, dir string, want uint64) *replay {
 // gives, at every index, the very state that the live node had there; no
 // acknowledged grant is missing and none is given twice.
 func TestCasebookC07_CrashBetweenStateAndAppliedIndex(t *testing.T) {
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, func(c *Config) {
 		faulty(s)(c)
 		c.SnapshotEntries = 60
@@ -127,10 +128,10 @@ func TestCasebookC07_CrashBetweenStateAndAppliedIndex(t *testing.T) {
 	for i := range kills {
 		hash, index := n.hash()
 		image := filepath.Join(t.TempDir(), fmt.Sprint(i))
-		s.door.Lock() // between two calls of the store
+		s.Hang() // between two calls of the store
 		acked := highest.Load()
 		err := os.CopyFS(image, os.DirFS(n.cfg.Dir))
-		s.door.Unlock()
+		s.Resume()
 		if err != nil {
 			t.Fatal(err)
 		}

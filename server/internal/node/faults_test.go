@@ -5,102 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
 
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
-	"holdfast/server/replica"
 )
 
-// faultyStorage is the real store with a door that a test can close, and with
-// errors.
-type faultyStorage struct {
-	replica.Storage
-	door   sync.RWMutex // write-locked: calls hang
-	calls  atomic.Int64
-	failAt atomic.Int64 // the call that fails; 0: none
-	low    atomic.Bool
-	// starved: so low that even a follower lets its log not grow.
-	starved atomic.Bool
-}
-
-var errDisk = errors.New("input/output error")
-
-// enter waits at the door, and keeps it from closing until the call is over.
-func (s *faultyStorage) enter() (leave func(), err error) {
-	s.door.RLock()
-	if n := s.calls.Add(1); n == s.failAt.Load() {
-		s.door.RUnlock()
-		return nil, errDisk
-	}
-	return s.door.RUnlock, nil
-}
-
-func (s *faultyStorage) Append(hs *raftpb.HardState, entries []*raftpb.Entry, received *raftpb.Snapshot) error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.Append(hs, entries, received)
-}
-
-func (s *faultyStorage) SaveSnapshot(snap *raftpb.Snapshot) error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.SaveSnapshot(snap)
-}
-
-func (s *faultyStorage) Probe() error {
-	leave, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return s.Storage.Probe()
-}
-
-func (s *faultyStorage) Space() (free, reserve uint64, err error) {
-	free, reserve, err = s.Storage.Space()
-	if s.low.Load() {
-		free, reserve = 1<<30-1, 1<<30
-	}
-	if s.starved.Load() {
-		free = reserve/2 - 1
-	}
-	return free, reserve, err
-}
-
-// faulty puts a faultyStorage under a node.
-func faulty(s *faultyStorage) func(*Config) {
+// faulty puts s under a node.
+func faulty(s *faultdisk.Store) func(*Config) {
 	return func(c *Config) {
-		c.hooks.Storage = func(under replica.Storage) replica.Storage {
-			s.Storage = under
-			return s
-		}
+		c.hooks.Storage = s.Wrap
 		c.hooks.SpaceEvery = 10 * time.Millisecond
 	}
 }
 
 func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, faulty(s))
 	a := n.open("a", time.Hour)
 	n.granted(n.acquire(a, 0, 1, "l"))
-	s.failAt.Store(s.calls.Load() + 1)
+	s.FailAt.Store(s.Calls.Load() + 1)
 	got := n.acquire(a, 0, 2, "m")
 	ans := n.next(got)
-	if !errors.Is(ans.Err, nodeloop.ErrUnknownOutcome) || !errors.Is(ans.Err, nodeloop.ErrPoisoned) || !errors.Is(ans.Err, errDisk) {
+	if !errors.Is(ans.Err, nodeloop.ErrUnknownOutcome) || !errors.Is(ans.Err, nodeloop.ErrPoisoned) || !errors.Is(ans.Err, faultdisk.ErrIO) {
 		t.Errorf("the command in flight gets %v", ans.Err)
 	}
 	select {
@@ -108,10 +40,10 @@ func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 	case <-time.After(patience):
 		t.Fatal("the node does not end")
 	}
-	if err := n.Err(); !errors.Is(err, nodeloop.ErrPoisoned) || !errors.Is(err, errDisk) {
+	if err := n.Err(); !errors.Is(err, nodeloop.ErrPoisoned) || !errors.Is(err, faultdisk.ErrIO) {
 		t.Errorf("Err is %v", err)
 	}
-	calls := s.calls.Load()
+	calls := s.Calls.Load()
 	if ok, why := n.Ready(); ok || !strings.Contains(why, "input/output error") {
 		t.Errorf("ready %v, %q", ok, why)
 	}
@@ -124,11 +56,11 @@ func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 	if err := n.View(context.Background(), true, func(nodeloop.Reading) { t.Error("viewed") }); !errors.Is(err, nodeloop.ErrPoisoned) {
 		t.Errorf("a view afterwards gets %v", err)
 	}
-	if s.calls.Load() != calls {
+	if s.Calls.Load() != calls {
 		t.Error("the store was called after it failed")
 	}
 	// Reopened, the directory has all that was acknowledged.
-	s.failAt.Store(0)
+	s.FailAt.Store(0)
 	n.start()
 	if again := n.granted(n.acquire(a, 1, 1, "x")); again.Number < 2 {
 		t.Errorf("the number fell to %d", again.Number)
@@ -139,8 +71,8 @@ func TestCasebookC05_PoisonedNodeEnds(t *testing.T) {
 // and what was acknowledged is there after the next start.
 func TestEveryCallFails(t *testing.T) {
 	for at := int64(1); at <= 12; at++ {
-		s := &faultyStorage{}
-		s.failAt.Store(at)
+		s := &faultdisk.Store{}
+		s.FailAt.Store(at)
 		cfg := faulty(s)
 		n := &testNode{t: t, cfg: Config{Dir: t.TempDir(), Logger: quietLog, Tick: quickTick, SnapshotEntries: 3}}
 		cfg(&n.cfg)
@@ -152,10 +84,10 @@ func TestEveryCallFails(t *testing.T) {
 			<-n.Done()
 			err = n.Err()
 		}
-		if !errors.Is(err, errDisk) {
+		if !errors.Is(err, faultdisk.ErrIO) {
 			t.Fatalf("call %d: the node ends with %v", at, err)
 		}
-		s.failAt.Store(0)
+		s.FailAt.Store(0)
 		n.start()
 		if last := n.Status().LastNumber; len(acked) > 0 && last < acked[len(acked)-1] {
 			t.Errorf("call %d: number %d was acknowledged, and the last is %d", at, acked[len(acked)-1], last)
@@ -181,11 +113,11 @@ func workUntilFailure(n *testNode) (acked []uint64) {
 }
 
 func TestLowDisk(t *testing.T) {
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, faulty(s))
 	a := n.open("a", time.Hour)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
-	s.low.Store(true)
+	s.Low.Store(true)
 	testwait.Until(t, "low space is noticed", func() bool {
 		ok, why := n.Ready()
 		return !ok && strings.Contains(why, "MiB are free")
@@ -204,13 +136,13 @@ func TestLowDisk(t *testing.T) {
 	}
 	n.do(core.Release{Session: a, Grant: g.Number})
 	n.do(core.End{ID: a})
-	s.low.Store(false)
+	s.Low.Store(false)
 	testwait.Until(t, "the node returns by itself", func() bool { ok, _ := n.Ready(); return ok })
 	n.open("b", time.Second)
 }
 
 func TestOverload(t *testing.T) {
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, func(c *Config) {
 		faulty(s)(c)
 		c.MaxPending, c.MaxSessions = 10, 3
@@ -219,7 +151,7 @@ func TestOverload(t *testing.T) {
 	a := n.open("a", time.Minute)
 	n.open("b", time.Minute)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
-	s.door.Lock()
+	s.Hang()
 	answers := make(chan error, 500)
 	refused := 0
 	for i := range uint64(200) {
@@ -230,7 +162,7 @@ func TestOverload(t *testing.T) {
 	if p := n.keepalive(a); p.Err != nil {
 		t.Errorf("a keepalive under overload gets %v", p.Err)
 	}
-	s.door.Unlock()
+	s.Resume()
 	for range 200 {
 		select {
 		case err := <-answers:
@@ -297,13 +229,13 @@ func TestWatchdogOfTheLoop(t *testing.T) {
 
 func TestStop(t *testing.T) {
 	leaks := goleak.IgnoreCurrent()
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, faulty(s))
 	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
 	n.granted(n.acquire(a, 0, 1, "l"))
 	wait := n.acquire(b, 0, 1, "l")
 	n.waiting(wait)
-	s.door.Lock()
+	s.Hang()
 	flying := n.acquire(a, 0, 2, "m")
 	testwait.Until(t, "the command is in flight", func() bool {
 		return n.Queued() == 0
@@ -316,7 +248,7 @@ func TestStop(t *testing.T) {
 	if x := n.next(n.acquire(a, 0, 3, "n")); !errors.Is(x.Err, nodeloop.ErrStopped) || errors.Is(x.Err, nodeloop.ErrUnknownOutcome) {
 		t.Errorf("a command while stopping gets %v", x.Err)
 	}
-	s.door.Unlock()
+	s.Resume()
 	if g := n.granted(flying); g.Lock != "m" {
 		t.Errorf("the command in flight gets %+v", g)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/core"
@@ -76,11 +77,11 @@ func TestCasebookC18_TTLIsNeverNonsense(t *testing.T) {
 }
 
 func TestHungDisk(t *testing.T) {
-	s := &faultyStorage{}
+	s := &faultdisk.Store{}
 	n := startTestNode(t, faulty(s))
 	a := n.open("a", time.Second)
 	g := n.granted(n.acquire(a, 0, 1, "l"))
-	s.door.Lock()
+	s.Hang()
 	release := make(chan nodeloop.Answer, 1)
 	n.Submit(core.Release{Session: a, Grant: g.Number}, func(x nodeloop.Answer) { release <- x })
 	testwait.Until(t, "the node says that its disk hangs", func() bool {
@@ -103,7 +104,7 @@ func TestHungDisk(t *testing.T) {
 		t.Errorf("a release was answered before it was on disk: %+v", x)
 	default:
 	}
-	s.door.Unlock()
+	s.Resume()
 	if x := n.next(release); x.Err != nil || x.Result.Status != core.Done {
 		t.Errorf("the release gets %+v", x)
 	}
@@ -118,8 +119,8 @@ func TestHungDisk(t *testing.T) {
 // TestSpaceReturns: when there is room again the service is back within about a
 // second, though free space is normally looked at more rarely.
 func TestSpaceReturns(t *testing.T) {
-	s := &faultyStorage{}
-	s.low.Store(true)
+	s := &faultdisk.Store{}
+	s.Low.Store(true)
 	cfg := Config{Dir: filepath.Join(t.TempDir(), "data"), Logger: quietLog, Tick: 20 * time.Millisecond}
 	faulty(s)(&cfg)
 	cfg.hooks.SpaceEvery = 0 // as in production
@@ -133,7 +134,7 @@ func TestSpaceReturns(t *testing.T) {
 		return strings.Contains(why, "MiB are free")
 	})
 	begun := time.Now()
-	s.low.Store(false)
+	s.Low.Store(false)
 	testwait.Until(t, "the node returns by itself", func() bool { ok, _ := n.Ready(); return ok })
 	if took := time.Since(begun); took > 2*time.Second {
 		t.Errorf("the node was back %v after space was", took)
