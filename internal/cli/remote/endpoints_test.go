@@ -6,12 +6,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -22,9 +20,10 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/partition"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
-	"holdfast/server/peer"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -42,7 +41,7 @@ type testCluster struct {
 	options cluster.Options
 }
 
-var memberNames = []string{"n0", "n1", "n2"}
+var memberNames = []string{"m0", "m1", "m2"}
 
 func startCluster(t *testing.T, peerTLS bool) *testCluster {
 	c := &testCluster{peers: partition.New()}
@@ -57,39 +56,19 @@ func startCluster(t *testing.T, peerTLS bool) *testCluster {
 	sender := func(hello []byte) int {
 		return slices.IndexFunc(memberNames, func(name string) bool { return bytes.Contains(hello, []byte(`"name":"`+name+`"`)) })
 	}
-	var founders []peer.Founder
-	var listen []string
-	for i, name := range memberNames {
-		c.addrs, listen = append(c.addrs, strings.Replace(port.For(t), "127.0.0.1", "localhost", 1)), append(listen, port.For(t))
-		relay, err := c.peers.Relay(listen[i], i, sender)
-		if err != nil {
-			t.Fatal(err)
+	servertest.StartCluster(t, func(config *server.Config) {
+		config.Listen = strings.Replace(port.For(t), "127.0.0.1", "localhost", 1)
+		config.TLS = tlsfiles.Files{Cert: c.files.Cert, Key: c.files.Key}
+		member := &config.Cluster
+		// Nothing listens at the advertised address, so that a redirect to the
+		// leader cannot lead clients around the suite's proxies.
+		member.Advertise = port.For(t)
+		member.PeerAdvertise = testutil.Must(c.peers.Relay(member.PeerListen, len(c.addrs), sender))(t)
+		if files := &member.TLS; peerTLS {
+			files.Cert, files.Key, files.CA = ca.Write(t.TempDir(), member.Name, tlstest.Certificate{DNSNames: []string{member.Name}, IPs: []net.IP{{127, 0, 0, 1}}})
 		}
-		founders = append(founders, peer.Founder{Name: name, Addr: relay})
-	}
-	var starting sync.WaitGroup
-	for i, f := range founders {
-		config := server.Config{
-			Listen: c.addrs[i], Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), TLS: tlsfiles.Files{Cert: c.files.Cert, Key: c.files.Key},
-			// Nothing listens at the advertised address, so that a redirect to the
-			// leader cannot lead clients around the suite's proxies.
-			Cluster: server.ClusterConfig{Name: f.Name, Advertise: port.For(t), PeerListen: listen[i], PeerAdvertise: f.Addr, Founders: founders},
-		}
-		if files := &config.Cluster.TLS; peerTLS {
-			files.Cert, files.Key, files.CA = ca.Write(t.TempDir(), f.Name, tlstest.Certificate{DNSNames: []string{f.Name}, IPs: []net.IP{{127, 0, 0, 1}}})
-		}
-		starting.Go(func() {
-			s, err := server.Start(context.Background(), config)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			t.Cleanup(func() { _ = s.Stop(context.Background()) })
-		})
-	}
-	if starting.Wait(); t.Failed() {
-		t.FailNow()
-	}
+		c.addrs = append(c.addrs, config.Listen)
+	})
 	return c
 }
 
