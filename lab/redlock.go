@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 )
 
 const (
@@ -24,25 +24,45 @@ const (
 	shownValue = 5
 )
 
-// startRedis starts independent Redis servers without persistence.
+// redisServer is a [localcluster.Server] for independent Redis servers without
+// persistence.
+type redisServer struct{}
+
+// Command implements [localcluster.Server].
+func (redisServer) Command(c *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
+	host, port, err := net.SplitHostPort(n.Client)
+	return []string{redisProgram, "--bind", host, "--port", port, "--dir", c.Dir, "--save", "", "--appendonly", "no"}, err
+}
+
+// Status implements [localcluster.Server].
+func (redisServer) Status(ctx context.Context, _ *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
+	client := redisClient(n)
+	defer client.Close()
+	err := client.Ping(ctx).Err()
+	return &localcluster.Status{Ready: err == nil}, err
+}
+
+func redisClient(n *localcluster.Node) *redis.Client {
+	return redis.NewClient(&redis.Options{Addr: n.Client, MaxRetries: -1, ReadTimeout: askWithin})
+}
+
+// startRedis starts the Redis servers and connects to each.
 func (r *round) startRedis(ctx context.Context) error {
-	addrs, free, err := port.Reserve(redisServers)
+	err := r.startServers(ctx, localcluster.Config{Size: redisServers, Server: redisServer{}, Prepare: func(i int, n *localcluster.Node) error {
+		n.Name = fmt.Sprint("redis", i+1)
+		return nil
+	}})
 	if err != nil {
 		return err
 	}
-	r.cleanups = append(r.cleanups, free)
 	var clients []*redis.Client
-	for i, addr := range addrs {
-		host, number, _ := net.SplitHostPort(addr)
-		r.servers = append(r.servers, &serverProcess{name: fmt.Sprint("redis", i+1), addr: addr, command: []string{
-			redisProgram, "--bind", host, "--port", number, "--dir", r.dir, "--save", "", "--appendonly", "no",
-		}})
-		client := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: askWithin})
+	for _, n := range r.servers.Nodes {
+		client := redisClient(n)
 		clients = append(clients, client)
-		r.cleanups = append(r.cleanups, func() { _ = client.Close() })
+		r.servers.OnClose(func() { _ = client.Close() })
 	}
 	r.observe = func(ctx context.Context) observation { return r.observeRedis(ctx, clients) }
-	return r.startServers(ctx)
+	return nil
 }
 
 // observeRedis reads the lock's key on every server. The holder is the worker whose
@@ -50,9 +70,9 @@ func (r *round) startRedis(ctx context.Context) error {
 func (r *round) observeRedis(ctx context.Context, clients []*redis.Client) (o observation) {
 	const majority = redisServers/2 + 1
 	expiries := map[holder][]time.Time{}
-	for i, s := range r.servers {
-		state := serverState{Name: s.name}
-		if state.PID, _ = s.pid(); state.PID != 0 {
+	for i, n := range r.servers.Nodes {
+		state := serverState{Name: n.Name, PID: runningPID(n)}
+		if state.PID != 0 {
 			h, expires, err := readRedisKey(ctx, clients[i])
 			state.holder, state.Ready = h, err == nil
 			expiries[h] = append(expiries[h], expires)

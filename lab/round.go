@@ -12,6 +12,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/lab/stage"
 	"holdfast/server"
 )
@@ -40,11 +41,10 @@ type round struct {
 	over     context.Context // ends with the round
 	end      context.CancelFunc
 
-	endpoints string           // of the lock service, comma-separated
-	servers   []*serverProcess // cluster members or Redis servers
-	leader    atomic.Pointer[serverProcess]
+	endpoints string                // of the lock service, comma-separated
+	servers   *localcluster.Cluster // cluster members or Redis servers; nil for other engines
+	leader    atomic.Pointer[localcluster.Node]
 	observe   func(context.Context) observation // nil for a single server
-	cleanups  []func()
 
 	server    *server.Server  // nil unless the engine is a single server
 	client    *cluster.Client // the lab's own line to the service
@@ -225,11 +225,8 @@ func (r *round) close() {
 	if r.client != nil {
 		err = errors.Join(err, r.client.Close(ctx))
 	}
-	for _, s := range r.servers {
-		s.kill()
-	}
-	for _, cleanup := range r.cleanups {
-		cleanup()
+	if r.servers != nil {
+		r.servers.Close()
 	}
 	if r.transport != nil {
 		r.transport.CloseIdleConnections()

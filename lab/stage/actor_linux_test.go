@@ -203,16 +203,3 @@ func TestBadSpecs(t *testing.T) {
 		t.Error("text that is no spec is accepted")
 	}
 }
-
-func TestTailKeepsTheEnd(t *testing.T) {
-	var w tail
-	for range 1000 {
-		if n, err := w.Write([]byte("0123456789")); n != 10 || err != nil {
-			t.Fatal(n, err)
-		}
-	}
-	_, _ = w.Write([]byte("the end"))
-	if s := w.String(); len(s) > tailBytes || !strings.HasSuffix(s, "the end") {
-		t.Errorf("%d bytes, ending in %q", len(s), s[len(s)-20:])
-	}
-}

@@ -8,12 +8,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/platform"
 )
 
@@ -24,23 +25,18 @@ func Self() (string, error) { return platform.Executable() }
 
 // A Process is a [Worker] with a process of its own.
 type Process struct {
-	name    string
-	cmd     *exec.Cmd
+	child
 	in      *os.File
 	out     mouth
 	telling sync.Mutex
 	said    *sayings
-	errs    tail
-	killed  atomic.Bool
-	ended   chan struct{} // closed once the process was waited for
+	ended   chan struct{} // closed once the process has exited and its output is read
 }
 
 // StartProcess starts the worker's program in a process of its own: exe, with
 // the spec as a last argument, must call [RunWorker]. It dies with this
-// program, also if that is killed: its parent-death signal is bound to the
-// thread that started it, so that thread is kept until the worker has ended.
-// It stands in a process group of its own, so that Ctrl-C reaches this program
-// alone, which then ends it. It is killed when ctx ends.
+// program, also if that is killed. It has its own process group, so that Ctrl-C
+// reaches only this program, which then ends it. It is killed when ctx ends.
 //
 // Where [Signals] is false it returns an error.
 func StartProcess(ctx context.Context, exe []string, spec WorkerSpec) (*Process, error) {
@@ -50,50 +46,16 @@ func StartProcess(ctx context.Context, exe []string, spec WorkerSpec) (*Process,
 	if err := spec.check(); err != nil {
 		return nil, err
 	}
-	p := &Process{name: spec.Name, ended: make(chan struct{})}
-	p.cmd = exec.Command(exe[0], append(append([]string(nil), exe[1:]...), spec.Arg())...)
-	p.cmd.Stderr = &p.errs
-	p.cmd.SysProcAttr = workerAttr()
-	theirs, err := p.pipes()
-	if err == nil {
-		err = p.start(ctx)
-		for _, f := range theirs {
-			f.Close()
-		}
-	}
+	p := &Process{ended: make(chan struct{})}
+	var err error
+	p.process, p.in, p.out.File, err = proc.StartPiped(p.command(spec.Name, append(slices.Clone(exe), spec.Arg())))
 	if err != nil {
-		p.in.Close()
-		p.out.Close()
 		return nil, fmt.Errorf("starting worker %s: %w", spec.Name, err)
 	}
+	p.said = newSayings(ctx)
+	go p.listen()
 	context.AfterFunc(ctx, p.Kill)
 	return p, nil
-}
-
-// pipes makes the pipes to and from the process, and returns its ends.
-func (p *Process) pipes() (theirs []*os.File, err error) {
-	read, in, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	p.in, p.cmd.Stdin = in, read
-	out, write, err := os.Pipe()
-	if err != nil {
-		read.Close()
-		return nil, err
-	}
-	p.out.File, p.cmd.Stdout = out, write
-	return []*os.File{read, write}, nil
-}
-
-// start starts the process, and whoever listens to it.
-func (p *Process) start(ctx context.Context) error {
-	p.said = newSayings(ctx)
-	err := startBound(p.cmd, p.listen)
-	if err != nil {
-		p.said.close()
-	}
-	return err
 }
 
 // listen passes on what the worker says, to its end, and waits for it.
@@ -108,15 +70,10 @@ func (p *Process) listen() {
 		p.said.put(s)
 	}
 	if lines.Err() != nil {
-		_ = p.cmd.Process.Kill() // a line without an end: no worker says that
+		p.process.Kill() // a line without an end: no worker says that
 	}
-	err := p.cmd.Wait()
-	if !p.killed.Load() {
-		text := strings.TrimSpace(p.errs.String())
-		if text == "" {
-			text = "no output on standard error"
-		}
-		p.said.put(Said{Event: SaidEnded, Text: clip(fmt.Sprintf("worker %s ended (%s): %s", p.name, endOf(err), text))})
+	if err := p.unexpectedExit("worker"); err != nil {
+		p.said.put(Said{Event: SaidEnded, Text: clip(err.Error())})
 	}
 	p.in.Close()
 	p.out.Close()
@@ -124,15 +81,8 @@ func (p *Process) listen() {
 	close(p.ended)
 }
 
-func endOf(err error) string {
-	if err == nil {
-		return "exit status 0"
-	}
-	return err.Error()
-}
-
 // PID implements [Worker].
-func (p *Process) PID() int { return p.cmd.Process.Pid }
+func (p *Process) PID() int { return p.process.PID() }
 
 // Said implements [Worker].
 func (p *Process) Said() <-chan Said { return p.said.to }
@@ -171,24 +121,16 @@ func checkWord(word string) error {
 // Freeze implements [Worker] with SIGSTOP, and returns once the kernel says
 // that every thread stands still.
 func (p *Process) Freeze(ctx context.Context) error {
-	if err := stop(p.cmd.Process); err != nil {
-		return fmt.Errorf("stopping worker %s: %w", p.name, err)
+	err := p.process.Pause(ctx)
+	// All that it said must have been taken from the pipe, too.
+	if err == nil && !poll(ctx, func() bool { return !p.process.Running() || p.out.exhausted() }) {
+		err = context.Cause(ctx)
 	}
-	gone := false
-	stands := poll(ctx, func() bool {
-		select {
-		case <-p.ended:
-			gone = true
-		default:
-		}
-		// All that it said must have been taken from the pipe, too.
-		return gone || p.StandsStill() && p.out.exhausted()
-	})
 	switch {
-	case gone:
+	case !p.process.Running() || errors.Is(err, os.ErrProcessDone):
 		return fmt.Errorf("stopping worker %s: %w", p.name, errGone)
-	case !stands:
-		return errors.Join(context.Cause(ctx), p.Thaw())
+	case err != nil:
+		return errors.Join(err, p.Thaw())
 	}
 	p.said.handed(ctx)
 	return nil
@@ -208,14 +150,14 @@ func (m *mouth) Read(b []byte) (int, error) {
 }
 
 // exhausted reports whether nothing is in the pipe, nor with its reader.
-func (m *mouth) exhausted() bool { return unread(m.File) == 0 && m.asking.Load() }
+func (m *mouth) exhausted() bool { return drained(m.File) && m.asking.Load() }
 
 // StandsStill reports whether every thread of the process is stopped.
-func (p *Process) StandsStill() bool { return standsStill(p.PID()) }
+func (p *Process) StandsStill() bool { return p.process.Paused() }
 
 // Thaw implements [Worker] with SIGCONT.
 func (p *Process) Thaw() error {
-	if err := resume(p.cmd.Process); err != nil {
+	if err := p.process.Resume(); err != nil {
 		return fmt.Errorf("waking worker %s: %w", p.name, err)
 	}
 	return nil
@@ -223,31 +165,6 @@ func (p *Process) Thaw() error {
 
 // Kill implements [Worker] with SIGKILL, which also ends a stopped process.
 func (p *Process) Kill() {
-	p.killed.Store(true)
-	_ = p.cmd.Process.Kill()
+	p.kill()
 	<-p.ended
-}
-
-// tail is a writer that keeps the last bytes it was given.
-type tail struct {
-	mu  sync.Mutex
-	buf []byte
-}
-
-const tailBytes = 2048
-
-func (t *tail) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.buf = append(t.buf, b...)
-	if over := len(t.buf) - tailBytes; over > 0 {
-		t.buf = append(t.buf[:0], t.buf[over:]...)
-	}
-	return len(b), nil
-}
-
-func (t *tail) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return strings.ToValidUTF8(string(t.buf), "")
 }

@@ -4,12 +4,21 @@ package stage
 
 import (
 	"os"
-	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // Signals reports whether this system can pause a worker process with a signal and end
 // it when its parent dies. If it is false, only [StartInProcess] works.
 const Signals = true
 
-func stop(p *os.Process) error   { return p.Signal(syscall.SIGSTOP) }
-func resume(p *os.Process) error { return p.Signal(syscall.SIGCONT) }
+// drained reports whether the pipe is known to be empty.
+func drained(pipe *os.File) (empty bool) {
+	if conn, err := pipe.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) {
+			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			empty = err == nil && ready == 0
+		})
+	}
+	return empty
+}

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"holdfast/internal/harness/proc"
 )
 
 // A Sweeper is a process that removes a directory once this program has ended,
@@ -25,7 +27,7 @@ type Sweeper struct {
 	info fs.FileInfo // of dir
 	in   io.Closer
 	cmd  *exec.Cmd
-	errs tail
+	errs proc.Buffer
 	once sync.Once
 	err  error
 }
@@ -38,7 +40,8 @@ func StartSweeper(dir string, exe []string) (*Sweeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("starting the sweeper: %w", err)
 	}
-	s := &Sweeper{dir: dir, info: info}
+	s := &Sweeper{dir: dir, info: info, errs: proc.Buffer{Limit: stderrLimit}}
+	// Not proc.Start, because the sweeper must outlive this process.
 	s.cmd = exec.Command(exe[0], append(append([]string(nil), exe[1:]...), dir)...)
 	s.cmd.Stderr = &s.errs // a pipe of its own; standard output is the null device
 	s.cmd.SysProcAttr = sweeperAttr()

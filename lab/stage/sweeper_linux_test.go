@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/platform/proctable"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -241,7 +242,7 @@ func TestWorkersDieWithTheirProgram(t *testing.T) {
 	if _, err := fmt.Fscan(bufio.NewReader(out), &pid); err != nil {
 		t.Fatal(err)
 	}
-	if !standsStill(pid) {
+	if p, _ := proctable.Get(pid); !p.Stopped() {
 		t.Error("the worker does not stand still")
 	}
 	if err := cmd.Process.Kill(); err != nil {
