@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"holdfast/fence"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/lab/stage"
 )
 
@@ -92,7 +93,7 @@ func TestDrillJudgesItsCluster(t *testing.T) {
 			t.Errorf("%s: it says %q, and objects %q", name, text, s.wrong)
 		}
 	}
-	nodes := &drillCluster{nodes: []*drillNode{{name: "n1"}, {name: "n2"}, {name: "n3"}}}
+	nodes := &drillCluster{&localcluster.Cluster{Nodes: []*localcluster.Node{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}}}
 	for _, c := range []struct {
 		hashes []string
 		right  bool

@@ -298,13 +298,13 @@ func drillService(ctx context.Context, o drillFlags, dir string, out *reporter) 
 		if err != nil {
 			return "", nil, nil, err
 		}
-		stop := func() error { nodes.kill(); return nil }
-		lead, term, err := nodes.leader(ctx, 0)
+		stop := func() error { nodes.Close(); return nil }
+		lead, term, err := nodes.leaderAfter(ctx, 0)
 		if err != nil {
 			return "", nil, nil, errors.Join(err, stop())
 		}
 		out.nodes(nodes, lead, term)
-		return nodes.endpoints(), nodes, stop, nil
+		return nodes.Endpoints(), nodes, stop, nil
 	}
 	srv, err := server.Start(ctx, server.Config{
 		Listen: "127.0.0.1:0", Dir: filepath.Join(dir, "service"), Logger: slog.New(slog.DiscardHandler),

@@ -11,6 +11,7 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/lab/stage"
 )
 
@@ -77,30 +78,30 @@ func (s *scenario) recordDeviation(format string, args ...any) {
 // killLeader kills the leader while A is paused and B waits, and checks its successor.
 func (s *scenario) killLeader(ctx context.Context) error {
 	var before, after lockView
-	var dead, lead *drillNode
+	var dead, lead *localcluster.Node
 	var term uint64
 	err := s.meanwhile(ctx, func(ctx context.Context) (err error) {
 		if before, err = s.readLock(ctx); err == nil {
-			dead, term, err = s.nodes.leader(ctx, 0)
+			dead, term, err = s.nodes.leaderAfter(ctx, 0)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	pid, began := dead.PID(), time.Now()
+	pid, began := dead.Process().PID(), time.Now()
 	dead.Kill()
-	dead.Node, s.dead = nil, dead
-	s.out.tell(Event{Event: "killed", Worker: dead.name, PID: pid,
+	s.dead = dead
+	s.out.tell(Event{Event: "killed", Worker: dead.Name, PID: pid,
 		Text: fmt.Sprintf("leader of term %d, killed by SIGKILL while %s", term, before)})
 	err = s.meanwhile(ctx, func(ctx context.Context) (err error) {
-		lead, term, err = s.nodes.leader(ctx, term)
+		lead, term, err = s.nodes.leaderAfter(ctx, term)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	s.out.tell(Event{Event: "elected", Worker: lead.name,
+	s.out.tell(Event{Event: "elected", Worker: lead.Name,
 		Text: fmt.Sprintf("is leader in term %d, %v after the kill; it restarts every session's TTL", term, time.Since(began).Round(10*time.Millisecond))})
 	err = s.meanwhile(ctx, func(ctx context.Context) (err error) {
 		after, err = s.readLock(ctx)
@@ -109,7 +110,7 @@ func (s *scenario) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.out.tell(Event{Event: "kept", Worker: lead.name, Token: tokenText(after.token), Text: s.compareViews(before, after, true)})
+	s.out.tell(Event{Event: "kept", Worker: lead.Name, Token: tokenText(after.token), Text: s.compareViews(before, after, true)})
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (s *scenario) compareViews(before, after lockView, mayPass bool) string {
 // and B waits, and has the restarted node issue the next token.
 func (s *scenario) checkRecovery(ctx context.Context) error {
 	if s.dead != nil {
-		s.out.enter("return", fmt.Sprintf("The killed node %s rejoins", s.dead.name))
+		s.out.enter("return", fmt.Sprintf("The killed node %s rejoins", s.dead.Name))
 	} else {
 		s.out.enter("agree", "Comparing the state of all nodes")
 	}
@@ -177,18 +178,20 @@ func (s *scenario) restartNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.nodes.start(s.dead); err != nil {
+	if err := s.dead.Start(); err != nil {
 		return err
 	}
-	s.out.tell(Event{Event: "restarted", Worker: s.dead.name, PID: s.dead.PID(), Text: fmt.Sprintf("restarts with its existing data, pid %d", s.dead.PID())})
-	err = s.meanwhile(ctx, func(ctx context.Context) (err error) {
-		applied, err = s.nodes.caughtUp(ctx, s.dead, commit)
+	pid := s.dead.Process().PID()
+	s.out.tell(Event{Event: "restarted", Worker: s.dead.Name, PID: pid, Text: fmt.Sprintf("restarts with its existing data, pid %d", pid)})
+	err = s.meanwhile(ctx, func(ctx context.Context) error {
+		st, err := s.dead.AwaitReady(ctx, commit)
+		applied = st.GetAppliedIndex()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	s.out.tell(Event{Event: "caught-up", Worker: s.dead.name, Text: fmt.Sprintf("has caught up to log entry %d", applied)})
+	s.out.tell(Event{Event: "caught-up", Worker: s.dead.Name, Text: fmt.Sprintf("has caught up to log entry %d", applied)})
 	return nil
 }
 
@@ -214,8 +217,8 @@ func (s *scenario) compareStates(hashes []string, entry uint64) string {
 	}
 	s.recordDeviation("the nodes have different states at entry %d", entry)
 	var each []string
-	for i, node := range s.nodes.nodes {
-		each = append(each, fmt.Sprintf("%s %.16s", node.name, hashes[i]))
+	for i, node := range s.nodes.Nodes {
+		each = append(each, fmt.Sprintf("%s %.16s", node.Name, hashes[i]))
 	}
 	return fmt.Sprintf("THE STATES DIFFER at entry %d: %s", entry, strings.Join(each, ", "))
 }
@@ -238,6 +241,6 @@ func (s *scenario) promoteRestarted(ctx context.Context, before lockView) error 
 		s.recordDeviation("before, %s; after, %s", before, after)
 		text = fmt.Sprintf("is leader in term %d and HAS LOST state: expected %s; found %s", term, before, after)
 	}
-	s.out.tell(Event{Event: "leads-again", Worker: s.dead.name, Token: tokenText(after.token), Text: text})
+	s.out.tell(Event{Event: "leads-again", Worker: s.dead.Name, Token: tokenText(after.token), Text: text})
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"holdfast/fence"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/foreign"
+	"holdfast/internal/harness/localcluster"
 )
 
 // An Event is one line of drill -o json. Tokens and numbers are strings.
@@ -79,12 +80,13 @@ func noTokens(system *foreign.System) string {
 }
 
 // nodes prints the nodes' addresses and the leader.
-func (t *reporter) nodes(c *drillCluster, lead *drillNode, term uint64) {
-	for _, node := range c.nodes {
-		t.tell(Event{Event: "node", Worker: node.name, PID: node.PID(),
-			Text: fmt.Sprintf("lock service node, pid %d, at %s, data in a temporary directory", node.PID(), node.addr)})
+func (t *reporter) nodes(c *drillCluster, lead *localcluster.Node, term uint64) {
+	for _, node := range c.Nodes {
+		pid := node.Process().PID()
+		t.tell(Event{Event: "node", Worker: node.Name, PID: pid,
+			Text: fmt.Sprintf("lock service node, pid %d, at %s, data in a temporary directory", pid, node.Client)})
 	}
-	t.tell(Event{Event: "leader", Worker: lead.name, Text: fmt.Sprintf("is leader in term %d", term)})
+	t.tell(Event{Event: "leader", Worker: lead.Name, Text: fmt.Sprintf("is leader in term %d", term)})
 }
 
 func (t *reporter) begin(fencing bool) {

@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/cli/stagecmd"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/lab/stage"
 )
 
@@ -24,8 +25,8 @@ type scenario struct {
 	worker  []string        // how a worker's process is started
 	watcher *cluster.Client // nil with --engine
 	out     *reporter
-	nodes   *drillCluster // nil: the service is in this process
-	dead    *drillNode    // the node that was killed
+	nodes   *drillCluster      // nil: the service is in this process
+	dead    *localcluster.Node // the node that was killed
 
 	a, b    *workerProcess
 	ledger  *stage.Ledger

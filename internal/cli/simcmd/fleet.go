@@ -3,9 +3,7 @@ package simcmd
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"strconv"
@@ -13,15 +11,16 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/platform"
 )
 
 // A simProcess is a process in which worlds happen, one after the other.
 type simProcess struct {
-	cmd    *exec.Cmd
-	in     io.WriteCloser
-	out    *json.Decoder
-	stderr *lastWords
+	process *proc.Process
+	in, out *os.File
+	reports *json.Decoder
+	stderr  proc.Buffer
 }
 
 // simWorldTime is how long a world may take, with its shrinking. One that takes
@@ -35,69 +34,45 @@ func startSimProcess(transcript *os.File) (*simProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &simProcess{cmd: exec.Command(self, WorkerCommand, strconv.Itoa(os.Getpid())), stderr: &lastWords{}}
-	p.cmd.Stderr = p.stderr
+	p := &simProcess{}
+	cmd := exec.Command(self, WorkerCommand, strconv.Itoa(os.Getpid()))
+	cmd.Stderr = &p.stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{} // in this process group, so that Ctrl-Z stops it too
 	if transcript != nil {
-		p.cmd.ExtraFiles = []*os.File{transcript}
+		cmd.ExtraFiles = []*os.File{transcript}
 	}
-	p.cmd.WaitDelay = time.Second
-	in, err := p.cmd.StdinPipe()
-	if err != nil {
+	if p.process, p.in, p.out, err = proc.StartPiped(cmd); err != nil {
 		return nil, err
 	}
-	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	p.in, p.out = in, json.NewDecoder(out)
-	return p, p.cmd.Start()
+	p.reports = json.NewDecoder(p.out)
+	return p, nil
 }
 
 // run lets one world happen. If the process ends over it, the error says how.
 func (p *simProcess) run(o simOrder) (r simReport, err error) {
 	// The stacks of all goroutines are its last words.
-	late := time.AfterFunc(simWorldTime, func() { _ = p.cmd.Process.Signal(syscall.SIGQUIT) })
+	late := time.AfterFunc(simWorldTime, func() { _ = p.process.Signal(syscall.SIGQUIT) })
 	defer late.Stop()
 	if err = json.NewEncoder(p.in).Encode(o); err == nil {
-		err = p.out.Decode(&r)
+		err = p.reports.Decode(&r)
 	}
-	if err != nil {
-		p.in.Close()
-		return r, errors.Join(fmt.Errorf("worker process exited: %w", p.cmd.Wait()), p.stderr.error())
+	if err == nil {
+		return r, nil
 	}
-	return r, nil
+	p.in.Close()
+	err = fmt.Errorf("worker process exited: %w", p.process.Wait())
+	if text := p.stderr.String(); text != "" {
+		// A crash prints its cause first.
+		err = fmt.Errorf("%w\n%s", err, text[:min(len(text), 16<<10)])
+	}
+	return r, err
 }
 
 // end ends the process, whatever it does.
 func (p *simProcess) end() {
 	p.in.Close()
-	hurry := time.AfterFunc(2*time.Second, func() { _ = p.cmd.Process.Kill() })
-	defer hurry.Stop()
-	_ = p.cmd.Wait()
-}
-
-// lastWords keeps the beginning of what a process says on standard error.
-type lastWords struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-// Write implements io.Writer.
-func (l *lastWords) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	const most = 16 << 10
-	l.text = append(l.text, b[:min(len(b), most-len(l.text))]...)
-	return len(b), nil
-}
-
-func (l *lastWords) error() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.text) == 0 {
-		return nil
-	}
-	return errors.New(string(l.text))
+	_ = p.process.WaitOrKill(2 * time.Second) // its reports were read, or are not wanted
+	p.out.Close()
 }
 
 // A simOutcome is what became of the world of a seed.
