@@ -13,7 +13,7 @@
 // How it is divided:
 //
 //   - main.go, run.go: the flags; one run from its set-up to its table;
-//   - network.go, cable.go, process.go, server.go, disk.go, certs.go: what is
+//   - network.go, cable.go, process.go, server.go, output.go, disk.go: what is
 //     broken, and the means to break it;
 //   - faults.go: the faults; each says what it does and undoes it;
 //   - faults_lasting.go, witness.go, progress.go: the faults that stay, the healthy

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"time"
+
+	"holdfast/internal/harness/proc"
 )
 
 // A fault is one way to break something. Its function breaks it, waits, and
@@ -161,15 +163,15 @@ func (b *blow) killServers(ctx context.Context, n int) error {
 // kill kills servers, and starts them again after a while.
 func (b *blow) kill(ctx context.Context, all []*server) error {
 	for _, v := range all {
-		v.process().signal(syscall.SIGKILL)
+		_ = v.Signal(syscall.SIGKILL)
 	}
 	for _, v := range all {
-		v.kill()
+		v.Kill()
 	}
 	pause(ctx, b.between(0, 2*ttl))
 	var errs error
 	for _, v := range all {
-		errs = errors.Join(errs, v.begin())
+		errs = errors.Join(errs, v.Start())
 	}
 	return errs
 }
@@ -179,7 +181,7 @@ func killClient(ctx context.Context, b *blow) error {
 	if err != nil {
 		return err
 	}
-	_ = all[0].process().end(syscall.SIGKILL, time.Minute)
+	all[0].Kill()
 	pause(ctx, b.between(0, ttl))
 	return b.run.begin(all[0])
 }
@@ -189,7 +191,7 @@ func stopLeader(ctx context.Context, b *blow) error {
 	if err != nil {
 		return err
 	}
-	b.stop(ctx, []*process{v.process()})
+	b.stop(ctx, []*proc.Process{v.Process()})
 	return nil
 }
 
@@ -198,9 +200,9 @@ func (b *blow) stopServers(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	var list []*process
+	var list []*proc.Process
 	for _, v := range all {
-		list = append(list, v.process())
+		list = append(list, v.Process())
 	}
 	b.stop(ctx, list)
 	return nil
@@ -211,18 +213,18 @@ func (b *blow) stopClients(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	var list []*process
+	var list []*proc.Process
 	for _, c := range all {
-		list = append(list, c.process())
+		list = append(list, c.Process())
 	}
 	b.stop(ctx, list)
 	return nil
 }
 
 // stop stops processes for up to 5 × TTL.
-func (b *blow) stop(ctx context.Context, list []*process) {
+func (b *blow) stop(ctx context.Context, list []*proc.Process) {
 	for _, p := range list {
-		p.signal(syscall.SIGSTOP)
+		_ = p.Signal(syscall.SIGSTOP) // it may have exited
 	}
 	if b.gated {
 		pause(ctx, b.between(ttl/4, 5*ttl))
@@ -230,7 +232,7 @@ func (b *blow) stop(ctx context.Context, list []*process) {
 		pause(ctx, b.between(ttl*5/4, ttl*7/4)) // for damage, only just longer than a lease
 	}
 	for _, p := range list {
-		p.signal(syscall.SIGCONT)
+		_ = p.Resume()
 	}
 }
 

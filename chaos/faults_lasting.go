@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"holdfast/internal/harness/proc"
 )
 
 // lastingFaults stay until progress has been judged. Each checks that it had an effect.
@@ -177,7 +179,7 @@ func slowLeaderLink(ctx context.Context, t *trial) error {
 		return err
 	}
 	began := time.Now()
-	if _, err = t.statusWithin(ctx, t.lead, patience); err == nil && time.Since(began) < 2*t.delay {
+	if _, err = t.lead.statusWithin(ctx, patience); err == nil && time.Since(began) < 2*t.delay {
 		err = errNotInjected
 	}
 	t.stay(ctx)
@@ -188,18 +190,18 @@ func slowLeaderLink(ctx context.Context, t *trial) error {
 // dropped the entries that it lacks. It must catch up while writes go on.
 func slowCatchUp(ctx context.Context, t *trial) error {
 	v := t.follower
-	st, err := t.status(ctx, v)
+	st, err := v.statusWithin(ctx, time.Second)
 	if err != nil {
 		return errTaken
 	}
 	sent := t.linesWith(snapshotSent)
-	v.kill()
-	for tries := 0; tries < 10 && highestApplied(t.statuses(ctx)) <= st.applied+outOfReach; tries++ {
-		err = errors.Join(err, t.outrun(ctx, st.applied+outOfReach))
+	v.Kill()
+	for tries := 0; tries < 10 && highestApplied(t.statuses(ctx)) <= st.AppliedIndex+outOfReach; tries++ {
+		err = errors.Join(err, t.outrun(ctx, st.AppliedIndex+outOfReach))
 	}
 	rules := ruleSet{in: drop("saddr", "limit rate over 300 kbytes/second", t.serverSites()...)}
 	err = errors.Join(err, t.filterWhile(v, rules, func() {
-		if err := v.begin(); err != nil {
+		if err := v.Start(); err != nil {
 			t.object("%v", err)
 		}
 		t.awaitCatchUp(ctx, v)
@@ -216,15 +218,17 @@ func (t *trial) delaySyncs(ctx context.Context, delay time.Duration, servers ...
 	const syncs = "fsync,fdatasync"
 	for _, v := range servers {
 		trace := filepath.Join(t.dir, v.name+".strace")
-		p, startErr := start("", trace+".log", "strace", "-f", "-qq", "-o", trace, "-e", "trace="+syncs, "-e", "signal=none",
-			"-e", fmt.Sprintf("inject=%s:delay_enter=%d", syncs, delay.Microseconds()), "-p", strconv.Itoa(v.process().cmd.Process.Pid))
-		if startErr != nil {
-			return startErr
+		strace := &proc.Program{LogFile: trace + ".log", Args: []string{
+			"strace", "-f", "-qq", "-o", trace, "-e", "trace=" + syncs, "-e", "signal=none",
+			"-e", fmt.Sprintf("inject=%s:delay_enter=%d", syncs, delay.Microseconds()), "-p", strconv.Itoa(v.Process().PID()),
+		}}
+		if err := strace.Start(); err != nil {
+			return err
 		}
 		defer func() {
-			err = errors.Join(err, p.end(syscall.SIGTERM, 10*time.Second))
+			err = errors.Join(err, strace.Process().Stop(syscall.SIGTERM, 10*time.Second))
 			if text, _ := os.ReadFile(trace); !strings.Contains(string(text), "sync(") {
-				err = errors.Join(err, fmt.Errorf("%w at %s: %s", errNotInjected, v.name, lastLines(trace+".log")))
+				err = errors.Join(err, fmt.Errorf("%w at %s: %s", errNotInjected, v.name, strace.Tail()))
 			}
 		}()
 	}
@@ -240,12 +244,12 @@ func freezeLeaders(ctx context.Context, t *trial) (err error) {
 		if v == nil || t.ready(ctx, patience) != nil {
 			continue
 		}
-		v.process().signal(syscall.SIGSTOP)
+		_ = v.Signal(syscall.SIGSTOP)
 		pause(ctx, resumeWithin)
-		if _, err := t.status(ctx, v); err != nil {
+		if _, err := v.statusWithin(ctx, time.Second); err != nil {
 			frozen++
 		}
-		v.process().signal(syscall.SIGCONT)
+		_ = v.Signal(syscall.SIGCONT)
 	}
 	if t.judgeClients(ctx); frozen < 3 && ctx.Err() == nil {
 		return errNotInjected

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/harness/proc"
 )
 
 const (
@@ -25,7 +26,7 @@ func (b *blow) withClients(ctx context.Context, n int, fn func([]*cluster.Client
 	dialing, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	for len(clients) < n {
-		c, err := cluster.Dial(dialing, b.endpoints(), &cluster.Options{Label: "load", TLSNow: b.tls.Client, Dialer: b.net.dial})
+		c, err := cluster.Dial(dialing, b.cluster.Endpoints(), &cluster.Options{Label: "load", TLSNow: b.tls.Client, Dialer: b.net.dial})
 		if err != nil {
 			break
 		}
@@ -52,9 +53,9 @@ func idleConnections(ctx context.Context, b *blow) error {
 		defer stop()
 		pauses.Go(func() {
 			for more := true; more; more = pause(pausing, 750*time.Millisecond) {
-				leader.process().signal(syscall.SIGSTOP)
+				_ = leader.Signal(syscall.SIGSTOP)
 				pause(pausing, 250*time.Millisecond)
-				leader.process().signal(syscall.SIGCONT)
+				_ = leader.Signal(syscall.SIGCONT)
 			}
 		})
 		if err := killClient(ctx, b); err != nil {
@@ -97,9 +98,9 @@ func stalledLogs(ctx context.Context, b *blow) error {
 		return errTaken
 	}
 	for _, v := range servers {
-		defer v.process().output.stall()()
+		defer v.output.stall()()
 	}
-	b.stop(ctx, []*process{leader.process()})
+	b.stop(ctx, []*proc.Process{leader.Process()})
 	return b.requireService(ctx)
 }
 

@@ -39,15 +39,15 @@ func fullDisk(ctx context.Context, b *blow) error {
 		return err
 	}
 	pause(ctx, b.between(ttl/2, 2*ttl))
-	v.kill() // unless the full disk has ended it
-	err = v.begin()
+	v.Kill() // unless the full disk has ended it
+	err = v.Start()
 	pause(ctx, b.between(ttl/2, 2*ttl))
 	err = errors.Join(err, os.Remove(v.ballast()))
 	for end := now() + int64(10*time.Second); now() < end; pause(ctx, observeEvery) {
-		if !v.process().running() {
-			err = errors.Join(err, v.begin())
+		if !v.Running() {
+			err = errors.Join(err, v.Start())
 		}
-		if st, asked := b.status(ctx, v); asked == nil && st.Ready {
+		if st, asked := v.statusWithin(ctx, time.Second); asked == nil && st.Ready {
 			break
 		}
 	}
@@ -65,18 +65,18 @@ func lagging(ctx context.Context, b *blow) error {
 	if err != nil {
 		return err
 	}
-	st, err := b.status(ctx, v)
+	st, err := v.statusWithin(ctx, time.Second)
 	if err != nil {
 		return errTaken
 	}
-	v.kill()
-	err = b.outrun(ctx, st.applied+outOfReach)
+	v.Kill()
+	err = b.outrun(ctx, st.AppliedIndex+outOfReach)
 	for range 1 + b.rng.IntN(4) {
-		err = errors.Join(err, v.begin())
+		err = errors.Join(err, v.Start())
 		pause(ctx, b.between(50*time.Millisecond, 1200*time.Millisecond))
-		v.kill()
+		v.Kill()
 	}
-	return errors.Join(err, v.begin())
+	return errors.Join(err, v.Start())
 }
 
 // fillers is how many values each writer of outrun leaves behind.
@@ -88,7 +88,7 @@ const fillers = 40
 func (b *blow) outrun(ctx context.Context, entry uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	c, err := cluster.Dial(ctx, b.endpoints(), &cluster.Options{Label: "filler", TLSNow: b.tls.Client, Dialer: b.net.dial})
+	c, err := cluster.Dial(ctx, b.cluster.Endpoints(), &cluster.Options{Label: "filler", TLSNow: b.tls.Client, Dialer: b.net.dial})
 	if err != nil {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (b *blow) outrun(ctx context.Context, entry uint64) error {
 	}
 	for pause(ctx, 50*time.Millisecond) {
 		if lead := b.leader(ctx); lead != nil {
-			if st, err := b.status(ctx, lead); err == nil && st.applied > entry {
+			if st, err := lead.statusWithin(ctx, time.Second); err == nil && st.AppliedIndex > entry {
 				break
 			}
 		}
@@ -130,7 +130,7 @@ func expired(ctx context.Context, b *blow) error {
 	if err != nil {
 		return err
 	}
-	all := errors.Join(b.ca.issue("port-"+v.name, v.name, v.ip, ttl), b.ca.issue("peer-"+v.name, v.name, v.ip, ttl))
+	all := b.reissue(v, ttl)
 	pause(ctx, ttl+b.between(ttl/4, 2*ttl))
 	if b.real {
 		if undo, err := b.net.impose(resetAll(v)); err == nil {
@@ -138,11 +138,11 @@ func expired(ctx context.Context, b *blow) error {
 			all = errors.Join(all, undo())
 		}
 	} else {
-		v.kill()
-		all = errors.Join(all, v.begin())
+		v.Kill()
+		all = errors.Join(all, v.Start())
 	}
 	pause(ctx, b.between(ttl/2, 2*ttl))
-	return errors.Join(all, b.ca.issue("port-"+v.name, v.name, v.ip, 24*time.Hour), b.ca.issue("peer-"+v.name, v.name, v.ip, 24*time.Hour))
+	return errors.Join(all, b.reissue(v, 24*time.Hour))
 }
 
 // renewed replaces the certificates of all servers and of a client while all is
@@ -150,10 +150,10 @@ func expired(ctx context.Context, b *blow) error {
 func renewed(ctx context.Context, b *blow) error {
 	var all error
 	for _, v := range b.servers {
-		all = errors.Join(all, b.ca.issue("port-"+v.name, v.name, v.ip, 24*time.Hour), b.ca.issue("peer-"+v.name, v.name, v.ip, 24*time.Hour))
+		all = errors.Join(all, b.reissue(v, 24*time.Hour))
 	}
 	c := b.clients[b.rng.IntN(len(b.clients))]
-	all = errors.Join(all, b.ca.issue(c.name, c.name, c.ip, 24*time.Hour))
+	all = errors.Join(all, b.cluster.CA.Issue(c.name, c.name, c.ip, 24*time.Hour))
 	pause(ctx, b.between(ttl/4, ttl))
 	return all
 }

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// An outputPipe copies a child's output to a file, and can stop reading as a stalled
-// log collector does.
+// An outputPipe copies the output of all starts of a server to a file, and can stop
+// reading as a stalled log collector does.
 type outputPipe struct {
 	input   *os.File // the child's end
 	file    *os.File

@@ -4,10 +4,7 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os/exec"
-	"runtime"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,71 +34,19 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// A process is one child.
-type process struct {
-	cmd    *exec.Cmd
-	ended  chan struct{} // closed when it was waited for
-	said   string        // file with what it printed
-	output *outputPipe
-}
-
-// start starts a program in a namespace ("": this one's), with what it prints
-// appended to a file. The kernel kills it when this program dies.
-func start(ns, said string, argv ...string) (*process, error) {
-	if ns != "" {
-		argv = append([]string{"ip", "netns", "exec", ns}, argv...)
+// inNamespace returns the command line that runs argv in a network namespace, or in
+// this process's if ns is empty.
+func inNamespace(ns string, argv ...string) []string {
+	if ns == "" {
+		return argv
 	}
-	out, err := newOutputPipe(said)
-	if err != nil {
-		return nil, err
-	}
-	p := &process{cmd: exec.Command(argv[0], argv[1:]...), ended: make(chan struct{}), said: said, output: out}
-	p.cmd.Stdout, p.cmd.Stderr = out.input, out.input
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started := make(chan error)
-	go func() {
-		// The parent-death signal comes when this thread ends, so it stays.
-		runtime.LockOSThread()
-		err := p.cmd.Start()
-		started <- err
-		if err == nil {
-			_ = p.cmd.Wait()
-		}
-		out.close()
-		close(p.ended)
-	}()
-	return p, <-started
+	return append([]string{"ip", "netns", "exec", ns}, argv...)
 }
 
-// signal sends a signal.
-func (p *process) signal(sig syscall.Signal) { _ = p.cmd.Process.Signal(sig) } // it may have ended
+// A claimable is a process that one fault at a time may use.
+type claimable struct{ claimed atomic.Bool }
 
-// running reports whether it has not ended.
-func (p *process) running() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
-}
+// claim reports whether the caller got the process.
+func (c *claimable) claim() bool { return !c.claimed.Swap(true) }
 
-// end signals it and waits; after so long, it is killed.
-func (p *process) end(sig syscall.Signal, patience time.Duration) error {
-	p.signal(sig)
-	return p.wait(patience)
-}
-
-// wait waits for the process to end, and kills it if it does not.
-func (p *process) wait(patience time.Duration) error {
-	t := time.NewTimer(patience)
-	defer t.Stop()
-	select {
-	case <-p.ended:
-		return nil
-	case <-t.C:
-		p.signal(syscall.SIGKILL)
-		<-p.ended
-		return fmt.Errorf("process %d did not end within %v", p.cmd.Process.Pid, patience)
-	}
-}
+func (c *claimable) free() { c.claimed.Store(false) }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"holdfast/internal/harness/localcluster"
 )
 
 const (
@@ -80,10 +82,10 @@ func (t *trial) stay(ctx context.Context) {
 }
 
 // statuses returns what the members that answer say of themselves, by name.
-func (t *trial) statuses(ctx context.Context) map[string]status {
-	all := map[string]status{}
+func (t *trial) statuses(ctx context.Context) map[string]*localcluster.Status {
+	all := map[string]*localcluster.Status{}
 	for _, v := range t.servers {
-		if st, err := t.statusWithin(ctx, v, resumeWithin); err == nil {
+		if st, err := v.statusWithin(ctx, resumeWithin); err == nil {
 			all[v.name] = st
 		}
 	}
@@ -91,14 +93,14 @@ func (t *trial) statuses(ctx context.Context) map[string]status {
 }
 
 // judgeMembers compares the statuses at the start and the end of the settling time.
-func judgeMembers(before, after map[string]status) (problems []string) {
+func judgeMembers(before, after map[string]*localcluster.Status) (problems []string) {
 	settled := false
 	for name, now := range after {
 		was, known := before[name]
-		if known && now.Ready && now.applied == was.applied {
+		if known && now.Ready && now.AppliedIndex == was.AppliedIndex {
 			problems = append(problems, fmt.Sprintf("%s is ready, but has applied nothing for %v", name, settleTime))
 		}
-		settled = settled || known && now.Role == "leader" && was.Role == "leader" && now.Term == was.Term && now.applied > was.applied
+		settled = settled || known && now.Role == localcluster.RoleLeader && was.Role == localcluster.RoleLeader && now.Term == was.Term && now.AppliedIndex > was.AppliedIndex
 	}
 	if !settled {
 		problems = append(problems, fmt.Sprintf("no member led for the last %v: first %+v, then %+v", settleTime, before, after))
@@ -132,7 +134,7 @@ func (t *trial) awaitCatchUp(ctx context.Context, v *server) {
 	all := t.statuses(ctx)
 	for end := time.Now().Add(limit); pause(ctx, time.Second); {
 		target := highestApplied(all)
-		if all = t.statuses(ctx); all[v.name].Ready && all[v.name].applied >= target {
+		if all = t.statuses(ctx); all[v.name].GetReady() && all[v.name].AppliedIndex >= target {
 			return
 		}
 		if time.Now().After(end) {
@@ -142,9 +144,9 @@ func (t *trial) awaitCatchUp(ctx context.Context, v *server) {
 	}
 }
 
-func highestApplied(all map[string]status) (index uint64) {
+func highestApplied(all map[string]*localcluster.Status) (index uint64) {
 	for _, st := range all {
-		index = max(index, st.applied)
+		index = max(index, st.AppliedIndex)
 	}
 	return index
 }

@@ -133,14 +133,14 @@ func (r *run) finish(ctx context.Context) error {
 	}
 	r.mu.Unlock()
 	for _, c := range r.clients {
-		c.process().signal(syscall.SIGTERM)
+		_ = c.Signal(syscall.SIGTERM)
 	}
 	for _, c := range r.clients {
 		// A second SIGTERM would kill a client that has already removed its handler.
-		if err := c.process().wait(40 * time.Second); err != nil {
+		if err := c.Process().WaitOrKill(40 * time.Second); err != nil {
 			r.judge.object("processes", "client %s: %v", c.name, err)
-		} else if code := c.process().cmd.ProcessState.ExitCode(); code != 0 {
-			r.judge.object("processes", "client %s ended with %d: %s", c.name, code, lastLines(c.process().said))
+		} else if err := c.Process().Wait(); err != nil {
+			r.judge.object("processes", "client %s ended with %v: %s", c.name, err, c.Tail())
 		}
 	}
 	r.look()
@@ -176,11 +176,9 @@ func (r *run) keepEvents(events []grantEvent) error {
 
 // sameStates asks the servers for the hashes of their states.
 func (r *run) sameStates(ctx context.Context) error {
-	argv := []string{r.binary, "cluster", "status", "--hash", "-o", "json", "--server", r.endpoints(),
-		"--ca", r.ca.path("ca.pem"), "--cert", r.ca.path("hub.pem"), "--key", r.ca.path("hub.key")}
-	if r.net.hub != "" {
-		argv = append([]string{"ip", "netns", "exec", r.net.hub}, argv...)
-	}
+	cert, key := r.cluster.CA.Files(hubCert)
+	argv := inNamespace(r.net.hub, r.binary, "cluster", "status", "--hash", "-o", "json", "--server", r.cluster.Endpoints(),
+		"--ca", r.cluster.CA.CertFile(), "--cert", cert, "--key", key)
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)

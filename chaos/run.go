@@ -15,6 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/server/tlsfiles"
 )
@@ -41,9 +43,8 @@ const patience = 40 * time.Second
 type run struct {
 	settings
 	dir     string
-	port    int // the first, on the loopback
 	net     *network
-	ca      *authority
+	cluster *localcluster.Cluster
 	tls     *tlsfiles.Set
 	pg      *pgtest.Cluster
 	db      *sql.DB
@@ -73,7 +74,7 @@ func newRun(ctx context.Context, s settings) (r *run, err error) {
 	if r.dir, err = os.MkdirTemp("", s.prefix); err != nil {
 		return r, err
 	}
-	for _, d := range []string{"notes", "ledger", "certs"} {
+	for _, d := range []string{"notes", "ledger"} {
 		if err := os.Mkdir(filepath.Join(r.dir, d), 0o755); err != nil {
 			return r, err
 		}
@@ -93,30 +94,18 @@ func newRun(ctx context.Context, s settings) (r *run, err error) {
 	if r.net, err = newNetwork(s.prefix, s.real, names); err != nil {
 		return r, err
 	}
-	if r.ca, err = newAuthority(filepath.Join(r.dir, "certs")); err != nil {
-		return r, err
-	}
-	if err := r.openTLS("hub"); err != nil {
-		return r, err
-	}
 	return r, r.populate(ctx)
 }
 
 // populate starts servers, watcher and clients.
 func (r *run) populate(ctx context.Context) (err error) {
-	r.port = 20000 + rand.IntN(6000)*2
-	if err := r.newServers(r.net.sites[:r.settings.servers]); err != nil {
+	if err := r.newServers(); err != nil {
 		return err
 	}
 	if err := r.mount(); err != nil {
 		return err
 	}
-	for _, v := range r.servers {
-		if err := v.begin(); err != nil {
-			return err
-		}
-	}
-	if err := r.ready(ctx, time.Minute); err != nil {
+	if err := r.cluster.Start(ctx, r.cluster.Nodes...); err != nil {
 		return err
 	}
 	if r.watcher, err = r.newWatcher(ctx); err != nil {
@@ -124,7 +113,7 @@ func (r *run) populate(ctx context.Context) (err error) {
 	}
 	for _, s := range r.net.sites[r.settings.servers:] {
 		c := &client{site: s}
-		if err := r.ca.issue(s.name, s.name, s.ip, 24*time.Hour); err != nil {
+		if err := r.cluster.CA.Issue(s.name, s.name, s.ip, 24*time.Hour); err != nil {
 			return err
 		}
 		r.clients = append(r.clients, c)
@@ -163,40 +152,17 @@ func (r *run) openLedger(ctx context.Context) (err error) {
 // A client is one client process.
 type client struct {
 	*site
-	mu      sync.Mutex
-	claimed bool
-	life    int // how often it was started
-	p       *process
+	proc.Program
+	claimable
+	life int // how often it was started
 }
 
-func (c *client) claim() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	was := c.claimed
-	c.claimed = true
-	return !was
-}
-
-func (c *client) free() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.claimed = false
-}
-
-func (c *client) process() *process {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.p
-}
-
-// begin starts a client anew.
+// begin starts a client that is not running, with a new name and log file.
 func (r *run) begin(c *client) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.life++
 	name := fmt.Sprintf("%s.%d", c.name, c.life)
 	spec, err := json.Marshal(workerSpec{
-		Name: name, Notes: filepath.Join(r.dir, "notes", name+".jsonl"), Endpoints: r.endpoints(), Certs: r.ca.dir, Site: c.name,
+		Name: name, Notes: filepath.Join(r.dir, "notes", name+".jsonl"), Endpoints: r.cluster.Endpoints(), Certs: r.dir, Site: c.name,
 		DSN: r.pg.DSN("postgres"), Dir: filepath.Join(r.dir, "ledger"), Locks: locks, TTL: ttl, Gated: r.gated, Seed: rand.Uint64(),
 		AcquireTimeout: 10 * ttl, Last: 10 * time.Second,
 	})
@@ -207,17 +173,8 @@ func (r *run) begin(c *client) error {
 	if err != nil {
 		return err
 	}
-	c.p, err = start(c.ns, filepath.Join(r.dir, name+".log"), self, "worker", string(spec))
-	return err
-}
-
-// endpoints are the servers' ports for clients.
-func (r *run) endpoints() string {
-	text := ""
-	for _, v := range r.servers {
-		text += "," + v.addr
-	}
-	return text[1:]
+	c.Args, c.LogFile = inNamespace(c.ns, self, "worker", string(spec)), filepath.Join(r.dir, name+".log")
+	return c.Start()
 }
 
 // observe reads what the clients note and what the files hold, until ctx ends.
@@ -238,25 +195,13 @@ func (r *run) look() {
 		r.judge.object("ledger", "%v", err)
 	}
 	for _, v := range r.servers {
-		if p := v.process(); !p.running() && !v.isClaimed() {
-			r.judge.object("processes", "server %s exited unexpectedly: %s", v.name, lastLines(p.said))
-			if err := v.begin(); err != nil {
+		if !v.Running() && !v.claimed.Load() {
+			r.judge.object("processes", "server %s exited unexpectedly: %s", v.name, v.Tail())
+			if err := v.Start(); err != nil {
 				r.judge.object("processes", "%v", err)
 			}
 		}
 	}
-}
-
-func (v *server) isClaimed() bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.claimed
-}
-
-// lastLines is the end of a file, for a message.
-func lastLines(name string) string {
-	text, _ := os.ReadFile(name)
-	return string(text[max(0, len(text)-2000):])
 }
 
 // served waits until every task had a grant after an instant, and every server
@@ -298,14 +243,10 @@ func (r *run) close() error {
 		<-r.watcher.done
 	}
 	for _, c := range r.clients {
-		if p := c.process(); p != nil {
-			all = errors.Join(all, p.end(9, time.Minute))
-		}
+		all = errors.Join(all, c.Stop())
 	}
-	for _, v := range r.servers {
-		if p := v.process(); p != nil {
-			all = errors.Join(all, p.end(9, time.Minute))
-		}
+	if r.cluster != nil {
+		r.cluster.Close()
 	}
 	if r.db != nil {
 		all = errors.Join(all, r.db.Close())

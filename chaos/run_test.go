@@ -6,11 +6,12 @@ import (
 	"bytes"
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/testbin"
 )
 
 // The clients of a run are this program, called as "… worker SPEC".
@@ -28,10 +29,7 @@ func TestMain(m *testing.M) {
 // A short run: three servers, two clients, a few faults; nothing is violated,
 // and nothing is left.
 func TestAShortRun(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "holdfast")
-	if out, err := exec.Command("go", "build", "-o", binary, "holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	binary := testbin.Holdfast(t)
 	if err := sweep(); err != nil {
 		t.Fatal(err)
 	}

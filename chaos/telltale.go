@@ -4,7 +4,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 )
@@ -38,8 +37,7 @@ func (r *run) tellsOf() string {
 // linesWith counts the lines of the servers' logs that have all of the texts.
 func (r *run) linesWith(texts ...string) (n int) {
 	for _, v := range r.servers {
-		text, _ := os.ReadFile(v.said) // what is not there tells nothing
-		for line := range strings.Lines(string(text)) {
+		for line := range strings.Lines(v.Output()) {
 			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
 				n++
 			}

@@ -27,7 +27,7 @@ type watcher struct {
 
 // newWatcher returns once the watch stands.
 func (r *run) newWatcher(ctx context.Context) (*watcher, error) {
-	c, err := cluster.Dial(ctx, r.endpoints(), &cluster.Options{Label: "watcher", TLSNow: r.tls.Client, Dialer: r.net.dial})
+	c, err := cluster.Dial(ctx, r.cluster.Endpoints(), &cluster.Options{Label: "watcher", TLSNow: r.tls.Client, Dialer: r.net.dial})
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (r *run) newWitness(ctx context.Context) (*witness, error) {
 	w := &witness{run: r, site: r.clients[0].site}
 	ctx, w.cancel = context.WithCancel(ctx)
 	for range 3 {
-		c, err := cluster.Dial(ctx, r.endpoints(), &cluster.Options{TTL: witnessTTL, Label: "witness", TLSNow: r.tls.Client, Dialer: w.dial})
+		c, err := cluster.Dial(ctx, r.cluster.Endpoints(), &cluster.Options{TTL: witnessTTL, Label: "witness", TLSNow: r.tls.Client, Dialer: w.dial})
 		if err != nil {
 			return w, err
 		}
@@ -151,7 +151,7 @@ func (w *witness) renew(ctx context.Context, id string) {
 func (w *witness) etcd(ctx context.Context, v *server, method, body string, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, witnessTTL/5)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+v.etcdAddr()+"/v3/lease/"+method, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+v.Etcd+"/v3/lease/"+method, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
