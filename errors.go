@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -16,36 +17,36 @@ var (
 	// Before anything is sent:
 
 	// ErrInvalid reports an invalid argument or option. The message gives the allowed values.
-	ErrInvalid = errors.New("invalid")
+	ErrInvalid = locker.ErrInvalid
 	// ErrUnsupported means that the engine or service does not support the request.
-	ErrUnsupported = errors.New("not supported")
+	ErrUnsupported = locker.ErrUnsupported
 	// ErrDenied means that the caller lacks permission.
-	ErrDenied = errors.New("denied")
+	ErrDenied = locker.ErrDenied
 	// ErrLockerClosed is returned after Close.
-	ErrLockerClosed = errors.New("locker is closed")
+	ErrLockerClosed = locker.ErrLockerClosed
 
 	// While a service is looked for:
 
 	// ErrUnavailable means that the service could not be reached in time.
-	ErrUnavailable = errors.New("lock service not reachable")
+	ErrUnavailable = locker.ErrUnavailable
 	// ErrOverloaded means that the service is shedding load. Retry later.
-	ErrOverloaded = errors.New("lock service is overloaded")
+	ErrOverloaded = locker.ErrOverloaded
 
 	// While a lock is asked for:
 
 	// ErrBusy means that the lock is held, and the call was non-blocking or reached its
 	// deadline.
-	ErrBusy = errors.New("lock is busy")
+	ErrBusy = locker.ErrBusy
 	// ErrHeldByYou means that this locker already holds the lock. Locks are not reentrant.
-	ErrHeldByYou = errors.New("lock is held by you")
+	ErrHeldByYou = locker.ErrHeldByYou
 	// ErrClosed means that a once-per period or lock-delay has temporarily closed the lock.
-	ErrClosed = errors.New("lock is closed")
+	ErrClosed = locker.ErrClosed
 	// ErrLimit means that a limit was reached, or that the lock is in use with a
 	// different number of permits.
-	ErrLimit = errors.New("limit reached")
+	ErrLimit = locker.ErrLimit
 	// ErrSuperseded means that a gate has already seen the token of a later grant, so
 	// this grant was released.
-	ErrSuperseded = errors.New("superseded by a newer grant")
+	ErrSuperseded = locker.ErrSuperseded
 	// ErrArm is wrapped by every [*ArmError].
 	ErrArm = errors.New("gate not armed")
 
@@ -53,9 +54,9 @@ var (
 
 	// ErrLost is wrapped by every [*Lost]: a grant was lost before it was
 	// released.
-	ErrLost = errors.New("lock lost")
+	ErrLost = locker.ErrLost
 	// ErrSessionLost means that the session ended, along with its grants and queued requests.
-	ErrSessionLost = errors.New("session lost")
+	ErrSessionLost = locker.ErrSessionLost
 
 	// From the other calls of the Holdfast service's client:
 
@@ -70,11 +71,11 @@ var (
 	// When a lock is given back:
 
 	// ErrReleased is the cause of a grant's context after its release.
-	ErrReleased = errors.New("lock was released")
+	ErrReleased = locker.ErrReleased
 	// ErrReleasePending means that the service did not confirm a release in time. The
 	// grant is no longer renewed, and the release is retried until it is confirmed or the
 	// lease expires. It is safe to call Release again.
-	ErrReleasePending = errors.New("release not confirmed")
+	ErrReleasePending = locker.ErrReleasePending
 )
 
 // An Error describes a failed call on a locker or grant.
@@ -168,35 +169,6 @@ func advise(op string, kind error) string {
 		return "create a new locker"
 	}
 	return ""
-}
-
-// kindOf maps the kinds that engines know to sentinels of this package.
-func kindOf(err error) error {
-	switch driver.KindOf(err) {
-	case driver.Invalid:
-		return ErrInvalid
-	case driver.Unsupported:
-		return ErrUnsupported
-	case driver.Denied:
-		return ErrDenied
-	case driver.Unavailable:
-		return ErrUnavailable
-	case driver.Overloaded:
-		return ErrOverloaded
-	case driver.Busy:
-		return ErrBusy
-	case driver.HeldByYou:
-		return ErrHeldByYou
-	case driver.Closed:
-		return ErrClosed
-	case driver.Limit:
-		return ErrLimit
-	case driver.SessionLost:
-		return ErrSessionLost
-	case driver.NotHeld: // granted, and taken back before the answer came
-		return ErrLost
-	}
-	return nil
 }
 
 // wrap puts operation and lock around what a call ran into: once, here.
@@ -318,3 +290,38 @@ func (e *ArmError) Error() string {
 
 // Unwrap returns [ErrArm] and the gate's error.
 func (e *ArmError) Unwrap() []error { return []error{ErrArm, e.Err} }
+
+// waitLost is the error of a queued request whose session was lost.
+type waitLost struct {
+	cause Cause
+	err   error // what the service last said, or nil
+}
+
+func (e *waitLost) Error() string {
+	text := fmt.Sprintf("%v while waiting for the lock: %s", ErrSessionLost, e.cause.words())
+	if e.err != nil {
+		text += fmt.Sprintf(" (%v)", e.err)
+	}
+	return text
+}
+
+func (e *waitLost) Unwrap() error { return e.err }
+
+// publicErrors implements [locker.Errors].
+type publicErrors struct{}
+
+func (publicErrors) CallFailed(op, lock string, kind, err error) error {
+	return wrap(op, lock, kind, err)
+}
+
+func (publicErrors) GateFailed(gate locker.Gate, index int, err error) error {
+	return &ArmError{Gate: gate, Index: index, Err: err}
+}
+
+func (publicErrors) GrantLost(lock string, cause watchdog.Cause, by string, err error) error {
+	return &Lost{Lock: lock, Cause: Cause(cause), By: by, Err: err}
+}
+
+func (publicErrors) WaitLost(cause watchdog.Cause, err error) error {
+	return &waitLost{cause: Cause(cause), err: err}
+}

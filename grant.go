@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -35,22 +36,22 @@ func (s State) String() string { return watchdog.State(s).String() }
 // lock is abandoned as if the holder had crashed, with a warning on standard error.
 // [UntilClose] prevents that.
 type Grant struct {
-	h   *handle
-	ctx leaseContext
+	h   *locker.Handle
+	ctx locker.LeaseContext
 }
 
 // A Hold is a lock held through an [EfficiencyLocker]. It behaves like a [Grant]
 // without a token.
 type Hold struct {
-	h   *handle
-	ctx leaseContext
+	h   *locker.Handle
+	ctx locker.LeaseContext
 }
 
 // Lock returns the lock's name.
-func (g *Grant) Lock() string { return g.h.lock }
+func (g *Grant) Lock() string { return g.h.Lock() }
 
 // Token returns the fencing token. Pass it to the gate with every write.
-func (g *Grant) Token() fence.Token { return g.h.token }
+func (g *Grant) Token() fence.Token { return g.h.Token() }
 
 // Context returns a context that is cancelled when the grant is lost (cause [*Lost])
 // or released (cause [ErrReleased]). It inherits the values of the context passed to
@@ -59,24 +60,24 @@ func (g *Grant) Token() fence.Token { return g.h.token }
 func (g *Grant) Context() context.Context { return &g.ctx }
 
 // State checks the clock and returns the grant's current state.
-func (g *Grant) State() State { return g.h.state() }
+func (g *Grant) State() State { return State(g.h.State()) }
 
 // Cause returns why the grant was lost, or nil if it has not been lost.
-func (g *Grant) Cause() *Lost { return g.h.lost() }
+func (g *Grant) Cause() *Lost { return lossOf(g.h) }
 
 // Err returns nil while the grant is valid, [ErrReleased] after Release, or a [*Lost]
 // if the grant was lost first.
-func (g *Grant) Err() error { return g.h.err() }
+func (g *Grant) Err() error { return g.h.Err() }
 
 // Deadline returns the time left on the lease, which ends TTL − Margin after the
 // last successful keepalive was sent. It returns 0 once the grant is lost or Release
 // is called.
-func (g *Grant) Deadline() time.Duration { return g.h.left() }
+func (g *Grant) Deadline() time.Duration { return g.h.Remaining() }
 
 // Contended returns a channel that receives a value when another request starts
 // waiting for the lock, so that a long-running holder can yield. The value is
 // delivered once, to one receiver. The channel is closed when the grant ends.
-func (g *Grant) Contended() <-chan struct{} { return g.h.contention() }
+func (g *Grant) Contended() <-chan struct{} { return g.h.Contended() }
 
 // Release releases the lock. Call it after the guarded work has stopped. It uses the
 // values of ctx but ignores its cancellation, and waits for two call timeouts or 10
@@ -88,33 +89,38 @@ func (g *Grant) Contended() <-chan struct{} { return g.h.contention() }
 // returns nil from then on, although a service without a leader may take longer to
 // free the lock. [StateReleased] confirms that it was freed.
 func (g *Grant) Release(ctx context.Context, opts ...ReleaseOption) error {
-	return g.h.release(ctx, opts)
+	return g.h.Release(ctx, reportsFailure(opts))
 }
 
 // Lock returns the lock's name.
-func (h *Hold) Lock() string { return h.h.lock }
+func (h *Hold) Lock() string { return h.h.Lock() }
 
 // Context returns a context that ends with the hold; see [Grant.Context].
 func (h *Hold) Context() context.Context { return &h.ctx }
 
 // State checks the clock and returns the hold's current state.
-func (h *Hold) State() State { return h.h.state() }
+func (h *Hold) State() State { return State(h.h.State()) }
 
 // Cause returns why the hold was lost, or nil if it has not been lost.
-func (h *Hold) Cause() *Lost { return h.h.lost() }
+func (h *Hold) Cause() *Lost { return lossOf(h.h) }
 
 // Err is like [Grant.Err].
-func (h *Hold) Err() error { return h.h.err() }
+func (h *Hold) Err() error { return h.h.Err() }
 
 // Deadline is like [Grant.Deadline].
-func (h *Hold) Deadline() time.Duration { return h.h.left() }
+func (h *Hold) Deadline() time.Duration { return h.h.Remaining() }
 
 // Contended is like [Grant.Contended].
-func (h *Hold) Contended() <-chan struct{} { return h.h.contention() }
+func (h *Hold) Contended() <-chan struct{} { return h.h.Contended() }
 
 // Release releases the lock; see [Grant.Release].
 func (h *Hold) Release(ctx context.Context, opts ...ReleaseOption) error {
-	return h.h.release(ctx, opts)
+	return h.h.Release(ctx, reportsFailure(opts))
+}
+
+func lossOf(h *locker.Handle) *Lost {
+	lost, _ := h.Loss().(*Lost)
+	return lost
 }
 
 // A ReleaseOption configures a call to Release.
@@ -127,6 +133,19 @@ type releaseOptions struct{ failed bool }
 type failedOption struct{}
 
 func (failedOption) applyRelease(o *releaseOptions) { o.failed = true }
+
+func reportsFailure(opts []ReleaseOption) bool {
+	if len(opts) == 0 {
+		return false
+	}
+	var o releaseOptions
+	for _, opt := range opts {
+		if opt != nil {
+			opt.applyRelease(&o)
+		}
+	}
+	return o.failed
+}
 
 // Failed reports that the guarded work failed. A once-per lock acquired with
 // RetryFailed can then be acquired again immediately. Other locks ignore it.

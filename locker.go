@@ -2,8 +2,12 @@ package holdfast
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"strings"
 
 	"holdfast/driver"
+	"holdfast/internal/client/locker"
 )
 
 // A FencedLocker grants locks with fencing tokens, in queue order. It is safe for
@@ -13,13 +17,13 @@ import (
 // if it is lost. Locks are not reentrant: a second Acquire of a lock that this locker
 // holds waits like any other request.
 type FencedLocker struct {
-	c *client
+	c *locker.Client
 }
 
 // An EfficiencyLocker grants locks without tokens. Use it when duplicate work is
 // wasteful but does not affect correctness. It is safe for concurrent use.
 type EfficiencyLocker struct {
-	c *client
+	c *locker.Client
 }
 
 // NewFencedLocker returns a locker for an engine that issues fencing tokens. The
@@ -64,13 +68,13 @@ func (l *FencedLocker) Efficiency() *EfficiencyLocker {
 // [ErrBusy], or [ErrUnavailable] or [ErrOverloaded] with the engine's last failure.
 // The locker's own timeouts do not match context.DeadlineExceeded.
 func (l *FencedLocker) Acquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	return l.c.grant(ctx, "acquire", name, false, opts)
+	return l.acquire(ctx, name, false, opts)
 }
 
 // TryAcquire is like Acquire but does not queue. If the lock is held, it returns
 // [ErrBusy], or [ErrHeldByYou] if this locker is the holder.
 func (l *FencedLocker) TryAcquire(ctx context.Context, name string, opts ...AcquireOption) (*Grant, error) {
-	return l.c.grant(ctx, "try", name, true, opts)
+	return l.acquire(ctx, name, true, opts)
 }
 
 // Run acquires the lock, calls fn, and releases the lock once fn returns or panics,
@@ -85,7 +89,7 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 	if err != nil {
 		return err
 	}
-	return runGuarded(ctx, g.h, g.Context(), func(ctx context.Context) error { return fn(ctx, g) })
+	return g.h.Run(ctx, &g.ctx, func(ctx context.Context) error { return fn(ctx, g) })
 }
 
 // Close ends the session, which frees its locks and cancels its queued requests. It
@@ -93,20 +97,20 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
 // idempotent.
 func (l *FencedLocker) Close(ctx context.Context) error {
-	return l.c.close(ctx)
+	return l.c.Close()
 }
 
 // Stats returns the locker's counters.
-func (l *FencedLocker) Stats() Stats { return l.c.stats() }
+func (l *FencedLocker) Stats() Stats { return Stats(l.c.Stats()) }
 
 // Acquire waits until the lock is granted; see [FencedLocker.Acquire].
 func (l *EfficiencyLocker) Acquire(ctx context.Context, name string, opts ...HoldOption) (*Hold, error) {
-	return l.c.hold(ctx, "acquire", name, false, opts)
+	return l.acquire(ctx, name, false, opts)
 }
 
 // TryAcquire is Acquire without the wait; see [FencedLocker.TryAcquire].
 func (l *EfficiencyLocker) TryAcquire(ctx context.Context, name string, opts ...HoldOption) (*Hold, error) {
-	return l.c.hold(ctx, "try", name, true, opts)
+	return l.acquire(ctx, name, true, opts)
 }
 
 // Run calls fn while holding the lock; see [FencedLocker.Run].
@@ -115,16 +119,16 @@ func (l *EfficiencyLocker) Run(ctx context.Context, name string, fn func(ctx con
 	if err != nil {
 		return err
 	}
-	return runGuarded(ctx, h.h, h.Context(), func(ctx context.Context) error { return fn(ctx, h) })
+	return h.h.Run(ctx, &h.ctx, func(ctx context.Context) error { return fn(ctx, h) })
 }
 
 // Close ends the session and closes the driver; see [FencedLocker.Close].
 func (l *EfficiencyLocker) Close(ctx context.Context) error {
-	return l.c.close(ctx)
+	return l.c.Close()
 }
 
 // Stats returns the locker's counters.
-func (l *EfficiencyLocker) Stats() Stats { return l.c.stats() }
+func (l *EfficiencyLocker) Stats() Stats { return Stats(l.c.Stats()) }
 
 // Stats holds a locker's cumulative counters.
 type Stats struct {
@@ -132,4 +136,55 @@ type Stats struct {
 	Keepalives        uint64 // keepalives sent
 	KeepaliveFailures uint64 // keepalives that did not renew the lease
 	Losses            uint64 // grants lost
+}
+
+func newClient(d driver.Driver, options *Options) (*locker.Client, error) {
+	o, err := options.complete()
+	if err == nil && d == nil {
+		err = fmt.Errorf("%w: no driver given", ErrInvalid)
+	}
+	if err != nil {
+		return nil, wrap("new locker", "", nil, err)
+	}
+	cfg := locker.Config{
+		Settings: o.timing(), OpenTimeout: o.OpenTimeout, Label: o.Label, Host: o.Host,
+		Errors: publicErrors{}, Clock: o.Clock, Logger: o.Logger,
+	}
+	if cfg.Host == "" {
+		if host, err := os.Hostname(); err == nil {
+			cfg.Host = strings.ToValidUTF8(host[:min(len(host), MaxLabel)], "")
+		}
+	}
+	if o.OnPulse != nil {
+		cfg.OnKeepalive = func(info locker.KeepaliveInfo) { o.OnPulse(PulseInfo(info)) }
+	}
+	return locker.New(d, cfg), nil
+}
+
+func (l *FencedLocker) acquire(ctx context.Context, name string, try bool, opts []AcquireOption) (*Grant, error) {
+	h, err := acquire(ctx, l.c, locker.Request{Lock: name, Try: try, Fenced: true}, opts)
+	if err != nil {
+		return nil, err
+	}
+	g := &Grant{h: h}
+	h.Bind(&g.ctx)
+	return g, nil
+}
+
+func (l *EfficiencyLocker) acquire(ctx context.Context, name string, try bool, opts []HoldOption) (*Hold, error) {
+	h, err := acquire(ctx, l.c, locker.Request{Lock: name, Try: try}, opts)
+	if err != nil {
+		return nil, err
+	}
+	hold := &Hold{h: h}
+	h.Bind(&hold.ctx)
+	return hold, nil
+}
+
+func acquire[O AcquireOption](ctx context.Context, c *locker.Client, req locker.Request, opts []O) (*locker.Handle, error) {
+	req, err := applyOptions(req, opts)
+	if err != nil {
+		return nil, wrap(req.Op(), req.Lock, nil, err)
+	}
+	return c.Acquire(ctx, req)
 }

@@ -3,12 +3,14 @@ package holdfast
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/locker"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -107,12 +109,6 @@ func (o *Options) complete() (Options, error) {
 	case !utf8.ValidString(c.Host):
 		return c, fmt.Errorf("%w: host %q is not UTF-8", ErrInvalid, c.Host)
 	}
-	if c.Clock == nil {
-		c.Clock = sinceBoot
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
 	return c, nil
 }
 
@@ -161,14 +157,10 @@ type HoldOption interface {
 	withoutToken()
 }
 
-// acquireOptions is what the options of one call add up to.
+// acquireOptions collects the options of one call.
 type acquireOptions struct {
-	gates      []Gate
-	alive      *aliveCheck
-	extension  driver.Extension
-	queued     chan<- struct{}
-	untilClose bool
-	err        error
+	locker.Request
+	err error
 }
 
 type optionFunc func(*acquireOptions)
@@ -184,12 +176,13 @@ func (f holdOptionFunc) withoutToken()           {}
 // gate cannot be armed, the grant is released and Acquire fails with an [*ArmError].
 func Arm(gates ...Gate) AcquireOption {
 	return optionFunc(func(o *acquireOptions) {
+		o.Gates = slices.Grow(o.Gates, len(gates))
 		for i, g := range gates {
 			if g == nil {
 				o.err = fmt.Errorf("%w: gate %d given to Arm is nil", ErrInvalid, i+1)
 			}
+			o.Gates = append(o.Gates, g)
 		}
-		o.gates = append(o.gates, gates...)
 	})
 }
 
@@ -210,10 +203,10 @@ func Alive(every time.Duration, failures int, fn func() error) HoldOption {
 			o.err = fmt.Errorf("%w: Alive after %d failures: must be at least 1", ErrInvalid, failures)
 		case fn == nil:
 			o.err = fmt.Errorf("%w: Alive without a function to call", ErrInvalid)
-		case o.alive != nil:
+		case o.Liveness != nil:
 			o.err = fmt.Errorf("%w: Alive given twice: combine the checks in one function", ErrInvalid)
 		}
-		o.alive = &aliveCheck{every: every, failures: failures, fn: fn}
+		o.Liveness = &locker.Liveness{Every: every, Failures: failures, Check: fn}
 	})
 }
 
@@ -222,10 +215,10 @@ func Alive(every time.Duration, failures int, fn func() error) HoldOption {
 // [ErrInvalid].
 func WithExtension(x driver.Extension) HoldOption {
 	return holdOptionFunc(func(o *acquireOptions) {
-		if o.extension != nil && x != nil {
+		if o.Extension != nil && x != nil {
 			o.err = fmt.Errorf("%w: options of engine %s given twice", ErrInvalid, x.Engine())
 		}
-		o.extension = x
+		o.Extension = x
 	})
 }
 
@@ -237,7 +230,7 @@ func Queued(c chan<- struct{}) HoldOption {
 		if c == nil {
 			o.err = fmt.Errorf("%w: Queued without a channel", ErrInvalid)
 		}
-		o.queued = c
+		o.Queued = c
 	})
 }
 
@@ -246,7 +239,7 @@ func Queued(c chan<- struct{}) HoldOption {
 // unless it is released or lost earlier. Only the grant reports a loss, so work that
 // must stop then still needs [Grant.Context].
 func UntilClose() HoldOption {
-	return holdOptionFunc(func(o *acquireOptions) { o.untilClose = true })
+	return holdOptionFunc(func(o *acquireOptions) { o.UntilClose = true })
 }
 
 // nameError refuses a lock's name, in the words of package fence.
@@ -258,23 +251,23 @@ func (e *nameError) Error() string {
 
 func (e *nameError) Unwrap() []error { return []error{ErrInvalid, e.err} }
 
-// collect adds the options up and checks them and the lock's name.
-func collect[O AcquireOption](name string, opts []O) (acquireOptions, error) {
-	if len(opts) == 0 && fence.ValidateLockName(name) == nil {
-		return acquireOptions{}, nil // without the allocation of o
+// applyOptions returns req with the options applied. It validates them and the lock's name.
+func applyOptions[O AcquireOption](req locker.Request, opts []O) (locker.Request, error) {
+	if len(opts) == 0 && fence.ValidateLockName(req.Lock) == nil {
+		return req, nil // without the allocation of o
 	}
-	var o acquireOptions
+	o := acquireOptions{Request: req}
 	for i, opt := range opts {
 		if AcquireOption(opt) == nil {
-			return o, fmt.Errorf("%w: option %d is nil", ErrInvalid, i+1)
+			return req, fmt.Errorf("%w: option %d is nil", ErrInvalid, i+1)
 		}
 		opt.apply(&o)
 	}
 	if o.err != nil {
-		return o, o.err
+		return req, o.err
 	}
-	if err := fence.ValidateLockName(name); err != nil {
-		return o, &nameError{err}
+	if err := fence.ValidateLockName(req.Lock); err != nil {
+		return req, &nameError{err}
 	}
-	return o, nil
+	return o.Request, nil
 }

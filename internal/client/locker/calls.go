@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
-	"holdfast/internal/client/ctxerr"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -136,7 +135,7 @@ func (c *engineCall) Late(g driver.Grant, p driver.Pulse, err error) {
 	c.s.mu.Lock()
 	took := c.s.now().At - c.began
 	c.s.mu.Unlock()
-	go c.s.settle(c, r, outcome{err: err, late: true}, took) // it calls OnPulse, which may be slow
+	go c.s.settle(c, r, outcome{err: err, late: true}, took) // it calls OnKeepalive, which may be slow
 }
 
 func (c *engineCall) done(g driver.Grant, err error, late bool) {
@@ -214,11 +213,11 @@ func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.D
 	} else {
 		s.perform(s.mu.m.Settle(s.now(), a.Call, r), o)
 	}
-	if a.Send != watchdog.CallKeepalive || s.c.o.OnPulse == nil {
+	if a.Send != watchdog.CallKeepalive || s.c.o.OnKeepalive == nil {
 		s.mu.Unlock()
 		return
 	}
-	info := PulseInfo{Err: o.err, Took: took, Failures: s.mu.m.Failures(), Left: s.left()}
+	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.m.Failures(), Left: s.left()}
 	for _, h := range s.mu.handles {
 		if h.loss == nil && !h.asked {
 			info.Locks = append(info.Locks, h.lock)
@@ -226,19 +225,7 @@ func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.D
 	}
 	s.mu.Unlock()
 	slices.Sort(info.Locks)
-	s.c.o.OnPulse(info)
-}
-
-// ranInto is what a call ran into, without the end of the call's own context,
-// which must not be taken for that of the caller's.
-func ranInto(err error) error {
-	if err == nil {
-		return nil
-	}
-	if err.Error() == context.Canceled.Error() || err.Error() == context.DeadlineExceeded.Error() {
-		return errNoAnswer
-	}
-	return ctxerr.Hide(err)
+	s.c.o.OnKeepalive(info)
 }
 
 // left is how long the lease is good for; s.mu is held.
@@ -262,7 +249,7 @@ func (s *session) grant(id watchdog.Request, g driver.Grant) {
 }
 
 // checkToken refuses a grant whose token cannot be this lock's.
-func checkToken(h *handle) error {
+func checkToken(h *Handle) error {
 	if err := h.token.Validate(); err != nil {
 		return fmt.Errorf("engine returned an unusable token: %w", err)
 	}

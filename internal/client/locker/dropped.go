@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 // drops says that nothing leads to the handle any more.
-func (h *handle) drops() {
+func (h *Handle) drops() {
 	h.dropped.Store(true)
 	h.s.drops.Store(true) // after the handle's own: the tick looks here first
 }

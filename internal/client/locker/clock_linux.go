@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"time"

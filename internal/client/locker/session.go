@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"cmp"
@@ -20,13 +20,11 @@ import (
 // sleeps, and the clock does not.
 const clockCheck = time.Second
 
-var errSessionOver = errors.New("session has ended")
-
 // session is the shell around one watchdog machine: it makes the calls that
 // the machine asks for, and tells it the time by one timer. Between calls it has
 // no goroutine.
 type session struct {
-	c        *client
+	c        *Client
 	ds       driver.Session
 	async    asyncdriver.Session // ds, if it implements that
 	finished chan struct{}       // closed when the machine wants nothing any more
@@ -37,13 +35,13 @@ type session struct {
 		m       *watchdog.Machine
 		clock   func() time.Duration
 		at      watchdog.Instant // the session's own clock, which never falls
-		read    watchdog.Instant // what Options.Clock said at that instant
+		read    watchdog.Instant // what Config.Clock said at that instant
 		timer   *time.Timer      // calls tick at the instant fires, if it is set
 		set     bool
 		fires   watchdog.Instant
 		calls   map[watchdog.CallID]*engineCall
 		waiters map[watchdog.Request]*waiter
-		handles map[string]*handle
+		handles map[string]*Handle
 		timers  []*time.Timer // stopped, for reuse by releases
 		killed  bool
 		pulses  error    // why the last keepalive failed
@@ -67,7 +65,7 @@ type waiter struct {
 
 	done    chan struct{} // closed with the answer: one of h and err is set
 	settled chan struct{} // made if it is abandoned unsettled; closed when it holds and awaits nothing
-	h       *handle
+	h       *Handle
 	kind    error
 	err     error
 	last    error // why the last attempt failed
@@ -93,17 +91,17 @@ func (w *waiter) settle() {
 	}
 }
 
-func newSession(c *client, ds driver.Session, sent watchdog.Instant) *session {
+func newSession(c *Client, ds driver.Session, sent watchdog.Instant) *session {
 	s := &session{c: c, ds: ds, finished: make(chan struct{})}
 	s.async, _ = ds.(asyncdriver.Session)
-	s.mu.m = watchdog.New(c.o.timing(), sent)
+	s.mu.m = watchdog.New(c.o.Settings, sent)
 	s.mu.at, s.mu.read = sent, sent
 	if s.mu.clock = c.o.Clock; c.defaultClock {
 		s.mu.clock = (&coarseClock{source: c.o.Clock}).read
 	}
 	s.mu.calls = make(map[watchdog.CallID]*engineCall)
 	s.mu.waiters = make(map[watchdog.Request]*waiter)
-	s.mu.handles = make(map[string]*handle)
+	s.mu.handles = make(map[string]*Handle)
 	if p, ok := ds.(driver.Prompter); ok {
 		p.OnNewLeader(func() { s.input((*watchdog.Machine).Hurry) })
 	}
@@ -298,18 +296,18 @@ func (s *session) overNow(cause watchdog.Cause) {
 		if driver.KindOf(w.last) == driver.SessionLost {
 			err = w.last
 		}
-		s.answer(id, ErrSessionLost, &waitLost{cause: Cause(cause), err: err})
+		s.answer(id, ErrSessionLost, s.c.o.Errors.WaitLost(cause, err))
 	}
 }
 
 // begin starts an acquire.
-func (s *session) begin(ctx context.Context, lock string, try bool, o acquireOptions) (*waiter, error) {
-	w := &waiter{lock: lock, extension: o.extension, inQueue: o.queued, values: context.WithoutCancel(ctx), try: try, done: make(chan struct{})}
+func (s *session) begin(ctx context.Context, req *Request) (*waiter, error) {
+	w := &waiter{lock: req.Lock, extension: req.Extension, inQueue: req.Queued, values: context.WithoutCancel(ctx), try: req.Try, done: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
 	w.begun = now.At
-	id, acts, err := s.mu.m.Begin(now, try)
+	id, acts, err := s.mu.m.Begin(now, req.Try)
 	if err == nil {
 		w.id = id
 		s.mu.waiters[id] = w
@@ -324,7 +322,7 @@ func (s *session) begin(ctx context.Context, lock string, try bool, o acquireOpt
 
 // await waits for the final answer, or for the end of ctx; then nothing stays
 // held by the request, now or soon.
-func (s *session) await(ctx context.Context, w *waiter) (*handle, error) {
+func (s *session) await(ctx context.Context, w *waiter) (*Handle, error) {
 	select {
 	case <-w.done:
 	case <-ctx.Done():
@@ -336,7 +334,7 @@ func (s *session) await(ctx context.Context, w *waiter) (*handle, error) {
 		}
 	}
 	if w.h != nil && ctx.Err() != nil {
-		_ = w.h.release(ctx, nil) // if not confirmed, it goes on in the background
+		_ = w.h.Release(ctx, false) // if not confirmed, it goes on in the background
 		var err error
 		w.kind, err = interrupted(ctx, s.obstacle(w, true))
 		return nil, err

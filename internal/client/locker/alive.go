@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"fmt"
@@ -7,16 +7,16 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// aliveCheck is a liveness callback; see [Alive].
-type aliveCheck struct {
-	every    time.Duration
-	failures int
-	fn       func() error
+// Liveness is a periodic check that the guarded work makes progress; see holdfast.Alive.
+type Liveness struct {
+	Every    time.Duration
+	Failures int
+	Check    func() error
 }
 
 // watch asks the liveness callback until the grant ends.
-func (h *handle) watch(a aliveCheck) {
-	ticker := time.NewTicker(a.every)
+func (h *Handle) watch(a Liveness) {
+	ticker := time.NewTicker(a.Every)
 	defer ticker.Stop()
 	answers := make(chan error, 1)
 	asking, failed := false, 0
@@ -31,7 +31,7 @@ func (h *handle) watch(a aliveCheck) {
 				continue
 			}
 			failed++
-			if failed >= a.failures {
+			if failed >= a.Failures {
 				h.fail(err)
 				return
 			}
@@ -41,8 +41,8 @@ func (h *handle) watch(a aliveCheck) {
 				continue // it came in time, and is read next
 			case asking:
 				failed++
-				if failed >= a.failures {
-					h.fail(fmt.Errorf("no answer within %v", a.every))
+				if failed >= a.Failures {
+					h.fail(fmt.Errorf("no answer within %v", a.Every))
 					return
 				}
 				continue
@@ -54,13 +54,13 @@ func (h *handle) watch(a aliveCheck) {
 				if h.ctx.Err() != nil {
 					return // the tick and the end came at the same moment
 				}
-				answers <- a.fn()
+				answers <- a.Check()
 			}()
 		}
 	}
 }
 
-func (h *handle) newCall() chan struct{} {
+func (h *Handle) newCall() chan struct{} {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.calling = make(chan struct{})
@@ -72,7 +72,7 @@ func (h *handle) newCall() chan struct{} {
 const callEnd = time.Second
 
 // lastCall is called when the context has ended, after which no call begins.
-func (h *handle) lastCall() {
+func (h *Handle) lastCall() {
 	h.s.mu.Lock()
 	calling := h.calling
 	h.s.mu.Unlock()
@@ -88,7 +88,7 @@ func (h *handle) lastCall() {
 }
 
 // fail gives the grant up because its owner shows no sign of life.
-func (h *handle) fail(err error) {
+func (h *Handle) fail(err error) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.fault = err

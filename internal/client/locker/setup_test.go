@@ -1,4 +1,4 @@
-package holdfast_test
+package locker_test
 
 import (
 	"context"

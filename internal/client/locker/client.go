@@ -1,16 +1,14 @@
-package holdfast
+package locker
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,13 +16,14 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/watchdog"
 )
 
-// client opens sessions on a driver, one at a time, and hands requests to the
+// Client opens sessions on a driver, one at a time, and hands requests to the
 // newest. It refers to no locker and no grant.
-type client struct {
+type Client struct {
 	d            driver.Driver
-	o            Options // complete
+	o            Config
 	defaultClock bool
 
 	sessionsOpened, keepalives, failures, losses atomic.Uint64
@@ -41,96 +40,114 @@ type client struct {
 	closeErr  error
 }
 
-func newClient(d driver.Driver, o *Options) (*client, error) {
-	complete, err := o.complete()
-	if err == nil && d == nil {
-		err = fmt.Errorf("%w: no driver given", ErrInvalid)
-	}
-	if err != nil {
-		return nil, wrap("new locker", "", nil, err)
-	}
-	if complete.Host == "" {
-		if host, err := os.Hostname(); err == nil {
-			complete.Host = strings.ToValidUTF8(host[:min(len(host), MaxLabel)], "")
-		}
-	}
-	c := &client{d: d, o: complete, defaultClock: o == nil || o.Clock == nil, closeDone: make(chan struct{})}
-	c.mu.sessions = make(map[*session]struct{})
-	return c, nil
+// Config configures a [Client]. The caller validates it. See holdfast.Options for the
+// meaning of the fields.
+type Config struct {
+	watchdog.Settings // with defaults filled in
+	OpenTimeout       time.Duration
+	Label, Host       string
+	Errors            Errors
+
+	// Optional:
+	Clock       func() time.Duration
+	Logger      *slog.Logger
+	OnKeepalive func(KeepaliveInfo)
 }
 
-func (c *client) stats() Stats {
+// KeepaliveInfo is the result of one keepalive. It converts to holdfast.PulseInfo.
+type KeepaliveInfo struct {
+	Err        error
+	Took, Left time.Duration
+	Failures   int
+	Locks      []string
+}
+
+// New returns a client that owns d. It sends nothing until the first acquire.
+func New(d driver.Driver, cfg Config) *Client {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	c := &Client{d: d, o: cfg, closeDone: make(chan struct{})}
+	if cfg.Clock == nil {
+		c.o.Clock, c.defaultClock = sinceBoot, true
+	}
+	c.mu.sessions = make(map[*session]struct{})
+	return c
+}
+
+// Stats holds a client's cumulative counters. It converts to holdfast.Stats.
+type Stats struct{ Sessions, Keepalives, KeepaliveFailures, Losses uint64 }
+
+// Stats returns the client's counters.
+func (c *Client) Stats() Stats {
 	return Stats{
 		Sessions: c.sessionsOpened.Load(), Keepalives: c.keepalives.Load(),
 		KeepaliveFailures: c.failures.Load(), Losses: c.losses.Load(),
 	}
 }
 
-func (c *client) grant(ctx context.Context, op, name string, try bool, opts []AcquireOption) (*Grant, error) {
-	o, err := collect(name, opts)
-	if err != nil {
-		return nil, wrap(op, name, nil, err)
-	}
-	h, err := c.acquire(ctx, op, name, try, o)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkToken(h); err != nil {
-		_ = h.release(ctx, nil) // if not confirmed, it goes on in the background
-		return nil, wrap(op, name, nil, err)
-	}
-	if err := h.prepare(ctx, op, o); err != nil {
-		return nil, err
-	}
-	g := &Grant{h: h, ctx: leaseContext{Context: h.ctx, h: h}}
-	if !o.untilClose {
-		h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
-	}
-	return g, nil
+// Request describes one acquire. See the options of package holdfast.
+type Request struct {
+	Lock       string
+	Try        bool // fail instead of waiting
+	Fenced     bool // require a valid token; otherwise the token is discarded
+	UntilClose bool
+	Gates      []Gate
+	Liveness   *Liveness
+	Extension  driver.Extension
+	Queued     chan<- struct{}
 }
 
-func (c *client) hold(ctx context.Context, op, name string, try bool, opts []HoldOption) (*Hold, error) {
-	o, err := collect(name, opts)
-	if err != nil {
-		return nil, wrap(op, name, nil, err)
+// Op returns the name of the operation, for errors.
+func (r *Request) Op() string {
+	if r.Try {
+		return "try"
 	}
-	h, err := c.acquire(ctx, op, name, try, o)
+	return "acquire"
+}
+
+// Acquire returns a held lock whose gates are armed. After an error nothing stays held,
+// although the cancellation or release may finish in the background.
+func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
+	h, err := c.acquire(ctx, &req)
 	if err != nil {
 		return nil, err
 	}
-	h.token = fence.Token{}
-	if err := h.prepare(ctx, op, o); err != nil {
+	if !req.Fenced {
+		h.token = fence.Token{}
+	} else if err := checkToken(h); err != nil {
+		_ = h.Release(ctx, false) // if not confirmed, it goes on in the background
+		return nil, c.o.Errors.CallFailed(req.Op(), req.Lock, nil, err)
+	}
+	if err := h.prepare(ctx, &req); err != nil {
 		return nil, err
 	}
-	g := &Hold{h: h, ctx: leaseContext{Context: h.ctx, h: h}}
-	if !o.untilClose {
-		h.cleanup = runtime.AddCleanup(g, (*handle).drops, h)
-	}
-	return g, nil
+	return h, nil
 }
 
 // acquire returns a handle, or an error with nothing held.
-func (c *client) acquire(ctx context.Context, op, name string, try bool, o acquireOptions) (*handle, error) {
+func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
+	op, name := req.Op(), req.Lock
 	for anew := 0; ; {
 		if ctx.Err() != nil {
-			return nil, wrap(op, name, nil, endOf(ctx))
+			return nil, c.o.Errors.CallFailed(op, name, nil, endOf(ctx))
 		}
 		s, err := c.session(ctx)
 		switch {
 		case errors.Is(err, ErrLockerClosed):
-			return nil, wrap(op, name, ErrLockerClosed, nil)
+			return nil, c.o.Errors.CallFailed(op, name, ErrLockerClosed, nil)
 		case err != nil && ctx.Err() != nil:
 			kind, err := interrupted(ctx, err)
-			return nil, wrap(op, name, kind, err)
+			return nil, c.o.Errors.CallFailed(op, name, kind, err)
 		case err != nil:
-			return nil, wrap(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
+			return nil, c.o.Errors.CallFailed(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
 		}
-		w, err := s.begin(ctx, name, try, o)
+		w, err := s.begin(ctx, req)
 		switch {
 		case errors.Is(err, errSessionOver):
 			continue // it has left c.mu.current
 		case err != nil:
-			return nil, wrap(op, name, ErrLimit, err)
+			return nil, c.o.Errors.CallFailed(op, name, ErrLimit, err)
 		}
 		h, err := s.await(ctx, w)
 		if err == nil {
@@ -141,29 +158,8 @@ func (c *client) acquire(ctx context.Context, op, name string, try bool, o acqui
 			anew++
 			continue
 		}
-		return nil, wrap(op, name, w.kind, err)
+		return nil, c.o.Errors.CallFailed(op, name, w.kind, err)
 	}
-}
-
-// endOf returns why ctx ended, such that both ctx.Err and its cause are wrapped.
-func endOf(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if cause == nil || errors.Is(cause, err) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
-
-// interrupted returns the kind and the error of an acquire that ctx ended. A
-// deadline also reports what the time was spent on; a cancellation is its own cause.
-func interrupted(ctx context.Context, obstacle error) (kind, err error) {
-	switch {
-	case ctx.Err() != context.DeadlineExceeded:
-		return nil, endOf(ctx)
-	case obstacle == ErrBusy:
-		return ErrBusy, endOf(ctx)
-	}
-	return cmp.Or(kindOf(obstacle), ErrUnavailable), fmt.Errorf("%w: %w", endOf(ctx), obstacle)
 }
 
 // opening is one search for a session, shared by all that need it.
@@ -171,14 +167,14 @@ type opening struct {
 	done    chan struct{}
 	s       *session
 	err     error
-	last    error // why the last attempt failed; guarded by client.mu
-	waiting int   // guarded by client.mu
+	last    error // why the last attempt failed; guarded by Client.mu
+	waiting int   // guarded by Client.mu
 	cancel  context.CancelFunc
 }
 
 // session returns the current session, or opens one. If ctx ends first, the error
 // says why no session was open by then.
-func (c *client) session(ctx context.Context) (*session, error) {
+func (c *Client) session(ctx context.Context) (*session, error) {
 	c.mu.Lock()
 	if c.mu.closed {
 		c.mu.Unlock()
@@ -222,7 +218,7 @@ func (c *client) session(ctx context.Context) (*session, error) {
 }
 
 // startOpening is called with c.mu held.
-func (c *client) startOpening() *opening {
+func (c *Client) startOpening() *opening {
 	ctx, cancel := context.WithTimeout(context.Background(), c.o.OpenTimeout)
 	op := &opening{done: make(chan struct{}), cancel: cancel}
 	go func() {
@@ -259,9 +255,9 @@ func (c *client) startOpening() *opening {
 }
 
 // open asks until a session is open, the time is up, or asking is no use.
-func (c *client) open(ctx context.Context, op *opening) (*session, error) {
+func (c *Client) open(ctx context.Context, op *opening) (*session, error) {
 	req := driver.OpenRequest{TTL: c.o.TTL, Label: c.o.Label, Host: c.o.Host}
-	pause := min(c.o.KeepaliveInterval/4, 100*time.Millisecond)
+	pause := min(c.o.Interval/4, 100*time.Millisecond)
 	for {
 		s, err := c.tryOpen(ctx, req)
 		if err == nil {
@@ -287,7 +283,7 @@ func (c *client) open(ctx context.Context, op *opening) (*session, error) {
 	}
 }
 
-func (c *client) tryOpen(ctx context.Context, req driver.OpenRequest) (*session, error) {
+func (c *Client) tryOpen(ctx context.Context, req driver.OpenRequest) (*session, error) {
 	lease := c.o.TTL - c.o.Margin
 	ctx, cancel := context.WithTimeout(ctx, lease)
 	defer cancel()
@@ -310,7 +306,7 @@ func (c *client) tryOpen(ctx context.Context, req driver.OpenRequest) (*session,
 }
 
 // leave makes the next acquire open a new session, if s is still the current.
-func (c *client) leave(s *session) {
+func (c *Client) leave(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.current == s {
@@ -319,7 +315,7 @@ func (c *client) leave(s *session) {
 }
 
 // forget is called when a session wants nothing any more.
-func (c *client) forget(s *session) {
+func (c *Client) forget(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.current == s {
@@ -328,8 +324,9 @@ func (c *client) forget(s *session) {
 	delete(c.mu.sessions, s)
 }
 
-// close ends everything; see [FencedLocker.Close].
-func (c *client) close(context.Context) error {
+// Close ends all sessions and closes the driver. It returns in bounded time, and later
+// calls return the same result.
+func (c *Client) Close() error {
 	c.closing.Do(func() {
 		defer close(c.closeDone)
 		c.mu.Lock()
@@ -360,11 +357,11 @@ func (c *client) close(context.Context) error {
 				bound.Reset(0) // the others are not waited for either
 			}
 			if err := s.kill(); err != nil {
-				c.closeErr = wrap("close", "", ErrReleasePending, err)
+				c.closeErr = c.o.Errors.CallFailed("close", "", ErrReleasePending, err)
 			}
 		}
 		if err := c.d.Close(); err != nil {
-			c.closeErr = errors.Join(c.closeErr, wrap("close", "", nil, err))
+			c.closeErr = errors.Join(c.closeErr, c.o.Errors.CallFailed("close", "", nil, err))
 		}
 	})
 	<-c.closeDone
@@ -376,6 +373,6 @@ func (c *client) close(context.Context) error {
 const mostRelease = 10 * time.Second
 
 // releaseBound is how long Release and Close wait for the service.
-func (c *client) releaseBound() time.Duration {
+func (c *Client) releaseBound() time.Duration {
 	return min(max(2*c.o.CallTimeout, time.Second), mostRelease)
 }

@@ -1,4 +1,4 @@
-package holdfast
+package locker
 
 import (
 	"cmp"
@@ -15,17 +15,18 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// handle is what a Grant and a Hold are made of. It must not lead back to
+// Handle is what a Grant and a Hold are made of. It must not lead back to
 // them, nor to a locker, so that the runtime can tell when these are dropped.
-type handle struct {
-	s       *session
-	id      string
-	lock    string
-	token   fence.Token
-	ctx     context.Context // ends with the grant
-	cancel  context.CancelCauseFunc
-	watched bool            // it has a liveness callback
-	cleanup runtime.Cleanup // calls drops; set before the handle is handed out
+type Handle struct {
+	s          *session
+	id         string
+	lock       string
+	token      fence.Token
+	ctx        context.Context // ends with the grant
+	cancel     context.CancelCauseFunc
+	untilClose bool            // it stays held when it is no longer reachable
+	watched    bool            // it has a liveness callback
+	cleanup    runtime.Cleanup // calls drops; set before the handle is handed out
 
 	// dropped is set when neither a Grant nor its context leads here any
 	// more. The session's next tick sees it: the runtime's own goroutine
@@ -33,11 +34,11 @@ type handle struct {
 	dropped atomic.Bool
 
 	// Guarded by s.mu:
-	asked     bool          // Release was called
-	done      bool          // the service confirmed the release
-	ended     bool          // ctx is cancelled
-	contended chan struct{} // made on first use; closed when ended
-	loss      *Lost
+	asked     bool            // Release was called
+	done      bool            // the service confirmed the release
+	ended     bool            // ctx is cancelled
+	contended chan struct{}   // made on first use; closed when ended
+	loss      error           // from Errors.GrantLost
 	fault     error           // what the liveness callback said last
 	values    context.Context // of the first Release
 	released  error           // why the last attempt to release failed
@@ -45,21 +46,26 @@ type handle struct {
 	answered  chan struct{}   // closed when the release is confirmed or refused; nil unless one waits
 }
 
-func newHandle(s *session, w *waiter, g driver.Grant) *handle {
+func newHandle(s *session, w *waiter, g driver.Grant) *Handle {
 	ctx, cancel := context.WithCancelCause(w.values)
-	return &handle{s: s, id: g.ID, lock: w.lock, token: g.Token, ctx: ctx, cancel: cancel}
+	return &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, ctx: ctx, cancel: cancel}
+}
+
+func (h *Handle) wrap(op string, kind, err error) error {
+	return h.s.c.o.Errors.CallFailed(op, h.lock, kind, err)
 }
 
 // lose, contend, confirm and attempted are called with s.mu held.
 
-func (h *handle) lose(a watchdog.Action, err error) {
-	h.loss = &Lost{Lock: h.lock, Cause: Cause(a.Cause), By: a.By, Err: cmp.Or(h.fault, err)}
+func (h *Handle) lose(a watchdog.Action, err error) {
+	err = cmp.Or(h.fault, err)
+	h.loss = h.s.c.o.Errors.GrantLost(h.lock, a.Cause, a.By, err)
 	h.s.c.losses.Add(1)
-	h.s.say("lock lost", "lock", h.lock, "grant", h.id, "cause", a.Cause.String(), "by", a.By, "error", h.loss.Err)
+	h.s.say("lock lost", "lock", h.lock, "grant", h.id, "cause", a.Cause.String(), "by", a.By, "error", err)
 	h.end(h.loss)
 }
 
-func (h *handle) contend() {
+func (h *Handle) contend() {
 	select {
 	case h.contendedLocked() <- struct{}{}:
 	default:
@@ -67,27 +73,27 @@ func (h *handle) contend() {
 }
 
 // confirm is called once, when the service has confirmed the release.
-func (h *handle) confirm() {
+func (h *Handle) confirm() {
 	h.done = true
 	delete(h.s.mu.handles, h.id)
 	h.wakeReleases()
 }
 
-func (h *handle) attempted(err error, v watchdog.Verdict) {
+func (h *Handle) attempted(err error, v watchdog.Verdict) {
 	h.released = err
 	if v == watchdog.Refused {
 		h.wakeReleases()
 	}
 }
 
-func (h *handle) wakeReleases() {
+func (h *Handle) wakeReleases() {
 	if h.answered != nil {
 		close(h.answered)
 		h.answered = nil
 	}
 }
 
-func (h *handle) end(cause error) {
+func (h *Handle) end(cause error) {
 	h.cancel(cause)
 	if !h.ended && h.contended != nil {
 		close(h.contended)
@@ -95,7 +101,7 @@ func (h *handle) end(cause error) {
 	h.ended = true
 }
 
-func (h *handle) contendedLocked() chan struct{} {
+func (h *Handle) contendedLocked() chan struct{} {
 	if h.contended == nil {
 		if h.contended = make(chan struct{}, 1); h.ended {
 			close(h.contended)
@@ -104,35 +110,46 @@ func (h *handle) contendedLocked() chan struct{} {
 	return h.contended
 }
 
-func (h *handle) contention() <-chan struct{} {
+// Lock returns the lock's name.
+func (h *Handle) Lock() string { return h.lock }
+
+// Token returns the fencing token, which is zero unless the request was fenced.
+func (h *Handle) Token() fence.Token { return h.token }
+
+// Contended returns a channel that receives a value when another request starts waiting,
+// and is closed when the grant ends.
+func (h *Handle) Contended() <-chan struct{} {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	return h.contendedLocked()
 }
 
-func (h *handle) state() State {
+// State checks the clock and returns the grant's state.
+func (h *Handle) State() watchdog.State {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	now := h.s.recheck()
 	switch {
 	case h.loss != nil:
-		return StateLost
+		return watchdog.Lost
 	case h.done:
-		return StateReleased
+		return watchdog.Released
 	case h.asked:
-		return StateReleasing
+		return watchdog.Releasing
 	}
-	return State(h.s.mu.m.State(now, h.id))
+	return h.s.mu.m.State(now, h.id)
 }
 
-func (h *handle) lost() *Lost {
+// Loss returns the error of [Errors.GrantLost] if the grant was lost, and nil otherwise.
+func (h *Handle) Loss() error {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.s.recheck()
 	return h.loss
 }
 
-func (h *handle) err() error {
+// Err returns the loss of the grant, [ErrReleased], or nil while the grant is valid.
+func (h *Handle) Err() error {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.s.recheck()
@@ -145,7 +162,8 @@ func (h *handle) err() error {
 	return nil
 }
 
-func (h *handle) left() time.Duration {
+// Remaining returns the time left on the lease, or 0 once the grant has ended.
+func (h *Handle) Remaining() time.Duration {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	left := h.s.left()
@@ -155,41 +173,29 @@ func (h *handle) left() time.Duration {
 	return left
 }
 
-// release gives the grant back and waits a bounded time.
-func (h *handle) release(ctx context.Context, opts []ReleaseOption) error {
+// Release releases the grant and waits a bounded time for the confirmation. It uses only
+// the values of ctx. failed reports that the guarded work failed.
+func (h *Handle) Release(ctx context.Context, failed bool) error {
 	if h.watched {
 		defer h.lastCall()
 	}
 	s := h.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h.ask(ctx, reportsFailure(opts))
+	h.ask(ctx, failed)
 	answered := h.done || s.mu.m.Finished() || h.awaitAnswer()
 	switch {
 	case h.done || s.mu.m.Finished():
 		return nil
 	case answered:
-		return wrap("release", h.lock, kindOf(h.released), h.released)
+		return h.wrap("release", kindOf(h.released), h.released)
 	}
-	return wrap("release", h.lock, ErrReleasePending, cmp.Or(h.released, errNoAnswer))
-}
-
-func reportsFailure(opts []ReleaseOption) bool {
-	if len(opts) == 0 {
-		return false
-	}
-	var o releaseOptions
-	for _, opt := range opts {
-		if opt != nil {
-			opt.applyRelease(&o)
-		}
-	}
-	return o.failed
+	return h.wrap("release", ErrReleasePending, cmp.Or(h.released, errNoAnswer))
 }
 
 // awaitAnswer reports whether the release was answered in time. s.mu is held, and
 // unlocked during the wait.
-func (h *handle) awaitAnswer() (ok bool) {
+func (h *Handle) awaitAnswer() (ok bool) {
 	s := h.s
 	if h.answered == nil {
 		h.answered = make(chan struct{})
@@ -215,10 +221,8 @@ func (h *handle) awaitAnswer() (ok bool) {
 	return ok
 }
 
-var errNoAnswer = errors.New("no answer from the service")
-
 // ask starts or hurries the release. s.mu is held.
-func (h *handle) ask(ctx context.Context, failed bool) {
+func (h *Handle) ask(ctx context.Context, failed bool) {
 	now := watchdog.Moment{At: h.s.recheck(), Jitter: uint16(rand.Uint32())}
 	if !h.asked {
 		h.asked, h.values = true, ctx
@@ -229,38 +233,45 @@ func (h *handle) ask(ctx context.Context, failed bool) {
 
 // prepare makes a granted handle ready to hand out: its gates are armed and
 // its liveness is watched. If that fails, the grant is released.
-func (h *handle) prepare(ctx context.Context, op string, o acquireOptions) (err error) {
+func (h *Handle) prepare(ctx context.Context, req *Request) (err error) {
+	op := req.Op()
 	ready := false
 	defer func() {
 		if !ready { // also when a gate panics
-			_ = h.release(ctx, []ReleaseOption{Failed()}) // if not confirmed, it goes on in the background
+			_ = h.Release(ctx, true) // if not confirmed, it goes on in the background
 		}
 	}()
-	if len(o.gates) > 0 {
-		if err := h.arm(ctx, o.gates); err != nil {
+	if len(req.Gates) > 0 {
+		if err := h.arm(ctx, req.Gates); err != nil {
 			var kind error
 			if _, stale := errors.AsType[*fence.StaleError](err); stale {
 				kind = ErrSuperseded
 			}
-			return wrap(op, h.lock, kind, err)
+			return h.wrap(op, kind, err)
 		}
 	}
 	if ctx.Err() != nil {
-		return wrap(op, h.lock, nil, endOf(ctx))
+		return h.wrap(op, nil, endOf(ctx))
 	}
-	if loss := h.lost(); loss != nil {
-		return wrap(op, h.lock, nil, loss)
+	if loss := h.Loss(); loss != nil {
+		return h.wrap(op, nil, loss)
 	}
-	if o.alive != nil {
+	if req.Liveness != nil {
 		h.watched = true
-		go h.watch(*o.alive)
+		go h.watch(*req.Liveness)
 	}
+	h.untilClose = req.UntilClose
 	ready = true
 	return nil
 }
 
+// Gate is holdfast.Gate.
+type Gate interface {
+	Arm(ctx context.Context, t fence.Token) error
+}
+
 // arm arms all gates in order, within ctx and the lease (E3).
-func (h *handle) arm(ctx context.Context, gates []Gate) error {
+func (h *Handle) arm(ctx context.Context, gates []Gate) error {
 	armCtx, cancel := context.WithCancelCause(h.ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(endOf(ctx)) })()
@@ -272,7 +283,7 @@ func (h *handle) arm(ctx context.Context, gates []Gate) error {
 			if armCtx.Err() != nil {
 				err = fmt.Errorf("%w (%w)", context.Cause(armCtx), err)
 			}
-			return &ArmError{Gate: g, Index: i, Err: err}
+			return h.s.c.o.Errors.GateFailed(g, i, err)
 		}
 	}
 	return nil
@@ -305,22 +316,18 @@ func armOne(ctx context.Context, g Gate, t fence.Token) error {
 	}
 }
 
-// runGuarded calls fn and releases after it returned, panicked, or ended its
+// Run calls fn and releases after it returned, panicked, or ended its
 // goroutine (C33).
-func runGuarded(ctx context.Context, h *handle, lease context.Context, fn func(context.Context) error) (err error) {
+func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.Context) error) (err error) {
 	runCtx, cancel := context.WithCancelCause(lease)
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(endOf(ctx)) })()
 	failed := true
 	defer func() {
-		loss := h.lost()
-		var opts []ReleaseOption
-		if failed {
-			opts = append(opts, Failed())
-		}
-		released := h.release(ctx, opts)
+		loss := h.Loss()
+		released := h.Release(ctx, failed)
 		if loss != nil {
-			released = wrap("run", h.lock, nil, loss)
+			released = h.wrap("run", nil, loss)
 		}
 		if released != nil {
 			err = errors.Join(err, released)
@@ -331,30 +338,43 @@ func runGuarded(ctx context.Context, h *handle, lease context.Context, fn func(c
 	return err
 }
 
-// leaseContext is the context of a grant. It asks the clock at every look, so
+// LeaseContext is the context of a grant. It asks the clock at every look, so
 // that no work starts on a lease that ran out while the machine slept (C36).
-type leaseContext struct {
+type LeaseContext struct {
 	context.Context
-	h *handle
+	h *Handle
 }
 
-func (c *leaseContext) check() {
+// Bind makes c the context of the grant. It must be called once, before the handle is
+// shared. c should be a field of the object that the user holds: when that object is
+// garbage collected, the grant is abandoned, unless the request said UntilClose.
+func (h *Handle) Bind(c *LeaseContext) {
+	*c = LeaseContext{Context: h.ctx, h: h}
+	if !h.untilClose {
+		h.cleanup = runtime.AddCleanup(c, (*Handle).drops, h)
+	}
+}
+
+func (c *LeaseContext) check() {
 	c.h.s.mu.Lock()
 	defer c.h.s.mu.Unlock()
 	c.h.s.recheck()
 }
 
-func (c *leaseContext) Done() <-chan struct{} {
+// Done implements [context.Context].
+func (c *LeaseContext) Done() <-chan struct{} {
 	c.check()
 	return c.Context.Done()
 }
 
-func (c *leaseContext) Err() error {
+// Err implements [context.Context].
+func (c *LeaseContext) Err() error {
 	c.check()
 	return c.Context.Err()
 }
 
-func (c *leaseContext) Value(key any) any {
+// Value implements [context.Context].
+func (c *LeaseContext) Value(key any) any {
 	c.check()
 	return c.Context.Value(key)
 }

@@ -1,8 +1,7 @@
-package holdfast
+package locker
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 )
@@ -25,11 +24,11 @@ func (s *session) confirmed(w *waiter) bool {
 }
 
 // beforeAnew lets some time pass from the second time on.
-func (c *client) beforeAnew(ctx context.Context, times int) {
+func (c *Client) beforeAnew(ctx context.Context, times int) {
 	if times == 0 {
 		return
 	}
-	pause := min(c.o.KeepaliveInterval/4, 100*time.Millisecond) << times
+	pause := min(c.o.Interval/4, 100*time.Millisecond) << times
 	timer := time.NewTimer(pause/2 + rand.N(pause/2+1))
 	defer timer.Stop()
 	select {
@@ -37,19 +36,3 @@ func (c *client) beforeAnew(ctx context.Context, times int) {
 	case <-ctx.Done():
 	}
 }
-
-// waitLost says why the session was lost in which somebody waited.
-type waitLost struct {
-	cause Cause
-	err   error // what the service last said, or nil
-}
-
-func (e *waitLost) Error() string {
-	text := fmt.Sprintf("%v while waiting for the lock: %s", ErrSessionLost, e.cause.words())
-	if e.err != nil {
-		text += fmt.Sprintf(" (%v)", e.err)
-	}
-	return text
-}
-
-func (e *waitLost) Unwrap() error { return e.err }

@@ -1,0 +1,109 @@
+package locker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/driver"
+	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/watchdog"
+)
+
+// Sentinel errors. Package holdfast exports and documents them.
+var (
+	ErrInvalid        = errors.New("invalid")
+	ErrUnsupported    = errors.New("not supported")
+	ErrDenied         = errors.New("denied")
+	ErrLockerClosed   = errors.New("locker is closed")
+	ErrUnavailable    = errors.New("lock service not reachable")
+	ErrOverloaded     = errors.New("lock service is overloaded")
+	ErrBusy           = errors.New("lock is busy")
+	ErrHeldByYou      = errors.New("lock is held by you")
+	ErrClosed         = errors.New("lock is closed")
+	ErrLimit          = errors.New("limit reached")
+	ErrSuperseded     = errors.New("superseded by a newer grant")
+	ErrLost           = errors.New("lock lost")
+	ErrSessionLost    = errors.New("session lost")
+	ErrReleased       = errors.New("lock was released")
+	ErrReleasePending = errors.New("release not confirmed")
+)
+
+var errSessionOver = errors.New("session has ended")
+
+var errNoAnswer = errors.New("no answer from the service")
+
+// Errors creates the error types of package holdfast, which this package cannot import.
+type Errors interface {
+	// CallFailed describes a failed operation. kind is a sentinel. Either kind or err may be nil.
+	CallFailed(op, lock string, kind, err error) error
+	// GateFailed describes the failure to arm the gate at an index of [Request.Gates].
+	GateFailed(gate Gate, index int, err error) error
+	// GrantLost describes the loss of a grant. by and err may be empty.
+	GrantLost(lock string, cause watchdog.Cause, by string, err error) error
+	// WaitLost describes the loss of a session to a request that waited in it. err may be nil.
+	WaitLost(cause watchdog.Cause, err error) error
+}
+
+// kindOf maps the kinds that engines know to sentinels of this package.
+func kindOf(err error) error {
+	switch driver.KindOf(err) {
+	case driver.Invalid:
+		return ErrInvalid
+	case driver.Unsupported:
+		return ErrUnsupported
+	case driver.Denied:
+		return ErrDenied
+	case driver.Unavailable:
+		return ErrUnavailable
+	case driver.Overloaded:
+		return ErrOverloaded
+	case driver.Busy:
+		return ErrBusy
+	case driver.HeldByYou:
+		return ErrHeldByYou
+	case driver.Closed:
+		return ErrClosed
+	case driver.Limit:
+		return ErrLimit
+	case driver.SessionLost:
+		return ErrSessionLost
+	case driver.NotHeld: // granted, and taken back before the answer came
+		return ErrLost
+	}
+	return nil
+}
+
+// endOf returns why ctx ended, such that both ctx.Err and its cause are wrapped.
+func endOf(ctx context.Context) error {
+	err, cause := ctx.Err(), context.Cause(ctx)
+	if cause == nil || errors.Is(cause, err) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// interrupted returns the kind and the error of an acquire that ctx ended. A
+// deadline also reports what the time was spent on; a cancellation is its own cause.
+func interrupted(ctx context.Context, obstacle error) (kind, err error) {
+	switch {
+	case ctx.Err() != context.DeadlineExceeded:
+		return nil, endOf(ctx)
+	case obstacle == ErrBusy:
+		return ErrBusy, endOf(ctx)
+	}
+	return cmp.Or(kindOf(obstacle), ErrUnavailable), fmt.Errorf("%w: %w", endOf(ctx), obstacle)
+}
+
+// ranInto is what a call ran into, without the end of the call's own context,
+// which must not be taken for that of the caller's.
+func ranInto(err error) error {
+	if err == nil {
+		return nil
+	}
+	if err.Error() == context.Canceled.Error() || err.Error() == context.DeadlineExceeded.Error() {
+		return errNoAnswer
+	}
+	return ctxerr.Hide(err)
+}
