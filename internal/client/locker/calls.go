@@ -2,7 +2,6 @@ package locker
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,11 +10,11 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// outcome is what one call brought, beside what the machine must know.
+// outcome holds the parts of a call's result that the machine does not see.
 type outcome struct {
 	err   error
 	grant driver.Grant
-	late  bool // the call has timed out before
+	late  bool // the call had already timed out
 }
 
 // engineCall is one call of the engine that the machine asked for.
@@ -60,7 +59,7 @@ func (s *session) start(a watchdog.Action) {
 		ctx = asyncdriver.WithLate(ctx, c)
 	}
 	if c.limited() {
-		ctx, c.cancel = context.WithTimeout(ctx, s.c.o.CallTimeout)
+		ctx, c.cancel = context.WithTimeout(ctx, s.c.cfg.CallTimeout)
 	} else {
 		ctx, c.cancel = context.WithCancel(ctx)
 	}
@@ -73,7 +72,7 @@ func (c *engineCall) limited() bool { return c.action.Send != watchdog.CallAcqui
 
 // abort ends the call; its result is still settled. s.mu is held.
 func (c *engineCall) abort() {
-	c.aborted = !c.limited() || c.s.mu.at < c.began+c.s.c.o.CallTimeout
+	c.aborted = !c.limited() || c.s.mu.at < c.began+c.s.c.cfg.CallTimeout
 	switch {
 	case c.async == nil:
 		c.cancel()
@@ -85,7 +84,7 @@ func (c *engineCall) abort() {
 }
 
 func (c *engineCall) acquireRequest() driver.AcquireRequest {
-	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.stands}
+	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.markQueued}
 }
 
 func (c *engineCall) releaseRequest() driver.ReleaseRequest {
@@ -145,9 +144,9 @@ func (c *engineCall) done(g driver.Grant, err error, late bool) {
 	c.s.settle(c, watchdog.Reply{Verdict: verdict(c.action.Send, err), Grant: g.ID}, outcome{err: err, grant: g, late: late}, 0)
 }
 
-// verdict says what an error means for a call: whether asking again under the
-// same name can help. Only an error that claims outcome No is final, and not
-// even that if it is about the attempt rather than the request.
+// verdict classifies the result of a call by whether a retry under the same ID can help.
+// Only an error with outcome No is final, unless it concerns the attempt rather than
+// the request.
 func verdict(kind watchdog.CallKind, err error) watchdog.Verdict {
 	if err == nil {
 		return watchdog.Done
@@ -157,7 +156,7 @@ func verdict(kind watchdog.CallKind, err error) watchdog.Verdict {
 		return watchdog.SessionLost
 	case driver.NotHeld:
 		if kind == watchdog.CallRelease {
-			return watchdog.Done // already done
+			return watchdog.Done // already released
 		}
 	case driver.Unavailable, driver.Overloaded:
 		return watchdog.Retry
@@ -167,7 +166,7 @@ func verdict(kind watchdog.CallKind, err error) watchdog.Verdict {
 		return watchdog.Refused
 	case driver.Yes:
 		if kind == watchdog.CallAcquire {
-			return watchdog.Retry // what was granted is told when asked again
+			return watchdog.Retry // the retry returns the grant
 		}
 		return watchdog.Done
 	}
@@ -186,75 +185,44 @@ func revocations(in []driver.Revocation) []watchdog.Revocation {
 	return out
 }
 
-// settle tells the machine what became of a call.
+// settle passes a call's result to the machine, and reports keepalives to OnKeepalive.
 func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.Duration) {
 	a := &c.action
 	s.mu.Lock()
 	delete(s.mu.calls, a.Call)
 	switch a.Send {
 	case watchdog.CallKeepalive:
-		s.mu.pulses = ranInto(o.err)
+		s.mu.keepaliveErr = callError(o.err)
 	case watchdog.CallAcquire:
 		if w := s.mu.waiters[a.Request]; w != nil {
-			w.last = ranInto(o.err)
+			w.lastErr = callError(o.err)
 			if o.err != nil && !c.aborted {
-				w.failure.Store(new(w.last))
+				w.failure.Store(new(w.lastErr))
 			}
 		}
 	case watchdog.CallRelease:
 		if h := s.mu.handles[a.Grant]; h != nil {
-			h.attempted(ranInto(o.err), r.Verdict)
+			h.recordReleaseAttempt(callError(o.err), r.Verdict)
 		}
 	case watchdog.CallEnd:
-		s.mu.ends = ranInto(o.err)
+		s.mu.endErr = callError(o.err)
 	}
 	if o.late {
-		s.perform(s.mu.m.SettleLate(s.now(), *a, c.began, r), o)
+		s.perform(s.mu.machine.SettleLate(s.now(), *a, c.began, r), o)
 	} else {
-		s.perform(s.mu.m.Settle(s.now(), a.Call, r), o)
+		s.perform(s.mu.machine.Settle(s.now(), a.Call, r), o)
 	}
-	if a.Send != watchdog.CallKeepalive || s.c.o.OnKeepalive == nil {
+	if a.Send != watchdog.CallKeepalive || s.c.cfg.OnKeepalive == nil {
 		s.mu.Unlock()
 		return
 	}
-	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.m.Failures(), Left: s.left()}
+	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.machine.Failures(), Left: s.remaining()}
 	for _, h := range s.mu.handles {
-		if h.loss == nil && !h.asked {
+		if h.loss == nil && !h.releaseCalled {
 			info.Locks = append(info.Locks, h.lock)
 		}
 	}
 	s.mu.Unlock()
 	slices.Sort(info.Locks)
-	s.c.o.OnKeepalive(info)
-}
-
-// left is how long the lease is good for; s.mu is held.
-func (s *session) left() time.Duration {
-	now := s.recheck()
-	if _, over := s.mu.m.Over(); over {
-		return 0
-	}
-	return max(s.mu.m.Deadline()-now, 0)
-}
-
-// grant makes the handle of a granted request; s.mu is held.
-func (s *session) grant(id watchdog.Request, g driver.Grant) {
-	w := s.mu.waiters[id]
-	delete(s.mu.waiters, id)
-	h := newHandle(s, w, g)
-	s.mu.handles[g.ID] = h
-	w.h = h
-	close(w.done)
-	w.settle()
-}
-
-// checkToken refuses a grant whose token cannot be this lock's.
-func checkToken(h *Handle) error {
-	if err := h.token.Validate(); err != nil {
-		return fmt.Errorf("engine returned an unusable token: %w", err)
-	}
-	if h.token.Lock != h.lock {
-		return fmt.Errorf("engine returned a token for lock %q", h.token.Lock)
-	}
-	return nil
+	s.c.cfg.OnKeepalive(info)
 }

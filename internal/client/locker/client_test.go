@@ -18,7 +18,7 @@ import (
 )
 
 func TestAcquireOptionsAreChecked(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		ok := func() error { return nil }
 		for _, opts := range [][]holdfast.AcquireOption{
@@ -73,7 +73,7 @@ func TestCasebookC36_SleepEndsTheLease(t *testing.T) {
 	}
 	for name, look := range looks {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				var slept time.Duration
 				o := b.options()
 				o.Clock = func() time.Duration { return b.clock() + slept }
@@ -98,7 +98,7 @@ func TestCasebookC36_SleepEndsTheLease(t *testing.T) {
 }
 
 func TestCasebookC36_SleepIsNoticedUnasked(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		var slept time.Duration
 		var mu sync.Mutex
 		o := b.options()
@@ -167,7 +167,7 @@ func TestCasebookC20_DroppedGrant(t *testing.T) {
 }
 
 func TestServiceIsNotThere(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		down := &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "connection refused"}
 		link.On(func(drivertest.Call) drivertest.Fault { return drivertest.Fault{Refuse: down} })
@@ -208,7 +208,7 @@ func TestServiceIsNotThere(t *testing.T) {
 // TestSlowOpen: a lease counts from before the open left, so an answer that
 // comes late is worth little, and one that comes after it nothing.
 func TestSlowOpen(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		o := b.options()
 		o.OpenTimeout = time.Minute
 		l, link := b.locker(o)
@@ -234,7 +234,7 @@ func TestSlowOpen(t *testing.T) {
 }
 
 func TestSessionIsReusedWhileWarmAndThenEnded(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		for range 50 {
 			if err := b.acquire(l, "x").Release(b.ctx); err != nil {
@@ -258,7 +258,7 @@ func TestSessionIsReusedWhileWarmAndThenEnded(t *testing.T) {
 
 // TestIdleSessionWasEndedByTheService: nothing was held, so nobody need know.
 func TestIdleSessionWasEndedByTheService(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		o := b.options()
 		o.Label = "idle"
 		l, _ := b.locker(o)
@@ -279,7 +279,7 @@ func TestIdleSessionWasEndedByTheService(t *testing.T) {
 }
 
 func TestClose(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		a, _ := b.locker(b.options())
 		l, link := b.locker(b.options())
 		g := b.acquire(a, "x")
@@ -326,7 +326,7 @@ func TestClose(t *testing.T) {
 
 // TestCloseWhileOpening: a session that opens after Close is ended.
 func TestCloseWhileOpening(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		link.On(func(c drivertest.Call) drivertest.Fault {
 			if c.Op == drivertest.OpOpen {
@@ -354,7 +354,7 @@ func TestCloseWhileOpening(t *testing.T) {
 }
 
 func TestManyAtOnce(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		var all sync.WaitGroup
 		for i := range 50 {
@@ -382,7 +382,7 @@ func TestManyAtOnce(t *testing.T) {
 
 // TestManyWaitInOneSession: all are cancelled, and none stays in the queue.
 func TestManyWaitInOneSession(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		ctx, cancel := context.WithCancel(b.ctx)
 		defer cancel()

@@ -7,28 +7,28 @@ import (
 	"time"
 )
 
-// sleepJump is the least difference between wall clock and monotonic clock
-// that is taken for sleep.
+// sleepJump is the smallest lead of the wall clock over the monotonic clock that is
+// treated as a suspension.
 const sleepJump = time.Second
 
-var sleepless = struct {
+var fallbackClock = struct {
 	sync.Mutex
 	last    time.Time
 	elapsed time.Duration
 }{last: time.Now()}
 
-// sinceBoot is the monotonic clock, which does not count sleep everywhere; so
-// the time by which the wall clock jumps ahead of it is counted as well. A
-// wall clock set forward costs leases, and never safety.
+// sinceBoot reads the monotonic clock. On some systems that stops during a suspension, so
+// forward jumps of the wall clock count too. Setting the wall clock forward can lose a
+// lease, but is never unsafe.
 func sinceBoot() time.Duration {
-	sleepless.Lock()
-	defer sleepless.Unlock()
+	fallbackClock.Lock()
+	defer fallbackClock.Unlock()
 	now := time.Now()
-	step := now.Sub(sleepless.last)
-	if wall := now.Round(0).Sub(sleepless.last.Round(0)); wall > step+sleepJump {
+	step := now.Sub(fallbackClock.last)
+	if wall := now.Round(0).Sub(fallbackClock.last.Round(0)); wall > step+sleepJump {
 		step = wall
 	}
-	sleepless.last = now
-	sleepless.elapsed += step
-	return sleepless.elapsed
+	fallbackClock.last = now
+	fallbackClock.elapsed += step
+	return fallbackClock.elapsed
 }

@@ -41,7 +41,7 @@ func TestDeadlineErrorNamesItsCause(t *testing.T) {
 		}, holdfast.ErrBusy, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				holder, _ := b.locker(b.options())
 				defer b.acquire(holder, "a").Release(b.ctx)
 				waiter, link := b.locker(b.options())
@@ -63,7 +63,7 @@ func TestDeadlineErrorNamesItsCause(t *testing.T) {
 }
 
 func TestOutageIsNotTheCallersDeadline(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		link.Cut()
 		if _, err := l.Acquire(b.ctx, "a"); !errors.Is(err, holdfast.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
@@ -73,7 +73,7 @@ func TestOutageIsNotTheCallersDeadline(t *testing.T) {
 }
 
 func TestLossKeepsTheCauseOfAnAbortedKeepalive(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		g := b.acquire(l, "a")
 		link.On(func(drivertest.Call) drivertest.Fault {
@@ -89,7 +89,7 @@ func TestLossKeepsTheCauseOfAnAbortedKeepalive(t *testing.T) {
 // A failure just after the periodic repeat of a wait starts a new outage; it does
 // not continue one that ended a TTL ago.
 func TestWaiterSurvivesSeparateOutages(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		holder, _ := b.locker(b.options())
 		g := b.acquire(holder, "a")
 		time.AfterFunc(5*ttl, func() { _ = g.Release(b.ctx) })

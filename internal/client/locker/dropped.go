@@ -7,10 +7,10 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// drops says that nothing leads to the handle any more.
-func (h *Handle) drops() {
+// markDropped is called by the runtime when the grant's context is unreachable.
+func (h *Handle) markDropped() {
 	h.dropped.Store(true)
-	h.s.drops.Store(true) // after the handle's own: the tick looks here first
+	h.s.hasDropped.Store(true) // set last, because tick reads it first
 }
 
 // abandonDropped gives up the grants that were garbage collected. s.mu is held.
@@ -18,14 +18,14 @@ func (s *session) abandonDropped() {
 	lock, held := "", 0
 	for _, h := range s.mu.handles {
 		switch {
-		case !h.dropped.Swap(false) || h.asked || h.done:
+		case !h.dropped.Swap(false) || h.releaseCalled || h.released:
 		case h.loss != nil:
-			h.asked = true
-			s.perform(s.mu.m.Release(s.now(), h.id, true), outcome{})
+			h.releaseCalled = true
+			s.perform(s.mu.machine.Release(s.now(), h.id, true), outcome{})
 		default:
 			lock, held = h.lock, held+1
-			s.say("grant dropped without a release", "lock", h.lock, "grant", h.id)
-			s.perform(s.mu.m.Fail(s.now(), h.id, watchdog.Dropped), outcome{})
+			s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
+			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped), outcome{})
 		}
 	}
 	if held > 0 {

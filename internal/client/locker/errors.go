@@ -46,7 +46,7 @@ type Errors interface {
 	WaitLost(cause watchdog.Cause, err error) error
 }
 
-// kindOf maps the kinds that engines know to sentinels of this package.
+// kindOf returns the sentinel for a driver error, or nil.
 func kindOf(err error) error {
 	switch driver.KindOf(err) {
 	case driver.Invalid:
@@ -69,14 +69,14 @@ func kindOf(err error) error {
 		return ErrLimit
 	case driver.SessionLost:
 		return ErrSessionLost
-	case driver.NotHeld: // granted, and taken back before the answer came
+	case driver.NotHeld: // granted, but revoked before the response arrived
 		return ErrLost
 	}
 	return nil
 }
 
-// endOf returns why ctx ended, such that both ctx.Err and its cause are wrapped.
-func endOf(ctx context.Context) error {
+// contextError returns an error that wraps both ctx.Err and the cause of ctx.
+func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if cause == nil || errors.Is(cause, err) {
 		return err
@@ -89,16 +89,16 @@ func endOf(ctx context.Context) error {
 func interrupted(ctx context.Context, obstacle error) (kind, err error) {
 	switch {
 	case ctx.Err() != context.DeadlineExceeded:
-		return nil, endOf(ctx)
+		return nil, contextError(ctx)
 	case obstacle == ErrBusy:
-		return ErrBusy, endOf(ctx)
+		return ErrBusy, contextError(ctx)
 	}
-	return cmp.Or(kindOf(obstacle), ErrUnavailable), fmt.Errorf("%w: %w", endOf(ctx), obstacle)
+	return cmp.Or(kindOf(obstacle), ErrUnavailable), fmt.Errorf("%w: %w", contextError(ctx), obstacle)
 }
 
-// ranInto is what a call ran into, without the end of the call's own context,
-// which must not be taken for that of the caller's.
-func ranInto(err error) error {
+// callError returns the error of a driver call. It hides the end of the call's own
+// context, which the user must not mistake for the end of theirs.
+func callError(err error) error {
 	if err == nil {
 		return nil
 	}

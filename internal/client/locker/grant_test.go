@@ -28,7 +28,7 @@ func (g *gate) Name() string { return g.name }
 func (g *gate) Arm(ctx context.Context, t fence.Token) error { return g.arm(ctx, t) }
 
 func TestGatesAreArmedInOrderBeforeTheGrant(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		var armed []string
 		mk := func(name string) *gate {
@@ -60,7 +60,7 @@ func TestGateThatCannotBeArmed(t *testing.T) {
 		"exits":   {func(context.Context, fence.Token) error { runtime.Goexit(); return nil }, holdfast.ErrArm, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				l, _ := b.locker(b.options())
 				bad := &gate{"ledger", c.arm}
 				began := time.Now()
@@ -84,7 +84,7 @@ func TestGateThatCannotBeArmed(t *testing.T) {
 func TestArmingEndsWithContextLossAndPanic(t *testing.T) {
 	hang := func(ctx context.Context, _ fence.Token) error { <-ctx.Done(); return ctx.Err() }
 	t.Run("context", func(t *testing.T) {
-		bubble(t, func(b *bench) {
+		bubble(t, func(b *fixture) {
 			l, _ := b.locker(b.options())
 			ctx, cancel := context.WithTimeout(b.ctx, time.Second)
 			defer cancel()
@@ -95,7 +95,7 @@ func TestArmingEndsWithContextLossAndPanic(t *testing.T) {
 		})
 	})
 	t.Run("loss", func(t *testing.T) {
-		bubble(t, func(b *bench) {
+		bubble(t, func(b *fixture) {
 			l, link := b.locker(b.options())
 			b.acquire(l, "other")
 			pass(time.Second) // so that the lease ends before the bound on arming
@@ -106,7 +106,7 @@ func TestArmingEndsWithContextLossAndPanic(t *testing.T) {
 		})
 	})
 	t.Run("panic", func(t *testing.T) {
-		bubble(t, func(b *bench) {
+		bubble(t, func(b *fixture) {
 			l, _ := b.locker(b.options())
 			func() {
 				defer func() {
@@ -122,7 +122,7 @@ func TestArmingEndsWithContextLossAndPanic(t *testing.T) {
 }
 
 func TestRun(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		boom := errors.New("boom")
 		type key struct{}
@@ -176,7 +176,7 @@ func TestRun(t *testing.T) {
 // TestReleaseOfALongLease: to let go takes seconds at most, however long the
 // lease is and whoever is away.
 func TestReleaseOfALongLease(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(&holdfast.Options{TTL: time.Hour})
 		g := b.acquire(l, "x")
 		link.Cut()
@@ -196,7 +196,7 @@ func TestReleaseOfALongLease(t *testing.T) {
 // TestReleaseThatNobodyConfirms: when the lease has run out the client stops
 // asking, and does not claim that the service has answered.
 func TestReleaseThatNobodyConfirms(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		g := b.acquire(l, "x")
 		link.Cut()
@@ -213,7 +213,7 @@ func TestReleaseThatNobodyConfirms(t *testing.T) {
 // TestNestedGrants: one grant's context may be used to acquire another lock of
 // the same session, and ends nothing but itself.
 func TestNestedGrants(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		outer := b.acquire(l, "outer")
 		inner, err := l.Acquire(outer.Context(), "inner")
@@ -240,7 +240,7 @@ func TestNestedGrants(t *testing.T) {
 }
 
 func TestReleaseIsConfirmedOnceForAll(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		g := b.acquire(l, "x")
 		link.On(func(c drivertest.Call) drivertest.Fault { return drivertest.Fault{Before: time.Second} })
@@ -265,7 +265,7 @@ func TestReleaseIsConfirmedOnceForAll(t *testing.T) {
 // TestReleaseIsRefused: a final no is told at once, and not tried again unless
 // asked.
 func TestReleaseIsRefused(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		keep := b.acquire(l, "keep")
 		g := b.acquire(l, "x")
@@ -314,7 +314,7 @@ type promptSession struct {
 func (s *promptSession) OnNewLeader(f func()) { s.p.prompt.Store(&f) }
 
 func TestKeepaliveAtOnceForANewLeader(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		p := &prompter{Driver: b.service.Driver()}
 		var pulses []holdfast.PulseInfo
 		o := b.options()
@@ -364,7 +364,7 @@ func TestEngineWithoutUsableTokens(t *testing.T) {
 		"other lock": func(g *driver.Grant) { g.Token.Lock = "y" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				l, _ := b.lockerOn(badGrants{b.service.Driver(), spoil}, b.options())
 				if g, err := l.Acquire(b.ctx, "x"); g != nil || err == nil || !strings.Contains(err.Error(), "engine returned") {
 					b.Errorf("%v, %v, want an error about the engine", g, err)

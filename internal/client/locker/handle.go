@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
@@ -15,35 +14,35 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// Handle is what a Grant and a Hold are made of. It must not lead back to
-// them, nor to a locker, so that the runtime can tell when these are dropped.
+// A Handle is the state behind a holdfast.Grant or Hold. It must not refer to either, or
+// to its [LeaseContext], so that the garbage collector can tell when the user drops them.
 type Handle struct {
-	s          *session
-	id         string
-	lock       string
-	token      fence.Token
-	ctx        context.Context // ends with the grant
-	cancel     context.CancelCauseFunc
-	untilClose bool            // it stays held when it is no longer reachable
-	watched    bool            // it has a liveness callback
-	cleanup    runtime.Cleanup // calls drops; set before the handle is handed out
+	s           *session
+	id          string
+	lock        string
+	token       fence.Token
+	ctx         context.Context // ends with the grant
+	cancel      context.CancelCauseFunc
+	cleanup     runtime.Cleanup // calls markDropped; set by Bind
+	untilClose  bool
+	hasLiveness bool
 
-	// dropped is set when neither a Grant nor its context leads here any
-	// more. The session's next tick sees it: the runtime's own goroutine
-	// must not touch timers of a testing/synctest bubble.
+	// dropped is set when the LeaseContext is garbage collected. The session's next tick
+	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a
+	// testing/synctest bubble.
 	dropped atomic.Bool
 
-	// Guarded by s.mu:
-	asked     bool            // Release was called
-	done      bool            // the service confirmed the release
-	ended     bool            // ctx is cancelled
-	contended chan struct{}   // made on first use; closed when ended
-	loss      error           // from Errors.GrantLost
-	fault     error           // what the liveness callback said last
-	values    context.Context // of the first Release
-	released  error           // why the last attempt to release failed
-	calling   chan struct{}   // closed when the last call of the liveness callback has ended
-	answered  chan struct{}   // closed when the release is confirmed or refused; nil unless one waits
+	// Guarded by s.mu.
+	releaseCalled bool
+	released      bool            // the service confirmed the release
+	ended         bool            // ctx is cancelled
+	contended     chan struct{}   // made on first use; closed when ended
+	loss          error           // from Errors.GrantLost
+	livenessErr   error           // the failure that ended the liveness checks
+	values        context.Context // of the first Release
+	releaseErr    error           // of the last attempt to release
+	checkDone     chan struct{}   // closed when the latest liveness check has returned
+	answered      chan struct{}   // closed when the release is confirmed or refused; nil unless awaited
 }
 
 func newHandle(s *session, w *waiter, g driver.Grant) *Handle {
@@ -52,16 +51,16 @@ func newHandle(s *session, w *waiter, g driver.Grant) *Handle {
 }
 
 func (h *Handle) wrap(op string, kind, err error) error {
-	return h.s.c.o.Errors.CallFailed(op, h.lock, kind, err)
+	return h.s.c.cfg.Errors.CallFailed(op, h.lock, kind, err)
 }
 
-// lose, contend, confirm and attempted are called with s.mu held.
+// lose, contend, confirm and recordReleaseAttempt are called with s.mu held.
 
 func (h *Handle) lose(a watchdog.Action, err error) {
-	err = cmp.Or(h.fault, err)
-	h.loss = h.s.c.o.Errors.GrantLost(h.lock, a.Cause, a.By, err)
+	err = cmp.Or(h.livenessErr, err)
+	h.loss = h.s.c.cfg.Errors.GrantLost(h.lock, a.Cause, a.By, err)
 	h.s.c.losses.Add(1)
-	h.s.say("lock lost", "lock", h.lock, "grant", h.id, "cause", a.Cause.String(), "by", a.By, "error", err)
+	h.s.warn("lock lost", "lock", h.lock, "grant", h.id, "cause", a.Cause.String(), "by", a.By, "error", err)
 	h.end(h.loss)
 }
 
@@ -74,13 +73,13 @@ func (h *Handle) contend() {
 
 // confirm is called once, when the service has confirmed the release.
 func (h *Handle) confirm() {
-	h.done = true
+	h.released = true
 	delete(h.s.mu.handles, h.id)
 	h.wakeReleases()
 }
 
-func (h *Handle) attempted(err error, v watchdog.Verdict) {
-	h.released = err
+func (h *Handle) recordReleaseAttempt(err error, v watchdog.Verdict) {
+	h.releaseErr = err
 	if v == watchdog.Refused {
 		h.wakeReleases()
 	}
@@ -128,23 +127,23 @@ func (h *Handle) Contended() <-chan struct{} {
 func (h *Handle) State() watchdog.State {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
-	now := h.s.recheck()
+	now := h.s.checkExpiry()
 	switch {
 	case h.loss != nil:
 		return watchdog.Lost
-	case h.done:
+	case h.released:
 		return watchdog.Released
-	case h.asked:
+	case h.releaseCalled:
 		return watchdog.Releasing
 	}
-	return h.s.mu.m.State(now, h.id)
+	return h.s.mu.machine.State(now, h.id)
 }
 
 // Loss returns the error of [Errors.GrantLost] if the grant was lost, and nil otherwise.
 func (h *Handle) Loss() error {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
-	h.s.recheck()
+	h.s.checkExpiry()
 	return h.loss
 }
 
@@ -152,11 +151,11 @@ func (h *Handle) Loss() error {
 func (h *Handle) Err() error {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
-	h.s.recheck()
+	h.s.checkExpiry()
 	switch {
 	case h.loss != nil:
 		return h.loss
-	case h.asked:
+	case h.releaseCalled:
 		return ErrReleased
 	}
 	return nil
@@ -166,8 +165,8 @@ func (h *Handle) Err() error {
 func (h *Handle) Remaining() time.Duration {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
-	left := h.s.left()
-	if h.loss != nil || h.asked {
+	left := h.s.remaining()
+	if h.loss != nil || h.releaseCalled {
 		return 0
 	}
 	return left
@@ -176,21 +175,21 @@ func (h *Handle) Remaining() time.Duration {
 // Release releases the grant and waits a bounded time for the confirmation. It uses only
 // the values of ctx. failed reports that the guarded work failed.
 func (h *Handle) Release(ctx context.Context, failed bool) error {
-	if h.watched {
-		defer h.lastCall()
+	if h.hasLiveness {
+		defer h.awaitCheck()
 	}
 	s := h.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h.ask(ctx, failed)
-	answered := h.done || s.mu.m.Finished() || h.awaitAnswer()
+	h.requestRelease(ctx, failed)
+	answered := h.released || s.mu.machine.Finished() || h.awaitAnswer()
 	switch {
-	case h.done || s.mu.m.Finished():
+	case h.released || s.mu.machine.Finished():
 		return nil
 	case answered:
-		return h.wrap("release", kindOf(h.released), h.released)
+		return h.wrap("release", kindOf(h.releaseErr), h.releaseErr)
 	}
-	return h.wrap("release", ErrReleasePending, cmp.Or(h.released, errNoAnswer))
+	return h.wrap("release", ErrReleasePending, cmp.Or(h.releaseErr, errNoAnswer))
 }
 
 // awaitAnswer reports whether the release was answered in time. s.mu is held, and
@@ -202,14 +201,14 @@ func (h *Handle) awaitAnswer() (ok bool) {
 	}
 	answered := h.answered
 	var timer *time.Timer
-	if n := len(s.mu.timers) - 1; n >= 0 {
-		timer, s.mu.timers = s.mu.timers[n], s.mu.timers[:n]
+	if n := len(s.mu.idleTimers) - 1; n >= 0 {
+		timer, s.mu.idleTimers = s.mu.idleTimers[n], s.mu.idleTimers[:n]
 	} else {
-		timer = time.NewTimer(mostRelease)
+		timer = time.NewTimer(maxReleaseWait)
 	}
 	s.mu.Unlock()
 	h.cleanup.Stop()
-	timer.Reset(s.c.releaseBound())
+	timer.Reset(s.c.releaseTimeout())
 	select {
 	case <-answered:
 		ok = true
@@ -217,111 +216,26 @@ func (h *Handle) awaitAnswer() (ok bool) {
 	}
 	timer.Stop()
 	s.mu.Lock()
-	s.mu.timers = append(s.mu.timers, timer)
+	s.mu.idleTimers = append(s.mu.idleTimers, timer)
 	return ok
 }
 
-// ask starts or hurries the release. s.mu is held.
-func (h *Handle) ask(ctx context.Context, failed bool) {
-	now := watchdog.Moment{At: h.s.recheck(), Jitter: uint16(rand.Uint32())}
-	if !h.asked {
-		h.asked, h.values = true, ctx
+// requestRelease starts the release, or retries it at once. s.mu is held.
+func (h *Handle) requestRelease(ctx context.Context, failed bool) {
+	now := watchdog.Moment{At: h.s.checkExpiry(), Jitter: uint16(rand.Uint32())}
+	if !h.releaseCalled {
+		h.releaseCalled, h.values = true, ctx
 		h.end(ErrReleased)
 	}
-	h.s.perform(h.s.mu.m.Release(now, h.id, failed), outcome{})
+	h.s.perform(h.s.mu.machine.Release(now, h.id, failed), outcome{})
 }
 
-// prepare makes a granted handle ready to hand out: its gates are armed and
-// its liveness is watched. If that fails, the grant is released.
-func (h *Handle) prepare(ctx context.Context, req *Request) (err error) {
-	op := req.Op()
-	ready := false
-	defer func() {
-		if !ready { // also when a gate panics
-			_ = h.Release(ctx, true) // if not confirmed, it goes on in the background
-		}
-	}()
-	if len(req.Gates) > 0 {
-		if err := h.arm(ctx, req.Gates); err != nil {
-			var kind error
-			if _, stale := errors.AsType[*fence.StaleError](err); stale {
-				kind = ErrSuperseded
-			}
-			return h.wrap(op, kind, err)
-		}
-	}
-	if ctx.Err() != nil {
-		return h.wrap(op, nil, endOf(ctx))
-	}
-	if loss := h.Loss(); loss != nil {
-		return h.wrap(op, nil, loss)
-	}
-	if req.Liveness != nil {
-		h.watched = true
-		go h.watch(*req.Liveness)
-	}
-	h.untilClose = req.UntilClose
-	ready = true
-	return nil
-}
-
-// Gate is holdfast.Gate.
-type Gate interface {
-	Arm(ctx context.Context, t fence.Token) error
-}
-
-// arm arms all gates in order, within ctx and the lease (E3).
-func (h *Handle) arm(ctx context.Context, gates []Gate) error {
-	armCtx, cancel := context.WithCancelCause(h.ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(endOf(ctx)) })()
-	lease := h.s.c.o.TTL - h.s.c.o.Margin
-	armCtx, stop := context.WithTimeoutCause(armCtx, lease, fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, lease))
-	defer stop()
-	for i, g := range gates {
-		if err := armOne(armCtx, g, h.token); err != nil {
-			if armCtx.Err() != nil {
-				err = fmt.Errorf("%w (%w)", context.Cause(armCtx), err)
-			}
-			return h.s.c.o.Errors.GateFailed(g, i, err)
-		}
-	}
-	return nil
-}
-
-// armOne returns at the latest when ctx ends, whatever the gate does. A gate
-// that arms later raises its mark to a dead number, which harms nobody (E3).
-func armOne(ctx context.Context, g Gate, t fence.Token) error {
-	type result struct {
-		err      error
-		panicked any
-	}
-	done := make(chan result, 1)
-	go func() {
-		r := result{err: errors.New("the gate's goroutine exited without returning")}
-		defer func() {
-			r.panicked = recover()
-			done <- r
-		}()
-		r.err = g.Arm(ctx, t)
-	}()
-	select {
-	case r := <-done:
-		if r.panicked != nil {
-			panic(r.panicked) // in the caller's goroutine, where it can be recovered
-		}
-		return r.err
-	case <-ctx.Done():
-		return errors.New("the gate did not answer in time")
-	}
-}
-
-// Run calls fn and releases after it returned, panicked, or ended its
-// goroutine (C33).
+// Run calls fn with a context that ends with ctx or with lease, the grant's context. It
+// releases the grant after fn has returned, panicked or ended its goroutine.
 func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.Context) error) (err error) {
 	runCtx, cancel := context.WithCancelCause(lease)
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() { cancel(endOf(ctx)) })()
+	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
 	failed := true
 	defer func() {
 		loss := h.Loss()
@@ -336,45 +250,4 @@ func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.C
 	err = fn(runCtx)
 	failed = err != nil
 	return err
-}
-
-// LeaseContext is the context of a grant. It asks the clock at every look, so
-// that no work starts on a lease that ran out while the machine slept (C36).
-type LeaseContext struct {
-	context.Context
-	h *Handle
-}
-
-// Bind makes c the context of the grant. It must be called once, before the handle is
-// shared. c should be a field of the object that the user holds: when that object is
-// garbage collected, the grant is abandoned, unless the request said UntilClose.
-func (h *Handle) Bind(c *LeaseContext) {
-	*c = LeaseContext{Context: h.ctx, h: h}
-	if !h.untilClose {
-		h.cleanup = runtime.AddCleanup(c, (*Handle).drops, h)
-	}
-}
-
-func (c *LeaseContext) check() {
-	c.h.s.mu.Lock()
-	defer c.h.s.mu.Unlock()
-	c.h.s.recheck()
-}
-
-// Done implements [context.Context].
-func (c *LeaseContext) Done() <-chan struct{} {
-	c.check()
-	return c.Context.Done()
-}
-
-// Err implements [context.Context].
-func (c *LeaseContext) Err() error {
-	c.check()
-	return c.Context.Err()
-}
-
-// Value implements [context.Context].
-func (c *LeaseContext) Value(key any) any {
-	c.check()
-	return c.Context.Value(key)
 }

@@ -24,7 +24,7 @@ func (h stuckHandler) Handle(context.Context, slog.Record) error {
 // A log that nobody reads must not keep the holders from learning that their
 // leases have run out.
 func TestAStuckLoggerHoldsNobodyUp(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		o := b.options()
 		h := stuckHandler{slog.DiscardHandler, make(chan struct{})}
 		o.Logger = slog.New(h)

@@ -12,7 +12,7 @@ import (
 // Who waits learns that the service has put it in the queue, once, and not
 // before; who is granted the lock at once does not.
 func TestQueuedIsToldByTheServiceOnly(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		holder, _ := b.locker(b.options())
 		none := make(chan struct{}, 2)
 		g := b.acquire(holder, "a", holdfast.Queued(none))

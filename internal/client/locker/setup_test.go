@@ -18,8 +18,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const ttl = 10 * time.Second
 
-// bench is one service and its clients in a bubble.
-type bench struct {
+// fixture is one service and its clients in a bubble.
+type fixture struct {
 	*testing.T
 	service *memlock.Service
 	start   time.Time
@@ -27,28 +27,28 @@ type bench struct {
 }
 
 // bubble runs a test on virtual time.
-func bubble(t *testing.T, run func(*bench)) {
+func bubble(t *testing.T, run func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{T: t, service: memlock.New(nil), start: time.Now(), ctx: t.Context()}
+		b := &fixture{T: t, service: memlock.New(nil), start: time.Now(), ctx: t.Context()}
 		t.Cleanup(func() { pass(10 * ttl) }) // a bubble ends when its goroutines have
 		t.Cleanup(b.service.Close)
 		run(b)
 	})
 }
 
-func (b *bench) clock() time.Duration { return time.Since(b.start) }
+func (b *fixture) clock() time.Duration { return time.Since(b.start) }
 
-func (b *bench) options() *holdfast.Options {
+func (b *fixture) options() *holdfast.Options {
 	return &holdfast.Options{TTL: ttl, Clock: b.clock, Host: "test"}
 }
 
-func (b *bench) locker(o *holdfast.Options) (*holdfast.FencedLocker, *drivertest.Link) {
+func (b *fixture) locker(o *holdfast.Options) (*holdfast.FencedLocker, *drivertest.Link) {
 	b.Helper()
 	return b.lockerOn(b.service.Driver(), o)
 }
 
-func (b *bench) lockerOn(d driver.Fenced, o *holdfast.Options) (*holdfast.FencedLocker, *drivertest.Link) {
+func (b *fixture) lockerOn(d driver.Fenced, o *holdfast.Options) (*holdfast.FencedLocker, *drivertest.Link) {
 	b.Helper()
 	link := drivertest.NewFencedLink(d)
 	l, err := holdfast.NewFencedLocker(link, o)
@@ -62,7 +62,7 @@ func (b *bench) lockerOn(d driver.Fenced, o *holdfast.Options) (*holdfast.Fenced
 	return l, link.Link
 }
 
-func (b *bench) acquire(l *holdfast.FencedLocker, lock string, opts ...holdfast.AcquireOption) *holdfast.Grant {
+func (b *fixture) acquire(l *holdfast.FencedLocker, lock string, opts ...holdfast.AcquireOption) *holdfast.Grant {
 	b.Helper()
 	g, err := l.Acquire(b.ctx, lock, opts...)
 	if err != nil {
@@ -75,7 +75,7 @@ func (b *bench) acquire(l *holdfast.FencedLocker, lock string, opts ...holdfast.
 func pass(d time.Duration) { <-time.After(d + time.Microsecond) }
 
 // free fails the test unless nobody holds or waits for the lock.
-func (b *bench) free(lock string) {
+func (b *fixture) free(lock string) {
 	b.Helper()
 	if v := b.service.Lock(lock); v.Holder != nil || v.Waiters != 0 {
 		b.Errorf("lock %q is held by %+v, %d waiting", lock, v.Holder, v.Waiters)

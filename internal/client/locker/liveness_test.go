@@ -11,7 +11,7 @@ import (
 // What the callback looks at may be gone once Release has returned, also when
 // a call of it was due at that very moment.
 func TestAliveIsNotCalledAfterRelease(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		late := 0
 		for range 300 {
@@ -40,7 +40,7 @@ func TestAliveIsNotCalledAfterRelease(t *testing.T) {
 
 // A release waits for a call that is under way, but not for one that hangs.
 func TestReleaseWaitsForTheLastCallOfAlive(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, _ := b.locker(b.options())
 		for takes, want := range map[time.Duration]time.Duration{300 * time.Millisecond: 300 * time.Millisecond, time.Minute: time.Second} {
 			began := make(chan struct{}, 1)

@@ -19,7 +19,7 @@ import (
 
 // expel ends the session of a label, as an operator or its expiry does, and
 // reports whether there was one.
-func (b *bench) expel(label string) bool {
+func (b *fixture) expel(label string) bool {
 	b.Helper()
 	ids := b.service.SessionsOf(label)
 	for _, id := range ids {
@@ -30,7 +30,7 @@ func (b *bench) expel(label string) bool {
 	return len(ids) > 0
 }
 
-func (b *bench) labelled(label string) (*holdfast.FencedLocker, *drivertest.Link) {
+func (b *fixture) labelled(label string) (*holdfast.FencedLocker, *drivertest.Link) {
 	b.Helper()
 	o := b.options()
 	o.Label = label
@@ -51,13 +51,13 @@ var acquirers = map[string]func(*holdfast.FencedLocker, context.Context, string)
 // TestAcquireInSessionThatHadEnded: the service has ended the session, and the
 // client does not know it yet when it asks for a lock: while it holds another,
 // holds the same, waits for a third, or has a release under way. The new
-// request was never confirmed, so it is begun anew, and nobody need know; what
+// request was never confirmed, so it restarts, and nobody need know; what
 // was held or really waited for is lost.
 func TestAcquireInSessionThatHadEnded(t *testing.T) {
 	for name, acquire := range acquirers {
 		for _, asks := range []string{"held", "other"} { // the lock that is lost, or another
 			t.Run(name+" "+asks, func(t *testing.T) {
-				bubble(t, func(b *bench) {
+				bubble(t, func(b *fixture) {
 					a, _ := b.labelled("a")
 					other, _ := b.locker(b.options())
 					guard := b.acquire(other, "guarded")
@@ -103,7 +103,7 @@ func TestAcquireInSessionThatHadEnded(t *testing.T) {
 func TestAcquireAfterFreeze(t *testing.T) {
 	for name, acquire := range acquirers {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				for seed := range uint64(150) {
 					b.freezeRound(rand.New(rand.NewPCG(seed, 1)), fmt.Sprintf("seed %d", seed), name == "try", acquire)
 				}
@@ -112,7 +112,7 @@ func TestAcquireAfterFreeze(t *testing.T) {
 	}
 }
 
-func (b *bench) freezeRound(rng *rand.Rand, round string, try bool, acquire func(*holdfast.FencedLocker, context.Context, string) (*holdfast.Grant, error)) {
+func (b *fixture) freezeRound(rng *rand.Rand, round string, try bool, acquire func(*holdfast.FencedLocker, context.Context, string) (*holdfast.Grant, error)) {
 	a, link := b.labelled(round)
 	// near is d, give or take a few milliseconds, or exactly d.
 	near := func(d time.Duration) time.Duration {
@@ -124,7 +124,7 @@ func (b *bench) freezeRound(rng *rand.Rand, round string, try bool, acquire func
 	switch rng.IntN(3) {
 	case 0: // ended at the service, and the client wakes to no answer but that
 		expelled = b.expel(round)
-	case 1: // the line is held up until about the client's, or the service's deadline
+	case 1: // the link is frozen until about the client's, or the service's deadline
 		link.Freeze()
 		left := g.Deadline()
 		pass(near([]time.Duration{left, left + ttl/10, left + ttl/2}[rng.IntN(3)]))
@@ -159,7 +159,7 @@ func (b *bench) freezeRound(rng *rand.Rand, round string, try bool, acquire func
 	case lock == "x" && !try && !expelled && g.State() == holdfast.StateHeld && errors.Is(err, context.DeadlineExceeded):
 		// the client slept too little: it still holds the lock
 	case lock == "x" && !try && !expelled && errors.Is(err, holdfast.ErrSessionLost):
-		// it stood in the queue behind its own old grant, with which it ended
+		// it was queued behind its own old grant, with which it ended
 	default:
 		b.Errorf("%s: expelled %v, old grant %v: %v", round, expelled, g.Err(), err)
 	}
@@ -173,9 +173,9 @@ func (b *bench) freezeRound(rng *rand.Rand, round string, try bool, acquire func
 }
 
 // TestSleepBeforeAnyAnswer: the machine sleeps between the request and every
-// answer, so the lease is over when it wakes; the request is begun anew.
+// answer, so the lease is over when it wakes; the request restarts.
 func TestSleepBeforeAnyAnswer(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		var slept atomic.Int64
 		o := b.options()
 		o.Clock = func() time.Duration { return b.clock() + time.Duration(slept.Load()) }
@@ -203,7 +203,7 @@ func TestSleepBeforeAnyAnswer(t *testing.T) {
 func TestSessionsThatEndAtOnce(t *testing.T) {
 	for name, acquire := range acquirers {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(b *bench) {
+			bubble(t, func(b *fixture) {
 				l, link := b.locker(b.options())
 				gone := &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "no such session"}
 				link.On(func(c drivertest.Call) drivertest.Fault {
@@ -234,7 +234,7 @@ func TestSessionsThatEndAtOnce(t *testing.T) {
 // TestTextOfALostWait: it says in words what happened, says nothing twice, and
 // is not taken for the end of the caller's own context.
 func TestTextOfALostWait(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		holder, _ := b.locker(b.options())
 		b.acquire(holder, "x")
 		l, link := b.locker(b.options())
@@ -253,7 +253,7 @@ func TestTextOfALostWait(t *testing.T) {
 // TestNoAnswerIsNotTheEndOfTheCaller: what a call of ours ran into when its
 // time was up, is not found by errors.Is as the end of the caller's context.
 func TestNoAnswerIsNotTheEndOfTheCaller(t *testing.T) {
-	bubble(t, func(b *bench) {
+	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
 		g := b.acquire(l, "x")
 		link.Cut()

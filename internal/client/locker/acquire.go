@@ -1,0 +1,206 @@
+package locker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/fence"
+)
+
+// Request describes one acquire. See the options of package holdfast.
+type Request struct {
+	Lock       string
+	Try        bool // fail instead of waiting
+	Fenced     bool // require a valid token; otherwise the token is discarded
+	UntilClose bool
+	Gates      []Gate
+	Liveness   *Liveness
+	Extension  driver.Extension
+	Queued     chan<- struct{}
+}
+
+// Op returns the name of the operation, for errors.
+func (r *Request) Op() string {
+	if r.Try {
+		return "try"
+	}
+	return "acquire"
+}
+
+// Acquire returns a held lock whose gates are armed. After an error nothing stays held,
+// although the cancellation or release may finish in the background.
+func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
+	h, err := c.acquire(ctx, &req)
+	if err != nil {
+		return nil, err
+	}
+	if !req.Fenced {
+		h.token = fence.Token{}
+	} else if err := checkToken(h); err != nil {
+		_ = h.Release(ctx, false) // continues in the background if unconfirmed
+		return nil, c.cfg.Errors.CallFailed(req.Op(), req.Lock, nil, err)
+	}
+	if err := h.prepare(ctx, &req); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// checkToken rejects a grant whose token is malformed or belongs to another lock.
+func checkToken(h *Handle) error {
+	if err := h.token.Validate(); err != nil {
+		return fmt.Errorf("engine returned an unusable token: %w", err)
+	}
+	if h.token.Lock != h.lock {
+		return fmt.Errorf("engine returned a token for lock %q", h.token.Lock)
+	}
+	return nil
+}
+
+// maxRestarts limits how often one acquire moves to a new session, in case the service
+// ends every session as soon as it is used.
+const maxRestarts = 5
+
+// acquire returns a handle, or an error with nothing held.
+//
+// If the session ends before the service has confirmed the request, the request restarts
+// in a new session. The caller need not know, because it had neither a grant nor a place
+// in the queue. A request that was queued has lost its place, and fails.
+func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
+	op, name := req.Op(), req.Lock
+	for restarts := 0; ; {
+		if ctx.Err() != nil {
+			return nil, c.cfg.Errors.CallFailed(op, name, nil, contextError(ctx))
+		}
+		s, err := c.session(ctx)
+		switch {
+		case errors.Is(err, ErrLockerClosed):
+			return nil, c.cfg.Errors.CallFailed(op, name, ErrLockerClosed, nil)
+		case err != nil && ctx.Err() != nil:
+			kind, err := interrupted(ctx, err)
+			return nil, c.cfg.Errors.CallFailed(op, name, kind, err)
+		case err != nil:
+			return nil, c.cfg.Errors.CallFailed(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
+		}
+		w, err := s.begin(ctx, req)
+		switch {
+		case errors.Is(err, errSessionOver):
+			continue // s is no longer the current session
+		case err != nil:
+			return nil, c.cfg.Errors.CallFailed(op, name, ErrLimit, err)
+		}
+		h, err := s.await(ctx, w)
+		if err == nil {
+			return h, nil
+		}
+		if w.restartable && restarts < maxRestarts {
+			c.restartBackoff(ctx, restarts)
+			restarts++
+			continue
+		}
+		return nil, c.cfg.Errors.CallFailed(op, name, w.kind, err)
+	}
+}
+
+// restartBackoff waits before every restart but the first.
+func (c *Client) restartBackoff(ctx context.Context, restarts int) {
+	if restarts == 0 {
+		return
+	}
+	pause := min(c.cfg.Interval/4, 100*time.Millisecond) << restarts
+	timer := time.NewTimer(pause/2 + rand.N(pause/2+1))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// prepare arms the gates and starts the liveness check. On failure it releases the grant.
+func (h *Handle) prepare(ctx context.Context, req *Request) (err error) {
+	op := req.Op()
+	ready := false
+	defer func() {
+		if !ready { // also when a gate panics
+			_ = h.Release(ctx, true) // continues in the background if unconfirmed
+		}
+	}()
+	if len(req.Gates) > 0 {
+		if err := h.arm(ctx, req.Gates); err != nil {
+			var kind error
+			if _, stale := errors.AsType[*fence.StaleError](err); stale {
+				kind = ErrSuperseded
+			}
+			return h.wrap(op, kind, err)
+		}
+	}
+	if ctx.Err() != nil {
+		return h.wrap(op, nil, contextError(ctx))
+	}
+	if loss := h.Loss(); loss != nil {
+		return h.wrap(op, nil, loss)
+	}
+	if req.Liveness != nil {
+		h.hasLiveness = true
+		go h.monitorLiveness(*req.Liveness)
+	}
+	h.untilClose = req.UntilClose
+	ready = true
+	return nil
+}
+
+// Gate is holdfast.Gate.
+type Gate interface {
+	Arm(ctx context.Context, t fence.Token) error
+}
+
+// arm arms the gates in order. It is bounded by ctx, the grant and the length of a lease.
+func (h *Handle) arm(ctx context.Context, gates []Gate) error {
+	armCtx, cancel := context.WithCancelCause(h.ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
+	lease := h.s.c.cfg.TTL - h.s.c.cfg.Margin
+	armCtx, stop := context.WithTimeoutCause(armCtx, lease, fmt.Errorf("%w: arming took longer than the lease of %v", context.DeadlineExceeded, lease))
+	defer stop()
+	for i, g := range gates {
+		if err := armOne(armCtx, g, h.token); err != nil {
+			if armCtx.Err() != nil {
+				err = fmt.Errorf("%w (%w)", context.Cause(armCtx), err)
+			}
+			return h.s.c.cfg.Errors.GateFailed(g, i, err)
+		}
+	}
+	return nil
+}
+
+// armOne returns when ctx ends, even if the gate does not. A gate that finishes later
+// raises its mark to the token of an ended grant, which is harmless.
+func armOne(ctx context.Context, g Gate, t fence.Token) error {
+	type result struct {
+		err      error
+		panicked any
+	}
+	done := make(chan result, 1)
+	go func() {
+		r := result{err: errors.New("the gate's goroutine exited without returning")}
+		defer func() {
+			r.panicked = recover()
+			done <- r
+		}()
+		r.err = g.Arm(ctx, t)
+	}()
+	select {
+	case r := <-done:
+		if r.panicked != nil {
+			panic(r.panicked) // in the caller's goroutine, where it can be recovered
+		}
+		return r.err
+	case <-ctx.Done():
+		return errors.New("the gate did not answer in time")
+	}
+}
