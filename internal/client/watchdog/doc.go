@@ -2,7 +2,7 @@
 // instants, wishes and answers go in, calls to make and changes to tell come
 // out. It decides when to keep the session alive, when to try again, when a
 // grant is in jeopardy and when it is lost; it reads no clock, does no I/O,
-// starts no goroutine and draws no random number, so package holdfast runs it
+// starts no goroutine and draws no random number, so package locker runs it
 // on a real clock, and an explorer or a simulator on an invented one.
 //
 // It imports nothing of ours. Start reading at [Machine] and its numbered
