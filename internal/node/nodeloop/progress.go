@@ -84,7 +84,7 @@ func (l *Loop) askLeader() {
 	if p.question != 0 {
 		interval /= 2
 	}
-	if l.replica.ReadPending() || l.caughtUp() && p.sinceAsked < interval {
+	if p.question != 0 && l.replica.ReadPending() || l.caughtUp() && p.sinceAsked < interval {
 		return
 	}
 	h := l.nextHandle()

@@ -244,6 +244,27 @@ func TestLeadershipDoesNotGoRoundWhenNobodyCanCommit(t *testing.T) {
 	}
 }
 
+// A follower did not ask for the commit index while any read waited for entries, so it
+// never noticed that none came. The late answer to a repeated question is such a read.
+func TestFollowerNoticesAStallWhileAReadWaits(t *testing.T) {
+	c := newBusyCluster(t, 3)
+	follower := c.nodes[2]
+	for follower.progress.sinceAsked != 0 {
+		c.pass(follower.cfg.Tick)
+	}
+	c.drops = func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == 3 }
+	c.pass(follower.cfg.Tick)
+	follower.replica.ReadIndex(follower.nextHandle())
+	c.run(0)
+	if !follower.replica.ReadPending() || follower.progress.question != 0 {
+		t.Fatal("the read is not the only one that waits")
+	}
+	c.pass(4 * time.Second)
+	if s := follower.Status(); s.Ready || !follower.Health().Stalled {
+		t.Errorf("the follower without entries: %+v", s)
+	}
+}
+
 func TestFollowerWithHeartbeatsButNoEntriesIsNotReady(t *testing.T) {
 	c := newBusyCluster(t, 3)
 	c.drops = func(m replica.Message) bool { return m.GetType() == raftpb.MsgApp && m.GetTo() == 3 }
