@@ -34,8 +34,10 @@ func (p *Port) RelayLine(ctx context.Context, to uint64) (net.Conn, error) {
 	if p.crowded() {
 		return nil, fmt.Errorf("%w: this node has too many forwarding connections", ErrBusy)
 	}
-	overdue := time.AfterFunc(l.patience(), l.doubtForwarding)
-	dialing, cancel := context.WithTimeout(ctx, relayDialTimeout+4*time.Duration(l.lastTrip.Load()))
+	// Probes start early, because the client may already have waited for a silent leader.
+	handshakes := 4 * time.Duration(l.lastTrip.Load())
+	overdue := time.AfterFunc(min(l.patience()/4+handshakes, l.patience()), l.doubtForwarding)
+	dialing, cancel := context.WithTimeout(ctx, relayDialTimeout+handshakes)
 	defer cancel()
 	c, r, err := l.dial(dialing, self, relay)
 	if overdue.Stop(); err != nil {

@@ -52,6 +52,8 @@ func TestLastingFaults(t *testing.T) {
 		// Forwarding must notice a silent connection well within a lease.
 		"ForwardingConnectionsAreSwallowed": {phases: []phase{onLeader(swallowedOld(forwardConns))}},
 		"OnlyTheLeaderHasASlowDisk":         {phases: []phase{slowLeader}},
+		// The client's and the follower's detection of a fault come one after the other.
+		"LeaderIsSilentAndForwardingFails": {phases: []phase{onLeader(swallowedOld(clientConns), swallowedNew(peerConns))}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
