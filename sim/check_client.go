@@ -21,13 +21,13 @@ func newPromises() promises {
 
 // counts reports whether a client still counts on its session: the log may not
 // end it then (B10). Where clocks differ by more than the margin it may.
-func (s *session) counts() bool {
-	return s.c.up && !s.over && !s.unbound() && !s.c.w.Outside() && s.m.Deadline() > s.c.time()
+func (j *judge) relies(s *session) bool {
+	return s.c.up && !s.over && !j.unbound(s) && !j.w.Outside() && s.m.Deadline() > s.c.time()
 }
 
 // sessionExpired checks that the client gave up first.
 func (j *judge) sessionExpired(id core.SessionID) {
-	if s := j.clients.sessions[id]; s != nil && s.counts() {
+	if s := j.clients.sessions[id]; s != nil && j.relies(s) {
 		j.object(GivesUpFirst, "session %d expired, but %s relies on it for another %v", j.short(id), s.c.name, s.m.Deadline()-s.c.time())
 	}
 }
@@ -41,7 +41,7 @@ func (j *judge) grantOver(e core.Event, now bool) {
 	}
 	j.clients.over[e.Grant] = e.Cause
 	h := j.clients.holds[e.Grant]
-	if h == nil || j.w.Outside() || !h.s.c.up || h.unbound() || j.clients.now[e.Grant] {
+	if h == nil || j.w.Outside() || !h.s.c.up || j.unbound(h.s) || j.clients.now[e.Grant] {
 		return
 	}
 	if h.believes() {
@@ -52,7 +52,7 @@ func (j *judge) grantOver(e core.Event, now bool) {
 // told keeps a hold, and checks that it is none of a grant that is over.
 func (p *promises) told(j *judge, h *hold) {
 	p.holds[h.number] = h
-	if cause, over := p.over[h.number]; over && !j.w.Outside() && !h.unbound() && !p.now[h.number] && h.believes() {
+	if cause, over := p.over[h.number]; over && !j.w.Outside() && !j.unbound(h.s) && !p.now[h.number] && h.believes() {
 		j.object(GivesUpFirst, "%s accepted grant %d, which had ended with cause %d", h.s.c.name, h.number, cause)
 	}
 }
@@ -60,7 +60,7 @@ func (p *promises) told(j *judge, h *hold) {
 // settled checks, when a client took in an answer, that it believes in nothing
 // that is over: lost is final.
 func (j *judge) settled(s *session) {
-	if _, expired := j.ended[s.id]; expired && s.counts() {
+	if _, expired := j.ended[s.id]; expired && j.relies(s) {
 		j.object(GivesUpFirst, "%s relies on session %d, which has expired", s.c.name, j.short(s.id))
 	}
 	if len(s.holds) == 0 || j.w.Outside() {
@@ -68,7 +68,7 @@ func (j *judge) settled(s *session) {
 	}
 	for _, h := range s.sortedHolds() {
 		believes := h.believes()
-		if cause, over := j.clients.over[h.number]; over && believes && !h.unbound() && !j.clients.now[h.number] {
+		if cause, over := j.clients.over[h.number]; over && believes && !j.unbound(h.s) && !j.clients.now[h.number] {
 			j.object(GivesUpFirst, "%s relies on grant %d, which ended with cause %d", s.c.name, h.number, cause)
 		}
 	}
@@ -79,10 +79,7 @@ func (j *judge) settled(s *session) {
 func (j *judge) revokesNow(number, generation uint64) {
 	j.freed[generation] = true
 	j.clients.now[number] = true
-	j.tale.mayEnd(number, j.w.now)
-	if g := j.tale.grants[number]; g != nil {
-		g.exempt = true
-	}
+	j.breaks(number)
 }
 
 // healthyFor is how long a client must have been well, in TTLs, before the loss
@@ -100,7 +97,7 @@ func (j *judge) sessionOver(s *session, cause watchdog.Cause) {
 		return
 	}
 	j.counts.Lost++
-	if s.unbound() {
+	if j.unbound(s) {
 		return
 	}
 	if j.audit.live[s.id] {
@@ -110,7 +107,7 @@ func (j *judge) sessionOver(s *session, cause watchdog.Cause) {
 		j.object(Healthy, "%s learned that session %d has ended, %v before its own deadline", s.c.name, j.short(s.id), s.m.Deadline()-s.c.time())
 		return
 	}
-	if j.w.messy() {
+	if messy_(j.w) {
 		return
 	}
 	j.sampleOffice()
@@ -128,6 +125,6 @@ func (j *judge) sessionOver(s *session, cause watchdog.Cause) {
 }
 
 // messy reports that faults happen to single messages.
-func (w *world) messy() bool {
+func messy_(w *workload) bool {
 	return w.Rates[Drop]+w.Rates[Delay]+w.Rates[Duplicate]+w.Rates[Reorder] > 0
 }

@@ -63,11 +63,11 @@ func (d *dues) drop(kind dueKind, lock string, grant uint64) {
 // office takes with it what its clock ran since the latest tick of the log (B6).
 func (d *dues) check(i dueItem) {
 	w := d.j.w
-	lost := time.Duration(d.j.office.offices-i.office) * max(w.TTL/32, 100*time.Millisecond)
+	lost := time.Duration(d.j.office.offices-i.office) * logTick(w)
 	if i.kind == dueFree {
 		lost += w.drainGrace
 	}
-	if took := d.j.office.served - i.served; took > i.within+w.late(i.within)+lost && !w.garbled() {
+	if took := d.j.office.served - i.served; took > i.within+late_(w, i.within)+lost && !garbled_(w) {
 		d.j.object(Late, "the leader had to %s %s (grant %d) within %v, but took %v", dueNames[i.kind], i.lock, i.grant, i.within, took)
 	}
 }
@@ -83,9 +83,8 @@ func (d *dues) all() {
 // late is by how much a leader may be late with what is due within a time: its
 // clock may run slow, a tick of the log may get lost with its predecessor (B6),
 // it takes turns, and an entry takes its way.
-func (w *world) late(within time.Duration) time.Duration {
-	logTick := max(w.TTL/32, 100*time.Millisecond)
-	return within*time.Duration(w.Skew)/1_000_000*11/10 + logTick + 2*w.Tick + 50*time.Millisecond
+func late_(w *workload, within time.Duration) time.Duration {
+	return within*time.Duration(w.Skew)/1_000_000*11/10 + logTick(w) + 2*w.Tick + 50*time.Millisecond
 }
 
 // ticks checks that the clock reaches the log while a session is suspected: a
@@ -93,18 +92,18 @@ func (w *world) late(within time.Duration) time.Duration {
 func (j *judge) ticks() {
 	w, o := j.w, &j.office
 	gap := w.now - j.log.entered
-	every := max(w.TTL/32, 100*time.Millisecond)
+	every := logTick(w)
 	if limit := every + every*time.Duration(w.Skew)/1_000_000*11/10 + 60*time.Millisecond; gap <= limit || !j.log.suspects {
 		return
 	}
-	if o.good && o.stretch >= gap && w.Rates[Delay] == 0 && !w.garbled() && !w.missing(gap) {
+	if o.good && o.stretch >= gap && w.Rates[Delay] == 0 && !garbled_(w) && !missing_(w, gap) {
 		j.object(Late, "nothing was logged for %v although a session is suspected", gap)
 	}
 }
 
 // missing reports that a fault has singled out and lost a message between
 // members, not longer ago than given.
-func (w *world) missing(within time.Duration) bool {
+func missing_(w *workload, within time.Duration) bool {
 	for _, from := range w.servers {
 		for _, to := range w.servers {
 			if l := w.net.line(&from.process, &to.process); l.missed > 0 && w.now-l.missedAt <= within {
@@ -129,4 +128,7 @@ func (j *judge) entered() {
 
 // garbled reports that so many messages are late or lost that a leader may be
 // in office and get nothing committed: no bound is checked there.
-func (w *world) garbled() bool { return w.Rates[Drop]+w.Rates[Delay] > 2000 }
+func garbled_(w *workload) bool { return w.Rates[Drop]+w.Rates[Delay] > 2000 }
+
+// logTick is how often a leader logs its clock while a session is suspected.
+func logTick(w *workload) time.Duration { return max(w.TTL/32, 100*time.Millisecond) }

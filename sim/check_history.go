@@ -3,6 +3,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/maphash"
 	"math"
 	"slices"
 	"time"
@@ -98,20 +99,13 @@ func (t *tale) hasEnded(number uint64, at time.Duration) {
 	}
 }
 
-// stopped is when the client stopped believing in a hold, at the latest now: if
-// its process did not run at that moment, earlier. Its clock may have run at
-// another rate since, so it is counted somewhat too early.
-func (h *hold) stopped() time.Duration {
-	w, c := h.s.c.w, h.s.c
-	late := c.time() - h.s.m.Deadline()
-	if late <= 0 {
-		return w.now
-	}
-	return max(0, w.now-late*3/2)
+// stops records that a client no longer relies on a grant. If the client was paused,
+// that began at its deadline. Its clock's rate may have changed since, so the
+// estimate errs on the early side.
+func (j *judge) stops(h *hold) {
+	late := max(0, h.s.c.time()-h.s.m.Deadline())
+	j.tale.mayEnd(h.number, max(0, j.w.now-late*3/2))
 }
-
-// ends of a grant at its client: it gives it back, loses it, or dies.
-func (j *judge) stops(h *hold) { j.tale.mayEnd(h.number, h.stopped()) }
 
 // histories checks what clients saw of each lock.
 func (j *judge) histories() {
@@ -160,7 +154,7 @@ type (
 // search looks for an order in which one lock, that a child could keep, would
 // have given all these answers.
 func search(ops []porcupine.Operation) porcupine.CheckResult {
-	steps := 0
+	steps, seed := 0, maphash.MakeSeed()
 	book, before := books(ops)
 	model := porcupine.Model{
 		Init: func() any { return "" },
@@ -171,7 +165,7 @@ func search(ops []porcupine.Operation) porcupine.CheckResult {
 			next, ok := step(book, before, state.(string), input)
 			return ok, next
 		},
-		Hash: func(state any) uint64 { return hashOf(state.(string)) },
+		Hash: func(state any) uint64 { return maphash.String(seed, state.(string)) },
 	}
 	fits := porcupine.CheckOperations(model, ops)
 	switch {
@@ -198,14 +192,6 @@ func books(ops []porcupine.Operation) (book map[uint64]*granting, before map[uin
 		before[n] = numbers[i]
 	}
 	return book, before
-}
-
-func hashOf(state string) uint64 {
-	h := uint64(14695981039346656037)
-	for i := range len(state) {
-		h = (h ^ uint64(state[i])) * 1099511628211
-	}
-	return h
 }
 
 // step is the naive model. Its state is a string: the highest number so far, then

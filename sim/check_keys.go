@@ -38,9 +38,7 @@ type keyChecker struct {
 	leases              map[core.SessionID]bool
 	writes              map[string]writeOutcome // by unique value
 
-	lastID       int64
-	acknowledged int64                  // highest revision that a client was told
-	tokens       map[string]issuedToken // highest, by lock
+	tokens map[string]issuedToken // highest, by lock
 }
 
 type modelKeys map[string]modelKey
@@ -50,6 +48,7 @@ type modelKey struct {
 	create, mod, version, lease int64
 }
 
+// writeOutcome is what a client learns of its write.
 type writeOutcome struct {
 	revision           int64
 	succeeded, refused bool
@@ -67,11 +66,7 @@ func newKeyChecker(j *judge) *keyChecker {
 	}
 }
 
-func (k *keyChecker) nextID() int64 {
-	k.lastID++
-	return k.lastID
-}
-
+// outcomeOf summarizes the result of a write.
 func outcomeOf(r *core.KeyResult) writeOutcome {
 	return writeOutcome{r.Revision, r.Succeeded, r.Err != nil}
 }
@@ -170,7 +165,7 @@ func (k *keyChecker) commit(keys modelKeys, changed []string) {
 func (k *keyChecker) restored(before, after *keyspace.Store) {
 	keys := contents(before, 0)
 	maps.DeleteFunc(keys, func(_ string, v modelKey) bool { return v.lease != 0 })
-	if got := contents(after, 0); k.lastID > 0 && (after.Revision() <= k.revision || !maps.Equal(got, keys)) {
+	if got := contents(after, 0); k.j.w.lastKeyID > 0 && (after.Revision() <= k.revision || !maps.Equal(got, keys)) {
 		k.j.object(KeysRestored, "revision %d follows %d with keys %v, want %v", after.Revision(), k.revision, got, keys)
 	}
 	k.revision, k.compacted = after.Revision(), after.Revision()
@@ -184,7 +179,6 @@ func (k *keyChecker) acknowledge(revision, floor int64) {
 	if revision < floor {
 		k.j.object(KeysLinearizable, "a response has revision %d, but %d was acknowledged before the call", revision, floor)
 	}
-	k.acknowledged = max(k.acknowledged, revision)
 }
 
 func (k *keyChecker) wrote(id string, r *core.KeyResult, floor int64) {

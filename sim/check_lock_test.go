@@ -11,7 +11,7 @@ import (
 
 // A script is a log that was written by hand, as a first member would apply it.
 type script struct {
-	w      *world
+	w      *fixture
 	index  uint64
 	clock  core.Clock
 	events core.Revision
@@ -21,7 +21,7 @@ type script struct {
 // "delay" (a second of lock-delay), "once" (a second, once-per), "retry" (the
 // same, with retry-failed) and "most" (a maximum hold of a second).
 func newScript() *script {
-	w := newWorld(Setup{Seed: 1, TTL: time.Second, Margin: 100 * time.Millisecond, Tick: 100 * time.Millisecond, EntryEnds: 2}, nil)
+	w := newFixture(Setup{Seed: 1, TTL: time.Second, Margin: 100 * time.Millisecond, Tick: 100 * time.Millisecond, EntryEnds: 2})
 	w.locks = append(w.locks, []*lockPlan{
 		{name: "plain"}, {name: "shared", shares: true}, {name: "two", limit: 2}, {name: "delay", delay: time.Second},
 		{name: "once", oncePer: time.Second}, {name: "retry", oncePer: time.Second, retryFailed: true}, {name: "most", maxHold: time.Second},

@@ -70,7 +70,7 @@ func newAudit(j *judge) *audit {
 func (a *audit) lock(name string) *lockBook {
 	l := a.locks[name]
 	if l == nil {
-		l = &lockBook{name: name, plan: a.j.w.plan(name), blind: a.raised}
+		l = &lockBook{name: name, plan: plan_(a.j.w, name), blind: a.raised}
 		a.locks[name] = l
 		a.names = append(a.names, name)
 	}
@@ -78,7 +78,7 @@ func (a *audit) lock(name string) *lockBook {
 }
 
 // plan is how a lock is asked for; nil for one that the world did not plan.
-func (w *world) plan(name string) *lockPlan {
+func plan_(w *workload, name string) *lockPlan {
 	i := slices.IndexFunc(w.locks, func(l *lockPlan) bool { return l.name == name })
 	if i < 0 {
 		return nil

@@ -30,7 +30,7 @@ type stood struct {
 func (j *judge) runs(term uint64, clock core.Clock) {
 	b, w := &j.log, j.w
 	here := instant{at: w.now, clock: clock, term: term, timed: len(j.audit.live) > 0}
-	lead := w.ledBy(term)
+	lead := ledBy_(w, term)
 	if lead != nil {
 		here.stood = lead.stoodStill()
 	}
@@ -55,7 +55,7 @@ func (j *judge) runs(term uint64, clock core.Clock) {
 }
 
 // ledBy is the server that was elected in a term, if it is known.
-func (w *world) ledBy(term uint64) *server {
+func ledBy_(w *workload, term uint64) *server {
 	i := slices.IndexFunc(w.servers, func(s *server) bool { return s.up && s.m.Role().Elected && s.m.Role().Term == term })
 	if i < 0 {
 		return nil
@@ -114,7 +114,7 @@ func (j *judge) untold(s *server, m message) {
 // stuck checks a leader in office: no keepalive and no entry takes long.
 func (j *judge) stuck(s *server) {
 	long := 100*j.w.Tick + 100*time.Millisecond                           // a member may need a snapshot first, and a second one
-	if j.office.stretch < long || j.w.Rates[Delay] > 0 || j.w.garbled() { // what is late holds up what comes behind it
+	if j.office.stretch < long || j.w.Rates[Delay] > 0 || garbled_(j.w) { // what is late holds up what comes behind it
 		return
 	}
 	if f := s.flights; len(f) > 0 && j.w.now-f[0].since > long {
@@ -135,25 +135,28 @@ func (j *judge) snapshotWritten(d *disk, index uint64) {
 // speaks checks that a server whose disk hangs says nothing (D2). It looks at its
 // disk at each turn, of which one comes with each tick.
 func (j *judge) speaks(s *server) {
+	x := j.stateOf(s)
 	if len(s.outstanding) == 0 || s.time()-s.outstanding[0] <= 2*s.loop.DiskTimeout() {
-		s.spoke = 0
+		x.spoke = 0
 		return
 	}
-	if s.spoke = max(s.spoke, s.steady); s.spoke == s.steady {
-		s.spoke = j.w.now // since then
+	if x.spoke = max(x.spoke, s.steady); x.spoke == s.steady {
+		x.spoke = j.w.now // since then
 	}
-	if j.w.now-s.spoke > 4*j.w.Tick {
+	if j.w.now-x.spoke > 4*j.w.Tick {
 		j.object(Speaks, "%s sent a message although a write has been stalled for %v", s.name, s.time()-s.outstanding[0])
 	}
 }
 
 // role notes who leads.
 func (j *judge) role(s *server, r replica.Role) {
-	if !r.Leads || s.leading || j.w.isStray(s) {
+	if j.w.isStray(s) {
 		return
 	}
-	s.leadsSince, s.drained = j.w.now, j.w.now
-	j.leadsEarly(s, r)
+	at := s.m.State().Index()
+	if p, ok := j.log.pages[at]; ok && p.term != r.Term {
+		j.object(Early, "%s serves in term %d, but its last applied entry, %d, has term %d", s.name, r.Term, at, p.term)
+	}
 	for _, o := range j.w.servers {
 		if o != s && o.up && o.leading && o.m.Role().Term != r.Term {
 			j.meet(TwoLeaders)
@@ -162,25 +165,14 @@ func (j *judge) role(s *server, r replica.Role) {
 }
 
 // unknown notes what was in flight when leadership was lost.
-func (j *judge) unknown(cmds []core.Command) {
-	j.meet(UnknownOutcome)
+func (w *world) unknown(cmds []core.Command) {
+	w.meet(UnknownOutcome)
 	for _, c := range cmds {
 		switch c.(type) {
 		case core.Expire:
-			j.meet(DeposedWithExpiry)
+			w.meet(DeposedWithExpiry)
 		case core.Revoke:
-			j.meet(DeposedWithRevoke)
-		}
-	}
-}
-
-// draining notes what lies unread when a drain begins.
-func (j *judge) draining(s *server) {
-	j.meet(DrainAfterStall)
-	for _, m := range s.socket {
-		if m.call == callKeepalive {
-			j.meet(DrainFinds)
-			return
+			w.meet(DeposedWithRevoke)
 		}
 	}
 }
@@ -191,5 +183,22 @@ func (j *judge) installed(s *server) {
 	j.hashed(s)
 }
 
-// serverDied notes that not all servers work.
-func (j *judge) serverDied(*server) { j.office.whole = j.w.now }
+// serverState is what the checkers remember of a server until its process ends.
+type serverState struct {
+	spoke     time.Duration // since when it has sent messages with a stalled disk
+	refused   time.Duration // on its own clock, since when its disk has had no room for entries
+	wrote     int           // batches that it has appended since then
+	lowChecks int           // consecutive measurements with avoidably low space
+}
+
+func (j *judge) stateOf(s *server) *serverState {
+	if j.servers[s] == nil {
+		j.servers[s] = &serverState{}
+	}
+	return j.servers[s]
+}
+
+func (j *judge) serverDied(s *server) {
+	j.office.whole = j.w.now
+	delete(j.servers, s)
+}

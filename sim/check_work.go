@@ -46,10 +46,11 @@ func (j *judge) passes(s *server, m message) {
 // that has said that there is no room for them, and objects to the fifth: those
 // that were under way, or that it wrote while it led, are none of its making.
 func (j *judge) grows(d *disk, job job) {
-	if d.refused == 0 || job.Submitted <= d.refused || d.s.m.Role().Elected {
+	x := j.stateOf(d.s)
+	if x.refused == 0 || job.Submitted <= x.refused || d.s.m.Role().Elected {
 		return
 	}
-	if d.wrote++; d.wrote == 5 {
-		j.object(NoRoomLeft, "%s still writes entries %v after its disk became full", d.s.name, d.s.time()-d.refused)
+	if x.wrote++; x.wrote == 5 {
+		j.object(NoRoomLeft, "%s still writes entries %v after its disk became full", d.s.name, d.s.time()-x.refused)
 	}
 }

@@ -12,6 +12,7 @@ import (
 // writes to what they protect. Each session is the real client machine.
 type client struct {
 	process
+	w        *workload
 	id       int
 	rng      *rand.Rand
 	looks    *rand.Rand // of reads
@@ -28,7 +29,6 @@ type session struct {
 	c     *client
 	m     *watchdog.Machine
 	id    core.SessionID
-	name  string
 	calls map[watchdog.CallID]*call
 	wants map[watchdog.Request]*want
 	holds map[string]*hold
@@ -51,15 +51,16 @@ type call struct {
 
 // boot starts a client without memory.
 func (c *client) boot() {
-	c.process.start()
+	if c.up {
+		return
+	}
+	c.start()
 	c.current, c.sessions, c.opening = nil, nil, false
 	for range 1 + c.rng.IntN(2) {
 		c.work()
 	}
 	c.lookLater()
 }
-
-func (c *client) say(format string, args ...any) { c.w.say(c.name+": "+format, args...) }
 
 // crash is the client's death.
 func (c *client) crash() {
@@ -70,7 +71,7 @@ func (c *client) crash() {
 	c.die()
 	for _, s := range c.sessions {
 		s.over = true
-		c.w.judge.sessionSilent(s)
+		c.w.hooks.SessionAbandoned(s)
 	}
 	c.current, c.sessions = nil, nil
 }
@@ -78,7 +79,7 @@ func (c *client) crash() {
 // ask sends a message to the server that is thought to lead.
 func (c *client) ask(m message) *server {
 	if c.guess == nil {
-		c.guess = c.w.servers[c.rng.IntN(len(c.w.servers))]
+		c.guess = c.w.anyServer(c.rng)
 	}
 	to := c.guess
 	m.from, m.relay = &c.process, c.looks.IntN(8) == 0
@@ -96,7 +97,7 @@ func (c *client) learn(from *server, a answer) {
 		c.guess = c.w.serverOf(a.leader)
 	}
 	if c.guess == nil {
-		c.guess = c.w.servers[c.rng.IntN(len(c.w.servers))]
+		c.guess = c.w.anyServer(c.rng)
 	}
 	if s := c.current; s != nil && c.guess != from {
 		s.perform(s.m.Hurry(s.moment()), nil) // it meets a new leader (B6)
@@ -113,12 +114,12 @@ func (c *client) open() {
 	var secret [32]byte
 	secret[0], secret[1], secret[2] = byte(c.id+1), byte(c.secrets), byte(c.secrets>>8)
 	secret[3], secret[4], secret[5] = byte(c.life), byte((c.id+1)>>8), byte((c.id+1)>>16) // a clone's ID is large
-	c.tryOpen(secret, 0)
+	c.tryOpen(secret)
 }
 
 // tryOpen sends an open again and again, each time counted from its own start
 // (B10).
-func (c *client) tryOpen(secret [32]byte, tries int) {
+func (c *client) tryOpen(secret [32]byte) {
 	sent := c.time()
 	answered := false
 	var to *server
@@ -128,7 +129,7 @@ func (c *client) tryOpen(secret [32]byte, tries int) {
 	again := func() {
 		if !answered {
 			answered = true
-			c.tryOpen(secret, tries+1)
+			c.tryOpen(secret)
 		}
 	}
 	to = c.ask(message{call: callOpen, cmd: cmd, answer: c.answered(func(a answer) {
@@ -170,7 +171,7 @@ func (c *client) answered(fn func(answer)) func(answer) {
 }
 
 // settings are those of every session.
-func (w *world) settings() watchdog.Settings {
+func (w *workload) settings() watchdog.Settings {
 	set := watchdog.Settings{TTL: w.TTL, Margin: w.Margin, Interval: w.TTL / 6, CallTimeout: w.TTL / 6}
 	return set.WithDefaults()
 }
@@ -181,15 +182,15 @@ func (c *client) opened(id core.SessionID, sent time.Duration) {
 		c: c, id: id, m: watchdog.New(c.w.settings(), sent),
 		opened: c.w.now, calls: map[watchdog.CallID]*call{}, wants: map[watchdog.Request]*want{}, holds: map[string]*hold{},
 	}
-	c.w.judge.opened(s)
+	c.w.hooks.SessionOpened(s)
 	if s.m.Deadline() <= c.time() {
-		c.w.judge.sessionSilent(s)
+		c.w.hooks.SessionAbandoned(s)
 		c.open()
 		return
 	}
 	c.current = s
 	c.sessions = append(c.sessions, s)
-	c.say("has session %d", c.w.judge.short(id))
+	c.say("has session %d", c.w.short(id))
 	s.setTimer()
 }
 
@@ -227,7 +228,7 @@ func (s *session) perform(actions []watchdog.Action, a *answer) {
 			s.granted(act, a)
 		case watchdog.Declined, watchdog.GaveUp, watchdog.Settled:
 			if act.Kind == watchdog.Declined {
-				s.c.w.judge.declined(s.wants[act.Request], a)
+				s.c.w.hooks.Declined(s.wants[act.Request], a)
 			}
 			s.ended(act)
 		case watchdog.GrantLost:
@@ -247,8 +248,8 @@ func (s *session) perform(actions []watchdog.Action, a *answer) {
 // sessionOver fails what has no final answer.
 func (s *session) sessionOver(cause watchdog.Cause) {
 	s.over = true
-	s.c.say("session %d ended: %v", s.c.w.judge.short(s.id), cause)
-	s.c.w.judge.sessionOver(s, cause)
+	s.c.say("session %d ended: %v", s.c.w.short(s.id), cause)
+	s.c.w.hooks.SessionOver(s, cause)
 	if s.c.current == s {
 		s.c.current = nil
 	}
@@ -265,12 +266,7 @@ func (s *session) finished() {
 	if c.current == s {
 		c.current = nil
 	}
-	for i, o := range c.sessions {
-		if o == s {
-			c.sessions = append(c.sessions[:i:i], c.sessions[i+1:]...)
-			break
-		}
-	}
+	c.sessions = without(c.sessions, s)
 }
 
 // send makes a call.
@@ -294,7 +290,7 @@ func (s *session) send(act watchdog.Action) {
 		m.cmd = core.Release{Session: s.id, Grant: numberOf(act.Grant), Failed: act.Failed}
 	case watchdog.CallEnd:
 		m.cmd = core.End{ID: s.id}
-		s.c.w.judge.sessionSilent(s)
+		s.c.w.hooks.SessionAbandoned(s)
 	}
 	m.answer = s.c.answered(func(a answer) {
 		s.c.learn(k.to, a)
@@ -321,10 +317,10 @@ func (s *session) settle(k *call, r watchdog.Reply, a *answer) {
 	}
 	delete(s.calls, k.id)
 	if k.kind == watchdog.CallRelease && r.Verdict == watchdog.Done {
-		s.c.w.judge.tale.hasEnded(numberOf(k.grant), s.c.w.now)
+		s.c.w.hooks.Released(numberOf(k.grant))
 	}
 	s.perform(s.m.Settle(s.moment(), k.id, r), a)
-	s.c.w.judge.settled(s)
+	s.c.w.hooks.CallSettled(s)
 }
 
 // verdict says what an answer means for a call.
@@ -346,4 +342,18 @@ func (s *session) verdict(k *call, a answer) watchdog.Reply {
 		r.Verdict = watchdog.Refused // cancelled or settled
 	}
 	return r
+}
+
+// askOnce is ask for a call whose first response goes to done. Duplicates are dropped.
+func (c *client) askOnce(m message, done func(answer)) {
+	var to *server
+	answered := false
+	m.answer = c.answered(func(a answer) {
+		if !answered {
+			answered = true
+			c.learn(to, a)
+			done(a)
+		}
+	})
+	to = c.ask(m)
 }

@@ -14,15 +14,15 @@ import (
 // are broken: what was under way there gets no answer. After a while somebody
 // notices, and ends both: what one acquired the other does not know, and would
 // keep alive for ever.
-func (w *world) clone(c *client, long time.Duration) {
+func (w *workload) clone(c *client, long time.Duration) {
 	if !c.up || c.still > 0 || len(w.clients) > 100 {
 		return
 	}
 	w.clones++
-	d := &client{id: c.id%1000 + 1000*w.clones, rng: stream(w.Seed, fmt.Sprint("clone", w.clones)), looks: stream(w.Seed, fmt.Sprint("clone looks", w.clones)), guess: c.guess}
-	d.process = process{w: w, name: fmt.Sprintf("%s, clone %d", c.name, w.clones), counts: true, clock: c.clock}
-	d.process.start()
-	d.secrets = c.secrets
+	d := &client{w: w, id: c.id%1000 + 1000*w.clones, rng: stream(w.Seed, fmt.Sprint("clone", w.clones)), looks: stream(w.Seed, fmt.Sprint("clone looks", w.clones)), guess: c.guess}
+	d.process = w.newProcess(fmt.Sprintf("%s, clone %d", c.name, w.clones), false)
+	d.clock, d.counts, d.secrets = c.clock, true, c.secrets
+	d.start()
 	w.inject(Clone, "%s", c.name)
 	for _, s := range c.sessions {
 		if !s.over {
@@ -34,13 +34,9 @@ func (w *world) clone(c *client, long time.Duration) {
 	w.lasts(long, func() {
 		d.crash()
 		if c.crash(); c.id < 1000 {
-			w.after(0, func() {
-				if !c.up {
-					c.boot()
-				}
-			})
+			w.after(0, c.boot)
 		}
-		w.clients = slices.DeleteFunc(slices.Clone(w.clients), func(o *client) bool { return o == d })
+		w.clients = without(w.clients, d)
 	})
 }
 
@@ -48,7 +44,7 @@ func (w *world) clone(c *client, long time.Duration) {
 func (c *client) copySession(from *session, current bool) {
 	from.cloned = true
 	s := &session{
-		c: c, id: from.id, m: from.m.Clone(), name: from.name, cloned: true,
+		c: c, id: from.id, m: from.m.Clone(), cloned: true,
 		calls: map[watchdog.CallID]*call{}, wants: map[watchdog.Request]*want{}, holds: map[string]*hold{},
 	}
 	c.sessions = append(c.sessions, s)
@@ -63,9 +59,9 @@ func (c *client) copySession(from *session, current bool) {
 	for _, h := range from.sortedHolds() {
 		own := *h
 		own.s = s
-		c.w.judge.breaks(own.number)
+		c.w.hooks.Cloned(h, &own)
 		s.holds[own.grant] = &own
-		c.w.judge.meet(CloneHeld)
+		c.w.meet(CloneHeld)
 		if own.armed {
 			own.next()
 		} else {

@@ -21,18 +21,18 @@ const (
 // copyBeside makes a copy of the service from its latest backup, with a domain
 // of its own. Somebody uses it by mistake, and shows its token to a gate; or the
 // gate is moved there, for a drill.
-func (w *world) copyBeside(r *rand.Rand) {
+func (w *workload) copyBeside(r *rand.Rand) {
 	if len(w.op.backups) == 0 {
 		return
 	}
 	st, err := core.Decode(bytes.NewReader(w.op.backups[len(w.op.backups)-1].state))
 	if err != nil {
-		w.judge.object(NoStart, "a backup cannot be read: %v", err)
+		w.object(NoStart, "a backup cannot be read: %v", err)
 		return
 	}
 	epoch, err := backup.NextEpoch(st.Epoch(), day, w.op.highest)
 	if err != nil {
-		w.judge.object(NoStart, "a copy: %v", err)
+		w.object(NoStart, "a copy: %v", err)
 		return
 	}
 	l := w.locks[r.IntN(len(w.locks))]
@@ -46,7 +46,7 @@ func (w *world) copyBeside(r *rand.Rand) {
 		core.Acquire{Session: 1, Request: core.Request{N: 1}, Lock: l.name, Limit: l.limit, Try: true},
 	}})
 	if err != nil || did.Results[0].Status != core.Done {
-		w.judge.object(NoStart, "starting a copy failed: %v, %+v", err, did.Results)
+		w.object(NoStart, "starting a copy failed: %v, %+v", err, did.Results)
 		return
 	}
 	if did.Results[2].Status != core.Granted {
@@ -57,10 +57,10 @@ func (w *world) copyBeside(r *rand.Rand) {
 	t := fence.Token{Domain: fence.Domain(st.Domain()), Incarnation: fence.Incarnation(g.Incarnation), Lock: g.Lock, Slot: g.Slot, Mode: fence.Exclusive, Number: g.Generation}
 	for _, use := range []fence.Use{fence.ToArm, fence.ToWrite} {
 		if x.offer(t, use) == nil {
-			w.judge.object(CopyAccepted, "%s accepts token %d of domain %v", x.name, t.Number, t.Domain)
+			w.object(CopyAccepted, "%s accepts token %d of domain %v", x.name, t.Number, t.Domain)
 		}
 	}
-	w.judge.meet(CopyRefused)
+	w.meet(CopyRefused)
 	if r.IntN(2) == 0 {
 		w.drill(l, t, between(r, w.TTL/10, 2*w.TTL))
 	}

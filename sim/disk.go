@@ -77,10 +77,6 @@ type disk struct {
 	hung int           // a fault: no call returns
 	fail callKinds     // a fault: the next call of these kinds fails
 
-	// For the judge: since when it has said that there is no room for entries,
-	// by the server's clock, and how many batches came all the same.
-	refused time.Duration
-	wrote   int
 }
 
 // A job is one call of the store.
@@ -193,13 +189,12 @@ func (d *disk) finish(life uint64) {
 	d.busy, d.lags = false, false
 	kinds := d.kinds(j)
 	if j.Append != nil && len(j.Append.Entries) > 0 {
-		d.s.w.judge.grows(d, j)
+		d.s.w.obs.Appending(d, j)
 	}
 	switch {
 	case j.Op == nodeloop.OpSpace:
 		j.Free, j.Reserve = d.free(), logReserve
-		d.s.w.judge.checkVolume(d)
-		d.says(d.full.level())
+		d.s.w.obs.SpaceMeasured(d)
 	case d.broken:
 		j.Err, kinds = errDisk, 0 // it is not made, so nothing of it is written
 	case d.fail&kinds != 0 && planted.On("D3-error-ignored"):
@@ -218,15 +213,6 @@ func (d *disk) finish(life uint64) {
 	d.done = append(d.done, j)
 	d.work()
 	d.s.wake()
-}
-
-// says notes what the server is told of the space.
-func (d *disk) says(level int) {
-	if level < noGrowth {
-		d.refused, d.wrote = 0, 0
-	} else if d.refused == 0 {
-		d.refused = d.s.time()
-	}
 }
 
 // fails writes what a call that failed may have written: into the page cache
@@ -279,7 +265,7 @@ func (d *disk) write(j job) {
 func (d *disk) save(snap *raftpb.Snapshot) {
 	i := snap.GetMetadata().GetIndex()
 	d.hard = d.soft
-	if d.s.w.judge.snapshotWritten(d, i); d.s.w.stopped {
+	if d.s.w.obs.SnapshotWritten(d, i); d.s.w.stopped {
 		return
 	}
 	if have := d.snap.GetMetadata().GetIndex(); i > have {
@@ -298,7 +284,7 @@ func (d *disk) add(entries []*raftpb.Entry) {
 		}
 		at := e.GetIndex() - base - 1
 		if at > uint64(len(d.entries)) {
-			d.s.w.judge.object(GapInLog, "%s: entry %d after %d", d.s.name, e.GetIndex(), base+uint64(len(d.entries)))
+			d.s.w.object(GapInLog, "%s: entry %d after %d", d.s.name, e.GetIndex(), base+uint64(len(d.entries)))
 			return
 		}
 		if at == uint64(len(d.entries)) {
@@ -347,7 +333,7 @@ func (d *disk) crash(power bool) {
 	if power && !d.stopped {
 		d.loseUnsynced()
 	}
-	d.lags, d.refused, d.wrote, d.staged, d.lowChecks = false, 0, 0, 0, 0
+	d.lags, d.staged = false, 0
 	d.jobs, d.done, d.busy, d.broken, d.stopped, d.fail = nil, nil, false, false, false, 0
 }
 

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"testing"
-	"testing/cryptotest"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -10,13 +9,12 @@ import (
 )
 
 // aDisk is the disk of a server that runs, in a world in which nothing happens.
-func aDisk(t *testing.T) *disk {
-	t.Helper()
-	cryptotest.SetGlobalRandom(t, 1)
+func aDisk() *disk {
 	s := Draw(1)
 	s.Servers, s.Rates = 1, Rates{}
 	w := newWorld(s, nil)
-	w.build()
+	w.obs.Appending = func(*disk, job) {}
+	w.bootstrap(stream(1, "clocks"))
 	d := w.servers[0].disk
 	d.s.up = true
 	return d
@@ -48,7 +46,7 @@ func do(d *disk, a replica.Append, fail callKinds) error {
 func TestUnsyncedCommitIndex(t *testing.T) {
 	lost := 0
 	for range 50 {
-		d := aDisk(t)
+		d := aDisk()
 		d.rng = stream(uint64(lost), "test") // another one once it was lost
 		for _, hs := range []*raftpb.HardState{hardState(2, 1, 1), hardState(2, 1, 5)} {
 			if err := do(d, replica.Append{HardState: hs, Entries: entries(2, hs.GetCommit())}, 0); err != nil {
@@ -80,7 +78,7 @@ func TestWhatAFailedCallWrote(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		seen := false
 		for n := range 40 {
-			d := aDisk(t)
+			d := aDisk()
 			d.rng = stream(uint64(n), "test")
 			if err := do(d, replica.Append{HardState: hardState(2, 1, 1), Entries: entries(2, 4)}, 0); err != nil {
 				t.Fatal(err)
@@ -115,7 +113,7 @@ func TestWhatAFailedCallWrote(t *testing.T) {
 func TestPrefixOfWhatWasUnderWay(t *testing.T) {
 	left := map[uint64]bool{}
 	for n := range 60 {
-		d := aDisk(t)
+		d := aDisk()
 		d.rng = stream(uint64(n), "test")
 		for i := uint64(2); i < 8; i += 2 {
 			d.jobs = append(d.jobs, job{Append: &replica.Append{Entries: entries(i, i+1)}})

@@ -14,14 +14,14 @@ const GateMoved Situation = "a gate was moved to another domain, and back"
 // drill moves a lock's gate to a copy of the service, as before a real move, and
 // after a while back (E4). Meanwhile the gate refuses whoever holds the lock
 // here.
-func (w *world) drill(l *lockPlan, there fence.Token, long time.Duration) {
+func (w *workload) drill(l *lockPlan, there fence.Token, long time.Duration) {
 	seen := l.state().Tokens(domain)
 	l.slots[there.Slot].enter(visit{since: w.now, admit: func() func() {
 		err := l.move(fence.Move{From: domain, Expected: seen, To: there.Domain, Token: there})
 		w.say("%s: its gate is moved to a copy: %v", l.name, err)
 		if err == nil {
 			w.lasts(long, func() {
-				w.judge.shown(l)
+				w.hooks.MovingBack(l)
 				l.back = true
 			})
 		}
@@ -36,7 +36,7 @@ func (l *lockPlan) moveBack(h *hold) {
 	h.s.c.say("moves the gate of %s back by token %d: %v", l.name, h.token.Number, err)
 	if err == nil {
 		l.back = false
-		h.s.c.w.judge.meet(GateMoved)
+		h.s.c.w.meet(GateMoved)
 	}
 }
 

@@ -30,7 +30,7 @@ func (s *server) reportDown(to *server) {
 
 // closeSockets tells the peers, each at its own time, that the process is ending.
 func (s *server) closeSockets() {
-	w, term := s.w, s.m.Role().Term
+	w := s.w
 	if w.isStray(s) {
 		return
 	}
@@ -40,18 +40,24 @@ func (s *server) closeSockets() {
 			w.after(between(s.rng, 0, spread), func() { s.reportDown(o) })
 		}
 	}
+	w.obs.Killed(s)
+}
+
+// killed checks that a killed leader of a healthy cluster is replaced by an early election.
+func (j *judge) killed(s *server) {
+	w, term := j.w, s.m.Role().Term
 	if !s.leading || len(w.servers) < 3 {
 		return
 	}
-	undisturbed := w.undisturbed(s)
+	undisturbed := j.undisturbed(s)
 	w.after(failoverLimit, func() {
 		next := w.leader()
 		if next != nil {
-			w.judge.meet(ElectedEarly)
+			w.meet(ElectedEarly)
 		}
 		// In larger clusters two candidates can, rarely, both win the pre-vote.
 		if undisturbed() && len(w.servers) == 3 && (next == nil || next.m.Role().Term != term+1) {
-			w.judge.object(SlowFailover, "%s was killed %v ago, and term %d has no leader", s.name, failoverLimit, term+1)
+			w.object(SlowFailover, "%s was killed %v ago, and term %d has no leader", s.name, failoverLimit, term+1)
 		}
 	})
 }
@@ -67,22 +73,28 @@ func (w *world) misreport(r *rand.Rand) {
 		if lead == nil || s == nil || s == lead {
 			return
 		}
-		w.judge.meet(FalselyDown)
+		w.meet(FalselyDown)
 		lead.reportDown(s)
-		undisturbed := w.undisturbed(lead)
-		w.after(failoverLimit, func() {
-			if undisturbed() && !lead.leading {
-				w.judge.object(NeedlessVote, "%s was deposed although only %s lost its connection", lead.name, s.name)
-			}
-		})
+		w.obs.Misreported(lead, s)
+	})
+}
+
+// misreported checks that one follower's broken connection does not depose the leader.
+func (j *judge) misreported(lead, s *server) {
+	undisturbed := j.undisturbed(lead)
+	j.w.after(failoverLimit, func() {
+		if undisturbed() && !lead.leading {
+			j.object(NeedlessVote, "%s was deposed although only %s lost its connection", lead.name, s.name)
+		}
 	})
 }
 
 // undisturbed returns a function that reports whether the cluster was healthy at
 // this call and no fault has begun since.
-func (w *world) undisturbed(lead *server) func() bool {
+func (j *judge) undisturbed(lead *server) func() bool {
+	w := j.w
 	delayed := []Fault{LoseCall, RepeatCall, ShutDown, DiskFull, Flap, Transfer, AddMember, RemoveMember, Wipe, Upgrade, Restore, Recover, Stutter}
-	healthy := !w.messy() && w.allWork() && w.now-w.judge.office.whole > time.Second &&
+	healthy := !messy_(w) && allWork_(w) && w.now-j.office.whole > time.Second &&
 		!slices.ContainsFunc(delayed, func(f Fault) bool { return w.Rates[f] > 0 }) &&
 		!slices.ContainsFunc(w.servers, func(s *server) bool { return s.m.Role().Leader != lead.id })
 	ordinal := w.ordinal

@@ -72,7 +72,7 @@ var faultNames = [faults]string{
 func (f Fault) String() string { return faultNames[f] }
 
 // ofMessages reports that the fault happens to single messages.
-func (f Fault) ofMessages() bool { return f <= Reorder }
+func ofMessages(f Fault) bool { return f <= Reorder }
 
 // rare are faults of which a world has few: they begin much anew.
 func (f Fault) rare() bool { return f == Restore || f == Recover || f == Freeze || f == StopLong }
@@ -93,7 +93,7 @@ func drawRates(r *rand.Rand) (out Rates) {
 		}
 		switch {
 		case !has:
-		case f.ofMessages():
+		case ofMessages(f):
 			out[f] = pick(r, 100, 2_000, 20_000, 100_000)
 		case f.rare():
 			out[f] = pick(r, 60, 180)
@@ -113,7 +113,7 @@ func (r Rates) String() string {
 	for f, n := range r {
 		switch {
 		case n == 0:
-		case Fault(f).ofMessages():
+		case ofMessages(Fault(f)):
 			parts = append(parts, fmt.Sprintf("%v %d/million", Fault(f), n))
 		default:
 			parts = append(parts, fmt.Sprintf("%v %d/h", Fault(f), n))

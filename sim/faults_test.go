@@ -16,7 +16,7 @@ func alone(f Fault) Setup {
 	s.Faulty, s.Calm, s.SnapshotEvery = 12*time.Second, 12*time.Second, 50
 	s.Rates = Rates{}
 	s.Rates[f] = 3600
-	if f.ofMessages() {
+	if ofMessages(f) {
 		s.Rates[f] = 20_000
 	}
 	if f == Restore || f == Copy {
@@ -36,7 +36,7 @@ func TestEachFaultHappensAndIsUndone(t *testing.T) {
 		t.Run(f.String(), func(t *testing.T) {
 			s := alone(f)
 			cryptotest.SetGlobalRandom(t, s.Seed)
-			w := newWorld(s, nil)
+			w := newSimulation(s, nil)
 			w.live()
 			r := w.result()
 			if r.Injected[f] == 0 {
@@ -57,7 +57,7 @@ func TestEachFaultHappensAndIsUndone(t *testing.T) {
 }
 
 // undone checks that nothing is left of any fault.
-func undone(t *testing.T, w *world) {
+func undone(t *testing.T, w *simulation) {
 	t.Helper()
 	for at, l := range w.net.links {
 		if l.cuts != 0 || l.slow != 0 {
@@ -77,9 +77,11 @@ func undone(t *testing.T, w *world) {
 			t.Errorf("%s: up %v, stands still %d times", c.name, c.up, c.still)
 		}
 	}
-	for _, x := range w.stores {
-		if x.held || len(x.waiting) > 0 {
-			t.Errorf("%s: the door is held %v, and %d wait", x.name, x.held, len(x.waiting))
+	for _, l := range w.locks {
+		for _, x := range l.slots {
+			if x.held || len(x.waiting) > 0 {
+				t.Errorf("%s: the door is held %v, and %d wait", x.name, x.held, len(x.waiting))
+			}
 		}
 	}
 }

@@ -6,19 +6,19 @@ import (
 )
 
 // planFaults plans when each fault happens first.
-func (w *world) planFaults() {
+func (w *workload) planFaults() {
 	if w.Rates[Kill]+w.Rates[Partition] > 0 {
 		w.misreport(stream(w.Seed, "misreports"))
 	}
 	for f := range faults {
-		if !f.ofMessages() && w.Rates[f] > 0 {
+		if !ofMessages(f) && w.Rates[f] > 0 {
 			w.planFault(f, stream(w.Seed, "fault "+f.String()))
 		}
 	}
 }
 
 // planFault plans the next time that a fault happens, and the ones after it.
-func (w *world) planFault(f Fault, r *rand.Rand) {
+func (w *workload) planFault(f Fault, r *rand.Rand) {
 	mean := float64(time.Hour) / float64(w.Rates[f])
 	w.after(time.Duration(mean*r.ExpFloat64()), func() {
 		if w.calm {
@@ -46,7 +46,7 @@ func (w *world) lasts(d time.Duration, undo func()) {
 }
 
 // happen lets a fault happen.
-func (w *world) happen(f Fault, r *rand.Rand) {
+func (w *workload) happen(f Fault, r *rand.Rand) {
 	s, c := w.anyServer(r), w.clients[r.IntN(len(w.clients))]
 	if lead := w.leader(); lead != nil && r.IntN(2) == 0 {
 		s = lead // the one whom it hurts
@@ -60,7 +60,7 @@ func (w *world) happen(f Fault, r *rand.Rand) {
 	case Partition:
 		w.partition(r, long)
 	case CutClient, SlowLink:
-		w.hurtLink(f, c, s, r, long)
+		w.hurtLink(f, &c.process, s, r, long)
 	case LoseCall, RepeatCall:
 		w.single(f, r)
 	case Crash, CrashAll, Kill, ShutDown:
@@ -84,14 +84,11 @@ func (w *world) happen(f Fault, r *rand.Rand) {
 	case Sleep:
 		w.stop(f, p, long, true)
 	case Freeze:
-		w.freeze(c, long)
+		w.freeze(&c.process, long)
 	case Rate:
-		skew := w.drawSkew(r.IntN)
-		w.inject(f, "%s: %+d ppm", p.name, skew)
-		p.clock.turn(w.now, skew, p.clock.still)
-		p.steady = w.now
+		w.changeSkew(p, r)
 	case Jump:
-		w.jump(c, between(r, 10*time.Millisecond, 2*w.TTL))
+		w.jump(&c.process, between(r, 10*time.Millisecond, 2*w.TTL))
 	case Flap:
 		w.flap(r, long)
 	case Overload:
@@ -99,11 +96,7 @@ func (w *world) happen(f Fault, r *rand.Rand) {
 	case Restart:
 		w.inject(f, "%s", c.name)
 		c.crash()
-		w.lasts(between(r, 0, 3*w.TTL), func() {
-			if !c.up {
-				c.boot()
-			}
-		})
+		w.lasts(between(r, 0, 3*w.TTL), c.boot)
 	case Clone:
 		w.clone(c, long)
 	default:
@@ -146,7 +139,7 @@ func (w *world) single(f Fault, r *rand.Rand) {
 // inStep has the next writer stand still between its last look and its write,
 // or the next write at the resource, until everything that it believed may be
 // wrong.
-func (w *world) inStep(f Fault, long time.Duration) {
+func (w *workload) inStep(f Fault, long time.Duration) {
 	w.say("planned %v: the next, for %v", f, long)
 	if f == StopInStep {
 		w.stepStops = append(w.stepStops, long)
@@ -165,7 +158,7 @@ func takeStop(from *[]time.Duration) (long time.Duration) {
 
 // freeze stops a client's machine as a hypervisor does: its clock does not
 // count the time. (Worlds that have it are outside the bound of B10.)
-func (w *world) freeze(c *client, long time.Duration) {
+func (w *world) freeze(c *process, long time.Duration) {
 	if !c.up {
 		return
 	}
@@ -178,7 +171,7 @@ func (w *world) freeze(c *client, long time.Duration) {
 
 // jump lets a client's clock leap forward, as after a sleep that nobody else
 // saw. (A server's cannot: CLOCK_MONOTONIC does not leap.)
-func (w *world) jump(c *client, by time.Duration) {
+func (w *world) jump(c *process, by time.Duration) {
 	w.inject(Jump, "%s by %v", c.name, by)
 	c.clock.turn(w.now, c.clock.skew, c.clock.still)
 	c.clock.read += by
@@ -212,12 +205,12 @@ func (w *world) partition(r *rand.Rand, long time.Duration) {
 }
 
 // hurtLink cuts a client off from some servers, or makes a link slow.
-func (w *world) hurtLink(f Fault, c *client, s *server, r *rand.Rand, long time.Duration) {
+func (w *world) hurtLink(f Fault, c *process, s *server, r *rand.Rand, long time.Duration) {
 	w.inject(f, "%s and %s for %v", c.name, s.name, long)
 	if f == SlowLink {
 		other := w.servers[r.IntN(len(w.servers))]
 		by := between(r, 5*time.Millisecond, w.TTL/2)
-		w.lasts(long, w.net.slow(&c.process, &s.process, by))
+		w.lasts(long, w.net.slow(c, &s.process, by))
 		w.lasts(long, w.net.slow(&s.process, &other.process, by))
 		return
 	}
@@ -227,10 +220,10 @@ func (w *world) hurtLink(f Fault, c *client, s *server, r *rand.Rand, long time.
 			continue
 		}
 		if way != 0 {
-			w.lasts(long, w.net.cut(&c.process, &s.process))
+			w.lasts(long, w.net.cut(c, &s.process))
 		}
 		if way != 1 {
-			w.lasts(long, w.net.cut(&s.process, &c.process))
+			w.lasts(long, w.net.cut(&s.process, c))
 		}
 	}
 }
@@ -289,7 +282,7 @@ func (w *world) flap(r *rand.Rand, long time.Duration) {
 }
 
 // overload lets every client want a lot at once.
-func (w *world) overload(r *rand.Rand) {
+func (w *workload) overload(r *rand.Rand) {
 	w.inject(Overload, "")
 	for _, c := range w.clients {
 		for range r.IntN(6) {
@@ -299,4 +292,12 @@ func (w *world) overload(r *rand.Rand) {
 			}
 		}
 	}
+}
+
+// changeSkew gives a clock another rate.
+func (w *world) changeSkew(p *process, r *rand.Rand) {
+	skew := w.drawSkew(r)
+	w.inject(Rate, "%s: %+d ppm", p.name, skew)
+	p.clock.turn(w.now, skew, p.clock.still)
+	p.steady = w.now
 }

@@ -1,10 +1,9 @@
 package sim
 
 import (
-	"fmt"
+	"slices"
 	"time"
 
-	"holdfast/internal/client/watchdog"
 	"holdfast/server/core"
 )
 
@@ -73,69 +72,75 @@ type Counts struct {
 	KeyCalls, KeyEvents, KeyTokens int
 }
 
-// A judge watches a world from outside. It knows what clients, gates and disks
-// saw, and compares what the members applied.
+// A judge follows a run and records violations in its trace.
 type judge struct {
-	w          *world
-	violations []Violation
-	met        map[Situation]int
-	counts     Counts
+	*trace
+	w *workload // read only
 
-	highest uint64 // number that a client was told
 	log     logBook
-	alive   map[core.SessionID]time.Duration // arrival of the latest call that was answered alive
-	ended   map[core.SessionID]time.Duration // those that expired
-	names   map[core.SessionID]int
-	held    []*hold // that clients believed to hold
+	audit   *audit
+	due     *dues
+	keys    *keyChecker
 	office  office
-	last    map[core.SessionID]heardAt // when a session was last heard, in the time of offices
-	freed   map[uint64]bool            // tokens of which a grant was revoked at once
-	barred  map[uint64]bool            // and after whose revoke the gate was armed
+	clients promises
+	tale    tale
+	servers map[*server]*serverState
 
-	audit      *audit
-	due        *dues
-	keys       *keyChecker
-	clients    promises
-	tale       tale
-	byOperator map[core.SessionID]bool // sessions that an operator ended
-	armed      map[*resource]uint64    // the highest number that a gate was armed with
+	alive      map[core.SessionID]time.Duration // arrival of the latest confirmed keepalive
+	ended      map[core.SessionID]time.Duration // time of expiry
+	last       map[core.SessionID]heardAt
+	byOperator map[core.SessionID]bool // ended by the operator or a restore
+
+	held   []*hold              // that clients believed to hold when last asked
+	lost   map[*hold]bool       // that their clients have seen as lost
+	freed  map[uint64]bool      // generations with a grant that was revoked at once
+	barred map[uint64]bool      // grants whose revocation token has armed the gate
+	armed  map[*resource]uint64 // the highest token that armed each gate
 }
 
-func newJudge(w *world) *judge {
+// newJudge installs the checkers as the observers of a workload and its world.
+func newJudge(w *workload) *judge {
 	j := &judge{
-		w: w, met: map[Situation]int{}, alive: map[core.SessionID]time.Duration{}, ended: map[core.SessionID]time.Duration{},
-		names: map[core.SessionID]int{}, freed: map[uint64]bool{}, barred: map[uint64]bool{}, log: newLogBook(), last: map[core.SessionID]heardAt{},
-		clients: newPromises(), tale: newTale(), byOperator: map[core.SessionID]bool{}, armed: map[*resource]uint64{},
+		trace: w.trace, w: w, log: newLogBook(), clients: newPromises(), tale: newTale(), servers: map[*server]*serverState{},
+		alive: map[core.SessionID]time.Duration{}, ended: map[core.SessionID]time.Duration{},
+		last: map[core.SessionID]heardAt{}, byOperator: map[core.SessionID]bool{},
+		lost: map[*hold]bool{}, freed: map[uint64]bool{}, barred: map[uint64]bool{}, armed: map[*resource]uint64{},
 	}
 	j.audit, j.due, j.keys = newAudit(j), newDues(j), newKeyChecker(j)
-	return j
-}
-
-// object notes that a property does not hold. The world stops.
-func (j *judge) object(p Property, format string, args ...any) {
-	v := Violation{p, j.w.now, fmt.Sprintf(format, args...)}
-	j.w.say("VIOLATION %s: %s", v.Property.Text(), v.Why)
-	j.violations = append(j.violations, v)
-	j.w.stopped = true
-}
-
-func (j *judge) meet(s Situation) { j.met[s]++ }
-
-// short names a session in transcripts.
-func (j *judge) short(id core.SessionID) int {
-	n, ok := j.names[id]
-	if !ok {
-		n = len(j.names) + 1
-		j.names[id] = n
+	w.obs = worldObserver{
+		Applied: j.applied, Installed: j.installed, Elected: j.role, Proposing: j.proposes,
+		KeepaliveRead: j.heard, KeepaliveAnswered: j.answeredAlive, Forwarding: j.passes,
+		Sending: j.speaks, Delivered: j.talks, Killed: j.killed, Died: j.serverDied, Misreported: j.misreported,
+		Appending: j.grows, SpaceMeasured: j.checkVolume, SnapshotWritten: j.snapshotWritten,
+		Silenced: func(s *server) { j.stateOf(s).spoke = 0 },
+		Stuttering: func(s *server) func() {
+			bursts := 0
+			return func() { bursts = j.keeps(s, bursts) }
+		},
 	}
-	return n
+	w.hooks = workloadObserver{
+		SessionOpened: j.opened, SessionAbandoned: j.sessionSilent, SessionOver: j.sessionOver, CallSettled: j.settled,
+		Granted: j.granted, Declined: j.declined, LockRead: j.looked, Believed: j.believed, Stopped: j.stops,
+		Armed: j.armedFor, Refused: j.refused, Writing: j.wrote, Waited: j.waited, MovingBack: j.shown,
+		RevokingNow: j.revokesNow, EndingSession: j.endsSession, Restored: j.restored,
+		KeyWritten: j.keys.wrote, KeysRead: j.keys.read, TokenRequested: j.keys.token,
+		LeaseLost: j.keys.lost, Watched: j.keys.watched, WatchCancelled: j.keys.cancelled,
+		Requested:       func(q *want) { j.tale.begins(place{q.s.id, core.Request(q.request)}, w.now) },
+		Released:        func(grant uint64) { j.tale.hasEnded(grant, w.now) },
+		RevocationArmed: func(grant uint64) { j.barred[grant] = true },
+		Cloned: func(original, clone *hold) {
+			j.lost[clone] = j.lost[original]
+			j.breaks(clone.number)
+		},
+	}
+	return j
 }
 
 // opened notes that a client was told of its session.
 func (j *judge) opened(s *session) {
 	j.counts.Sessions++
 	j.clients.sessions[s.id] = s
-	if !j.audit.live[s.id] && s.counts() && !s.unbound() {
+	if !j.audit.live[s.id] && j.relies(s) && !j.unbound(s) {
 		j.object(GivesUpFirst, "%s was given session %d, which does not exist", s.c.name, j.short(s.id))
 	}
 }
@@ -154,6 +159,7 @@ func (j *judge) answeredAlive(s *server, m message) {
 	if at, ok := j.ended[m.session]; ok && at-m.read < j.promised() {
 		j.object(TooEarly, "%s confirmed a keepalive of session %d that arrived at %v, but the session expired at %v", s.name, j.short(m.session), m.read, at)
 	}
+	j.untold(s, m)
 }
 
 // expired checks that a session's end comes no earlier than its promise, as
@@ -180,41 +186,27 @@ func (j *judge) granted(h *hold, q *want) {
 	if h.number <= q.floor && !h.s.cloned {
 		j.object(TokensRise, "%s got grant %d, but number %d was known before its request", h.s.c.name, h.number, q.floor)
 	}
-	j.highest = max(j.highest, h.number)
 	j.log.told(j, h, q)
 	j.clients.told(j, h)
 	believes := h.believes()
 	if believes {
-		j.tale.told(h.number, j.w.now, j.w.Outside() || h.unbound())
+		j.tale.told(h.number, j.w.now, j.w.Outside() || j.unbound(h.s))
 	}
 	if j.w.Outside() {
 		return
 	}
-	j.held = keep(j.held, func(o *hold) bool { return o.believes() })
-	if !believes || h.unbound() {
+	j.held = slices.DeleteFunc(j.held, func(o *hold) bool { return !o.believes() })
+	if !believes || j.unbound(h.s) {
 		return
 	}
 	for _, o := range j.held {
 		both := h.token.Mode == o.token.Mode && h.token.Number == o.token.Number && h.number != o.number && h.lock.shares
-		if !o.unbound() && o.lock == h.lock && o.token.Slot == h.token.Slot && !both && !j.freed[o.token.Number] && !j.freed[h.token.Number] {
+		if !j.unbound(o.s) && o.lock == h.lock && o.token.Slot == h.token.Slot && !both && !j.freed[o.token.Number] && !j.freed[h.token.Number] {
 			j.object(TwoHolders, "%s (grant %d) and %s (grant %d) both believe that they hold %s", o.s.c.name, o.number, h.s.c.name, h.number, h.lock.name)
 		}
 	}
 	j.held = append(j.held, h)
 }
-
-func keep[T any](in []T, ok func(T) bool) []T {
-	out := in[:0]
-	for _, x := range in {
-		if ok(x) {
-			out = append(out, x)
-		}
-	}
-	return out
-}
-
-// lost notes that a holder stops without wanting to.
-func (j *judge) lost(h *hold, _ watchdog.Cause) { j.stops(h) }
 
 // refused checks a refusal of a gate.
 func (j *judge) refused(r *resource, h *hold) {
@@ -225,7 +217,7 @@ func (j *judge) refused(r *resource, h *hold) {
 	if h.lock.active != domain {
 		return // its gate was moved, and no holder here is served there
 	}
-	if h.believes() && !h.unbound() && !j.w.Outside() && !j.freed[h.token.Number] && h.s.c.up {
+	if h.believes() && !j.unbound(h.s) && !j.w.Outside() && !j.freed[h.token.Number] && h.s.c.up {
 		j.object(HolderFenced, "%s refused token %d of %s, the current holder", r.name, h.token.Number, h.s.c.name)
 	}
 }
@@ -233,10 +225,10 @@ func (j *judge) refused(r *resource, h *hold) {
 // wrote checks an accepted write.
 func (j *judge) wrote(r *resource, h *hold, base int) {
 	j.counts.Writes++
-	if n := len(r.writes); n > 0 && r.writes[n-1].token.Number > h.token.Number {
-		j.object(WentBack, "%s accepts token %d after %d", r.name, h.token.Number, r.writes[n-1].token.Number)
+	if r.written.Number > h.token.Number {
+		j.object(WentBack, "%s accepts token %d after %d", r.name, h.token.Number, r.written.Number)
 	}
-	if base != r.version && !(h.s.cloned && r.writes[len(r.writes)-1].token == h.token) {
+	if base != r.version && !(h.s.cloned && r.written == h.token) {
 		j.object(LostUpdate, "%s wrote %s at version %d, but had read version %d", h.s.c.name, r.name, r.version, base)
 	}
 	if h.token.Number < j.armed[r] {
@@ -246,9 +238,6 @@ func (j *judge) wrote(r *resource, h *hold, base int) {
 		j.object(ZombieWrite, "%s writes %s by grant %d, which was revoked at once", h.s.c.name, r.name, h.number)
 	}
 }
-
-// armedBy notes that a gate was armed by the revocation token of a grant.
-func (j *judge) armedBy(_ *resource, grant uint64) { j.barred[grant] = true }
 
 // armedFor notes that a gate told a holder that it is armed.
 func (j *judge) armedFor(r *resource, h *hold) {
@@ -269,8 +258,8 @@ func (j *judge) waited(r *resource, v visit) {
 // believed checks that a loss is final: who was told once that its grant is lost
 // is never told again that it holds (B10).
 func (j *judge) believed(h *hold, holds bool) {
-	if holds && h.lost {
+	if holds && j.lost[h] {
 		j.object(Revived, "%s was told that grant %d is lost, and then that it holds", h.s.c.name, h.number)
 	}
-	h.lost = h.lost || !holds
+	j.lost[h] = j.lost[h] || !holds
 }

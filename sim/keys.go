@@ -18,11 +18,11 @@ const keyQueue = "queue/"
 // for a lock under a lease. It does not wait for one call before making the next.
 type keyClient struct {
 	process
-	rng     *rand.Rand
-	checker *keyChecker
-	leader  uint64          // where calls go; 0 for any server
-	lease   int64           // 0 if it has none
-	known   *keyspace.Store // as of its last read
+	w      *workload
+	rng    *rand.Rand
+	leader uint64          // where calls go; 0 for any server
+	lease  int64           // 0 if it has none
+	known  *keyspace.Store // as of its last read
 
 	watched *server
 	cursor  keyspace.Cursor
@@ -31,10 +31,10 @@ type keyClient struct {
 
 // startKeyClients needs a TTL that leases can have, so that the checkers of
 // sessions apply to them unchanged.
-func (w *world) startKeyClients() {
+func (w *workload) startKeyClients() {
 	for i := 0; i < w.KeyClients && w.TTL >= keyspace.MinLeaseTTL; i++ {
 		name := fmt.Sprint("key client ", i+1)
-		c := &keyClient{process: process{w: w, name: name, up: true}, rng: stream(w.Seed, name), checker: w.judge.keys, known: keyspace.New(), seen: 1}
+		c := &keyClient{process: w.newProcess(name, true), w: w, rng: stream(w.Seed, name), known: keyspace.New(), seen: 1}
 		c.repeat(time.Second, c.act)
 		c.repeat(w.TTL/2, c.renew)
 		c.repeat(time.Second/2, c.watch)
@@ -74,7 +74,7 @@ func (c *keyClient) call(tries int, build keyCall, done func()) {
 		case a.retry: // the connection broke
 		case a.why == nil:
 			c.leader = s.id
-			c.w.judge.counts.KeyCalls++
+			c.w.counts.KeyCalls++
 			done()
 		case nodeloop.Unapplied(a.why) && tries > 1:
 			c.w.after(2*c.w.Tick, func() { c.call(tries-1, build, done) })
@@ -128,18 +128,21 @@ func (c *keyClient) act() {
 
 // write puts a unique value, by which the checker recognizes the transaction.
 func (c *keyClient) write(key []byte, lease int64, conditions []keyspace.Compare, more ...keyspace.Op) {
-	put := &keyspace.Put{Key: key, Value: fmt.Append(nil, c.checker.nextID()), Lease: lease}
-	txn, floor := &keyspace.Txn{If: conditions, Then: append([]keyspace.Op{put}, more...)}, c.checker.acknowledged
+	put := &keyspace.Put{Key: key, Value: fmt.Append(nil, c.w.nextKeyID()), Lease: lease}
+	txn, floor := &keyspace.Txn{If: conditions, Then: append([]keyspace.Op{put}, more...)}, c.w.acknowledged
 	c.submit(core.KVTxn{Txn: txn}, func(r *core.KeyResult) {
 		c.w.say("%s: put %s=%s: %+v", c.name, key, put.Value, outcomeOf(r))
-		c.checker.wrote(string(put.Value), r, floor)
+		c.w.hooks.KeyWritten(string(put.Value), r, floor)
+		if r.Err == nil {
+			c.w.acknowledged = max(c.w.acknowledged, r.Revision)
+		}
 	})
 }
 
 // read makes a linearizable read, and asks for both forms of token.
 func (c *keyClient) read(key []byte) {
 	var store *keyspace.Store
-	floor, lease, began := c.checker.acknowledged, c.lease, c.w.now
+	floor, lease, began := c.w.acknowledged, c.lease, c.w.now
 	c.call(3, func(_ *server, _ message, finish func(error)) nodeloop.Request {
 		return nodeloop.Request{Read: &nodeloop.Read{Done: func(r nodeloop.Reading, err error) {
 			if err == nil {
@@ -148,10 +151,10 @@ func (c *keyClient) read(key []byte) {
 			finish(err)
 		}}}
 	}, func() {
-		c.checker.read(store, floor, c.known.Revision())
-		c.checker.token(store, keyspace.TokenQuery{Key: queueKey(lease), Prefix: []byte(keyQueue), Lease: lease}, began)
-		c.checker.token(store, keyspace.TokenQuery{Key: key, Lease: lease}, began)
-		c.known = store
+		c.w.hooks.KeysRead(store, floor, c.known.Revision())
+		c.w.hooks.TokenRequested(store, keyspace.TokenQuery{Key: queueKey(lease), Prefix: []byte(keyQueue), Lease: lease}, began)
+		c.w.hooks.TokenRequested(store, keyspace.TokenQuery{Key: key, Lease: lease}, began)
+		c.known, c.w.acknowledged = store, max(c.w.acknowledged, store.Revision())
 	})
 }
 
@@ -164,7 +167,7 @@ func leaseSession(lease int64) core.SessionID { return core.SessionID(2 * lease)
 func (c *keyClient) renew() {
 	lease, lost := c.lease, false
 	if lease == 0 {
-		lease = c.checker.nextID()
+		lease = c.w.nextKeyID()
 		c.submit(core.OpenLease{ID: leaseSession(lease), Lease: lease, TTL: c.w.TTL}, func(*core.KeyResult) {
 			c.lease = lease
 			c.write(queueKey(lease), lease, nil)
@@ -173,13 +176,13 @@ func (c *keyClient) renew() {
 	}
 	c.call(2, func(s *server, m message, finish func(error)) nodeloop.Request {
 		m.session = leaseSession(lease)
-		c.w.judge.heard(m.session)
+		c.w.obs.KeepaliveRead(m.session)
 		return nodeloop.LeaseKeepalive(lease, s.time(), func(p nodeloop.Pulse) {
 			if lost = errors.Is(p.Err, nodeloop.ErrSessionLost); lost {
 				p.Err = nil
-				c.checker.lost(lease)
+				c.w.hooks.LeaseLost(lease)
 			} else if p.Err == nil {
-				c.w.judge.answeredAlive(s, m)
+				c.w.obs.KeepaliveAnswered(s, m)
 			}
 			finish(p.Err)
 		})
@@ -202,13 +205,18 @@ func (c *keyClient) watch() {
 	if progressOnly := c.rng.IntN(4) == 0; !progressOnly {
 		var err error
 		if events, err = c.cursor.Read(store, pick(c.rng, 1, 1<<20)); err != nil {
-			c.checker.cancelled(c.cursor.Next)
+			c.w.hooks.WatchCancelled(c.cursor.Next)
 			c.watched, c.seen = nil, store.Revision()
 			return
 		}
 	}
 	if header, caughtUp := c.cursor.Progress(store); caughtUp || len(events) > 0 {
-		c.checker.watched(c.seen, header, events)
+		c.w.hooks.Watched(c.seen, header, events)
 		c.seen = max(c.seen, header)
 	}
+}
+
+func (w *workload) nextKeyID() int64 {
+	w.lastKeyID++
+	return w.lastKeyID
 }

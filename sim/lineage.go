@@ -1,11 +1,16 @@
 package sim
 
+import (
+	"holdfast/internal/node/keyspace"
+)
+
 import "holdfast/server/core"
 
 // restored tells that the service began anew after an entry. Its log is
 // another one from there on: what the old one had beyond that never happened,
 // and all sessions are void. Numbers go on rising, whatever was lost.
-func (j *judge) restored(index uint64) {
+func (j *judge) restored(index uint64, before, after *keyspace.Store) {
+	j.keys.restored(before, after)
 	old := j.log
 	j.log = newLogBook()
 	j.log.number, j.log.granted, j.log.request, j.log.last = old.number, old.granted, old.request, index
@@ -38,6 +43,4 @@ func (j *judge) breaks(number uint64) {
 
 // unbound reports whether no promise stands for a session: clones share it, an
 // operator ended it, or the service began anew without it. Gates must do.
-func (s *session) unbound() bool { return s.cloned || s.c.w.judge.byOperator[s.id] }
-
-func (h *hold) unbound() bool { return h.s.unbound() }
+func (j *judge) unbound(s *session) bool { return s.cloned || j.byOperator[s.id] }

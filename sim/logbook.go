@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/server/core"
@@ -86,7 +87,7 @@ func (j *judge) first(s *server, a replica.Applied) {
 	j.audit.look(a, st.Clock())
 	j.keys.apply(a, st.Keys())
 	j.entered()
-	if len(a.Entry.Commands) > 0 && !changesMembers(a.Entry.Commands) { // the others are in flight beside these
+	if len(a.Entry.Commands) > 0 && !slices.ContainsFunc(a.Entry.Commands, changesMembers) { // the others are in flight beside these
 		j.runs(a.Entry.Term, st.Clock())
 	}
 	for _, e := range a.Did.Events {
@@ -177,12 +178,7 @@ func (j *judge) end() {
 	j.histories()
 }
 
-// changesMembers reports whether an entry changes the list of members.
-func changesMembers(cmds []core.Command) bool {
-	for _, c := range cmds {
-		if _, ok := c.(core.Members); ok {
-			return true
-		}
-	}
-	return false
+func changesMembers(c core.Command) bool {
+	_, ok := c.(core.Members)
+	return ok
 }

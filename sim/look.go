@@ -23,20 +23,14 @@ func (c *client) lookLater() {
 	})
 }
 
-// look reads a lock, once.
+// look makes a linearizable read of a lock.
 func (c *client) look(l *lockPlan) {
-	from, answered := c.w.now, false
-	var to *server
-	to = c.ask(message{call: callRead, lock: l.name, answer: c.answered(func(a answer) {
-		if answered {
-			return
-		}
-		answered = true
-		c.learn(to, a)
+	from := c.w.now
+	c.askOnce(message{call: callRead, lock: l.name}, func(a answer) {
 		if !a.retry {
-			c.w.judge.looked(l, a.view, from)
+			c.w.hooks.LockRead(l, a.view, from)
 		}
-	})})
+	})
 }
 
 // looked keeps what a read said.

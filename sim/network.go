@@ -95,9 +95,7 @@ func (e exchange) String() string {
 }
 
 // hurt is what happens to the next messages of one exchange.
-type hurt struct {
-	lose, repeat int
-}
+type hurt struct{ lose, repeat int }
 
 // exchangeOf is the exchange of a client's or an operator's call.
 func exchangeOf(m message) exchange {
@@ -122,9 +120,6 @@ func exchangeOf(m message) exchange {
 	}
 	return callsOrder
 }
-
-// answerTo is the exchange of the answer to a call.
-func answerTo(m message) exchange { return exchangeOf(m) + 1 }
 
 // line is the state of a link. The map is never ranged over: its order would
 // be another each time.
@@ -159,15 +154,13 @@ func (n *network) carry(what exchange, from, to *process, arrive, lost func()) {
 		d += between(n.rng, 10*time.Millisecond, 2*w.TTL)
 	}
 	at := w.now + d
-	if what == transfers || n.fault(Reorder) { // a connection of its own
-		w.at(at, arrive)
-	} else {
+	if what != transfers && !n.fault(Reorder) { // a snapshot has its own connection
 		at = max(at, l.last)
 		l.last = at
-		w.at(at, arrive)
 	}
+	w.after(at-w.now, arrive)
 	if n.fault(Duplicate) || n.singled(&h.repeat, RepeatCall) {
-		w.at(at+between(n.rng, 0, w.TTL), arrive)
+		w.after(at-w.now+between(n.rng, 0, w.TTL), arrive)
 	}
 }
 
@@ -176,7 +169,7 @@ func (n *network) fault(f Fault) bool {
 	if n.w.calm || !chance(n.rng, n.w.Rates[f]) {
 		return false
 	}
-	n.w.counts[f]++
+	n.w.injected[f]++
 	return true
 }
 
@@ -186,7 +179,7 @@ func (n *network) singled(left *int, f Fault) bool {
 		return false
 	}
 	*left--
-	n.w.counts[f]++
+	n.w.injected[f]++
 	return true
 }
 

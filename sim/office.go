@@ -37,7 +37,7 @@ type heardAt struct{ served, counted time.Duration }
 func (j *judge) watchOffice() {
 	j.sampleOffice()
 	j.ticks()
-	if !j.w.messy() && !j.w.allWork() {
+	if !messy_(j.w) && !allWork_(j.w) {
 		j.office.whole = j.w.now
 	}
 	j.w.after(j.w.Tick, j.watchOffice)
@@ -55,7 +55,7 @@ func (j *judge) sampleOffice() {
 		o.offices++
 	}
 	h := lead.loop.Health()
-	runs := w.connected(lead) && !h.SlowDisk && (h.TransferAt == 0 || lead.time()-h.TransferAt >= nodeloop.ElectionTicks*w.Tick)
+	runs := connected_(w, lead) && !h.SlowDisk && (h.TransferAt == 0 || lead.time()-h.TransferAt >= nodeloop.ElectionTicks*w.Tick)
 	o.count(w, runs)
 	good := runs && w.now-o.since > max(w.TTL/8, 4*w.Tick)
 	if good && o.good {
@@ -69,8 +69,8 @@ func (j *judge) sampleOffice() {
 }
 
 // count adds to what counts since the latest sample.
-func (o *office) count(w *world, runs bool) {
-	least := max(w.TTL/8, 4*max(w.TTL/32, 100*time.Millisecond))
+func (o *office) count(w *workload, runs bool) {
+	least := max(w.TTL/8, 4*logTick(w))
 	switch was := o.run; {
 	case !runs || !o.ran:
 		o.run = 0
@@ -87,7 +87,7 @@ func (o *office) count(w *world, runs bool) {
 
 // connected reports whether a server and a majority of the members work and
 // reach each other.
-func (w *world) connected(s *server) bool {
+func connected_(w *workload, s *server) bool {
 	members, _ := s.m.State().Members()
 	voters, able := 0, 0
 	progress := s.m.Progress()
@@ -96,24 +96,24 @@ func (w *world) connected(s *server) bool {
 			continue
 		}
 		voters++
-		if o := w.serverOf(m.ID); o != nil && o.works() && w.joined(s, o) && w.follows(s, o, progress[m.ID]) {
+		if o := w.serverOf(m.ID); o != nil && works(o) && w.joined(s, o) && follows_(s, o, progress[m.ID]) {
 			able++
 		}
 	}
-	return s.works() && 2*able > voters
+	return works(s) && 2*able > voters
 }
 
 // follows reports whether a member has what its leader has applied, nearly: one
 // that was away for long gets that first, perhaps by a snapshot.
-func (w *world) follows(lead, o *server, p replica.Progress) bool {
+func follows_(lead, o *server, p replica.Progress) bool {
 	const few = 30 // entries
 	return o == lead || !p.Snapshot && o.m.State().Index()+few >= lead.m.State().Index()
 }
 
 // allWork reports whether all servers work and reach each other.
-func (w *world) allWork() bool {
+func allWork_(w *workload) bool {
 	for _, a := range w.servers {
-		if !a.works() {
+		if !works(a) {
 			return false
 		}
 		for _, b := range w.servers {
@@ -126,7 +126,7 @@ func (w *world) allWork() bool {
 }
 
 // works reports whether nothing keeps a server from doing its work now.
-func (s *server) works() bool {
+func works(s *server) bool {
 	return s.up && s.still == 0 && !s.silent && !s.loop.Health().LowSpace && s.disk.hung == 0 && s.disk.slow == 0 && !s.disk.lags && s.disk.fail == 0
 }
 
@@ -150,17 +150,17 @@ func (j *judge) heard(id core.SessionID) {
 // was not kept for longer than B7 allows. Where many messages are late or lost
 // a leader may be in office and get nothing committed: nothing is said there.
 func (j *judge) outlived(id core.SessionID) {
-	if j.w.garbled() {
+	if garbled_(j.w) {
 		return
 	}
 	j.sampleOffice()
 	at, ok := j.last[id]
 	within := 3 * j.w.TTL / 2
-	limit := within + j.w.late(within) + j.w.drainGrace
+	limit := within + late_(j.w, within) + j.w.drainGrace
 	if age := j.office.served - at.served; ok && age > limit {
 		j.object(Immortal, "session %d has been silent for %v under a stable leader; 2 × TTL is %v", j.short(id), age, 2*j.w.TTL)
 	}
-	limit = 2*j.w.TTL + j.w.late(2*j.w.TTL) + j.w.TTL/16
+	limit = 2*j.w.TTL + late_(j.w, 2*j.w.TTL) + j.w.TTL/16
 	if age := j.office.counted - at.counted; ok && age > limit {
 		j.object(Immortal, "session %d has been silent for %v of time with a leader; 2 × TTL is %v", j.short(id), age, 2*j.w.TTL)
 	}

@@ -15,6 +15,7 @@ import (
 // membership at a time, as the procedures say.
 type operator struct {
 	process
+	w       *workload
 	busy    bool     // with a change of membership
 	backups []*image // the latest last
 	restart bool     // a restore is under way
@@ -22,7 +23,7 @@ type operator struct {
 }
 
 // order has an operator do something.
-func (w *world) order(f Fault, r *rand.Rand) {
+func (w *workload) order(f Fault, r *rand.Rand) {
 	switch f {
 	case RevokeNow, RevokeAsk:
 		w.revoke(f, r)
@@ -39,7 +40,7 @@ func (w *world) order(f Fault, r *rand.Rand) {
 	case Upgrade:
 		w.upgrade(r)
 	case Backup:
-		w.backUp(r)
+		w.backUp()
 	case Restore:
 		w.restore(r)
 	case Copy:
@@ -50,13 +51,13 @@ func (w *world) order(f Fault, r *rand.Rand) {
 }
 
 // record is the audit record of an order.
-func (w *world) record(call string) *core.Audit {
+func (w *workload) record(call string) *core.Audit {
 	return &core.Audit{AuditCall: core.AuditCall{Call: call, By: "operator", Credential: "sim", Count: 1}}
 }
 
 // revoke takes a grant back, politely or at once; a revoke at once arms the
 // gate with the number that it burnt (B11).
-func (w *world) revoke(f Fault, r *rand.Rand) {
+func (w *workload) revoke(f Fault, r *rand.Rand) {
 	s := w.leader()
 	if s == nil {
 		return
@@ -70,7 +71,7 @@ func (w *world) revoke(f Fault, r *rand.Rand) {
 	w.inject(f, "%s by %d", l.name, g.Number)
 	cmd := core.Revoke{Lock: l.name, Grant: g.Number, Now: f == RevokeNow, Cause: core.ByOperator, By: "operator"}
 	if cmd.Now {
-		w.judge.revokesNow(g.Number, g.Generation)
+		w.hooks.RevokingNow(g.Number, g.Generation)
 	}
 	w.op.tell(s, message{call: callCommand, cmd: cmd, audit: w.record("revoke"), answer: func(a answer) {
 		if a.retry || a.result.Status != core.Done || !cmd.Now {
@@ -81,7 +82,7 @@ func (w *world) revoke(f Fault, r *rand.Rand) {
 		w.net.carry(armings, &w.op.process, &x.process, func() {
 			x.enter(visit{what: armings, since: w.now, admit: func() func() {
 				if x.offer(t, fence.ToArm) == nil {
-					w.judge.armedBy(x, g.Number)
+					w.hooks.RevocationArmed(g.Number)
 				}
 				return func() {}
 			}})
@@ -90,7 +91,7 @@ func (w *world) revoke(f Fault, r *rand.Rand) {
 }
 
 // endSession ends the session of somebody who holds.
-func (w *world) endSession(r *rand.Rand) {
+func (w *workload) endSession(r *rand.Rand) {
 	s := w.leader()
 	if s == nil {
 		return
@@ -100,13 +101,13 @@ func (w *world) endSession(r *rand.Rand) {
 		return
 	}
 	h := v.Holders[r.IntN(len(v.Holders))]
-	w.inject(EndSession, "session %d", w.judge.short(h.Session))
-	w.judge.endsSession(h.Session)
+	w.inject(EndSession, "session %d", w.short(h.Session))
+	w.hooks.EndingSession(h.Session)
 	w.op.tell(s, message{call: callCommand, cmd: core.End{ID: h.Session, Operator: true, By: "operator"}, audit: w.record("end"), answer: func(answer) {}}, 3)
 }
 
 // transfer moves leadership.
-func (w *world) transfer(r *rand.Rand) {
+func (w *workload) transfer(r *rand.Rand) {
 	s := w.leader()
 	if s == nil || len(w.servers) < 2 {
 		return
@@ -117,7 +118,7 @@ func (w *world) transfer(r *rand.Rand) {
 
 // addMember starts a new machine and tells the cluster of it. It is a learner
 // until it has caught up.
-func (w *world) addMember(r *rand.Rand) {
+func (w *workload) addMember(r *rand.Rand) {
 	if !w.quorate() || len(w.servers) >= 9 {
 		return
 	}
@@ -127,14 +128,14 @@ func (w *world) addMember(r *rand.Rand) {
 }
 
 // admit has a machine that waits added to the cluster.
-func (w *world) admit(s *server) {
-	m := w.member(len(w.founded)+int(s.id), s.id)
+func (w *workload) admit(s *server) {
+	m := w.member(w.Setup.Servers+int(s.id), s.id)
 	w.changeMembers(replica.Change{Kind: replica.AddLearner, Member: m}, replica.ErrMemberExists, func(bool) { w.op.busy = false })
 }
 
 // changeMembers asks the leader for a change until it is made, or refused for
 // good; same is the refusal that says that it was made before.
-func (w *world) changeMembers(c replica.Change, same error, then func(done bool)) {
+func (w *workload) changeMembers(c replica.Change, same error, then func(done bool)) {
 	w.op.busy = true
 	tries := 0
 	incarnation := w.incarnation
@@ -175,7 +176,7 @@ func (w *world) changeMembers(c replica.Change, same error, then func(done bool)
 }
 
 // removeMember removes a member that is not needed.
-func (w *world) removeMember(r *rand.Rand) {
+func (w *workload) removeMember(r *rand.Rand) {
 	s := w.anyServer(r)
 	if s == nil || s.joining || !w.quorate() || w.voters() < 3 {
 		return
@@ -196,7 +197,7 @@ func (w *world) removeMember(r *rand.Rand) {
 // wipe takes a machine's data. It comes back with a new ID, which the operator
 // adds once the old one is removed: never with the old one, which might vote
 // twice (D7).
-func (w *world) wipe(r *rand.Rand) {
+func (w *workload) wipe(r *rand.Rand) {
 	s := w.anyServer(r)
 	if s == nil || s.joining || !w.quorate() || w.voters() < 3 {
 		return
@@ -204,7 +205,7 @@ func (w *world) wipe(r *rand.Rand) {
 	w.inject(Wipe, "%s", s.name)
 	if planted.On("D7-wiped-keeps-its-id") {
 		s.crash()
-		s.disk = w.blank(s, w.incarnation, s.members)
+		s.blank(w.incarnation, s.members)
 		w.restartLater(s)
 		return
 	}
@@ -219,7 +220,7 @@ func (w *world) wipe(r *rand.Rand) {
 }
 
 // upgrade gives a server a release that knows the newest cluster version.
-func (w *world) upgrade(r *rand.Rand) {
+func (w *workload) upgrade(r *rand.Rand) {
 	s := w.anyServer(r)
 	if s == nil || s.installed == core.NewestVersion() {
 		return
@@ -231,7 +232,7 @@ func (w *world) upgrade(r *rand.Rand) {
 
 // quorate reports whether the operator may change members now: nothing else is
 // under way, somebody leads, and all voters are there.
-func (w *world) quorate() bool {
+func (w *workload) quorate() bool {
 	lead := w.leader()
 	if w.op.busy || w.op.restart || lead == nil {
 		return false
@@ -246,7 +247,7 @@ func (w *world) quorate() bool {
 }
 
 // voters is how many there are, as the leader knows.
-func (w *world) voters() (n int) {
+func (w *workload) voters() (n int) {
 	for _, m := range w.leader().members {
 		if !m.Learner {
 			n++

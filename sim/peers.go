@@ -42,7 +42,7 @@ func (s *server) Send(m replica.Message) {
 		}
 		return
 	}
-	s.w.judge.speaks(s)
+	s.w.obs.Sending(s)
 	h := s.loop.Health()
 	told := nodeloop.PeerStatus{Supports: s.supports, Fit: !h.Unfit, RefusesData: h.RefusesData}
 	if s.w.pipelined() {
@@ -74,7 +74,7 @@ func (s *server) sendSnapshot(m replica.Message, to *server, told nodeloop.PeerS
 	s.w.after(between(s.rng, 0, s.w.TTL/2), func() {
 		s.w.net.carry(transfers, &s.process, &to.process, func() {
 			ok := to.up && storedBytes(m.GetSnapshot(), nil) <= to.loop.Health().Room && s.deliver(m, to, told)
-			s.w.judge.meet(SnapshotSent)
+			s.w.meet(SnapshotSent)
 			s.w.net.carry(transfers, &to.process, &s.process, report(ok), nil)
 		}, report(false))
 	})
@@ -100,7 +100,7 @@ func (s *server) deliver(m replica.Message, to *server, told nodeloop.PeerStatus
 		}, nil)
 		return false
 	}
-	s.w.judge.talks(s, to)
+	s.w.obs.Delivered(s, to)
 	to.peers[s.id] = told
 	to.events.Messages = append(to.events.Messages, m)
 	to.wake()

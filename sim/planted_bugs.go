@@ -38,7 +38,7 @@ func (b bug) world(seed uint64) Setup {
 func ill(fs ...Fault) func(*Setup) {
 	return func(s *Setup) {
 		for _, f := range fs {
-			if f.ofMessages() {
+			if ofMessages(f) {
 				s.Rates[f] = max(s.Rates[f], 20_000)
 			} else {
 				s.Rates[f] = max(s.Rates[f], 1800)

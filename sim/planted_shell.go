@@ -60,9 +60,7 @@ func (r *resource) readBare(text string) fence.Token {
 func (r *resource) writeLater(h *hold, base int) answer {
 	r.w.after(between(r.w.net.rng, 0, 20*time.Millisecond), func() {
 		if h.token.Mode == fence.Exclusive {
-			r.w.judge.wrote(r, h, base)
-			r.writes = append(r.writes, written{h.token, h.s.c.id})
-			r.version++
+			r.commit(h, base)
 		}
 	})
 	if h.token.Mode == fence.Exclusive {

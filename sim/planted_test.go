@@ -3,34 +3,19 @@
 package sim
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
-	"time"
+	"testing/cryptotest"
 
 	"holdfast/internal/planted"
 )
-
-// A catch is what became of a planted bug.
-type catch struct {
-	Bug      string
-	Seeds    int // worlds that were run
-	Property Property
-	At       time.Duration // when the checker objected, in the last world
-	Why      string
-	// Innocent are the worlds in which a checker objected without the bug as
-	// well: they catch nothing, and are a failure of their own.
-	Innocent []uint64
-	Took     time.Duration
-}
 
 // firstSeed is that of the first world of each bug: 0, unless HOLDFAST_SEED says
 // another one.
@@ -46,58 +31,63 @@ func firstSeed(t *testing.T) uint64 {
 	return n
 }
 
-// hunt runs worlds with a bug until a checker objects that does not object to
-// the same world without the bug.
-func hunt(t *testing.T, b bug) catch {
+// hunt runs seeds with a bug until one fails that passes without it, and prints a row
+// of the result table.
+func hunt(t *testing.T, b bug) {
 	defer planted.Plant("")
-	c := catch{Bug: b.name}
-	begun := time.Now()
-	for seed := firstSeed(t); c.Seeds < b.within; seed++ {
-		planted.Plant(b.name)
-		r := runSeed(t, b.world(seed), nil)
-		c.Seeds++
-		if len(r.Violations) == 0 {
-			continue
-		}
-		planted.Plant("")
-		if len(runSeed(t, b.world(seed), nil).Violations) > 0 {
-			c.Innocent = append(c.Innocent, seed)
-			continue
-		}
-		v := r.Violations[0]
-		c.Property, c.At, c.Why = v.Property, v.At, v.Why
-		break
+	run := func(bug string, seed uint64) []Violation {
+		planted.Plant(bug)
+		cryptotest.SetGlobalRandom(t, seed)
+		return Run(b.world(seed), nil).Violations
 	}
-	c.Took = time.Since(begun)
-	return c
+	for n := range b.within {
+		seed := firstSeed(t) + uint64(n)
+		found := run(b.name, seed)
+		if len(found) == 0 {
+			continue
+		}
+		if len(run("", seed)) == 0 {
+			fmt.Printf("| `%s` | %s | %d | %d | %s | %.1f s |\n", b.name, b.describe(), n+1, b.within, found[0].Property.Text(), found[0].At.Seconds())
+			return
+		}
+		t.Errorf("seed %d also fails without the bug", seed)
+	}
+	t.Errorf("not caught in %d seeds", b.within)
 }
 
-// TestEachPlantedBugIsCaught plants one bug after the other: some in every run
-// of the tests, all of them in make sim-planted, which prints the table of
-// docs/testing.md.
+// TestEachPlantedBugIsCaught plants the quick bugs, or what HOLDFAST_PLANTED names: one
+// bug, or "all" as in make sim-planted.
 func TestEachPlantedBugIsCaught(t *testing.T) {
-	var caught []catch
-	if os.Getenv("HOLDFAST_PLANTED") == "all" {
-		caught = huntAll(t)
-	} else {
-		for _, b := range bugs {
-			if b.quick {
-				caught = append(caught, hunt(t, b))
-			}
+	which := os.Getenv("HOLDFAST_PLANTED")
+	if which != "" && which != "all" {
+		i := slices.IndexFunc(bugs, func(b bug) bool { return b.name == which })
+		if i < 0 {
+			t.Fatalf("HOLDFAST_PLANTED=%q: want all or the name of a bug", which)
+		}
+		hunt(t, bugs[i])
+		return
+	}
+	fmt.Println("| bug | what is weaker | seeds | of at most | violated property | after |\n|---|---|--:|--:|---|--:|")
+	for _, b := range bugs {
+		if which == "all" {
+			t.Run(b.name, func(t *testing.T) { huntInChild(t, b) })
+		} else if b.quick {
+			t.Run(b.name, func(t *testing.T) { hunt(t, b) })
 		}
 	}
-	fmt.Println("| bug | what is weaker | worlds | of at most | who objected | after |")
-	fmt.Println("|---|---|--:|--:|---|--:|")
-	for _, c := range caught {
-		b := bugs[slices.IndexFunc(bugs, func(b bug) bool { return b.name == c.Bug })]
-		fmt.Printf("| `%s` | %s | %d | %d | %s | %.1f s |\n", b.name, b.describe(), c.Seeds, b.within, c.Property, c.At.Seconds())
-		if c.Property == "" {
-			t.Errorf("%s was not caught in %d worlds", c.Bug, c.Seeds)
-		}
-		if c.Innocent != nil {
-			t.Errorf("%s: the seeds %v object without the bug as well", c.Bug, c.Innocent)
-		}
+}
+
+// huntInChild hunts in parallel with other tests. That takes a process, because the
+// planted bug and Raft's randomness are global.
+func huntInChild(t *testing.T, b bug) {
+	t.Parallel()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestEachPlantedBugIsCaught$")
+	cmd.Env = append(os.Environ(), "HOLDFAST_PLANTED="+b.name)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
+	fmt.Print(strings.TrimSuffix(string(out), "PASS\n"))
 }
 
 // describe is what is weaker, and in which worlds it was looked for.
@@ -108,126 +98,37 @@ func (b bug) describe() string {
 	return b.what + " (worlds with " + b.says + ")"
 }
 
-// huntAll hunts in two processes, each with one world at a time, for raft draws
-// its jitter from what is one for a whole process.
-func huntAll(t *testing.T) []catch {
-	names, found := make(chan string), make(chan catch)
-	go func() {
-		defer close(names)
-		for _, b := range bugs {
-			names <- b.name
+// The table and the code name the same bugs, and docs/testing.md lists those that the
+// simulator misses.
+func TestEachBugIsPlantedAndDocumented(t *testing.T) {
+	repository := os.DirFS("..")
+	read := func(path string) string {
+		text, err := fs.ReadFile(repository, path)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	var hunters sync.WaitGroup
-	for range 2 {
-		hunters.Go(func() { huntElsewhere(t, names, found) })
-	}
-	go func() {
-		hunters.Wait()
-		close(found)
-	}()
-	var all []catch
-	for c := range found {
-		all = append(all, c)
-		fmt.Fprintf(os.Stderr, "%-32s %3d worlds, %v: %s %s\n", c.Bug, c.Seeds, c.Took.Round(100*time.Millisecond), c.Property, c.Why)
-	}
-	place := func(c catch) int { return slices.IndexFunc(bugs, func(b bug) bool { return b.name == c.Bug }) }
-	slices.SortFunc(all, func(a, b catch) int { return place(a) - place(b) })
-	return all
-}
-
-// huntElsewhere lets another process hunt for bugs, one after the other.
-func huntElsewhere(t *testing.T, names <-chan string, found chan<- catch) {
-	cmd := exec.Command(os.Args[0], "-test.run=^TestHuntForOthers$", "-test.timeout=0")
-	cmd.Env, cmd.Stderr = append(os.Environ(), "HOLDFAST_PLANTED=hunter"), os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Error(err)
-		return
-	}
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Error(err)
-		return
-	}
-	answers := json.NewDecoder(out)
-	for name := range names {
-		var c catch
-		fmt.Fprintln(in, name)
-		if err := answers.Decode(&c); err != nil {
-			t.Errorf("%s: the hunter died: %v", name, err)
-			break
-		}
-		found <- c
-	}
-	in.Close()
-	if err := cmd.Wait(); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestHuntForOthers is the other side of huntElsewhere: it hunts for the bugs
-// that it is told of, one a line.
-func TestHuntForOthers(t *testing.T) {
-	if os.Getenv("HOLDFAST_PLANTED") != "hunter" {
-		return
-	}
-	in, out := bufio.NewScanner(os.Stdin), json.NewEncoder(os.Stdout)
-	for in.Scan() {
-		for _, b := range bugs {
-			if b.name != in.Text() {
-				continue
-			}
-			if err := out.Encode(hunt(t, b)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-}
-
-// TestEachBugIsPlantedAndTold checks that the table and the code name the same
-// bugs, and that docs/testing.md lists those that the simulator misses.
-func TestEachBugIsPlantedAndTold(t *testing.T) {
-	told, err := os.ReadFile("../docs/testing.md")
-	if err != nil {
-		t.Fatal(err)
+		return string(text)
 	}
 	known := map[string]bool{}
 	for _, b := range slices.Concat(bugs, elsewhere) {
-		if known[b.name] {
-			t.Errorf("%s stands twice in the table", b.name)
+		if known[b.name] || b.what == "" {
+			t.Errorf("%s is in the table twice, or has no description", b.name)
 		}
 		known[b.name] = true
-		if b.what == "" {
-			t.Errorf("%s has no description", b.name)
-		}
 	}
 	for _, b := range elsewhere {
-		if !strings.Contains(string(told), "`"+b.name+"`") {
-			t.Errorf("docs/testing.md does not tell of %s", b.name)
+		if !strings.Contains(read("docs/testing.md"), "`"+b.name+"`") {
+			t.Errorf("docs/testing.md does not mention %s", b.name)
 		}
 	}
 	found := map[string]bool{}
 	on := regexp.MustCompile(`planted\.On\("([^"]+)"\)`)
-	for _, room := range []string{".", "../server/core", "../server/lease", "../server/replica", "../internal/client/watchdog", "../internal/node/nodeloop", "../internal/node/keyspace"} {
-		files, err := os.ReadDir(room)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range files {
-			if !strings.HasSuffix(f.Name(), ".go") || strings.HasSuffix(f.Name(), "_test.go") {
-				continue
-			}
-			text, err := os.ReadFile(room + "/" + f.Name())
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, m := range on.FindAllSubmatch(text, -1) {
-				if found[string(m[1])] = true; !known[string(m[1])] {
-					t.Errorf("%s/%s plants %s, which is not in the table", room, f.Name(), m[1])
+	for _, dir := range []string{"sim", "server/*", "internal/client/*", "internal/node/*"} {
+		files, _ := fs.Glob(repository, dir+"/*.go") // fails only for a malformed pattern
+		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
+			for _, m := range on.FindAllStringSubmatch(read(file), -1) {
+				if found[m[1]] = true; !known[m[1]] {
+					t.Errorf("%s plants %s, which is not in the table", file, m[1])
 				}
 			}
 		}

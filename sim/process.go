@@ -145,3 +145,6 @@ func (p *process) halt(sleep bool) (resume func()) {
 		}
 	}
 }
+
+// say adds a line with the name of the process to the transcript.
+func (p *process) say(format string, args ...any) { p.w.say(p.name+": "+format, args...) }

@@ -28,7 +28,7 @@ func TestPanicIsAViolation(t *testing.T) {
 	broken := Draw(1)
 	broken.Servers = 0 // no world has none
 	a, b := Try(broken, nil), Try(broken, nil)
-	if !a.violates(Panicked) || a.Hash != b.Hash || !strings.Contains(a.Violations[0].Why, "; holdfast/sim.") {
+	if !violates(a, Panicked) || a.Hash != b.Hash || !strings.Contains(a.Violations[0].Why, "; holdfast/sim.") {
 		t.Errorf("twice: %v and %v", a.Violations, b.Violations)
 	}
 }

@@ -27,7 +27,7 @@ type lockPlan struct {
 }
 
 // drawLock draws what kind of lock one is.
-func (w *world) drawLock(i int, r *rand.Rand) *lockPlan {
+func (w *workload) drawLock(i int, r *rand.Rand) *lockPlan {
 	l := &lockPlan{name: fmt.Sprint("lock/", i), active: domain}
 	switch r.IntN(8) {
 	case 0, 1:
@@ -44,10 +44,7 @@ func (w *world) drawLock(i int, r *rand.Rand) *lockPlan {
 		l.maxHold = between(r, w.TTL/2, 3*w.TTL)
 	}
 	for slot := range max(l.limit, 1) {
-		x := &resource{lock: l, slot: slot}
-		x.process = process{w: w, name: fmt.Sprintf("%s.%d", l.name, slot), up: true}
-		l.slots = append(l.slots, x)
-		w.stores = append(w.stores, x)
+		l.slots = append(l.slots, &resource{process: w.newProcess(fmt.Sprintf("%s.%d", l.name, slot), true), w: w, lock: l, slot: slot})
 	}
 	return l
 }
@@ -56,21 +53,16 @@ func (w *world) drawLock(i int, r *rand.Rand) *lockPlan {
 // fence's, and check, write and raise are one step.
 type resource struct {
 	process
+	w       *workload
 	lock    *lockPlan
 	slot    uint32
 	marks   []fence.Token // the highest of each domain
 	version int
-	writes  []written
+	written fence.Token // of the latest accepted write
 	// held: somebody stands still inside the guarded step, and all others wait
 	// at the door.
 	held    bool
 	waiting []visit
-}
-
-// written is one accepted write.
-type written struct {
-	token  fence.Token
-	client int
 }
 
 // A visit is what somebody does at a resource, in one step: admit is the gate's
@@ -83,10 +75,6 @@ type visit struct {
 
 // rest is what follows from a verdict, and the answer.
 type rest func() answer
-
-// bound is how long the resource lets one who stands still hold the door: less
-// than a lease (E5). Then it gives up that step, of which nothing remains.
-func (r *resource) bound() time.Duration { return r.w.TTL / 2 }
 
 // enter does something at the resource: at once, unless somebody stands still
 // in the guarded step. What a fault holds up waits before the step, or inside
@@ -121,7 +109,7 @@ func (r *resource) hold(v visit, long time.Duration) {
 	r.held = true
 	does, end := v.admit(), r.w.now+long
 	if !planted.On("E5-door-held") {
-		long = min(long, r.bound())
+		long = min(long, r.w.TTL/2) // then the resource aborts the step
 	}
 	r.w.lasts(long, func() {
 		if r.w.now >= end || r.w.calm {
@@ -133,7 +121,7 @@ func (r *resource) hold(v visit, long time.Duration) {
 		waiting := r.waiting
 		r.waiting = nil
 		for _, next := range waiting {
-			r.w.judge.waited(r, next)
+			r.w.hooks.Waited(r, next)
 			next.what = anyExchange
 			r.enter(next)
 		}
@@ -191,10 +179,10 @@ func (r *resource) arm(h *hold) rest {
 	}
 	if err := r.offer(h.token, fence.ToArm); err != nil {
 		r.w.say("%s: arm refused: %v", r.name, err)
-		r.w.judge.refused(r, h)
+		r.w.hooks.Refused(r, h)
 		return told(answer{retry: true})
 	}
-	r.w.judge.armedFor(r, h)
+	r.w.hooks.Armed(r, h)
 	return told(answer{version: r.version})
 }
 
@@ -206,7 +194,7 @@ func told(a answer) rest { return func() answer { return a } }
 func (r *resource) write(h *hold, base int) rest {
 	if err := r.offer(h.token, fence.ToWrite); err != nil {
 		r.w.say("%s: write refused: %v", r.name, err)
-		r.w.judge.refused(r, h)
+		r.w.hooks.Refused(r, h)
 		return told(answer{retry: true})
 	}
 	if planted.On("E1-check-then-write") {
@@ -214,11 +202,15 @@ func (r *resource) write(h *hold, base int) rest {
 	}
 	return func() answer {
 		if h.token.Mode == fence.Exclusive {
-			r.w.judge.wrote(r, h, base)
-			r.writes = append(r.writes, written{h.token, h.s.c.id})
-			r.version++
+			r.commit(h, base)
 			r.w.say("%s: version %d by token %d of %s", r.name, r.version, h.token.Number, h.s.c.name)
 		}
 		return answer{version: r.version}
 	}
+}
+
+func (r *resource) commit(h *hold, base int) {
+	r.w.hooks.Writing(r, h, base)
+	r.written = h.token
+	r.version++
 }

@@ -27,14 +27,14 @@ var day = time.Date(2026, 11, 29, 0, 0, 0, 0, time.UTC)
 func (s *server) backUp(m message) {
 	var b bytes.Buffer
 	if err := s.m.State().Encode(&b); err != nil {
-		s.w.judge.object(Halted, "%s cannot encode a backup: %v", s.name, err)
+		s.w.object(Halted, "%s cannot encode a backup: %v", s.name, err)
 		return
 	}
 	s.reply(m, answer{image: &image{b.Bytes(), s.m.State().Index(), s.m.Role().Term}})
 }
 
 // backUp takes a backup.
-func (w *world) backUp(*rand.Rand) {
+func (w *workload) backUp() {
 	s := w.leader()
 	if s == nil {
 		return
@@ -50,7 +50,7 @@ func (w *world) backUp(*rand.Rand) {
 
 // restore loses the service and begins it anew from a backup, the latest or an
 // older one.
-func (w *world) restore(r *rand.Rand) {
+func (w *workload) restore(r *rand.Rand) {
 	if len(w.op.backups) == 0 || w.op.restart {
 		return
 	}
@@ -60,7 +60,7 @@ func (w *world) restore(r *rand.Rand) {
 	}
 	st, err := core.Decode(bytes.NewReader(from.state))
 	if err != nil {
-		w.judge.object(NoStart, "a backup of entry %d cannot be read: %v", from.index, err)
+		w.object(NoStart, "a backup of entry %d cannot be read: %v", from.index, err)
 		return
 	}
 	w.inject(Restore, "from entry %d", from.index)
@@ -69,15 +69,15 @@ func (w *world) restore(r *rand.Rand) {
 
 // recoverFrom loses all servers but one, and begins anew from its disk. All on
 // it is taken, also what it does not know to be committed.
-func (w *world) recoverFrom(r *rand.Rand) {
+func (w *workload) recoverFrom(r *rand.Rand) {
 	s := w.anyServer(r)
 	if s == nil || s.joining || w.op.restart || s.disk.snap.GetMetadata().GetIndex() == 0 {
 		return
 	}
 	s.crash()
-	st, term, err := replay(s.disk)
+	st, term, err := s.disk.replay()
 	if err != nil {
-		w.judge.object(NoStart, "the disk of %s cannot be read: %v", s.name, err)
+		w.object(NoStart, "the disk of %s cannot be read: %v", s.name, err)
 		return
 	}
 	w.inject(Recover, "%s, up to entry %d", s.name, st.Index())
@@ -85,7 +85,7 @@ func (w *world) recoverFrom(r *rand.Rand) {
 }
 
 // replay is the state after all that a disk holds.
-func replay(d *disk) (*core.State, uint64, error) {
+func (d *disk) replay() (*core.State, uint64, error) {
 	st, err := core.Decode(bytes.NewReader(d.snap.GetData()))
 	if err != nil {
 		return nil, 0, err
@@ -108,7 +108,7 @@ func replay(d *disk) (*core.State, uint64, error) {
 
 // beginAnew ends the service, and starts a new one of one member from a state:
 // a raised epoch, another incarnation, no sessions (A4).
-func (w *world) beginAnew(st *core.State, term uint64, r *rand.Rand) {
+func (w *workload) beginAnew(st *core.State, term uint64, r *rand.Rand) {
 	s := w.newServer(r)
 	s.joining = false
 	epoch, err := backup.NextEpoch(st.Epoch(), day, w.op.highest)
@@ -116,7 +116,7 @@ func (w *world) beginAnew(st *core.State, term uint64, r *rand.Rand) {
 		epoch, err = backup.NextEpoch(st.Epoch(), day, 0)
 	}
 	if err != nil {
-		w.judge.object(NoStart, "restore: %v", err)
+		w.object(NoStart, "restore: %v", err)
 		return
 	}
 	w.incarnation++
@@ -133,19 +133,16 @@ func (w *world) beginAnew(st *core.State, term uint64, r *rand.Rand) {
 		err = st.Encode(&b)
 	}
 	if err != nil || did.Results[0].Status != core.Done || did.Results[1].Status != core.Done || st.SessionCount() > 0 {
-		w.judge.object(NoStart, "starting the restored service failed: %v, %+v", err, did.Results)
+		w.object(NoStart, "starting the restored service failed: %v, %+v", err, did.Results)
 		return
 	}
 	w.op.highest = st.LastNumber() + 1
 	w.stopOld(s, r)
-	first := &raftpb.Snapshot{Data: b.Bytes(), Metadata: &raftpb.SnapshotMetadata{Index: new(e.Index), Term: new(e.Term), ConfState: &raftpb.ConfState{Voters: []uint64{s.id}}}}
-	hard := &raftpb.HardState{Term: new(e.Term), Vote: new(uint64(0)), Commit: new(e.Index)}
-	s.disk.snap, s.disk.hard, s.disk.soft, s.inc = first, hard, hard, w.incarnation
-	w.op.restart = true
-	w.judge.restored(e.Index)
-	w.judge.keys.restored(keys, st.Keys())
-	w.judge.meet(BegunAnew)
-	want := min(len(w.founded), 3)
+	s.disk.format(&raftpb.Snapshot{Data: b.Bytes(), Metadata: &raftpb.SnapshotMetadata{Index: new(e.Index), Term: new(e.Term), ConfState: &raftpb.ConfState{Voters: []uint64{s.id}}}})
+	s.inc, w.op.restart = w.incarnation, true
+	w.hooks.Restored(e.Index, keys, st.Keys())
+	w.meet(BegunAnew)
+	want := min(w.Setup.Servers, 3)
 	w.after(between(r, 0, 2*w.TTL), func() {
 		s.boot()
 		w.op.restart, w.op.busy = false, false
@@ -158,8 +155,7 @@ func (w *world) stopOld(but *server, r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		w.overlook(r)
 	}
-	old := w.servers
-	for _, s := range old {
+	for _, s := range w.servers {
 		if s != but {
 			s.bury()
 		}
@@ -167,7 +163,7 @@ func (w *world) stopOld(but *server, r *rand.Rand) {
 }
 
 // regrow adds members, one after the other, until there are as many as wanted.
-func (w *world) regrow(want int, r *rand.Rand) {
+func (w *workload) regrow(want int, r *rand.Rand) {
 	inc := w.incarnation
 	var grow func()
 	grow = func() {

@@ -32,11 +32,7 @@ func failedSeeds(t *testing.T) (seeds []uint64) {
 
 // Worlds that failed once do not fail again.
 func TestSeedsThatFailed(t *testing.T) {
-	seeds := failedSeeds(t)
-	if batchWorlds < 20 { // under the race detector, only the newest
-		seeds = seeds[len(seeds)-3:]
-	}
-	for _, seed := range seeds {
+	for _, seed := range failedSeeds(t) {
 		for _, v := range runSeed(t, Draw(seed), nil).Violations {
 			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
 		}

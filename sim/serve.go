@@ -104,7 +104,10 @@ func (s *server) Take() []nodeloop.Request {
 
 // Drain implements nodeloop.Clients.
 func (s *server) Drain(id uint64) {
-	s.w.judge.draining(s)
+	s.w.meet(DrainAfterStall)
+	if slices.ContainsFunc(s.socket, func(m message) bool { return m.call == callKeepalive }) {
+		s.w.meet(DrainFinds)
+	}
 	s.in(between(s.rng, 10*time.Microsecond, 3*time.Millisecond), func() {
 		for len(s.socket) > 0 {
 			s.read()
@@ -169,7 +172,7 @@ func (s *server) command(m message) nodeloop.Request {
 }
 
 func (s *server) keepalive(m message) nodeloop.Request {
-	s.w.judge.heard(m.session)
+	s.w.obs.KeepaliveRead(m.session)
 	s.keepalives = append(s.keepalives, &m)
 	return nodeloop.Request{Session: m.session, Arrived: s.time(), OnPulse: func(p nodeloop.Pulse) {
 		s.keepalives = slices.DeleteFunc(s.keepalives, func(k *message) bool { return k == &m })
@@ -190,8 +193,7 @@ func (s *server) keepalive(m message) nodeloop.Request {
 		for _, n := range p.Contended {
 			out.contended = append(out.contended, grantID(n))
 		}
-		s.w.judge.answeredAlive(s, m)
-		s.w.judge.untold(s, m)
+		s.w.obs.KeepaliveAnswered(s, m)
 		s.reply(m, out)
 	}}
 }
@@ -221,7 +223,7 @@ func (s *server) reply(m message, a answer) {
 	if m.answer == nil {
 		return
 	}
-	s.w.net.carry(answerTo(m), &s.process, m.from, func() { m.answer(a) }, nil)
+	s.w.net.carry(exchangeOf(m)+1, &s.process, m.from, func() { m.answer(a) }, nil)
 }
 
 // broken tells the caller, sometimes, that its connection broke.
@@ -238,7 +240,7 @@ func (s *server) forward(m message, lead *server) {
 		s.reply(m, answer{retry: true})
 		return
 	}
-	s.w.judge.passes(s, m)
+	s.w.obs.Forwarding(s, m)
 	on := m
 	on.relay, on.from, on.passed = planted.On("C5-passed-on-again"), &s.process, true
 	life := s.life

@@ -57,7 +57,6 @@ type memory struct {
 	keepalives          []*message      // unanswered
 	outstanding         []time.Duration // submission times of unfinished disk jobs; for the first, when it began
 	leadsSince, drained time.Duration
-	spoke               time.Duration // since when it has sent messages with a hung disk
 }
 
 // A flight is an entry that a leader has proposed and not applied.
@@ -84,7 +83,7 @@ func (s *server) boot() {
 		Snapshot: d.snap, HardState: d.soft, Entries: d.entries[:len(d.entries):len(d.entries)],
 	})
 	if err != nil {
-		s.w.judge.object(NoStart, "%s failed to start: %v", s.name, err)
+		s.w.object(NoStart, "%s failed to start: %v", s.name, err)
 		s.die()
 		return
 	}
@@ -108,38 +107,39 @@ func (s *server) boot() {
 
 // observer connects the loop to the checkers.
 func (s *server) observer() nodeloop.Observer {
-	j := s.w.judge
+	w := s.w
 	return nodeloop.Observer{
-		Applied:   func(a replica.Applied) { j.applied(s, a) },
-		Installed: func(*core.State) { j.installed(s) },
+		Applied:   func(a replica.Applied) { w.obs.Applied(s, a) },
+		Installed: func(*core.State) { w.obs.Installed(s) },
 		Members:   func(st *core.State) { s.members, _ = st.Members() },
 		Proposed: func(cmds []core.Command) {
 			if s.flights = append(s.flights, flight{cmds, s.w.now}); len(s.flights) > 1 {
-				j.meet(EntriesOverlap)
+				w.meet(EntriesOverlap)
 			}
 		},
 		Settled: func(applied bool) {
 			if !applied {
-				j.unknown(s.flights[0].cmds)
+				w.unknown(s.flights[0].cmds)
 			}
 			s.flights = s.flights[1:]
 		},
 		Role: func(r replica.Role) {
-			j.role(s, r)
+			if r.Leads && !s.leading {
+				s.leadsSince = w.now
+				w.obs.Elected(s, r)
+			}
 			s.leading = r.Leads
 		},
 		LeaseTurn: func(eff *lease.Effects) {
 			for _, c := range eff.Propose {
-				j.proposes(s, c)
+				w.obs.Proposing(s, c)
 			}
 			if eff.Transfer && s.loop.Successor() != 0 {
-				j.meet(HandsOver)
+				w.meet(HandsOver)
 			}
 		},
 	}
 }
-
-func (s *server) say(format string, args ...any) { s.w.say(s.name+": "+format, args...) }
 
 // Info, Warn and Error implement nodeloop.Logger on the transcript.
 func (s *server) Info(msg string, args ...any) {
@@ -178,8 +178,8 @@ func (s *server) turn() {
 	s.loop.Turn()
 	was := s.silent
 	if s.silent = s.loop.Health().Silent; s.silent && !was {
-		s.spoke = 0
-		s.w.judge.meet(SilentNode)
+		s.w.obs.Silenced(s)
+		s.w.meet(SilentNode)
 	}
 	if s.loop.Done() {
 		s.exit()
@@ -207,12 +207,12 @@ func (s *server) shutDown() {
 func (s *server) exit() {
 	err := s.loop.Err()
 	if halt, ok := errors.AsType[*replica.HaltError](err); ok {
-		s.w.judge.object(Halted, "%s: %v", s.name, halt)
+		s.w.object(Halted, "%s: %v", s.name, halt)
 	}
 	s.disk.stopped = err == nil
 	s.ends(false)
 	if errors.Is(err, nodeloop.ErrRemoved) {
-		s.w.judge.meet(MemberRemoved)
+		s.w.meet(MemberRemoved)
 		s.bury()
 		return
 	}
@@ -233,7 +233,7 @@ func (s *server) ends(power bool) {
 	}
 	s.disk.crash(power)
 	s.die()
-	s.w.judge.serverDied(s)
+	s.w.obs.Died(s)
 	err := s.loop.Close() // the server is down, so callers see only broken connections
 	for _, r := range s.inbox.Take() {
 		r.Fail(err)
@@ -247,9 +247,6 @@ func (s *server) ends(power bool) {
 // bury takes a server away for good.
 func (s *server) bury() {
 	s.gone = true
-	if s.up {
-		s.ends(true)
-	}
-	w := s.w
-	w.servers = slices.DeleteFunc(slices.Clone(w.servers), func(o *server) bool { return o == s })
+	s.crash()
+	s.w.servers = without(s.w.servers, s)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"holdfast/internal/node/nodeloop"
@@ -12,7 +13,7 @@ import (
 // Followers without space answer heartbeats and drop entries, so the leader
 // keeps its role and its entry stays in flight.
 func TestStopDoesNotWaitForPeers(t *testing.T) {
-	w, _ := dullWorld(t)
+	w := healthyRun(t)
 	lead := w.leader()
 	for _, s := range w.servers {
 		if s != lead {
@@ -36,7 +37,7 @@ func TestFollowerThatCannotWriteReportsNoQuorum(t *testing.T) {
 		"full": func(d *disk, by int) { d.full[noGrowth] += by },
 		"hung": func(d *disk, by int) { d.hung += by },
 	} {
-		w, _ := dullWorld(t)
+		w := healthyRun(t)
 		s := w.servers[slices.IndexFunc(w.servers, func(s *server) bool { return !s.leading })]
 		for _, by := range []int{1, -1} {
 			fault(s.disk, by)
@@ -45,4 +46,15 @@ func TestFollowerThatCannotWriteReportsNoQuorum(t *testing.T) {
 			}
 		}
 	}
+}
+
+// healthyRun returns a simulation without faults after ten seconds.
+func healthyRun(t *testing.T) *simulation {
+	cryptotest.SetGlobalRandom(t, 7)
+	s := Draw(7)
+	s.Rates, s.Skew, s.Servers, s.Clients, s.Locks, s.Until = Rates{}, 0, 3, 6, 2, 10*time.Second
+	s.TTL, s.Margin, s.Tick = 2*time.Second, 200*time.Millisecond, 50*time.Millisecond
+	w := newSimulation(s, nil)
+	w.live()
+	return w
 }

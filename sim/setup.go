@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"hash/fnv"
 	"math/rand/v2"
 	"time"
 
@@ -90,12 +91,9 @@ func (s *Setup) crowd() {
 // stream is a source of random numbers of its own for one purpose, so that one
 // purpose that draws more does not change what another one gets.
 func stream(seed uint64, purpose string) *rand.Rand {
-	const offset, prime = 14695981039346656037, 1099511628211 // FNV-1a
-	h := uint64(offset)
-	for _, c := range []byte(purpose) {
-		h = (h ^ uint64(c)) * prime
-	}
-	return rand.New(rand.NewPCG(seed, h))
+	h := fnv.New64a()
+	h.Write([]byte(purpose))
+	return rand.New(rand.NewPCG(seed, h.Sum64()))
 }
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }

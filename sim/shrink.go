@@ -37,7 +37,7 @@ type shrinker struct {
 }
 
 // violates reports whether a world violates the property.
-func (r Result) violates(p Property) bool {
+func violates(r Result, p Property) bool {
 	return len(r.Violations) > 0 && r.Violations[0].Property == p
 }
 
@@ -48,7 +48,7 @@ func (k *shrinker) try(s Setup) bool {
 		return false
 	}
 	r := k.run(s)
-	if !r.violates(k.best.Violations[0].Property) || r.Lines > k.best.Lines {
+	if !violates(r, k.best.Violations[0].Property) || r.Lines > k.best.Lines {
 		return false
 	}
 	k.best, k.again = r, true

@@ -39,7 +39,7 @@ func TestShrinkLeavesWhatIsNeeded(t *testing.T) {
 	if got.Clients != 3 || got.Locks != 1 || got.Servers != 1 || got.Faulty != 10*time.Second || got.Rates != (Rates{Crash: 100}) || !slices.Equal(got.Skip, want) {
 		t.Errorf("shrunk to %v", got)
 	}
-	if got.Until != got.Faulty+time.Second || !best.violates(LostUpdate) || !other {
+	if got.Until != got.Faulty+time.Second || !violates(best, LostUpdate) || !other {
 		t.Errorf("until %v, violations %v, met another violation %v", got.Until, best.Violations, other)
 	}
 	if again := Shrink(run(s), run, func() bool { return true }); again.Setup.Clients != 20 {

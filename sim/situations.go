@@ -1,5 +1,9 @@
 package sim
 
+import (
+	"slices"
+)
+
 // The situations.
 const (
 	SilentNode          Situation = "a node is silent because its disk hangs"
@@ -51,11 +55,7 @@ func Situations() []Situation {
 // Unmet are the situations that none of many worlds has met.
 func Unmet(results []Result) (out []Situation) {
 	for _, s := range Situations() {
-		met := 0
-		for _, r := range results {
-			met += r.Met[s]
-		}
-		if met == 0 {
+		if !slices.ContainsFunc(results, func(r Result) bool { return r.Met[s] > 0 }) {
 			out = append(out, s)
 		}
 	}

@@ -31,12 +31,12 @@ func (w *world) overlook(r *rand.Rand) {
 		}
 		most = limit
 		s.say("is left running")
-		w.servers = slices.DeleteFunc(slices.Clone(w.servers), func(o *server) bool { return o == s })
+		w.servers = without(w.servers, s)
 		w.strays = append(w.strays, s)
-		w.judge.meet(GoesOn)
+		w.meet(GoesOn)
 		w.lasts(between(r, w.TTL, 20*w.TTL), func() {
 			s.bury()
-			w.strays = slices.DeleteFunc(slices.Clone(w.strays), func(o *server) bool { return o == s })
+			w.strays = without(w.strays, s)
 		})
 	}
 }

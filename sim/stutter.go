@@ -22,13 +22,13 @@ func (w *world) stutter(s *server, r *rand.Rand) {
 		w.lasts(end-w.now, func() { s.slowDrain = 0 })
 	}
 	w.inject(Stutter, "%s runs for %v and pauses for %v, until %v", s.name, runs, still, end)
-	kept := 0
+	beforePause := w.obs.Stuttering(s)
 	var again func()
 	again = func() {
 		if w.calm || w.now > end || !s.up {
 			return
 		}
-		kept = w.judge.keeps(s, kept)
+		beforePause()
 		w.lasts(still, s.halt(false))
 		w.after(still+runs, again)
 	}

@@ -62,21 +62,16 @@ func (h *hold) publish() {
 	tries := 3
 	var ask func()
 	ask = func() {
-		answered, to := false, (*server)(nil)
-		to = c.ask(message{call: callCommand, cmd: cmd, answer: c.answered(func(a answer) {
-			if answered {
-				return
-			}
-			answered = true
-			switch c.learn(to, a); {
+		c.askOnce(message{call: callCommand, cmd: cmd}, func(a answer) {
+			switch {
 			case a.retry:
 				if tries--; tries > 0 && h.believes() {
 					c.in(c.w.TTL/10, ask)
 				}
 			case a.result.Status == core.Refused:
-				c.w.judge.meet(ValueRefused)
+				c.w.meet(ValueRefused)
 			}
-		})})
+		})
 	}
 	ask()
 }

@@ -15,10 +15,9 @@ const logReserve = 24 << 10
 // A volume counts the bytes on a disk. Like the real store, the disk keeps the
 // previous snapshot and the log after it until it is compacted.
 type volume struct {
-	capacity  int64 // 0: unlimited
-	previous  int64 // the previous snapshot and its log
-	staged    int64
-	lowChecks int // consecutive measurements with avoidably low space
+	capacity int64 // 0: unlimited
+	previous int64 // the previous snapshot and its log
+	staged   int64
 }
 
 func storedBytes(snap *raftpb.Snapshot, entries []*raftpb.Entry) int64 {
@@ -62,16 +61,22 @@ func (w *world) shrinkVolumes(r *rand.Rand) {
 // although compaction would leave room for its state. It runs at each
 // measurement, ten times a second while space is low.
 func (j *judge) checkVolume(d *disk) {
+	x := j.stateOf(d.s)
+	if d.full.level() < noGrowth {
+		x.refused, x.wrote = 0, 0
+	} else if x.refused == 0 {
+		x.refused = d.s.time()
+	}
 	if d.capacity == 0 {
 		return
 	}
 	st := d.s.m.State()
 	unapplied := d.entries[len(d.entries)-int(min(d.last()-min(d.last(), st.Index()), uint64(len(d.entries)))):]
 	needs := 2*st.Usage().Snapshot + storedBytes(nil, unapplied) + logReserve*3/2
-	if d.lowChecks++; d.capacity < needs || d.full.level() != 0 || !d.s.loop.Health().LowSpace {
-		d.lowChecks = 0
+	if x.lowChecks++; d.capacity < needs || d.full.level() != 0 || !d.s.loop.Health().LowSpace {
+		x.lowChecks = 0
 	}
-	if d.used() > d.capacity || d.lowChecks > 50 {
+	if d.used() > d.capacity || x.lowChecks > 50 {
 		j.object(FreesSpace, "%s uses %d of %d bytes and refuses work; its state needs %d", d.s.name, d.used(), d.capacity, needs)
 	}
 }

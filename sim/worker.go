@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -35,7 +37,6 @@ type hold struct {
 	armed  bool
 	writes int // still to be done
 	over   bool
-	lost   bool // for the judge: its client's clock has said so once
 }
 
 // work begins one piece of work after a pause.
@@ -57,7 +58,7 @@ func (c *client) work() {
 func (s *session) acquire() {
 	c := s.c
 	l := c.w.locks[c.rng.IntN(len(c.w.locks))]
-	q := &want{s: s, lock: l, asked: c.w.now, floor: c.w.judge.highest, try: c.rng.IntN(5) == 0}
+	q := &want{s: s, lock: l, asked: c.w.now, floor: c.w.highest, try: c.rng.IntN(5) == 0}
 	q.shared = l.shares && c.rng.IntN(2) == 0
 	if c.rng.IntN(4) == 0 {
 		q.value = []byte(c.name)
@@ -70,8 +71,8 @@ func (s *session) acquire() {
 	}
 	q.request = id
 	s.wants[id] = q
-	c.w.judge.tale.begins(place{s.id, core.Request(id)}, c.w.now)
-	c.w.judge.counts.Acquires++
+	c.w.hooks.Requested(q)
+	c.w.counts.Acquires++
 	s.perform(actions, nil)
 	if c.rng.IntN(6) == 0 { // its owner is impatient
 		patience := pick(c.rng, 2*c.w.TTL, 10*time.Millisecond) // often just while the grant is on its way
@@ -129,7 +130,8 @@ func (s *session) granted(act watchdog.Action, a *answer) {
 	s.holds[act.Grant] = h
 	q.end(true)
 	s.c.say("holds %s with grant %d, token %d", h.lock.name, h.number, h.token.Number)
-	s.c.w.judge.granted(h, q)
+	s.c.w.highest = max(s.c.w.highest, h.number)
+	s.c.w.hooks.Granted(h, q)
 	h.arm()
 }
 
@@ -140,7 +142,7 @@ func (h *hold) believes() bool {
 	}
 	st := h.s.m.State(h.s.c.time(), h.grant)
 	holds := st == watchdog.Held || st == watchdog.Jeopardy
-	h.s.c.w.judge.believed(h, holds)
+	h.s.c.w.hooks.Believed(h, holds)
 	return holds
 }
 
@@ -247,7 +249,7 @@ func (h *hold) lose(cause watchdog.Cause) {
 		return
 	}
 	h.s.c.say("lost %s, grant %d: %v", h.lock.name, h.number, cause)
-	h.s.c.w.judge.lost(h, cause)
+	h.s.c.w.hooks.Stopped(h)
 	h.finish()
 	if !h.s.over { // taken back: it acknowledges
 		h.s.perform(h.s.m.Release(h.s.moment(), h.grant, true), nil)
@@ -262,7 +264,7 @@ func (h *hold) release(failed bool) {
 	if planted.On("E2-mark-falls") {
 		h.resource().marks = nil
 	}
-	h.s.c.w.judge.stops(h)
+	h.s.c.w.hooks.Stopped(h)
 	h.finish()
 	if !h.s.over {
 		h.s.perform(h.s.m.Release(h.s.moment(), h.grant, failed), nil)
@@ -275,22 +277,14 @@ func (h *hold) finish() {
 	h.s.c.work()
 }
 
+// sortedHolds returns the session's grants, oldest first.
 func (s *session) sortedHolds() []*hold {
-	var out []*hold
-	for _, h := range s.holds {
-		out = append(out, h)
-	}
-	slices.SortFunc(out, func(a, b *hold) int { return int(a.number) - int(b.number) })
-	return out
+	return slices.SortedFunc(maps.Values(s.holds), func(a, b *hold) int { return cmp.Compare(a.number, b.number) })
 }
 
+// sortedWants returns the session's unfinished acquires, by lane.
 func (s *session) sortedWants() []*want {
-	var out []*want
-	for _, q := range s.wants {
-		out = append(out, q)
-	}
-	slices.SortFunc(out, func(a, b *want) int { return int(a.request.Lane) - int(b.request.Lane) })
-	return out
+	return slices.SortedFunc(maps.Values(s.wants), func(a, b *want) int { return cmp.Compare(a.request.Lane, b.request.Lane) })
 }
 
 func numberOf(grant string) uint64 {

@@ -5,53 +5,89 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash"
+	"holdfast/server/core"
+	"holdfast/server/replica"
 	"io"
 	"math/rand/v2"
 	"runtime"
+	"slices"
+	"sort"
 	"strings"
 	"time"
 )
 
-// A world is everything that happens, in one thread. Time is a queue of events;
-// nothing happens between two of them.
+// A world runs servers in virtual time, in one goroutine. Time passes only between events.
 type world struct {
-	Setup                // its Seed is of all chances: that of the variant
-	asked  Setup         // as it was given
-	now    time.Duration // true time
-	events queue
-	seq    uint64
+	Setup // its Seed includes the variant
+	*trace
+	obs worldObserver
 
-	rng     *rand.Rand // of faults
-	net     network
-	servers []*server
-	strays  []*server // of a service that began anew without them
-	clients []*client
-	locks   []*lockPlan
-	stores  []*resource
-	op      *operator
-	founded []*server // the members at the start
-	lastID  uint64    // of a server's data
-	// incarnation is the service's present one: it changes when it begins anew.
-	incarnation uint64
-	clones      int
-	// How long the next writers stand still in their guarded step, and the
-	// next writes at the resource.
-	stepStops, stepHolds []time.Duration
-	calm                 bool // faults are over
-	undo                 []func()
-	ordinal              int // of the latest fault that happened by itself, not to a message
+	now    time.Duration // true time, unlike the clocks of processes
+	events []event       // the next one last
+	steps  uint64        // events that have run
+	net    network
+	rng    *rand.Rand // for restart delays
 
-	judge *judge
-	// drainGrace is the delay of expiry that slow drains may cause (B9).
+	servers     []*server
+	strays      []*server // old members that still run after a restore
+	lastID      uint64    // the latest member ID
+	incarnation uint64    // raised by each restore
+
+	ordinal int  // number of the latest scheduled fault
+	calm    bool // the faults have ended
+	undo    []func()
+	// drainGrace is how long slow drains may delay an expiry.
 	drainGrace time.Duration
+}
 
-	sum     hash.Hash
-	line    bytes.Buffer
-	out     io.Writer // the transcript; nil: only its hash
-	counts  [faults]int
-	steps   uint64
-	lines   int
-	stopped bool // a checker objected: nothing more happens
+// worldObserver has the hooks by which checkers follow the servers. All must be set.
+type worldObserver struct {
+	Applied           func(*server, replica.Applied)
+	Installed         func(*server)               // a snapshot from the leader
+	Elected           func(*server, replica.Role) // it begins to serve
+	Proposing         func(*server, core.Command) // a command of its lease machine
+	KeepaliveRead     func(core.SessionID)
+	KeepaliveAnswered func(*server, message)
+	Forwarding        func(*server, message)
+	Sending           func(*server)          // a Raft message
+	Delivered         func(from, to *server) // a Raft message
+	Silenced          func(*server)          // by a stalled disk
+	Killed            func(*server)          // its process is ending, and peers will notice
+	Died              func(*server)          // in any way
+	Misreported       func(leader, follower *server)
+	Stuttering        func(*server) (beforePause func())
+	Appending         func(*disk, job)
+	SpaceMeasured     func(*disk)
+	SnapshotWritten   func(d *disk, index uint64)
+}
+
+// A trace records a run: its transcript, statistics and violations. It is the only
+// part of a world to which checkers write.
+type trace struct {
+	violations []Violation
+	stopped    bool // by a violation
+	met        map[Situation]int
+	injected   [faults]int
+	counts     Counts
+	lines      int
+	sum        hash.Hash // of the transcript
+
+	clock *time.Duration
+	line  bytes.Buffer
+	out   io.Writer // may be nil
+	names map[core.SessionID]int
+}
+
+// A simulation is a workload with its checkers.
+type simulation struct {
+	*workload
+	given Setup
+	judge *judge
+}
+
+func newSimulation(s Setup, out io.Writer) *simulation {
+	w := newWorkload(s, out)
+	return &simulation{w, s, newJudge(w)}
 }
 
 // Result is what became of a world.
@@ -82,18 +118,18 @@ type Result struct {
 // seeds it for each world (testing/cryptotest in tests), and runs one world
 // at a time in its process. The transcript goes to out, if not nil.
 func Run(s Setup, out io.Writer) Result {
-	w := newWorld(s, out)
+	w := newSimulation(s, out)
 	w.live()
 	return w.result()
 }
 
 // Try is [Run], in which a panic is a violation.
 func Try(s Setup, out io.Writer) Result {
-	w := newWorld(s, out)
+	w := newSimulation(s, out)
 	func() {
 		defer func() {
 			if p := recover(); p != nil {
-				w.judge.object(Panicked, "%v%s", p, frames())
+				w.object(Panicked, "%v%s", p, frames())
 			}
 		}()
 		w.live()
@@ -117,18 +153,19 @@ func frames() string {
 	return text.String()
 }
 
+// newWorld returns a world without servers. The transcript goes to out, if not nil.
 func newWorld(s Setup, out io.Writer) *world {
-	w := &world{Setup: s, asked: s, sum: sha256.New(), out: out}
-	w.Seed += s.Variant * 0x9e3779b97f4a7c15 // far from all seeds that people try
-	w.rng = stream(w.Seed, "faults")
-	w.judge = newJudge(w)
+	s.Seed += s.Variant * 0x9e3779b97f4a7c15 // far from the seeds that people try
+	w := &world{Setup: s, rng: stream(s.Seed, "faults"), incarnation: 1}
+	w.trace = &trace{met: map[Situation]int{}, sum: sha256.New(), clock: &w.now, out: out, names: map[core.SessionID]int{}}
+	w.net = network{w: w, rng: stream(s.Seed, "network"), links: map[link]*line{}}
 	return w
 }
 
 // live lets everything happen.
-func (w *world) live() {
+func (w *simulation) live() {
 	w.build()
-	w.say("%v", w.asked)
+	w.say("%v", w.given)
 	w.judge.watchOffice()
 	w.planFaults()
 	end := w.Faulty + w.Calm
@@ -145,10 +182,10 @@ func (w *world) live() {
 	}
 }
 
-func (w *world) result() Result {
+func (w *simulation) result() Result {
 	r := Result{
-		Setup: w.asked, Violations: w.judge.violations, Injected: w.counts, Events: w.ordinal, Virtual: w.now, Steps: w.steps, Lines: w.lines,
-		Met: w.judge.met, Counts: w.judge.counts,
+		Setup: w.given, Violations: w.violations, Injected: w.injected, Events: w.ordinal, Virtual: w.now, Steps: w.steps, Lines: w.lines,
+		Met: w.met, Counts: w.counts,
 	}
 	w.sum.Sum(r.Hash[:0])
 	return r
@@ -160,15 +197,16 @@ const mostSteps = 5_000_000
 
 // run lets everything happen until an instant.
 func (w *world) run(until time.Duration) {
-	for !w.stopped {
-		e, ok := w.events.next(until)
-		if !ok {
+	for !w.stopped && len(w.events) > 0 {
+		last := len(w.events) - 1
+		e := w.events[last]
+		if e.at > until {
 			break
 		}
-		w.now = e.at
+		w.now, w.events = e.at, w.events[:last]
 		w.steps++
 		if w.steps > mostSteps {
-			w.judge.object(NoRest, "%d events happened by %v", w.steps, w.now)
+			w.object(NoRest, "%d events happened by %v", w.steps, w.now)
 			return
 		}
 		e.do()
@@ -178,87 +216,57 @@ func (w *world) run(until time.Duration) {
 	}
 }
 
-// at lets something happen at an instant of true time.
-func (w *world) at(t time.Duration, do func()) {
-	w.seq++
-	w.events.add(event{max(t, w.now), w.seq, do})
+// after schedules do in d of true time. Events at one instant run in the order of scheduling.
+func (w *world) after(d time.Duration, do func()) {
+	at := w.now + max(d, 0)
+	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at <= at })
+	w.events = slices.Insert(w.events, i, event{at, do})
 }
 
-// after lets something happen after a while of true time.
-func (w *world) after(d time.Duration, do func()) { w.at(w.now+d, do) }
-
 // say adds a line to the transcript.
-func (w *world) say(format string, args ...any) {
-	w.lines++
-	w.line.Reset()
-	fmt.Fprintf(&w.line, "%12d ", w.now.Microseconds())
-	fmt.Fprintf(&w.line, format, args...)
-	w.line.WriteByte('\n')
-	w.sum.Write(w.line.Bytes())
-	if w.out != nil {
-		w.out.Write(w.line.Bytes())
+func (t *trace) say(format string, args ...any) {
+	t.lines++
+	t.line.Reset()
+	fmt.Fprintf(&t.line, "%12d ", t.clock.Microseconds())
+	fmt.Fprintf(&t.line, format, args...)
+	t.line.WriteByte('\n')
+	t.sum.Write(t.line.Bytes())
+	if t.out != nil {
+		t.out.Write(t.line.Bytes())
 	}
+}
+
+// object records a violation, which stops the run.
+func (t *trace) object(p Property, format string, args ...any) {
+	v := Violation{Property: p, At: *t.clock, Why: fmt.Sprintf(format, args...)}
+	t.say("VIOLATION %s: %s", v.Property.Text(), v.Why)
+	t.violations, t.stopped = append(t.violations, v), true
+}
+
+// meet counts a situation.
+func (t *trace) meet(s Situation) { t.met[s]++ }
+
+// short returns the small number that stands for a session in the transcript.
+func (t *trace) short(id core.SessionID) int {
+	if t.names[id] == 0 {
+		n := len(t.names) + 1
+		t.names[id] = n
+	}
+	return t.names[id]
 }
 
 // inject counts a fault and notes it.
 func (w *world) inject(f Fault, format string, args ...any) {
-	w.counts[f]++
+	w.injected[f]++
 	w.say(fmt.Sprintf("fault %d, ", w.ordinal)+f.String()+": "+format, args...)
 }
 
-// An event is something that will happen.
 type event struct {
-	at  time.Duration
-	seq uint64 // of two events at one instant the one that was planned first is first
-	do  func()
+	at time.Duration
+	do func()
 }
 
-// A queue holds events, the next one first: a binary heap.
-type queue []event
-
-func (q queue) less(i, j int) bool {
-	if q[i].at != q[j].at {
-		return q[i].at < q[j].at
-	}
-	return q[i].seq < q[j].seq
-}
-
-func (q *queue) add(e event) {
-	*q = append(*q, e)
-	h := *q
-	for i := len(h) - 1; i > 0; {
-		parent := (i - 1) / 2
-		if !h.less(i, parent) {
-			break
-		}
-		h[i], h[parent] = h[parent], h[i]
-		i = parent
-	}
-}
-
-// next takes the next event, unless it is later than until.
-func (q *queue) next(until time.Duration) (e event, ok bool) {
-	h := *q
-	if len(h) == 0 || h[0].at > until {
-		return e, false
-	}
-	e = h[0]
-	last := len(h) - 1
-	h[0], h[last] = h[last], event{}
-	h = h[:last]
-	for i := 0; ; {
-		least := i
-		for c := 2*i + 1; c <= 2*i+2 && c < len(h); c++ {
-			if h.less(c, least) {
-				least = c
-			}
-		}
-		if least == i {
-			break
-		}
-		h[i], h[least] = h[least], h[i]
-		i = least
-	}
-	*q = h
-	return e, true
+// without returns a copy of list without x, so that loops over list are not disturbed.
+func without[T comparable](list []T, x T) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(o T) bool { return o == x })
 }

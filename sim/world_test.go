@@ -3,8 +3,10 @@ package sim
 import (
 	"bytes"
 	"io"
+	"reflect"
 	"testing"
 	"testing/cryptotest"
+	"time"
 )
 
 // runSeed runs one world, as every test does.
@@ -17,7 +19,7 @@ func runSeed(t *testing.T, s Setup, out io.Writer) Result {
 // The same seed is the same world: with and without a transcript, and after
 // other worlds.
 func TestSameSeedSameWorld(t *testing.T) {
-	for seed := range uint64(batchSame) {
+	for seed := range uint64(2) {
 		var first, second bytes.Buffer
 		a := runSeed(t, Draw(seed), &first)
 		b := runSeed(t, Draw(seed), &second)
@@ -43,8 +45,9 @@ func TestOtherSeedOtherWorld(t *testing.T) {
 
 // Nothing is found in a batch of worlds with all rules in.
 func TestWorlds(t *testing.T) {
+	const worlds = 20
 	var sum Counts
-	for seed := range uint64(batchWorlds) {
+	for seed := range uint64(worlds) {
 		r := runSeed(t, Draw(seed), nil)
 		sum.Grants += r.Counts.Grants
 		sum.Expired += r.Counts.Expired
@@ -53,8 +56,38 @@ func TestWorlds(t *testing.T) {
 			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
 		}
 	}
-	if sum.Grants < 50*batchWorlds || sum.Expired < 2*batchWorlds || batchWorlds >= 20 && sum.Refused == 0 {
+	if sum.Grants < 50*worlds || sum.Expired < 2*worlds || sum.Refused == 0 {
 		t.Errorf("little happened: %+v", sum)
 	}
 	t.Logf("%+v", sum)
+}
+
+// The servers reach the same state with and without the checkers.
+func TestCheckersOnlyObserve(t *testing.T) {
+	run := func(seed uint64, checked bool) ([32]byte, [faults]int) {
+		cryptotest.SetGlobalRandom(t, seed)
+		w := newSimulation(Draw(seed), nil)
+		w.build()
+		if checked {
+			w.judge.watchOffice()
+		} else {
+			for _, observer := range []any{&w.obs, &w.hooks} {
+				for _, hook := range reflect.ValueOf(observer).Elem().Fields() {
+					hook.Set(reflect.MakeFunc(hook.Type(), func([]reflect.Value) []reflect.Value { return nil }))
+				}
+			}
+			w.obs.Stuttering = func(*server) func() { return func() {} }
+		}
+		w.planFaults()
+		w.run(20 * time.Second)
+		w.heal()
+		w.run(30 * time.Second)
+		return w.leader().m.State().Hash(), w.injected
+	}
+	for seed := range uint64(3) {
+		state, injected := run(seed, true)
+		if s, i := run(seed, false); s != state || i != injected {
+			t.Errorf("seed %d: state %x and faults %v with checkers, %x and %v without", seed, state, injected, s, i)
+		}
+	}
 }
