@@ -3,9 +3,14 @@
 package sim
 
 import (
+	"os"
+	"strconv"
+	"strings"
 	"testing"
 	"testing/cryptotest"
 	"time"
+
+	"holdfast/sim/internal/spec"
 )
 
 // alone is a small world in which one fault happens often, and no other.
@@ -16,7 +21,7 @@ func alone(f Fault) Setup {
 	s.Faulty, s.Calm, s.SnapshotEvery = 12*time.Second, 12*time.Second, 50
 	s.Rates = Rates{}
 	s.Rates[f] = 3600
-	if ofMessages(f) {
+	if spec.PerMessage(f) {
 		s.Rates[f] = 20_000
 	}
 	if f == Restore || f == Copy {
@@ -32,12 +37,12 @@ func alone(f Fault) Setup {
 // Each fault happens, nothing is found under it alone, it is undone when faults
 // end, and the same seed gives the same world.
 func TestEachFaultHappensAndIsUndone(t *testing.T) {
-	for f := range faults {
+	for f := range spec.NumFaults {
 		t.Run(f.String(), func(t *testing.T) {
 			s := alone(f)
 			cryptotest.SetGlobalRandom(t, s.Seed)
 			w := newSimulation(s, nil)
-			w.live()
+			w.play()
 			r := w.result()
 			if r.Injected[f] == 0 {
 				t.Errorf("it never happened: %v", r.Setup)
@@ -59,28 +64,28 @@ func TestEachFaultHappensAndIsUndone(t *testing.T) {
 // undone checks that nothing is left of any fault.
 func undone(t *testing.T, w *simulation) {
 	t.Helper()
-	for at, l := range w.net.links {
-		if l.cuts != 0 || l.slow != 0 {
-			t.Errorf("the line from %s to %s has %d cuts, and is slow by %v", at.from.name, at.to.name, l.cuts, l.slow)
+	for at, l := range w.Net.Links {
+		if l.Cuts != 0 || l.Slow != 0 {
+			t.Errorf("the line from %s to %s has %d cuts, and is slow by %v", at.From.Name, at.To.Name, l.Cuts, l.Slow)
 		}
 	}
-	for _, s := range w.servers {
-		if !s.up || s.still != 0 || s.joining {
-			t.Errorf("%s: up %v, stands still %d times, joining %v", s.name, s.up, s.still, s.joining)
+	for _, s := range w.Servers {
+		if !s.Up || s.Paused != 0 || s.Joining {
+			t.Errorf("%s: up %v, stands still %d times, joining %v", s.Name, s.Up, s.Paused, s.Joining)
 		}
-		if d := s.disk; d.full.level() != 0 || d.hung != 0 || d.slow != 0 {
-			t.Errorf("the disk of %s: full %v, hung %d, slow by %v", s.name, d.full, d.hung, d.slow)
-		}
-	}
-	for _, c := range w.clients {
-		if !c.up || c.still != 0 {
-			t.Errorf("%s: up %v, stands still %d times", c.name, c.up, c.still)
+		if d := s.Disk; d.Full.Level() != 0 || d.Hung != 0 || d.Slow != 0 {
+			t.Errorf("the disk of %s: full %v, hung %d, slow by %v", s.Name, d.Full, d.Hung, d.Slow)
 		}
 	}
-	for _, l := range w.locks {
-		for _, x := range l.slots {
-			if x.held || len(x.waiting) > 0 {
-				t.Errorf("%s: the door is held %v, and %d wait", x.name, x.held, len(x.waiting))
+	for _, c := range w.Clients {
+		if !c.Up || c.Paused != 0 {
+			t.Errorf("%s: up %v, stands still %d times", c.Name, c.Up, c.Paused)
+		}
+	}
+	for _, l := range w.Locks {
+		for _, x := range l.Slots {
+			if x.Blocked || len(x.Waiting) > 0 {
+				t.Errorf("%s: the door is held %v, and %d wait", x.Name, x.Blocked, len(x.Waiting))
 			}
 		}
 	}
@@ -89,10 +94,40 @@ func undone(t *testing.T, w *simulation) {
 // All faults have names, each another.
 func TestFaultsHaveNames(t *testing.T) {
 	seen := map[string]bool{}
-	for f := range faults {
+	for f := range spec.NumFaults {
 		if f.String() == "" || seen[f.String()] {
 			t.Errorf("fault %d is called %q", f, f)
 		}
 		seen[f.String()] = true
+	}
+}
+
+// failedSeeds reads testdata/seeds.txt: a seed, a tab, what it showed.
+func failedSeeds(t *testing.T) (seeds []uint64) {
+	t.Helper()
+	text, err := os.ReadFile("testdata/seeds.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, line := range strings.Split(strings.TrimSuffix(string(text), "\n"), "\n") {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		number, why, ok := strings.Cut(line, "\t")
+		seed, err := strconv.ParseUint(number, 10, 64)
+		if !ok || err != nil || why == "" {
+			t.Fatalf("testdata/seeds.txt, line %d: %q: want a seed, a tab, and what it showed", i+1, line)
+		}
+		seeds = append(seeds, seed)
+	}
+	return seeds
+}
+
+// Worlds that failed once do not fail again.
+func TestSeedsThatFailed(t *testing.T) {
+	for _, seed := range failedSeeds(t) {
+		for _, v := range runSeed(t, Draw(seed), nil).Violations {
+			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
+		}
 	}
 }

@@ -8,41 +8,42 @@ import (
 
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
+	"holdfast/sim/internal/world"
 )
 
 // Followers without space answer heartbeats and drop entries, so the leader
 // keeps its role and its entry stays in flight.
 func TestStopDoesNotWaitForPeers(t *testing.T) {
 	w := healthyRun(t)
-	lead := w.leader()
-	for _, s := range w.servers {
+	lead := w.Leader()
+	for _, s := range w.Servers {
 		if s != lead {
-			s.disk.full[noGrowth]++
+			s.Disk.Full[world.NoGrowth]++
 		}
 	}
-	w.run(w.now + 2*time.Second)
-	lead.arrive(message{call: callCommand, cmd: core.Tick{}})
-	if w.run(w.now + w.Tick); !lead.leading || len(lead.flights) == 0 {
+	w.RunUntil(w.Now + 2*time.Second)
+	lead.Arrive(world.Message{Call: world.CallCommand, Cmd: core.Tick{}})
+	if w.RunUntil(w.Now + w.Tick); !lead.Leading || len(lead.InFlight) == 0 {
 		t.Fatal("no entry is stuck in flight")
 	}
-	loop := lead.loop
-	lead.shutDown()
-	if w.run(w.now + 5*nodeloop.ElectionTicks*w.Tick); !loop.Done() || loop.Err() != nil {
-		t.Errorf("stopped %v, error %v, violations %v", loop.Done(), loop.Err(), w.judge.violations)
+	loop := lead.Loop
+	lead.ShutDown()
+	if w.RunUntil(w.Now + 5*nodeloop.ElectionTicks*w.Tick); !loop.Done() || loop.Err() != nil {
+		t.Errorf("stopped %v, error %v, violations %v", loop.Done(), loop.Err(), w.checker.Violations)
 	}
 }
 
 func TestFollowerThatCannotWriteReportsNoQuorum(t *testing.T) {
-	for name, fault := range map[string]func(d *disk, by int){
-		"full": func(d *disk, by int) { d.full[noGrowth] += by },
-		"hung": func(d *disk, by int) { d.hung += by },
+	for name, fault := range map[string]func(d *world.Disk, by int){
+		"full": func(d *world.Disk, by int) { d.Full[world.NoGrowth] += by },
+		"hung": func(d *world.Disk, by int) { d.Hung += by },
 	} {
 		w := healthyRun(t)
-		s := w.servers[slices.IndexFunc(w.servers, func(s *server) bool { return !s.leading })]
+		s := w.Servers[slices.IndexFunc(w.Servers, func(s *world.Server) bool { return !s.Leading })]
 		for _, by := range []int{1, -1} {
-			fault(s.disk, by)
-			if w.run(w.now + 8*time.Second); s.loop.Health().NoQuorum != (by > 0) {
-				t.Errorf("%s disk %v: %+v", name, by > 0, s.loop.Health())
+			fault(s.Disk, by)
+			if w.RunUntil(w.Now + 8*time.Second); s.Loop.Health().NoQuorum != (by > 0) {
+				t.Errorf("%s disk %v: %+v", name, by > 0, s.Loop.Health())
 			}
 		}
 	}
@@ -55,6 +56,6 @@ func healthyRun(t *testing.T) *simulation {
 	s.Rates, s.Skew, s.Servers, s.Clients, s.Locks, s.Until = Rates{}, 0, 3, 6, 2, 10*time.Second
 	s.TTL, s.Margin, s.Tick = 2*time.Second, 200*time.Millisecond, 50*time.Millisecond
 	w := newSimulation(s, nil)
-	w.live()
+	w.play()
 	return w
 }

@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"holdfast/sim/internal/spec"
+)
 
 // Shrink looks for a world that violates the same property with a shorter
 // transcript: fewer kinds of faults, fewer clients, locks and servers, less
@@ -62,7 +66,7 @@ func (k *shrinker) cut() { k.best.Setup.Until = k.best.Violations[0].At }
 
 // kinds leaves out whole kinds of faults.
 func (k *shrinker) kinds() {
-	for f := range faults {
+	for f := range spec.NumFaults {
 		if s := k.best.Setup; s.Rates[f] > 0 {
 			s.Rates[f] = 0
 			k.try(s)
@@ -110,15 +114,15 @@ func (k *shrinker) shorter() {
 // Variants are tried until the transcript is short enough to be read, or so
 // many did not help.
 const (
-	shortEnough = 40 // lines
-	mostVain    = 150
+	shortEnough  = 40 // lines
+	maxFruitless = 150
 )
 
 // variants looks whether the property is violated sooner by other chances, in
 // a world of the same size or a smaller one.
 func (k *shrinker) variants() {
 	vain := 0
-	for v := uint64(1); vain < mostVain && k.best.Lines > shortEnough && !k.stop(); v++ {
+	for v := uint64(1); vain < maxFruitless && k.best.Lines > shortEnough && !k.stop(); v++ {
 		s := k.best.Setup
 		s.Variant, s.Skip = v, nil
 		switch v % 4 {

@@ -1,0 +1,205 @@
+//go:build planted
+
+package bugs
+
+import (
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/sim/internal/spec"
+)
+
+// world is the setup of a seed with the bug's focus.
+func (b bug) setup(seed uint64) spec.Setup {
+	s := spec.Draw(seed)
+	s.KeyClients = 0 // only the keyspace's bugs need them
+	if b.focus != nil {
+		b.focus(&s)
+	}
+	return s
+}
+
+// ill makes worlds that have these faults for certain, often.
+func often(fs ...spec.Fault) func(*spec.Setup) {
+	return func(s *spec.Setup) {
+		for _, f := range fs {
+			if spec.PerMessage(f) {
+				s.Rates[f] = max(s.Rates[f], 20_000)
+			} else {
+				s.Rates[f] = max(s.Rates[f], 1800)
+			}
+		}
+	}
+}
+
+// only is ill, without any other fault.
+func only(fs ...spec.Fault) func(*spec.Setup) {
+	return func(s *spec.Setup) {
+		s.Rates = spec.Rates{}
+		often(fs...)(s)
+	}
+}
+
+// keyWorkload makes worlds in which most clients use the etcd keyspace.
+func keyWorkload(s *spec.Setup) {
+	s.Clients, s.KeyClients, s.Release = 2, 8, core.NewestVersion()
+	s.TTL, s.Margin = 2*time.Second, 200*time.Millisecond
+}
+
+func multiServer(s *spec.Setup) {
+	if s.Servers == 1 {
+		s.Servers = 3
+	}
+}
+
+func all(fs ...func(*spec.Setup)) func(*spec.Setup) {
+	return func(s *spec.Setup) {
+		for _, f := range fs {
+			f(s)
+		}
+	}
+}
+
+// inside makes clocks that differ by less than the margin allows for.
+func boundedSkew(s *spec.Setup) { s.Skew, s.Rates[spec.Freeze] = min(s.Skew, 45_000), 0 }
+
+// skewed makes clocks that differ by almost as much as the margin allows for.
+func skewed(s *spec.Setup) { s.Skew, s.Rates[spec.Freeze] = 45_000, 0 }
+
+// flaps makes leaders change often, with ticks short enough that offices count.
+func flaps(s *spec.Setup) {
+	multiServer(s)
+	s.TTL, s.Tick = 3*time.Second, 20*time.Millisecond
+	s.Margin = s.TTL / 10
+	s.Rates = spec.Rates{}
+	often(spec.Flap, spec.Restart, spec.CutClient)(s)
+	s.Rates[spec.Flap] = 3600
+}
+
+// snapshots makes them come often.
+func snapshots(s *spec.Setup) { s.SnapshotEvery = 20 }
+
+// leaseReads makes leaders that do not notice for long that another one leads.
+func leaseReads(s *spec.Setup) {
+	multiServer(s)
+	s.TTL, s.Tick, s.Margin = time.Second, 100*time.Millisecond, 100*time.Millisecond
+	only(spec.Flap, spec.Partition, spec.CutClient, spec.SlowLink)(s)
+	s.Rates[spec.Flap], s.Rates[spec.Partition] = 3600, 3600
+}
+
+// stalls makes servers stand still, and nothing else happens.
+func stalls(s *spec.Setup) {
+	s.TTL = 2 * time.Second
+	s.Margin, s.Tick = s.TTL/10, 20*time.Millisecond
+	s.Rates = spec.Rates{}
+	s.Rates[spec.StopServer], s.Rates[spec.StopAll] = 300, 300
+}
+
+// manyLocks makes locks of each kind.
+func manyLocks(s *spec.Setup) { s.Clients, s.Locks = 12, 12 }
+
+// reopens makes locks whose closing is replaced while they are to be opened: one
+// server, whose disk alone says how long a command takes.
+func reopens(s *spec.Setup) {
+	s.Servers, s.Clients, s.Locks, s.TTL = 1, 20, 16, 3*time.Second
+	s.Margin = s.TTL / 10
+	only(spec.DiskSlow, spec.RevokeNow, spec.EndSession)(s)
+	s.Rates[spec.DiskSlow], s.Rates[spec.RevokeNow] = 3600, 10_000
+}
+
+// impatient makes cancels that take long, and crowds.
+func impatient(s *spec.Setup) {
+	only(spec.SlowLink, spec.Overload)(s)
+	s.Rates[spec.SlowLink] = 7200
+}
+
+// lateAnswers makes answers that are late, and then none.
+func lateAnswers(s *spec.Setup) {
+	boundedSkew(s)
+	s.Servers, s.Clients, s.TTL = 1, 20, 3*time.Second // one: none of its own messages is late
+	s.Margin = s.TTL / 10
+	only(spec.Delay, spec.CutClient, spec.StopClient)(s)
+	s.Rates[spec.Delay], s.Rates[spec.CutClient], s.Rates[spec.StopClient] = 200_000, 7200, 7200
+}
+
+// silences makes commands that take long, and clients that fall silent.
+func silences(s *spec.Setup) {
+	multiServer(s)
+	boundedSkew(s)
+	s.TTL, s.Clients = time.Second, 16
+	s.Margin = s.TTL / 10
+	only(spec.DiskSlow, spec.CutClient, spec.StopClient)(s)
+	s.Rates[spec.CutClient], s.Rates[spec.StopClient] = 7200, 7200
+}
+
+// forgottenVotes makes elections in which who voted has died since.
+func forgottenVotes(s *spec.Setup) {
+	s.Servers = 3
+	only(spec.Crash, spec.Flap, spec.Delay, spec.Partition)(s)
+	s.Rates[spec.Crash], s.Rates[spec.Flap], s.Rates[spec.Delay] = 5400, 5400, 100_000
+}
+
+// seals makes many revokes of what many want.
+func manyRevokes(s *spec.Setup) {
+	s.Clients, s.Locks = 16, 6
+	only(spec.RevokeNow, spec.RevokeAsk)(s)
+	s.Rates[spec.RevokeNow], s.Rates[spec.RevokeAsk] = 7200, 7200
+}
+
+// marks makes polite revokes that stay in flight for long, and holders that
+// stand still.
+func politeRevokes(s *spec.Setup) {
+	s.TTL, s.Tick, s.Clients, s.Locks = time.Second, 100*time.Millisecond, 12, 12
+	s.Margin = s.TTL / 10
+	boundedSkew(s)
+	only(spec.RevokeAsk, spec.DiskSlow, spec.StopClient, spec.CutClient)(s)
+	s.Rates[spec.RevokeAsk], s.Rates[spec.StopClient] = 10_000, 7200
+}
+
+// zombies makes writers that were late for their own lease.
+func zombies(s *spec.Setup) {
+	s.Clients, s.Locks = 10, 2
+	often(spec.HoldWrite, spec.StopInStep, spec.StopClient)(s)
+}
+
+// manyEnds makes sessions that have much, and end at one time.
+func manyEnds(s *spec.Setup) {
+	multiServer(s)
+	s.Clients, s.Locks, s.EntryCommands, s.EntryEnds = 30, 6, 1024, 2
+	only(spec.Overload, spec.Restart, spec.Kill, spec.DiskSlow)(s)
+	s.Rates[spec.Overload], s.Rates[spec.Restart] = 3600, 7200
+}
+
+// oldReleases makes a cluster in which some servers know less than others, and
+// operators' calls, whose records the older release does not know.
+func oldReleases(s *spec.Setup) {
+	multiServer(s)
+	s.Release = 1
+	only(spec.Upgrade, spec.RevokeNow, spec.EndSession)(s)
+}
+
+// revivals makes keepalives that are under way while their client stands still.
+func revivals(s *spec.Setup) {
+	boundedSkew(s)
+	s.Servers, s.Clients, s.Locks, s.TTL = 1, 50, 20, time.Second
+	s.Margin = s.TTL / 10
+	only(spec.SlowLink, spec.StopClient)(s)
+	s.Rates[spec.SlowLink], s.Rates[spec.StopClient] = 36_000, 14_400
+}
+
+// pastWrites makes writes that are under way when the next holder comes.
+func pastWrites(s *spec.Setup) {
+	s.Clients, s.Locks = 10, 2
+	only(spec.HoldWrite, spec.RevokeNow)(s)
+	s.Rates[spec.HoldWrite], s.Rates[spec.RevokeNow] = 7200, 7200
+}
+
+// smallVolumes makes volumes that fill before a regular snapshot is due.
+func smallVolumes(s *spec.Setup) {
+	s.Rates, s.SnapshotEvery = spec.Rates{spec.DiskFull: 600}, 100_000
+}
+
+// killedLeaders makes healthy clusters of three in which only processes die.
+func killedLeaders(s *spec.Setup) {
+	s.Servers, s.Clients, s.Tick, s.Rates = 3, 3, 100*time.Millisecond, spec.Rates{spec.Kill: 900}
+}

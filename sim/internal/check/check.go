@@ -1,0 +1,73 @@
+package check
+
+import (
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/sim/internal/workload"
+	"holdfast/sim/internal/world"
+)
+
+// A judge follows a run and records violations in its trace.
+type Checker struct {
+	*world.Trace
+	w *workload.Workload // read only
+
+	log          appliedLog
+	audit        *audit
+	deadlines    *deadlines
+	keys         *keyChecker
+	availability availability
+	clients      clientView
+	history      history
+	servers      map[*world.Server]*serverState
+
+	alive      map[core.SessionID]time.Duration // arrival of the latest confirmed keepalive
+	ended      map[core.SessionID]time.Duration // time of expiry
+	lastHeard  map[core.SessionID]leaderTime
+	byOperator map[core.SessionID]bool // ended by the operator or a restore
+
+	held   []*workload.Grant             // that clients believed to hold when last asked
+	lost   map[*workload.Grant]bool      // that their clients have seen as lost
+	freed  map[uint64]bool               // generations with a grant that was revoked at once
+	barred map[uint64]bool               // grants whose revocation token has armed the gate
+	armed  map[*workload.Resource]uint64 // the highest token that armed each gate
+}
+
+// newJudge installs the checkers as the observers of a workload and its world.
+func Attach(w *workload.Workload) *Checker {
+	ck := &Checker{
+		Trace: w.Trace, w: w, log: newAppliedLog(), clients: newClientView(), history: newHistory(), servers: map[*world.Server]*serverState{},
+		alive: map[core.SessionID]time.Duration{}, ended: map[core.SessionID]time.Duration{},
+		lastHeard: map[core.SessionID]leaderTime{}, byOperator: map[core.SessionID]bool{},
+		lost: map[*workload.Grant]bool{}, freed: map[uint64]bool{}, barred: map[uint64]bool{}, armed: map[*workload.Resource]uint64{},
+	}
+	ck.audit, ck.deadlines, ck.keys = newAudit(ck), newDeadlines(ck), newKeyChecker(ck)
+	w.Observer = world.Observer{
+		Applied: ck.applied, Installed: ck.installed, Elected: ck.elected, Proposing: ck.proposing,
+		KeepaliveRead: ck.keepaliveRead, KeepaliveAnswered: ck.keepaliveAnswered, Forwarding: ck.forwarding,
+		Sending: ck.sending, Delivered: ck.delivered, Killed: ck.killed, Died: ck.serverDied, Misreported: ck.misreported,
+		Appending: ck.appending, SpaceMeasured: ck.spaceMeasured, SnapshotWritten: ck.snapshotWritten,
+		Silenced: func(s *world.Server) { ck.stateOf(s).sendingSince = 0 },
+		Stuttering: func(s *world.Server) func() {
+			bursts := 0
+			return func() { bursts = ck.checkPausedLeader(s, bursts) }
+		},
+	}
+	w.Hooks = workload.Observer{
+		SessionOpened: ck.opened, SessionAbandoned: ck.sessionAbandoned, SessionOver: ck.sessionOver, CallSettled: ck.settled,
+		Granted: ck.granted, Declined: ck.declined, LockRead: ck.lockRead, Believed: ck.believed, Stopped: ck.stopped,
+		Armed: ck.gateArmed, Refused: ck.refused, Writing: ck.wrote, Waited: ck.waited, MovingBack: ck.movingBack,
+		RevokingNow: ck.revokesNow, EndingSession: ck.endsSession, Restored: ck.restored,
+		KeyWritten: ck.keys.wrote, KeysRead: ck.keys.read, TokenRequested: ck.keys.token,
+		LeaseLost: ck.keys.lost, Watched: ck.keys.watched, WatchCancelled: ck.keys.cancelled,
+		Requested:       func(q *workload.Request) { ck.history.requested(requestID{q.Session.ID, core.Request(q.ID)}, w.Now) },
+		Released:        func(grant uint64) { ck.history.hasEnded(grant, w.Now) },
+		RevocationArmed: func(grant uint64) { ck.barred[grant] = true },
+		Cloned: func(original, clone *workload.Grant) {
+			ck.lost[clone] = ck.lost[original]
+			ck.exemptGrant(clone.Number)
+		},
+	}
+	return ck
+}

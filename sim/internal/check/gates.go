@@ -1,0 +1,63 @@
+package check
+
+import (
+	"holdfast/sim/internal/spec"
+	"holdfast/sim/internal/workload"
+	"holdfast/sim/internal/world"
+)
+
+// refused checks a refusal of a gate.
+func (ck *Checker) refused(r *workload.Resource, h *workload.Grant) {
+	ck.Counts.Refused++
+	if !h.Believes() {
+		ck.Reach(spec.ZombieRefused)
+	}
+	if h.Lock.Active != world.Domain {
+		return // its gate was moved, and no holder here is served there
+	}
+	if h.Believes() && !ck.exempt(h.Session) && !ck.w.Outside() && !ck.freed[h.Token.Number] && h.Session.Client.Up {
+		ck.Violate(spec.HolderFenced, "%s refused token %d of %s, the current holder", r.Name, h.Token.Number, h.Session.Client.Name)
+	}
+}
+
+// wrote checks an accepted write.
+func (ck *Checker) wrote(r *workload.Resource, h *workload.Grant, base int) {
+	ck.Counts.Writes++
+	if r.Written.Number > h.Token.Number {
+		ck.Violate(spec.WentBack, "%s accepts token %d after %d", r.Name, h.Token.Number, r.Written.Number)
+	}
+	if base != r.Version && !(h.Session.Cloned && r.Written == h.Token) {
+		ck.Violate(spec.LostUpdate, "%s wrote %s at version %d, but had read version %d", h.Session.Client.Name, r.Name, r.Version, base)
+	}
+	if h.Token.Number < ck.armed[r] {
+		ck.Violate(spec.WentBack, "%s accepted token %d, but was armed with %d", r.Name, h.Token.Number, ck.armed[r])
+	}
+	if ck.barred[h.Number] {
+		ck.Violate(spec.ZombieWrite, "%s writes %s by grant %d, which was revoked at once", h.Session.Client.Name, r.Name, h.Number)
+	}
+}
+
+// armedFor notes that a gate told a holder that it is armed.
+func (ck *Checker) gateArmed(r *workload.Resource, h *workload.Grant) {
+	if h.Token.Number < ck.armed[r] {
+		ck.Violate(spec.WentBack, "%s is armed with token %d after %d", r.Name, h.Token.Number, ck.armed[r])
+	}
+	ck.armed[r] = max(ck.armed[r], h.Token.Number)
+}
+
+// waited checks that nobody waited at a gate's door for longer than the resource
+// lets one who stands still hold it (E5).
+func (ck *Checker) waited(r *workload.Resource, v workload.Access) {
+	if long := ck.w.Now - v.Since; long > ck.w.TTL/2 {
+		ck.Violate(spec.GateBlocked, "a client waited at %s for %v because another was paused in a guarded write", r.Name, long)
+	}
+}
+
+// shown checks what a gate shows before it is moved back: no mark has fallen.
+func (ck *Checker) movingBack(l *workload.Lock) {
+	for _, r := range l.Slots {
+		if now := r.Mark(world.Domain).Number; now < ck.armed[r] {
+			ck.Violate(spec.WentBack, "the gate of %s has the mark %d, but was armed with %d", r.Name, now, ck.armed[r])
+		}
+	}
+}

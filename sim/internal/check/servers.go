@@ -1,0 +1,152 @@
+package check
+
+import (
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/sim/internal/spec"
+	"holdfast/sim/internal/world"
+)
+
+// serverState is what the checkers remember of a server until its process ends.
+type serverState struct {
+	sendingSince time.Duration // since when it has sent messages with a stalled disk
+	fullSince    time.Duration // on its own clock, since when its disk has had no room for entries
+	appends      int           // batches that it has appended since then
+	lowChecks    int           // consecutive measurements with avoidably low space
+}
+
+func (ck *Checker) stateOf(s *world.Server) *serverState {
+	if ck.servers[s] == nil {
+		ck.servers[s] = &serverState{}
+	}
+	return ck.servers[s]
+}
+
+func (ck *Checker) serverDied(s *world.Server) {
+	ck.availability.healthySince = ck.w.Now
+	delete(ck.servers, s)
+}
+
+// proposes checks what a leader proposes: no expiry of a session whose call has
+// lain in its socket for longer than a stall may pass unnoticed (B9).
+func (ck *Checker) proposing(s *world.Server, c core.Command) {
+	e, ok := c.(core.Expire)
+	r, frees := c.(core.Revoke)
+	if !ok && (!frees || !r.Free) || ck.w.IsStray(s) {
+		return
+	}
+	since := e.Since
+	if t, timed := s.Replica.State().GrantTiming(r.Grant); timed {
+		since = t.RevokedAt
+	}
+	if time.Duration(s.Lease.Clock(s.Now())-since) >= ck.w.TTL+ck.w.TTL/4 {
+		return // the grace for a drain is over
+	}
+	if s.LastStall > max(s.LeaderSince, ck.audit.idle) && s.Drained < s.LastStall {
+		ck.Violate(spec.Unread, "%s proposed an expiry after a stall without draining its connections", s.Name)
+	}
+	long := ck.w.StallThreshold() + 10*time.Millisecond
+	for _, m := range s.Socket {
+		if m.Call == world.CallKeepalive && m.Session == e.ID && ck.w.Now-m.ArrivedAt > long {
+			ck.Violate(spec.Unread, "%s expired session %d, whose keepalive has been unread for %v", s.Name, ck.SessionNumber(e.ID), ck.w.Now-m.ArrivedAt)
+		}
+	}
+}
+
+// untold checks an answer to a keepalive that arrived while a polite revoke of
+// its session was in flight: it must wait for the revoke (B11).
+func (ck *Checker) checkRevokeReported(s *world.Server, m world.Message) {
+	// A turn looks at its keepalives before it proposes, so at the same instant the
+	// keepalive came first.
+	var earlier []core.Command
+	for _, f := range s.InFlight {
+		if f.Since < m.ReadAt {
+			earlier = append(earlier, f.Cmds...)
+		}
+	}
+	for _, c := range earlier {
+		r, ok := c.(core.Revoke)
+		if !ok || r.Now || r.Free {
+			continue
+		}
+		if h, held := s.Replica.State().GrantByNumber(r.Grant); held && h.Session == m.Session && !h.Revoked {
+			ck.Violate(spec.RevokeUnreported, "%s answered a keepalive of session %d while a revoke of its grant %d was in flight", s.Name, ck.SessionNumber(m.Session), r.Grant)
+		}
+	}
+}
+
+// snapshotWritten checks that a snapshot lies behind its commit index (D4).
+func (ck *Checker) snapshotWritten(d *world.Disk, index uint64) {
+	if d.Hard.GetCommit() < index {
+		ck.Violate(spec.SnapshotBehind, "%s wrote a snapshot of entry %d, but its durable commit index is %d", d.S.Name, index, d.Hard.GetCommit())
+	}
+}
+
+// speaks checks that a server whose disk hangs says nothing (D2). It looks at its
+// disk at each turn, of which one comes with each tick.
+func (ck *Checker) sending(s *world.Server) {
+	x := ck.stateOf(s)
+	if len(s.DiskJobs) == 0 || s.Now()-s.DiskJobs[0] <= 2*s.Loop.DiskTimeout() {
+		x.sendingSince = 0
+		return
+	}
+	if x.sendingSince = max(x.sendingSince, s.SteadySince); x.sendingSince == s.SteadySince {
+		x.sendingSince = ck.w.Now // since then
+	}
+	if ck.w.Now-x.sendingSince > 4*ck.w.Tick {
+		ck.Violate(spec.StalledDiskSends, "%s sent a message although a write has been stalled for %v", s.Name, s.Now()-s.DiskJobs[0])
+	}
+}
+
+// passes checks that a call which a member passes on comes from its client.
+func (ck *Checker) forwarding(s *world.Server, m world.Message) {
+	ck.Reach(spec.Forwarded)
+	if m.Forwarded {
+		ck.Violate(spec.ForwardedTwice, "%s forwarded a request that %s had already forwarded", s.Name, m.From.Name)
+	}
+}
+
+// grows counts the batches of entries that a follower hands to its disk after
+// that has said that there is no room for them, and objects to the fifth: those
+// that were under way, or that it wrote while it led, are none of its making.
+func (ck *Checker) appending(d *world.Disk, job world.Job) {
+	x := ck.stateOf(d.S)
+	if x.fullSince == 0 || job.Submitted <= x.fullSince || d.S.Replica.Role().Elected {
+		return
+	}
+	if x.appends++; x.appends == 5 {
+		ck.Violate(spec.NoRoomLeft, "%s still writes entries %v after its disk became full", d.S.Name, d.S.Now()-x.fullSince)
+	}
+}
+
+// checkVolume objects to a node that fills its volume, or keeps refusing work
+// although compaction would leave room for its state. It runs at each
+// measurement, ten times a second while space is low.
+func (ck *Checker) spaceMeasured(d *world.Disk) {
+	x := ck.stateOf(d.S)
+	if d.Full.Level() < world.NoGrowth {
+		x.fullSince, x.appends = 0, 0
+	} else if x.fullSince == 0 {
+		x.fullSince = d.S.Now()
+	}
+	if d.Capacity == 0 {
+		return
+	}
+	st := d.S.Replica.State()
+	unapplied := d.Entries[len(d.Entries)-int(min(d.Last()-min(d.Last(), st.Index()), uint64(len(d.Entries)))):]
+	needs := 2*st.Usage().Snapshot + world.StoredBytes(nil, unapplied) + world.LogReserve*3/2
+	if x.lowChecks++; d.Capacity < needs || d.Full.Level() != 0 || !d.S.Loop.Health().LowSpace {
+		x.lowChecks = 0
+	}
+	if d.Used() > d.Capacity || x.lowChecks > 50 {
+		ck.Violate(spec.FreesSpace, "%s uses %d of %d bytes and refuses work; its state needs %d", d.S.Name, d.Used(), d.Capacity, needs)
+	}
+}
+
+// talks checks that two members belong to one service.
+func (ck *Checker) delivered(a, b *world.Server) {
+	if a.Incarnation != b.Incarnation {
+		ck.Violate(spec.ForeignMember, "%s accepted a message from %s, which belongs to another cluster", b.Name, a.Name)
+	}
+}

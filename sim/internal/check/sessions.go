@@ -1,0 +1,181 @@
+package check
+
+import (
+	"time"
+
+	"holdfast/internal/client/watchdog"
+	"holdfast/server/core"
+	"holdfast/sim/internal/spec"
+	"holdfast/sim/internal/workload"
+	"holdfast/sim/internal/world"
+)
+
+// promises are what clients count on, as they see it.
+type clientView struct {
+	sessions   map[core.SessionID]*workload.Session
+	grants     map[uint64]*workload.Grant
+	over       map[uint64]core.Cause // grants that ended otherwise than at once
+	revokedNow map[uint64]bool       // grants that an operator frees at once
+}
+
+func newClientView() clientView {
+	return clientView{
+		sessions: map[core.SessionID]*workload.Session{}, grants: map[uint64]*workload.Grant{}, over: map[uint64]core.Cause{}, revokedNow: map[uint64]bool{},
+	}
+}
+
+// counts reports whether a client still counts on its session: the log may not
+// end it then (B10). Where clocks differ by more than the margin it may.
+func (ck *Checker) relies(s *workload.Session) bool {
+	return s.Client.Up && !s.Over && !ck.exempt(s) && !ck.w.Outside() && s.Machine.Deadline() > s.Client.Now()
+}
+
+// unbound reports whether no promise stands for a session: clones share it, an
+// operator ended it, or the service began anew without it. Gates must do.
+func (ck *Checker) exempt(s *workload.Session) bool { return s.Cloned || ck.byOperator[s.ID] }
+
+// endsSession notes that an operator has a session ended: it breaks the promise
+// for all that the session holds, as a revoke at once does.
+func (ck *Checker) endsSession(id core.SessionID) {
+	ck.byOperator[id] = true
+	for n, h := range ck.clients.grants { // each on its own: the order does not matter
+		if h.Session.ID == id {
+			ck.exemptGrant(n)
+		}
+	}
+}
+
+// opened notes that a client was told of its session.
+func (ck *Checker) opened(s *workload.Session) {
+	ck.Counts.Sessions++
+	ck.clients.sessions[s.ID] = s
+	if !ck.audit.live[s.ID] && ck.relies(s) && !ck.exempt(s) {
+		ck.Violate(spec.GivesUpFirst, "%s was given session %d, which does not exist", s.Client.Name, ck.SessionNumber(s.ID))
+	}
+}
+
+// sessionSilent notes that a client will not keep its session any longer.
+func (ck *Checker) sessionAbandoned(s *workload.Session) {
+	for _, h := range s.SortedGrants() {
+		ck.stopped(h)
+	}
+}
+
+// answeredAlive notes a promise: the session lives for a TTL from the arrival
+// of the call that is answered.
+func (ck *Checker) keepaliveAnswered(s *world.Server, m world.Message) {
+	ck.alive[m.Session] = max(ck.alive[m.Session], m.ReadAt)
+	if at, ok := ck.ended[m.Session]; ok && at-m.ReadAt < ck.minLifetime() {
+		ck.Violate(spec.TooEarly, "%s confirmed a keepalive of session %d that arrived at %v, but the session expired at %v", s.Name, ck.SessionNumber(m.Session), m.ReadAt, at)
+	}
+	ck.checkRevokeReported(s, m)
+}
+
+// expired checks that a session's end comes no earlier than its promise, as
+// its servers' clocks measure it.
+func (ck *Checker) expired(id core.SessionID) {
+	ck.Counts.Expired++
+	at, ok := ck.alive[id]
+	ck.ended[id] = ck.w.Now
+	ck.checkLifetime(id)
+	if age := ck.w.Now - at; ok && age < ck.minLifetime() {
+		ck.Violate(spec.TooEarly, "session %d expired only %v after a confirmed keepalive arrived", ck.SessionNumber(id), age)
+	}
+}
+
+// promised is how long a session lives at least, in true time, from the arrival
+// of a call that is answered alive: a TTL on the fastest clock.
+func (ck *Checker) minLifetime() time.Duration {
+	return ck.w.TTL*1_000_000/time.Duration(1_000_000+ck.w.Skew) - time.Millisecond
+}
+
+// sessionExpired checks that the client gave up first.
+func (ck *Checker) sessionExpired(id core.SessionID) {
+	if s := ck.clients.sessions[id]; s != nil && ck.relies(s) {
+		ck.Violate(spec.GivesUpFirst, "session %d expired, but %s relies on it for another %v", ck.SessionNumber(id), s.Client.Name, s.Machine.Deadline()-s.Client.Now())
+	}
+}
+
+// settled checks, when a client took in an answer, that it believes in nothing
+// that is over: lost is final.
+func (ck *Checker) settled(s *workload.Session) {
+	if _, expired := ck.ended[s.ID]; expired && ck.relies(s) {
+		ck.Violate(spec.GivesUpFirst, "%s relies on session %d, which has expired", s.Client.Name, ck.SessionNumber(s.ID))
+	}
+	if len(s.Grants) == 0 || ck.w.Outside() {
+		return
+	}
+	for _, h := range s.SortedGrants() {
+		believes := h.Believes()
+		if cause, over := ck.clients.over[h.Number]; over && believes && !ck.exempt(h.Session) && !ck.clients.revokedNow[h.Number] {
+			ck.Violate(spec.GivesUpFirst, "%s relies on grant %d, which ended with cause %d", s.Client.Name, h.Number, cause)
+		}
+	}
+}
+
+// healthyFor is how long a client must have been well, in TTLs, before the loss
+// of its session is the service's fault.
+const healthyFor = 3
+
+// sessionOver checks that a healthy session did not die of the service: the
+// client ran, all its servers ran, everybody reached everybody, no message was
+// late or lost, and for half a TTL without a break somebody was in office.
+func (ck *Checker) sessionOver(s *workload.Session, cause watchdog.Cause) {
+	if cause == watchdog.Retired {
+		ck.retired(s)
+	}
+	if cause == watchdog.Retired || cause == watchdog.Closed {
+		return
+	}
+	ck.Counts.Lost++
+	if ck.exempt(s) {
+		return
+	}
+	if ck.audit.live[s.ID] {
+		ck.Reach(spec.ClientFirst)
+	}
+	if cause == watchdog.SessionEnded && s.Machine.Deadline() > s.Client.Now() && !ck.w.Outside() && s.Client.Up {
+		ck.Violate(spec.Healthy, "%s learned that session %d has ended, %v before its own deadline", s.Client.Name, ck.SessionNumber(s.ID), s.Machine.Deadline()-s.Client.Now())
+		return
+	}
+	if messageFaults(ck.w) {
+		return
+	}
+	ck.sample()
+	since := ck.w.Now - healthyFor*ck.w.TTL
+	if s.OpenedAt > since || s.Client.SteadySince > since || ck.availability.healthySince > since || ck.availability.streak < ck.w.TTL/2 || ck.w.Outside() {
+		return
+	}
+	for _, o := range ck.w.Servers {
+		there, back := ck.w.Net.Link(&s.Client.Process, &o.Process), ck.w.Net.Link(&o.Process, &s.Client.Process)
+		if there.Cuts+back.Cuts > 0 || there.Slow+back.Slow > 0 || max(there.Repaired, back.Repaired) > since {
+			return
+		}
+	}
+	ck.Violate(spec.Healthy, "%s lost session %d (%v) after %v without faults", s.Client.Name, ck.SessionNumber(s.ID), cause, healthyFor*ck.w.TTL)
+}
+
+// retired checks, when a client ends a session because nothing needs it, that
+// the service agrees: every request has had its final answer, and every grant
+// was released, so that nothing is held by the session, and nothing waits.
+func (ck *Checker) retired(s *workload.Session) {
+	if s.Cloned { // its other half may hold something
+		return
+	}
+	grants, waits := 0, 0
+	for _, name := range ck.audit.names { // what members applied; one that just started knows less
+		for _, h := range ck.audit.locks[name].holders {
+			if h.session == s.ID {
+				grants++
+			}
+		}
+		for _, q := range ck.audit.locks[name].queue {
+			if q.session == s.ID {
+				waits++
+			}
+		}
+	}
+	if grants+waits > 0 {
+		ck.Violate(spec.Orphan, "%s no longer uses session %d, which still has %d grants and %d waits", s.Client.Name, ck.SessionNumber(s.ID), grants, waits)
+	}
+}

@@ -1,0 +1,119 @@
+package workload
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/internal/planted"
+	"holdfast/server/backup"
+	"holdfast/server/core"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/spec"
+	"holdfast/sim/internal/world"
+)
+
+// copyBeside makes a copy of the service from its latest backup, with a domain
+// of its own. Somebody uses it by mistake, and shows its token to a gate; or the
+// gate is moved there, for a drill.
+func (w *Workload) startCopy(r *rand.Rand) {
+	if len(w.operator.backups) == 0 {
+		return
+	}
+	st, err := core.Decode(bytes.NewReader(w.operator.backups[len(w.operator.backups)-1].State))
+	if err != nil {
+		w.Violate(spec.NoStart, "a backup cannot be read: %v", err)
+		return
+	}
+	epoch, err := backup.NextEpoch(st.Epoch(), restoreDate, w.operator.above)
+	if err != nil {
+		w.Violate(spec.NoStart, "a copy: %v", err)
+		return
+	}
+	l := w.Locks[r.IntN(len(w.Locks))]
+	if l.Active != world.Domain {
+		return // it is at another copy
+	}
+	w.LogFault(spec.Copy, "of entry %d", st.Index())
+	did, err := st.Apply(core.Entry{Index: st.Index() + 1, Term: 1 << 40, Header: core.Header{Clock: st.Clock()}, Commands: []core.Command{
+		core.RaiseEpoch{Epoch: epoch, Incarnation: 1<<40 + r.Uint64N(1<<40), NewDomain: [16]byte{2, byte(r.Uint32())}},
+		core.Open{ID: 1, SecretHash: [32]byte{1}, Instance: [16]byte{1}, TTL: w.TTL},
+		core.Acquire{Session: 1, Request: core.Request{N: 1}, Lock: l.Name, Limit: l.Limit, Try: true},
+	}})
+	if err != nil || did.Results[0].Status != core.Done {
+		w.Violate(spec.NoStart, "starting a copy failed: %v, %+v", err, did.Results)
+		return
+	}
+	if did.Results[2].Status != core.Granted {
+		return // the lock is closed there
+	}
+	g := did.Results[2].Grant
+	x := l.Slots[g.Slot]
+	t := fence.Token{Domain: fence.Domain(st.Domain()), Incarnation: fence.Incarnation(g.Incarnation), Lock: g.Lock, Slot: g.Slot, Mode: fence.Exclusive, Number: g.Generation}
+	for _, use := range []fence.Use{fence.ToArm, fence.ToWrite} {
+		if x.offer(t, use) == nil {
+			w.Violate(spec.CopyAccepted, "%s accepts token %d of domain %v", x.Name, t.Number, t.Domain)
+		}
+	}
+	w.Reach(spec.CopyRefused)
+	if r.IntN(2) == 0 {
+		w.moveGate(l, t, random.Between(r, w.TTL/10, 2*w.TTL))
+	}
+}
+
+// drill moves a lock's gate to a copy of the service, as before a real move, and
+// after a while back (E4). Meanwhile the gate refuses whoever holds the lock
+// here.
+func (w *Workload) moveGate(l *Lock, there fence.Token, long time.Duration) {
+	seen := l.state().Tokens(world.Domain)
+	l.Slots[there.Slot].enter(Access{Since: w.Now, admit: func() func() {
+		err := l.move(fence.Move{From: world.Domain, Expected: seen, To: there.Domain, Token: there})
+		w.Logf("%s: its gate is moved to a copy: %v", l.Name, err)
+		if err == nil {
+			w.UndoAfter(long, func() {
+				w.Hooks.MovingBack(l)
+				l.returning = true
+			})
+		}
+		return func() {}
+	}})
+}
+
+// moveBack makes the service's own domain the active one again, by the token of
+// who arms the gate first.
+func (l *Lock) moveBack(h *Grant) {
+	err := l.move(fence.Move{From: l.Active, Expected: l.state().Tokens(l.Active), To: world.Domain, Token: h.Token})
+	h.Session.Client.Logf("moves the gate of %s back by token %d: %v", l.Name, h.Token.Number, err)
+	if err == nil {
+		l.returning = false
+		h.Session.Client.w.Reach(spec.GateMoved)
+	}
+}
+
+// state is what the gate of a lock remembers, of all slots.
+func (l *Lock) state() fence.State {
+	s := fence.State{Guard: l.guard(), Active: l.Active}
+	for _, r := range l.Slots {
+		for _, t := range r.Marks {
+			s.Marks = append(s.Marks, fence.Mark{Token: t})
+		}
+	}
+	return s
+}
+
+// move makes another domain the active one, in one step at the resource. The
+// marks of the domain that it leaves stay.
+func (l *Lock) move(m fence.Move) error {
+	if err := fence.JudgeMove(l.state(), m); err != nil {
+		return err
+	}
+	if planted.On("E4-old-marks-dropped") {
+		for _, r := range l.Slots {
+			r.Marks = nil
+		}
+	}
+	l.Active = m.To
+	l.Slots[m.Token.Slot].raise(m.Token)
+	return nil
+}

@@ -1,0 +1,219 @@
+package workload
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/internal/planted"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/spec"
+	"holdfast/sim/internal/world"
+)
+
+// A lockPlan is one lock of a world: how it is asked for, and what it protects.
+type Lock struct {
+	Name        string
+	Shares      bool
+	Limit       uint32
+	Delay       time.Duration
+	OncePer     time.Duration
+	RetryFailed bool
+	MaxHold     time.Duration
+	Slots       []*Resource
+	// active is the domain that its gate accepts; back says that the gate is to
+	// return to the service's own (see drill).
+	Active    fence.Domain
+	returning bool
+}
+
+// drawLock draws what kind of lock one is.
+func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
+	l := &Lock{Name: fmt.Sprint("lock/", i), Active: world.Domain}
+	switch r.IntN(8) {
+	case 0, 1:
+		l.Shares = true
+	case 2:
+		l.Limit = uint32(2 + r.IntN(3))
+	case 3:
+		l.OncePer, l.RetryFailed = w.TTL, r.IntN(2) == 0
+	}
+	if r.IntN(4) == 0 {
+		l.Delay = random.Between(r, 100*time.Millisecond, 2*w.TTL)
+	}
+	if r.IntN(4) == 0 {
+		l.MaxHold = random.Between(r, w.TTL/2, 3*w.TTL)
+	}
+	for slot := range max(l.Limit, 1) {
+		l.Slots = append(l.Slots, &Resource{Process: w.NewProcess(fmt.Sprintf("%s.%d", l.Name, slot), true), w: w, lock: l, slot: slot})
+	}
+	return l
+}
+
+// A resource is what a lock protects, with its gate: the rules are package
+// fence's, and check, write and raise are one step.
+type Resource struct {
+	world.Process
+	w       *Workload
+	lock    *Lock
+	slot    uint32
+	Marks   []fence.Token // the highest of each domain
+	Version int
+	Written fence.Token // of the latest accepted write
+	// held: somebody stands still inside the guarded step, and all others wait
+	// at the door.
+	Blocked bool
+	Waiting []Access
+}
+
+// A visit is what somebody does at a resource, in one step: admit is the gate's
+// verdict, and what it returns is done behind the door.
+type Access struct {
+	what  world.Traffic
+	Since time.Duration // when it came
+	admit func() func()
+}
+
+// rest is what follows from a verdict, and the answer.
+type effect func() world.Response
+
+// enter does something at the resource: at once, unless somebody stands still
+// in the guarded step. What a fault holds up waits before the step, or inside
+// it, where it holds the door.
+func (r *Resource) enter(v Access) {
+	if r.Blocked && !(v.what == world.GateArms && planted.On("E1-arm-past-a-write")) {
+		r.Waiting = append(r.Waiting, v)
+		return
+	}
+	long := time.Duration(0)
+	if v.what == world.GateWrites && !r.w.Healed {
+		long = takePause(&r.w.writePauses)
+	}
+	switch {
+	case long == 0:
+		v.admit()()
+	case r.w.Net.Rng.IntN(2) == 0:
+		r.w.LogFault(spec.HoldWrite, "before %s for %v", r.Name, long)
+		v.what = world.OtherTraffic // it is held up once
+		r.w.After(long, func() {
+			v.Since = r.w.Now
+			r.enter(v)
+		})
+	default:
+		r.w.LogFault(spec.HoldWrite, "inside %s for %v", r.Name, long)
+		r.block(v, long)
+	}
+}
+
+// hold lets somebody stand still behind the door.
+func (r *Resource) block(v Access, long time.Duration) {
+	r.Blocked = true
+	does, end := v.admit(), r.w.Now+long
+	if !planted.On("E5-door-held") {
+		long = min(long, r.w.TTL/2) // then the resource aborts the step
+	}
+	r.w.UndoAfter(long, func() {
+		if r.w.Now >= end || r.w.Healed {
+			does()
+		} else {
+			r.w.Logf("%s: the paused writer is disconnected", r.Name)
+		}
+		r.Blocked = false
+		waiting := r.Waiting
+		r.Waiting = nil
+		for _, next := range waiting {
+			r.w.Hooks.Waited(r, next)
+			next.what = world.OtherTraffic
+			r.enter(next)
+		}
+	})
+}
+
+// mark is the highest token of a domain that the gate has seen.
+func (r *Resource) Mark(d fence.Domain) fence.Token {
+	for _, t := range r.Marks {
+		if t.Domain == d {
+			return t
+		}
+	}
+	return fence.Token{}
+}
+
+// raise makes a token the mark of its domain, and leaves the others.
+func (r *Resource) raise(t fence.Token) {
+	r.Marks = slices.DeleteFunc(r.Marks, func(old fence.Token) bool { return old.Domain == t.Domain })
+	r.Marks = append(r.Marks, t)
+}
+
+// guard says what a lock's gate is for.
+func (l *Lock) guard() fence.Guard {
+	return fence.Guard{Gate: l.Name, Lock: l.Name, Slots: uint32(len(l.Slots)), Shared: l.Shares}
+}
+
+// offer shows a token to the gate, as text.
+func (r *Resource) offer(shown fence.Token, use fence.Use) error {
+	t, err := fence.ParseToken(shown.String())
+	if planted.On("A3-bare-number") {
+		t, err = r.readBare(shown.String()), nil
+	}
+	if err != nil {
+		return err
+	}
+	if planted.On("E2-no-gate") {
+		r.raise(t)
+		return nil
+	}
+	v, err := fence.Judge(r.lock.guard(), r.lock.Active, r.Mark(t.Domain), t, use)
+	if v == fence.Raise {
+		r.raise(t)
+	}
+	return err
+}
+
+// arm raises the mark for a holder, and reads.
+func (r *Resource) arm(h *Grant) effect {
+	if r.lock.returning {
+		r.lock.moveBack(h)
+	}
+	if planted.On("E3-not-armed") {
+		return respond(world.Response{Version: r.Version})
+	}
+	if err := r.offer(h.Token, fence.ToArm); err != nil {
+		r.w.Logf("%s: arm refused: %v", r.Name, err)
+		r.w.Hooks.Refused(r, h)
+		return respond(world.Response{Retry: true})
+	}
+	r.w.Hooks.Armed(r, h)
+	return respond(world.Response{Version: r.Version})
+}
+
+// told is the rest of what is decided already.
+func respond(a world.Response) effect { return func() world.Response { return a } }
+
+// write is the guarded step, decided on when the resource had the version base.
+// A shared holder only looks.
+func (r *Resource) write(h *Grant, base int) effect {
+	if err := r.offer(h.Token, fence.ToWrite); err != nil {
+		r.w.Logf("%s: write refused: %v", r.Name, err)
+		r.w.Hooks.Refused(r, h)
+		return respond(world.Response{Retry: true})
+	}
+	if planted.On("E1-check-then-write") {
+		return func() world.Response { return r.writeLater(h, base) }
+	}
+	return func() world.Response {
+		if h.Token.Mode == fence.Exclusive {
+			r.commit(h, base)
+			r.w.Logf("%s: version %d by token %d of %s", r.Name, r.Version, h.Token.Number, h.Session.Client.Name)
+		}
+		return world.Response{Version: r.Version}
+	}
+}
+
+func (r *Resource) commit(h *Grant, base int) {
+	r.w.Hooks.Writing(r, h, base)
+	r.Written = h.Token
+	r.Version++
+}

@@ -1,0 +1,288 @@
+package world
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"holdfast/internal/client/watchdog"
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+	"holdfast/server/replica"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/spec"
+)
+
+// A message is a call of a client at a server.
+type Message struct {
+	From       *Process
+	Call       callKind
+	Session    core.SessionID
+	Cmd        core.Command  // nil: a keepalive or a read
+	Lock       string        // a read
+	ReadAt     time.Duration // when it was read, in true time
+	ArrivedAt  time.Duration // when it came into the socket, in true time
+	Change     *replica.Change
+	Keys       KeyCall
+	Audit      *core.Audit // the record of cmd, for the same entry
+	MayForward bool        // who does not lead is to pass it on, once (C5)
+	Forwarded  bool        // a member has passed it on
+	// answer is called with the answer when that reaches the caller; at most
+	// once for each copy of the message.
+	Respond func(Response)
+}
+
+// A callKind is what a message asks for.
+type callKind uint8
+
+const (
+	CallOpen callKind = iota + 1
+	CallKeepalive
+	CallCommand
+	CallRead
+	CallMembers
+	CallTransfer
+	CallBackup
+	CallKeys
+)
+
+// An answer is what a server says to a message.
+type Response struct {
+	// retry: no, or unknown, for this attempt only; the same call may be
+	// made again. leader is who to ask then, if not 0.
+	Retry  bool
+	Leader uint64
+	Lost   bool // there is no such session
+	Result core.Result
+	// alive is, for a keepalive, what the state said.
+	Revoked    []watchdog.Revocation
+	Contended  []string
+	View       core.LockView // a read
+	Domain     [16]byte
+	Revocation uint64
+	Version    int            // of a resource
+	Found      core.SessionID // an open whose secret had opened a session before
+	Backup     *Backup        // a backup
+	Err        error          // a change of membership was refused
+}
+
+// arrive puts a message into a server's socket. It is read when the server
+// runs.
+func (s *Server) Arrive(m Message) {
+	if !s.Up {
+		m.broken(s)
+		return
+	}
+	m.ArrivedAt = s.w.Now
+	s.Socket = append(s.Socket, m)
+	s.After(random.Between(s.rng, 5*time.Microsecond, 200*time.Microsecond), s.read)
+}
+
+// read takes the next message from the socket.
+func (s *Server) read() {
+	if len(s.Socket) == 0 {
+		return
+	}
+	m := s.Socket[0]
+	s.Socket, m.ReadAt = s.Socket[1:], s.w.Now
+	s.submit(s.request(m))
+}
+
+func (s *Server) submit(r nodeloop.Request) {
+	s.inbox.Put(r)
+	s.wake()
+}
+
+// Take implements nodeloop.Clients.
+func (s *Server) Take() []nodeloop.Request {
+	taken := s.inbox.Take()
+	if s.inbox.Len() > 0 {
+		s.wake()
+	}
+	return taken
+}
+
+// Drain implements nodeloop.Clients.
+func (s *Server) Drain(id uint64) {
+	s.w.Reach(spec.DrainAfterStall)
+	if slices.ContainsFunc(s.Socket, func(m Message) bool { return m.Call == CallKeepalive }) {
+		s.w.Reach(spec.DrainFinds)
+	}
+	s.After(random.Between(s.rng, 10*time.Microsecond, 3*time.Millisecond), func() {
+		for len(s.Socket) > 0 {
+			s.read()
+		}
+		s.Drained = s.w.Now
+		s.After(s.slowDrain, func() { s.submit(nodeloop.Request{Drained: id}) })
+	})
+}
+
+// request translates a message for the loop, as the server's API layer does.
+func (s *Server) request(m Message) nodeloop.Request {
+	switch m.Call {
+	case CallKeys:
+		return s.keyRequest(m)
+	case CallKeepalive:
+		return s.keepalive(m)
+	case CallRead, CallBackup:
+		return nodeloop.Request{Read: &nodeloop.Read{Done: func(r nodeloop.Reading, err error) {
+			switch {
+			case s.failed(m, err):
+			case m.Call == CallBackup:
+				s.backUp(m)
+			default:
+				v, _ := r.State.Lock(m.Lock, 100)
+				s.reply(m, Response{View: v})
+			}
+		}}}
+	case CallMembers, CallTransfer:
+		done := func(err error) {
+			if !s.failed(m, err) {
+				s.reply(m, Response{})
+			}
+		}
+		return nodeloop.Request{Call: &nodeloop.Call{Fail: done, Run: func(l *nodeloop.Loop) {
+			if m.Call == CallMembers {
+				l.ChangeMembers(*m.Change, done)
+			} else {
+				l.Transfer(l.Successor(), done)
+			}
+		}}}
+	}
+	return s.command(m)
+}
+
+func (s *Server) command(m Message) nodeloop.Request {
+	open, isOpen := m.Cmd.(core.Open)
+	if isOpen { // each copy gets its own session ID
+		open.ID = core.SessionID(s.ids.Uint64() | 1)
+		m.Cmd = open
+	}
+	return nodeloop.Request{Command: m.Cmd, Audit: m.Audit, OnAnswer: func(a nodeloop.Answer) {
+		switch r := a.Result; {
+		case s.failed(m, a.Err) || !a.Final():
+		case isOpen && r.Status == core.Done && r.Session != open.ID && !planted.On("B12-found-is-not-heard"):
+			m.Session = r.Session // a repeated open must renew the session that it finds
+			s.submit(s.keepalive(m))
+		default:
+			lost := r.Status == core.Refused && r.Refusal.Reason == core.SessionLost
+			s.reply(m, Response{Result: r, Domain: a.Domain, Revocation: r.Number, Lost: lost})
+		}
+	}}
+}
+
+func (s *Server) keepalive(m Message) nodeloop.Request {
+	s.w.Observer.KeepaliveRead(m.Session)
+	s.Keepalives = append(s.Keepalives, &m)
+	return nodeloop.Request{Session: m.Session, Arrived: s.Now(), OnPulse: func(p nodeloop.Pulse) {
+		s.Keepalives = slices.DeleteFunc(s.Keepalives, func(k *Message) bool { return k == &m })
+		if s.failed(m, p.Err) {
+			return
+		}
+		var out Response
+		if m.Call == CallOpen {
+			out.Found = m.Session
+		}
+		for _, r := range p.Revoked {
+			cause := watchdog.Revoked
+			if r.Cause == core.ByMaxHold {
+				cause = watchdog.MaxHold
+			}
+			out.Revoked = append(out.Revoked, watchdog.Revocation{Grant: GrantID(r.Grant), Cause: cause, By: r.By, Gone: r.Gone})
+		}
+		for _, n := range p.Contended {
+			out.Contended = append(out.Contended, GrantID(n))
+		}
+		s.w.Observer.KeepaliveAnswered(s, m)
+		s.reply(m, out)
+	}}
+}
+
+// failed reports whether a call has failed, and if so answers or forwards it.
+func (s *Server) failed(m Message, err error) bool {
+	redirect, notLeader := errors.AsType[*nodeloop.NotLeaderError](err)
+	switch {
+	case !s.Up:
+		m.broken(s)
+	case err == nil:
+		return false
+	case errors.Is(err, nodeloop.ErrSessionLost):
+		s.reply(m, Response{Lost: true})
+	case notLeader && m.MayForward:
+		s.forward(m, s.w.ServerByID(redirect.Leader))
+	case notLeader:
+		s.reply(m, Response{Retry: true, Leader: redirect.Leader})
+	default:
+		s.reply(m, Response{Retry: true, Err: err})
+	}
+	return true
+}
+
+// reply sends an answer on its way.
+func (s *Server) reply(m Message, a Response) {
+	if m.Respond == nil {
+		return
+	}
+	s.w.Net.Send(TrafficOf(m)+1, &s.Process, m.From, func() { m.Respond(a) }, nil)
+}
+
+// broken tells the caller, sometimes, that its connection broke.
+func (m Message) broken(s *Server) {
+	if m.Respond != nil && s.w.Net.Rng.IntN(3) > 0 {
+		s.reply(m, Response{Retry: true})
+	}
+}
+
+// forward gives a client's call to the leader, which alone measures time (C5), and
+// its answer to the client.
+func (s *Server) forward(m Message, lead *Server) {
+	if lead == nil {
+		s.reply(m, Response{Retry: true})
+		return
+	}
+	s.w.Observer.Forwarding(s, m)
+	on := m
+	on.MayForward, on.From, on.Forwarded = planted.On("C5-passed-on-again"), &s.Process, true
+	life := s.Life
+	on.Respond = func(a Response) {
+		if s.Up && s.Life == life {
+			s.WhenRunning(func() { s.reply(m, a) })()
+		}
+	}
+	s.w.Net.Send(TrafficOf(m), &s.Process, &lead.Process, func() { lead.Arrive(on) }, nil)
+}
+
+func GrantID(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// keyCall builds the request at the server that reads a call.
+type KeyCall func(s *Server, m Message, finish func(error)) nodeloop.Request
+
+func (s *Server) keyRequest(m Message) nodeloop.Request {
+	return m.Keys(s, m, func(err error) {
+		if s.Up {
+			s.reply(m, Response{Err: err})
+		} else {
+			m.broken(s)
+		}
+	})
+}
+
+// An image is a backup: the state at one instant.
+type Backup struct {
+	State []byte
+	Index uint64
+	Term  uint64
+}
+
+// backUp answers the call for a backup, after leadership was confirmed.
+func (s *Server) backUp(m Message) {
+	var b bytes.Buffer
+	if err := s.Replica.State().Encode(&b); err != nil {
+		s.w.Violate(spec.Halted, "%s cannot encode a backup: %v", s.Name, err)
+		return
+	}
+	s.reply(m, Response{Backup: &Backup{b.Bytes(), s.Replica.State().Index(), s.Replica.Role().Term}})
+}

@@ -1,0 +1,358 @@
+package world
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/planted"
+	"holdfast/server/replica"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/spec"
+)
+
+// What a failing disk says.
+var (
+	errDisk  = errors.New("input/output error")
+	errSpace = errors.New("no space left on device")
+)
+
+// How full a disk is: below the watermark; below half of it, where even a
+// follower takes no entries; and without any room, where a write fails.
+const (
+	lowSpace = 1 + iota
+	NoGrowth
+	noSpace
+)
+
+// fullness counts, by how little space there is, the reasons for it.
+type fullness [noSpace + 1]int
+
+// level is how little space there is.
+func (f *fullness) Level() int {
+	for level := noSpace; level > 0; level-- {
+		if f[level] > 0 {
+			return level
+		}
+	}
+	return 0
+}
+
+// A disk is what a server has durable, and the calls that wait for it. It does
+// one call at a time, in order (D1).
+//
+// What can be lost: of the calls that were not answered when the machine dies,
+// and of the last one's entries, all but a prefix; a commit index that was
+// written without a sync (as the real log does when a batch has nothing else);
+// and, after a failed call, what was written then and is read well until the
+// machine dies, unless the next start made it durable (D3). A process that
+// dies alone loses nothing that it wrote. What cannot happen here and can on a
+// real disk, bytes that change or a sector that is torn, is the business of
+// package store, which refuses them by name: here such a disk has lost all, a
+// fault of its own (Wipe).
+type Disk struct {
+	S   *Server
+	rng *rand.Rand
+	volume
+
+	Hard    *raftpb.HardState // synced
+	soft    *raftpb.HardState // written
+	Snap    *raftpb.Snapshot
+	Entries []*raftpb.Entry // behind snap
+	// unsure is the index above which entries were written by a call that
+	// failed: they may be in the page cache alone. 0: none.
+	unsyncedAbove uint64
+
+	jobs    []Job
+	busy    bool
+	broken  bool // a call failed: no further one is made (D3)
+	stopped bool // the store was closed
+	done    []Job
+
+	Full fullness      // a fault: how little space there is
+	Slow time.Duration // a fault: added to each call
+	Lags bool          // the call under way began when it was slow
+	Hung int           // a fault: no call returns
+	Fail opKinds       // a fault: the next call of these kinds fails
+
+}
+
+// A job is one call of the store.
+type Job = nodeloop.DiskJob
+
+// callKinds are calls of the store, one bit each.
+type opKinds uint8
+
+const (
+	appends opKinds = 1 << iota
+	votes           // appends with a new term or vote
+	receivedSnapshots
+	ownSnapshots
+	probes
+	anyOp opKinds = 1<<iota - 1
+)
+
+// kinds are those of a call.
+func (d *Disk) kinds(j Job) opKinds {
+	switch {
+	case j.Op == nodeloop.OpSpace:
+		return 0
+	case j.Op == nodeloop.OpProbe || j.Op == nodeloop.OpCompact:
+		return probes
+	case j.Snapshot != nil:
+		return ownSnapshots
+	case j.Append.Snapshot != nil:
+		return receivedSnapshots
+	case d.syncs(j.Append.HardState):
+		return appends | votes
+	}
+	return appends
+}
+
+// syncs reports whether a hard state must be synced: a commit index alone need
+// not be.
+func (d *Disk) syncs(hs *raftpb.HardState) bool {
+	return hs != nil && (hs.GetTerm() != d.soft.GetTerm() || hs.GetVote() != d.soft.GetVote())
+}
+
+// Submit implements nodeloop.Disk.
+func (d *Disk) Submit(j Job) {
+	d.S.DiskJobs = append(d.S.DiskJobs, j.Submitted)
+	if j.Snapshot != nil && planted.On("D4-snapshot-beside-the-log") {
+		d.write(j)
+		d.done = append(d.done, j)
+		d.S.wake()
+		return
+	}
+	d.jobs = append(d.jobs, j)
+	d.work()
+}
+
+// Stage implements nodeloop.Disk.
+func (d *Disk) Stage(view replica.View) {
+	d.S.After(random.Between(d.rng, time.Millisecond, 20*time.Millisecond)+d.Slow, func() {
+		if d.Hung > 0 {
+			d.Stage(view)
+			return
+		}
+		d.staged = 0
+		j := Job{Op: nodeloop.OpStage}
+		if j.Snapshot, j.Err = view.Encode(); j.Err == nil && d.free() < uint64(len(j.Snapshot.GetData())) {
+			j.Err = errSpace
+		} else {
+			d.staged = StoredBytes(j.Snapshot, nil)
+		}
+		d.S.Logf("snapshot of %d", j.Snapshot.GetMetadata().GetIndex())
+		d.done = append(d.done, j)
+		d.S.wake()
+	})
+}
+
+// Completed implements nodeloop.Disk.
+func (d *Disk) Completed() (done []Job) {
+	done, d.done = d.done, nil
+	for _, j := range done {
+		if j.Op != nodeloop.OpStage {
+			if d.S.DiskJobs = d.S.DiskJobs[1+j.Merged:]; len(d.S.DiskJobs) > 0 {
+				d.S.DiskJobs[0] = d.S.Now()
+			}
+		}
+	}
+	return done
+}
+
+// work begins the next call. Batches that follow each other are one.
+func (d *Disk) work() {
+	if d.busy || len(d.jobs) == 0 {
+		return
+	}
+	d.jobs = nodeloop.MergeAppends(d.jobs)
+	d.busy, d.Lags = true, d.Slow > 0
+	d.jobs[0].Took = d.Slow
+	life := d.S.Life
+	d.S.w.After(random.Between(d.rng, 30*time.Microsecond, 500*time.Microsecond)+d.Slow, func() { d.finish(life) })
+}
+
+// finish ends the call under way.
+func (d *Disk) finish(life uint64) {
+	if d.S.Life != life || !d.S.Up {
+		return
+	}
+	if d.Hung > 0 { // look again later
+		d.S.w.After(5*time.Millisecond, func() { d.finish(life) })
+		return
+	}
+	j := d.jobs[0]
+	d.jobs = d.jobs[1:]
+	d.busy, d.Lags = false, false
+	kinds := d.kinds(j)
+	if j.Append != nil && len(j.Append.Entries) > 0 {
+		d.S.w.Observer.Appending(d, j)
+	}
+	switch {
+	case j.Op == nodeloop.OpSpace:
+		j.Free, j.Reserve = d.free(), LogReserve
+		d.S.w.Observer.SpaceMeasured(d)
+	case d.broken:
+		j.Err, kinds = errDisk, 0 // it is not made, so nothing of it is written
+	case d.Fail&kinds != 0 && planted.On("D3-error-ignored"):
+		d.Fail = 0
+		d.writePrefix(j)
+	case d.Fail&kinds != 0:
+		d.Fail, d.broken, j.Err = 0, true, errDisk
+	case d.Full.Level() == noSpace && kinds&probes == 0 && (j.Append == nil || len(j.Append.Entries) > 0):
+		d.broken, j.Err = true, errSpace
+	default:
+		d.write(j)
+	}
+	if j.Err != nil && kinds&appends != 0 {
+		d.failWrite(j)
+	}
+	d.done = append(d.done, j)
+	d.work()
+	d.S.wake()
+}
+
+// fails writes what a call that failed may have written: into the page cache
+// alone, perhaps, from which the next start reads it.
+func (d *Disk) failWrite(j Job) {
+	if a := j.Append; a.Snapshot == nil && len(a.Entries) > 0 {
+		at := max(min(d.Last(), a.Entries[0].GetIndex()-1), d.Snap.GetMetadata().GetIndex())
+		if d.unsyncedAbove == 0 || at < d.unsyncedAbove {
+			d.unsyncedAbove = at
+		}
+	}
+	d.writePrefix(j)
+}
+
+// last is the index of the last entry.
+func (d *Disk) Last() uint64 { return d.Snap.GetMetadata().GetIndex() + uint64(len(d.Entries)) }
+
+// renew makes durable, at a start, what is read (D3).
+func (d *Disk) syncOnStart() {
+	if !planted.On("D3-no-renewal") {
+		d.unsyncedAbove, d.Hard = 0, d.soft
+	}
+}
+
+// write makes a call durable.
+func (d *Disk) write(j Job) {
+	switch {
+	case j.Append != nil:
+		a := j.Append
+		sync := len(a.Entries) > 0 || a.Snapshot != nil || d.syncs(a.HardState)
+		if a.Snapshot != nil {
+			d.previous, d.Snap, d.Entries = StoredBytes(d.Snap, d.Entries), a.Snapshot, nil
+		}
+		d.add(a.Entries)
+		if a.HardState != nil {
+			d.soft = d.keptState(a)
+		}
+		if sync {
+			d.Hard = d.soft
+		}
+	case j.Snapshot != nil:
+		d.save(j.Snapshot)
+	case j.Op == nodeloop.OpCompact:
+		d.previous, d.staged = 0, 0
+	}
+}
+
+// save makes a snapshot of the own state durable. Its record in the log is
+// synced, and with it what stands before it.
+func (d *Disk) save(snap *raftpb.Snapshot) {
+	i := snap.GetMetadata().GetIndex()
+	d.Hard = d.soft
+	if d.S.w.Observer.SnapshotWritten(d, i); d.S.w.Stopped {
+		return
+	}
+	if have := d.Snap.GetMetadata().GetIndex(); i > have {
+		d.previous, d.staged = StoredBytes(d.Snap, d.Entries[:i-have]), 0
+		d.Entries = slices.Clone(d.Entries[i-have:])
+		d.Snap = snap
+	}
+}
+
+// add appends entries to the log, in place of those that they contradict.
+func (d *Disk) add(entries []*raftpb.Entry) {
+	base := d.Snap.GetMetadata().GetIndex()
+	for _, e := range entries {
+		if e.GetIndex() <= base {
+			continue
+		}
+		at := e.GetIndex() - base - 1
+		if at > uint64(len(d.Entries)) {
+			d.S.w.Violate(spec.GapInLog, "%s: entry %d after %d", d.S.Name, e.GetIndex(), base+uint64(len(d.Entries)))
+			return
+		}
+		if at == uint64(len(d.Entries)) {
+			d.Entries = append(d.Entries, e)
+		} else {
+			d.Entries = append(d.Entries[:at:at], e) // a server that starts may read what stood there
+		}
+		if e.GetIndex() <= d.unsyncedAbove {
+			d.unsyncedAbove = 0 // written anew
+		}
+	}
+}
+
+// part writes what a call that did not return may have written: a prefix. The
+// hard state stands behind the entries.
+func (d *Disk) writePrefix(j Job) {
+	a := j.Append
+	if a == nil || a.Snapshot != nil {
+		return
+	}
+	n := d.rng.IntN(len(a.Entries) + 1)
+	d.add(a.Entries[:n])
+	if n == len(a.Entries) && a.HardState != nil && d.rng.IntN(2) == 0 {
+		d.soft = a.HardState
+	}
+}
+
+// crash is the death of the server: of the calls that were not answered any
+// prefix is durable, and if its machine died as well, what was not synced may
+// be lost.
+func (d *Disk) crash(power bool) {
+	if planted.On("D4-log-cut-first") {
+		d.cutEarly()
+	}
+	keep := 0
+	if !d.broken && len(d.jobs) > 0 {
+		keep = d.rng.IntN(len(d.jobs) + 1)
+	}
+	for i, j := range d.jobs {
+		if i < keep {
+			d.write(j)
+		} else if i == keep && !d.broken {
+			d.writePrefix(j)
+		}
+	}
+	if power && !d.stopped {
+		d.loseUnsynced()
+	}
+	d.Lags, d.staged = false, 0
+	d.jobs, d.done, d.busy, d.broken, d.stopped, d.Fail = nil, nil, false, false, false, 0
+}
+
+// loseUnsynced is a loss of power.
+func (d *Disk) loseUnsynced() {
+	if d.rng.IntN(2) == 0 {
+		d.soft = d.Hard
+	}
+	if base := d.Snap.GetMetadata().GetIndex(); d.unsyncedAbove > 0 && d.unsyncedAbove >= base && d.unsyncedAbove < d.Last() {
+		d.Entries = d.Entries[:d.unsyncedAbove-base]
+	}
+	d.unsyncedAbove, d.Hard = 0, d.soft
+}
+
+// format writes the snapshot from which a new member starts.
+func (d *Disk) Format(first *raftpb.Snapshot) {
+	at := first.GetMetadata()
+	d.Snap, d.Hard = first, &raftpb.HardState{Term: new(at.GetTerm()), Vote: new(uint64(0)), Commit: new(at.GetIndex())}
+	d.soft = d.Hard
+}

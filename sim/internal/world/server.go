@@ -1,0 +1,269 @@
+package world
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"holdfast/internal/node/nodeloop"
+	"holdfast/server/core"
+	"holdfast/server/lease"
+	"holdfast/server/replica"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/spec"
+)
+
+// group is the only raft group of a world.
+const group = 1
+
+// A server is one member: the production loop on a simulated clock, disk and
+// network.
+type Server struct {
+	Process
+	rng         *rand.Rand
+	ids         *rand.Rand // of sessions
+	Disk        *Disk
+	ID          uint64 // of its data; a wiped machine gets a new one
+	Gone        bool   // it was removed, or lost its data, and does not come back
+	Incarnation uint64 // incarnation of its cluster: in every handshake with others
+	// supports is the newest cluster version that its release can apply, and
+	// installed that of the release with which it starts next.
+	supports, Installed uint32
+	Joining             bool // it waits to be made a member, and has no data yet
+
+	memory
+}
+
+// memory is what a server loses when its process ends.
+type memory struct {
+	Loop    *nodeloop.Loop
+	Replica *replica.Machine
+	Lease   *lease.Machine
+
+	Socket []Message // arrived, not read
+	inbox  nodeloop.Inbox
+	events nodeloop.PeerEvents
+	peers  map[uint64]nodeloop.PeerStatus
+	timers uint64 // counts wake-up timers; only the latest fires
+	waking bool   // a turn is scheduled
+
+	slowDrain time.Duration // a fault: how long a drain takes to report its end
+
+	// Observations for the checkers.
+	Leading, Silent      bool
+	Members              []core.Member
+	InFlight             []Proposal      // oldest first
+	Keepalives           []*Message      // unanswered
+	DiskJobs             []time.Duration // submission times of unfinished disk jobs; for the first, when it began
+	LeaderSince, Drained time.Duration
+}
+
+// A flight is an entry that a leader has proposed and not applied.
+type Proposal struct {
+	Cmds  []core.Command
+	Since time.Duration // true time
+}
+
+// boot starts a server from what its disk holds.
+func (s *Server) Boot() {
+	d := s.Disk
+	if s.Up {
+		return
+	}
+	if d.Full.Level() == noSpace { // the copy of the last segment needs room (D3)
+		s.w.RestartLater(s)
+		return
+	}
+	d.syncOnStart()
+	s.supports = s.Installed
+	s.Process.StartLife()
+	m, err := replica.New(replica.Config{
+		Group: group, ID: s.ID, ElectionTicks: nodeloop.ElectionTicks, TrailingEntries: s.w.SnapshotEvery / 4, Supports: s.supports,
+		Snapshot: d.Snap, HardState: d.soft, Entries: d.Entries[:len(d.Entries):len(d.Entries)],
+	})
+	if err != nil {
+		s.w.Violate(spec.NoStart, "%s failed to start: %v", s.Name, err)
+		s.Die()
+		return
+	}
+	s.memory = memory{
+		Replica: m, Lease: lease.NewWeakened(lease.Config{Tick: s.w.Tick}, leaseWeakening()),
+		inbox: nodeloop.Inbox{Limit: s.w.Pending}, peers: map[uint64]nodeloop.PeerStatus{},
+	}
+	s.Loop = nodeloop.New(nodeloop.Config{
+		ID: s.ID, Replica: m, Lease: s.Lease, Tick: s.w.Tick,
+		Limits: nodeloop.Limits{
+			Sessions: math.MaxInt, Pending: s.w.Pending, EntryCommands: s.w.EntryCommands, EntryEnds: s.w.EntryEnds,
+			SnapshotEntries: s.w.SnapshotEvery, SnapshotBytes: math.MaxUint64, SpaceInterval: time.Second,
+			StoredBytes: math.MaxInt64, SessionBytes: math.MaxInt64,
+		},
+		Now: s.Now, Disk: d, Peers: s, Clients: s, Log: s, Observer: s.observer(),
+	})
+	s.Logf("starts at %d", m.State().Index())
+	s.tickLater()
+	s.Turn()
+}
+
+// observer connects the loop to the checkers.
+func (s *Server) observer() nodeloop.Observer {
+	w := s.w
+	return nodeloop.Observer{
+		Applied:   func(a replica.Applied) { w.Observer.Applied(s, a) },
+		Installed: func(*core.State) { w.Observer.Installed(s) },
+		Members:   func(st *core.State) { s.Members, _ = st.Members() },
+		Proposed: func(cmds []core.Command) {
+			if s.InFlight = append(s.InFlight, Proposal{cmds, s.w.Now}); len(s.InFlight) > 1 {
+				w.Reach(spec.EntriesOverlap)
+			}
+		},
+		Settled: func(applied bool) {
+			if !applied {
+				w.countUnknown(s.InFlight[0].Cmds)
+			}
+			s.InFlight = s.InFlight[1:]
+		},
+		Role: func(r replica.Role) {
+			if r.Leads && !s.Leading {
+				s.LeaderSince = w.Now
+				w.Observer.Elected(s, r)
+			}
+			s.Leading = r.Leads
+		},
+		LeaseTurn: func(eff *lease.Effects) {
+			for _, c := range eff.Propose {
+				w.Observer.Proposing(s, c)
+			}
+			if eff.Transfer && s.Loop.Successor() != 0 {
+				w.Reach(spec.PausedLeaderTransfers)
+			}
+		},
+	}
+}
+
+// Info, Warn and Error implement nodeloop.Logger on the transcript.
+func (s *Server) Info(msg string, args ...any) {
+	for pair := range slices.Chunk(args, 2) {
+		msg += fmt.Sprintf(" %v=%v", pair...)
+	}
+	s.Logf("%s", msg)
+}
+
+func (s *Server) Warn(msg string, args ...any) { s.Info(msg, args...) }
+
+func (s *Server) Error(msg string, args ...any) { s.Info(msg, args...) }
+
+// tickLater schedules Raft's ticks. A paused process drops them.
+func (s *Server) tickLater() {
+	s.After(s.w.Tick, func() {
+		s.tickLater()
+		s.Loop.Tick()
+		s.Turn()
+	})
+}
+
+// wake plans a turn, unless one is planned.
+func (s *Server) wake() {
+	if !s.Up || s.waking {
+		return
+	}
+	s.waking = true
+	s.After(random.Between(s.rng, 5*time.Microsecond, 50*time.Microsecond), s.Turn)
+}
+
+// turn runs the loop once and schedules its next wake-up.
+func (s *Server) Turn() {
+	if !s.Up { // it ended in another event that was due after the same pause
+		return
+	}
+	s.waking = false
+	s.Loop.Turn()
+	was := s.Silent
+	if s.Silent = s.Loop.Health().Silent; s.Silent && !was {
+		s.w.Observer.Silenced(s)
+		s.w.Reach(spec.SilentNode)
+	}
+	if s.Loop.Done() {
+		s.exit()
+	} else if at := s.Loop.NextWake(); at != 0 {
+		s.timers++
+		mine := s.timers
+		s.After(max(50*time.Microsecond, at-s.Now()), func() { // a timer takes time to fire
+			if s.timers == mine {
+				s.Turn()
+			}
+		})
+	}
+}
+
+// shutDown begins a graceful stop.
+func (s *Server) ShutDown() {
+	if s.Up {
+		s.Loop.Stop()
+		s.wake()
+	}
+}
+
+// exit ends a process whose loop has stopped or failed. Its supervisor restarts
+// it unless it was removed.
+func (s *Server) exit() {
+	err := s.Loop.Err()
+	if halt, ok := errors.AsType[*replica.HaltError](err); ok {
+		s.w.Violate(spec.Halted, "%s: %v", s.Name, halt)
+	}
+	s.Disk.stopped = err == nil
+	s.terminate(false)
+	if errors.Is(err, nodeloop.ErrRemoved) {
+		s.w.Reach(spec.MemberRemoved)
+		s.Decommission()
+		return
+	}
+	s.w.RestartLater(s)
+}
+
+// crash is the server's death: that of its machine, or (kill) of its process
+// alone, which what it wrote survives.
+func (s *Server) Crash() { s.terminate(true) }
+
+func (s *Server) terminate(power bool) {
+	if !s.Up {
+		return
+	}
+	s.Logf("dies")
+	if !power {
+		s.closeSockets()
+	}
+	s.Disk.crash(power)
+	s.Die()
+	s.w.Observer.Died(s)
+	err := s.Loop.Close() // the server is down, so callers see only broken connections
+	for _, r := range s.inbox.Take() {
+		r.Fail(err)
+	}
+	for _, m := range s.Socket {
+		m.broken(s)
+	}
+	s.Socket = nil
+}
+
+// bury takes a server away for good.
+func (s *Server) Decommission() {
+	s.Gone = true
+	s.Crash()
+	s.w.Servers = Without(s.w.Servers, s)
+}
+
+// unknown notes what was in flight when leadership was lost.
+func (w *World) countUnknown(cmds []core.Command) {
+	w.Reach(spec.UnknownOutcome)
+	for _, c := range cmds {
+		switch c.(type) {
+		case core.Expire:
+			w.Reach(spec.DeposedWithExpiry)
+		case core.Revoke:
+			w.Reach(spec.DeposedWithRevoke)
+		}
+	}
+}
