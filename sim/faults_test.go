@@ -13,7 +13,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// alone is a small world in which one fault happens often, and no other.
+// alone returns a small setup with one frequent fault.
 func alone(f Fault) Setup {
 	s := Draw(7)
 	s.Servers, s.Clients, s.Locks = 3, 5, 2
@@ -34,8 +34,7 @@ func alone(f Fault) Setup {
 	return s
 }
 
-// Each fault happens, nothing is found under it alone, it is undone when faults
-// end, and the same seed gives the same world.
+// Each fault is injected, causes no violation, is undone, and replays identically.
 func TestEachFaultHappensAndIsUndone(t *testing.T) {
 	for f := range spec.NumFaults {
 		t.Run(f.String(), func(t *testing.T) {
@@ -66,12 +65,12 @@ func undone(t *testing.T, w *simulation) {
 	t.Helper()
 	for at, l := range w.Net.Links {
 		if l.Cuts != 0 || l.Slow != 0 {
-			t.Errorf("the line from %s to %s has %d cuts, and is slow by %v", at.From.Name, at.To.Name, l.Cuts, l.Slow)
+			t.Errorf("the link from %s to %s has %d cuts, and is slow by %v", at.From.Name, at.To.Name, l.Cuts, l.Slow)
 		}
 	}
 	for _, s := range w.Servers {
 		if !s.Up || s.Paused != 0 || s.Joining {
-			t.Errorf("%s: up %v, stands still %d times, joining %v", s.Name, s.Up, s.Paused, s.Joining)
+			t.Errorf("%s: up %v, %d pauses, joining %v", s.Name, s.Up, s.Paused, s.Joining)
 		}
 		if d := s.Disk; d.Full.Level() != 0 || d.Hung != 0 || d.Slow != 0 {
 			t.Errorf("the disk of %s: full %v, hung %d, slow by %v", s.Name, d.Full, d.Hung, d.Slow)
@@ -79,19 +78,18 @@ func undone(t *testing.T, w *simulation) {
 	}
 	for _, c := range w.Clients {
 		if !c.Up || c.Paused != 0 {
-			t.Errorf("%s: up %v, stands still %d times", c.Name, c.Up, c.Paused)
+			t.Errorf("%s: up %v, %d pauses", c.Name, c.Up, c.Paused)
 		}
 	}
 	for _, l := range w.Locks {
 		for _, x := range l.Slots {
 			if x.Blocked || len(x.Waiting) > 0 {
-				t.Errorf("%s: the door is held %v, and %d wait", x.Name, x.Blocked, len(x.Waiting))
+				t.Errorf("%s: blocked %v, and %d wait", x.Name, x.Blocked, len(x.Waiting))
 			}
 		}
 	}
 }
 
-// All faults have names, each another.
 func TestFaultsHaveNames(t *testing.T) {
 	seen := map[string]bool{}
 	for f := range spec.NumFaults {
@@ -102,7 +100,7 @@ func TestFaultsHaveNames(t *testing.T) {
 	}
 }
 
-// failedSeeds reads testdata/seeds.txt: a seed, a tab, what it showed.
+// failedSeeds reads testdata/seeds.txt.
 func failedSeeds(t *testing.T) (seeds []uint64) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/seeds.txt")
@@ -123,7 +121,6 @@ func failedSeeds(t *testing.T) (seeds []uint64) {
 	return seeds
 }
 
-// Worlds that failed once do not fail again.
 func TestSeedsThatFailed(t *testing.T) {
 	for _, seed := range failedSeeds(t) {
 		for _, v := range runSeed(t, Draw(seed), nil).Violations {

@@ -4,5 +4,5 @@ package sim
 
 import "holdfast/internal/planted"
 
-// Plant plants the bug of that name in all worlds from now on; "" is none.
+// Plant enables the named bug in all later runs; "" enables none.
 func Plant(bug string) { planted.Plant(bug) }

@@ -9,7 +9,7 @@ import (
 	"testing/cryptotest"
 )
 
-// A seed is the same world in tests and in the command.
+// A seed gives the same run in tests and in the command.
 func TestJitterIsThatOfTests(t *testing.T) {
 	for _, seed := range []uint64{0, 1, 0x0123456789abcdef} {
 		cryptotest.SetGlobalRandom(t, seed)
@@ -26,7 +26,7 @@ func TestJitterIsThatOfTests(t *testing.T) {
 // A panic is a violation, and the same one each time.
 func TestPanicIsAViolation(t *testing.T) {
 	broken := Draw(1)
-	broken.Servers = 0 // no world has none
+	broken.Servers = 0 // an invalid setup
 	a, b := Try(broken, nil), Try(broken, nil)
 	if !violates(a, Panicked) || a.Hash != b.Hash || !strings.Contains(a.Violations[0].Why, "; holdfast/sim.") {
 		t.Errorf("twice: %v and %v", a.Violations, b.Violations)

@@ -14,40 +14,37 @@ import (
 	"holdfast/sim/internal/workload"
 )
 
-// Result is what became of a world.
+// Result is the outcome of a run.
 type Result struct {
 	Setup Setup
-	// Hash is of the whole transcript.
+	// Hash is the SHA-256 of the transcript.
 	Hash [32]byte
-	// Violations are what the checkers objected to; only the first is
-	// certain to be no consequence of another.
+	// Violations after the first may be consequences of it.
 	Violations []Violation
 	// Injected counts the faults that happened.
 	Injected [spec.NumFaults]int
-	// Events is the ordinal of the last fault that happened by itself.
+	// Events is the number of scheduled faults, which excludes those of single messages.
 	Events int
-	// Virtual is how much time passed, Steps how many events, and Lines how
-	// long the transcript is.
+	// Virtual is the simulated time, Steps the number of events, and Lines the length of the
+	// transcript.
 	Virtual time.Duration
 	Steps   uint64
 	Lines   int
-	// Met are the named situations that occurred, with how often.
-	Met map[Situation]int
-	// Counts are the grants, writes and so on.
+	// Met counts the situations that were reached.
+	Met    map[Situation]int
 	Counts Counts
 }
 
-// Run lets one world happen. It is single-threaded and deterministic if
-// crypto/rand.Reader is: raft draws its election jitter there. The caller
-// seeds it for each world (testing/cryptotest in tests), and runs one world
-// at a time in its process. The transcript goes to out, if not nil.
+// Run simulates a setup and writes the transcript to out, if not nil. Raft draws its election
+// jitter from crypto/rand.Reader, so a run is deterministic only if the caller seeds that (see
+// [Jitter]) and makes one run at a time in its process.
 func Run(s Setup, out io.Writer) Result {
 	w := newSimulation(s, out)
 	w.play()
 	return w.result()
 }
 
-// Try is [Run], in which a panic is a violation.
+// Try is [Run], except that it reports a panic as a violation.
 func Try(s Setup, out io.Writer) Result {
 	w := newSimulation(s, out)
 	func() {
@@ -61,8 +58,7 @@ func Try(s Setup, out io.Writer) Result {
 	return w.result()
 }
 
-// frames are the places of this module on the stack, without what differs from
-// run to run.
+// frames returns this module's stack frames, without the addresses that differ between runs.
 func frames() string {
 	var text strings.Builder
 	pcs := make([]uintptr, 64)
@@ -77,9 +73,8 @@ func frames() string {
 	return text.String()
 }
 
-// Jitter is what crypto/rand.Reader must be for a world of that seed (see
-// [Run]): the same bytes as testing/cryptotest gives in tests, so that a seed is
-// the same world in both.
+// Jitter returns the crypto/rand.Reader for a seed. It gives the same bytes as
+// testing/cryptotest, so that a seed replays identically in tests.
 func Jitter(seed uint64) io.Reader {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
@@ -98,7 +93,7 @@ func newSimulation(s Setup, out io.Writer) *simulation {
 	return &simulation{w, s, check.Attach(w)}
 }
 
-// live lets everything happen.
+// play runs the faulty period, the calm period and the final checks.
 func (w *simulation) play() {
 	w.Start()
 	w.Logf("%v", w.given)

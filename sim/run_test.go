@@ -13,15 +13,13 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// runSeed runs one world, as every test does.
 func runSeed(t *testing.T, s Setup, out io.Writer) Result {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, s.Seed)
 	return Run(s, out)
 }
 
-// The same seed is the same world: with and without a transcript, and after
-// other worlds.
+// A seed gives the same run with and without a transcript, and after other runs.
 func TestSameSeedSameWorld(t *testing.T) {
 	for seed := range uint64(2) {
 		var first, second bytes.Buffer
@@ -40,14 +38,13 @@ func TestSameSeedSameWorld(t *testing.T) {
 	}
 }
 
-// Another seed is another world.
 func TestOtherSeedOtherWorld(t *testing.T) {
 	if a, b := runSeed(t, Draw(1), nil), runSeed(t, Draw(2), nil); a.Hash == b.Hash {
 		t.Errorf("two seeds have one transcript: %x", a.Hash)
 	}
 }
 
-// Nothing is found in a batch of worlds with all rules in.
+// A batch of seeds has activity and no violation.
 func TestWorlds(t *testing.T) {
 	const worlds = 20
 	var sum Counts
@@ -96,8 +93,7 @@ func TestCheckersOnlyObserve(t *testing.T) {
 	}
 }
 
-// No two clients draw the same secrets, whoever was cloned from whom: those come
-// from their IDs.
+// Secrets derive from client IDs, so clones of clones need unique IDs too.
 func TestClonesHaveIDsOfTheirOwn(t *testing.T) {
 	w := healthyRun(t)
 	w.Clone(w.Clients[0], time.Second)

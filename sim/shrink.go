@@ -6,14 +6,12 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// Shrink looks for a world that violates the same property with a shorter
-// transcript: fewer kinds of faults, fewer clients, locks and servers, less
-// time, other chances, fewer single faults. found is what became of the world of that setup;
-// run lets a world happen, and seeds raft's randomness before. It ends when
-// nothing more can be left out, or when stop says so.
+// Shrink looks for a run that violates the same property as found with a shorter transcript, by
+// removing faults, clients, locks, servers and time, and by trying variants. run must seed Raft's
+// randomness and simulate a setup. Shrink returns when nothing more can be removed, or when stop
+// returns true.
 //
-// A world with something left out is another world from then on, so what is
-// found need not have the same cause: it breaks the same property.
+// Each removal changes the rest of the run, so the result may have a different cause.
 func Shrink(found Result, run func(Setup) Result, stop func() bool) Result {
 	if len(found.Violations) == 0 {
 		return found
@@ -37,16 +35,14 @@ type shrinker struct {
 	best  Result
 	run   func(Setup) Result
 	stop  func() bool
-	again bool // something was left out since the round began
+	again bool // this round has removed something
 }
 
-// violates reports whether a world violates the property.
 func violates(r Result, p Property) bool {
 	return len(r.Violations) > 0 && r.Violations[0].Property == p
 }
 
-// try keeps a world if it violates the same property and is no longer than the
-// best one.
+// try keeps a setup if it violates the same property with a transcript that is no longer.
 func (k *shrinker) try(s Setup) bool {
 	if k.stop() {
 		return false
@@ -60,8 +56,7 @@ func (k *shrinker) try(s Setup) bool {
 	return true
 }
 
-// cut ends the best world where its violation is: what comes later does not
-// matter, and attempts end sooner.
+// cut ends the best run at its violation, so that later attempts end sooner.
 func (k *shrinker) cut() { k.best.Setup.Until = k.best.Violations[0].At }
 
 // kinds leaves out whole kinds of faults.
@@ -74,7 +69,7 @@ func (k *shrinker) kinds() {
 	}
 }
 
-// sizes makes the world smaller.
+// sizes removes clients, locks and servers.
 func (k *shrinker) sizes() {
 	for _, part := range []struct {
 		of   func(*Setup) *int
@@ -97,7 +92,7 @@ func (k *shrinker) sizes() {
 	}
 }
 
-// shorter ends the faults earlier, and with them the world.
+// shorter shortens the faulty period.
 func (k *shrinker) shorter() {
 	for _, eighths := range []time.Duration{1, 2, 4, 6} {
 		s := k.best.Setup
@@ -111,15 +106,13 @@ func (k *shrinker) shorter() {
 	}
 }
 
-// Variants are tried until the transcript is short enough to be read, or so
-// many did not help.
+// Variants are tried until the transcript is short enough, or this many have not helped.
 const (
 	shortEnough  = 40 // lines
 	maxFruitless = 150
 )
 
-// variants looks whether the property is violated sooner by other chances, in
-// a world of the same size or a smaller one.
+// variants tries other random choices, at the same size or a smaller one.
 func (k *shrinker) variants() {
 	vain := 0
 	for v := uint64(1); vain < maxFruitless && k.best.Lines > shortEnough && !k.stop(); v++ {

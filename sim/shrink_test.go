@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// A world that needs crashes, one of them the 7th fault, three clients and
-// nothing else is shrunk to just that.
+// A failure that needs only the 7th fault, a crash, and three clients is shrunk to that.
 func TestShrinkLeavesWhatIsNeeded(t *testing.T) {
 	s := Draw(1)
 	s.Servers, s.Clients, s.Locks, s.Rates = 5, 20, 8, Rates{}

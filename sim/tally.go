@@ -11,7 +11,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// A Tally sums up what became of many worlds.
+// A Tally sums the results of many runs.
 type Tally struct {
 	Worlds   int
 	Violated int // worlds in which a property did not hold
@@ -21,7 +21,7 @@ type Tally struct {
 	Met      map[Situation]int
 }
 
-// Add counts one more world.
+// Add counts one more result.
 func (t *Tally) Add(r Result) {
 	t.Worlds++
 	t.Virtual += r.Virtual
@@ -43,7 +43,7 @@ func (t *Tally) Add(r Result) {
 	}
 }
 
-// Faults is how many faults were injected, in all.
+// Faults returns the total number of injected faults.
 func (t *Tally) Faults() (n int) {
 	for _, k := range t.Injected {
 		n += k
@@ -72,7 +72,7 @@ func (t *Tally) Write(out io.Writer) {
 	row("with a violation", t.Violated)
 }
 
-// Unmet are the situations that none of many worlds has met.
+// Unmet returns the situations that no result has reached.
 func Unmet(results []Result) (out []Situation) {
 	for _, s := range Situations() {
 		if !slices.ContainsFunc(results, func(r Result) bool { return r.Met[s] > 0 }) {

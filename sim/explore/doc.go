@@ -45,9 +45,8 @@
 // Rules are taken out by [Config]: lease.Weakening, [ClientWeakening], and
 // [Rewrite] for core, which changes what a command says before it is applied.
 //
-// Which rule is found missing by which test, and how deep each world with all
-// rules in is explored, stands in package sim. Within B7 the worst that the
-// sweep finds with all rules in is 1.7 T.
+// docs/testing.md lists the limits of the search, and the test that notices the
+// removal of each rule. With all rules in, the latest expiry found is at 1.7 T.
 //
 // With [Config].Deep a world in which only one client can still hold or write
 // is not followed any further; that is what makes the deeper runs affordable.

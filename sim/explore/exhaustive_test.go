@@ -7,7 +7,6 @@
 package explore
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -16,36 +15,38 @@ import (
 )
 
 // worlds are explored with all rules in. The depth of each is what fits into a
-// test; deeper is only a matter of time.
+// test; deeper is only a matter of time. Those of depth 40 run out of events earlier.
+// states is the expected size, which shows that a change has not emptied a search.
 var worlds = []struct {
-	name  string
-	depth int
-	set   func(*Config)
+	name   string
+	depth  int
+	states int
+	set    func(*Config)
 }{
-	{"cold: two sessions, two locks", 8, func(c *Config) { *c = Small() }},
-	{"two locks", 10, func(c *Config) { c.Wants = [][]string{{"x", "y"}, {"x"}} }},
-	{"one change of leader", 16, func(c *Config) {}},
-	{"two changes of leader, step-downs", 10, func(c *Config) { c.LeaderChanges, c.StepDowns = 2, true }},
-	{"duplicates", 9, func(c *Config) { c.Duplicates = 2 }},
-	{"writes", 10, func(c *Config) { c.Writes = true }},
-	{"releases and writes", 8, func(c *Config) { c.Writes, c.Releases, c.Wants = true, 2, [][]string{{"x", "x"}, {"x"}} }},
-	{"a stall", 11, func(c *Config) { c.Stalls = 1 }},
-	{"a polite revoke", 10, func(c *Config) { c.Revokes = 1 }},
-	{"a revoke at once", 8, func(c *Config) { c.Revokes, c.RevokeNow, c.Writes = 1, true, true }},
-	{"both impatient", 10, func(c *Config) { c.TTL[1] = c.TTL[0] }},
-	{"headers without a clock", 9, func(c *Config) { c.ZeroHeaders, c.Releases = true, 1 }},
-	{"a second open", 8, func(c *Config) { c.SecondOpens = 2 }},
-	{"lock-delay", 8, func(c *Config) { lockDelay(c); c.Revokes, c.RevokeNow = 1, true }},
-	{"once-per and lock-delay", 8, func(c *Config) { oncePer(c); c.Revokes, c.RevokeNow, c.Releases = 1, true, 1 }},
-	{"once-per, retry-failed", 7, func(c *Config) { retryFailed(c); c.Releases = 2 }},
-	{"a maximum hold", 10, maxHold},
-	{"two readers, and a writer who waits", 40, func(c *Config) { readers(c); c.Duplicates = 1 }},
-	{"two readers, and a writer who waits, one change of leader", 40, func(c *Config) { readers(c); c.LeaderChanges = 1 }},
-	{"two readers, and a writer who waits, one of them impatient", 8, func(c *Config) {
+	{"cold: two sessions, two locks", 8, 72716, func(c *Config) { *c = Small() }},
+	{"two locks", 10, 66448, func(c *Config) { c.Wants = [][]string{{"x", "y"}, {"x"}} }},
+	{"one change of leader", 16, 86899, func(c *Config) {}},
+	{"two changes of leader, step-downs", 10, 41608, func(c *Config) { c.LeaderChanges, c.StepDowns = 2, true }},
+	{"duplicates", 9, 46085, func(c *Config) { c.Duplicates = 2 }},
+	{"writes", 10, 32228, func(c *Config) { c.Writes = true }},
+	{"releases and writes", 8, 30157, func(c *Config) { c.Writes, c.Releases, c.Wants = true, 2, [][]string{{"x", "x"}, {"x"}} }},
+	{"a stall", 11, 47271, func(c *Config) { c.Stalls = 1 }},
+	{"a polite revoke", 10, 41868, func(c *Config) { c.Revokes = 1 }},
+	{"a revoke at once", 8, 23538, func(c *Config) { c.Revokes, c.RevokeNow, c.Writes = 1, true, true }},
+	{"both impatient", 10, 42987, func(c *Config) { c.TTL[1] = c.TTL[0] }},
+	{"headers without a clock", 9, 23249, func(c *Config) { c.ZeroHeaders, c.Releases = true, 1 }},
+	{"a second open", 8, 26176, func(c *Config) { c.SecondOpens = 2 }},
+	{"lock-delay", 8, 25111, func(c *Config) { lockDelay(c); c.Revokes, c.RevokeNow = 1, true }},
+	{"once-per and lock-delay", 8, 44107, func(c *Config) { oncePer(c); c.Revokes, c.RevokeNow, c.Releases = 1, true, 1 }},
+	{"once-per, retry-failed", 7, 37513, func(c *Config) { retryFailed(c); c.Releases = 2 }},
+	{"a maximum hold", 10, 82822, maxHold},
+	{"two readers, and a writer who waits", 40, 13668, func(c *Config) { readers(c); c.Duplicates = 1 }},
+	{"two readers, and a writer who waits, one change of leader", 40, 7330, func(c *Config) { readers(c); c.LeaderChanges = 1 }},
+	{"two readers, and a writer who waits, one of them impatient", 8, 61257, func(c *Config) {
 		readers(c)
 		c.Writes, c.LeaderChanges, c.Units, c.TTL[0] = true, 1, 7, 4*c.Unit
 	}},
-	{"a writer, and two readers who wait", 40, func(c *Config) { readers(c); c.Duplicates, c.Shared = 1, []bool{false, true, true} }},
+	{"a writer, and two readers who wait", 40, 22621, func(c *Config) { readers(c); c.Duplicates, c.Shared = 1, []bool{false, true, true} }},
 }
 
 func lockDelay(c *Config) { c.Terms.LockDelay, c.Deep = 2*c.Unit, false }
@@ -86,8 +87,8 @@ func TestNothingIsFoundWithAllRulesIn(t *testing.T) {
 				t.Errorf("%v", r)
 			}
 			t.Logf("%v in %v", r, time.Since(s).Round(10*time.Millisecond))
-			if said := inDoc(t, w.name); said[0] != r.Depth || said[1] < r.States*3/4 || said[1] > r.States*5/4 {
-				t.Errorf("sim/doc.go must say (states within a quarter): %d  %d  %s", r.Depth, r.States, w.name)
+			if w.states < r.States*3/4 || w.states > r.States*5/4 {
+				t.Errorf("explored %d states, want about %d", r.States, w.states)
 			}
 		})
 	}
@@ -212,16 +213,4 @@ func TestDeadHolderIsFreedWithin2T(t *testing.T) {
 			t.Errorf("T %v: the waiter is granted after %.2f T (%+v)", ttl, worst, at)
 		}
 	}
-}
-
-// inDoc is the depth and the states that sim/doc.go states for a world.
-func inDoc(t *testing.T, world string) (said [2]int) {
-	t.Helper()
-	for line := range strings.Lines(string(simDoc(t))) {
-		line = strings.TrimSpace(strings.TrimPrefix(line, "//\t"))
-		if rest, ok := strings.CutSuffix(line, "  "+world); ok {
-			fmt.Sscan(rest, &said[0], &said[1])
-		}
-	}
-	return said
 }

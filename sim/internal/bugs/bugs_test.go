@@ -19,8 +19,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// firstSeed is that of the first world of each bug: 0, unless HOLDFAST_SEED says
-// another one.
+// firstSeed returns HOLDFAST_SEED, or 0.
 func firstSeed(t *testing.T) uint64 {
 	text := os.Getenv("HOLDFAST_SEED")
 	if text == "" {
@@ -92,7 +91,6 @@ func huntInChild(t *testing.T, b bug) {
 	fmt.Print(strings.TrimSuffix(string(out), "PASS\n"))
 }
 
-// describe is what is weaker, and in which worlds it was looked for.
 func (b bug) describe() string {
 	if b.focusText == "" {
 		return b.what

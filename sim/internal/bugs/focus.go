@@ -9,7 +9,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// world is the setup of a seed with the bug's focus.
+// setup returns the setup of a seed with the bug's focus.
 func (b bug) setup(seed uint64) spec.Setup {
 	s := spec.Draw(seed)
 	s.KeyClients = 0 // only the keyspace's bugs need them
@@ -19,7 +19,7 @@ func (b bug) setup(seed uint64) spec.Setup {
 	return s
 }
 
-// ill makes worlds that have these faults for certain, often.
+// often adds these faults at a high rate.
 func often(fs ...spec.Fault) func(*spec.Setup) {
 	return func(s *spec.Setup) {
 		for _, f := range fs {
@@ -32,7 +32,7 @@ func often(fs ...spec.Fault) func(*spec.Setup) {
 	}
 }
 
-// only is ill, without any other fault.
+// only is often, without any other fault.
 func only(fs ...spec.Fault) func(*spec.Setup) {
 	return func(s *spec.Setup) {
 		s.Rates = spec.Rates{}
@@ -40,7 +40,7 @@ func only(fs ...spec.Fault) func(*spec.Setup) {
 	}
 }
 
-// keyWorkload makes worlds in which most clients use the etcd keyspace.
+// keyWorkload makes most clients use the etcd keyspace.
 func keyWorkload(s *spec.Setup) {
 	s.Clients, s.KeyClients, s.Release = 2, 8, core.NewestVersion()
 	s.TTL, s.Margin = 2*time.Second, 200*time.Millisecond
@@ -60,13 +60,13 @@ func all(fs ...func(*spec.Setup)) func(*spec.Setup) {
 	}
 }
 
-// inside makes clocks that differ by less than the margin allows for.
+// boundedSkew keeps the clocks within the clients' margin.
 func boundedSkew(s *spec.Setup) { s.Skew, s.Rates[spec.Freeze] = min(s.Skew, 45_000), 0 }
 
-// skewed makes clocks that differ by almost as much as the margin allows for.
+// skewed makes the clocks differ by almost the whole margin.
 func skewed(s *spec.Setup) { s.Skew, s.Rates[spec.Freeze] = 45_000, 0 }
 
-// flaps makes leaders change often, with ticks short enough that offices count.
+// flaps changes leaders often, with ticks so short that each still makes progress.
 func flaps(s *spec.Setup) {
 	multiServer(s)
 	s.TTL, s.Tick = 3*time.Second, 20*time.Millisecond
@@ -76,10 +76,9 @@ func flaps(s *spec.Setup) {
 	s.Rates[spec.Flap] = 3600
 }
 
-// snapshots makes them come often.
 func snapshots(s *spec.Setup) { s.SnapshotEvery = 20 }
 
-// leaseReads makes leaders that do not notice for long that another one leads.
+// leaseReads makes deposed leaders slow to notice.
 func leaseReads(s *spec.Setup) {
 	multiServer(s)
 	s.TTL, s.Tick, s.Margin = time.Second, 100*time.Millisecond, 100*time.Millisecond
@@ -87,7 +86,7 @@ func leaseReads(s *spec.Setup) {
 	s.Rates[spec.Flap], s.Rates[spec.Partition] = 3600, 3600
 }
 
-// stalls makes servers stand still, and nothing else happens.
+// stalls only pauses servers.
 func stalls(s *spec.Setup) {
 	s.TTL = 2 * time.Second
 	s.Margin, s.Tick = s.TTL/10, 20*time.Millisecond
@@ -95,11 +94,11 @@ func stalls(s *spec.Setup) {
 	s.Rates[spec.StopServer], s.Rates[spec.StopAll] = 300, 300
 }
 
-// manyLocks makes locks of each kind.
+// manyLocks provides locks of each kind.
 func manyLocks(s *spec.Setup) { s.Clients, s.Locks = 12, 12 }
 
-// reopens makes locks whose closing is replaced while they are to be opened: one
-// server, whose disk alone says how long a command takes.
+// reopens replaces a lock's closing while its reopen is in flight. With one server, the slow disk
+// alone sets a command's latency.
 func reopens(s *spec.Setup) {
 	s.Servers, s.Clients, s.Locks, s.TTL = 1, 20, 16, 3*time.Second
 	s.Margin = s.TTL / 10
@@ -107,22 +106,22 @@ func reopens(s *spec.Setup) {
 	s.Rates[spec.DiskSlow], s.Rates[spec.RevokeNow] = 3600, 10_000
 }
 
-// impatient makes cancels that take long, and crowds.
+// impatient combines slow cancels with bursts of requests.
 func impatient(s *spec.Setup) {
 	only(spec.SlowLink, spec.Overload)(s)
 	s.Rates[spec.SlowLink] = 7200
 }
 
-// lateAnswers makes answers that are late, and then none.
+// lateAnswers delays responses and then cuts clients off.
 func lateAnswers(s *spec.Setup) {
 	boundedSkew(s)
-	s.Servers, s.Clients, s.TTL = 1, 20, 3*time.Second // one: none of its own messages is late
+	s.Servers, s.Clients, s.TTL = 1, 20, 3*time.Second // one server, so that Raft is not delayed
 	s.Margin = s.TTL / 10
 	only(spec.Delay, spec.CutClient, spec.StopClient)(s)
 	s.Rates[spec.Delay], s.Rates[spec.CutClient], s.Rates[spec.StopClient] = 200_000, 7200, 7200
 }
 
-// silences makes commands that take long, and clients that fall silent.
+// silences combines slow commits with silent clients.
 func silences(s *spec.Setup) {
 	multiServer(s)
 	boundedSkew(s)
@@ -132,22 +131,21 @@ func silences(s *spec.Setup) {
 	s.Rates[spec.CutClient], s.Rates[spec.StopClient] = 7200, 7200
 }
 
-// forgottenVotes makes elections in which who voted has died since.
+// forgottenVotes crashes voters during elections.
 func forgottenVotes(s *spec.Setup) {
 	s.Servers = 3
 	only(spec.Crash, spec.Flap, spec.Delay, spec.Partition)(s)
 	s.Rates[spec.Crash], s.Rates[spec.Flap], s.Rates[spec.Delay] = 5400, 5400, 100_000
 }
 
-// seals makes many revokes of what many want.
+// manyRevokes revokes contended locks.
 func manyRevokes(s *spec.Setup) {
 	s.Clients, s.Locks = 16, 6
 	only(spec.RevokeNow, spec.RevokeAsk)(s)
 	s.Rates[spec.RevokeNow], s.Rates[spec.RevokeAsk] = 7200, 7200
 }
 
-// marks makes polite revokes that stay in flight for long, and holders that
-// stand still.
+// politeRevokes keeps polite revokes in flight for long, and pauses holders.
 func politeRevokes(s *spec.Setup) {
 	s.TTL, s.Tick, s.Clients, s.Locks = time.Second, 100*time.Millisecond, 12, 12
 	s.Margin = s.TTL / 10
@@ -156,13 +154,13 @@ func politeRevokes(s *spec.Setup) {
 	s.Rates[spec.RevokeAsk], s.Rates[spec.StopClient] = 10_000, 7200
 }
 
-// zombies makes writers that were late for their own lease.
+// zombies pauses writers beyond their leases.
 func zombies(s *spec.Setup) {
 	s.Clients, s.Locks = 10, 2
 	often(spec.HoldWrite, spec.StopInStep, spec.StopClient)(s)
 }
 
-// manyEnds makes sessions that have much, and end at one time.
+// manyEnds ends sessions with many grants at the same time.
 func manyEnds(s *spec.Setup) {
 	multiServer(s)
 	s.Clients, s.Locks, s.EntryCommands, s.EntryEnds = 30, 6, 1024, 2
@@ -170,15 +168,14 @@ func manyEnds(s *spec.Setup) {
 	s.Rates[spec.Overload], s.Rates[spec.Restart] = 3600, 7200
 }
 
-// oldReleases makes a cluster in which some servers know less than others, and
-// operators' calls, whose records the older release does not know.
+// oldReleases mixes releases, with operator calls whose audit records the older one cannot apply.
 func oldReleases(s *spec.Setup) {
 	multiServer(s)
 	s.Release = 1
 	only(spec.Upgrade, spec.RevokeNow, spec.EndSession)(s)
 }
 
-// revivals makes keepalives that are under way while their client stands still.
+// revivals pauses clients while their keepalives are in flight.
 func revivals(s *spec.Setup) {
 	boundedSkew(s)
 	s.Servers, s.Clients, s.Locks, s.TTL = 1, 50, 20, time.Second
@@ -187,7 +184,7 @@ func revivals(s *spec.Setup) {
 	s.Rates[spec.SlowLink], s.Rates[spec.StopClient] = 36_000, 14_400
 }
 
-// pastWrites makes writes that are under way when the next holder comes.
+// pastWrites keeps writes pending until the next holder arrives.
 func pastWrites(s *spec.Setup) {
 	s.Clients, s.Locks = 10, 2
 	only(spec.HoldWrite, spec.RevokeNow)(s)

@@ -10,26 +10,22 @@ import (
 	"holdfast/sim/internal/workload"
 )
 
-// An audit follows the log, entry by entry, and knows by rules of its own what
-// each command may do. It trusts nothing but the commands, their results, and
-// the events; none of core's code.
+// An audit checks each log entry against an independent model of sessions and locks. It uses
+// commands, results and events, and none of core's logic.
 type audit struct {
 	ck    *Checker
 	locks map[string]*lockModel
-	names []string // of locks, in the order in which they were met
-	// sessions are those that should live, by the commands; live are those
-	// that do, by the events.
+	names []string // of locks, in order of first use
+	// sessions should exist according to the commands; live do according to the events.
 	sessions map[core.SessionID]*sessionModel
 	live     map[core.SessionID]bool
-	// idle is when no session lived for the last time: before that nothing was
-	// timed, and no stall counted.
+	// idle is the last time without a session. Leaders do not count earlier stalls.
 	idle   time.Duration
-	raised bool // the epoch was: what was closed before is not known
+	raised bool // the epoch was raised, so earlier closings are unknown
 
 	entry entryModel
 }
 
-// inLog is what the log says of one session.
 type sessionModel struct {
 	suspected bool
 	since     core.Clock
@@ -37,11 +33,11 @@ type sessionModel struct {
 	lanes     map[uint32]*laneModel
 }
 
-// An entryBook is what is known of the entry that is looked at.
+// An entryModel collects the effects of the entry that is being checked.
 type entryModel struct {
 	term      uint64
 	clock     core.Clock
-	joined    []requestID              // requests that were new and wait, in order
+	joined    []requestID              // new requests that wait, in order
 	requester map[uint64]requestID     // by grant number: the request that got it
 	direct    map[uint64]bool          // grants that did not wait
 	released  map[uint64]core.Release  // by grant
@@ -49,16 +45,15 @@ type entryModel struct {
 	now       map[uint64]bool          // grants that are revoked at once
 	dropped   map[uint64]bool          // grants whose request was cancelled
 	cancels   map[requestID]bool       // requests that waited, and were cancelled
-	expired   map[core.SessionID]bool  // by a command that may
+	expired   map[core.SessionID]bool  // by a valid expiry
 	ended     map[core.SessionID]bool  // by any command
 	cleared   map[core.SessionID]bool  // named by a clear
 	left      []core.Notice            // of requests that left a queue, in order
-	settled   map[requestID]bool       // requests that waited, and got an outcome by some command
-	granted   map[core.SessionID]bool  // got something
-	shared    map[core.Revision]uint64 // how many shared grants
+	settled   map[requestID]bool       // waiters that got an outcome
+	granted   map[core.SessionID]bool  // sessions with a waiter that was granted
+	shared    map[core.Revision]uint64 // number of shared grants
 }
 
-// place is one request.
 type requestID struct {
 	session core.SessionID
 	request core.Request
@@ -68,7 +63,6 @@ func newAudit(ck *Checker) *audit {
 	return &audit{ck: ck, locks: map[string]*lockModel{}, sessions: map[core.SessionID]*sessionModel{}, live: map[core.SessionID]bool{}}
 }
 
-// lock is the book of a lock.
 func (a *audit) lock(name string) *lockModel {
 	l := a.locks[name]
 	if l == nil {
@@ -79,7 +73,7 @@ func (a *audit) lock(name string) *lockModel {
 	return l
 }
 
-// plan is how a lock is asked for; nil for one that the world did not plan.
+// lockNamed returns the workload's lock of that name, or nil.
 func lockNamed(w *workload.Workload, name string) *workload.Lock {
 	i := slices.IndexFunc(w.Locks, func(l *workload.Lock) bool { return l.Name == name })
 	if i < 0 {
@@ -88,7 +82,7 @@ func lockNamed(w *workload.Workload, name string) *workload.Lock {
 	return w.Locks[i]
 }
 
-// look checks one entry.
+// apply checks one entry.
 func (a *audit) apply(e replica.Applied, clock core.Clock) {
 	a.entry = entryModel{
 		term: e.Entry.Term, clock: clock,
@@ -121,8 +115,7 @@ func (a *audit) apply(e replica.Applied, clock core.Clock) {
 	}
 }
 
-// command looks at what one command should do, and what it was told to have
-// done.
+// command applies a command to the model and checks its result.
 func (a *audit) command(c core.Command, r core.Result) {
 	switch c := c.(type) {
 	case core.Open:
@@ -165,7 +158,7 @@ func (a *audit) command(c core.Command, r core.Result) {
 			a.entry.released[c.Grant] = c
 		}
 	case core.Revoke:
-		if !a.entry.revoked[c.Grant].Free { // else it is freed, whatever comes behind
+		if !a.entry.revoked[c.Grant].Free { // a later revoke does not undo a freeing one
 			a.entry.revoked[c.Grant] = c
 		}
 		if c.Now {
@@ -178,8 +171,8 @@ func (a *audit) command(c core.Command, r core.Result) {
 	}
 }
 
-// expire: it ends a session that is suspected with exactly its since (B4), and
-// whose TTL has passed on the clock (B6).
+// expire ends a session only if the command names its current suspicion and its TTL has passed on
+// the log's clock.
 func (a *audit) expire(c core.Expire) {
 	x := a.sessions[c.ID]
 	if a.entry.cleared[c.ID] {
@@ -200,8 +193,7 @@ func (a *audit) expire(c core.Expire) {
 	}
 }
 
-// events follows the events, revision by revision: after each, the invariants
-// must hold again.
+// events applies the events and checks the invariants after each revision.
 func (a *audit) events(all []core.Event) {
 	for len(all) > 0 {
 		n := 1
@@ -236,7 +228,7 @@ func (a *audit) events(all []core.Event) {
 	}
 }
 
-// event follows one event, and reports whether a session ended.
+// event applies one event, and reports whether a session ended.
 func (a *audit) event(e core.Event) (ended bool) {
 	switch e.Kind {
 	case core.EventOpened:
@@ -294,7 +286,6 @@ func (a *audit) sessionEnds(e core.Event) {
 	}
 }
 
-// isCancelled reports whether a request stands as cancelled.
 func (a *audit) isCancelled(c core.Cancel) bool {
 	x := a.sessions[c.Session]
 	if x == nil {
@@ -304,7 +295,7 @@ func (a *audit) isCancelled(c core.Cancel) bool {
 	return l != nil && l.n == c.Request.N && l.status == core.Cancelled
 }
 
-// isGone checks that what was given back is not held.
+// checkNotHeld checks that a released or cancelled grant is gone.
 func (a *audit) checkNotHeld(how string, same func(holder) bool) {
 	for _, name := range a.names {
 		if i := slices.IndexFunc(a.locks[name].holders, same); i >= 0 && !a.ck.w.Stopped {
@@ -313,8 +304,8 @@ func (a *audit) checkNotHeld(how string, same func(holder) bool) {
 	}
 }
 
-// bounded checks that an entry ends no more than its bound. One session may have
-// more than that, and what it asked for in the same entry was not known yet.
+// bounded checks the limit on the grants and waits that one entry ends. A single session may
+// exceed it, and the leader could not count acquires of the same entry.
 func (a *audit) bounded(e replica.Applied) {
 	asked, sum, most := 0, 0, 0
 	ended := map[core.SessionID]int{}

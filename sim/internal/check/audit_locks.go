@@ -9,24 +9,23 @@ import (
 	"holdfast/sim/internal/workload"
 )
 
-// A lockBook is one lock, as the events tell it.
+// A lockModel is the state of a lock according to the events.
 type lockModel struct {
 	name    string
 	config  *workload.Lock
 	holders []holder
 	queue   []waiter
 	sealed  bool
-	closed  bool       // by the events
-	opens   core.Clock // when it is
-	// must is until when it should be closed, by the rules; 0 for not.
+	closed  bool
+	opens   core.Clock // if closed
+	// wantClosedUntil is what the rules require; 0 if the lock should be open.
 	wantClosedUntil core.Clock
-	// blind: its closing is not known, because the epoch was raised.
+	// closingUnknown is set after the epoch was raised.
 	closingUnknown bool
-	// valueOf is the grant with which its value ends; 0: with none.
+	// valueOf is the grant with which the value ends, or 0.
 	valueOf uint64
 }
 
-// inHand is one holder.
 type holder struct {
 	number, token uint64
 	session       core.SessionID
@@ -38,7 +37,6 @@ type holder struct {
 	revokedAt     core.Clock
 }
 
-// waiting is one place in the queue.
 type waiter struct {
 	requestID
 	shared bool
@@ -51,7 +49,7 @@ func (l *lockModel) limit() int {
 	return max(1, int(l.config.Limit))
 }
 
-// room reports whether the lock has room for one more, whoever waits.
+// hasRoom reports whether one more holder fits, ignoring the queue.
 func (l *lockModel) hasRoom(shared bool) bool {
 	switch {
 	case l.closed:
@@ -64,12 +62,11 @@ func (l *lockModel) hasRoom(shared bool) bool {
 	return shared && l.holders[0].shared && !l.sealed
 }
 
-// holder is the place of a grant among the holders, or -1.
+// holder returns the index of a grant among the holders, or -1.
 func (l *lockModel) holder(number uint64) int {
 	return slices.IndexFunc(l.holders, func(h holder) bool { return h.number == number })
 }
 
-// queued follows a request into its queue.
 func (a *audit) queued(e core.Event) {
 	l := a.lock(e.Lock)
 	if len(a.entry.joined) == 0 || a.entry.joined[0].session != e.Session {
@@ -86,7 +83,7 @@ func (a *audit) queued(e core.Event) {
 	a.entry.joined = a.entry.joined[1:]
 }
 
-// leaves follows a request out of its queue without a grant.
+// leaves removes a request from its queue without a grant.
 func (a *audit) leaves(e core.Event) {
 	l := a.lock(e.Lock)
 	i := slices.IndexFunc(a.entry.left, func(n core.Notice) bool { return n.Session == e.Session })
@@ -106,8 +103,7 @@ func (a *audit) leaves(e core.Event) {
 	}
 }
 
-// granted checks a grant: to the living (3), in order (5), one holder or readers
-// of one generation (2, A1), while the lock is open (B8).
+// granted checks that a grant goes to a live session, in queue order, while the lock is open.
 func (a *audit) granted(e core.Event) {
 	l, ck := a.lock(e.Lock), a.ck
 	by, asked := a.entry.requester[e.Grant]
@@ -152,7 +148,7 @@ func (a *audit) granted(e core.Event) {
 	}
 }
 
-// fits checks a grant against those who hold (2), and its token (A1).
+// fits checks that a grant is compatible with the holders, and has the right token.
 func (a *audit) fits(l *lockModel, e core.Event) {
 	token, other := e.Grant, false
 	for _, h := range l.holders {
@@ -175,12 +171,11 @@ func (a *audit) fits(l *lockModel, e core.Event) {
 	}
 }
 
-// close notes that a lock is to be closed, at least until then. Of two closings
-// the one that ends later counts.
+// close records that the lock must be closed. The later of two closings counts.
 func (l *lockModel) close(until core.Clock) { l.wantClosedUntil = max(l.wantClosedUntil, until, 1) }
 
-// grantEnds checks that a grant ends by a command that names it (6), or with its
-// session, not before its time, and that its holder knows.
+// grantEnds checks that a grant ends by a command that names it or with its session, not too
+// early, and not while its client relies on it.
 func (a *audit) grantEnds(e core.Event) {
 	l, ck := a.lock(e.Lock), a.ck
 	i := l.holder(e.Grant)
@@ -223,8 +218,7 @@ func (a *audit) grantEnds(e core.Event) {
 	ck.grantOver(e, a.entry.now[e.Grant])
 }
 
-// freed checks that a grant which was asked for politely is freed no earlier
-// than a TTL later (B11).
+// freed checks that a politely revoked grant is freed no earlier than a TTL later.
 func (a *audit) freed(l *lockModel, h holder, e core.Event) {
 	if e.Cause != core.CauseOperator && e.Cause != core.CauseMaxHold || !a.live[h.session] || a.entry.now[e.Grant] {
 		return
@@ -235,7 +229,7 @@ func (a *audit) freed(l *lockModel, h holder, e core.Event) {
 	}
 }
 
-// closes says how the end of a grant closes its lock (B8, B13).
+// closes applies lock-delay and once-per to the end of a grant.
 func (a *audit) closes(l *lockModel, h holder, e core.Event, failed bool) {
 	p := l.config
 	if p == nil {
@@ -250,7 +244,7 @@ func (a *audit) closes(l *lockModel, h holder, e core.Event, failed bool) {
 	}
 }
 
-// marked checks that a grant is asked for by a command that names it.
+// revoked checks that a grant is revoked by a command that names it.
 func (a *audit) revoked(e core.Event) {
 	l, ck := a.lock(e.Lock), a.ck
 	i := l.holder(e.Grant)
@@ -275,7 +269,7 @@ func (a *audit) revoked(e core.Event) {
 	ck.deadlines.expect(dueFree, e.Lock, e.Grant, core.Clock(ck.w.TTL))
 }
 
-// reopens checks that a lock opens no earlier than its closing says (B8).
+// reopens checks that a lock does not open early.
 func (a *audit) reopens(e core.Event) {
 	l := a.lock(e.Lock)
 	if !l.closingUnknown && !l.closed || e.Clock < l.opens {
@@ -285,8 +279,8 @@ func (a *audit) reopens(e core.Event) {
 	l.closed, l.opens, l.wantClosedUntil, l.closingUnknown = false, 0, 0, false
 }
 
-// settled checks a lock after a command: everybody on it lives (3), it is closed
-// as the rules want, and its head waits for a reason (4).
+// settled checks a lock after a command: its holders and waiters have sessions, it is closed as
+// the rules require, and its first waiter cannot be granted.
 func (a *audit) settled(l *lockModel) {
 	ck := a.ck
 	for _, h := range l.holders {
@@ -317,8 +311,7 @@ func (a *audit) settled(l *lockModel) {
 	}
 }
 
-// value follows an event about a lock's value. What is put under a token is put
-// by who has the lock.
+// value checks an event about a lock's value. A put with a token needs a holder's token.
 func (a *audit) value(e core.Event) {
 	l := a.lock(e.Lock)
 	switch {

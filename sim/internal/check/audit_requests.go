@@ -7,16 +7,15 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// A laneBook is the last request of a lane, and what came of it.
+// A laneModel is the last request of a lane, with its outcome.
 type laneModel struct {
 	n      uint64
-	asked  core.Acquire // what it was, without its name
+	asked  core.Acquire
 	status core.Status
-	number uint64 // Granted: the grant's
+	number uint64 // of the grant, if any
 }
 
-// acquire checks an acquire's result against all that was said to copies of it
-// before (7, C1).
+// acquire checks that an acquire's result agrees with those of its earlier copies.
 func (a *audit) acquire(c core.Acquire, r core.Result) {
 	x := a.sessions[c.Session]
 	if x == nil {
@@ -33,7 +32,7 @@ func (a *audit) acquire(c core.Acquire, r core.Result) {
 			a.ck.Violate(spec.OneRequest, "request %v of session %d is an old one, and has the result %d", c.Request, a.ck.SessionNumber(c.Session), r.Status)
 		}
 	case old != nil && c.Request.N > old.n && old.status == core.Waiting &&
-		// Of a notice it is not known which command of the entry led to it.
+		// A notice does not say which command of the entry caused it.
 		(r.Status == core.Refused || !a.entry.settled[requestID{c.Session, core.Request{Lane: c.Request.Lane, N: old.n}}]):
 		if r.Status != core.Refused {
 			a.ck.Violate(spec.OneRequest, "request %v of session %d has the result %d while request %d of its lane waits", c.Request, a.ck.SessionNumber(c.Session), r.Status, old.n)
@@ -59,18 +58,18 @@ func (a *audit) acquire(c core.Acquire, r core.Result) {
 	}
 }
 
-// same reports whether two acquires under one name are one request. A name that
-// was cancelled before anything came under it stands for all.
+// sameAcquire reports whether two acquires with one ID have the same arguments. An ID that was
+// cancelled before its request arrived matches any.
 func sameAcquire(a, b core.Acquire) bool {
 	published := bytes.Equal(a.Value, b.Value) && (a.Value == nil) == (b.Value == nil)
 	return a.Lock == "" || a.Lock == b.Lock && a.Shared == b.Shared && a.Limit == b.Limit && a.LockDelay == b.LockDelay && published &&
 		a.OncePer == b.OncePer && a.RetryFailed == b.RetryFailed && a.MaxHold == b.MaxHold
 }
 
-// again checks the answer to one more copy of a request.
+// retry checks the result of another copy of a request.
 func (a *audit) retry(at requestID, old *laneModel, r core.Result) {
 	switch old.status {
-	case core.Waiting: // the others by a command before it in this entry
+	case core.Waiting: // an earlier command of this entry may have settled it
 		old.status = r.Status
 		if r.Status == core.Granted {
 			old.number = r.Grant.Number
@@ -91,7 +90,7 @@ func (a *audit) retry(at requestID, old *laneModel, r core.Result) {
 	}
 }
 
-// cancel checks that a cancelled request stays one (C2).
+// cancel checks that a cancelled request stays cancelled.
 func (a *audit) cancel(c core.Cancel, r core.Result) {
 	x := a.sessions[c.Session]
 	if x == nil {
@@ -111,7 +110,7 @@ func (a *audit) cancel(c core.Cancel, r core.Result) {
 	case old.status == core.Granted:
 		a.entry.dropped[old.number] = true
 	case old.status == core.Refused:
-		return // it stays one
+		return // it stays refused
 	case old.status == core.Waiting: // it may have been granted or refused in this entry
 		a.entry.cancels[requestID{c.Session, c.Request}] = true
 	}
@@ -122,7 +121,7 @@ func (a *audit) cancel(c core.Cancel, r core.Result) {
 	x.lanes[c.Request.Lane] = &laneModel{n: c.Request.N, asked: was, status: core.Cancelled}
 }
 
-// notice checks what a request that waited became.
+// notice checks the outcome of a request that waited.
 func (a *audit) notice(n core.Notice) {
 	at := requestID{n.Session, n.Request}
 	if n.Result.Status != core.Granted {
@@ -136,14 +135,14 @@ func (a *audit) notice(n core.Notice) {
 		}
 	}
 	x := a.sessions[n.Session]
-	if x == nil || a.entry.ended[n.Session] { // perhaps opened anew, by a late copy
+	if x == nil || a.entry.ended[n.Session] { // a late duplicate may have reopened the session
 		return
 	}
 	old := x.lanes[n.Request.Lane]
 	switch {
 	case old == nil || old.n < n.Request.N:
 		a.ck.Violate(spec.OneRequest, "a notice for the unknown request %v of session %d", n.Request, a.ck.SessionNumber(n.Session))
-	case old.n > n.Request.N: // settled, and the lane has gone on, in this entry
+	case old.n > n.Request.N: // the lane moved on in this entry
 	case old.status == core.Waiting:
 		old.status = n.Result.Status
 		if n.Result.Status == core.Granted {

@@ -11,7 +11,7 @@ import (
 	"holdfast/sim/internal/workload"
 )
 
-// A script is a log that was written by hand, as a first member would apply it.
+// A script feeds made-up entries to the audit.
 type script struct {
 	w      *fixture
 	index  uint64
@@ -95,7 +95,7 @@ func waits(id core.SessionID, n uint64, lock string, shared bool) act {
 		[]core.Event{{Kind: core.EventQueued, Session: id, Lock: lock, Shared: shared}}}
 }
 
-// gives is a release; next is what it led to.
+// releases is a release, followed by the effects in next.
 func releases(id core.SessionID, lock string, number uint64, next ...func(*act)) act {
 	a := act{core.Release{Session: id, Grant: number}, core.Result{Status: core.Done}, nil,
 		[]core.Event{{Kind: core.EventReleased, Cause: core.CauseReleased, Session: id, Lock: lock, Grant: number}}}
@@ -129,7 +129,7 @@ func closed(lock string, cause core.Cause, until time.Duration) core.Event {
 	return core.Event{Kind: core.EventClosed, Lock: lock, Cause: cause, OpensAt: core.Clock(until)}
 }
 
-// dies is an expiry, with the grants that it ends.
+// expires is an expiry, with the grants that it ends.
 func expires(id core.SessionID, since time.Duration, lock string, grants ...uint64) act {
 	a := act{core.Expire{ID: id, Since: core.Clock(since)}, core.Result{Status: core.Done}, nil,
 		[]core.Event{{Kind: core.EventEnded, Session: id, Cause: core.CauseExpired}}}
@@ -171,7 +171,6 @@ func with(a act, events ...core.Event) act {
 
 const second = time.Second
 
-// What is right is accepted.
 func TestAuditAccepts(t *testing.T) {
 	for name, s := range map[string]*script{
 		"a queue": newScript().open(1, 2, 3).entry(0, got(1, 1, "plain", 1)).entry(0, waits(2, 1, "plain", false), waits(3, 1, "plain", false)).
@@ -200,7 +199,6 @@ func TestAuditAccepts(t *testing.T) {
 	}
 }
 
-// What is wrong is objected to, by its property.
 func TestAuditRejects(t *testing.T) {
 	held := func(lock string) *script { return newScript().open(1, 2, 3).entry(0, got(1, 1, lock, 1)) }
 	reads := func() *script { return newScript().open(1, 2, 3).entry(0, got(1, 1, "shared", 1, reader(1))) }

@@ -11,32 +11,30 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// An office is how long the service was led by somebody whose office counts
-// (B7): in office for long enough, running, with a disk that works, and
-// connected to a majority that does too. It is sampled.
+// availability measures, by sampling, for how long the cluster had a working leader: one that
+// runs, has a healthy disk and reaches a healthy majority. Deadlines count only that time.
 type availability struct {
-	stable time.Duration // how long, in all
+	stable time.Duration // total, without the beginning of each term
 	leader *world.Server
 	term   uint64
 	since  time.Duration
-	good   bool // at the latest sample
+	good   bool // stable at the latest sample
 	at     time.Duration
-	// stretch is how long it has been good without a break, and whole since
-	// when all servers have worked and reached each other.
+	// streak is the current unbroken stable time. All servers have been healthy and connected
+	// since healthySince.
 	streak       time.Duration
 	healthySince time.Duration
-	// offices is how many there were.
-	terms int
-	// counted is as B7 counts: an office that lasts for long enough counts
-	// from its beginning; run is how long this one has lasted.
+	terms        int
+	// counted is the total as the protocol's expiry bound defines it: a period that lasts long
+	// enough counts from its beginning. run is the current period.
 	counted, run time.Duration
-	ran          bool // at the latest sample
+	ran          bool // working at the latest sample
 }
 
-// heardAt is when a session was last heard, in the time of offices.
+// leaderTime is a reading of both totals of availability.
 type leaderTime struct{ served, counted time.Duration }
 
-// watchOffice samples for ever.
+// Start begins to sample the cluster's availability at every tick.
 func (ck *Checker) Start() {
 	ck.sample()
 	ck.checkLogTicks()
@@ -71,7 +69,7 @@ func (ck *Checker) sample() {
 	ck.checkProgress(lead)
 }
 
-// count adds to what counts since the latest sample.
+// count adds the time since the latest sample.
 func (o *availability) count(w *workload.Workload, runs bool) {
 	least := max(w.TTL/8, 4*logTick(w))
 	switch was := o.run; {
@@ -88,8 +86,7 @@ func (o *availability) count(w *workload.Workload, runs bool) {
 	o.ran = runs
 }
 
-// connected reports whether a server and a majority of the members work and
-// reach each other.
+// hasQuorum reports whether a server is healthy and reaches a healthy majority.
 func hasQuorum(w *workload.Workload, s *world.Server) bool {
 	members, _ := s.Replica.State().Members()
 	voters, able := 0, 0
@@ -106,14 +103,13 @@ func hasQuorum(w *workload.Workload, s *world.Server) bool {
 	return healthy(s) && 2*able > voters
 }
 
-// follows reports whether a member has what its leader has applied, nearly: one
-// that was away for long gets that first, perhaps by a snapshot.
+// caughtUp reports whether a member is close to its leader's applied index.
 func caughtUp(lead, o *world.Server, p replica.Progress) bool {
 	const few = 30 // entries
 	return o == lead || !p.Snapshot && o.Replica.State().Index()+few >= lead.Replica.State().Index()
 }
 
-// allWork reports whether all servers work and reach each other.
+// allHealthy reports whether all servers are healthy and reach each other.
 func allHealthy(w *workload.Workload) bool {
 	for _, a := range w.Servers {
 		if !healthy(a) {
@@ -128,30 +124,27 @@ func allHealthy(w *workload.Workload) bool {
 	return true
 }
 
-// works reports whether nothing keeps a server from doing its work now.
+// healthy reports whether no fault affects a server now.
 func healthy(s *world.Server) bool {
 	return s.Up && s.Paused == 0 && !s.Silent && !s.Loop.Health().LowSpace && s.Disk.Hung == 0 && s.Disk.Slow == 0 && !s.Disk.Lags && s.Disk.Fail == 0
 }
 
-// heard notes that a server read a call that keeps a session.
 func (ck *Checker) keepaliveRead(id core.SessionID) {
 	ck.sample()
 	ck.lastHeard[id] = leaderTime{ck.availability.stable, ck.availability.counted}
 }
 
-// messy reports that faults happen to single messages.
 func messageFaults(w *workload.Workload) bool {
 	return w.Rates[spec.Drop]+w.Rates[spec.Delay]+w.Rates[spec.Duplicate]+w.Rates[spec.Reorder] > 0
 }
 
-// garbled reports that so many messages are late or lost that a leader may be
-// in office and get nothing committed: no bound is checked there.
+// heavyMessageFaults reports that so many messages are late or lost that a leader may commit
+// nothing. No deadline is checked then.
 func heavyMessageFaults(w *workload.Workload) bool {
 	return w.Rates[spec.Drop]+w.Rates[spec.Delay] > 2000
 }
 
-// missing reports that a fault has singled out and lost a message between
-// members, not longer ago than given.
+// recentPeerLoss reports whether a targeted fault has recently dropped a Raft message.
 func recentPeerLoss(w *workload.Workload, within time.Duration) bool {
 	for _, from := range w.Servers {
 		for _, to := range w.Servers {

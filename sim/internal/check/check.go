@@ -1,3 +1,10 @@
+// Package check follows a simulated run through its observers and reports violations. It
+// may schedule its own timers and write to the trace, but never changes a process or draws
+// a random number.
+//
+// Most checks use only what clients, gates and disks saw, and what members applied. Some
+// read a server's socket or pending work, because the bug that they look for is visible
+// from outside only when several faults coincide.
 package check
 
 import (
@@ -8,7 +15,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A judge follows a run and records violations in its trace.
+// A Checker follows a run and records violations in its trace.
 type Checker struct {
 	*world.Trace
 	w *workload.Workload // read only
@@ -34,7 +41,7 @@ type Checker struct {
 	armed  map[*workload.Resource]uint64 // the highest token that armed each gate
 }
 
-// newJudge installs the checkers as the observers of a workload and its world.
+// Attach installs a checker as the observer of a workload and its world.
 func Attach(w *workload.Workload) *Checker {
 	ck := &Checker{
 		Trace: w.Trace, w: w, log: newAppliedLog(), clients: newClientView(), history: newHistory(), servers: map[*world.Server]*serverState{},

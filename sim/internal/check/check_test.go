@@ -26,7 +26,7 @@ func newFixture(s spec.Setup) *fixture {
 	return &fixture{w, Attach(w)}
 }
 
-// dullWorld is a healthy world, stopped at a moment at which somebody holds.
+// healthyFixture runs without faults until a client holds a grant.
 func healthyFixture(t *testing.T) (*fixture, *workload.Grant) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, 7)
@@ -52,7 +52,7 @@ func healthyFixture(t *testing.T) (*fixture, *workload.Grant) {
 	return nil, nil
 }
 
-// A story is what happens to a dull world, and who is to object.
+// A scenario changes a healthy fixture and names the violation that must follow.
 type scenario struct {
 	want spec.Property
 	do   func(w *fixture, h *workload.Grant)
@@ -62,7 +62,6 @@ const fine = spec.Property("")
 
 func addLeaderTime(w *fixture, by time.Duration) { w.checker.availability.stable += by }
 
-// stories of promises to clients, and of what gates accept.
 func clientScenarios() map[string]scenario {
 	return map[string]scenario{
 		"nothing is wrong": {fine, func(w *fixture, _ *workload.Grant) { w.checker.deadlines.all() }},
@@ -83,7 +82,7 @@ func clientScenarios() map[string]scenario {
 			h.Session.OpenedAt = 0
 			w.checker.sessionOver(h.Session, watchdog.Unreachable)
 		}},
-		"one whose client stood still": {fine, func(w *fixture, h *workload.Grant) {
+		"one whose client was paused": {fine, func(w *fixture, h *workload.Grant) {
 			h.Session.OpenedAt, h.Session.Client.SteadySince = 0, w.Now
 			w.checker.sessionOver(h.Session, watchdog.Unreachable)
 		}},
@@ -100,7 +99,7 @@ func clientScenarios() map[string]scenario {
 			w.Net.Link(&h.Session.Client.Process, &w.Servers[0].Process).NoteLoss(w.Now, w.TTL)
 			w.checker.sessionOver(h.Session, watchdog.Unreachable)
 		}},
-		"one whose servers were ill": {fine, func(w *fixture, h *workload.Grant) {
+		"one whose servers had faults": {fine, func(w *fixture, h *workload.Grant) {
 			h.Session.OpenedAt, w.checker.availability.healthySince = 0, w.Now
 			w.checker.sessionOver(h.Session, watchdog.Unreachable)
 		}},
@@ -119,7 +118,6 @@ func clientScenarios() map[string]scenario {
 	}
 }
 
-// stories of servers, their clocks and disks.
 func serverScenarios() map[string]scenario {
 	return map[string]scenario{
 		"the log's clock outruns time": {spec.ClockRuns, func(w *fixture, _ *workload.Grant) {
@@ -160,7 +158,7 @@ func serverScenarios() map[string]scenario {
 			s.InFlight = []world.Proposal{{Cmds: []core.Command{core.Revoke{Lock: h.Lock.Name, Grant: h.Number}}, Since: w.Now}}
 			w.checker.checkRevokeReported(s, world.Message{Session: h.Session.ID, ReadAt: w.Now - time.Millisecond})
 		}},
-		"a node speaks while its disk hangs": {spec.StalledDiskSends, func(w *fixture, _ *workload.Grant) {
+		"a node sends while its disk hangs": {spec.StalledDiskSends, func(w *fixture, _ *workload.Grant) {
 			s := w.Leader()
 			s.DiskJobs = []time.Duration{s.Now() - 20*time.Second}
 			w.checker.sending(s)
@@ -170,7 +168,6 @@ func serverScenarios() map[string]scenario {
 	}
 }
 
-// stories of what is due.
 func deadlineScenarios() map[string]scenario {
 	return map[string]scenario{
 		"a snapshot above the commit index": {spec.SnapshotBehind, func(w *fixture, _ *workload.Grant) { w.checker.snapshotWritten(w.Servers[0].Disk, 1<<40) }},
@@ -195,7 +192,7 @@ func deadlineScenarios() map[string]scenario {
 			w.checker.log.suspects, w.checker.log.entered = false, w.Now-200*time.Millisecond
 			w.checker.checkLogTicks()
 		}},
-		"as B7 counts": {spec.LateExpiry, func(w *fixture, h *workload.Grant) {
+		"it outlives the bound over several terms": {spec.LateExpiry, func(w *fixture, h *workload.Grant) {
 			w.checker.availability.counted += 3 * w.TTL
 			w.checker.checkLifetime(h.Session.ID)
 		}},
@@ -203,7 +200,6 @@ func deadlineScenarios() map[string]scenario {
 	}
 }
 
-// stories of gates, and of who talks with whom.
 func gateScenarios() map[string]scenario {
 	return map[string]scenario{
 		"a lost hold comes back": {spec.Revived, func(w *fixture, h *workload.Grant) { w.checker.lost[h] = true; h.Believes() }},
@@ -216,10 +212,10 @@ func gateScenarios() map[string]scenario {
 			h.Resource().Marks = nil
 			w.checker.movingBack(h.Lock)
 		}},
-		"a door that is held": {spec.GateBlocked, func(w *fixture, h *workload.Grant) {
+		"a gate stays blocked": {spec.GateBlocked, func(w *fixture, h *workload.Grant) {
 			w.checker.waited(h.Resource(), workload.Access{Since: w.Now - w.TTL})
 		}},
-		"a door that opens in time": {fine, func(w *fixture, h *workload.Grant) {
+		"a gate is unblocked in time": {fine, func(w *fixture, h *workload.Grant) {
 			w.checker.waited(h.Resource(), workload.Access{Since: w.Now - w.TTL/2})
 		}},
 		"a call that is passed twice": {spec.ForwardedTwice, func(w *fixture, h *workload.Grant) {
@@ -256,10 +252,10 @@ func gateScenarios() map[string]scenario {
 			d.Full[world.NoGrowth]++
 			w.checker.spaceMeasured(d)
 			for range 5 {
-				w.checker.appending(d, world.Job{Submitted: d.S.Now() + 1})
+				w.checker.appending(d, world.Job{Submitted: d.Server.Now() + 1})
 			}
 		}},
-		"a node that was silent speaks again": {fine, func(w *fixture, _ *workload.Grant) {
+		"a node that was silent sends again": {fine, func(w *fixture, _ *workload.Grant) {
 			s := w.Leader()
 			s.Disk.Hung++
 			w.Now += 2 * time.Second
@@ -273,8 +269,7 @@ func gateScenarios() map[string]scenario {
 	}
 }
 
-// Each checker of promises and times objects to what breaks it, and says
-// nothing about what only looks like that.
+// Each checker reports its violation, and accepts similar correct behaviour.
 func TestCheckers(t *testing.T) {
 	all := clientScenarios()
 	maps.Copy(all, serverScenarios())

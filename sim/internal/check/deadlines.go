@@ -10,44 +10,41 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A dueKind is what the service must do within a time of its own.
 type deadlineKind uint8
 
 const (
 	dueReopen deadlineKind = iota // a closed lock
-	dueRevoke                     // ask for a grant whose maximum hold is reached
-	dueFree                       // free a grant that was asked for
+	dueRevoke                     // a grant that has reached its maximum hold
+	dueFree                       // a revoked grant
 )
 
 var dueNames = [...]string{"reopen", "revoke the grant on", "free the grant on"}
 
-// dues are what the service must still do, and how long it was led by somebody
-// whose office counts when it began to run.
+// deadlines are the timed actions that the leader still owes.
 type deadlines struct {
 	ck   *Checker
-	open []deadline // in the order of their beginning
+	open []deadline // oldest first
 }
 
 type deadline struct {
 	kind   deadlineKind
 	lock   string
 	grant  uint64
-	stable time.Duration // of offices, when it began
-	terms  int           // how many there had been
+	stable time.Duration // of availability, when it was set
+	terms  int           // likewise
 	within time.Duration
 }
 
 func newDeadlines(ck *Checker) *deadlines { return &deadlines{ck: ck} }
 
-// expect says that something is due within a time on the clock; of two about
-// the same thing the later one counts.
+// expect sets a deadline, replacing an earlier one for the same action.
 func (d *deadlines) expect(kind deadlineKind, lock string, grant uint64, within core.Clock) {
 	d.drop(kind, lock, grant)
 	d.ck.sample()
 	d.open = append(d.open, deadline{kind, lock, grant, d.ck.availability.stable, d.ck.availability.terms, time.Duration(within)})
 }
 
-// met says that it was done, or is not due any more.
+// met checks and removes the deadline of an action that is done or no longer needed.
 func (d *deadlines) met(kind deadlineKind, lock string, grant uint64) {
 	d.ck.sample()
 	for _, i := range d.open {
@@ -62,8 +59,8 @@ func (d *deadlines) drop(kind deadlineKind, lock string, grant uint64) {
 	d.open = slices.DeleteFunc(d.open, func(i deadline) bool { return i.kind == kind && i.lock == lock && i.grant == grant })
 }
 
-// check objects if it is late (B7 says how time without a leader counts). Each
-// office takes with it what its clock ran since the latest tick of the log (B6).
+// check reports a missed deadline. Each change of leader may lose the time since the latest
+// logged clock.
 func (d *deadlines) check(i deadline) {
 	w := d.ck.w
 	lost := time.Duration(d.ck.availability.terms-i.terms) * logTick(w)
@@ -75,7 +72,6 @@ func (d *deadlines) check(i deadline) {
 	}
 }
 
-// all checks what is still open.
 func (d *deadlines) all() {
 	d.ck.sample()
 	for _, i := range d.open {
@@ -83,15 +79,14 @@ func (d *deadlines) all() {
 	}
 }
 
-// late is by how much a leader may be late with what is due within a time: its
-// clock may run slow, a tick of the log may get lost with its predecessor (B6),
-// it takes turns, and an entry takes its way.
+// slack is how late a leader may be: its clock may be slow, its predecessor's last clock entry
+// may be lost, and turns and commits take time.
 func slack(w *workload.Workload, within time.Duration) time.Duration {
 	return within*time.Duration(w.Skew)/1_000_000*11/10 + logTick(w) + 2*w.Tick + 50*time.Millisecond
 }
 
-// ticks checks that the clock reaches the log while a session is suspected: a
-// leader in office lets no more time pass between two entries (B6).
+// checkLogTicks checks that a stable leader logs its clock regularly while a session is
+// suspected.
 func (ck *Checker) checkLogTicks() {
 	w, o := ck.w, &ck.availability
 	gap := w.Now - ck.log.entered
@@ -104,12 +99,12 @@ func (ck *Checker) checkLogTicks() {
 	}
 }
 
-// entered notes that an entry was applied first.
+// entered records the first application of an entry.
 func (ck *Checker) entered() {
 	ck.sample()
 	ck.checkLogTicks()
 	ck.log.entered, ck.log.suspects = ck.w.Now, false
-	for _, x := range ck.audit.sessions { // in any order: is there one?
+	for _, x := range ck.audit.sessions { // the order does not matter
 		if ck.log.suspects = x.suspected; x.suspected {
 			break
 		}
@@ -119,9 +114,7 @@ func (ck *Checker) entered() {
 // logTick is how often a leader logs its clock while a session is suspected.
 func logTick(w *workload.Workload) time.Duration { return max(w.TTL/32, 100*time.Millisecond) }
 
-// outlived checks, when a silent session has not ended or just ended, that it
-// was not kept for longer than B7 allows. Where many messages are late or lost
-// a leader may be in office and get nothing committed: nothing is said there.
+// checkLifetime checks that a silent session has not outlived the expiry bound.
 func (ck *Checker) checkLifetime(id core.SessionID) {
 	if heavyMessageFaults(ck.w) {
 		return
@@ -139,10 +132,10 @@ func (ck *Checker) checkLifetime(id core.SessionID) {
 	}
 }
 
-// stuck checks a leader in office: no keepalive and no entry takes long.
+// checkProgress checks that a stable leader leaves no keepalive or entry waiting.
 func (ck *Checker) checkProgress(s *world.Server) {
-	long := 100*ck.w.Tick + 100*time.Millisecond                                                 // a member may need a snapshot first, and a second one
-	if ck.availability.streak < long || ck.w.Rates[spec.Delay] > 0 || heavyMessageFaults(ck.w) { // what is late holds up what comes behind it
+	long := 100*ck.w.Tick + 100*time.Millisecond                                                 // a member may need two snapshots first
+	if ck.availability.streak < long || ck.w.Rates[spec.Delay] > 0 || heavyMessageFaults(ck.w) { // a delayed message holds up later ones
 		return
 	}
 	if f := s.InFlight; len(f) > 0 && ck.w.Now-f[0].Since > long {

@@ -6,14 +6,14 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// refused checks a refusal of a gate.
+// refused checks that a gate does not refuse the current holder.
 func (ck *Checker) refused(r *workload.Resource, h *workload.Grant) {
 	ck.Counts.Refused++
 	if !h.Believes() {
 		ck.Reach(spec.ZombieRefused)
 	}
 	if h.Lock.Active != world.Domain {
-		return // its gate was moved, and no holder here is served there
+		return // the gate was moved to a copy of the service
 	}
 	if h.Believes() && !ck.exempt(h.Session) && !ck.w.Outside() && !ck.freed[h.Token.Number] && h.Session.Client.Up {
 		ck.Violate(spec.HolderFenced, "%s refused token %d of %s, the current holder", r.Name, h.Token.Number, h.Session.Client.Name)
@@ -37,7 +37,7 @@ func (ck *Checker) wrote(r *workload.Resource, h *workload.Grant, base int) {
 	}
 }
 
-// armedFor notes that a gate told a holder that it is armed.
+// gateArmed checks that a gate accepts no lower token than it was armed with.
 func (ck *Checker) gateArmed(r *workload.Resource, h *workload.Grant) {
 	if h.Token.Number < ck.armed[r] {
 		ck.Violate(spec.WentBack, "%s is armed with token %d after %d", r.Name, h.Token.Number, ck.armed[r])
@@ -45,15 +45,14 @@ func (ck *Checker) gateArmed(r *workload.Resource, h *workload.Grant) {
 	ck.armed[r] = max(ck.armed[r], h.Token.Number)
 }
 
-// waited checks that nobody waited at a gate's door for longer than the resource
-// lets one who stands still hold it (E5).
+// waited checks that a paused writer did not block the gate beyond its timeout.
 func (ck *Checker) waited(r *workload.Resource, v workload.Access) {
 	if long := ck.w.Now - v.Since; long > ck.w.TTL/2 {
 		ck.Violate(spec.GateBlocked, "a client waited at %s for %v because another was paused in a guarded write", r.Name, long)
 	}
 }
 
-// shown checks what a gate shows before it is moved back: no mark has fallen.
+// movingBack checks that a gate kept its marks while it served another domain.
 func (ck *Checker) movingBack(l *workload.Lock) {
 	for _, r := range l.Slots {
 		if now := r.Mark(world.Domain).Number; now < ck.armed[r] {

@@ -36,7 +36,7 @@ func (ck *Checker) granted(h *workload.Grant, q *workload.Request) {
 	ck.held = append(ck.held, h)
 }
 
-// told checks that what a client was told stands in the log.
+// checkGrant checks that a grant which a client received is in the log.
 func (b *appliedLog) checkGrant(ck *Checker, h *workload.Grant, q *workload.Request) {
 	e, ok := b.granted[h.Number]
 	switch {
@@ -49,7 +49,7 @@ func (b *appliedLog) checkGrant(ck *Checker, h *workload.Grant, q *workload.Requ
 	}
 }
 
-// told keeps a hold, and checks that it is none of a grant that is over.
+// received checks that a client does not rely on a grant that has already ended.
 func (p *clientView) received(ck *Checker, h *workload.Grant) {
 	p.grants[h.Number] = h
 	if cause, over := p.over[h.Number]; over && !ck.w.Outside() && !ck.exempt(h.Session) && !p.revokedNow[h.Number] && h.Believes() {
@@ -57,8 +57,8 @@ func (p *clientView) received(ck *Checker, h *workload.Grant) {
 	}
 }
 
-// grantOver checks, when a grant ends in the log, that its holder does not
-// believe in it any more. Only a revoke at once may end it under its hands.
+// grantOver checks that a holder has given up before its grant ends in the log. Only an immediate
+// revoke may come earlier.
 func (ck *Checker) grantOver(e core.Event, now bool) {
 	defer ck.history.hasEnded(e.Grant, ck.w.Now)
 	if now {
@@ -74,8 +74,7 @@ func (ck *Checker) grantOver(e core.Event, now bool) {
 	}
 }
 
-// believed checks that a loss is final: who was told once that its grant is lost
-// is never told again that it holds (B10).
+// believed checks that a client never holds a grant again after seeing it as lost.
 func (ck *Checker) believed(h *workload.Grant, holds bool) {
 	if holds && ck.lost[h] {
 		ck.Violate(spec.Revived, "%s was told that grant %d is lost, and then that it holds", h.Session.Client.Name, h.Number)
@@ -83,15 +82,14 @@ func (ck *Checker) believed(h *workload.Grant, holds bool) {
 	ck.lost[h] = ck.lost[h] || !holds
 }
 
-// revokesNow notes that an operator frees a grant at once: it breaks the
-// promise, and is the checkers' only exception (B11).
+// revokesNow records an immediate revoke, which overrides the lease.
 func (ck *Checker) revokesNow(number, generation uint64) {
 	ck.freed[generation] = true
 	ck.clients.revokedNow[number] = true
 	ck.exemptGrant(number)
 }
 
-// breaks says that no promise stands for a grant any more.
+// exemptGrant records that a grant may end while its client relies on it.
 func (ck *Checker) exemptGrant(number uint64) {
 	ck.history.mayEnd(number, ck.w.Now)
 	if g := ck.history.grants[number]; g != nil {

@@ -16,28 +16,26 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// mostSearch is after how many steps a search for an order gives up: the check
-// of that lock is undecided. It is a number of steps and no time, so that a seed
-// has the same result everywhere.
+// maxSearchSteps is when a search gives up as undecided. It counts steps rather than time, so
+// that a seed has the same result on every machine.
 const maxSearchSteps = 300_000
 
-// forever is when a call ends that was never answered.
+// forever is the return time of a call without a response.
 const forever = time.Duration(math.MaxInt64)
 
-// A tale is what clients saw of all locks.
+// A history is what clients saw of all locks.
 type history struct {
 	grants       map[uint64]*grantRecord
-	order        []uint64 // of grants, as the log has them
+	order        []uint64 // of grants in the log
 	asked        map[requestID]time.Duration
 	observations []observation
-	from         time.Duration // what was called before is not part of it
+	from         time.Duration // the latest restore; earlier calls are ignored
 }
 
-// A granting is one grant, from outside. Its beginning lies somewhere between
-// the call and the first sign of it: the answer, or a member that applied it.
-// Its end lies between the moment at which its client stopped believing in it,
-// or may have, and the first sign of that. What nobody was told of may end from
-// the call on.
+// A grantRecord bounds a grant in time. It begins between the call and the first evidence of it:
+// a response, or a member applying it. It ends between the time at which its client may have
+// stopped relying on it and the first evidence of the end. A grant that no client received may
+// end at any time after the call.
 type grantRecord struct {
 	number, token          uint64
 	lock                   string
@@ -45,12 +43,12 @@ type grantRecord struct {
 	shared                 bool
 	limit                  int
 	asked, seen            time.Duration
-	earliestEnd, latestEnd time.Duration // forever: there was none
-	known                  bool          // its client was told
-	exempt                 bool          // an operator frees it at once
+	earliestEnd, latestEnd time.Duration // forever if there is none
+	known                  bool          // its client received it
+	exempt                 bool          // from the lease guarantee
 }
 
-// A look is a read that was answered, or a try that found the lock taken.
+// An observation is a read, or a try-acquire that found the lock taken.
 type observation struct {
 	lock     string
 	from, to time.Duration
@@ -63,11 +61,9 @@ func newHistory() history {
 	return history{grants: map[uint64]*grantRecord{}, asked: map[requestID]time.Duration{}}
 }
 
-// begins keeps that a client asked.
 func (t *history) requested(at requestID, now time.Duration) { t.asked[at] = now }
 
-// logged keeps a grant that stands in the log: whether its client was told or
-// not, it may have been there.
+// logged records a grant in the log, which its client may never receive.
 func (t *history) logged(e core.Event, by requestID, limit int, now time.Duration) {
 	asked := t.asked[by]
 	t.order = append(t.order, e.Grant)
@@ -77,8 +73,7 @@ func (t *history) logged(e core.Event, by requestID, limit int, now time.Duratio
 	}
 }
 
-// told keeps that a client was told of its grant. From now on it ends when the
-// client says so, or stops believing in it.
+// received records that a client got its grant, which then lasts until the client gives it up.
 func (t *history) received(number uint64, now time.Duration, outside bool) {
 	if g := t.grants[number]; g != nil && !g.known {
 		g.known, g.seen = true, min(g.seen, now)
@@ -88,21 +83,21 @@ func (t *history) received(number uint64, now time.Duration, outside bool) {
 	}
 }
 
-// mayEnd keeps that a grant may end from an instant on.
+// mayEnd records that a grant may end from a time on.
 func (t *history) mayEnd(number uint64, at time.Duration) {
 	if g := t.grants[number]; g != nil {
 		g.earliestEnd = min(g.earliestEnd, at)
 	}
 }
 
-// hasEnded keeps that a release was answered, or that a member applied the end.
+// hasEnded records evidence that a grant has ended.
 func (t *history) hasEnded(number uint64, at time.Duration) {
 	if g := t.grants[number]; g != nil {
 		g.latestEnd = min(g.latestEnd, at)
 	}
 }
 
-// stops records that a client no longer relies on a grant. If the client was paused,
+// stopped records that a client no longer relies on a grant. If the client was paused,
 // that began at its deadline. Its clock's rate may have changed since, so the
 // estimate errs on the early side.
 func (ck *Checker) stopped(h *workload.Grant) {
@@ -110,7 +105,7 @@ func (ck *Checker) stopped(h *workload.Grant) {
 	ck.history.mayEnd(h.Number, max(0, ck.w.Now-late*3/2))
 }
 
-// histories checks what clients saw of each lock.
+// checkHistories checks each lock's history for linearizability.
 func (ck *Checker) checkHistories() {
 	for _, l := range ck.w.Locks {
 		ops := ck.history.operations(l.Name)
@@ -129,7 +124,6 @@ func (ck *Checker) checkHistories() {
 	}
 }
 
-// operations are those of a lock.
 func (t *history) operations(lock string) (ops []porcupine.Operation) {
 	for _, n := range t.order {
 		g := t.grants[n]
@@ -154,18 +148,17 @@ type (
 	endOp   struct{ g *grantRecord }
 )
 
-// search looks for an order in which one lock, that a child could keep, would
-// have given all these answers.
+// search looks for an order of the operations that a sequential lock allows.
 func search(ops []porcupine.Operation) porcupine.CheckResult {
 	steps, seed := 0, maphash.MakeSeed()
-	book, before := indexGrants(ops)
+	records, before := indexGrants(ops)
 	model := porcupine.Model{
 		Init: func() any { return "" },
 		Step: func(state, input, _ any) (bool, any) {
 			if steps++; steps > maxSearchSteps {
 				return false, state
 			}
-			next, ok := step(book, before, state.(string), input)
+			next, ok := step(records, before, state.(string), input)
 			return ok, next
 		},
 		Hash: func(state any) uint64 { return maphash.String(seed, state.(string)) },
@@ -180,13 +173,13 @@ func search(ops []porcupine.Operation) porcupine.CheckResult {
 	return porcupine.Illegal
 }
 
-// books are the grants of a history, and which one comes before which.
-func indexGrants(ops []porcupine.Operation) (book map[uint64]*grantRecord, before map[uint64]uint64) {
-	book, before = map[uint64]*grantRecord{}, map[uint64]uint64{}
+// indexGrants returns the grants of a history by number, and the predecessor of each.
+func indexGrants(ops []porcupine.Operation) (records map[uint64]*grantRecord, before map[uint64]uint64) {
+	records, before = map[uint64]*grantRecord{}, map[uint64]uint64{}
 	var numbers []uint64
 	for _, o := range ops {
 		if g, ok := o.Input.(grantOp); ok {
-			book[g.g.number] = g.g
+			records[g.g.number] = g.g
 			numbers = append(numbers, g.g.number)
 		}
 	}
@@ -194,18 +187,17 @@ func indexGrants(ops []porcupine.Operation) (book map[uint64]*grantRecord, befor
 	for i, n := range numbers[min(1, len(numbers)):] {
 		before[n] = numbers[i]
 	}
-	return book, before
+	return records, before
 }
 
-// step is the naive model. Its state is a string: the highest number so far, then
-// the numbers of the holders, in order. Numbers rise, so that each grant comes
-// right after the one before it.
-func step(book map[uint64]*grantRecord, before map[uint64]uint64, state string, input any) (next string, ok bool) {
+// step is the sequential model. Its state is a string: the highest grant number, then those of
+// the holders. Grants happen in the order of their numbers.
+func step(records map[uint64]*grantRecord, before map[uint64]uint64, state string, input any) (next string, ok bool) {
 	last, holders := unpack(state)
 	switch x := input.(type) {
 	case grantOp:
 		g := x.g
-		if before[g.number] != last || !g.fits(book, holders) {
+		if before[g.number] != last || !g.fits(records, holders) {
 			return state, false
 		}
 		return pack(g.number, append(holders, g.number)), true
@@ -221,13 +213,13 @@ func step(book map[uint64]*grantRecord, before map[uint64]uint64, state string, 
 		}
 		return state, slices.Equal(holders, x.holders)
 	}
-	panic(fmt.Sprintf("sim: operation %T", input)) // a mistake of this package
+	panic(fmt.Sprintf("sim: operation %T", input))
 }
 
-// fits reports whether a grant may stand beside the holders.
-func (g *grantRecord) fits(book map[uint64]*grantRecord, holders []uint64) bool {
+// fits reports whether a grant is compatible with the holders.
+func (g *grantRecord) fits(records map[uint64]*grantRecord, holders []uint64) bool {
 	for _, n := range holders {
-		o := book[n]
+		o := records[n]
 		beside := g.shared && o.shared && g.token == o.token
 		if g.limit > 1 {
 			beside = g.slot != o.slot
@@ -259,10 +251,9 @@ func unpack(state string) (last uint64, holders []uint64) {
 	return last, holders
 }
 
-// looked keeps what a read said.
 func (ck *Checker) lockRead(l *workload.Lock, v core.LockView, from time.Duration) {
 	if v.HolderCount != len(v.Holders) {
-		return // cut short
+		return // the list is truncated
 	}
 	ck.Counts.Reads++
 	k := observation{lock: l.Name, from: from, to: ck.w.Now}
@@ -273,11 +264,11 @@ func (ck *Checker) lockRead(l *workload.Lock, v core.LockView, from time.Duratio
 	ck.history.observations = append(ck.history.observations, k)
 }
 
-// declined keeps that a try found its lock taken. One that may be closed says
-// nothing by that.
+// declined records a try-acquire that found its lock taken. It ignores locks that can be closed,
+// for which a refusal does not imply a holder.
 func (ck *Checker) declined(q *workload.Request, a *world.Response) {
 	if q == nil || a == nil || a.Result.Refusal == nil || q.Session.Cloned {
-		return // a clone may be told what its other half asked under the same name
+		return // a clone may get the response to its twin's request of the same ID
 	}
 	reason, l := a.Result.Refusal.Reason, q.Lock
 	if reason != core.Busy && reason != core.HeldByYou || l.Delay > 0 || l.OncePer > 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// history builds operations by hand; times are in milliseconds.
+// testHistory builds operations. Times are in milliseconds.
 type testHistory struct {
 	grants map[uint64]*grantRecord
 	ops    []porcupine.Operation
@@ -27,7 +27,7 @@ func (h *testHistory) add(input any, from, to int) *testHistory {
 	return h
 }
 
-// grant is one that was asked for and told at these times; a negative one is never.
+// grant adds a grant with its call and return times. A negative time is never.
 func (h *testHistory) grant(n uint64, from, to int, change ...func(*grantRecord)) *testHistory {
 	g := &grantRecord{number: n, token: n, limit: h.limit}
 	for _, c := range change {
@@ -55,7 +55,6 @@ func sharing(token uint64) func(*grantRecord) {
 
 func atSlot(n uint32) func(*grantRecord) { return func(g *grantRecord) { g.slot = n } }
 
-// What one lock can have done is accepted, what it cannot is not.
 func TestSearch(t *testing.T) {
 	for name, c := range map[string]struct {
 		h    *testHistory
@@ -101,32 +100,32 @@ func TestSearchGivesUp(t *testing.T) {
 	}
 }
 
-// What is kept of a world becomes the operations that the search looks at.
+// Recorded grants become the operations of the search.
 func TestHistory(t *testing.T) {
-	tale := newHistory()
+	h := newHistory()
 	by := requestID{session: 1, request: req(1)}
-	tale.requested(by, 1)
+	h.requested(by, 1)
 	s := newScript()
 	e := got(1, 1, "plain", 7).events[0]
-	tale.logged(e, by, 1, 5)
-	if g := tale.grants[7]; g.asked != 1 || g.seen != 5 || g.earliestEnd != 1 || g.latestEnd != forever {
+	h.logged(e, by, 1, 5)
+	if g := h.grants[7]; g.asked != 1 || g.seen != 5 || g.earliestEnd != 1 || g.latestEnd != forever {
 		t.Errorf("a grant that nobody was told of: %+v", g)
 	}
-	tale.received(7, 6, false)
-	if g := tale.grants[7]; g.seen != 5 || g.earliestEnd != forever {
+	h.received(7, 6, false)
+	if g := h.grants[7]; g.seen != 5 || g.earliestEnd != forever {
 		t.Errorf("a grant that its client was told of: %+v", g)
 	}
-	tale.mayEnd(7, 9)
-	tale.hasEnded(7, 12)
-	if g := tale.grants[7]; g.earliestEnd != 9 || g.latestEnd != 12 {
+	h.mayEnd(7, 9)
+	h.hasEnded(7, 12)
+	if g := h.grants[7]; g.earliestEnd != 9 || g.latestEnd != 12 {
 		t.Errorf("a grant that ended: %+v", g)
 	}
-	if n := len(tale.operations("plain")); n != 2 {
+	if n := len(h.operations("plain")); n != 2 {
 		t.Errorf("%d operations, want a beginning and an end", n)
 	}
-	tale.from = 2
-	if n := len(tale.operations("plain")); n != 0 {
-		t.Errorf("%d operations of before the service began anew", n)
+	h.from = 2
+	if n := len(h.operations("plain")); n != 0 {
+		t.Errorf("%d operations from before the restore", n)
 	}
 	if s.w.checker.checkHistories(); s.w.checker.Counts.Histories != 0 {
 		t.Errorf("histories of nothing: %+v", s.w.checker.Counts)

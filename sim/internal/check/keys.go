@@ -99,7 +99,7 @@ func (k *keyChecker) apply(a replica.Applied, s *keyspace.Store) {
 	}
 }
 
-// transact models the transactions of keyClient.write.
+// transact models the transactions of the key clients.
 func (k *keyChecker) transact(t *keyspace.Txn) writeOutcome {
 	put := t.Then[0].(*keyspace.Put)
 	keys, changed := maps.Clone(k.states[k.revision]), []string{string(put.Key)}
@@ -156,7 +156,7 @@ func (k *keyChecker) restored(before, after *keyspace.Store) {
 }
 
 // acknowledge takes the revision of a response. floor is the highest one that any
-// client had been told before the call.
+// client had received before the call.
 func (k *keyChecker) acknowledge(revision, floor int64) {
 	if revision < floor {
 		k.ck.Violate(spec.KeysLinearizable, "a response has revision %d, but %d was acknowledged before the call", revision, floor)
@@ -232,7 +232,6 @@ func (k *keyChecker) cancelled(next int64) {
 	}
 }
 
-// outcomeOf summarizes the result of a write.
 func outcomeOf(r *core.KeyResult) writeOutcome {
 	return writeOutcome{r.Revision, r.Succeeded, r.Err != nil}
 }

@@ -9,7 +9,8 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// role notes who leads.
+// elected checks that a new leader has applied an entry of its own term. Before that it does not
+// know what it inherited.
 func (ck *Checker) elected(s *world.Server, r replica.Role) {
 	if ck.w.IsStray(s) {
 		return
@@ -70,22 +71,22 @@ func (ck *Checker) undisturbed(lead *world.Server) func() bool {
 	return func() bool { return healthy && w.FaultNumber == ordinal }
 }
 
-// keeps counts for how many bursts in a row a leader has kept its office that
-// should have handed over, and objects to the fifth.
+// checkPausedLeader counts the consecutive bursts in which a mostly paused leader should have
+// transferred leadership, and reports the fifth.
 func (ck *Checker) checkPausedLeader(s *world.Server, bursts int) int {
 	const window = 10 * time.Second
 	since := ck.w.Now - window
-	stood := time.Duration(0)
+	paused := time.Duration(0)
 	for _, p := range s.Pauses {
-		stood += max(0, p.To-max(p.From, since))
+		paused += max(0, p.To-max(p.From, since))
 	}
-	// By its own clock it is more than half.
+	// 70% of true time is more than half on any server's clock.
 	busy := len(ck.audit.live) > 0 && ck.audit.idle < since
-	if stood < window*7/10 || !s.Leading || s.LeaderSince > since || !busy || s.Loop.Health().TransferAt != 0 || s.Loop.Successor() == 0 {
+	if paused < window*7/10 || !s.Leading || s.LeaderSince > since || !busy || s.Loop.Health().TransferAt != 0 || s.Loop.Successor() == 0 {
 		return 0
 	}
 	if bursts++; bursts == 5 {
-		ck.Violate(spec.PausedLeader, "%s was paused for %v of %v but did not transfer leadership", s.Name, stood, window)
+		ck.Violate(spec.PausedLeader, "%s was paused for %v of %v but did not transfer leadership", s.Name, paused, window)
 	}
 	return bursts
 }

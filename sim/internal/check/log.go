@@ -13,14 +13,13 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// How often the dear checks are made.
+// Intervals of the expensive checks.
 const (
 	hashEvery  = 64 // entries
 	checkEvery = 16
 )
 
-// A logBook is what the members applied, seen from outside: the first who
-// applies an entry writes it down, and every other one is held to it.
+// An appliedLog records each entry when the first member applies it. The others must agree.
 type appliedLog struct {
 	entries map[uint64]entrySummary
 	hashes  map[uint64][32]byte
@@ -29,13 +28,12 @@ type appliedLog struct {
 	clock   core.Clock            // of the latest entry
 	granted map[uint64]core.Event // by number
 	request map[uint64]requestID  // by number
-	entered time.Duration         // when the latest was applied first
-	// suspects reports that a session was suspected after it.
+	entered time.Duration         // when the latest entry was first applied
+	// suspects reports that some session was suspected after that entry.
 	suspects bool
 	recent   []clockSample // of the latest entries, oldest first
 }
 
-// A page is what one entry did.
 type entrySummary struct {
 	term, number uint64
 	clock        core.Clock
@@ -47,10 +45,10 @@ func newAppliedLog() appliedLog {
 	return appliedLog{entries: map[uint64]entrySummary{}, hashes: map[uint64][32]byte{}, granted: map[uint64]core.Event{}, request: map[uint64]requestID{}}
 }
 
-// applied compares an entry with what others applied at its place.
+// applied compares an entry with what other members applied at its index.
 func (ck *Checker) applied(s *world.Server, a replica.Applied) {
 	if ck.w.IsStray(s) {
-		return // its log is another one
+		return // it follows the log from before a restore
 	}
 	b, st, i := &ck.log, s.Replica.State(), a.Entry.Index
 	p := entrySummary{a.Entry.Term, st.LastNumber(), st.Clock(), st.Revision(), len(a.Entry.Commands)}
@@ -65,7 +63,7 @@ func (ck *Checker) applied(s *world.Server, a replica.Applied) {
 	}
 }
 
-// hashed compares a member's state with that of others at the same index.
+// checkHash compares a member's state with that of others at the same index.
 func (ck *Checker) checkHash(s *world.Server) {
 	if ck.w.IsStray(s) {
 		return
@@ -78,7 +76,7 @@ func (ck *Checker) checkHash(s *world.Server) {
 	ck.log.hashes[st.Index()] = h
 }
 
-// first looks at an entry that nobody applied before.
+// firstApplied checks an entry that no member has applied before.
 func (ck *Checker) firstApplied(s *world.Server, a replica.Applied) {
 	b, st := &ck.log, s.Replica.State()
 	if a.Entry.Index != b.last+1 && b.last != 0 {
@@ -92,7 +90,7 @@ func (ck *Checker) firstApplied(s *world.Server, a replica.Applied) {
 	ck.audit.apply(a, st.Clock())
 	ck.keys.apply(a, st.Keys())
 	ck.entered()
-	if len(a.Entry.Commands) > 0 && !slices.ContainsFunc(a.Entry.Commands, changesMembers) { // the others are in flight beside these
+	if len(a.Entry.Commands) > 0 && !slices.ContainsFunc(a.Entry.Commands, changesMembers) { // membership changes bypass the pipeline
 		ck.checkLogClock(a.Entry.Term, st.Clock())
 	}
 	for _, e := range a.Did.Events {
@@ -122,7 +120,8 @@ func (ck *Checker) firstApplied(s *world.Server, a replica.Applied) {
 	}
 }
 
-// end is what must be true when the world was left alone for long enough.
+// Finish checks what must hold after the calm period: a leader, equal states, no overdue action
+// or waiter, and linearizable histories.
 func (ck *Checker) Finish() {
 	if ck.w.Stopped {
 		return
@@ -155,8 +154,7 @@ func (ck *Checker) Finish() {
 		return true
 	})
 	ck.deadlines.all()
-	// A leader, the end of a dead holder, the delay of its lock, and then all
-	// who stand before it in the queue.
+	// Time for an election, a dead holder's expiry, lock-delay, and the earlier waiters.
 	limit := 4*ck.w.TTL + 40*ck.w.Tick + 2*time.Second
 	for _, c := range ck.w.Clients {
 		for _, x := range c.Sessions {
@@ -175,9 +173,8 @@ func changesMembers(c core.Command) bool {
 	return ok
 }
 
-// restored tells that the service began anew after an entry. Its log is
-// another one from there on: what the old one had beyond that never happened,
-// and all sessions are void. Numbers go on rising, whatever was lost.
+// restored starts a new log after index. Later entries of the old log and all sessions are void,
+// but grant numbers must keep rising.
 func (ck *Checker) restored(index uint64, before, after *keyspace.Store) {
 	ck.keys.restored(before, after)
 	old := ck.log
@@ -186,29 +183,29 @@ func (ck *Checker) restored(index uint64, before, after *keyspace.Store) {
 	fresh := newAudit(ck)
 	fresh.raised = true
 	ck.audit, ck.deadlines, ck.history.from = fresh, newDeadlines(ck), ck.w.Now
-	for id := range ck.alive { // each on its own: the order does not matter
+	for id := range ck.alive { // the order does not matter
 		ck.byOperator[id] = true
 	}
 }
 
-// An instant is when an entry was applied first.
+// A clockSample is taken when an entry is first applied.
 type clockSample struct {
-	at    time.Duration
-	clock core.Clock
-	term  uint64
-	timed bool             // sessions lived: a gap is a stall
-	stood world.PauseTotal // of who led then
+	at     time.Duration
+	clock  core.Clock
+	term   uint64
+	timed  bool             // sessions existed, so the leader watched for stalls
+	paused world.PauseTotal // of the leader
 }
 
-// runs checks that the log's clock runs no faster than time, less what its
-// leader stood still (B2, B9). An entry's clock is read when it is proposed,
-// by which time all earlier entries that do not fit in the pipeline were applied.
+// checkLogClock checks that the log's clock runs no faster than true time, less the leader's
+// pauses. An entry's clock is read when it is proposed, by which time all earlier entries that do
+// not fit in the pipeline were applied.
 func (ck *Checker) checkLogClock(term uint64, clock core.Clock) {
 	b, w := &ck.log, ck.w
 	here := clockSample{at: w.Now, clock: clock, term: term, timed: len(ck.audit.live) > 0}
 	lead := leaderOf(w, term)
 	if lead != nil {
-		here.stood = lead.TotalPaused()
+		here.paused = lead.TotalPaused()
 	}
 	depth := 1
 	if w.Pipelined() {
@@ -216,10 +213,10 @@ func (ck *Checker) checkLogClock(term uint64, clock core.Clock) {
 	}
 	if n := len(b.recent); n == depth+1 {
 		took := w.Now - b.recent[0].at
-		stall := w.StallThreshold() // a gap up to this is none
+		stall := w.StallThreshold() // shorter pauses go unnoticed
 		if lead != nil && b.recent[0].term == term && !slices.ContainsFunc(b.recent, func(i clockSample) bool { return !i.timed }) {
-			was := b.recent[0].stood
-			took -= max(0, here.stood.Duration-was.Duration-time.Duration(here.stood.Count-was.Count+1)*2*stall)
+			was := b.recent[0].paused
+			took -= max(0, here.paused.Duration-was.Duration-time.Duration(here.paused.Count-was.Count+1)*2*stall)
 		}
 		limit := took + took*time.Duration(w.Skew)/1_000_000 + time.Millisecond
 		if ran := time.Duration(clock - b.recent[n-1].clock); ran > limit {
@@ -230,7 +227,7 @@ func (ck *Checker) checkLogClock(term uint64, clock core.Clock) {
 	b.recent = append(b.recent, here)
 }
 
-// ledBy is the server that was elected in a term, if it is known.
+// leaderOf returns the server that was elected in a term, or nil.
 func leaderOf(w *workload.Workload, term uint64) *world.Server {
 	i := slices.IndexFunc(w.Servers, func(s *world.Server) bool { return s.Up && s.Replica.Role().Elected && s.Replica.Role().Term == term })
 	if i < 0 {
@@ -239,7 +236,6 @@ func leaderOf(w *workload.Workload, term uint64) *world.Server {
 	return w.Servers[i]
 }
 
-// installed notes that a member took its state from another one.
 func (ck *Checker) installed(s *world.Server) {
 	ck.Reach(spec.SnapshotOverGap)
 	ck.checkHash(s)

@@ -28,8 +28,8 @@ func (ck *Checker) serverDied(s *world.Server) {
 	delete(ck.servers, s)
 }
 
-// proposes checks what a leader proposes: no expiry of a session whose call has
-// lain in its socket for longer than a stall may pass unnoticed (B9).
+// proposing checks that a leader drains its connections after a stall, and expires no session
+// whose keepalive has been unread for longer than the stall threshold.
 func (ck *Checker) proposing(s *world.Server, c core.Command) {
 	e, ok := c.(core.Expire)
 	r, frees := c.(core.Revoke)
@@ -54,8 +54,8 @@ func (ck *Checker) proposing(s *world.Server, c core.Command) {
 	}
 }
 
-// untold checks an answer to a keepalive that arrived while a polite revoke of
-// its session was in flight: it must wait for the revoke (B11).
+// checkRevokeReported checks that a keepalive's response waits for a polite revoke of its session
+// that was in flight when it arrived.
 func (ck *Checker) checkRevokeReported(s *world.Server, m world.Message) {
 	// A turn looks at its keepalives before it proposes, so at the same instant the
 	// keepalive came first.
@@ -76,15 +76,15 @@ func (ck *Checker) checkRevokeReported(s *world.Server, m world.Message) {
 	}
 }
 
-// snapshotWritten checks that a snapshot lies behind its commit index (D4).
+// snapshotWritten checks that a snapshot is not ahead of the durable commit index.
 func (ck *Checker) snapshotWritten(d *world.Disk, index uint64) {
 	if d.Hard.GetCommit() < index {
-		ck.Violate(spec.SnapshotBehind, "%s wrote a snapshot of entry %d, but its durable commit index is %d", d.S.Name, index, d.Hard.GetCommit())
+		ck.Violate(spec.SnapshotBehind, "%s wrote a snapshot of entry %d, but its durable commit index is %d", d.Server.Name, index, d.Hard.GetCommit())
 	}
 }
 
-// speaks checks that a server whose disk hangs says nothing (D2). It looks at its
-// disk at each turn, of which one comes with each tick.
+// sending checks that a server with a stalled disk stops sending. It notices the stall at its
+// next turn, and every tick causes one.
 func (ck *Checker) sending(s *world.Server) {
 	x := ck.stateOf(s)
 	if len(s.DiskJobs) == 0 || s.Now()-s.DiskJobs[0] <= 2*s.Loop.DiskTimeout() {
@@ -92,14 +92,14 @@ func (ck *Checker) sending(s *world.Server) {
 		return
 	}
 	if x.sendingSince = max(x.sendingSince, s.SteadySince); x.sendingSince == s.SteadySince {
-		x.sendingSince = ck.w.Now // since then
+		x.sendingSince = ck.w.Now
 	}
 	if ck.w.Now-x.sendingSince > 4*ck.w.Tick {
 		ck.Violate(spec.StalledDiskSends, "%s sent a message although a write has been stalled for %v", s.Name, s.Now()-s.DiskJobs[0])
 	}
 }
 
-// passes checks that a call which a member passes on comes from its client.
+// forwarding checks that a request is forwarded at most once.
 func (ck *Checker) forwarding(s *world.Server, m world.Message) {
 	ck.Reach(spec.Forwarded)
 	if m.Forwarded {
@@ -107,44 +107,42 @@ func (ck *Checker) forwarding(s *world.Server, m world.Message) {
 	}
 }
 
-// grows counts the batches of entries that a follower hands to its disk after
-// that has said that there is no room for them, and objects to the fifth: those
-// that were under way, or that it wrote while it led, are none of its making.
+// appending counts the batches that a follower submits after its disk reported no room, and
+// reports the fifth. Batches submitted earlier or as leader do not count.
 func (ck *Checker) appending(d *world.Disk, job world.Job) {
-	x := ck.stateOf(d.S)
-	if x.fullSince == 0 || job.Submitted <= x.fullSince || d.S.Replica.Role().Elected {
+	x := ck.stateOf(d.Server)
+	if x.fullSince == 0 || job.Submitted <= x.fullSince || d.Server.Replica.Role().Elected {
 		return
 	}
 	if x.appends++; x.appends == 5 {
-		ck.Violate(spec.NoRoomLeft, "%s still writes entries %v after its disk became full", d.S.Name, d.S.Now()-x.fullSince)
+		ck.Violate(spec.NoRoomLeft, "%s still writes entries %v after its disk became full", d.Server.Name, d.Server.Now()-x.fullSince)
 	}
 }
 
-// checkVolume objects to a node that fills its volume, or keeps refusing work
-// although compaction would leave room for its state. It runs at each
-// measurement, ten times a second while space is low.
+// spaceMeasured reports a node that fills its volume, or keeps refusing work although compaction
+// would leave room for its state. Measurements come ten times a second while space is low.
 func (ck *Checker) spaceMeasured(d *world.Disk) {
-	x := ck.stateOf(d.S)
+	x := ck.stateOf(d.Server)
 	if d.Full.Level() < world.NoGrowth {
 		x.fullSince, x.appends = 0, 0
 	} else if x.fullSince == 0 {
-		x.fullSince = d.S.Now()
+		x.fullSince = d.Server.Now()
 	}
 	if d.Capacity == 0 {
 		return
 	}
-	st := d.S.Replica.State()
+	st := d.Server.Replica.State()
 	unapplied := d.Entries[len(d.Entries)-int(min(d.Last()-min(d.Last(), st.Index()), uint64(len(d.Entries)))):]
 	needs := 2*st.Usage().Snapshot + world.StoredBytes(nil, unapplied) + world.LogReserve*3/2
-	if x.lowChecks++; d.Capacity < needs || d.Full.Level() != 0 || !d.S.Loop.Health().LowSpace {
+	if x.lowChecks++; d.Capacity < needs || d.Full.Level() != 0 || !d.Server.Loop.Health().LowSpace {
 		x.lowChecks = 0
 	}
 	if d.Used() > d.Capacity || x.lowChecks > 50 {
-		ck.Violate(spec.FreesSpace, "%s uses %d of %d bytes and refuses work; its state needs %d", d.S.Name, d.Used(), d.Capacity, needs)
+		ck.Violate(spec.FreesSpace, "%s uses %d of %d bytes and refuses work; its state needs %d", d.Server.Name, d.Used(), d.Capacity, needs)
 	}
 }
 
-// talks checks that two members belong to one service.
+// delivered checks that only members of one cluster exchange messages.
 func (ck *Checker) delivered(a, b *world.Server) {
 	if a.Incarnation != b.Incarnation {
 		ck.Violate(spec.ForeignMember, "%s accepted a message from %s, which belongs to another cluster", b.Name, a.Name)

@@ -10,12 +10,12 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// promises are what clients count on, as they see it.
+// clientView has the sessions and grants that clients have received.
 type clientView struct {
 	sessions   map[core.SessionID]*workload.Session
 	grants     map[uint64]*workload.Grant
-	over       map[uint64]core.Cause // grants that ended otherwise than at once
-	revokedNow map[uint64]bool       // grants that an operator frees at once
+	over       map[uint64]core.Cause // grants that ended, except by an immediate revoke
+	revokedNow map[uint64]bool       // grants with an immediate revoke
 }
 
 func newClientView() clientView {
@@ -24,28 +24,28 @@ func newClientView() clientView {
 	}
 }
 
-// counts reports whether a client still counts on its session: the log may not
-// end it then (B10). Where clocks differ by more than the margin it may.
+// relies reports whether a client relies on its session, which must then not expire. That is not
+// guaranteed if clocks differ by more than the margin.
 func (ck *Checker) relies(s *workload.Session) bool {
 	return s.Client.Up && !s.Over && !ck.exempt(s) && !ck.w.Outside() && s.Machine.Deadline() > s.Client.Now()
 }
 
-// unbound reports whether no promise stands for a session: clones share it, an
-// operator ended it, or the service began anew without it. Gates must do.
+// exempt reports whether only gates protect a session's locks: it was cloned, ended by an
+// operator, or lost in a restore.
 func (ck *Checker) exempt(s *workload.Session) bool { return s.Cloned || ck.byOperator[s.ID] }
 
-// endsSession notes that an operator has a session ended: it breaks the promise
-// for all that the session holds, as a revoke at once does.
+// endsSession records that an operator ends a session, which overrides the leases of its grants
+// as an immediate revoke does.
 func (ck *Checker) endsSession(id core.SessionID) {
 	ck.byOperator[id] = true
-	for n, h := range ck.clients.grants { // each on its own: the order does not matter
+	for n, h := range ck.clients.grants { // the order does not matter
 		if h.Session.ID == id {
 			ck.exemptGrant(n)
 		}
 	}
 }
 
-// opened notes that a client was told of its session.
+// opened checks that a session which a client received exists.
 func (ck *Checker) opened(s *workload.Session) {
 	ck.Counts.Sessions++
 	ck.clients.sessions[s.ID] = s
@@ -54,15 +54,13 @@ func (ck *Checker) opened(s *workload.Session) {
 	}
 }
 
-// sessionSilent notes that a client will not keep its session any longer.
 func (ck *Checker) sessionAbandoned(s *workload.Session) {
 	for _, h := range s.SortedGrants() {
 		ck.stopped(h)
 	}
 }
 
-// answeredAlive notes a promise: the session lives for a TTL from the arrival
-// of the call that is answered.
+// keepaliveAnswered records that a session must live for a TTL from the keepalive's arrival.
 func (ck *Checker) keepaliveAnswered(s *world.Server, m world.Message) {
 	ck.alive[m.Session] = max(ck.alive[m.Session], m.ReadAt)
 	if at, ok := ck.ended[m.Session]; ok && at-m.ReadAt < ck.minLifetime() {
@@ -71,8 +69,7 @@ func (ck *Checker) keepaliveAnswered(s *world.Server, m world.Message) {
 	ck.checkRevokeReported(s, m)
 }
 
-// expired checks that a session's end comes no earlier than its promise, as
-// its servers' clocks measure it.
+// expired checks that a session expires neither too early nor too late.
 func (ck *Checker) expired(id core.SessionID) {
 	ck.Counts.Expired++
 	at, ok := ck.alive[id]
@@ -83,8 +80,7 @@ func (ck *Checker) expired(id core.SessionID) {
 	}
 }
 
-// promised is how long a session lives at least, in true time, from the arrival
-// of a call that is answered alive: a TTL on the fastest clock.
+// minLifetime is a TTL on the fastest clock, in true time.
 func (ck *Checker) minLifetime() time.Duration {
 	return ck.w.TTL*1_000_000/time.Duration(1_000_000+ck.w.Skew) - time.Millisecond
 }
@@ -96,8 +92,7 @@ func (ck *Checker) sessionExpired(id core.SessionID) {
 	}
 }
 
-// settled checks, when a client took in an answer, that it believes in nothing
-// that is over: lost is final.
+// settled checks, after a response, that a client relies on nothing that has ended.
 func (ck *Checker) settled(s *workload.Session) {
 	if _, expired := ck.ended[s.ID]; expired && ck.relies(s) {
 		ck.Violate(spec.GivesUpFirst, "%s relies on session %d, which has expired", s.Client.Name, ck.SessionNumber(s.ID))
@@ -113,13 +108,12 @@ func (ck *Checker) settled(s *workload.Session) {
 	}
 }
 
-// healthyFor is how long a client must have been well, in TTLs, before the loss
-// of its session is the service's fault.
+// healthyFor is how many TTLs without faults make the loss of a session a violation.
 const healthyFor = 3
 
-// sessionOver checks that a healthy session did not die of the service: the
-// client ran, all its servers ran, everybody reached everybody, no message was
-// late or lost, and for half a TTL without a break somebody was in office.
+// sessionOver checks that the service did not lose a healthy session: one whose client and
+// servers ran and reached each other without message faults, under a leader that was stable for
+// half a TTL.
 func (ck *Checker) sessionOver(s *workload.Session, cause watchdog.Cause) {
 	if cause == watchdog.Retired {
 		ck.retired(s)
@@ -155,15 +149,13 @@ func (ck *Checker) sessionOver(s *workload.Session, cause watchdog.Cause) {
 	ck.Violate(spec.Healthy, "%s lost session %d (%v) after %v without faults", s.Client.Name, ck.SessionNumber(s.ID), cause, healthyFor*ck.w.TTL)
 }
 
-// retired checks, when a client ends a session because nothing needs it, that
-// the service agrees: every request has had its final answer, and every grant
-// was released, so that nothing is held by the session, and nothing waits.
+// retired checks that a session which its client ends as unused has no grants or waiters.
 func (ck *Checker) retired(s *workload.Session) {
-	if s.Cloned { // its other half may hold something
+	if s.Cloned { // its twin may hold something
 		return
 	}
 	grants, waits := 0, 0
-	for _, name := range ck.audit.names { // what members applied; one that just started knows less
+	for _, name := range ck.audit.names { // the model, because a restarted member may lag
 		for _, h := range ck.audit.locks[name].holders {
 			if h.session == s.ID {
 				grants++

@@ -1,3 +1,4 @@
+// Package random has the seeded random choices of the simulator.
 package random
 
 import (
@@ -6,17 +7,18 @@ import (
 	"time"
 )
 
-// stream is a source of random numbers of its own for one purpose, so that one
-// purpose that draws more does not change what another one gets.
+// Stream returns a separate source for each purpose, so that drawing more for one does not change
+// the others.
 func Stream(seed uint64, purpose string) *rand.Rand {
 	h := fnv.New64a()
 	h.Write([]byte(purpose))
 	return rand.New(rand.NewPCG(seed, h.Sum64()))
 }
 
+// Pick draws one of the values.
 func Pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-// between draws a duration from a range.
+// Between draws a duration from a range.
 func Between(r *rand.Rand, least, most time.Duration) time.Duration {
 	if most <= least {
 		return least
@@ -24,5 +26,5 @@ func Between(r *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(r.Int64N(int64(most-least)))
 }
 
-// chance is true n times in a million.
+// Chance is true n times in a million.
 func Chance(r *rand.Rand, n int) bool { return n > 0 && r.IntN(1_000_000) < n }

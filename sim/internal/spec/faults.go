@@ -9,13 +9,11 @@ import (
 	"holdfast/sim/internal/random"
 )
 
-// A Fault is one way in which a world is ill, or something that an operator
-// does to it.
+// A Fault is a kind of failure or operator action.
 type Fault uint8
 
-// The faults. The first happen to single messages; their rate is in millionths
-// of all messages. The others are events; their rate is in events a virtual
-// hour.
+// The faults. The first four affect single messages, and their rates are per million messages.
+// The rates of the others are per virtual hour.
 const (
 	Drop         Fault = iota // a message is lost
 	Delay                     // a message takes up to two TTLs
@@ -24,32 +22,32 @@ const (
 	Partition                 // some servers cannot reach some others, perhaps one way only
 	CutClient                 // a client and some servers cannot reach each other
 	SlowLink                  // all messages of one pair take long
-	LoseCall                  // the next few messages of one kind are lost: an acquire, the answer to a release, …
+	LoseCall                  // the next few messages of one kind are lost
 	RepeatCall                // the next few messages of one kind arrive twice
 	Crash                     // a server's machine dies; what it had not synced may be lost
 	CrashAll                  // all servers die at once
 	Kill                      // a server's process dies; what it wrote stays
-	ShutDown                  // a server is stopped, hands over, and comes back
+	ShutDown                  // a server stops gracefully and restarts
 	DiskError                 // a call of a server's store fails
 	DiskFull                  // a server's disk has little or no space for a while
 	DiskSlow                  // each write of a server takes long for a while
 	DiskHang                  // a server's write does not return for a while
-	StopServer                // a server stands still (SIGSTOP)
-	StopAll                   // all servers stand still at once
-	StopClient                // a client stands still
-	StopLong                  // a client stands still for many TTLs, and goes on
-	StopInStep                // a client stands still between its last look and its write
-	HoldWrite                 // a write stands still at the resource, before or inside the guarded step
-	Sleep                     // a machine sleeps: a server's clock stands still as well
+	StopServer                // a server is paused (SIGSTOP)
+	StopAll                   // all servers are paused at once
+	StopClient                // a client is paused
+	StopLong                  // a client is paused for many TTLs
+	StopInStep                // a client is paused between its lease check and its write
+	HoldWrite                 // a write is paused at the resource, before or inside the guarded step
+	Sleep                     // a machine is suspended; a server's clock stops too
 	Freeze                    // a client's machine is frozen, and its clock does not count it
 	Rate                      // a clock's rate changes
 	Jump                      // a clock leaps forward
-	Flap                      // leadership moves, again and again for a while
-	Overload                  // a crowd of requests
+	Flap                      // leadership moves repeatedly for a while
+	Overload                  // a burst of requests
 	Restart                   // a client dies and comes back without its memory
-	Clone                     // a client becomes two, with one memory
+	Clone                     // a client is duplicated with its memory
 	RevokeNow                 // an operator frees a grant at once
-	RevokeAsk                 // an operator asks a holder for a grant
+	RevokeAsk                 // an operator revokes a grant politely
 	EndSession                // an operator ends somebody's session
 	Transfer                  // an operator moves leadership
 	AddMember                 // an operator adds a member
@@ -59,7 +57,7 @@ const (
 	Backup                    // an operator takes a backup
 	Restore                   // the service is lost, and restored from a backup
 	Copy                      // a backup is restored as a copy beside the service, with a domain of its own
-	Recover                   // all servers but one are lost, and it goes on alone
+	Recover                   // all servers but one are lost, and the service is recovered from it
 	Stutter                   // a server runs in short bursts for a while
 	NumFaults
 )
@@ -74,20 +72,19 @@ var faultNames = [NumFaults]string{
 // String returns the fault's name.
 func (f Fault) String() string { return faultNames[f] }
 
-// ofMessages reports that the fault happens to single messages.
+// PerMessage reports whether a fault affects single messages.
 func PerMessage(f Fault) bool { return f <= Reorder }
 
-// rare are faults of which a world has few: they begin much anew.
+// rare faults are so disruptive that few runs have them.
 func (f Fault) rare() bool { return f == Restore || f == Recover || f == Freeze || f == StopLong }
 
 // Rates says how often each fault happens.
 type Rates [NumFaults]int
 
-// drawRates draws which faults a world has: a part of them, so that each world
-// is ill in its own way.
+// drawRates draws a different subset of the faults for each run.
 func drawRates(r *rand.Rand) (out Rates) {
 	if r.IntN(20) == 0 {
-		return out // a healthy world: it must be a dull one
+		return out // a run without faults
 	}
 	for f := range NumFaults {
 		has := r.IntN(4) == 0
@@ -128,7 +125,7 @@ func (r Rates) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// FaultNamed is the fault of that name.
+// FaultNamed returns the fault of that name.
 func FaultNamed(name string) (Fault, bool) {
 	i := slices.Index(faultNames[:], name)
 	return Fault(max(i, 0)), i >= 0

@@ -17,7 +17,7 @@ func (o Ordinals) Has(n int) bool {
 	return ok
 }
 
-// With is o and more.
+// With returns the union of o and more.
 func (o Ordinals) With(more ...int) Ordinals {
 	all := slices.Concat(o, more)
 	slices.SortFunc(all, cmp.Compare[int])
@@ -42,7 +42,7 @@ func (o Ordinals) String() string {
 	return strings.Join(parts, ",")
 }
 
-// mostOrdinals is how many one list may have: more than any world has.
+// maxOrdinals exceeds the number of faults in any run.
 const maxOrdinals = 100_000
 
 // ParseOrdinals reads a list such as "3,7-12".

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A Property is what must hold in every world.
+// A Property must hold in every run.
 type Property string
 
 // The properties. Their values are stable identifiers in JSON output.

@@ -1,3 +1,5 @@
+// Package spec defines a simulation's inputs and verdicts: setups, faults, properties and
+// situations. Package sim exports them, so their fields, methods and values are public API.
 package spec
 
 import (
@@ -9,34 +11,28 @@ import (
 	"holdfast/sim/internal/random"
 )
 
-// A Setup is all that a world is made from. Equal setups give equal worlds,
-// step by step, as long as crypto/rand.Reader is seeded alike (see [Run]).
+// A Setup determines a run, given equally seeded crypto/rand.Readers.
 type Setup struct {
 	Seed    uint64
 	Servers int // 1, 3, 5 or 7 voters at the start
 	Clients int // 2–50
 	Locks   int // 1–20
-	// Faulty is how long faults happen, and Calm how long the world is left
-	// alone after that.
+	// Faults happen for Faulty, and the run then continues without them for Calm.
 	Faulty, Calm time.Duration
-	// TTL and Margin are of every session; Tick is raft's.
+	// TTL and Margin apply to every session; Tick is Raft's.
 	TTL, Margin, Tick time.Duration
-	// Skew is by how much the rate of a clock may differ from true time, in
-	// millionths. Two clocks differ by at most twice that.
-	Skew int
-	// Rates are the faults, each with how often it happens.
+	// Skew is the largest error of a clock's rate, in millionths.
+	Skew  int
 	Rates Rates
-	// EntryCommands, EntryEnds and Pending are the server's bounds of one entry
-	// and of what waits, small enough to be met.
+	// These are the server's limits for one entry and for pending requests, small enough to be
+	// reached.
 	EntryCommands, EntryEnds, Pending int
 	// Release is the cluster version that all servers know at the start.
 	Release uint32
-	// SnapshotEvery is after how many entries a server takes a snapshot.
+	// SnapshotEvery is the number of entries between snapshots.
 	SnapshotEvery uint64
-	// Skip are the faults, by their ordinals in the transcript, that do not
-	// happen; Until, if not 0, is when the world stops; Variant, if not 0,
-	// gives the same world other chances. They make a failure shorter (see
-	// [Shrink]).
+	// These shorten a failure. Skip omits faults by their numbers in the transcript. Until, if
+	// not 0, ends the run early. Variant, if not 0, changes the random choices.
 	Skip    Ordinals
 	Until   time.Duration
 	Variant uint64
@@ -45,13 +41,13 @@ type Setup struct {
 	KeyClients int
 }
 
-// Outside reports that clocks may differ by more than the margin allows for:
-// then two clients may believe at once that they hold, and gates must do (B10).
+// Outside reports that clocks may differ by more than the margin. Two clients may then both
+// believe that they hold a lock, and only gates protect the resource.
 func (s Setup) Outside() bool {
 	return 2*int64(s.Skew)*int64(s.TTL) >= int64(s.Margin)*1_000_000 || s.Rates[Freeze] > 0
 }
 
-// Draw makes the setup of a seed: how large the world is and how ill.
+// Draw returns the setup of a seed.
 func Draw(seed uint64) Setup {
 	r := random.Stream(seed, "setup")
 	s := Setup{
@@ -64,7 +60,7 @@ func Draw(seed uint64) Setup {
 		s.Clients, s.Locks = 2+r.IntN(49), 1+r.IntN(20)
 	}
 	s.Margin = s.TTL / 10
-	// Inside: two clocks differ by less than margin ÷ TTL = 10 %.
+	// Up to 45,000, two clocks differ by less than margin ÷ TTL = 10 %.
 	s.Skew = random.Pick(r, 0, 100, 10_000, 45_000, 45_000, 250_000)
 	s.Rates = drawRates(r)
 	if r.IntN(8) == 0 {
@@ -79,10 +75,9 @@ func Draw(seed uint64) Setup {
 	return s
 }
 
-// crowd makes a world in which much waits for slow disks, while clients are cut
-// off, asked for what they hold, and come back. There an entry holds commands that
-// seldom meet elsewhere, such as a cancel and what grants it: else a run of 500
-// worlds might miss a named situation.
+// crowd makes requests queue behind slow disks while clients are cut off and revoked. Entries
+// then combine commands that seldom meet, such as a cancel and the release that grants it.
+// Without this, 500 runs might miss a situation.
 func (s *Setup) crowd() {
 	s.Servers, s.Clients, s.Locks, s.TTL, s.Margin = 3, 20, 4, time.Second, 100*time.Millisecond
 	s.Rates = Rates{DiskSlow: 3600, RevokeAsk: 3600, CutClient: 7200, StopClient: 3600, Overload: 900, Flap: 900}
@@ -104,8 +99,7 @@ func (s Setup) String() string {
 	return text
 }
 
-// Arguments are those of "holdfast sim" that make this world: its seed, and in
-// what it differs from the one that the seed gives.
+// Arguments returns the arguments with which "holdfast sim" replays this setup.
 func (s Setup) Arguments() []string {
 	d := Draw(s.Seed)
 	args := []string{"--seed", fmt.Sprint(s.Seed)}

@@ -2,8 +2,7 @@ package spec
 
 import "cmp"
 
-// A Situation is something that a run of many worlds must have met, or else it
-// says little.
+// A Situation is a rare state that a large batch of runs must reach.
 type Situation string
 
 // The situations. Their values are stable identifiers in JSON output.
@@ -56,7 +55,7 @@ const (
 	TokenAfterRestore     Situation = "a key token is issued after a restore"
 )
 
-// Situations lists all of them: a run of many worlds must have met each.
+// Situations lists all situations.
 func Situations() []Situation {
 	return []Situation{
 		SilentNode, SnapshotSent, SnapshotOverGap, DrainAfterStall, DrainFinds, UnknownOutcome, DeposedWithExpiry, DeposedWithRevoke,
@@ -91,13 +90,12 @@ var situationText = map[Situation]string{
 	PausedLeaderTransfers: "a mostly paused leader transfers leadership",
 }
 
-// Counts says how much went on in a world.
+// Counts measures the activity of a run.
 type Counts struct {
 	Acquires, Grants, Writes, Refused, Expired, Lost, Sessions int
-	// Reads were answered, and Busy tries found their lock taken.
+	// Answered reads, and try-acquires that found their lock taken.
 	Reads, Busy int
-	// Histories of locks were checked, of so many Operations; of Undecided
-	// histories the search gave up.
+	// Checked lock histories, their operations, and those whose search gave up.
 	Histories, Operations, Undecided int
 	// Answered calls, watched events and distinct tokens of the etcd keyspace.
 	KeyCalls, KeyEvents, KeyTokens int

@@ -10,23 +10,22 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A client is a process of a user: it opens sessions, acquires locks, and
-// writes to what they protect. Each session is the real client machine.
+// A client opens sessions, acquires locks and writes to the resources that they protect.
 type client struct {
 	world.Process
 	w        *Workload
 	ID       int
 	rng      *rand.Rand
-	readRNG  *rand.Rand // of reads
-	secrets  uint64     // counts the secrets that it drew
-	current  *Session   // nil: none is open
+	readRNG  *rand.Rand
+	secrets  uint64   // drawn so far
+	current  *Session // nil: none is open
 	Sessions []*Session
 	opening  bool
-	target   *world.Server // whom it asks
-	extra    int           // pieces of work that an overload added
+	target   *world.Server // the presumed leader
+	extra    int           // workers added by an overload
 }
 
-// boot starts a client without memory.
+// boot starts a client that is down, with no memory.
 func (c *client) boot() {
 	if c.Up {
 		return
@@ -39,7 +38,7 @@ func (c *client) boot() {
 	c.scheduleRead()
 }
 
-// crash is the client's death.
+// Crash ends the client's process.
 func (c *client) Crash() {
 	if !c.Up {
 		return
@@ -53,7 +52,7 @@ func (c *client) Crash() {
 	c.current, c.Sessions = nil, nil
 }
 
-// ask sends a message to the server that is thought to lead.
+// send sends a message to the presumed leader, which it returns.
 func (c *client) send(m world.Message) *world.Server {
 	if c.target == nil {
 		c.target = c.w.AnyServer(c.rng)
@@ -64,7 +63,7 @@ func (c *client) send(m world.Message) *world.Server {
 	return to
 }
 
-// askOnce is ask for a call whose first response goes to done. Duplicates are dropped.
+// sendOnce is send for a call whose first response goes to done.
 func (c *client) sendOnce(m world.Message, done func(world.Response)) {
 	var to *world.Server
 	answered := false
@@ -78,7 +77,7 @@ func (c *client) sendOnce(m world.Message, done func(world.Response)) {
 	to = c.send(m)
 }
 
-// answered is fn, when the client runs.
+// guard defers fn while the client is paused, and drops it if the client has died.
 func (c *client) guard(fn func(world.Response)) func(world.Response) {
 	life := c.Life
 	return func(a world.Response) {
@@ -88,7 +87,7 @@ func (c *client) guard(fn func(world.Response)) func(world.Response) {
 	}
 }
 
-// learn looks at who an answer says leads.
+// redirect changes the target after a response that asks for a retry.
 func (c *client) redirect(from *world.Server, a world.Response) {
 	if c.target != from || !a.Retry {
 		return
@@ -101,11 +100,11 @@ func (c *client) redirect(from *world.Server, a world.Response) {
 		c.target = c.w.AnyServer(c.rng)
 	}
 	if s := c.current; s != nil && c.target != from {
-		s.perform(s.Machine.Hurry(s.moment()), nil) // it meets a new leader (B6)
+		s.perform(s.Machine.Hurry(s.moment()), nil) // a new leader needs a keepalive at once
 	}
 }
 
-// open opens a session, and then does what is to be done with it.
+// open opens a session unless the client has one.
 func (c *client) open() {
 	if c.opening || c.current != nil {
 		return
@@ -118,8 +117,7 @@ func (c *client) open() {
 	c.tryOpen(secret)
 }
 
-// tryOpen sends an open again and again, each time counted from its own start
-// (B10).
+// tryOpen repeats an open until it succeeds. The lease counts from the sending of that attempt.
 func (c *client) tryOpen(secret [32]byte) {
 	sent := c.Now()
 	answered := false
@@ -139,7 +137,7 @@ func (c *client) tryOpen(secret [32]byte) {
 		}
 		c.redirect(to, a)
 		switch {
-		case a.Lost: // it was open and has ended: another secret
+		case a.Lost: // the session has already ended; use another secret
 			answered, c.opening = true, false
 			c.open()
 		case a.Retry || a.Result.Status == core.Refused:
@@ -161,7 +159,6 @@ func (c *client) tryOpen(secret [32]byte) {
 	})
 }
 
-// opened begins a session.
 func (c *client) opened(id core.SessionID, sent time.Duration) {
 	s := &Session{
 		Client: c, ID: id, Machine: watchdog.New(c.w.settings(), sent),
@@ -179,8 +176,7 @@ func (c *client) opened(id core.SessionID, sent time.Duration) {
 	s.setTimer()
 }
 
-// lookLater lets a client read a lock now and then, linearizably. Its source of
-// random numbers is its own.
+// scheduleRead reads or deletes a random lock now and then.
 func (c *client) scheduleRead() {
 	c.After(random.Between(c.readRNG, 0, c.w.TTL), func() {
 		if c.w.Healed {
@@ -195,7 +191,7 @@ func (c *client) scheduleRead() {
 	})
 }
 
-// look makes a linearizable read of a lock.
+// readLock makes a linearizable read of a lock.
 func (c *client) readLock(l *Lock) {
 	from := c.w.Now
 	c.sendOnce(world.Message{Call: world.CallRead, Lock: l.Name}, func(a world.Response) {
@@ -205,8 +201,7 @@ func (c *client) readLock(l *Lock) {
 	})
 }
 
-// erase deletes a lock's value, and with it the lock, whoever uses it. The
-// answer does not matter.
+// deleteLock tries to delete a lock, whether or not it is in use, and ignores the response.
 func (c *client) deleteLock(l *Lock) {
 	c.send(world.Message{Call: world.CallCommand, Cmd: core.Delete{Lock: l.Name}, Respond: func(world.Response) {}})
 }

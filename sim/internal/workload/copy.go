@@ -14,9 +14,8 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// copyBeside makes a copy of the service from its latest backup, with a domain
-// of its own. Somebody uses it by mistake, and shows its token to a gate; or the
-// gate is moved there, for a drill.
+// startCopy restores the latest backup as a copy with its own domain, and offers a token of the
+// copy to a gate, which must refuse it. Sometimes the gate is then moved to the copy.
 func (w *Workload) startCopy(r *rand.Rand) {
 	if len(w.operator.backups) == 0 {
 		return
@@ -33,7 +32,7 @@ func (w *Workload) startCopy(r *rand.Rand) {
 	}
 	l := w.Locks[r.IntN(len(w.Locks))]
 	if l.Active != world.Domain {
-		return // it is at another copy
+		return // its gate serves another copy
 	}
 	w.LogFault(spec.Copy, "of entry %d", st.Index())
 	did, err := st.Apply(core.Entry{Index: st.Index() + 1, Term: 1 << 40, Header: core.Header{Clock: st.Clock()}, Commands: []core.Command{
@@ -62,9 +61,8 @@ func (w *Workload) startCopy(r *rand.Rand) {
 	}
 }
 
-// drill moves a lock's gate to a copy of the service, as before a real move, and
-// after a while back (E4). Meanwhile the gate refuses whoever holds the lock
-// here.
+// moveGate moves a lock's gate to a copy of the service for a while, during which it refuses the
+// holders of the original.
 func (w *Workload) moveGate(l *Lock, there fence.Token, long time.Duration) {
 	seen := l.state().Tokens(world.Domain)
 	l.Slots[there.Slot].enter(Access{Since: w.Now, admit: func() func() {
@@ -80,8 +78,7 @@ func (w *Workload) moveGate(l *Lock, there fence.Token, long time.Duration) {
 	}})
 }
 
-// moveBack makes the service's own domain the active one again, by the token of
-// who arms the gate first.
+// moveBack returns the gate to the original domain, with the token of the first holder to arm it.
 func (l *Lock) moveBack(h *Grant) {
 	err := l.move(fence.Move{From: l.Active, Expected: l.state().Tokens(l.Active), To: world.Domain, Token: h.Token})
 	h.Session.Client.Logf("moves the gate of %s back by token %d: %v", l.Name, h.Token.Number, err)
@@ -91,7 +88,7 @@ func (l *Lock) moveBack(h *Grant) {
 	}
 }
 
-// state is what the gate of a lock remembers, of all slots.
+// state returns the gate's state for all slots.
 func (l *Lock) state() fence.State {
 	s := fence.State{Guard: l.guard(), Active: l.Active}
 	for _, r := range l.Slots {
@@ -102,8 +99,7 @@ func (l *Lock) state() fence.State {
 	return s
 }
 
-// move makes another domain the active one, in one step at the resource. The
-// marks of the domain that it leaves stay.
+// move atomically changes the active domain, keeping the marks of the old one.
 func (l *Lock) move(m fence.Move) error {
 	if err := fence.JudgeMove(l.state(), m); err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// planFaults plans when each fault happens first.
+// ScheduleFaults schedules the faults of the setup.
 func (w *Workload) ScheduleFaults() {
 	if w.Rates[spec.Kill]+w.Rates[spec.Partition] > 0 {
 		w.Misreport(random.Stream(w.Seed, "misreports"))
@@ -25,14 +25,14 @@ func (w *Workload) ScheduleFaults() {
 	}
 }
 
-// planFault plans the next time that a fault happens, and the ones after it.
+// scheduleFault schedules the next occurrence of a fault, which schedules the one after it.
 func (w *Workload) scheduleFault(f spec.Fault, r *rand.Rand) {
 	mean := float64(time.Hour) / float64(w.Rates[f])
 	w.After(time.Duration(mean*r.ExpFloat64()), func() {
 		if w.Healed {
 			return
 		}
-		w.FaultNumber++ // each has a stream of its own: one that is left out shifts no other
+		w.FaultNumber++ // each has its own random source, so skipping one shifts no other
 		if own := rand.New(rand.NewPCG(r.Uint64(), r.Uint64())); !w.Skip.Has(w.FaultNumber) {
 			w.injectFault(f, own)
 		}
@@ -40,13 +40,12 @@ func (w *Workload) scheduleFault(f spec.Fault, r *rand.Rand) {
 	})
 }
 
-// happen lets a fault happen.
 func (w *Workload) injectFault(f spec.Fault, r *rand.Rand) {
 	s, c := w.AnyServer(r), w.Clients[r.IntN(len(w.Clients))]
 	if lead := w.Leader(); lead != nil && r.IntN(2) == 0 {
-		s = lead // the one whom it hurts
+		s = lead
 	}
-	p := &s.Process // one of the two
+	p := &s.Process
 	if r.IntN(2) == 0 {
 		p = &c.Process
 	}
@@ -99,9 +98,7 @@ func (w *Workload) injectFault(f spec.Fault, r *rand.Rand) {
 	}
 }
 
-// inStep has the next writer stand still between its last look and its write,
-// or the next write at the resource, until everything that it believed may be
-// wrong.
+// planWritePause pauses the next writer after its lease check, or the next write at the resource.
 func (w *Workload) planWritePause(f spec.Fault, long time.Duration) {
 	w.Logf("planned %v: the next, for %v", f, long)
 	if f == spec.StopInStep {
@@ -111,7 +108,7 @@ func (w *Workload) planWritePause(f spec.Fault, long time.Duration) {
 	}
 }
 
-// takeStop is how long the next one stands still; 0: not at all.
+// takePause returns the next planned pause, or 0.
 func takePause(from *[]time.Duration) (long time.Duration) {
 	if len(*from) > 0 {
 		long, *from = (*from)[0], (*from)[1:]
@@ -119,7 +116,7 @@ func takePause(from *[]time.Duration) (long time.Duration) {
 	return long
 }
 
-// overload lets every client want a lot at once.
+// overload adds workers to every client.
 func (w *Workload) overload(r *rand.Rand) {
 	w.LogFault(spec.Overload, "")
 	for _, c := range w.Clients {
@@ -132,11 +129,9 @@ func (w *Workload) overload(r *rand.Rand) {
 	}
 }
 
-// clone makes two clients of one: a snapshot of its machine was started beside
-// it. Both have one memory, and act as the same session. The copy's connections
-// are broken: what was under way there gets no answer. After a while somebody
-// notices, and ends both: what one acquired the other does not know, and would
-// keep alive for ever.
+// Clone starts a snapshot of a client's machine beside it. Both use the same sessions, and the
+// clone's pending calls get no response. After a while both are stopped, because each would keep
+// the other's grants alive for ever.
 func (w *Workload) Clone(c *client, long time.Duration) {
 	if !c.Up || c.Paused > 0 || len(w.Clients) > 100 {
 		return

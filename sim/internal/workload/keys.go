@@ -14,6 +14,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
+// KeyQueue is the prefix under which key clients queue for a lock.
 const KeyQueue = "queue/"
 
 // keyClient uses the etcd keyspace: it writes, reads and watches keys, and queues
@@ -149,7 +150,7 @@ func (c *keyClient) read(key []byte) {
 
 func queueKey(lease int64) []byte { return fmt.Append(nil, KeyQueue, lease) }
 
-// leaseSession is even, and native session IDs are odd.
+// LeaseSession is even, and native session IDs are odd.
 func LeaseSession(lease int64) core.SessionID { return core.SessionID(2 * lease) }
 
 // renew sends a keepalive, or takes a new lease and joins the queue.

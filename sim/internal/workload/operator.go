@@ -14,18 +14,16 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// An operator is a process without a session. It does one thing to the
-// membership at a time, as the procedures say.
+// An operator is a client without a session. It makes one membership change at a time.
 type operator struct {
 	world.Process
 	w         *Workload
 	busy      bool            // with a change of membership
-	backups   []*world.Backup // the latest last
-	restoring bool            // a restore is under way
-	above     uint64          // lowest number that a restore printed: --above for the next
+	backups   []*world.Backup // oldest first
+	restoring bool
+	above     uint64 // printed by the latest restore, and passed as --above to the next
 }
 
-// order has an operator do something.
 func (w *Workload) operate(f spec.Fault, r *rand.Rand) {
 	switch f {
 	case spec.RevokeNow, spec.RevokeAsk:
@@ -53,13 +51,11 @@ func (w *Workload) operate(f spec.Fault, r *rand.Rand) {
 	}
 }
 
-// record is the audit record of an order.
 func (w *Workload) auditRecord(call string) *core.Audit {
 	return &core.Audit{AuditCall: core.AuditCall{Call: call, By: "operator", Credential: "sim", Count: 1}}
 }
 
-// revoke takes a grant back, politely or at once; a revoke at once arms the
-// gate with the number that it burnt (B11).
+// revoke revokes a grant. An immediate revoke also arms the gate with its revocation token.
 func (w *Workload) revoke(f spec.Fault, r *rand.Rand) {
 	s := w.Leader()
 	if s == nil {
@@ -93,7 +89,7 @@ func (w *Workload) revoke(f spec.Fault, r *rand.Rand) {
 	}}, 3)
 }
 
-// endSession ends the session of somebody who holds.
+// endSession ends a holder's session.
 func (w *Workload) endSession(r *rand.Rand) {
 	s := w.Leader()
 	if s == nil {
@@ -109,7 +105,6 @@ func (w *Workload) endSession(r *rand.Rand) {
 	w.operator.send(s, world.Message{Call: world.CallCommand, Cmd: core.End{ID: h.Session, Operator: true, By: "operator"}, Audit: w.auditRecord("end"), Respond: func(world.Response) {}}, 3)
 }
 
-// transfer moves leadership.
 func (w *Workload) transfer(r *rand.Rand) {
 	s := w.Leader()
 	if s == nil || len(w.Servers) < 2 {
@@ -119,8 +114,7 @@ func (w *Workload) transfer(r *rand.Rand) {
 	w.operator.send(s, world.Message{Call: world.CallTransfer, Respond: func(world.Response) {}}, r.IntN(2))
 }
 
-// addMember starts a new machine and tells the cluster of it. It is a learner
-// until it has caught up.
+// addMember adds a new server, which is a learner until it has caught up.
 func (w *Workload) addMember(r *rand.Rand) {
 	if !w.canChangeMembers() || len(w.Servers) >= 9 {
 		return
@@ -130,14 +124,14 @@ func (w *Workload) addMember(r *rand.Rand) {
 	w.admit(s)
 }
 
-// admit has a machine that waits added to the cluster.
+// admit adds a waiting server to the cluster.
 func (w *Workload) admit(s *world.Server) {
 	m := w.Member(w.Setup.Servers+int(s.ID), s.ID)
 	w.changeMembers(replica.Change{Kind: replica.AddLearner, Member: m}, replica.ErrMemberExists, func(bool) { w.operator.busy = false })
 }
 
-// changeMembers asks the leader for a change until it is made, or refused for
-// good; same is the refusal that says that it was made before.
+// changeMembers retries a change until it succeeds or is refused. same is the error that means
+// that an earlier attempt succeeded.
 func (w *Workload) changeMembers(c replica.Change, same error, then func(done bool)) {
 	w.operator.busy = true
 	tries := 0
@@ -148,7 +142,7 @@ func (w *Workload) changeMembers(c replica.Change, same error, then func(done bo
 		tries++
 		switch {
 		case incarnation != w.Incarnation:
-			return // what it was a member of is no more
+			return // the cluster was replaced by a restore
 		case tries > 60:
 			then(false)
 			return
@@ -178,7 +172,6 @@ func (w *Workload) changeMembers(c replica.Change, same error, then func(done bo
 	ask()
 }
 
-// removeMember removes a member that is not needed.
 func (w *Workload) removeMember(r *rand.Rand) {
 	s := w.AnyServer(r)
 	if s == nil || s.Joining || !w.canChangeMembers() || w.voters() < 3 {
@@ -187,7 +180,7 @@ func (w *Workload) removeMember(r *rand.Rand) {
 	w.LogFault(spec.RemoveMember, "%s", s.Name)
 	w.changeMembers(replica.Change{Kind: replica.Remove, Member: core.Member{ID: s.ID}}, replica.ErrNoMember, func(done bool) {
 		w.operator.busy = false
-		if done { // the operator stops it, if it does not know by itself
+		if done { // stop it, in case it has not learned of its removal
 			w.After(random.Between(r, 0, 2*w.TTL), func() {
 				if !s.Gone {
 					s.Decommission()
@@ -197,9 +190,8 @@ func (w *Workload) removeMember(r *rand.Rand) {
 	})
 }
 
-// wipe takes a machine's data. It comes back with a new ID, which the operator
-// adds once the old one is removed: never with the old one, which might vote
-// twice (D7).
+// wipe destroys a server's data and replaces the member. The new one needs a new ID, because the
+// old ID might vote twice.
 func (w *Workload) wipe(r *rand.Rand) {
 	s := w.AnyServer(r)
 	if s == nil || s.Joining || !w.canChangeMembers() || w.voters() < 3 {
@@ -233,8 +225,8 @@ func (w *Workload) upgrade(r *rand.Rand) {
 	s.ShutDown()
 }
 
-// quorate reports whether the operator may change members now: nothing else is
-// under way, somebody leads, and all voters are there.
+// canChangeMembers reports whether the operator is idle, there is a leader, and all members are
+// voters that still exist.
 func (w *Workload) canChangeMembers() bool {
 	lead := w.Leader()
 	if w.operator.busy || w.operator.restoring || lead == nil {
@@ -249,7 +241,7 @@ func (w *Workload) canChangeMembers() bool {
 	return true
 }
 
-// voters is how many there are, as the leader knows.
+// voters returns the number of voters according to the leader.
 func (w *Workload) voters() (n int) {
 	for _, m := range w.Leader().Members {
 		if !m.Learner {
@@ -259,7 +251,7 @@ func (w *Workload) voters() (n int) {
 	return n
 }
 
-// tell sends a message, and sends it again if no answer comes.
+// send sends a message, with up to tries retries if there is no response.
 func (o *operator) send(s *world.Server, m world.Message, tries int) {
 	m.From = &o.Process
 	answered := false

@@ -10,7 +10,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// readAndArm reads, and then raises the mark.
+// readAndArm is the bug of reading before arming the gate.
 func (h *Grant) readAndArm() {
 	fail := func() { h.release(true) }
 	h.callResource(world.GateWrites, func(r *Resource) effect { return respond(world.Response{Version: r.Version}) }, func(read world.Response) {
@@ -25,14 +25,14 @@ func (h *Grant) readAndArm() {
 	}, fail)
 }
 
-// readBare takes a bare number for a token: all else is the gate's own.
+// readBare is the bug of trusting a token's number and ignoring its other fields.
 func (r *Resource) readBare(text string) fence.Token {
 	number, _, _ := strings.Cut(text, "@")
 	n, _ := strconv.ParseUint(number, 10, 64)
 	return fence.Token{Domain: r.lock.Active, Incarnation: 1, Lock: r.lock.Name, Slot: r.slot, Mode: fence.Exclusive, Number: n}
 }
 
-// writeLater has checked, and writes after a while.
+// writeLater is the bug of writing some time after the check.
 func (r *Resource) writeLater(h *Grant, base int) world.Response {
 	r.w.After(random.Between(r.w.Net.Rng, 0, 20*time.Millisecond), func() {
 		if h.Token.Mode == fence.Exclusive {

@@ -13,7 +13,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A lockPlan is one lock of a world: how it is asked for, and what it protects.
+// A Lock has the options with which clients acquire it, and a resource for each slot.
 type Lock struct {
 	Name        string
 	Shares      bool
@@ -23,13 +23,13 @@ type Lock struct {
 	RetryFailed bool
 	MaxHold     time.Duration
 	Slots       []*Resource
-	// active is the domain that its gate accepts; back says that the gate is to
-	// return to the service's own (see drill).
+	// Active is the domain that its gate accepts. If returning is set, the next holder moves the
+	// gate back from a copy.
 	Active    fence.Domain
 	returning bool
 }
 
-// drawLock draws what kind of lock one is.
+// drawLock returns a lock with random options.
 func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
 	l := &Lock{Name: fmt.Sprint("lock/", i), Active: world.Domain}
 	switch r.IntN(8) {
@@ -52,8 +52,8 @@ func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
 	return l
 }
 
-// A resource is what a lock protects, with its gate: the rules are package
-// fence's, and check, write and raise are one step.
+// A Resource is what a lock protects. Its gate applies the rules of package fence, and checks a
+// token, writes and raises the mark in one guarded step.
 type Resource struct {
 	world.Process
 	w       *Workload
@@ -62,26 +62,23 @@ type Resource struct {
 	Marks   []fence.Token // the highest of each domain
 	Version int
 	Written fence.Token // of the latest accepted write
-	// held: somebody stands still inside the guarded step, and all others wait
-	// at the door.
+	// Blocked is set while a writer is paused inside the guarded step.
 	Blocked bool
 	Waiting []Access
 }
 
-// A visit is what somebody does at a resource, in one step: admit is the gate's
-// verdict, and what it returns is done behind the door.
+// An Access is one guarded step. admit checks the token and returns the rest of the step.
 type Access struct {
 	what  world.Traffic
-	Since time.Duration // when it came
+	Since time.Duration // its arrival
 	admit func() func()
 }
 
-// rest is what follows from a verdict, and the answer.
+// An effect is the part of a step that follows the check.
 type effect func() world.Response
 
-// enter does something at the resource: at once, unless somebody stands still
-// in the guarded step. What a fault holds up waits before the step, or inside
-// it, where it holds the door.
+// enter runs a step, or queues it if the gate is blocked. A fault may pause it before or after
+// its check.
 func (r *Resource) enter(v Access) {
 	if r.Blocked && !(v.what == world.GateArms && planted.On("E1-arm-past-a-write")) {
 		r.Waiting = append(r.Waiting, v)
@@ -96,7 +93,7 @@ func (r *Resource) enter(v Access) {
 		v.admit()()
 	case r.w.Net.Rng.IntN(2) == 0:
 		r.w.LogFault(spec.HoldWrite, "before %s for %v", r.Name, long)
-		v.what = world.OtherTraffic // it is held up once
+		v.what = world.OtherTraffic // pause it only once
 		r.w.After(long, func() {
 			v.Since = r.w.Now
 			r.enter(v)
@@ -107,7 +104,7 @@ func (r *Resource) enter(v Access) {
 	}
 }
 
-// hold lets somebody stand still behind the door.
+// block pauses a step after its check, which keeps all others waiting.
 func (r *Resource) block(v Access, long time.Duration) {
 	r.Blocked = true
 	does, end := v.admit(), r.w.Now+long
@@ -131,7 +128,7 @@ func (r *Resource) block(v Access, long time.Duration) {
 	})
 }
 
-// mark is the highest token of a domain that the gate has seen.
+// Mark returns the highest token of a domain that the gate has seen.
 func (r *Resource) Mark(d fence.Domain) fence.Token {
 	for _, t := range r.Marks {
 		if t.Domain == d {
@@ -147,12 +144,11 @@ func (r *Resource) raise(t fence.Token) {
 	r.Marks = append(r.Marks, t)
 }
 
-// guard says what a lock's gate is for.
 func (l *Lock) guard() fence.Guard {
 	return fence.Guard{Gate: l.Name, Lock: l.Name, Slots: uint32(len(l.Slots)), Shared: l.Shares}
 }
 
-// offer shows a token to the gate, as text.
+// offer presents a token to the gate, through its text form.
 func (r *Resource) offer(shown fence.Token, use fence.Use) error {
 	t, err := fence.ParseToken(shown.String())
 	if planted.On("A3-bare-number") {
@@ -189,11 +185,10 @@ func (r *Resource) arm(h *Grant) effect {
 	return respond(world.Response{Version: r.Version})
 }
 
-// told is the rest of what is decided already.
+// respond is the effect of a step that is already decided.
 func respond(a world.Response) effect { return func() world.Response { return a } }
 
-// write is the guarded step, decided on when the resource had the version base.
-// A shared holder only looks.
+// write is the guarded step of a holder that has read version base. A shared holder only reads.
 func (r *Resource) write(h *Grant, base int) effect {
 	if err := r.offer(h.Token, fence.ToWrite); err != nil {
 		r.w.Logf("%s: write refused: %v", r.Name, err)

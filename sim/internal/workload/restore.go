@@ -15,11 +15,9 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// day is the day on which a world happens: all of it is one day, so that two
-// restores need --above (A4).
+// restoreDate is fixed, so that a second restore depends on --above to raise the epoch.
 var restoreDate = time.Date(2026, 11, 29, 0, 0, 0, 0, time.UTC)
 
-// backUp takes a backup.
 func (w *Workload) backUp() {
 	s := w.Leader()
 	if s == nil {
@@ -34,8 +32,7 @@ func (w *Workload) backUp() {
 	}}, 0)
 }
 
-// restore loses the service and begins it anew from a backup, the latest or an
-// older one.
+// restore replaces the service with one restored from a backup, not always the latest.
 func (w *Workload) restore(r *rand.Rand) {
 	if len(w.operator.backups) == 0 || w.operator.restoring {
 		return
@@ -53,8 +50,8 @@ func (w *Workload) restore(r *rand.Rand) {
 	w.restartFrom(st, from.Term, r)
 }
 
-// recoverFrom loses all servers but one, and begins anew from its disk. All on
-// it is taken, also what it does not know to be committed.
+// recoverFrom replaces the service with one recovered from a single server's disk, including its
+// uncommitted entries.
 func (w *Workload) recoverFrom(r *rand.Rand) {
 	s := w.AnyServer(r)
 	if s == nil || s.Joining || w.operator.restoring || s.Disk.Snap.GetMetadata().GetIndex() == 0 {
@@ -70,8 +67,8 @@ func (w *Workload) recoverFrom(r *rand.Rand) {
 	w.restartFrom(st, term, r)
 }
 
-// beginAnew ends the service, and starts a new one of one member from a state:
-// a raised epoch, another incarnation, no sessions (A4).
+// restartFrom replaces the cluster with one member that has the given state, a higher epoch, a
+// new incarnation and no sessions.
 func (w *Workload) restartFrom(st *core.State, term uint64, r *rand.Rand) {
 	s := w.NewServer(r)
 	s.Joining = false
@@ -114,7 +111,7 @@ func (w *Workload) restartFrom(st *core.State, term uint64, r *rand.Rand) {
 	})
 }
 
-// regrow adds members, one after the other, until there are as many as wanted.
+// regrow adds members one at a time until there are want.
 func (w *Workload) regrow(want int, r *rand.Rand) {
 	inc := w.Incarnation
 	var grow func()

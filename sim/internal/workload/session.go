@@ -9,7 +9,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A session is one session of a client, with its machine.
+// A Session drives the production client's session machine.
 type Session struct {
 	Client   *client
 	Machine  *watchdog.Machine
@@ -19,22 +19,20 @@ type Session struct {
 	Grants   map[string]*Grant
 	timer    uint64
 	Over     bool
-	// cloned: another client has the same session (see Clone).
-	Cloned bool
-	// opened is when its client was told of it.
+	// Cloned reports that two clients share the session.
+	Cloned   bool
 	OpenedAt time.Duration
 }
 
-// A call is one call under way.
+// A call awaits its response.
 type call struct {
 	id   watchdog.CallID
 	kind watchdog.CallKind
 	to   *world.Server
-	// grant is what a release names.
+	// grant is set for a release.
 	grant string
 }
 
-// settings are those of every session.
 func (w *Workload) settings() watchdog.Settings {
 	set := watchdog.Settings{TTL: w.TTL, Margin: w.Margin, Interval: w.TTL / 6, CallTimeout: w.TTL / 6}
 	return set.WithDefaults()
@@ -44,7 +42,7 @@ func (s *Session) moment() watchdog.Moment {
 	return watchdog.Moment{At: s.Client.Now(), Jitter: uint16(s.Client.rng.Uint32())}
 }
 
-// setTimer comes back when the machine wants it.
+// setTimer schedules the machine's next tick.
 func (s *Session) setTimer() {
 	at, ok := s.Machine.Wake()
 	if !ok {
@@ -59,7 +57,7 @@ func (s *Session) setTimer() {
 	})
 }
 
-// perform does what the machine asks for; a is the answer that led to it.
+// perform carries out the machine's actions. a is the response that caused them, if any.
 func (s *Session) perform(actions []watchdog.Action, a *world.Response) {
 	for _, act := range actions {
 		switch act.Kind {
@@ -67,7 +65,7 @@ func (s *Session) perform(actions []watchdog.Action, a *world.Response) {
 			s.send(act)
 		case watchdog.Abort:
 			if k := s.calls[act.Call]; k != nil {
-				// Its answer may come all the same.
+				// The response may still arrive.
 				s.Client.After(random.Between(s.Client.rng, 0, random.Pick(s.Client.rng, 0, 5*time.Millisecond, s.Client.w.TTL/2)), func() { s.settle(k, watchdog.Reply{}, nil) })
 			}
 		case watchdog.Granted:
@@ -91,7 +89,7 @@ func (s *Session) perform(actions []watchdog.Action, a *world.Response) {
 	s.setTimer()
 }
 
-// sessionOver fails what has no final answer.
+// sessionOver fails the session's grants and requests.
 func (s *Session) sessionOver(cause watchdog.Cause) {
 	s.Over = true
 	s.Client.Logf("session %d ended: %v", s.Client.w.SessionNumber(s.ID), cause)
@@ -115,7 +113,6 @@ func (s *Session) finished() {
 	c.Sessions = world.Without(c.Sessions, s)
 }
 
-// send makes a call.
 func (s *Session) send(act watchdog.Action) {
 	k := &call{id: act.Call, kind: act.Send, grant: act.Grant}
 	s.calls[act.Call] = k
@@ -128,7 +125,7 @@ func (s *Session) send(act watchdog.Action) {
 		q := s.requests[act.Request]
 		m.Cmd = q.command(s.ID, act)
 		if !act.Try {
-			limit = random.Between(s.Client.rng, s.Client.w.TTL, 3*s.Client.w.TTL) // a connection that broke is noticed late
+			limit = random.Between(s.Client.rng, s.Client.w.TTL, 3*s.Client.w.TTL) // a broken connection is noticed late
 		}
 	case watchdog.CallCancel:
 		m.Cmd = core.Cancel{Session: s.ID, Request: core.Request(act.Request)}
@@ -151,12 +148,12 @@ func (s *Session) send(act watchdog.Action) {
 			s.settle(k, watchdog.Reply{}, nil)
 			return
 		}
-		// The machine gives the call up. Its answer may come all the same.
+		// The machine abandons the call, but the response may still arrive.
 		s.Client.After(s.Client.w.TTL/2, func() { s.settle(k, watchdog.Reply{}, nil) })
 	})
 }
 
-// settle tells the machine what became of a call, once.
+// settle gives the machine the first outcome of a call.
 func (s *Session) settle(k *call, r watchdog.Reply, a *world.Response) {
 	if s.calls[k.id] != k {
 		return
@@ -169,7 +166,7 @@ func (s *Session) settle(k *call, r watchdog.Reply, a *world.Response) {
 	s.Client.w.Hooks.CallSettled(s)
 }
 
-// verdict says what an answer means for a call.
+// verdict translates a response for the machine.
 func (s *Session) verdict(k *call, a world.Response) watchdog.Reply {
 	r := watchdog.Reply{Verdict: watchdog.Done, Revoked: a.Revoked, Contended: a.Contended}
 	switch {

@@ -16,7 +16,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A want is one acquire of a client.
+// A Request is one acquire.
 type Request struct {
 	Session *Session
 	ID      watchdog.Request
@@ -25,24 +25,24 @@ type Request struct {
 	try     bool
 	value   []byte        // published with the grant
 	AskedAt time.Duration // true time
-	Floor   uint64        // the highest number that any client had been told before
+	Floor   uint64        // the highest grant number that any client had received before
 	Done    bool
 }
 
-// A hold is a grant in the hands of a client's worker.
+// A Grant is a lock that a client's worker holds.
 type Grant struct {
 	Session *Session
 	Lock    *Lock
 	id      string
 	Number  uint64
 	Token   fence.Token
-	base    int // version of the resource that it knows
+	base    int // the resource's version that it has read
 	armed   bool
 	writes  int // still to be done
 	over    bool
 }
 
-// work begins one piece of work after a pause.
+// work acquires a lock after a random delay.
 func (c *client) work() {
 	c.After(random.Between(c.rng, 0, c.w.TTL), func() {
 		if c.w.Healed {
@@ -57,7 +57,6 @@ func (c *client) work() {
 	})
 }
 
-// acquire asks for a lock.
 func (s *Session) acquire() {
 	c := s.Client
 	l := c.w.Locks[c.rng.IntN(len(c.w.Locks))]
@@ -68,7 +67,7 @@ func (s *Session) acquire() {
 	}
 	id, actions, err := s.Machine.Begin(s.moment(), q.try)
 	if err != nil {
-		s.perform(actions, nil) // it is over, and may say so here first
+		s.perform(actions, nil) // these may report that the session is over
 		c.work()
 		return
 	}
@@ -77,7 +76,7 @@ func (s *Session) acquire() {
 	c.w.Hooks.Requested(q)
 	c.w.Counts.Acquires++
 	s.perform(actions, nil)
-	if c.rng.IntN(6) == 0 { // its owner is impatient
+	if c.rng.IntN(6) == 0 { // the caller gives up
 		patience := random.Pick(c.rng, 2*c.w.TTL, 10*time.Millisecond) // often just while the grant is on its way
 		c.After(random.Between(c.rng, 0, patience), func() {
 			if !q.Done && !s.Over {
@@ -88,7 +87,6 @@ func (s *Session) acquire() {
 	}
 }
 
-// command is the acquire as the server gets it.
 func (q *Request) command(id core.SessionID, act watchdog.Action) core.Acquire {
 	l := q.Lock
 	return core.Acquire{
@@ -97,7 +95,7 @@ func (q *Request) command(id core.SessionID, act watchdog.Action) core.Acquire {
 	}
 }
 
-// end goes on to the next piece of work.
+// end finishes the request. Without a grant, the worker starts again.
 func (q *Request) end(granted bool) {
 	if q.Done {
 		return
@@ -113,13 +111,13 @@ func (s *Session) ended(act watchdog.Action) {
 	if q == nil {
 		return
 	}
-	if act.Kind != watchdog.GaveUp { // of one that it gave up, the end is still to come
+	if act.Kind != watchdog.GaveUp { // an abandoned request still awaits its outcome
 		delete(s.requests, act.Request)
 	}
 	q.end(false)
 }
 
-// granted begins to work under a grant: arm before you read.
+// granted starts work under a grant. The gate must be armed before the first read.
 func (s *Session) granted(act watchdog.Action, a *world.Response) {
 	q := s.requests[act.Request]
 	delete(s.requests, act.Request)
@@ -138,7 +136,7 @@ func (s *Session) granted(act watchdog.Action, a *world.Response) {
 	h.arm()
 }
 
-// believes reports whether the client's clock says that it holds.
+// Believes reports whether the client considers the grant held, by its own clock.
 func (h *Grant) Believes() bool {
 	if h.over || h.Session.Over {
 		return false
@@ -149,7 +147,7 @@ func (h *Grant) Believes() bool {
 	return holds
 }
 
-// resource is what the lock protects, by slot.
+// Resource returns the resource of the grant's slot.
 func (h *Grant) Resource() *Resource { return h.Lock.Slots[h.Token.Slot] }
 
 // arm raises the mark of the gate, and reads.
@@ -168,9 +166,8 @@ func (h *Grant) arm() {
 	}, h.arm)
 }
 
-// at lets something happen at the resource, and then here. The way there and
-// back takes time, or is lost; then the worker does not know what became of it,
-// and does what unknown says if it still holds.
+// callResource runs there at the resource and passes its response to here. If a message is lost,
+// it runs unknown, provided that the grant is still held.
 func (h *Grant) callResource(what world.Traffic, there func(*Resource) effect, here func(world.Response), unknown func()) {
 	c, r := h.Session.Client, h.Resource()
 	answered := false
@@ -206,12 +203,12 @@ func (h *Grant) callResource(what world.Traffic, there func(*Resource) effect, h
 	})
 }
 
-// next thinks, looks whether it still holds, and writes. Between the look and
-// the write lies what no client can see: a pause.
+// next waits, checks the lease, and writes. A pause between the check and the write is invisible
+// to the client.
 func (h *Grant) next() {
 	c := h.Session.Client
 	most := c.w.TTL / 4
-	if c.w.Healed { // those behind it are to be served soon
+	if c.w.Healed { // let the queue drain quickly
 		h.writes, most = min(h.writes, 1), 2*time.Millisecond
 	}
 	if h.writes == 0 {
@@ -246,7 +243,7 @@ func (h *Grant) next() {
 	})
 }
 
-// lose is the end of a hold that its owner did not want.
+// lose handles the loss of a grant.
 func (h *Grant) lose(cause watchdog.Cause) {
 	if h.over {
 		return
@@ -254,12 +251,11 @@ func (h *Grant) lose(cause watchdog.Cause) {
 	h.Session.Client.Logf("lost %s, grant %d: %v", h.Lock.Name, h.Number, cause)
 	h.Session.Client.w.Hooks.Stopped(h)
 	h.finish()
-	if !h.Session.Over { // taken back: it acknowledges
+	if !h.Session.Over { // acknowledge the revoke
 		h.Session.perform(h.Session.Machine.Release(h.Session.moment(), h.id, true), nil)
 	}
 }
 
-// release gives the grant back.
 func (h *Grant) release(failed bool) {
 	if h.over {
 		return
@@ -280,12 +276,12 @@ func (h *Grant) finish() {
 	h.Session.Client.work()
 }
 
-// sortedHolds returns the session's grants, oldest first.
+// SortedGrants returns the session's grants, oldest first.
 func (s *Session) SortedGrants() []*Grant {
 	return slices.SortedFunc(maps.Values(s.Grants), func(a, b *Grant) int { return cmp.Compare(a.Number, b.Number) })
 }
 
-// sortedWants returns the session's unfinished acquires, by lane.
+// SortedRequests returns the session's unfinished acquires, by lane.
 func (s *Session) SortedRequests() []*Request {
 	return slices.SortedFunc(maps.Values(s.requests), func(a, b *Request) int { return cmp.Compare(a.ID.Lane, b.ID.Lane) })
 }
@@ -295,8 +291,7 @@ func grantNumber(grant string) uint64 {
 	return n
 }
 
-// publish puts a value under the holder's token, or now and then without one.
-// The answer may be lost: then it asks again, as long as it holds.
+// publish puts a value, usually with the holder's token, and retries while the grant is held.
 func (h *Grant) publish() {
 	c := h.Session.Client
 	cmd := core.Put{Lock: h.Lock.Name, Value: []byte(c.Name), Token: h.Token.Number}

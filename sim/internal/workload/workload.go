@@ -1,3 +1,5 @@
+// Package workload drives a simulated cluster with lock clients, etcd key clients, an
+// operator and a schedule of faults.
 package workload
 
 import (
@@ -13,7 +15,7 @@ import (
 	"holdfast/sim/internal/world"
 )
 
-// A workload drives a world: clients, the resources that their locks protect, an
+// A Workload drives a world: clients, the resources that their locks protect, an
 // operator, and the fault schedule.
 type Workload struct {
 	*world.World
@@ -23,7 +25,7 @@ type Workload struct {
 	operator *operator
 	clones   int
 
-	highestGrant uint64 // grant number that any client has received
+	highestGrant uint64 // the highest grant number that any client has received
 	acknowledged int64  // highest key revision that any client has received
 	LastKeyID    int64  // the latest lease ID or unique value of a key client
 
@@ -32,7 +34,7 @@ type Workload struct {
 	writerPauses, writePauses []time.Duration
 }
 
-// workloadObserver has the hooks by which checkers follow the workload. All must be set.
+// Observer has the hooks by which checkers follow the workload. All must be set.
 type Observer struct {
 	SessionOpened    func(*Session)
 	SessionAbandoned func(*Session) // its client sends no more keepalives
@@ -67,10 +69,10 @@ type Observer struct {
 	WatchCancelled func(next int64)
 }
 
-// newWorkload returns a workload in a new world. Set both observers before calling Start.
+// New returns a workload in a new world. Set both observers before calling Start.
 func New(s spec.Setup, out io.Writer) *Workload { return &Workload{World: world.New(s, out)} }
 
-// build creates the locks, servers and clients, and schedules their start.
+// Start creates the locks, servers and clients, and schedules their start.
 func (w *Workload) Start() {
 	plan := random.Stream(w.Seed, "locks")
 	for i := range w.Setup.Locks {
@@ -94,8 +96,7 @@ func (w *Workload) Start() {
 	w.startKeyClients()
 }
 
-// heal ends all faults: whoever is down starts, whoever stands still goes on,
-// all links carry.
+// Heal ends all faults and starts every process that is down.
 func (w *Workload) Heal() {
 	w.writerPauses, w.writePauses = nil, nil
 	w.EndFaults()

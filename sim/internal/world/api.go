@@ -16,26 +16,24 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// A message is a call of a client at a server.
+// A Message is a client's call to a server.
 type Message struct {
 	From       *Process
 	Call       callKind
 	Session    core.SessionID
-	Cmd        core.Command  // nil: a keepalive or a read
-	Lock       string        // a read
-	ReadAt     time.Duration // when it was read, in true time
-	ArrivedAt  time.Duration // when it came into the socket, in true time
+	Cmd        core.Command  // nil for a keepalive or a read
+	Lock       string        // for a read
+	ReadAt     time.Duration // from the socket, in true time
+	ArrivedAt  time.Duration // in the socket, in true time
 	Change     *replica.Change
 	Keys       KeyCall
-	Audit      *core.Audit // the record of cmd, for the same entry
-	MayForward bool        // who does not lead is to pass it on, once (C5)
-	Forwarded  bool        // a member has passed it on
-	// answer is called with the answer when that reaches the caller; at most
-	// once for each copy of the message.
+	Audit      *core.Audit // logged in the same entry as Cmd
+	MayForward bool        // a follower forwards it instead of redirecting
+	Forwarded  bool
+	// Respond runs at the caller, at most once for each copy of the message.
 	Respond func(Response)
 }
 
-// A callKind is what a message asks for.
 type callKind uint8
 
 const (
@@ -49,28 +47,27 @@ const (
 	CallKeys
 )
 
-// An answer is what a server says to a message.
+// A Response answers a Message, or a call to a resource.
 type Response struct {
-	// retry: no, or unknown, for this attempt only; the same call may be
-	// made again. leader is who to ask then, if not 0.
+	// Retry means that this attempt failed or has an unknown outcome. Leader, if not 0, is where
+	// to send the next.
 	Retry  bool
 	Leader uint64
 	Lost   bool // there is no such session
 	Result core.Result
-	// alive is, for a keepalive, what the state said.
+	// For a keepalive.
 	Revoked    []watchdog.Revocation
 	Contended  []string
-	View       core.LockView // a read
+	View       core.LockView // for a read
 	Domain     [16]byte
 	Revocation uint64
 	Version    int            // of a resource
 	Found      core.SessionID // an open whose secret had opened a session before
-	Backup     *Backup        // a backup
-	Err        error          // a change of membership was refused
+	Backup     *Backup
+	Err        error
 }
 
-// arrive puts a message into a server's socket. It is read when the server
-// runs.
+// Arrive puts a message into the server's socket, to be read when the server runs.
 func (s *Server) Arrive(m Message) {
 	if !s.Up {
 		m.broken(s)
@@ -81,7 +78,6 @@ func (s *Server) Arrive(m Message) {
 	s.After(random.Between(s.rng, 5*time.Microsecond, 200*time.Microsecond), s.read)
 }
 
-// read takes the next message from the socket.
 func (s *Server) read() {
 	if len(s.Socket) == 0 {
 		return
@@ -221,7 +217,6 @@ func (s *Server) failed(m Message, err error) bool {
 	return true
 }
 
-// reply sends an answer on its way.
 func (s *Server) reply(m Message, a Response) {
 	if m.Respond == nil {
 		return
@@ -236,8 +231,7 @@ func (m Message) broken(s *Server) {
 	}
 }
 
-// forward gives a client's call to the leader, which alone measures time (C5), and
-// its answer to the client.
+// forward relays a call to the leader, which alone measures time, and its response back.
 func (s *Server) forward(m Message, lead *Server) {
 	if lead == nil {
 		s.reply(m, Response{Retry: true})
@@ -255,9 +249,10 @@ func (s *Server) forward(m Message, lead *Server) {
 	s.w.Net.Send(TrafficOf(m), &s.Process, &lead.Process, func() { lead.Arrive(on) }, nil)
 }
 
+// GrantID is the client machine's name for a grant.
 func GrantID(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// keyCall builds the request at the server that reads a call.
+// KeyCall builds the request at the server that reads a call.
 type KeyCall func(s *Server, m Message, finish func(error)) nodeloop.Request
 
 func (s *Server) keyRequest(m Message) nodeloop.Request {
@@ -270,14 +265,14 @@ func (s *Server) keyRequest(m Message) nodeloop.Request {
 	})
 }
 
-// An image is a backup: the state at one instant.
+// A Backup is an encoded state.
 type Backup struct {
 	State []byte
 	Index uint64
 	Term  uint64
 }
 
-// backUp answers the call for a backup, after leadership was confirmed.
+// backUp answers a backup call, after leadership was confirmed.
 func (s *Server) backUp(m Message) {
 	var b bytes.Buffer
 	if err := s.Replica.State().Encode(&b); err != nil {

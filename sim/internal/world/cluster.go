@@ -12,7 +12,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// bootstrap creates the first servers, with the initial state on their disks.
+// Bootstrap creates the first servers, with the initial state on their disks.
 func (w *World) Bootstrap(clocks *rand.Rand) {
 	var voters []uint64
 	c := core.Config{Domain: Domain, Incarnation: w.Incarnation, Version: w.Release}
@@ -29,18 +29,18 @@ func (w *World) Bootstrap(clocks *rand.Rand) {
 	}
 }
 
-// makeServer makes a machine for a server, whose ID was never used before.
+// makeServer returns a server with an unused ID.
 func (w *World) makeServer(r *rand.Rand) *Server {
 	w.lastID++
 	s := &Server{ID: w.lastID, Incarnation: w.Incarnation, Installed: w.Release, rng: random.Stream(w.Seed, fmt.Sprint("server", w.lastID)), ids: random.Stream(w.Seed, fmt.Sprint("sessions of server", w.lastID))}
 	s.Process = w.NewProcess(fmt.Sprint("server ", s.ID), false)
 	s.Clock = w.DrawClock(r)
-	s.Disk = &Disk{S: s, rng: random.Stream(w.Seed, fmt.Sprint("disk", s.ID))}
+	s.Disk = &Disk{Server: s, rng: random.Stream(w.Seed, fmt.Sprint("disk", s.ID))}
 	return s
 }
 
-// newServer makes a machine without data, which waits to be made a member. A
-// new one has the release that the cluster needs.
+// NewServer adds a server without data, which waits to join. It runs the newest release in the
+// cluster.
 func (w *World) NewServer(r *rand.Rand) *Server {
 	s := w.makeServer(r)
 	for _, o := range w.Servers {
@@ -53,7 +53,7 @@ func (w *World) NewServer(r *rand.Rand) *Server {
 	return s
 }
 
-// joins makes a machine the member that the cluster says it is.
+// join starts a waiting server as a member.
 func (s *Server) join(inc uint64, members []core.Member) {
 	if !s.Joining || s.Gone {
 		return
@@ -65,22 +65,22 @@ func (s *Server) join(inc uint64, members []core.Member) {
 	s.Boot()
 }
 
-// blank gives a server the disk of a member that has not received the state yet.
+// BlankDisk gives a server the disk of a member that has not received the state yet.
 func (s *Server) BlankDisk(inc uint64, members []core.Member) {
 	first, err := replica.Blank(core.Config{Incarnation: inc, Members: members})
 	if err != nil {
 		panic(fmt.Sprintf("sim: a new member: %v", err))
 	}
-	s.Disk = &Disk{S: s, rng: s.Disk.rng}
+	s.Disk = &Disk{Server: s, rng: s.Disk.rng}
 	s.Disk.Format(first)
 }
 
-// member is a server in the list of members.
+// Member returns the membership record of a server at the ith address.
 func (w *World) Member(i int, id uint64) core.Member {
 	return core.Member{ID: id, Name: fmt.Sprint("n", id), ClientAddr: fmt.Sprintf("10.0.0.%d:1", i+1), PeerAddr: fmt.Sprintf("10.0.0.%d:2", i+1)}
 }
 
-// anyServer draws one of the machines; nil if there is none.
+// AnyServer draws a server, or returns nil if there is none.
 func (w *World) AnyServer(r *rand.Rand) *Server {
 	if len(w.Servers) == 0 {
 		return nil
@@ -88,7 +88,7 @@ func (w *World) AnyServer(r *rand.Rand) *Server {
 	return w.Servers[r.IntN(len(w.Servers))]
 }
 
-// serverOf is the server with an ID; nil if there is none any more.
+// ServerByID returns nil if the server no longer exists.
 func (w *World) ServerByID(id uint64) *Server {
 	i := slices.IndexFunc(w.Servers, func(s *Server) bool { return s.ID == id })
 	if i < 0 {
@@ -97,7 +97,7 @@ func (w *World) ServerByID(id uint64) *Server {
 	return w.Servers[i]
 }
 
-// leader is the server that leads in the highest term.
+// Leader returns the server that leads in the highest term, or nil.
 func (w *World) Leader() (lead *Server) {
 	for _, s := range w.Servers {
 		if s.Up && s.Leading && (lead == nil || s.Replica.Role().Term > lead.Replica.Role().Term) {
@@ -107,7 +107,7 @@ func (w *World) Leader() (lead *Server) {
 	return lead
 }
 
-// restartLater starts a server that died again after a while.
+// RestartLater restarts a dead server after a random delay.
 func (w *World) RestartLater(s *Server) {
 	w.After(random.Between(w.rng, 50*time.Millisecond, 3*w.TTL), func() {
 		if !s.Up && !s.Gone && !s.Joining {
@@ -116,7 +116,7 @@ func (w *World) RestartLater(s *Server) {
 	})
 }
 
-// stopOld stops what is left of the old service, as far as it is seen.
+// StopAllBut stops the old servers after a restore. It may miss some.
 func (w *World) StopAllBut(but *Server, r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		w.leaveStrays(r)
@@ -128,9 +128,7 @@ func (w *World) StopAllBut(but *Server, r *rand.Rand) {
 	}
 }
 
-// overlook leaves some of the old servers running when the service begins anew,
-// never so many that they could find a majority. After a while somebody sees them,
-// and stops them.
+// leaveStrays leaves a minority of the old servers running for a while after a restore.
 func (w *World) leaveStrays(r *rand.Rand) {
 	most := len(w.Servers)
 	for _, s := range w.Servers {
@@ -140,9 +138,9 @@ func (w *World) leaveStrays(r *rand.Rand) {
 				voters++
 			}
 		}
-		begins := s.address(s.ID) == w.Member(0, 0).PeerAddr // at that address the new service does
+		begins := s.address(s.ID) == w.Member(0, 0).PeerAddr // the restored member takes this address
 		limit := min(most, (voters-1)/2)
-		// A leader might still get the answers of those who are no more.
+		// A leader might still receive responses from the stopped members.
 		if !s.Up || s.Joining || begins || s.Replica.Role().Elected || len(w.strays) >= limit || r.IntN(3) == 0 {
 			continue
 		}
@@ -158,10 +156,10 @@ func (w *World) leaveStrays(r *rand.Rand) {
 	}
 }
 
-// isStray reports whether a server belongs to a service that is no more.
+// IsStray reports whether a server belongs to a cluster that a restore has replaced.
 func (w *World) IsStray(s *Server) bool { return slices.Contains(w.strays, s) }
 
-// address is where a server thinks that a member is; empty if it knows of none.
+// address returns a member's address as this server knows it, or "".
 func (s *Server) address(id uint64) string {
 	for _, m := range s.Members {
 		if m.ID == id {
@@ -171,8 +169,8 @@ func (s *Server) address(id uint64) string {
 	return ""
 }
 
-// reaches is the machine that a server finds where it thinks that a member is;
-// nil if there is none. A stray may find one of the new service there.
+// resolve returns the server that s finds at a member's address, or nil. A stray may find a
+// member of the new cluster there.
 func (w *World) resolve(s *Server, id uint64) *Server {
 	if !w.IsStray(s) {
 		return w.ServerByID(id)

@@ -15,24 +15,23 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// What a failing disk says.
 var (
 	errDisk  = errors.New("input/output error")
 	errSpace = errors.New("no space left on device")
 )
 
-// How full a disk is: below the watermark; below half of it, where even a
-// follower takes no entries; and without any room, where a write fails.
+// Levels of free space: below the watermark; below half of it, where even a follower takes no
+// entries; and none, where a write fails.
 const (
 	lowSpace = 1 + iota
 	NoGrowth
 	noSpace
 )
 
-// fullness counts, by how little space there is, the reasons for it.
+// fullness counts the active faults of each level.
 type fullness [noSpace + 1]int
 
-// level is how little space there is.
+// Level returns the most severe level, or 0.
 func (f *fullness) Level() int {
 	for level := noSpace; level > 0; level-- {
 		if f[level] > 0 {
@@ -42,49 +41,46 @@ func (f *fullness) Level() int {
 	return 0
 }
 
-// A disk is what a server has durable, and the calls that wait for it. It does
-// one call at a time, in order (D1).
+// A Disk is a server's durable state. It runs one call at a time, in order.
 //
-// What can be lost: of the calls that were not answered when the machine dies,
-// and of the last one's entries, all but a prefix; a commit index that was
-// written without a sync (as the real log does when a batch has nothing else);
-// and, after a failed call, what was written then and is read well until the
-// machine dies, unless the next start made it durable (D3). A process that
-// dies alone loses nothing that it wrote. What cannot happen here and can on a
-// real disk, bytes that change or a sector that is torn, is the business of
-// package store, which refuses them by name: here such a disk has lost all, a
-// fault of its own (Wipe).
+// A loss of power keeps only a prefix of the unanswered calls and of the last one's entries. It
+// may lose a commit index that was written without a sync, as the real log does for an otherwise
+// empty batch. It also loses what a failed call wrote, unless the next start has synced that. A
+// process that dies alone loses nothing that it wrote.
+//
+// Corrupt bytes and torn sectors are not simulated. Package store refuses such a disk, which
+// makes it equivalent to the Wipe fault.
 type Disk struct {
-	S   *Server
-	rng *rand.Rand
+	Server *Server
+	rng    *rand.Rand
 	volume
 
 	Hard    *raftpb.HardState // synced
 	soft    *raftpb.HardState // written
 	Snap    *raftpb.Snapshot
-	Entries []*raftpb.Entry // behind snap
-	// unsure is the index above which entries were written by a call that
-	// failed: they may be in the page cache alone. 0: none.
+	Entries []*raftpb.Entry // after Snap
+	// Entries above unsyncedAbove, if not 0, were written by a call that failed, and may be only
+	// in the page cache.
 	unsyncedAbove uint64
 
 	jobs    []Job
 	busy    bool
-	broken  bool // a call failed: no further one is made (D3)
+	broken  bool // a call failed, so all later ones do
 	stopped bool // the store was closed
 	done    []Job
 
 	Full fullness      // a fault: how little space there is
 	Slow time.Duration // a fault: added to each call
-	Lags bool          // the call under way began when it was slow
+	Lags bool          // the current call began while it was slow
 	Hung int           // a fault: no call returns
 	Fail opKinds       // a fault: the next call of these kinds fails
 
 }
 
-// A job is one call of the store.
+// A Job is one call of the store.
 type Job = nodeloop.DiskJob
 
-// callKinds are calls of the store, one bit each.
+// opKinds is a set of kinds of calls.
 type opKinds uint8
 
 const (
@@ -96,7 +92,6 @@ const (
 	anyOp opKinds = 1<<iota - 1
 )
 
-// kinds are those of a call.
 func (d *Disk) kinds(j Job) opKinds {
 	switch {
 	case j.Op == nodeloop.OpSpace:
@@ -121,11 +116,11 @@ func (d *Disk) syncs(hs *raftpb.HardState) bool {
 
 // Submit implements nodeloop.Disk.
 func (d *Disk) Submit(j Job) {
-	d.S.DiskJobs = append(d.S.DiskJobs, j.Submitted)
+	d.Server.DiskJobs = append(d.Server.DiskJobs, j.Submitted)
 	if j.Snapshot != nil && planted.On("D4-snapshot-beside-the-log") {
 		d.write(j)
 		d.done = append(d.done, j)
-		d.S.wake()
+		d.Server.wake()
 		return
 	}
 	d.jobs = append(d.jobs, j)
@@ -134,7 +129,7 @@ func (d *Disk) Submit(j Job) {
 
 // Stage implements nodeloop.Disk.
 func (d *Disk) Stage(view replica.View) {
-	d.S.After(random.Between(d.rng, time.Millisecond, 20*time.Millisecond)+d.Slow, func() {
+	d.Server.After(random.Between(d.rng, time.Millisecond, 20*time.Millisecond)+d.Slow, func() {
 		if d.Hung > 0 {
 			d.Stage(view)
 			return
@@ -146,9 +141,9 @@ func (d *Disk) Stage(view replica.View) {
 		} else {
 			d.staged = StoredBytes(j.Snapshot, nil)
 		}
-		d.S.Logf("snapshot of %d", j.Snapshot.GetMetadata().GetIndex())
+		d.Server.Logf("snapshot of %d", j.Snapshot.GetMetadata().GetIndex())
 		d.done = append(d.done, j)
-		d.S.wake()
+		d.Server.wake()
 	})
 }
 
@@ -157,15 +152,15 @@ func (d *Disk) Completed() (done []Job) {
 	done, d.done = d.done, nil
 	for _, j := range done {
 		if j.Op != nodeloop.OpStage {
-			if d.S.DiskJobs = d.S.DiskJobs[1+j.Merged:]; len(d.S.DiskJobs) > 0 {
-				d.S.DiskJobs[0] = d.S.Now()
+			if d.Server.DiskJobs = d.Server.DiskJobs[1+j.Merged:]; len(d.Server.DiskJobs) > 0 {
+				d.Server.DiskJobs[0] = d.Server.Now()
 			}
 		}
 	}
 	return done
 }
 
-// work begins the next call. Batches that follow each other are one.
+// work begins the next call, merging consecutive appends.
 func (d *Disk) work() {
 	if d.busy || len(d.jobs) == 0 {
 		return
@@ -173,17 +168,17 @@ func (d *Disk) work() {
 	d.jobs = nodeloop.MergeAppends(d.jobs)
 	d.busy, d.Lags = true, d.Slow > 0
 	d.jobs[0].Took = d.Slow
-	life := d.S.Life
-	d.S.w.After(random.Between(d.rng, 30*time.Microsecond, 500*time.Microsecond)+d.Slow, func() { d.finish(life) })
+	life := d.Server.Life
+	d.Server.w.After(random.Between(d.rng, 30*time.Microsecond, 500*time.Microsecond)+d.Slow, func() { d.finish(life) })
 }
 
-// finish ends the call under way.
+// finish completes the current call.
 func (d *Disk) finish(life uint64) {
-	if d.S.Life != life || !d.S.Up {
+	if d.Server.Life != life || !d.Server.Up {
 		return
 	}
 	if d.Hung > 0 { // look again later
-		d.S.w.After(5*time.Millisecond, func() { d.finish(life) })
+		d.Server.w.After(5*time.Millisecond, func() { d.finish(life) })
 		return
 	}
 	j := d.jobs[0]
@@ -191,14 +186,14 @@ func (d *Disk) finish(life uint64) {
 	d.busy, d.Lags = false, false
 	kinds := d.kinds(j)
 	if j.Append != nil && len(j.Append.Entries) > 0 {
-		d.S.w.Observer.Appending(d, j)
+		d.Server.w.Observer.Appending(d, j)
 	}
 	switch {
 	case j.Op == nodeloop.OpSpace:
 		j.Free, j.Reserve = d.free(), LogReserve
-		d.S.w.Observer.SpaceMeasured(d)
+		d.Server.w.Observer.SpaceMeasured(d)
 	case d.broken:
-		j.Err, kinds = errDisk, 0 // it is not made, so nothing of it is written
+		j.Err, kinds = errDisk, 0 // nothing of it is written
 	case d.Fail&kinds != 0 && planted.On("D3-error-ignored"):
 		d.Fail = 0
 		d.writePrefix(j)
@@ -214,11 +209,10 @@ func (d *Disk) finish(life uint64) {
 	}
 	d.done = append(d.done, j)
 	d.work()
-	d.S.wake()
+	d.Server.wake()
 }
 
-// fails writes what a call that failed may have written: into the page cache
-// alone, perhaps, from which the next start reads it.
+// failWrite writes part of a failed call to the page cache, where the next start reads it.
 func (d *Disk) failWrite(j Job) {
 	if a := j.Append; a.Snapshot == nil && len(a.Entries) > 0 {
 		at := max(min(d.Last(), a.Entries[0].GetIndex()-1), d.Snap.GetMetadata().GetIndex())
@@ -229,10 +223,10 @@ func (d *Disk) failWrite(j Job) {
 	d.writePrefix(j)
 }
 
-// last is the index of the last entry.
+// Last returns the index of the last entry.
 func (d *Disk) Last() uint64 { return d.Snap.GetMetadata().GetIndex() + uint64(len(d.Entries)) }
 
-// renew makes durable, at a start, what is read (D3).
+// syncOnStart makes everything durable that a starting server reads.
 func (d *Disk) syncOnStart() {
 	if !planted.On("D3-no-renewal") {
 		d.unsyncedAbove, d.Hard = 0, d.soft
@@ -262,12 +256,11 @@ func (d *Disk) write(j Job) {
 	}
 }
 
-// save makes a snapshot of the own state durable. Its record in the log is
-// synced, and with it what stands before it.
+// save writes a local snapshot. Syncing its log record also syncs everything before it.
 func (d *Disk) save(snap *raftpb.Snapshot) {
 	i := snap.GetMetadata().GetIndex()
 	d.Hard = d.soft
-	if d.S.w.Observer.SnapshotWritten(d, i); d.S.w.Stopped {
+	if d.Server.w.Observer.SnapshotWritten(d, i); d.Server.w.Stopped {
 		return
 	}
 	if have := d.Snap.GetMetadata().GetIndex(); i > have {
@@ -277,7 +270,7 @@ func (d *Disk) save(snap *raftpb.Snapshot) {
 	}
 }
 
-// add appends entries to the log, in place of those that they contradict.
+// add appends entries to the log, replacing conflicting ones.
 func (d *Disk) add(entries []*raftpb.Entry) {
 	base := d.Snap.GetMetadata().GetIndex()
 	for _, e := range entries {
@@ -286,22 +279,21 @@ func (d *Disk) add(entries []*raftpb.Entry) {
 		}
 		at := e.GetIndex() - base - 1
 		if at > uint64(len(d.Entries)) {
-			d.S.w.Violate(spec.GapInLog, "%s: entry %d after %d", d.S.Name, e.GetIndex(), base+uint64(len(d.Entries)))
+			d.Server.w.Violate(spec.GapInLog, "%s: entry %d after %d", d.Server.Name, e.GetIndex(), base+uint64(len(d.Entries)))
 			return
 		}
 		if at == uint64(len(d.Entries)) {
 			d.Entries = append(d.Entries, e)
 		} else {
-			d.Entries = append(d.Entries[:at:at], e) // a server that starts may read what stood there
+			d.Entries = append(d.Entries[:at:at], e) // copy: a starting server may still read the old slice
 		}
 		if e.GetIndex() <= d.unsyncedAbove {
-			d.unsyncedAbove = 0 // written anew
+			d.unsyncedAbove = 0 // overwritten
 		}
 	}
 }
 
-// part writes what a call that did not return may have written: a prefix. The
-// hard state stands behind the entries.
+// writePrefix writes a random prefix of an unfinished call. The hard state comes last.
 func (d *Disk) writePrefix(j Job) {
 	a := j.Append
 	if a == nil || a.Snapshot != nil {
@@ -314,9 +306,8 @@ func (d *Disk) writePrefix(j Job) {
 	}
 }
 
-// crash is the death of the server: of the calls that were not answered any
-// prefix is durable, and if its machine died as well, what was not synced may
-// be lost.
+// crash keeps a random prefix of the unanswered calls. A loss of power may also lose unsynced
+// data.
 func (d *Disk) crash(power bool) {
 	if planted.On("D4-log-cut-first") {
 		d.cutEarly()
@@ -339,7 +330,6 @@ func (d *Disk) crash(power bool) {
 	d.jobs, d.done, d.busy, d.broken, d.stopped, d.Fail = nil, nil, false, false, false, 0
 }
 
-// loseUnsynced is a loss of power.
 func (d *Disk) loseUnsynced() {
 	if d.rng.IntN(2) == 0 {
 		d.soft = d.Hard
@@ -350,7 +340,7 @@ func (d *Disk) loseUnsynced() {
 	d.unsyncedAbove, d.Hard = 0, d.soft
 }
 
-// format writes the snapshot from which a new member starts.
+// Format writes the snapshot from which a new member starts.
 func (d *Disk) Format(first *raftpb.Snapshot) {
 	at := first.GetMetadata()
 	d.Snap, d.Hard = first, &raftpb.HardState{Term: new(at.GetTerm()), Vote: new(uint64(0)), Commit: new(at.GetIndex())}

@@ -10,7 +10,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// aDisk is the disk of a server that runs, in a world in which nothing happens.
+// testDisk returns the disk of an idle server.
 func testDisk() *Disk {
 	s := spec.Draw(1)
 	s.Servers, s.Rates = 1, spec.Rates{}
@@ -18,7 +18,7 @@ func testDisk() *Disk {
 	w.Observer.Appending = func(*Disk, Job) {}
 	w.Bootstrap(random.Stream(1, "clocks"))
 	d := w.Servers[0].Disk
-	d.S.Up = true
+	d.Server.Up = true
 	return d
 }
 
@@ -37,7 +37,7 @@ func entries(from, to uint64) (out []*raftpb.Entry) {
 func do(d *Disk, a replica.Append, fail opKinds) error {
 	d.Fail = fail
 	d.jobs, d.busy = []Job{{Append: &a}}, true
-	d.finish(d.S.Life)
+	d.finish(d.Server.Life)
 	j := d.done[len(d.done)-1]
 	d.done = nil
 	return j.Err
@@ -49,7 +49,7 @@ func TestUnsyncedCommitIndex(t *testing.T) {
 	lost := 0
 	for range 50 {
 		d := testDisk()
-		d.rng = random.Stream(uint64(lost), "test") // another one once it was lost
+		d.rng = random.Stream(uint64(lost), "test") // a new source after each loss
 		for _, hs := range []*raftpb.HardState{hardState(2, 1, 1), hardState(2, 1, 5)} {
 			if err := do(d, replica.Append{HardState: hs, Entries: entries(2, hs.GetCommit())}, 0); err != nil {
 				t.Fatal(err)
@@ -74,8 +74,7 @@ func TestUnsyncedCommitIndex(t *testing.T) {
 	}
 }
 
-// What a call that failed had written is read until the machine dies, unless a
-// start made it durable (D3).
+// What a failed call wrote survives until a loss of power, and beyond it if a start synced it.
 func TestWhatAFailedCallWrote(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		seen := false
@@ -111,7 +110,7 @@ func TestWhatAFailedCallWrote(t *testing.T) {
 	}
 }
 
-// Of what was under way when the machine died any prefix is left, in order.
+// A loss of power keeps any prefix of the pending writes.
 func TestPrefixOfWhatWasUnderWay(t *testing.T) {
 	left := map[uint64]bool{}
 	for n := range 60 {

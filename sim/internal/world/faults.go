@@ -9,13 +9,13 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// inject counts a fault and notes it.
+// LogFault counts a fault and adds it to the transcript.
 func (w *World) LogFault(f spec.Fault, format string, args ...any) {
 	w.Injected[f]++
 	w.Logf(fmt.Sprintf("fault %d, ", w.FaultNumber)+f.String()+": "+format, args...)
 }
 
-// for a while, a fault lasts: undo ends it, at the latest when all faults end.
+// UndoAfter ends a fault after d, or earlier if all faults end.
 func (w *World) UndoAfter(d time.Duration, undo func()) {
 	ended := false
 	once := func() {
@@ -28,7 +28,7 @@ func (w *World) UndoAfter(d time.Duration, undo func()) {
 	w.After(d, once)
 }
 
-// endFaults undoes every fault that still lasts.
+// EndFaults undoes every fault that still lasts.
 func (w *World) EndFaults() {
 	w.Healed = true
 	w.Logf("faults are over")
@@ -38,7 +38,7 @@ func (w *World) EndFaults() {
 	w.undo = nil
 }
 
-// down takes a server down, or all; each comes back.
+// StopServers crashes, kills or shuts down servers, which restart later.
 func (w *World) StopServers(f spec.Fault, s *Server) {
 	switch f {
 	case spec.CrashAll:
@@ -57,7 +57,7 @@ func (w *World) StopServers(f spec.Fault, s *Server) {
 	}
 }
 
-// single has the next few messages of one exchange lost or repeated.
+// TargetTraffic drops or duplicates the next few messages of one kind.
 func (w *World) TargetTraffic(f spec.Fault, r *rand.Rand) {
 	what := Traffic(2 + r.IntN(int(trafficKinds)-2))
 	n := 1 + r.IntN(6)
@@ -70,14 +70,13 @@ func (w *World) TargetTraffic(f spec.Fault, r *rand.Rand) {
 	}
 }
 
-// stop makes a process stand still for a while.
+// PauseFor pauses or suspends a process.
 func (w *World) PauseFor(f spec.Fault, p *Process, long time.Duration, sleep bool) {
 	w.LogFault(f, "%s for %v", p.Name, long)
 	w.UndoAfter(long, p.Pause(sleep))
 }
 
-// freeze stops a client's machine as a hypervisor does: its clock does not
-// count the time. (Worlds that have it are outside the bound of B10.)
+// Freeze stops a client's machine and its clock, as a hypervisor can.
 func (w *World) Freeze(c *Process, long time.Duration) {
 	if !c.Up {
 		return
@@ -89,8 +88,7 @@ func (w *World) Freeze(c *Process, long time.Duration) {
 	w.UndoAfter(long, resume)
 }
 
-// jump lets a client's clock leap forward, as after a sleep that nobody else
-// saw. (A server's cannot: CLOCK_MONOTONIC does not leap.)
+// Jump moves a client's clock forward. A server's CLOCK_MONOTONIC cannot jump.
 func (w *World) Jump(c *Process, by time.Duration) {
 	w.LogFault(spec.Jump, "%s by %v", c.Name, by)
 	c.Clock.adjust(w.Now, c.Clock.skew, c.Clock.stopped)
@@ -98,7 +96,7 @@ func (w *World) Jump(c *Process, by time.Duration) {
 	c.SteadySince = w.Now
 }
 
-// changeSkew gives a clock another rate.
+// ChangeSkew gives a clock another rate.
 func (w *World) ChangeSkew(p *Process, r *rand.Rand) {
 	skew := w.drawSkew(r)
 	w.LogFault(spec.Rate, "%s: %+d ppm", p.Name, skew)
@@ -106,17 +104,17 @@ func (w *World) ChangeSkew(p *Process, r *rand.Rand) {
 	p.SteadySince = w.Now
 }
 
-// stutter makes a server run in short bursts, as on a machine that too many
-// share. Each pause is too short for the others to elect somebody else.
+// Stutter runs a server in short bursts, as on an overloaded machine. Each pause is too short to
+// cause an election.
 func (w *World) Stutter(s *Server, r *rand.Rand) {
-	still := w.StallThreshold() + random.Between(r, w.Tick, 4*w.Tick)
-	runs, end := random.Between(r, still/16, still/6), w.Now+random.Between(r, 12*time.Second, 20*time.Second)
+	pause := w.StallThreshold() + random.Between(r, w.Tick, 4*w.Tick)
+	runs, end := random.Between(r, pause/16, pause/6), w.Now+random.Between(r, 12*time.Second, 20*time.Second)
 	if r.IntN(2) == 0 { // it mostly runs, but has so many connections that each drain is interrupted
-		runs = random.Between(r, 2*still, 5*still)
+		runs = random.Between(r, 2*pause, 5*pause)
 		s.slowDrain, w.DrainGrace = 2*runs, w.TTL/4
 		w.UndoAfter(end-w.Now, func() { s.slowDrain = 0 })
 	}
-	w.LogFault(spec.Stutter, "%s runs for %v and pauses for %v, until %v", s.Name, runs, still, end)
+	w.LogFault(spec.Stutter, "%s runs for %v and pauses for %v, until %v", s.Name, runs, pause, end)
 	beforePause := w.Observer.Stuttering(s)
 	var again func()
 	again = func() {
@@ -124,13 +122,13 @@ func (w *World) Stutter(s *Server, r *rand.Rand) {
 			return
 		}
 		beforePause()
-		w.UndoAfter(still, s.Pause(false))
-		w.After(still+runs, again)
+		w.UndoAfter(pause, s.Pause(false))
+		w.After(pause+runs, again)
 	}
 	again()
 }
 
-// partition cuts servers off from servers, in one direction or both.
+// Partition cuts servers off from servers, in one direction or both.
 func (w *World) Partition(r *rand.Rand, long time.Duration) {
 	oneWay, mask := r.IntN(3) == 0, r.IntN(1<<len(w.Servers))
 	w.LogFault(spec.Partition, "%0*b for %v, one way %v", len(w.Servers), mask, long, oneWay)
@@ -146,7 +144,7 @@ func (w *World) Partition(r *rand.Rand, long time.Duration) {
 	}
 }
 
-// hurtLink cuts a client off from some servers, or makes a link slow.
+// ImpairLink cuts a client off from some servers, or makes a link slow.
 func (w *World) ImpairLink(f spec.Fault, c *Process, s *Server, r *rand.Rand, long time.Duration) {
 	w.LogFault(f, "%s and %s for %v", c.Name, s.Name, long)
 	if f == spec.SlowLink {
@@ -170,7 +168,7 @@ func (w *World) ImpairLink(f spec.Fault, c *Process, s *Server, r *rand.Rand, lo
 	}
 }
 
-// misreport makes one follower take its running leader for dead, now and then.
+// Misreport now and then tells one follower that its running leader is down.
 func (w *World) Misreport(r *rand.Rand) {
 	w.After(random.Between(r, time.Second, 8*time.Second), func() {
 		if w.Healed {
@@ -187,11 +185,11 @@ func (w *World) Misreport(r *rand.Rand) {
 	})
 }
 
-// hurtDisk makes a disk ill.
+// ImpairDisk injects a disk fault.
 func (w *World) ImpairDisk(f spec.Fault, d *Disk, r *rand.Rand, long time.Duration) {
-	w.LogFault(f, "%s for %v", d.S.Name, long)
+	w.LogFault(f, "%s for %v", d.Server.Name, long)
 	switch f {
-	case spec.DiskError: // of one kind of call, or of the next
+	case spec.DiskError:
 		d.Fail = random.Pick(r, anyOp, anyOp, appends, votes, receivedSnapshots, ownSnapshots, probes)
 	case spec.DiskFull:
 		if r.IntN(3) == 0 {
@@ -211,7 +209,7 @@ func (w *World) ImpairDisk(f spec.Fault, d *Disk, r *rand.Rand, long time.Durati
 	}
 }
 
-// flap moves leadership again and again.
+// Flap moves leadership repeatedly.
 func (w *World) Flap(r *rand.Rand, long time.Duration) {
 	period := random.Between(r, 2*w.Tick, w.TTL)
 	w.LogFault(spec.Flap, "every %v for %v", period, long)

@@ -9,9 +9,8 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// A network carries messages between processes. A link from one process to
-// another keeps their order, as TCP does, but for those that a fault lets
-// overtake.
+// A network carries messages between processes. Like TCP, each link keeps their order unless a
+// fault reorders them.
 type network struct {
 	w       *World
 	Rng     *rand.Rand
@@ -21,21 +20,20 @@ type network struct {
 
 type endpoints struct{ From, To *Process }
 
-// A line is the state of one link.
+// A link is one direction between two processes.
 type link struct {
-	Cuts        int           // reasons for which nothing passes
+	Cuts        int           // active faults that block it
 	Slow        time.Duration // added to every delay
 	lastArrival time.Duration // when the latest message arrives
-	// mended is when the latest fault of the link ended.
+	// Repaired is when its latest fault ended.
 	Repaired time.Duration
-	// missed are how many calls were singled out and lost, none long after the
-	// one before; the last one at missedAt.
+	// Missed counts the recent messages that targeted faults dropped, the last at MissedAt.
 	Missed   int
 	MissedAt time.Duration
 }
 
-// misses notes a lost call. Two in a row are as bad as a cut link: a client
-// notices each by its silence only, which takes it most of a short lease.
+// NoteLoss records a dropped message. Two in a row count as a cut, because a client notices each
+// only by a timeout, which uses up most of a short lease.
 func (l *link) NoteLoss(now, ttl time.Duration) {
 	if now-l.MissedAt > ttl {
 		l.Missed = 0
@@ -47,11 +45,10 @@ func (l *link) NoteLoss(now, ttl time.Duration) {
 	}
 }
 
-// An exchange is one direction of one kind of talk: faults may happen to it
-// alone.
+// Traffic is a kind of message that a fault can target.
 type Traffic uint8
 
-// The exchanges. An answer's is its request's + 1.
+// The kinds of traffic. That of a response is its request's plus one.
 const (
 	OtherTraffic Traffic = iota
 	_
@@ -69,7 +66,7 @@ const (
 	_
 	callsValue
 	_
-	callsOperator // of an operator
+	callsOperator
 	_
 	GateArms
 	_
@@ -88,7 +85,7 @@ var trafficNames = [trafficKinds]string{
 	betweenMembers: "message between members", snapshotTransfers: "snapshot",
 }
 
-// String names the exchange and its direction.
+// String names the kind and its direction.
 func (e Traffic) String() string {
 	if name := trafficNames[e]; name != "" {
 		return name
@@ -96,10 +93,10 @@ func (e Traffic) String() string {
 	return "answer to " + trafficNames[e-1]
 }
 
-// hurt is what happens to the next messages of one exchange.
+// pendingFaults counts the next messages of one kind to drop and to duplicate.
 type pendingFaults struct{ lose, repeat int }
 
-// exchangeOf is the exchange of a client's or an operator's call.
+// TrafficOf classifies a call.
 func TrafficOf(m Message) Traffic {
 	switch m.Call {
 	case CallOpen:
@@ -123,8 +120,7 @@ func TrafficOf(m Message) Traffic {
 	return callsOperator
 }
 
-// line is the state of a link. The map is never ranged over: its order would
-// be another each time.
+// Link returns the state of a link.
 func (n *network) Link(from, to *Process) *link {
 	l := n.Links[endpoints{from, to}]
 	if l == nil {
@@ -134,9 +130,8 @@ func (n *network) Link(from, to *Process) *link {
 	return l
 }
 
-// carry brings a message to its receiver: arrive happens at that end, even if
-// the process there is down or stands still; lost, if not nil, tells the sender,
-// sometimes, that it did not arrive.
+// Send runs arrive at the receiver, even if that is down or paused. If the message is dropped,
+// lost, if not nil, sometimes tells the sender.
 func (n *network) Send(what Traffic, from, to *Process, arrive, lost func()) {
 	w, l := n.w, n.Link(from, to)
 	h := &n.pending[what]
@@ -175,7 +170,7 @@ func (n *network) fault(f spec.Fault) bool {
 	return true
 }
 
-// singled reports whether a message is one of those that a fault singled out.
+// targeted reports whether a pending fault applies to this message.
 func (n *network) targeted(left *int, f spec.Fault) bool {
 	if *left == 0 || n.w.Healed {
 		return false
@@ -185,27 +180,26 @@ func (n *network) targeted(left *int, f spec.Fault) bool {
 	return true
 }
 
-// cut stops all messages of a link until the function that it returns is
-// called.
-func (n *network) cut(from, to *Process) (mend func()) {
+// cut blocks a link until repair is called.
+func (n *network) cut(from, to *Process) (repair func()) {
 	l := n.Link(from, to)
 	l.Cuts++
 	return func() { l.Cuts--; l.Repaired = n.w.Now }
 }
 
-// slow makes all messages of a link take longer.
-func (n *network) slow(from, to *Process, by time.Duration) (mend func()) {
+// slow delays the messages of a link until repair is called.
+func (n *network) slow(from, to *Process, by time.Duration) (repair func()) {
 	l := n.Link(from, to)
 	l.Slow += by
 	return func() { l.Slow -= by; l.Repaired = n.w.Now }
 }
 
-// joined reports whether two servers reach each other at full speed.
+// Linked reports whether two servers reach each other at full speed.
 func (w *World) Linked(a, b *Server) bool {
 	if a == b {
 		return true
 	}
 	there, back := w.Net.Link(&a.Process, &b.Process), w.Net.Link(&b.Process, &a.Process)
-	late := max(there.lastArrival, back.lastArrival)-w.Now > 20*time.Millisecond // something on its way holds up the rest
+	late := max(there.lastArrival, back.lastArrival)-w.Now > 20*time.Millisecond // a delayed message holds up the rest
 	return there.Cuts+back.Cuts == 0 && there.Slow+back.Slow == 0 && !late
 }

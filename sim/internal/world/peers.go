@@ -46,23 +46,23 @@ func (s *Server) Send(m replica.Message) {
 	}
 	s.w.Observer.Sending(s)
 	h := s.Loop.Health()
-	told := nodeloop.PeerStatus{Supports: s.supports, Fit: !h.Unfit, RefusesData: h.RefusesData}
+	status := nodeloop.PeerStatus{Supports: s.supports, Fit: !h.Unfit, RefusesData: h.RefusesData}
 	if s.w.Pipelined() {
-		told.RoundTrip = 4 * time.Millisecond
+		status.RoundTrip = 4 * time.Millisecond
 	}
 	if snap {
-		s.sendSnapshot(m, to, told)
+		s.sendSnapshot(m, to, status)
 		return
 	}
-	s.w.Net.Send(betweenMembers, &s.Process, &to.Process, func() { s.deliver(m, to, told) }, s.WhenRunning(func() {
+	s.w.Net.Send(betweenMembers, &s.Process, &to.Process, func() { s.deliver(m, to, status) }, s.WhenRunning(func() {
 		s.events.Unreachable = append(s.events.Unreachable, m.GetTo())
 		s.wake()
 	}))
 }
 
-// sendSnapshot sends one over a connection of its own. Every transfer ends in
-// a report, whatever becomes of it (D6).
-func (s *Server) sendSnapshot(m replica.Message, to *Server, told nodeloop.PeerStatus) {
+// sendSnapshot uses a separate connection. Raft needs a report of every transfer, however it
+// ends.
+func (s *Server) sendSnapshot(m replica.Message, to *Server, status nodeloop.PeerStatus) {
 	ended := false
 	report := func(ok bool) func() {
 		return s.WhenRunning(func() {
@@ -75,7 +75,7 @@ func (s *Server) sendSnapshot(m replica.Message, to *Server, told nodeloop.PeerS
 	}
 	s.w.After(random.Between(s.rng, 0, s.w.TTL/2), func() {
 		s.w.Net.Send(snapshotTransfers, &s.Process, &to.Process, func() {
-			ok := to.Up && StoredBytes(m.GetSnapshot(), nil) <= to.Loop.Health().Room && s.deliver(m, to, told)
+			ok := to.Up && StoredBytes(m.GetSnapshot(), nil) <= to.Loop.Health().Room && s.deliver(m, to, status)
 			s.w.Reach(spec.SnapshotSent)
 			s.w.Net.Send(snapshotTransfers, &to.Process, &s.Process, report(ok), nil)
 		}, report(false))
@@ -83,14 +83,13 @@ func (s *Server) sendSnapshot(m replica.Message, to *Server, told nodeloop.PeerS
 	s.After(4*nodeloop.ElectionTicks*s.w.Tick, report(false))
 }
 
-// deliver puts a message before a member, if that lets the sender in: the
-// handshake names the incarnation, who speaks and who is meant (D7), and what
-// each can apply (invariant 9).
-func (s *Server) deliver(m replica.Message, to *Server, told nodeloop.PeerStatus) bool {
+// deliver hands a message to a member if the handshake allows it: both must be in the same
+// incarnation, have the expected IDs, and support each other's cluster version.
+func (s *Server) deliver(m replica.Message, to *Server, status nodeloop.PeerStatus) bool {
 	switch {
 	case !to.Up || (to.ID != m.GetTo() || to.Incarnation != s.Incarnation) && !planted.On("D7-no-handshake"):
 		return false
-	case told.Supports < to.Replica.State().Version() || to.supports < s.Replica.State().Version():
+	case status.Supports < to.Replica.State().Version() || to.supports < s.Replica.State().Version():
 		return false
 	case to.Replica.State().WasRemoved(s.ID):
 		life := s.Life
@@ -103,14 +102,13 @@ func (s *Server) deliver(m replica.Message, to *Server, told nodeloop.PeerStatus
 		return false
 	}
 	s.w.Observer.Delivered(s, to)
-	to.peers[s.ID] = told
+	to.peers[s.ID] = status
 	to.events.Messages = append(to.events.Messages, m)
 	to.wake()
 	return true
 }
 
-// askToJoin is what a machine without data does: it asks a member whether it
-// is one, again and again, and then begins as a member without a state.
+// askToJoin polls the members until one of them lists this server.
 func (s *Server) askToJoin() {
 	w := s.w
 	if !s.Joining || s.Gone {
@@ -135,7 +133,7 @@ func (s *Server) askToJoin() {
 	}, nil)
 }
 
-// reportDown lets the transport of to find that s is down.
+// reportDown tells a peer's transport that s is down.
 func (s *Server) reportDown(to *Server) {
 	id := s.ID
 	s.w.Net.Send(betweenMembers, &s.Process, &to.Process, to.WhenRunning(func() {
@@ -159,6 +157,6 @@ func (s *Server) closeSockets() {
 	w.Observer.Killed(s)
 }
 
-// pipelined reports whether the members see a round trip that is long enough for
+// Pipelined reports whether the members see a round trip that is long enough for
 // several entries in flight.
 func (w *World) Pipelined() bool { return w.Seed%3 == 2 }

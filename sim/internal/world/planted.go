@@ -10,7 +10,7 @@ import (
 	"holdfast/server/replica"
 )
 
-// weakened is the deadline machine's part of the bug that is planted, if any.
+// leaseWeakening returns the lease machine's part of the planted bug, if any.
 func leaseWeakening() (w lease.Weakening) {
 	if !planted.Able {
 		return w
@@ -35,7 +35,7 @@ func leaseWeakening() (w lease.Weakening) {
 	return w
 }
 
-// kept is the hard state that a batch leaves on the disk.
+// keptState returns the hard state that a batch leaves on the disk.
 func (d *Disk) keptState(a *replica.Append) *raftpb.HardState {
 	if planted.On("D1-vote-not-stored") && len(a.Entries) == 0 && a.Snapshot == nil {
 		return &raftpb.HardState{Term: new(d.soft.GetTerm()), Vote: new(d.soft.GetVote()), Commit: new(a.HardState.GetCommit())}
@@ -43,8 +43,7 @@ func (d *Disk) keptState(a *replica.Append) *raftpb.HardState {
 	return a.HardState
 }
 
-// cutEarly is a death between the cut of the log and the snapshot for which it
-// was cut.
+// cutEarly is the bug of truncating the log before its snapshot is durable, seen at a crash.
 func (d *Disk) cutEarly() {
 	for _, j := range d.jobs {
 		i, have := j.Snapshot.GetMetadata().GetIndex(), d.Snap.GetMetadata().GetIndex()

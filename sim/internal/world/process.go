@@ -8,8 +8,7 @@ import (
 	"holdfast/sim/internal/random"
 )
 
-// A clock is a machine's monotonic clock: it runs at a rate of its own and may
-// stand still.
+// A clock is a machine's monotonic clock. It has its own rate, and may be stopped.
 type clock struct {
 	reading time.Duration // at since
 	since   time.Duration // true time
@@ -17,7 +16,7 @@ type clock struct {
 	stopped bool
 }
 
-// now is the clock's reading at a true instant.
+// at returns the reading at a true time.
 func (c *clock) at(t time.Duration) time.Duration {
 	if c.stopped {
 		return c.reading
@@ -26,23 +25,21 @@ func (c *clock) at(t time.Duration) time.Duration {
 	return c.reading + d + d*time.Duration(c.skew)/1_000_000
 }
 
-// turn changes how the clock runs from a true instant on.
-func (c *clock) adjust(t time.Duration, skew int64, still bool) {
-	c.reading, c.since, c.skew, c.stopped = c.at(t), t, skew, still
+// adjust changes the rate from a true time on.
+func (c *clock) adjust(t time.Duration, skew int64, stopped bool) {
+	c.reading, c.since, c.skew, c.stopped = c.at(t), t, skew, stopped
 }
 
-// until is how much true time passes until the clock has moved on by d, if it
-// runs on as it does.
+// until returns the true time in which the clock advances by d at its current rate.
 func (c *clock) until(d time.Duration) time.Duration {
 	return max(0, d*1_000_000/time.Duration(1_000_000+c.skew)+1)
 }
 
-// drawClock returns a clock with a random reading and skew.
+// DrawClock returns a clock with a random reading and skew.
 func (w *World) DrawClock(r *rand.Rand) clock {
 	return clock{reading: random.Between(r, time.Second, time.Hour), skew: w.drawSkew(r)}
 }
 
-// drawSkew draws by how much a clock runs fast.
 func (w *World) drawSkew(r *rand.Rand) int64 {
 	if w.Skew == 0 {
 		return 0
@@ -50,51 +47,48 @@ func (w *World) drawSkew(r *rand.Rand) int64 {
 	return int64(r.IntN(2*w.Skew+1) - w.Skew)
 }
 
-// A process runs on a machine of its own: a server or a client. It may be down,
-// or stand still.
+// A Process is a server, client or resource on its own machine.
 type Process struct {
 	w     *World
 	Name  string
-	Clock clock // counts a sleep for a client, and not for a server
-	// counts: its clock counts a sleep.
+	Clock clock
+	// CountsSleep is set for clients, whose clocks run during a suspend.
 	CountsSleep bool
 	Up          bool
 	Life        uint64 // counts its starts
-	Paused      int    // reasons to stand still (SIGSTOP, sleep)
-	sleeping    int    // those for which its clock does too
+	Paused      int    // active pauses and suspends
+	sleeping    int    // those that also stop its clock
 	deferred    []func()
-	// steady is since when it has run without a break, at its clock's rate.
+	// SteadySince is when it last resumed or its clock changed.
 	SteadySince time.Duration
-	pausedAt    time.Duration // when it last began to stand still
-	// stalled is when it last went on after what its own clock shows to be a
-	// stall (B9), which began when that showed haltedAt.
+	pausedAt    time.Duration // the start of its latest pause
+	// LastStall is when it last resumed from a pause that its own clock shows as a stall.
+	// pausedReading is that clock at pausedAt.
 	LastStall, pausedReading time.Duration
-	PausedBefore             PauseTotal // before that
+	PausedBefore             PauseTotal // without the current pause
 	Pauses                   []Pause
 }
 
-// A pause is a time for which a process stood still, longer than may pass
-// unnoticed (B9), and as long as its own clock shows it: a machine that slept
-// meanwhile cannot tell. The latest 128 are kept.
+// A Pause is a stall, as long as the process's own clock shows it: it cannot see a suspend. The
+// latest 128 are kept.
 type Pause struct{ From, To time.Duration }
 
-// stood is how long a process has stood still in all, and how often.
+// A PauseTotal sums the pauses of a process.
 type PauseTotal struct {
 	Duration time.Duration
 	Count    int
 }
 
-// newProcess returns a process with an exact clock.
+// NewProcess returns a process with an exact clock.
 func (w *World) NewProcess(name string, up bool) Process { return Process{w: w, Name: name, Up: up} }
 
-// time is the process's own clock.
+// Now reads the process's own clock.
 func (p *Process) Now() time.Duration { return p.Clock.at(p.w.Now) }
 
-// in lets the process do something when its clock has moved on by d: later if
-// it stands still then, and never if it has died before.
+// After runs do when the process's clock has advanced by d, subject to WhenRunning.
 func (p *Process) After(d time.Duration, do func()) { p.w.After(p.Clock.until(d), p.WhenRunning(do)) }
 
-// alive is do, for the present life of the process, when it runs.
+// WhenRunning defers do while the process is paused, and drops it if the process has died.
 func (p *Process) WhenRunning(do func()) func() {
 	life := p.Life
 	return func() {
@@ -108,7 +102,7 @@ func (p *Process) WhenRunning(do func()) func() {
 	}
 }
 
-// start begins a life.
+// StartLife starts or restarts the process.
 func (p *Process) StartLife() {
 	p.Up, p.deferred = true, nil
 	p.Paused, p.sleeping = 0, 0
@@ -117,10 +111,10 @@ func (p *Process) StartLife() {
 	p.SteadySince, p.LastStall, p.Pauses = p.w.Now, 0, nil
 }
 
-// stall is the gap above which a server has stalled (B9).
+// StallThreshold is the shortest pause that a server treats as a stall.
 func (w *World) StallThreshold() time.Duration { return max(2*w.Tick, 100*time.Millisecond) }
 
-// stoodStill is how long it has stood still until now.
+// TotalPaused includes the current pause.
 func (p *Process) TotalPaused() PauseTotal {
 	s := p.PausedBefore
 	if p.Paused > 0 {
@@ -130,11 +124,10 @@ func (p *Process) TotalPaused() PauseTotal {
 	return s
 }
 
-// die ends it.
+// Die ends the process.
 func (p *Process) Die() { p.Up, p.deferred = false, nil }
 
-// halt makes the process stand still until the function that it returns is
-// called. If its machine sleeps, its clock may stand still as well.
+// Pause stops the process until resume is called. A sleep may also stop its clock.
 func (p *Process) Pause(sleep bool) (resume func()) {
 	life := p.Life
 	if p.Paused == 0 {
@@ -149,7 +142,7 @@ func (p *Process) Pause(sleep bool) (resume func()) {
 	p.Clock.adjust(p.w.Now, p.Clock.skew, p.sleeping > 0)
 	return func() {
 		if p.Life != life {
-			return // it died, and runs again
+			return // it has restarted
 		}
 		if p.Paused--; p.Paused == 0 {
 			p.SteadySince = p.w.Now
@@ -170,5 +163,5 @@ func (p *Process) Pause(sleep bool) (resume func()) {
 	}
 }
 
-// say adds a line with the name of the process to the transcript.
+// Logf adds a line with the name of the process to the transcript.
 func (p *Process) Logf(format string, args ...any) { p.w.Logf(p.Name+": "+format, args...) }

@@ -19,7 +19,7 @@ import (
 // group is the only raft group of a world.
 const group = 1
 
-// A server is one member: the production loop on a simulated clock, disk and
+// A Server is one member: the production loop on a simulated clock, disk and
 // network.
 type Server struct {
 	Process
@@ -29,8 +29,8 @@ type Server struct {
 	ID          uint64 // of its data; a wiped machine gets a new one
 	Gone        bool   // it was removed, or lost its data, and does not come back
 	Incarnation uint64 // incarnation of its cluster: in every handshake with others
-	// supports is the newest cluster version that its release can apply, and
-	// installed that of the release with which it starts next.
+	// supports is the newest cluster version of its running release, and Installed that of the
+	// release that it starts next.
 	supports, Installed uint32
 	Joining             bool // it waits to be made a member, and has no data yet
 
@@ -61,19 +61,19 @@ type memory struct {
 	LeaderSince, Drained time.Duration
 }
 
-// A flight is an entry that a leader has proposed and not applied.
+// A Proposal is an entry that a leader has proposed and not applied.
 type Proposal struct {
 	Cmds  []core.Command
 	Since time.Duration // true time
 }
 
-// boot starts a server from what its disk holds.
+// Boot starts a server from what its disk holds.
 func (s *Server) Boot() {
 	d := s.Disk
 	if s.Up {
 		return
 	}
-	if d.Full.Level() == noSpace { // the copy of the last segment needs room (D3)
+	if d.Full.Level() == noSpace { // a start copies the last segment, which needs room
 		s.w.RestartLater(s)
 		return
 	}
@@ -143,7 +143,7 @@ func (s *Server) observer() nodeloop.Observer {
 	}
 }
 
-// Info, Warn and Error implement nodeloop.Logger on the transcript.
+// Info implements nodeloop.Logger on the transcript.
 func (s *Server) Info(msg string, args ...any) {
 	for pair := range slices.Chunk(args, 2) {
 		msg += fmt.Sprintf(" %v=%v", pair...)
@@ -151,8 +151,10 @@ func (s *Server) Info(msg string, args ...any) {
 	s.Logf("%s", msg)
 }
 
+// Warn implements nodeloop.Logger.
 func (s *Server) Warn(msg string, args ...any) { s.Info(msg, args...) }
 
+// Error implements nodeloop.Logger.
 func (s *Server) Error(msg string, args ...any) { s.Info(msg, args...) }
 
 // tickLater schedules Raft's ticks. A paused process drops them.
@@ -164,7 +166,7 @@ func (s *Server) tickLater() {
 	})
 }
 
-// wake plans a turn, unless one is planned.
+// wake schedules a turn, unless one is scheduled.
 func (s *Server) wake() {
 	if !s.Up || s.waking {
 		return
@@ -173,7 +175,7 @@ func (s *Server) wake() {
 	s.After(random.Between(s.rng, 5*time.Microsecond, 50*time.Microsecond), s.Turn)
 }
 
-// turn runs the loop once and schedules its next wake-up.
+// Turn runs the loop once and schedules its next wake-up.
 func (s *Server) Turn() {
 	if !s.Up { // it ended in another event that was due after the same pause
 		return
@@ -198,7 +200,7 @@ func (s *Server) Turn() {
 	}
 }
 
-// shutDown begins a graceful stop.
+// ShutDown begins a graceful stop.
 func (s *Server) ShutDown() {
 	if s.Up {
 		s.Loop.Stop()
@@ -223,8 +225,7 @@ func (s *Server) exit() {
 	s.w.RestartLater(s)
 }
 
-// crash is the server's death: that of its machine, or (kill) of its process
-// alone, which what it wrote survives.
+// Crash cuts the server's power.
 func (s *Server) Crash() { s.terminate(true) }
 
 func (s *Server) terminate(power bool) {
@@ -248,14 +249,14 @@ func (s *Server) terminate(power bool) {
 	s.Socket = nil
 }
 
-// bury takes a server away for good.
+// Decommission stops a server for good.
 func (s *Server) Decommission() {
 	s.Gone = true
 	s.Crash()
 	s.w.Servers = Without(s.w.Servers, s)
 }
 
-// unknown notes what was in flight when leadership was lost.
+// countUnknown counts an entry that was in flight when leadership was lost.
 func (w *World) countUnknown(cmds []core.Command) {
 	w.Reach(spec.UnknownOutcome)
 	for _, c := range cmds {

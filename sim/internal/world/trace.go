@@ -11,7 +11,7 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// A trace records a run: its transcript, statistics and violations. It is the only
+// A Trace records a run: its transcript, statistics and violations. It is the only
 // part of a world to which checkers write.
 type Trace struct {
 	Violations []spec.Violation
@@ -28,7 +28,7 @@ type Trace struct {
 	names map[core.SessionID]int
 }
 
-// say adds a line to the transcript.
+// Logf adds a line to the transcript.
 func (t *Trace) Logf(format string, args ...any) {
 	t.Lines++
 	t.line.Reset()
@@ -41,17 +41,17 @@ func (t *Trace) Logf(format string, args ...any) {
 	}
 }
 
-// object records a violation, which stops the run.
+// Violate records a violation, which stops the run.
 func (t *Trace) Violate(p spec.Property, format string, args ...any) {
 	v := spec.Violation{Property: p, At: *t.clock, Why: fmt.Sprintf(format, args...)}
 	t.Logf("VIOLATION %s: %s", v.Property.Text(), v.Why)
 	t.Violations, t.Stopped = append(t.Violations, v), true
 }
 
-// meet counts a situation.
+// Reach counts a situation.
 func (t *Trace) Reach(s spec.Situation) { t.Reached[s]++ }
 
-// short returns the small number that stands for a session in the transcript.
+// SessionNumber returns the small number that stands for a session in the transcript.
 func (t *Trace) SessionNumber(id core.SessionID) int {
 	if t.names[id] == 0 {
 		n := len(t.names) + 1

@@ -9,7 +9,7 @@ import (
 	"holdfast/server/core"
 )
 
-// logReserve is the free space that the simulated log needs.
+// LogReserve is the free space that the simulated log needs.
 const LogReserve = 24 << 10
 
 // A volume counts the bytes on a disk. Like the real store, the disk keeps the
@@ -20,6 +20,7 @@ type volume struct {
 	staged   int64
 }
 
+// StoredBytes estimates the disk space of a snapshot and entries.
 func StoredBytes(snap *raftpb.Snapshot, entries []*raftpb.Entry) int64 {
 	bytes := len(snap.GetData())
 	for _, e := range entries {
@@ -28,6 +29,7 @@ func StoredBytes(snap *raftpb.Snapshot, entries []*raftpb.Entry) int64 {
 	return int64(bytes)
 }
 
+// Used returns the occupied space.
 func (d *Disk) Used() int64 { return d.previous + d.staged + StoredBytes(d.Snap, d.Entries) }
 
 // free returns the free space, which a fault may reduce further.
@@ -57,7 +59,7 @@ func (w *World) shrinkVolumes(r *rand.Rand) {
 	}
 }
 
-// replay is the state after all that a disk holds.
+// Replay returns the state and the term after applying everything on the disk.
 func (d *Disk) Replay() (*core.State, uint64, error) {
 	st, err := core.Decode(bytes.NewReader(d.Snap.GetData()))
 	if err != nil {

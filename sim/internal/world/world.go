@@ -1,3 +1,6 @@
+// Package world simulates clocks, processes, disks and a network, and runs the production
+// node loop on them. It knows nothing of the workload, and reports to the checkers only
+// through an [Observer].
 package world
 
 import (
@@ -14,10 +17,10 @@ import (
 	"holdfast/sim/internal/spec"
 )
 
-// domain is that of the service of a world, and of its gates.
+// Domain is the fencing domain of the simulated service.
 var Domain = [16]byte{1}
 
-// A world runs servers in virtual time, in one goroutine. Time passes only between events.
+// A World runs servers in virtual time, in one goroutine. Time passes only between events.
 type World struct {
 	spec.Setup // its Seed includes the variant
 	*Trace
@@ -37,11 +40,11 @@ type World struct {
 	FaultNumber int  // number of the latest scheduled fault
 	Healed      bool // the faults have ended
 	undo        []func()
-	// drainGrace is how long slow drains may delay an expiry.
+	// DrainGrace is how long slow drains may delay an expiry.
 	DrainGrace time.Duration
 }
 
-// worldObserver has the hooks by which checkers follow the servers. All must be set.
+// Observer has the hooks by which checkers follow the servers. All must be set.
 type Observer struct {
 	Applied           func(*Server, replica.Applied)
 	Installed         func(*Server)               // a snapshot from the leader
@@ -67,7 +70,7 @@ type event struct {
 	do func()
 }
 
-// newWorld returns a world without servers. The transcript goes to out, if not nil.
+// New returns a world without servers. The transcript goes to out, if not nil.
 func New(s spec.Setup, out io.Writer) *World {
 	s.Seed += s.Variant * 0x9e3779b97f4a7c15 // far from the seeds that people try
 	w := &World{Setup: s, rng: random.Stream(s.Seed, "faults"), Incarnation: 1}
@@ -76,11 +79,10 @@ func New(s spec.Setup, out io.Writer) *World {
 	return w
 }
 
-// mostSteps is how many events a world has at most: one that has more turns
-// in circles.
+// maxSteps is the number of events beyond which a run counts as a livelock.
 const maxSteps = 5_000_000
 
-// run lets everything happen until an instant.
+// RunUntil runs events up to a time, or until a violation.
 func (w *World) RunUntil(until time.Duration) {
 	for !w.Stopped && len(w.events) > 0 {
 		last := len(w.events) - 1
@@ -101,14 +103,14 @@ func (w *World) RunUntil(until time.Duration) {
 	}
 }
 
-// after schedules do in d of true time. Events at one instant run in the order of scheduling.
+// After schedules do in d of true time. Events at one instant run in the order of scheduling.
 func (w *World) After(d time.Duration, do func()) {
 	at := w.Now + max(d, 0)
 	i := sort.Search(len(w.events), func(i int) bool { return w.events[i].at <= at })
 	w.events = slices.Insert(w.events, i, event{at, do})
 }
 
-// without returns a copy of list without x, so that loops over list are not disturbed.
+// Without returns a copy of list without x, so that loops over list are not disturbed.
 func Without[T comparable](list []T, x T) []T {
 	return slices.DeleteFunc(slices.Clone(list), func(o T) bool { return o == x })
 }
