@@ -36,6 +36,7 @@ type Message struct {
 
 type callKind uint8
 
+// The kinds of calls.
 const (
 	CallOpen callKind = iota + 1
 	CallKeepalive
