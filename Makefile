@@ -124,7 +124,7 @@ test-simulator: test-beside
 	@echo "== the progress test: $(PROGRESS_SEEDS) fixed seeds"
 	@nice $(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -seeds $(PROGRESS_SEEDS)
 	@echo "== the simulator's checkers, against injected bugs"
-	@nice $(GO) test -vet=off -tags planted,integration -run 'Planted' ./sim ./cmd/holdfast ./internal/cli/simcmd
+	@nice $(GO) test -vet=off -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
 
 race: ## run test-all with the race detector in the tests of whole programs too (much slower)
 	@$(MAKE) --no-print-directory test-all PROGRAM_FLAGS=-race
@@ -141,7 +141,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	bin/lint -tags integration ./...
 	@# With the flags of make test-all, so that these modules' libraries are compiled once.
 	@for m in $(filter-out . $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
-	bin/lint -tags planted,integration ./internal/cli/simcmd ./internal/planted ./sim ./cmd/holdfast
+	bin/lint -tags planted,integration ./internal/cli/simcmd ./internal/planted ./sim/... ./cmd/holdfast
 	internal/tools/web/install
 	internal/tools/web/node_modules/.bin/tsc -p internal/tools/web
 	internal/tools/web/install $(ETCD_CLIENTS)
@@ -202,7 +202,7 @@ chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); so
 	bin/chaos -for $(CHAOSTIME)
 
 sim-planted: ## disable each protocol rule in turn and check that the simulator notices (SEED sets the first seed)
-	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted,integration -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim -v | grep -v '^=== '
+	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted,integration -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim/internal/bugs -v | grep -v '^=== '
 
 fuzz: ## run each fuzz target for a minute
 	internal/tools/fuzz 1m
