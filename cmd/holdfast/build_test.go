@@ -3,24 +3,16 @@
 package main
 
 import (
-	"errors"
-	"os/exec"
-	"path/filepath"
 	"sync"
 	"testing"
 
 	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testbin"
 )
 
 func init() { withServers = mariatest.Main }
 
-var buildPlain = sync.OnceValues(func() (path string, err error) {
-	path = filepath.Join(plainDir, "holdfast")
-	if out, err := exec.Command("go", "build", "-o", path, "holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		return "", errors.Join(err, errors.New(string(out)))
-	}
-	return path, nil
-})
+var buildPlain = sync.OnceValues(func() (string, error) { return testbin.Build(plainDir, testbin.HoldfastPackage) })
 
 // plainBinary is the path of holdfast without the race detector. Clusters of
 // three and five nodes with it would take ten times the processor, which two

@@ -3,50 +3,53 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 )
 
 // joiner makes one more node, which is to join.
-func (p *fleet) joiner(t *testing.T) *fleetNode {
-	t.Helper()
-	name := fmt.Sprint("n", len(p.nodes)+1)
-	addr := port.For(t)
-	var join []string
-	for _, m := range p.nodes {
-		join = append(join, m.args[8]) // of --peer-listen
+func (p *fleet) joiner() *localcluster.Node {
+	p.t.Helper()
+	n, err := p.AddNode()
+	if err != nil {
+		p.t.Fatal(err)
 	}
-	return &fleetNode{addr: addr, args: []string{
-		"serve", "--name", name, "--data", filepath.Join(t.TempDir(), "data"), "--listen", addr,
-		"--peer-listen", port.For(t), "--join", strings.Join(join, ","),
-	}}
+	n.Flags = nil
+	return n
 }
 
 // add lets a node join, as its own log says, and waits until it has a vote.
-func (p *fleet) add(n *fleetNode, env []string) {
+func (p *fleet) add(n *localcluster.Node, env []string) {
 	t := p.t
 	t.Helper()
-	n.program = start(t, nil, n.args...)
+	var peers []string
+	for _, m := range p.Others(n) {
+		peers = append(peers, m.Peer)
+	}
+	if i := slices.Index(n.Flags, "--join"); i >= 0 { // it has joined before
+		n.Flags = n.Flags[:i]
+	}
+	n.InitialCluster, n.Flags = "", append(n.Flags, "--join", strings.Join(peers, ","))
+	p.begin(n)
 	var words []string
 	eventually(t, "the node says how it is added", func() bool {
-		if n.ended() {
-			t.Fatalf("%v ended: %s", n.args, n.stderr)
+		if err := n.Err(); err != nil {
+			t.Fatal(err)
 		}
-		_, rest, ok := strings.Cut(n.stderr.String(), "holdfast cluster add ")
+		_, rest, ok := strings.Cut(n.Output(), "holdfast cluster add ")
 		words = strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == '"' || r == '\n' || r == '\\' })
 		return ok && len(words) >= 3
 	})
 	if got := run(t, 0, env, append([]string{"cluster", "add"}, words[:3]...)...).stdout.String(); !strings.HasPrefix(got, words[0]+" is added") {
 		t.Errorf("cluster add prints %q", got)
 	}
-	p.nodes = append(p.nodes, n)
 	eventually(t, "its vote", func() bool {
 		for _, m := range clusterStatus(t, env).Members {
 			if m.Name == words[0] {
@@ -58,16 +61,10 @@ func (p *fleet) add(n *fleetNode, env []string) {
 }
 
 // gone waits until a node has ended because it was removed, and takes it out.
-func (p *fleet) gone(n *fleetNode) {
+func (p *fleet) gone(n *localcluster.Node) {
 	p.t.Helper()
-	n.expect(exit.Permanent).says("was removed from its cluster", "new, empty data directory")
-	var left []*fleetNode
-	for _, m := range p.nodes {
-		if m != n {
-			left = append(left, m)
-		}
-	}
-	p.nodes = left
+	p.exits(n, exit.Permanent, "was removed from its cluster", "new, empty data directory")
+	p.Nodes = p.Others(n)
 }
 
 // TestMembersChangedUnderLoad: nodes join, hand over, are removed and replaced
@@ -79,26 +76,26 @@ func (p *fleet) gone(n *fleetNode) {
 func TestMembersChangedUnderLoad(t *testing.T) {
 	p := newFleet(t, 3, "--log-level", "warn")
 	defer p.hangUp()
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	h := p.hold(env)
-	four := p.joiner(t)
+	four := p.joiner()
 	p.add(four, env)
 	h.check("with one more")
 
 	run(t, 0, env, "cluster", "transfer", "n4")
-	if st, ok := four.status(false); !ok || st.Role != "leader" {
-		t.Errorf("after the transfer n4 is %+v", st)
+	if st, err := four.Status(t.Context()); st.GetRole() != localcluster.RoleLeader {
+		t.Errorf("after the transfer n4 is %v, %v", st, err)
 	}
 	h.check("after the transfer")
 
-	one := p.nodes[0]
+	one := p.Nodes[0]
 	run(t, 0, env, "cluster", "remove", "n1")
 	p.gone(one)
-	run(t, exit.Permanent, nil, one.args...).says("was removed from its cluster")
+	run(t, exit.Permanent, nil, one.ServeArgs()[1:]...).says("was removed from its cluster")
 	h.check("without n1")
 
-	again := p.joiner(t) // n1's machine, with an empty directory
-	again.args[2] = "n1"
+	again := p.joiner() // n1's machine, with an empty directory
+	again.Name = "n1"
 	p.add(again, env)
 	h.check("with n1 anew")
 

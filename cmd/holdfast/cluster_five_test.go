@@ -15,91 +15,66 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testwait"
 )
 
-// followers are the nodes that run and do not lead.
-func (p *fleet) followers() (all []*fleetNode) {
-	p.t.Helper()
-	lead := p.leader()
-	for _, n := range p.nodes {
-		if n != lead && n.program != nil {
-			all = append(all, n)
-		}
-	}
-	return all
-}
-
-func (n *fleetNode) name() string { return n.args[2] }
-
 // pause stops a node's process for a while, during which the others work, and
 // lets it go on.
-func (h *held) pause(n *fleetNode, limit time.Duration, what string) {
+func (h *held) pause(n *localcluster.Node, limit time.Duration, what string) {
 	t := h.p.t
 	t.Helper()
-	kill(n.cmd.Process.Pid, unix.SIGSTOP)
-	n.paused = true
+	h.p.signal(n, unix.SIGSTOP)
 	began, from := time.Now(), h.load.grants.Load()
-	testwait.Within(t, limit+patience, "the pause of "+n.name()+", with grants", func() bool {
+	testwait.Within(t, limit+patience, "the pause of "+n.Name+", with grants", func() bool {
 		return time.Since(began) > limit && h.load.grants.Load() > from+10 || len(h.load.fails) > 0
 	})
-	kill(n.cmd.Process.Pid, unix.SIGCONT)
-	n.paused = false
+	h.p.signal(n, unix.SIGCONT)
 	h.check(what)
 }
 
 // retire stops a leader as its machine's shutdown would: it hands over first.
-func (h *held) retire(n *fleetNode) {
+func (h *held) retire(n *localcluster.Node) {
 	t := h.p.t
 	t.Helper()
-	before, ok := n.status(false)
-	if !ok || before.Role != "leader" {
-		t.Fatalf("%s is %+v, want the leader", n.name(), before)
+	before, err := n.Status(t.Context())
+	if before.GetRole() != localcluster.RoleLeader {
+		t.Fatalf("%s is %v, %v; want the leader", n.Name, before, err)
 	}
-	n.signal(unix.SIGTERM)
-	n.expect(0).says("transferring leadership", "this node is stopping")
-	n.program = nil
-	if st, ok := h.p.leader().status(false); !ok || st.NodeID == before.NodeID || st.Term <= before.Term {
-		t.Errorf("after %+v had stopped %+v leads", before, st)
+	h.p.signal(n, unix.SIGTERM)
+	h.p.exits(n, 0, "transferring leadership", "this node is stopping")
+	if st, err := h.p.leader().Status(t.Context()); err != nil || st.NodeId == before.NodeId || st.Term <= before.Term {
+		t.Errorf("after %v had stopped %v leads (%v)", before, st, err)
 	}
 }
 
 // replace takes a dead node out, whose data are lost, and adds its machine as a
 // new member, as the node's own words and the manual say.
-func (h *held) replace(dead *fleetNode) {
+func (h *held) replace(dead *localcluster.Node) {
 	t := h.p.t
 	t.Helper()
-	if err := os.RemoveAll(dead.args[4]); err != nil { // --data
+	if err := os.RemoveAll(dead.Dir); err != nil {
 		t.Fatal(err)
 	}
-	i := slices.Index(dead.args, "--initial-cluster")
-	if i >= 0 { // a founder
-		run(t, exit.Permanent, nil, dead.args...).says("holdfast cluster remove "+dead.name(), "holdfast cluster add "+dead.name()+" --peer "+dead.args[8], "--join")
-		if err := os.RemoveAll(dead.args[4]); err != nil {
+	if dead.InitialCluster != "" { // a founder
+		run(t, exit.Permanent, nil, dead.ServeArgs()[1:]...).says("holdfast cluster remove "+dead.Name, "holdfast cluster add "+dead.Name+" --peer "+dead.Peer, "--join")
+		if err := os.RemoveAll(dead.Dir); err != nil {
 			t.Fatal(err)
 		}
-	} else { // it was replaced before
-		i = slices.Index(dead.args, "--join")
 	}
-	run(t, 0, h.env, "cluster", "remove", dead.name())
-	h.p.nodes = slices.DeleteFunc(h.p.nodes, func(n *fleetNode) bool { return n == dead })
-	h.check("without " + dead.name())
-	var join []string
-	for _, n := range h.p.nodes {
-		join = append(join, n.args[8])
-	}
-	args := slices.Clone(dead.args)
-	args[i], args[i+1] = "--join", strings.Join(join, ",")
-	h.p.add(&fleetNode{addr: dead.addr, args: args}, h.env)
+	run(t, 0, h.env, "cluster", "remove", dead.Name)
+	h.check("without " + dead.Name)
+	h.p.add(dead, h.env)
 }
 
 // transfer hands leadership over, and checks who leads then.
 func (h *held) transfer(to string) {
 	t := h.p.t
 	t.Helper()
-	before, _ := h.p.leader().status(false)
+	before, _ := h.p.leader().Status(t.Context())
 	args := []string{"cluster", "transfer", "-o", "json"}
 	if to != "" {
 		args = append(args, to)
@@ -109,11 +84,11 @@ func (h *held) transfer(to string) {
 	if err := json.Unmarshal([]byte(text), &said); err != nil {
 		t.Fatalf("%q: %v", text, err)
 	}
-	if to != "" && said.Leader != to || said.Leader == "" || said.ID == before.NodeID {
-		t.Errorf("a transfer from %s to %q prints %s", before.NodeID, to, text)
+	if to != "" && said.Leader != to || said.Leader == "" || said.ID == output.MemberID(before.GetNodeId()) {
+		t.Errorf("a transfer from %016x to %q prints %s", before.GetNodeId(), to, text)
 	}
-	if now := h.p.leader(); now.name() != said.Leader {
-		t.Errorf("%s leads, and transfer said %s", now.name(), said.Leader)
+	if now := h.p.leader(); now.Name != said.Leader {
+		t.Errorf("%s leads, and transfer said %s", now.Name, said.Leader)
 	}
 	var last render.AuditJSON // of it, at the new leader
 	text = run(t, 0, h.env, "audit", "--limit", "1", "-o", "json").stdout.String()
@@ -131,7 +106,7 @@ func (h *held) transfer(to string) {
 func TestFiveNodes(t *testing.T) {
 	p := newFleet(t, 5, "--log-level", "info", "--snapshot-every", "200")
 	defer p.hangUp()
-	h := p.hold([]string{remote.EnvServer + "=" + p.addresses()})
+	h := p.hold([]string{remote.EnvServer + "=" + p.Endpoints()})
 	rounds := 1
 	if os.Getenv(soakVariable) != "" {
 		rounds = 10
@@ -156,7 +131,7 @@ func TestFiveNodes(t *testing.T) {
 		h.check(say("the leader stopped"))
 		p.start(lead)
 
-		h.transfer(p.followers()[1].name())
+		h.transfer(p.followers()[1].Name)
 		h.check(say("a transfer by name"))
 		h.transfer("")
 		h.check(say("a transfer to whom the leader chooses"))
@@ -166,22 +141,22 @@ func TestFiveNodes(t *testing.T) {
 		h.replace(lost)
 		h.check(say("a node replaced"))
 	}
-	six := p.joiner(t)
+	six := p.joiner()
 	p.add(six, h.env)
 	h.check("with a sixth")
-	run(t, 0, h.env, "cluster", "remove", six.name())
+	run(t, 0, h.env, "cluster", "remove", six.Name)
 	p.gone(six)
 	h.check("with five again")
 
 	h.rest("all killed", func() {
-		p.kill(p.nodes...)
-		p.start(p.nodes...)
+		p.kill(p.Nodes...)
+		p.start(p.Nodes...)
 	})
 	h.release()
-	for _, n := range p.nodes { // or its restarts had none to take
-		files, _ := filepath.Glob(filepath.Join(n.args[4], "*", "snap", "*.snap"))
+	for _, n := range p.Nodes { // or its restarts had none to take
+		files, _ := filepath.Glob(filepath.Join(n.Dir, "*", "snap", "*.snap"))
 		if !slices.ContainsFunc(files, func(f string) bool { return !strings.HasSuffix(f, "-0000000000000001.snap") }) {
-			t.Errorf("%s has no snapshot but the first: %q", n.name(), files)
+			t.Errorf("%s has no snapshot but the first: %q", n.Name, files)
 		}
 	}
 }

@@ -42,7 +42,7 @@ const keptTTL = 2 * time.Minute
 func (p *fleet) client(label string) *cluster.Client {
 	t := p.t
 	t.Helper()
-	c, err := cluster.Dial(t.Context(), p.addresses(), &cluster.Options{TTL: keptTTL, Label: label})
+	c, err := cluster.Dial(t.Context(), p.Endpoints(), &cluster.Options{TTL: keptTTL, Label: label})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,8 +156,8 @@ func (h *held) alike(what string) {
 	t.Helper()
 	s := clusterStatus(t, h.env, "--hash")
 	running, told := 0, 0
-	for _, n := range h.p.nodes {
-		if n.program != nil && !n.paused {
+	for _, n := range h.p.Nodes {
+		if n.Running() {
 			running++
 		}
 	}

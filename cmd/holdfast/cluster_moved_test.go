@@ -20,23 +20,22 @@ import (
 func TestAllNodesMoved(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 3, "--log-level", "info")
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	c := p.client("owner")
 	if _, err := c.Put(t.Context(), "kept", []byte("as it was"), cluster.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	before := clusterStatus(t, env)
-	p.kill(p.nodes...)
-	var list, peers []string
-	for i, n := range p.nodes {
-		peers = append(peers, port.For(t))
-		list = append(list, n.name()+"="+peers[i])
+	p.kill(p.Nodes...)
+	var list []string
+	for _, n := range p.Nodes {
+		n.Peer = port.For(t)
+		list = append(list, n.Name+"="+n.Peer)
 	}
-	for i, n := range p.nodes {
-		n.args[slices.Index(n.args, "--peer-listen")+1] = peers[i]
-		n.args[slices.Index(n.args, "--initial-cluster")+1] = strings.Join(list, ",")
+	for _, n := range p.Nodes {
+		n.PeerListen, n.InitialCluster = n.Peer, strings.Join(list, ",")
 	}
-	p.start(p.nodes...)
+	p.start(p.Nodes...)
 	if l, err := c.Get(t.Context(), "kept", cluster.GetOptions{}); err != nil || string(l.Value) != "as it was" {
 		t.Errorf("the value is %q, %v", l.Value, err)
 	}

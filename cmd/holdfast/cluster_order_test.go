@@ -128,8 +128,8 @@ func TestQueueOrderThroughLeadersDeath(t *testing.T) {
 		before := takePicture(t, load.client, "sessions only")
 		if round == 0 { // the queue comes from snapshots, too
 			load.progress(250)
-			p.kill(p.nodes...)
-			p.start(p.nodes...)
+			p.kill(p.Nodes...)
+			p.start(p.Nodes...)
 		}
 		victim := p.leader()
 		q.letGo()

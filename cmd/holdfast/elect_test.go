@@ -157,7 +157,7 @@ func TestCasebookC32_ElectOutlivesTheService(t *testing.T) {
 	last, pid := e.begins("a")
 	for range 2 {
 		kill(s.cmd.Process.Pid, unix.SIGKILL)
-		<-s.done
+		<-s.Done()
 		e.next("out a") // by its own clock, with nobody to ask
 		gone(t, pid)
 		s = startService(t, "serve", "--data", data, "--listen", s.addr, "--log-level", "warn")

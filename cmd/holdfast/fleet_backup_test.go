@@ -20,7 +20,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 )
 
 // A minted is what one run of a service gave out, in the end.
@@ -81,7 +81,7 @@ func (m *minted) paper() fence.Token { return m.all[len(m.all)-1] }
 // dial makes a client that the test closes.
 func (p *fleet) dial() *cluster.Client {
 	p.t.Helper()
-	c, err := cluster.Dial(p.t.Context(), p.addresses(), &cluster.Options{Label: "backup test"})
+	c, err := cluster.Dial(p.t.Context(), p.Endpoints(), &cluster.Options{Label: "backup test"})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -91,18 +91,17 @@ func (p *fleet) dial() *cluster.Client {
 // from makes a cluster of three from a data directory that restore or recover
 // has made, as docs/backup.md says. The first node listens where first did, if
 // it is not nil.
-func fleetFrom(t *testing.T, data string, first *fleetNode) *fleet {
+func fleetFrom(t *testing.T, data string, first *localcluster.Node) *fleet {
 	t.Helper()
-	n := &fleetNode{addr: port.For(t)}
-	peers := port.For(t)
+	p := prepareFleet(t, 1, func(*localcluster.Node) {})
+	n := p.Nodes[0]
+	n.Dir, n.InitialCluster = data, ""
 	if first != nil {
-		n.addr, peers = first.addr, first.args[8]
+		n.Client, n.Peer, n.PeerListen = first.Client, first.Peer, first.Peer
 	}
-	n.args = []string{"serve", "--name", "n1", "--data", data, "--listen", n.addr, "--peer-listen", peers}
-	p := &fleet{t: t, nodes: []*fleetNode{n}}
 	p.start(n)
 	for range 2 {
-		p.add(p.joiner(t), []string{remote.EnvServer + "=" + n.addr})
+		p.add(p.joiner(), []string{remote.EnvServer + "=" + n.Client})
 	}
 	return p
 }
@@ -125,7 +124,7 @@ func (p *fleet) values() {
 		t.Fatal(err)
 	}
 	_ = client.Close(context.Background())
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	start(t, env, "run", "held", "--ttl", "1m", "--", "sleep", "1000")
 	looker := p.dial()
 	eventually(t, "a holder", func() bool {
@@ -158,11 +157,11 @@ func (p *fleet) restored(what string) {
 // end stops all nodes.
 func (p *fleet) end() {
 	p.t.Helper()
-	for _, n := range p.nodes {
-		n.signal(unix.SIGTERM)
+	for _, n := range p.Nodes {
+		p.signal(n, unix.SIGTERM)
 	}
-	for _, n := range p.nodes {
-		n.expect(0)
+	for _, n := range p.Nodes {
+		p.exits(n, 0)
 	}
 }
 
@@ -179,11 +178,11 @@ func backedUp(t *testing.T) (file string, last minted) {
 	}
 	eventually(t, "a load", func() bool { return c.grants.Load() > 20 || len(c.fails) > 0 })
 	file = filepath.Join(t.TempDir(), "backup")
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	taken := run(t, 0, env, "backup", file, "-o", "json")
 	lead := p.leader()
-	follower := p.nodes[(slices.Index(p.nodes, lead)+1)%3]
-	run(t, 0, []string{remote.EnvServer + "=" + follower.addr}, "backup", file+".stale", "--stale")
+	follower := p.Nodes[(slices.Index(p.Nodes, lead)+1)%3]
+	run(t, 0, []string{remote.EnvServer + "=" + follower.Client}, "backup", file+".stale", "--stale")
 	if verified := run(t, 0, nil, "backup", "verify", file, "-o", "json"); verified.stdout.String() != taken.stdout.String() {
 		t.Errorf("taken %s\nverified %s", taken.stdout, verified.stdout)
 	}
@@ -199,7 +198,7 @@ func backedUp(t *testing.T) (file string, last minted) {
 		t.Errorf("token %d after %d", last.last().Number, high)
 	}
 	_ = client.Close(context.Background())
-	p.kill(p.nodes...)
+	p.kill(p.Nodes...)
 	return file, last
 }
 
@@ -271,9 +270,9 @@ func TestRestoreOfThreeNodesKilledAtAnyMoment(t *testing.T) {
 		if names, err := os.ReadDir(data); errors.Is(err, os.ErrNotExist) || err == nil && len(names) == 0 {
 			return false
 		}
-		p := &fleet{t: t, nodes: []*fleetNode{{addr: port.For(t)}}}
-		p.nodes[0].args = []string{"serve", "--data", data, "--listen", p.nodes[0].addr, "--log-level", "warn"}
-		p.start(p.nodes...)
+		p := prepareFleet(t, 1, func(n *localcluster.Node) { n.Name, n.Dir, n.Peer = "", data, "" }, "--log-level", "warn")
+		p.Nodes[0].InitialCluster = ""
+		p.start(p.Nodes...)
 		p.restored("after a kill")
 		client := p.dial()
 		if token := take(t, client, "paper").Token(); token.Number <= lost.last().Number || token.Domain != lost.last().Domain {
@@ -297,7 +296,7 @@ func TestRestoreOfThreeNodesKilledAtAnyMoment(t *testing.T) {
 		})
 		select {
 		case <-time.After(rand.N(whole)):
-		case <-p.done:
+		case <-p.Done():
 		}
 		kill(p.cmd.Process.Pid, unix.SIGKILL)
 		p.wait()
@@ -330,38 +329,38 @@ func TestThreeNodesFromALoneSurvivor(t *testing.T) {
 	lost := p.mint()
 	p.equal()
 	survivor := p.leader()
-	p.kill(p.nodes...)
-	var back *fleetNode
-	for _, n := range p.nodes {
+	p.kill(p.Nodes...)
+	var back *localcluster.Node
+	for _, n := range p.Nodes {
 		if n != survivor {
 			back = n // its directory comes back, by mistake
 		}
 	}
 	data := filepath.Join(t.TempDir(), "data")
-	b := begun(t, run(t, 0, nil, "recover", survivor.args[4], "--data", data, "--i-am-the-only-one", "--keep-domain", "-o", "json"))
+	b := begun(t, run(t, 0, nil, "recover", survivor.Dir, "--data", data, "--i-am-the-only-one", "--keep-domain", "-o", "json"))
 	if b.Survivor == nil || len(b.Survivor.Lost) != 2 {
 		t.Errorf("recovered %+v", b.Survivor)
 	}
 	anew := fleetFrom(t, data, survivor)
 	anew.restored("after recover")
-	back.begin(t)
+	p.begin(back)
 	eventually(t, "the old member is refused", func() bool {
-		return strings.Contains(anew.nodes[0].stderr.String(), "member of another cluster")
+		return strings.Contains(anew.Nodes[0].Output(), "member of another cluster")
 	})
 	got := anew.mint()
 	if got.lowest() <= lost.last().Number || got.lowest() < b.Lowest || got.paper().Domain != lost.paper().Domain {
 		t.Errorf("tokens from %d on, after %d", got.lowest(), lost.last().Number)
 	}
-	if st, ok := back.status(false); ok && st.Ready {
+	if st, _ := back.Status(t.Context()); st.GetReady() {
 		t.Errorf("the old member serves: %+v", st)
 	}
-	anew.kill(anew.nodes[0]) // the two that joined have everything
+	anew.kill(anew.Nodes[0]) // the two that joined have everything
 	anew.leader()
 	after := anew.mint()
 	if after.lowest() <= got.last().Number {
 		t.Errorf("tokens from %d on, after %d", after.lowest(), got.last().Number)
 	}
-	anew.start(anew.nodes[0])
+	anew.start(anew.Nodes[0])
 	anew.restored("after the recovered one has died and is back")
 	p.kill(back)
 	anew.end()

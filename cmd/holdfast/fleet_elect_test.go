@@ -75,8 +75,8 @@ func (p *fleet) replaced(meanwhile func()) {
 func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 3, "--log-level", "warn")
-	env := []string{remote.EnvServer + "=" + p.addresses()}
-	client, err := cluster.Dial(t.Context(), p.addresses(), nil)
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
+	client, err := cluster.Dial(t.Context(), p.Endpoints(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

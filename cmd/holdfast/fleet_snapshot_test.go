@@ -11,14 +11,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/faultproxy"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -26,42 +25,27 @@ import (
 // third through a proxy.
 func newProxiedFleet(t *testing.T, flags ...string) (*fleet, *faultproxy.Proxy) {
 	t.Helper()
-	p := &fleet{t: t}
-	listen := []string{port.For(t), port.For(t), port.For(t)}
-	v := faultproxy.For(t, faultproxy.Config{Target: listen[2]})
-	seen := []string{listen[0], listen[1], v.Addr()}
-	list := fmt.Sprintf("n1=%s,n2=%s,n3=%s", seen[0], seen[1], seen[2])
-	for i := range listen {
-		addr := port.For(t)
-		p.nodes = append(p.nodes, &fleetNode{addr: addr, args: append([]string{
-			"serve", "--name", fmt.Sprint("n", i+1), "--data", filepath.Join(t.TempDir(), "data"), "--listen", addr,
-			"--peer-listen", listen[i], "--peer-advertise", seen[i], "--initial-cluster", list,
-		}, flags...)})
-	}
-	p.start(p.nodes...)
+	var v *faultproxy.Proxy
+	p := prepareFleet(t, 3, func(n *localcluster.Node) {
+		if n.Name == "n3" {
+			v = faultproxy.For(t, faultproxy.Config{Target: n.Peer})
+			n.Peer, n.PeerListen = v.Addr(), n.Peer
+		}
+	}, flags...)
+	p.start(p.Nodes...)
 	return p, v
 }
 
-// begin starts a node and does not wait for it.
-func (n *fleetNode) begin(t *testing.T) {
-	t.Helper()
-	n.program = newProgram(t, nil, n.args...)
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	n.program.start()
-}
-
-// applied is the last entry that a node has applied.
-func (n *fleetNode) applied() (index uint64) {
-	if st, ok := n.status(false); ok {
-		index, _ = strconv.ParseUint(st.AppliedIndex, 10, 64)
-	}
-	return index
+// applied is the last entry that a node has applied, or 0 if it does not answer.
+func applied(ctx context.Context, n *localcluster.Node) uint64 {
+	st, _ := n.Status(ctx)
+	return st.GetAppliedIndex()
 }
 
 // incoming are the files of a snapshot that a node is receiving, and how much
 // there is of it.
-func (n *fleetNode) incoming(suffix string) (files int, bytes int64) {
-	names, _ := filepath.Glob(filepath.Join(n.args[4], "incoming", "*"+suffix))
+func incoming(n *localcluster.Node, suffix string) (files int, bytes int64) {
+	names, _ := filepath.Glob(filepath.Join(n.Dir, "incoming", "*"+suffix))
 	for _, name := range names {
 		if info, err := os.Stat(name); err == nil {
 			files, bytes = files+1, bytes+info.Size()
@@ -81,7 +65,7 @@ func (h *held) fill(round int) {
 	for i := range value {
 		value[i] = byte(rand.Uint32())
 	}
-	client, err := cluster.Dial(t.Context(), h.p.addresses(), &cluster.Options{Label: "filler"})
+	client, err := cluster.Dial(t.Context(), h.p.Endpoints(), &cluster.Options{Label: "filler"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,14 +108,14 @@ const (
 )
 
 // outrun kills a node and lets the others write past the log that they keep.
-func (h *held) outrun(n *fleetNode, round int) {
+func (h *held) outrun(n *localcluster.Node, round int) {
 	t := h.p.t
 	t.Helper()
-	from := n.applied()
+	from := applied(t.Context(), n)
 	h.p.kill(n)
 	h.fill(round)
 	lead := h.p.leader()
-	testwait.Within(t, 4*patience, "a log beyond its reach", func() bool { return len(h.load.fails) > 0 || lead.applied() > from+outOfReach })
+	testwait.Within(t, 4*patience, "a log beyond its reach", func() bool { return len(h.load.fails) > 0 || applied(t.Context(), lead) > from+outOfReach })
 }
 
 // A follower that was away for longer than the others keep their log is sent a
@@ -142,9 +126,9 @@ func (h *held) outrun(n *fleetNode, round int) {
 func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 	p, v := newProxiedFleet(t, "--log-level", "info", "--snapshot-every", strconv.Itoa(snapshotEvery))
 	defer p.hangUp()
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	h := p.hold(env)
-	f := p.nodes[2]
+	f := p.Nodes[2]
 	rounds := 1
 	if os.Getenv(soakVariable) != "" {
 		rounds = 12
@@ -156,10 +140,10 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 		h.outrun(f, round)
 		for _, most := range []int64{40_000, 1<<20 + 100_000, 4<<20 + 100_000, 7<<20 + rand.Int64N(1<<20)} {
 			v.Limit(faultproxy.ToServer, most)
-			f.begin(t)
+			p.begin(f)
 			eventually(t, "a stalled transfer", func() bool { return v.Holding() > 0 })
-			eventually(t, "a part of the snapshot", func() bool { files, n := f.incoming(".part"); return files > 0 && n >= (most-50_000)>>20<<20 })
-			if files, _ := f.incoming(".snap"); files > 0 {
+			eventually(t, "a part of the snapshot", func() bool { files, n := incoming(f, ".part"); return files > 0 && n >= (most-50_000)>>20<<20 })
+			if files, _ := incoming(f, ".snap"); files > 0 {
 				t.Errorf("%d bytes let through, and there is a whole snapshot", most)
 			}
 			p.kill(f)
@@ -169,7 +153,7 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 		// The leader dies while it sends; the other one leads, and can commit
 		// nothing before the follower has the state.
 		v.Limit(faultproxy.ToServer, 3<<20+rand.Int64N(1<<20))
-		f.begin(t)
+		p.begin(f)
 		eventually(t, "a stalled transfer", func() bool { return v.Holding() > 0 })
 		dead := p.leader()
 		p.kill(dead)
@@ -179,8 +163,8 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 		}
 		// The follower dies once more when all bytes are there.
 		eventually(t, "the whole snapshot", func() bool {
-			files, _ := f.incoming(".snap")
-			return files > 0 || strings.Contains(f.stderr.String(), "a snapshot was received")
+			files, _ := incoming(f, ".snap")
+			return files > 0 || strings.Contains(f.Output(), "a snapshot was received")
 		})
 		<-time.After(rand.N(30 * time.Millisecond))
 		p.kill(f)
@@ -188,7 +172,7 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 		p.start(dead)
 		h.check(fmt.Sprintf("round %d", round))
 		h.filled(round)
-		if files, _ := f.incoming(""); files > 0 {
+		if files, _ := incoming(f, ""); files > 0 {
 			t.Errorf("%d files of received snapshots are left", files)
 		}
 	}

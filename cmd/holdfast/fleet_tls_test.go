@@ -23,7 +23,7 @@ import (
 	"holdfast/internal/cli/clustercmd"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -66,25 +66,21 @@ func (p *certFleet) trust(file string, cas ...*tlstest.CA) {
 
 func newCertFleet(t *testing.T, clients, members *tlstest.CA) *certFleet {
 	t.Helper()
-	p := &certFleet{fleet: &fleet{t: t}, dir: t.TempDir()}
+	p := &certFleet{dir: t.TempDir()}
+	p.fleet = prepareFleet(t, 3, func(n *localcluster.Node) {
+		n.Flags = []string{
+			"--cert", p.path("port-" + n.Name + ".pem"), "--key", p.path("port-" + n.Name + ".key"), "--ca", p.path("clients.pem"),
+			"--peer-cert", p.path(n.Name + ".pem"), "--peer-key", p.path(n.Name + ".key"), "--peer-ca", p.path("members.pem"),
+		}
+	})
 	p.trust("clients.pem", clients)
 	p.trust("members.pem", members)
 	p.issueAll(clients, members)
-	listen := []string{port.For(t), port.For(t), port.For(t)}
-	list := fmt.Sprintf("n1=%s,n2=%s,n3=%s", listen[0], listen[1], listen[2])
-	for i := range listen {
-		name, addr := fmt.Sprint("n", i+1), port.For(t)
-		n := &fleetNode{addr: addr, args: []string{
-			"serve", "--name", name, "--data", filepath.Join(t.TempDir(), "data"), "--listen", addr,
-			"--peer-listen", listen[i], "--initial-cluster", list,
-			"--cert", p.path("port-" + name + ".pem"), "--key", p.path("port-" + name + ".key"), "--ca", p.path("clients.pem"),
-			"--peer-cert", p.path(name + ".pem"), "--peer-key", p.path(name + ".key"), "--peer-ca", p.path("members.pem"),
-		}}
-		n.begin(t)
-		p.nodes = append(p.nodes, n)
+	for _, n := range p.Nodes {
+		p.begin(n)
 	}
 	p.env = []string{
-		remote.EnvServer + "=" + p.addresses(), "HOLDFAST_CA=" + p.path("clients.pem"),
+		remote.EnvServer + "=" + p.Endpoints(), "HOLDFAST_CA=" + p.path("clients.pem"),
 		"HOLDFAST_CERT=" + p.path("client.pem"), "HOLDFAST_KEY=" + p.path("client.key"),
 	}
 	p.ready(3)
@@ -116,9 +112,9 @@ func (p *certFleet) ready(nodes int) (leader string) {
 }
 
 // named is the node with a name.
-func (p *certFleet) named(name string) *fleetNode {
+func (p *certFleet) named(name string) *localcluster.Node {
 	i, _ := strconv.Atoi(name[1:])
-	return p.nodes[i-1]
+	return p.Nodes[i-1]
 }
 
 // shows waits until a port shows the certificate in a file to whoever connects.
@@ -143,9 +139,9 @@ func (p *certFleet) shows(addr, file string) {
 // showAll waits until all ports show what is in the files.
 func (p *certFleet) showAll() {
 	p.t.Helper()
-	for i, n := range p.nodes {
-		p.shows(n.addr, fmt.Sprintf("port-n%d.pem", i+1))
-		p.shows(n.args[8], fmt.Sprintf("n%d.pem", i+1))
+	for i, n := range p.Nodes {
+		p.shows(n.Client, fmt.Sprintf("port-n%d.pem", i+1))
+		p.shows(n.Peer, fmt.Sprintf("n%d.pem", i+1))
 	}
 }
 
@@ -172,44 +168,30 @@ func (p *certFleet) refuses(addr string, cert, key []byte) {
 // for that use.
 func (p *certFleet) anew(use string, change func()) {
 	p.t.Helper()
-	reads := func(n *fleetNode) int {
-		return strings.Count(n.stderr.String(), `"certificates reloaded" use=`+use)
+	reads := func(n *localcluster.Node) int {
+		return strings.Count(n.Output(), `"certificates reloaded" use=`+use)
 	}
 	var before []int
-	for _, n := range p.nodes {
+	for _, n := range p.Nodes {
 		before = append(before, reads(n))
 	}
 	change()
-	for i, n := range p.nodes {
+	for i, n := range p.Nodes {
 		eventually(p.t, "the files of "+use+" at each node", func() bool { return reads(n) > before[i] })
 	}
 }
 
 // metric is one number of a node.
-func (p *certFleet) metric(n *fleetNode, name string) float64 {
+func (p *certFleet) metric(n *localcluster.Node, name string) float64 {
 	t := p.t
 	t.Helper()
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: p.client()(), DisableKeepAlives: true}, Timeout: patience}
-	res, err := client.Get("https://" + n.addr + "/metrics")
-	if err != nil {
-		t.Fatal(err)
+	p.TLS, p.HTTP = true, &http.Client{Transport: &http.Transport{TLSClientConfig: p.client()(), DisableKeepAlives: true}, Timeout: patience}
+	all, err := n.Metrics(t.Context())
+	value, ok := all[name]
+	if !ok {
+		t.Fatalf("no metric %s: %v", name, err)
 	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(body)) {
-		if rest, ok := strings.CutPrefix(line, name+" "); ok {
-			v, err := strconv.ParseFloat(strings.TrimSpace(rest), 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return v
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
+	return value
 }
 
 // client is how a client of the library speaks to the nodes: with the files as
@@ -235,7 +217,7 @@ type certLoad struct {
 func (p *certFleet) work() *certLoad {
 	t := p.t
 	t.Helper()
-	client, err := cluster.Dial(t.Context(), p.addresses(), &cluster.Options{Label: "certificates test", TLSNow: p.client()})
+	client, err := cluster.Dial(t.Context(), p.Endpoints(), &cluster.Options{Label: "certificates test", TLSNow: p.client()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +314,7 @@ func TestCertificatesReplacedOnThreeNodes(t *testing.T) {
 	l.check("certificates of the next CA")
 	dead := p.named(p.ready(3)) // all lines to the next leader are made anew
 	p.kill(dead)
-	dead.begin(t)
+	p.begin(dead)
 	p.ready(3)
 	l.check("a leader that died between both CAs")
 
@@ -342,29 +324,29 @@ func TestCertificatesReplacedOnThreeNodes(t *testing.T) {
 			p.trust("members.pem", members2)
 		})
 	})
-	for _, n := range p.nodes {
-		p.refuses(n.addr, oldCert, oldKey)
-		p.refuses(n.args[8], oldMember, oldMemberKey)
+	for _, n := range p.Nodes {
+		p.refuses(n.Client, oldCert, oldKey)
+		p.refuses(n.Peer, oldMember, oldMemberKey)
 	}
 	l.check("the old CA gone")
 	dead = p.named(p.ready(3))
 	p.kill(dead)
-	dead.begin(t)
+	p.begin(dead)
 	p.ready(3)
 	l.check("a leader that died after the old CA was gone")
 	l.end()
 }
 
 // again kills a node and starts it anew: all its lines are made anew.
-func (p *certFleet) again(n *fleetNode) {
+func (p *certFleet) again(n *localcluster.Node) {
 	p.kill(n)
-	n.begin(p.t)
+	p.begin(n)
 }
 
 // logs waits until a node's log has a text.
-func (n *fleetNode) logs(t *testing.T, text string) {
-	t.Helper()
-	eventually(t, "a log with "+text, func() bool { return strings.Contains(n.stderr.String(), text) })
+func (p *fleet) logs(n *localcluster.Node, text string) {
+	p.t.Helper()
+	eventually(p.t, "a log with "+text, func() bool { return strings.Contains(n.Output(), text) })
 }
 
 // A member keeps its certificate when another member's is put in its place, and
@@ -377,23 +359,23 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	clients, members := tlstest.NewCA(t, "clients"), tlstest.NewCA(t, "members")
 	p := newCertFleet(t, clients, members)
 	l := p.work()
-	n1, n3 := p.nodes[0], p.nodes[2]
+	n1, n3 := p.Nodes[0], p.Nodes[2]
 	run(t, 0, p.env, "cluster", "transfer", "n2")
 
 	good := readFile(p.path("n3.pem"))
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n2"}})
-	n3.logs(t, `names [\"n2\"], and this server is \"n3\"`)
+	p.logs(n3, `names [\"n2\"], and this server is \"n3\"`)
 	l.check("another member's certificate in the file")
 	tlstest.Replace(t, p.path("kept.pem"), []byte(good))
 	p.again(n1)
-	p.shows(n3.args[8], "kept.pem")
+	p.shows(n3.Peer, "kept.pem")
 	p.ready(3)
 	l.check("the one that was kept, and lines that are made anew")
 	p.kill(n3)
-	n3.begin(t)
-	n3.expect(exit.Failure).says("subjectAltName = DNS:n3")
+	p.begin(n3)
+	p.exits(n3, exit.Failure, "subjectAltName = DNS:n3")
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}})
-	n3.begin(t)
+	p.begin(n3)
 	p.ready(3)
 	l.check("its own certificate again")
 
@@ -401,21 +383,21 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	end := time.Now().Add(4 * time.Second)
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}, NotAfter: end})
 	p.issue(clients, "port-n3", tlstest.Certificate{NotAfter: end})
-	n3.logs(t, "a certificate expires soon")
+	p.logs(n3, "a certificate expires soon")
 	for use, file := range map[string]string{"peer": p.path("n3.pem"), "server": p.path("port-n3.pem")} {
-		n3.logs(t, `EXPIRED and will be refused: replace the file; it is reloaded without a restart" use=`+use+" file="+file)
+		p.logs(n3, `EXPIRED and will be refused: replace the file; it is reloaded without a restart" use=`+use+" file="+file)
 	}
 	l.check("an expired certificate, and the lines that stand")
 	p.again(n1)
-	n1.logs(t, "certificate has expired")
-	run(t, exit.Unreachable, append(p.env, remote.EnvServer+"="+n3.addr), "lock", "list").says("expired")
+	p.logs(n1, "certificate has expired")
+	run(t, exit.Unreachable, append(p.env, remote.EnvServer+"="+n3.Client), "lock", "list").says("expired")
 	p.issue(clients, "port-n3", tlstest.Certificate{})
-	p.shows(n3.addr, "port-n3.pem")
+	p.shows(n3.Client, "port-n3.pem")
 	if at := p.metric(n3, `holdfast_certificate_expiry_timestamp_seconds{file="cert",use="peer"}`); at > float64(time.Now().Unix()) || at < float64(end.Unix()-1) {
 		t.Errorf("the metric says %f, the certificate of members expired at %d", at, end.Unix())
 	}
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}})
-	p.shows(n3.args[8], "n3.pem")
+	p.shows(n3.Peer, "n3.pem")
 	p.ready(3)
 	run(t, 0, p.env, "cluster", "transfer", "n3")
 	l.check("a certificate that was renewed too late")

@@ -200,7 +200,7 @@ func TestGateHTTPLosesItsSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		select {
-		case <-first.done:
+		case <-first.Done():
 		case <-time.After(300 * time.Millisecond): // who is first?
 		}
 		return first.ended()

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -10,11 +8,11 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/platform/proctable"
 	"holdfast/internal/testkit/testwait"
 )
@@ -86,59 +84,42 @@ var eventually = testwait.Until
 
 // A program is a started holdfast.
 type program struct {
-	t      *testing.T
-	cmd    *exec.Cmd
-	stdout *safeBuffer
-	stderr *safeBuffer
-	done   chan struct{}
-	err    error
+	*proc.Process // nil before start
+	t             *testing.T
+	cmd           *exec.Cmd
+	stdout        *proc.Buffer
+	stderr        *proc.Buffer
 }
 
-// safeBuffer may be read while a process writes to it.
-type safeBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *safeBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *safeBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
-
-// command prepares holdfast with arguments and further environment.
+// newProgram prepares holdfast with arguments and further environment.
 func newProgram(t *testing.T, env []string, args ...string) *program {
 	t.Helper()
-	p := &program{t: t, stdout: &safeBuffer{}, stderr: &safeBuffer{}, done: make(chan struct{})}
+	p := &program{t: t, stdout: &proc.Buffer{}, stderr: &proc.Buffer{}}
 	p.cmd = exec.Command(binary(t), args...)
 	// What a program that is killed leaves behind is removed with the test's
 	// own directory.
 	p.cmd.Env = append(append(os.Environ(), "GOTRACEBACK=all", "TMPDIR="+t.TempDir()), env...)
 	p.cmd.Stdout, p.cmd.Stderr = p.stdout, p.stderr
-	// What a killed program leaves behind may hold its output open.
-	p.cmd.WaitDelay = time.Second
 	return p
 }
 
 func (p *program) start() *program {
 	p.t.Helper()
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
+	if p.cmd.SysProcAttr == nil {
+		p.cmd.SysProcAttr = &syscall.SysProcAttr{} // in the caller's process group, as in a script
 	}
-	go func() {
-		p.err = p.cmd.Wait()
-		close(p.done)
-	}()
-	p.t.Cleanup(func() {
-		_ = p.cmd.Process.Kill()
-		<-p.done
-	})
+	p.Process = startProcess(p.t, p.cmd)
+	return p
+}
+
+// startProcess starts a command, which is killed when the test ends.
+func startProcess(t *testing.T, cmd *exec.Cmd) *proc.Process {
+	t.Helper()
+	p, err := proc.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Kill)
 	return p
 }
 
@@ -153,17 +134,10 @@ func start(t *testing.T, env []string, args ...string) *program {
 func (p *program) wait() int {
 	p.t.Helper()
 	select {
-	case <-p.done:
+	case <-p.Done():
 	case <-time.After(patience):
-		_ = p.cmd.Process.Signal(syscall.SIGABRT) // tells where it hangs
-		select {
-		case <-p.done:
-		case <-time.After(patience):
-		}
+		_ = p.Stop(syscall.SIGABRT, patience) // tells where it hangs
 		p.t.Fatalf("%v did not end; stdout %q, stderr %s", p.cmd.Args[1:], p.stdout, p.stderr)
-	}
-	if p.err == nil || errors.Is(p.err, exec.ErrWaitDelay) {
-		return p.cmd.ProcessState.ExitCode()
 	}
 	if status, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal())
@@ -172,14 +146,7 @@ func (p *program) wait() int {
 }
 
 // ended reports whether the program has ended.
-func (p *program) ended() bool {
-	select {
-	case <-p.done:
-		return true
-	default:
-		return false
-	}
-}
+func (p *program) ended() bool { return !p.Running() }
 
 // expect waits for the end and checks the exit code.
 func (p *program) expect(code int) *program {
@@ -211,7 +178,7 @@ func run(t *testing.T, code int, env []string, args ...string) *program {
 
 func (p *program) signal(s syscall.Signal) {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
+	if err := p.Signal(s); err != nil {
 		p.t.Fatal(err)
 	}
 }

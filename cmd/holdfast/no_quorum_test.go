@@ -15,7 +15,7 @@ import (
 func TestCommandsWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 3)
-	env := []string{remote.EnvServer + "=" + p.addresses()}
+	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	checked := func(code int) *program {
 		var last *program
 		eventually(t, "the exit code of cluster status --check", func() bool {

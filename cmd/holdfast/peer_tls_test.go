@@ -24,7 +24,7 @@ func TestClusterOverTLS(t *testing.T) {
 	}
 	cert, key, root := issue(ca)
 	p := newFleet(t, 3, "--log-level", "info", "--peer-cert", cert, "--peer-key", key, "--peer-ca", root)
-	on := []string{remote.EnvServer + "=" + p.addresses()}
+	on := []string{remote.EnvServer + "=" + p.Endpoints()}
 	worker := start(t, on, "run", "kept", "--ttl", "1m", "--", "sleep", "1000")
 	var grant string
 	eventually(t, "a holder", func() bool {
@@ -37,18 +37,18 @@ func TestClusterOverTLS(t *testing.T) {
 	eventually(t, "a cluster version that knows records", func() bool {
 		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.NewestVersion()))
 	})
-	run(t, exit.Missing, []string{remote.EnvServer + "=" + p.leader().addr}, "session", "end", "77")
+	run(t, exit.Missing, []string{remote.EnvServer + "=" + p.leader().Client}, "session", "end", "77")
 
 	next := tlstest.NewCA(t, "the next")
 	tlstest.Replace(t, root, append(append([]byte{}, ca.PEM()...), next.PEM()...))
-	for _, n := range p.nodes {
-		eventually(t, "the new CA at each node", func() bool { return strings.Contains(n.stderr.String(), "certificates reloaded") })
+	for _, n := range p.Nodes {
+		eventually(t, "the new CA at each node", func() bool { return strings.Contains(n.Output(), "certificates reloaded") })
 	}
 	newCert, newKey := next.Issue(tlstest.Certificate{DNSNames: []string{"n1", "n2", "n3"}})
 	tlstest.Replace(t, cert, newCert)
 	tlstest.Replace(t, key, newKey)
-	for _, n := range p.nodes {
-		eventually(t, "the new certificate at each node", func() bool { return strings.Count(n.stderr.String(), "certificates reloaded") >= 2 })
+	for _, n := range p.Nodes {
+		eventually(t, "the new certificate at each node", func() bool { return strings.Count(n.Output(), "certificates reloaded") >= 2 })
 	}
 	lead := p.leader()
 	p.kill(lead)

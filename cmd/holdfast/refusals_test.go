@@ -71,13 +71,13 @@ func TestRefusalsOfACluster(t *testing.T) {
 	fleet := newFleet(t, 3, "--log-level", "warn")
 	fleet.leader()
 	follower := fleet.followers()[0]
-	on := []string{remote.EnvServer + "=" + follower.addr}
+	on := []string{remote.EnvServer + "=" + follower.Client}
 	watch := start(t, on, "lock", "watch", "invoices", "--after", "0")
 	following := start(t, on, "refusals", "--follow", "-o", "json")
 
 	api := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer api.Close()
-	proxy := startGateProxy(t, filepath.Join(shortDir(t), "marks"), api.URL, "--lock", "invoices", "--upstream-max-request", "1m", "--name", "shop", "--report-to", follower.addr)
+	proxy := startGateProxy(t, filepath.Join(shortDir(t), "marks"), api.URL, "--lock", "invoices", "--upstream-max-request", "1m", "--name", "shop", "--report-to", follower.Client)
 	gateClient, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: proxy.url, Lock: "invoices", Logger: gateopen.DiscardLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -103,10 +103,10 @@ func TestRefusalsOfACluster(t *testing.T) {
 		t.Fatalf("the database answers a zombie with %v", err)
 	}
 
-	for _, n := range fleet.nodes {
+	for _, n := range fleet.Nodes {
 		var text string
 		eventually(t, "both gates in refusals", func() bool {
-			text = run(t, 0, []string{remote.EnvServer + "=" + n.addr}, "refusals", "-o", "json").stdout.String()
+			text = run(t, 0, []string{remote.EnvServer + "=" + n.Client}, "refusals", "-o", "json").stdout.String()
 			return bothTold(t, text)
 		})
 		for gate, r := range told(t, text) {

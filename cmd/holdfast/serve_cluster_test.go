@@ -58,10 +58,10 @@ func TestServeStopsWhileFounding(t *testing.T) {
 func TestServeWithoutItsData(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, "--log-level", "warn")
-	lost := f.nodes[2]
+	lost := f.Nodes[2]
 	f.kill(lost)
-	if err := os.RemoveAll(lost.args[4]); err != nil {
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	run(t, exit.Permanent, nil, lost.args...).says("holdfast cluster remove n3", "holdfast cluster add", "--join")
+	run(t, exit.Permanent, nil, lost.ServeArgs()[1:]...).says("holdfast cluster remove n3", "holdfast cluster add", "--join")
 }

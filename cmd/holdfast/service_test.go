@@ -35,10 +35,8 @@ func startSecured(t *testing.T, o *cluster.Options, args ...string) *service {
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	s := &service{program: p.start()}
 	eventually(t, "the address of the service", func() bool {
-		select {
-		case <-p.done:
+		if p.ended() {
 			t.Fatalf("holdfast %q ended: stdout %q, stderr %q", args, p.stdout, p.stderr)
-		default:
 		}
 		_, rest, ok := strings.Cut(p.stdout.String(), "serving on ")
 		s.addr, _, _ = strings.Cut(rest, ",")

@@ -77,7 +77,7 @@ func TestSimEndsWhenAsked(t *testing.T) {
 		_ = p.cmd.Process.Signal(sig)
 		eventually(t, "its end", func() bool {
 			select {
-			case <-p.done:
+			case <-p.Done():
 				return true
 			default:
 				return false
@@ -119,7 +119,7 @@ func TestSimProcessThatDies(t *testing.T) {
 		return len(pids) == 1 && pids[0] != killed
 	})
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
-	<-p.done
+	<-p.Done()
 	stdout := p.stdout.String()
 	if code := p.cmd.ProcessState.ExitCode(); code != exit.Failure || !strings.Contains(stdout, "killed") || !strings.Contains(stdout, "holdfast sim --seed ") {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, p.stderr)

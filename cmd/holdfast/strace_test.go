@@ -17,38 +17,24 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 )
 
-// faulty is a strace that makes system calls on a path fail in a process.
-type faulty struct {
-	cmd    *exec.Cmd
-	stderr *safeBuffer
-}
-
-// fail attaches one to a process.
-func fail(t *testing.T, pid int, path, fault string) *faulty {
+// fail attaches strace to make system calls on a path fail in a process.
+func fail(t *testing.T, pid int, path, fault string) *proc.Program {
 	t.Helper()
 	call, _, _ := strings.Cut(fault, ":")
-	f := &faulty{stderr: &safeBuffer{}}
-	f.cmd = exec.Command("strace", "-f", "-p", fmt.Sprint(pid), "-P", path, "-e", "trace="+call, "-e", "inject="+fault)
-	f.cmd.Stderr = f.stderr
-	if err := f.cmd.Start(); err != nil {
+	f := &proc.Program{
+		Args:       []string{"strace", "-f", "-p", fmt.Sprint(pid), "-P", path, "-e", "trace=" + call, "-e", "inject=" + fault},
+		StopSignal: unix.SIGTERM, // detaches
+	}
+	if err := f.Start(); err != nil {
 		t.Fatalf("%v: this test needs the command strace", err)
 	}
-	ended := make(chan struct{})
-	go func() { _ = f.cmd.Wait(); close(ended) }()
-	t.Cleanup(func() {
-		_ = f.cmd.Process.Signal(unix.SIGTERM) // detaches
-		<-ended
-	})
-	eventually(t, "strace's attachment", func() bool {
-		select {
-		case <-ended:
-			t.Fatalf("strace cannot trace process %d, and this test cannot do without (ptrace must be permitted): %s", pid, f.stderr)
-		default:
-		}
-		return strings.Contains(f.stderr.String(), " attached")
-	})
+	t.Cleanup(func() { _ = f.Stop() })
+	if err := f.Await("its attachment", func() bool { return strings.Contains(f.Output(), " attached") }); err != nil {
+		t.Fatalf("this test must trace process %d (ptrace must be permitted): %v", pid, err)
+	}
 	return f
 }
 
@@ -64,7 +50,7 @@ func (p *promise) take(t *testing.T, s *service, client *cluster.Client, prefix 
 	defer cancel()
 	go func() {
 		select {
-		case <-s.done:
+		case <-s.Done():
 			cancel()
 		case <-ctx.Done():
 		}
@@ -128,8 +114,8 @@ func TestSystemCallFails(t *testing.T) {
 				t.Errorf("it ended with code 0: %s", s.stderr)
 			}
 			s.says("store failed in append", c.says)
-			if !strings.Contains(f.stderr.String(), "(INJECTED)") {
-				t.Errorf("nothing was made to fail: %s", f.stderr)
+			if !strings.Contains(f.Output(), "(INJECTED)") {
+				t.Errorf("nothing was made to fail: %s", f.Output())
 			}
 			if n := len(p.grants); n < 5 || n > 104 {
 				t.Errorf("%d grants were acknowledged", n)

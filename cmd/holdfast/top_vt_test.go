@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"regexp"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/cli/topcmd"
+	"holdfast/internal/harness/proc"
 )
 
 // A vt is what a terminal makes of what it is sent: cells, and the modes that
@@ -217,13 +219,13 @@ func (v *vt) text() string { return strings.Join(v.lines(), "\n") }
 
 // A topRun is top on a terminal of its own.
 type topRun struct {
-	t    *testing.T
-	pty  *os.File
-	tty  *os.File // its other end
-	vt   *vt
-	cmd  *exec.Cmd
-	done chan struct{}
-	was  unix.Termios
+	*proc.Process
+	t   *testing.T
+	pty *os.File
+	tty *os.File // its other end
+	vt  *vt
+	cmd *exec.Cmd
+	was unix.Termios
 }
 
 // topOn starts top on a terminal of a size.
@@ -234,7 +236,7 @@ func topOn(t *testing.T, w, h int, env []string, args ...string) *topRun {
 
 func programOn(t *testing.T, w, h int, env []string, argv ...string) *topRun {
 	t.Helper()
-	r := &topRun{t: t, vt: newVT(w, h), cmd: exec.Command(argv[0], argv[1:]...), done: make(chan struct{})}
+	r := &topRun{t: t, vt: newVT(w, h), cmd: exec.Command(argv[0], argv[1:]...)}
 	r.cmd.Env = append(append(os.Environ(), "TERM=xterm-256color", "PS1=ready> ", "HISTFILE=", "TMPDIR="+t.TempDir()), env...)
 	master, tty, err := pty.Open()
 	if err != nil {
@@ -243,33 +245,14 @@ func programOn(t *testing.T, w, h int, env []string, argv ...string) *topRun {
 	r.pty, r.tty = closable(t, master), tty
 	r.was = r.modes()
 	r.size(w, h)
-	r.cmd.Stdin, r.cmd.Stdout, r.cmd.Stderr = tty, tty, tty
-	r.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Setctty: true}
-	if err := r.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
 	// The test keeps the terminal open, so that its modes can be seen after
 	// the end.
-	t.Cleanup(func() { tty.Close() })
-	go func() {
-		var buf [4096]byte
-		for {
-			n, err := r.pty.Read(buf[:])
-			_, _ = r.vt.Write(buf[:n])
-			if err != nil {
-				return
-			}
-		}
-	}()
-	go func() {
-		_ = r.cmd.Wait()
-		close(r.done)
-	}()
 	t.Cleanup(func() {
-		_ = r.cmd.Process.Kill()
-		<-r.done
 		r.pty.Close()
+		tty.Close()
 	})
+	r.Process = startOnTerminal(t, r.cmd, tty)
+	go func() { _, _ = io.Copy(r.vt, r.pty) }()
 	return r
 }
 
@@ -371,14 +354,7 @@ func (r *topRun) ends(code int) {
 // exit.Code waits for the end.
 func (r *topRun) exitCode() int {
 	r.t.Helper()
-	eventually(r.t, "the end of top", func() bool {
-		select {
-		case <-r.done:
-			return true
-		default:
-			return false
-		}
-	})
+	eventually(r.t, "the end of top", func() bool { return !r.Running() })
 	return r.cmd.ProcessState.ExitCode()
 }
 

@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,46 +17,39 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/harness/proc"
 )
 
 // A screen is a program on a terminal of its own.
 type screen struct {
-	t    *testing.T
-	pty  *os.File
-	out  *safeBuffer
-	cmd  *exec.Cmd
-	done chan struct{}
+	*proc.Process
+	t   *testing.T
+	pty *os.File
+	out *proc.Buffer
+	cmd *exec.Cmd
 }
 
 func onTerminal(t *testing.T, argv ...string) *screen {
 	t.Helper()
-	s := &screen{t: t, out: &safeBuffer{}, cmd: exec.Command(argv[0], argv[1:]...), done: make(chan struct{})}
+	s := &screen{t: t, out: &proc.Buffer{}, cmd: exec.Command(argv[0], argv[1:]...)}
 	s.cmd.Env = append(os.Environ(), "PS1=ready> ", "TERM=dumb", "HISTFILE=", "TMPDIR="+t.TempDir())
-	f, err := pty.Start(s.cmd)
+	f, tty, err := pty.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.pty = f
-	go func() {
-		var buf [4096]byte
-		for {
-			n, err := f.Read(buf[:])
-			_, _ = s.out.Write(buf[:n])
-			if err != nil {
-				return
-			}
-		}
-	}()
-	go func() {
-		_ = s.cmd.Wait()
-		close(s.done)
-	}()
-	t.Cleanup(func() {
-		_ = s.cmd.Process.Kill()
-		<-s.done
-		f.Close()
-	})
+	defer tty.Close()
+	t.Cleanup(func() { f.Close() })
+	s.pty, s.Process = f, startOnTerminal(t, s.cmd, tty)
+	go func() { _, _ = io.Copy(s.out, f) }()
 	return s
+}
+
+// startOnTerminal starts a command in a new session with tty as its terminal.
+func startOnTerminal(t *testing.T, cmd *exec.Cmd, tty *os.File) *proc.Process {
+	t.Helper()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	return startProcess(t, cmd)
 }
 
 func (s *screen) keys(text string) {
@@ -84,14 +78,7 @@ func (s *screen) showsTimes(text string, n int) {
 
 func (s *screen) exits(code int) {
 	s.t.Helper()
-	eventually(s.t, "the end of the program", func() bool {
-		select {
-		case <-s.done:
-			return true
-		default:
-			return false
-		}
-	})
+	eventually(s.t, "the end of the program", func() bool { return !s.Running() })
 	if got := s.cmd.ProcessState.ExitCode(); got != code {
 		s.t.Fatalf("exit code %d, want %d; the screen: %q", got, code, s.out)
 	}
@@ -169,10 +156,10 @@ func TestTerminalJobControl(t *testing.T) {
 // A job that is stopped for longer than its lease is killed, not continued.
 func TestTerminalStoppedPastTheLease(t *testing.T) {
 	t.Parallel()
-	mark := filepath.Join(t.TempDir(), "mark")
+	mark, expire := filepath.Join(t.TempDir(), "mark"), filepath.Join(t.TempDir(), "expire")
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
-	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms / bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms " + expire + " bash -c 'trap \"\" TERM; echo be''gun; read -r line; echo late >" + mark + "'\n")
 	s.shows("begun")
 	shell := groupOf(t, s.cmd.Process.Pid, "bash")
 	if len(shell) != 1 {
@@ -180,6 +167,7 @@ func TestTerminalStoppedPastTheLease(t *testing.T) {
 	}
 	s.keys("\x1a")
 	s.shows("Stopped")
+	create(t, expire)
 	gone(t, shell[0].PID)
 	s.keys("fg\n")
 	s.shows("lost:")
@@ -196,7 +184,8 @@ func TestTerminalToStop(t *testing.T) {
 	s := onTerminal(t, "bash", "--norc", "--noprofile", "--noediting", "-i")
 	s.shows("ready> ")
 	s.keys("stty tostop\n")
-	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 1s 300ms / sleep 1000\n")
+	expire := filepath.Join(t.TempDir(), "expire") // created by the command
+	s.keys(output.ShellQuote(binary(t)) + " " + fakeRunCommand + " 3s 300ms " + expire + " sh -c ': >" + expire + "; exec sleep 1000'\n")
 	s.shows("SIGTERM")
 	s.shows("lost:")
 	s.keys("exit\n")

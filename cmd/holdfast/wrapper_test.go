@@ -22,8 +22,7 @@ import (
 )
 
 // fakeRunCommand runs a wrapper under a lease that needs no service:
-// TTL GRACE FILE CMD ARG…. The lease is renewed continuously until FILE exists, so
-// never if that is "/".
+// TTL GRACE FILE CMD ARG…. The lease is renewed continuously until FILE exists.
 const fakeRunCommand = "__fakerun"
 
 // forever is a FILE for fakeRunCommand that never exists.
