@@ -6,8 +6,6 @@ import (
 	"context"
 	"log/slog"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -39,14 +37,6 @@ func startLab(t *testing.T, settings ...func(*lab.Config)) string {
 		}
 	})
 	return strings.TrimSuffix(l.URL(), "/lab")
-}
-
-func buildHoldfast(t *testing.T) string {
-	binary := filepath.Join(t.TempDir(), "holdfast")
-	if out, err := exec.Command("go", "build", "-o", binary, "holdfast/cmd/holdfast").CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
-	return binary
 }
 
 // imitated is the disaster where there are no signals: it goes the same way,

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/browser"
+	"holdfast/internal/testkit/testbin"
 )
 
 // twoTabs gives two tabs of one person worlds of their own.
@@ -118,7 +119,7 @@ func runLab(t *testing.T, binary, listen string) (*exec.Cmd, string) {
 
 // killedServer kills the lab under a visitor, and starts it again.
 func killedServer(t *testing.T, v *venue) {
-	binary := buildHoldfast(t)
+	binary := testbin.Holdfast(t)
 	lab, address := runLab(t, binary, port.For(t))
 	p := v.visit(t, address, "#ttl=2&a=kept", browser.Look{Still: true})
 	p.do("A", "acquire")
