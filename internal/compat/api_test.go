@@ -114,12 +114,16 @@ func (a *api) addType(name string, t types.Type) {
 
 var qualifiedName = regexp.MustCompile(`holdfast[\w/]*\.\w+`)
 
+// internalFolders matches the folders that group the packages under internal. Programs
+// cannot import these packages, so moving one to another folder breaks nothing.
+var internalFolders = regexp.MustCompile(`^holdfast/internal/(\w+/)+`)
+
 func (a *api) text(t types.Type) string {
 	return qualifiedName.ReplaceAllStringFunc(normalize(t).String(), func(name string) string {
 		if public, ok := a.public[name]; ok {
 			return public
 		}
-		return name
+		return internalFolders.ReplaceAllString(name, "holdfast/internal/")
 	})
 }
 
