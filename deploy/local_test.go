@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -30,8 +32,8 @@ func TestMain(m *testing.M) {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	if out, err := exec.Command("go", "build", "-o", dir, "../cmd/holdfast").CombinedOutput(); err != nil {
-		log.Panicf("%v\n%s", err, out)
+	if _, err := testbin.Build(dir, testbin.HoldfastPackage); err != nil {
+		log.Panic(err)
 	}
 	os.Setenv("PATH", strings.Join([]string{dir, os.Getenv("PATH"), root + "/bin/tools/bin", root + "/internal/tools/web/node_modules/.bin"}, ":"))
 	m.Run()
@@ -70,20 +72,15 @@ func newHost() host {
 // start runs holdfast on h, after replacing each old string in args with the new one.
 func (h host) start(t *testing.T, args []string, oldnew ...string) (stop func()) {
 	local := strings.NewReplacer(append([]string{"0.0.0.0", string(h)}, oldnew...)...)
-	cmd := exec.Command("holdfast")
+	p := &proc.Program{Args: []string{"holdfast"}, LogWriter: t.Output()}
 	for _, arg := range args {
-		cmd.Args = append(cmd.Args, local.Replace(arg))
+		p.Args = append(p.Args, local.Replace(arg))
 	}
-	cmd.Stderr = t.Output()
-	if err := cmd.Start(); err != nil {
+	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stop = func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
-	t.Cleanup(stop)
-	return stop
+	t.Cleanup(p.Kill)
+	return p.Kill
 }
 
 // await polls a path until it returns 200, and returns the body.

@@ -27,7 +27,7 @@ func TestSuiteOnHoldfast(t *testing.T) {
 	const etcdOnly = "KeepalivesAndWaitsDoNotLogIn|WaitAfterTheTokenExpired|Rights|DeniedForAMoment|OutOfSpace"
 	suite := proc.Program{
 		Args: []string{os.Args[0], "-test.timeout=20m", "-test.skip=^Test(SuiteOnHoldfast|" + etcdOnly + ")$"},
-		Env:  []string{onHoldfast + "=1", "HOLDFAST_MEASURE="},
+		Env:  []string{onHoldfast + "=1", "HOLDFAST_SOAK=" + os.Getenv("HOLDFAST_SOAK")},
 	}
 	if err := suite.Run(); err != nil {
 		t.Fatal(err)

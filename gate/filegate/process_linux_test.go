@@ -189,9 +189,9 @@ func TestCasebookC53_AgeIsNoDeath(t *testing.T) {
 					t.Errorf("Arm took %v, want about 200ms", took)
 				}
 				var undrained *fence.UndrainedError
-				if !errors.As(err, &undrained) || !strings.Contains(undrained.By, fmt.Sprintf("process %d ", a.Pid())) ||
+				if !errors.As(err, &undrained) || !strings.Contains(undrained.By, fmt.Sprintf("process %d ", a.PID())) ||
 					!strings.Contains(undrained.By, "stopped") || !strings.Contains(undrained.By, "token 33") {
-					t.Fatalf("Arm got %v; want *fence.UndrainedError that names process %d, that it is stopped, and token 33", err, a.Pid())
+					t.Fatalf("Arm got %v; want *fence.UndrainedError that names process %d, that it is stopped, and token 33", err, a.PID())
 				}
 				s.gate.SetBound(20 * time.Second)
 				want := []string{"child", "by 34"}

@@ -1,25 +1,21 @@
 package sqlgate_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
-	"os/exec"
-	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/testchild"
 )
 
 // This test binary is also the other process: with childEnv set it does what
@@ -54,17 +50,6 @@ func (dieT) Fatalf(format string, args ...any) {
 	os.Exit(2)
 }
 
-// stopHere stops this process as an operator or a debugger would, and returns
-// when it goes on. (The kernel stops a process's threads one by one, so the
-// calling one waits, lest it run on for a moment.)
-func stopHere() {
-	goOn := make(chan os.Signal, 1)
-	signal.Notify(goOn, syscall.SIGCONT)
-	defer signal.Stop(goOn)
-	_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
-	<-goOn
-}
-
 // child arms the gate, reads, and writes; where it stops is what do says.
 func child(path, do, text string) error {
 	ctx := context.Background()
@@ -78,7 +63,7 @@ func child(path, do, text string) error {
 	}
 	g.SetReached(func(_ context.Context, point string) {
 		if point == do {
-			stopHere()
+			testchild.PauseSelf()
 		}
 	})
 	if err := g.Arm(ctx, token); err != nil {
@@ -86,7 +71,7 @@ func child(path, do, text string) error {
 	}
 	fmt.Println("armed")
 	if do == "before" {
-		stopHere()
+		testchild.PauseSelf()
 	}
 	for i := 0; ; i++ {
 		err := g.Do(ctx, token, func(ctx context.Context, s *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
@@ -95,7 +80,7 @@ func child(path, do, text string) error {
 				return nil, err
 			}
 			if do == "reading" {
-				stopHere()
+				testchild.PauseSelf()
 			}
 			return []sqlgate.Stmt{sqlgate.Exec(`INSERT INTO ledger (token, value) VALUES (?, ?)`, token.String(), strconv.Itoa(i))}, nil
 		})
@@ -106,63 +91,9 @@ func child(path, do, text string) error {
 	}
 }
 
-// process is a child that a test has started.
-type process struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	out *bufio.Reader
-}
-
-func start(t *testing.T, path, do string, token fence.Token) *process {
+func start(t *testing.T, path, do string, token fence.Token) *testchild.Process {
 	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), childEnv+"="+path, childDo+"="+do, childToken+"="+token.String())
-	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // a stopped process dies of it too
-		_, _ = io.Copy(io.Discard, out)
-		_ = cmd.Wait()
-	})
-	return &process{t: t, cmd: cmd, out: bufio.NewReader(out)}
-}
-
-func (p *process) line(want string) string {
-	p.t.Helper()
-	line, err := p.out.ReadString('\n')
-	if err != nil || !strings.HasPrefix(line, want) {
-		p.t.Fatalf("the child said %q, %v; want %q", line, err, want)
-	}
-	return strings.TrimSpace(line)
-}
-
-// awaitStopped returns when the kernel says that the child is stopped.
-func (p *process) awaitStopped() {
-	p.t.Helper()
-	var status syscall.WaitStatus
-	for {
-		_, err := syscall.Wait4(p.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-		if errors.Is(err, syscall.EINTR) {
-			continue
-		}
-		if err != nil || !status.Stopped() {
-			p.t.Fatalf("waiting for the child to stop: %v, status %#x", err, status)
-		}
-		return
-	}
-}
-
-func (p *process) signal(s os.Signal) {
-	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
+	return testchild.Start(t, childEnv+"="+path, childDo+"="+do, childToken+"="+token.String())
 }
 
 // shop is the parent's side: a database and a gate of its own.
@@ -214,16 +145,16 @@ func TestCasebookC01_StoppedProcessWritesLate(t *testing.T) {
 		t.Run(where, func(t *testing.T) {
 			s := newShop(t)
 			a := start(t, s.path, where, token(33))
-			a.line("armed")
-			a.awaitStopped()
+			a.Line("armed")
+			a.WaitPaused()
 			if err := s.gate.Arm(t.Context(), token(34)); err != nil {
 				t.Fatalf("Arm while the older holder is stopped: %v", err)
 			}
 			if err := s.write(token(34), "by 34"); err != nil {
 				t.Fatalf("Write while the older holder is stopped: %v", err)
 			}
-			a.signal(syscall.SIGCONT)
-			if said := a.line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
+			a.Resume()
+			if said := a.Line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
 				t.Fatalf("the late writer got %q; want stale, with 33 and 34", said)
 			}
 			s.wantValues("by 34")
@@ -235,13 +166,13 @@ func TestCasebookC01_StoppedProcessWritesLate(t *testing.T) {
 func TestCasebookC01_WithoutTheGateItLands(t *testing.T) {
 	s := newShop(t)
 	a := start(t, s.path, "before", token(33))
-	a.line("armed")
-	a.awaitStopped()
+	a.Line("armed")
+	a.WaitPaused()
 	if _, err := s.resource.db.Exec(`INSERT INTO ledger (token, value) VALUES (?, 'past the gate')`, token(34).String()); err != nil {
 		t.Fatal(err)
 	}
-	a.signal(syscall.SIGCONT)
-	a.line("done")
+	a.Resume()
+	a.Line("done")
 	s.wantValues("past the gate", "0")
 }
 
@@ -256,8 +187,8 @@ func TestStoppedInTheFinalStep(t *testing.T) {
 				t.Fatal(err)
 			}
 			a := start(t, s.path, where, token(33))
-			a.line("armed")
-			a.awaitStopped()
+			a.Line("armed")
+			a.WaitPaused()
 			s.gate.SetBound(200 * time.Millisecond)
 			err := s.gate.Arm(t.Context(), token(34))
 			var undrained *fence.UndrainedError
@@ -267,8 +198,8 @@ func TestStoppedInTheFinalStep(t *testing.T) {
 			if err := s.write(token(34), "must not land"); !errors.Is(err, fence.ErrUndrained) {
 				t.Fatalf("Write got %v; want ErrUndrained", err)
 			}
-			a.signal(syscall.SIGCONT)
-			a.line("done")
+			a.Resume()
+			a.Line("done")
 			s.gate.SetBound(20 * time.Second)
 			if err := s.gate.Arm(t.Context(), token(34)); err != nil {
 				t.Fatal(err)
@@ -289,10 +220,9 @@ func TestKilledInTheFinalStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := start(t, s.path, sqlgate.PointUncommitted, token(5))
-	a.line("armed")
-	a.awaitStopped()
-	a.signal(syscall.SIGKILL)
-	_ = a.cmd.Wait()
+	a.Line("armed")
+	a.WaitPaused()
+	a.Kill()
 	if err := s.write(token(4), "stale"); fence.KindOf(err) != fence.KindStale {
 		t.Fatalf("a lower token got %v; want stale", err)
 	}
@@ -308,14 +238,13 @@ func TestKilledBetweenCalls(t *testing.T) {
 	for writes := range 4 {
 		s := newShop(t)
 		a := start(t, s.path, "loop", token(9007199254740993))
-		a.line("armed")
+		a.Line("armed")
 		for i := range writes {
-			a.line("wrote " + strconv.Itoa(i))
+			a.Line("wrote " + strconv.Itoa(i))
 		}
-		a.signal(syscall.SIGKILL)
-		said, _ := io.ReadAll(a.out)
-		_ = a.cmd.Wait()
-		told := writes + strings.Count(string(said), "wrote ")
+		a.Kill()
+		said := a.Wait()
+		told := writes + strings.Count(said, "wrote ")
 		entries := len(s.resource.Ledger(t))
 		if entries < told || entries > told+1 {
 			t.Fatalf("the child was told of %d writes, and the ledger has %d", told, entries)
@@ -324,8 +253,8 @@ func TestKilledBetweenCalls(t *testing.T) {
 			t.Fatalf("a lower token got %v; want stale", err)
 		}
 		state, err := s.gate.Show(t.Context())
-		if err != nil || len(state.Marks) != 1 || state.Marks[0].Token != token(9007199254740993) || !strings.Contains(state.Marks[0].RaisedBy, strconv.Itoa(a.cmd.Process.Pid)) {
-			t.Fatalf("Show gave %+v, %v; want the child's mark, raised by process %d", state, err, a.cmd.Process.Pid)
+		if err != nil || len(state.Marks) != 1 || state.Marks[0].Token != token(9007199254740993) || !strings.Contains(state.Marks[0].RaisedBy, strconv.Itoa(a.PID())) {
+			t.Fatalf("Show gave %+v, %v; want the child's mark, raised by process %d", state, err, a.PID())
 		}
 		if err := s.write(token(9007199254740994), "next"); err != nil {
 			t.Fatal(err)

@@ -9,12 +9,12 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/testchild"
 )
 
 // The control case: a separate check and write let a stale write land.
@@ -205,15 +205,15 @@ func stoppedProcess(t *testing.T, newShop func(*testing.T) serverShop, points ..
 					t.Fatal(err)
 				}
 				a := start(t, s.dsn, where, token(33))
-				a.line("armed")
-				a.awaitStopped()
+				a.Line("armed")
+				a.WaitPaused()
 				s.gate.SetBound(time.Second) // the child's transaction may be silent for as long
 				if err := s.gate.Arm(t.Context(), token(34)); err != nil {
 					t.Fatalf("Arm while the older holder is stopped: %v", err)
 				}
 				s.gate.SetBound(20 * time.Second)
 				if kill {
-					a.signal(syscall.SIGKILL)
+					a.Kill()
 				}
 				err := s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx anyTx) error {
 					_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)
@@ -223,8 +223,8 @@ func stoppedProcess(t *testing.T, newShop func(*testing.T) serverShop, points ..
 					t.Fatalf("Write to the row that the older holder had locked: %v", err)
 				}
 				if !kill {
-					a.signal(syscall.SIGCONT)
-					if said := a.line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
+					a.Resume()
+					if said := a.Line("refused"); !strings.Contains(said, "stale") || !strings.Contains(said, "33") || !strings.Contains(said, "34") {
 						t.Fatalf("the late writer got %q; want stale, with 33 and 34", said)
 					}
 				}
@@ -249,7 +249,7 @@ func childOnServer(dsn, do, text string) error {
 	g.SetBound(2 * time.Second)
 	g.SetReached(func(_ context.Context, point string) {
 		if point == do {
-			stopHere()
+			testchild.PauseSelf()
 		}
 	})
 	if err := g.Arm(ctx, token); err != nil {
@@ -258,13 +258,13 @@ func childOnServer(dsn, do, text string) error {
 	fmt.Println("armed")
 	return g.Do(ctx, token, nil, func(ctx context.Context, tx anyTx) error {
 		if do == "before" {
-			stopHere()
+			testchild.PauseSelf()
 		}
 		if _, err := tx.ExecContext(ctx, `UPDATE ledger SET value = CONCAT(value, '!')`); err != nil {
 			return err
 		}
 		if do == "inside" {
-			stopHere()
+			testchild.PauseSelf()
 		}
 		return put(ctx, tx, token.Number, "child")
 	})

@@ -4,9 +4,9 @@ package compat
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,27 +16,24 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/engine/cluster"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testwait"
 )
 
 // upgradeToEtcdAPI replaces three members one by one, each with an etcd port.
 func upgradeToEtcdAPI(t *testing.T, released, current string) {
 	ctx := t.Context()
-	members, addrs := startMembers(t, released)
-	for _, m := range members {
-		check(t, m.Await("its start", func() bool { return strings.Contains(m.Output(), "serving on") }))
-	}
+	c := startMembers(t, released, false)
+	members, servers := c.Nodes, c.Endpoints()
 	var clients []*clientv3.Client
 	for i, m := range members {
-		run(t, nil, released, "run", "lock", "--server", strings.Join(addrs, ","), "--", "true")
-		endpoint := port.For(t)
-		check(t, m.Stop())
-		m.Args[0] = current
-		m.Args = append(m.Args, "--etcd-listen", endpoint)
+		run(t, nil, released, "run", "lock", "--server", servers, "--", "true")
+		check(t, m.StopWith(syscall.SIGTERM))
+		m.Command[0] = current
+		m.Flags = append(m.Flags, "--etcd-listen", m.Etcd)
 		check(t, m.Start())
 		check(t, m.Await("the etcd port", func() bool { return strings.Contains(m.Output(), "etcd API on") }))
-		client := must(clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()}))(t)
+		client := must(clientv3.New(clientv3.Config{Endpoints: []string{m.Etcd}, Logger: zap.NewNop()}))(t)
 		defer client.Close()
 		if clients = append(clients, client); i == len(members)-1 {
 			break
@@ -55,7 +52,7 @@ func upgradeToEtcdAPI(t *testing.T, released, current string) {
 			t.Errorf("the key has version %d after %d writes", got, i+1)
 		}
 	}
-	run(t, nil, current, "cluster", "status", "--hash", "--server", strings.Join(addrs, ","))
+	run(t, nil, current, "cluster", "status", "--hash", "--server", servers)
 }
 
 // upgradeWithKeys replaces three members one by one under a policy, a lease and a watch
@@ -64,9 +61,9 @@ func upgradeToEtcdAPI(t *testing.T, released, current string) {
 func upgradeWithKeys(t *testing.T, released, current string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	endpoints := []string{port.For(t), port.For(t), port.For(t)}
-	members, addrs := startMembers(t, released, endpoints...)
-	dir, servers := t.TempDir(), strings.Join(addrs, ",")
+	c := startMembers(t, released, true)
+	members, servers, dir := c.Nodes, c.Endpoints(), t.TempDir()
+	endpoints := c.Each(func(n *localcluster.Node) string { return n.Etcd })
 	writeFiles(t, dir, map[string]string{"policy": policyFile, "token": opsToken})
 	for _, m := range members {
 		check(t, m.Await("the etcd port", func() bool { return strings.Contains(m.Output(), "etcd API on") }))
@@ -79,12 +76,12 @@ func upgradeWithKeys(t *testing.T, released, current string) {
 	first := must(team.Put(ctx, "team/key", "", clientv3.WithLease(lease)))(t).Header.Revision
 	events := team.Watch(ctx, "team/key", clientv3.WithRev(first+1))
 	for _, m := range members {
-		check(t, m.Stop())
-		m.Args[0] = current
+		check(t, m.StopWith(syscall.SIGTERM))
+		m.Command[0] = current
 		check(t, m.Start())
-		for i := range members {
+		for _, leader := range members {
 			check(t, m.Await("a leadership transfer", func() bool {
-				_, err := operator.TransferLeadership(ctx, fmt.Sprint("n", i), 0, "test")
+				_, err := operator.TransferLeadership(ctx, leader.Name, 0, "test")
 				return err == nil
 			}))
 			for _, endpoint := range endpoints {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,17 +17,18 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/etcdtest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/zktest"
 )
 
 func TestBesideTheReleases(t *testing.T) {
-	current := build(t, root)
+	current := testbin.Holdfast(t)
 	binaries := map[release]string{}
 	for _, r := range releases {
 		tree := t.TempDir()
@@ -89,23 +91,21 @@ func shareEngine(t *testing.T, url, released, current string) {
 	}
 }
 
-// startMembers starts three members, with etcd ports at etcdAddrs if there are any.
-func startMembers(t *testing.T, binary string, etcdAddrs ...string) (members []*proc.Program, addrs []string) {
-	peers := []string{port.For(t), port.For(t), port.For(t)}
-	for i, peer := range peers {
-		addrs = append(addrs, port.For(t))
-		p := &proc.Program{StopSignal: syscall.SIGTERM, Args: []string{
-			binary, "serve", "--name", fmt.Sprint("n", i), "--data", t.TempDir(), "--listen", addrs[i], "--peer-listen", peer,
-			"--initial-cluster", fmt.Sprintf("n0=%s,n1=%s,n2=%s", peers[0], peers[1], peers[2]), "--snapshot-every", "500",
-		}}
-		if etcdAddrs != nil {
-			p.Args = append(p.Args, "--etcd-listen", etcdAddrs[i])
-		}
-		check(t, p.Start())
-		t.Cleanup(func() { check(t, p.Stop()) })
-		members = append(members, p)
-	}
-	return members, addrs
+// startMembers starts three members, and waits until they are ready.
+func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Cluster {
+	c := must(localcluster.Start(t.Context(), localcluster.Config{
+		Size: 3, Dir: t.TempDir(), Command: []string{binary, "serve"}, Flags: []string{"--snapshot-every", "500"},
+		EtcdAPI: etcdAPI, Timeout: testwait.Timeout,
+	}))(t)
+	t.Cleanup(c.Close)
+	return c
+}
+
+// build builds the holdfast command of a release's source tree.
+func build(t *testing.T, tree string) string {
+	binary := filepath.Join(t.TempDir(), "holdfast")
+	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-o", binary, "./cmd/holdfast")
+	return binary
 }
 
 // contend has four clients take one lock in a loop. progress waits for 200 more grants.
@@ -142,8 +142,8 @@ func contend(t *testing.T, dial func() *cluster.Client) (progress, stop func()) 
 // version. Every member leads in every mix of versions.
 func rollingUpgrade(t *testing.T, released, current string) {
 	ctx := t.Context()
-	members, addrs := startMembers(t, released)
-	servers := strings.Join(addrs, ",")
+	c := startMembers(t, released, false)
+	members, servers := c.Nodes, c.Endpoints()
 	dial := func() *cluster.Client {
 		c := must(cluster.Dial(ctx, servers, &cluster.Options{TTL: 30 * time.Second, OpenTimeout: time.Minute}))(t)
 		t.Cleanup(func() { _ = c.Close(context.Background()) })
@@ -161,13 +161,13 @@ func rollingUpgrade(t *testing.T, released, current string) {
 	defer stop()
 
 	for _, m := range members {
-		check(t, m.Stop())
+		check(t, m.StopWith(syscall.SIGTERM))
 		progress()
-		m.Args[0] = current
+		m.Command[0] = current
 		check(t, m.Start())
-		for i := range members {
+		for _, leader := range members {
 			check(t, m.Await("a leadership transfer", func() bool {
-				_, err := operator.TransferLeadership(ctx, fmt.Sprint("n", i), 0, "test")
+				_, err := operator.TransferLeadership(ctx, leader.Name, 0, "test")
 				return err == nil
 			}))
 			progress()

@@ -5,7 +5,6 @@ package compat
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/server"
 	"holdfast/server/peer"
 	"holdfast/server/tlsfiles/tlstest"
@@ -44,20 +44,13 @@ func (s surface) verifyRelease(t *testing.T, r release, name string) {
 	}
 }
 
-// build compiles the holdfast command of a tree.
-func build(t *testing.T, tree string) string {
-	binary := filepath.Join(t.TempDir(), "holdfast")
-	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-o", binary, "./cmd/holdfast")
-	return binary
-}
-
 var (
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)( \S)?`)
 	variable = regexp.MustCompile(`\$HOLDFAST_[A-Z_]+`)
 )
 
 func TestSurfaceCommands(t *testing.T) {
-	binary := build(t, root)
+	binary := testbin.Holdfast(t)
 	var s surface
 	var visit func(words []string)
 	visit = func(words []string) {

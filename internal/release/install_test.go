@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"net/http"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/mod/zip"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -64,12 +64,11 @@ func readmeBlock(t *testing.T, marker string) string {
 // serve starts a server and returns its address once it is ready.
 func serve(t *testing.T, binary string, args ...string) string {
 	addr := port.For(t)
-	cmd := exec.CommandContext(t.Context(), binary, append([]string{"serve", "--listen", addr, "--data", t.TempDir()}, args...)...)
-	cmd.Stderr = t.Output()
-	if err := cmd.Start(); err != nil {
+	server := &proc.Program{Args: append([]string{binary, "serve", "--listen", addr, "--data", t.TempDir()}, args...), LogWriter: t.Output()}
+	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() })
+	t.Cleanup(server.Kill)
 	testwait.Until(t, "the server to be ready", func() bool {
 		res, err := http.Get("http://" + addr + "/readyz")
 		return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK

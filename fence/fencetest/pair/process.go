@@ -10,16 +10,15 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"holdfast/fence"
-	"holdfast/internal/testkit/testchild"
+	"holdfast/internal/harness/proc"
 )
 
 // A process is a writer as its parent sees it.
 type process struct {
-	cmd    *exec.Cmd
+	*proc.Process
 	tokens io.WriteCloser
 }
 
@@ -39,8 +38,9 @@ func start(t *testing.T, r role, events chan<- event, quit <-chan struct{}) (*pr
 	cmd.ExtraFiles = []*os.File{theirs}
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	tokens, err := cmd.StdinPipe()
+	var p *proc.Process
 	if err == nil {
-		err = cmd.Start()
+		p, err = proc.Start(cmd)
 	}
 	theirs.Close()
 	if err != nil {
@@ -67,11 +67,10 @@ func start(t *testing.T, r role, events chan<- event, quit <-chan struct{}) (*pr
 		}
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // a stopped process dies of it too
+		p.Kill()
 		<-told
-		_ = cmd.Wait()
 	})
-	return &process{cmd, tokens}, nil
+	return &process{p, tokens}, nil
 }
 
 // onlyThis is the pattern that matches the test of that name alone.
@@ -87,13 +86,3 @@ func (p *process) give(t fence.Token) error {
 	_, err := fmt.Fprintln(p.tokens, t)
 	return err
 }
-
-// stop stops the process wherever it is, and returns when the kernel says so.
-func (p *process) stop() error {
-	if err := p.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		return err
-	}
-	return testchild.WaitStopped(p.cmd.Process.Pid)
-}
-
-func (p *process) wake() error { return p.cmd.Process.Signal(syscall.SIGCONT) }

@@ -3,6 +3,7 @@
 package pair
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -113,7 +114,7 @@ func (g *game) pass(holder, next int, number uint64) error {
 	if err := g.listen(rand.N(2*time.Millisecond), never); err != nil {
 		return err
 	}
-	if err := g.writers[holder].stop(); err != nil {
+	if err := g.writers[holder].Pause(context.Background()); err != nil {
 		return err
 	}
 	if err := g.give(next, number); err != nil {
@@ -130,7 +131,7 @@ func (g *game) pass(holder, next int, number uint64) error {
 		g.stop = min(2*g.stop, longestStop)
 	}
 	g.tried[holder] = 0
-	if err := g.writers[holder].wake(); err != nil {
+	if err := g.writers[holder].Resume(); err != nil {
 		return err
 	}
 	// The first may have been under way when it was stopped.

@@ -2,11 +2,10 @@ package etcdtest
 
 import (
 	"bytes"
-	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -17,27 +16,14 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/harness/port"
-	"holdfast/internal/harness/proc"
+	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/partition"
 )
 
 // A Cluster is three members that know each other.
 type Cluster struct {
-	program string
-	dir     string
-	members []*member
-	peers   *partition.Network // nil if the members talk directly
-	free    func()             // gives the ports back
-}
-
-// member is one process, and how to start it again.
-type member struct {
-	addr, peer string      // host and port, for clients and for members
-	advertised string      // the URL that its peers dial
-	native     string      // of a Holdfast member's own API
-	tls        *tls.Config // for a client; nil without TLS
-	proc.Program
+	local *localcluster.Cluster
+	peers *partition.Network // nil if the members talk directly
 }
 
 // program has the go command build etcd, and returns where it is.
@@ -63,70 +49,88 @@ var program = sync.OnceValues(func() (string, error) {
 
 // Start starts a cluster with its data below dir, and waits until it answers.
 // Each member also gets the flags. The caller stops it.
-func Start(dir string, flags ...string) (*Cluster, error) { return start(dir, nil, flags) }
+func Start(dir string, flags ...string) (*Cluster, error) { return startEtcd(dir, false, flags) }
 
 // StartWithRelays is [Start] for a test that calls [Cluster.Isolate].
 func StartWithRelays(dir string, flags ...string) (*Cluster, error) {
-	return start(dir, partition.New(), flags)
+	return startEtcd(dir, true, flags)
 }
 
-func start(dir string, peers *partition.Network, flags []string) (*Cluster, error) {
+func startEtcd(dir string, relays bool, flags []string) (*Cluster, error) {
 	path, err := program()
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{program: path, dir: filepath.Join(dir, "etcd"), peers: peers}
-	if err := c.start(flags); err != nil {
-		c.Stop()
+	return start(localcluster.Config{Dir: filepath.Join(dir, "etcd"), Command: []string{path}, Flags: flags, Server: etcd{}}, relays, nil)
+}
+
+// A server is etcd or Holdfast.
+type server interface {
+	localcluster.Server
+	// signature returns text that n sends at the start of each connection to a peer.
+	signature(n *localcluster.Node) string
+}
+
+type etcd struct{}
+
+// Command implements [localcluster.Server].
+func (etcd) Command(c *localcluster.Cluster, n *localcluster.Node) ([]string, error) {
+	members := c.Each(func(n *localcluster.Node) string { return n.Name + "=" + c.URL(n.Peer) })
+	return slices.Concat(n.Command, []string{
+		"--name", n.Name, "--data-dir", n.Dir, "--listen-client-urls", c.URL(n.Etcd), "--advertise-client-urls", c.URL(n.Etcd),
+		"--listen-peer-urls", c.URL(n.PeerListen), "--initial-advertise-peer-urls", c.URL(n.Peer),
+		"--initial-cluster", strings.Join(members, ","), "--unsafe-no-fsync", "--log-level", "warn",
+	}, n.Flags), nil
+}
+
+// Status implements [localcluster.Server]. A member is ready if it can serve a read.
+func (etcd) Status(ctx context.Context, c *localcluster.Cluster, n *localcluster.Node) (*localcluster.Status, error) {
+	page, err := c.Get(ctx, n.Etcd, "/health")
+	return &localcluster.Status{Ready: bytes.Contains(page, []byte(`"health":"true"`))}, err
+}
+
+func (etcd) signature(n *localcluster.Node) string { return "X-Peerurls: http://" + n.Peer + "\r\n" }
+
+// start starts the members m0 to m2. The flags in cfg must match clientTLS.
+func start(cfg localcluster.Config, relays bool, clientTLS *tls.Config) (_ *Cluster, err error) {
+	c := &Cluster{}
+	if relays {
+		c.peers = partition.New()
+	}
+	defer func() {
+		if err != nil {
+			c.Stop()
+		}
+	}()
+	prepared := make(chan struct{}) // the relays run before c.local is set
+	sender := func(first []byte) int {
+		<-prepared
+		return slices.IndexFunc(c.local.Nodes, func(n *localcluster.Node) bool {
+			return bytes.Contains(first, []byte(cfg.Server.(server).signature(n)))
+		})
+	}
+	cfg.Size, cfg.Timeout = 3, 2*time.Minute
+	cfg.Prepare = func(i int, n *localcluster.Node) (err error) {
+		n.Name = fmt.Sprint("m", i)
+		if cfg.Server == (etcd{}) {
+			n.Client = n.Etcd // it has no other API
+		}
+		if relays {
+			n.PeerListen = n.Peer
+			n.Peer, err = c.peers.Relay(n.PeerListen, i, sender)
+		}
+		return err
+	}
+	if c.local, err = localcluster.New(cfg); err != nil {
+		return nil, err
+	}
+	close(prepared)
+	c.local.TLS = clientTLS != nil
+	c.local.HTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: clientTLS}, Timeout: c.local.StatusTimeout}
+	if err := c.local.Start(context.Background(), c.local.Nodes...); err != nil {
 		return nil, err
 	}
 	return c, nil
-}
-
-func (c *Cluster) start(flags []string) error {
-	const size = 3
-	ports, free, err := port.Reserve(2 * size)
-	if err != nil {
-		return err
-	}
-	c.free = free
-	var all []string
-	listed := make(chan struct{}) // the relays run before c.members is complete
-	sender := func(request []byte) int { <-listed; return c.sender(request) }
-	for i := range size {
-		m := &member{addr: ports[2*i], peer: ports[2*i+1]}
-		c.members = append(c.members, m)
-		addr := m.peer
-		if c.peers != nil {
-			if addr, err = c.peers.Relay(m.peer, i, sender); err != nil {
-				return err
-			}
-		}
-		m.advertised = "http://" + addr
-		all = append(all, fmt.Sprintf("m%d=%s", i, m.advertised))
-	}
-	close(listed)
-	for i, m := range c.members {
-		client, peer := "http://"+m.addr, "http://"+m.peer
-		m.Args = []string{
-			c.program, "--name", fmt.Sprint("m", i), "--data-dir", filepath.Join(c.dir, fmt.Sprint("m", i)),
-			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", m.advertised,
-			"--initial-cluster", strings.Join(all, ","), "--unsafe-no-fsync", "--log-level", "warn",
-		}
-		m.Args = append(m.Args, flags...)
-		if err := m.Start(); err != nil {
-			return err
-		}
-	}
-	return c.ready()
-}
-
-// sender returns the member that names itself in the header of a peer request.
-func (c *Cluster) sender(request []byte) int {
-	return slices.IndexFunc(c.members, func(m *member) bool {
-		return bytes.Contains(request, []byte("X-Peerurls: "+m.advertised+"\r\n"))
-	})
 }
 
 // Isolate cuts a member from its peers until the test ends, and returns when the
@@ -135,45 +139,35 @@ func (c *Cluster) Isolate(t testing.TB, i int) {
 	t.Helper()
 	t.Cleanup(func() { c.Restart(t) })
 	c.peers.Isolate(t, i)
-	if err := c.members[i].Await("another leader", func() bool { return c.Leader(t) != i }); err != nil {
-		t.Fatal(err)
-	}
+	c.await(t, "another leader", func(context.Context) bool { return c.Leader(t) != i })
 }
 
 // Endpoints are the addresses of all members, host and port.
 func (c *Cluster) Endpoints() []string {
-	var all []string
-	for _, m := range c.members {
-		all = append(all, m.addr)
-	}
-	return all
+	return c.local.Each(func(n *localcluster.Node) string { return n.Etcd })
 }
 
 // Kill kills a member, as a crash would, and returns when it is dead.
-func (c *Cluster) Kill(i int) { _ = c.members[i].Stop() }
+func (c *Cluster) Kill(i int) { c.local.Nodes[i].Kill() }
 
 // KillAll kills all members.
-func (c *Cluster) KillAll() {
-	for i := range c.members {
-		c.Kill(i)
-	}
-}
+func (c *Cluster) KillAll() { c.local.KillAll() }
 
 // Rewind sets all members back to the data that they had before between was
 // called, as a restore from copies of their directories does: the cluster keeps
 // its ID, and forgets what happened since.
 func (c *Cluster) Rewind(t testing.TB, between func()) {
 	t.Helper()
-	saved := c.dir + ".saved"
+	saved := c.local.Dir + ".saved"
 	c.KillAll()
 	// Most of a log's file is still empty: a sparse copy leaves that out.
-	if out, err := exec.Command("cp", "-r", "--sparse=always", c.dir, saved).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-r", "--sparse=always", c.local.Dir, saved).CombinedOutput(); err != nil {
 		t.Fatalf("etcdtest: copy the data: %v\n%s", err, out)
 	}
 	c.Restart(t)
 	between()
 	c.KillAll()
-	if err := errors.Join(os.RemoveAll(c.dir), os.Rename(saved, c.dir)); err != nil {
+	if err := errors.Join(os.RemoveAll(c.local.Dir), os.Rename(saved, c.local.Dir)); err != nil {
 		t.Fatal(err)
 	}
 	c.Restart(t)
@@ -182,72 +176,42 @@ func (c *Cluster) Rewind(t testing.TB, between func()) {
 // Restart starts the members that are dead, and returns when all are ready.
 func (c *Cluster) Restart(t testing.TB) {
 	t.Helper()
-	for _, m := range c.members {
-		if m.Running() {
-			continue
-		}
-		if err := m.Start(); err != nil {
+	if err := c.local.Start(context.Background(), slices.DeleteFunc(c.local.Others(), (*localcluster.Node).Running)...); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range c.local.Nodes {
+		if _, err := n.AwaitReady(context.Background(), 0); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := c.ready(); err != nil {
-		t.Fatal(err)
 	}
 }
 
 // Stop kills all members.
 func (c *Cluster) Stop() {
-	c.KillAll()
+	if c.local != nil {
+		c.local.Close()
+	}
 	if c.peers != nil {
 		c.peers.Close()
-	}
-	if c.free != nil {
-		c.free()
 	}
 }
 
 // Leader is the number of the member that leads.
-func (c *Cluster) Leader(t testing.TB) int {
+func (c *Cluster) Leader(t testing.TB) (leader int) {
 	t.Helper()
-	leader := -1
-	running := max(0, slices.IndexFunc(c.members, (*member).Running))
-	err := c.members[running].Await("a leader", func() bool {
-		for i, m := range c.members {
-			if strings.Contains(m.get(cmp.Or(m.native, m.addr)+"/metrics"), "_is_leader 1\n") {
-				leader = i
-				return true
-			}
-		}
-		return false
+	c.await(t, "a leader", func(ctx context.Context) bool {
+		leader = slices.IndexFunc(c.local.Nodes, func(n *localcluster.Node) bool {
+			metrics, _ := c.local.Get(ctx, n.Client, "/metrics") // a dead member is not the leader
+			return bytes.Contains(metrics, []byte("_is_leader 1\n"))
+		})
+		return leader >= 0
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return leader
 }
 
-// ready waits until every member can answer for the cluster.
-func (c *Cluster) ready() error {
-	for _, m := range c.members {
-		if err := m.Await("a read", func() bool { return strings.Contains(m.get(m.addr+"/health"), `"health":"true"`) }); err != nil {
-			return err
-		}
+func (c *Cluster) await(t testing.TB, what string, cond func(context.Context) bool) {
+	t.Helper()
+	if err := c.local.Await(context.Background(), what, cond); err != nil {
+		t.Fatal(err)
 	}
-	return nil
-}
-
-// get returns a page that needs no login, or "" if the member does not answer.
-func (m *member) get(location string) string {
-	scheme := "http://"
-	if m.tls != nil {
-		scheme = "https://"
-	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: m.tls}, Timeout: 5 * time.Second}
-	r, err := client.Get(scheme + location)
-	if err != nil {
-		return ""
-	}
-	defer r.Body.Close()
-	page, _ := io.ReadAll(r.Body)
-	return string(page)
 }

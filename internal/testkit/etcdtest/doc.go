@@ -15,6 +15,5 @@
 //
 // [StartHoldfast] starts Holdfast members that serve the same API.
 //
-// Only tests import the package; it imports nothing of ours. Start reading at
-// [Start].
+// Only tests import the package.
 package etcdtest

@@ -7,7 +7,7 @@ package testchild
 
 import (
 	"bufio"
-	"errors"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -16,12 +16,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"holdfast/internal/harness/proc"
 )
 
 // A Process is a running child. It is killed when the test ends.
 type Process struct {
+	*proc.Process
 	t   testing.TB
-	cmd *exec.Cmd
 	in  io.Writer
 	out *bufio.Reader
 }
@@ -30,26 +32,24 @@ type Process struct {
 func Start(t testing.TB, env ...string) *Process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), os.Stderr
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+	cmd.Env, cmd.Stderr = append(proc.Environ(), env...), os.Stderr
+	p, in, out, err := proc.StartPiped(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Process{t, cmd, in, bufio.NewReader(out)}
-	t.Cleanup(p.Kill)
-	return p
+	t.Cleanup(func() {
+		p.Kill()
+		in.Close()
+		out.Close()
+	})
+	return &Process{p, t, in, bufio.NewReader(out)}
 }
-
-// Pid returns the child's process ID.
-func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
 // Send writes a line to the child's standard input.
 func (p *Process) Send(line string) {
 	p.t.Helper()
-	if _, err := fmt.Fprintln(p.in, line); err != nil {
-		p.t.Fatal(err)
-	}
+	_, err := fmt.Fprintln(p.in, line)
+	p.check(err)
 }
 
 // Line returns the child's next line of output, which must start with prefix.
@@ -64,52 +64,35 @@ func (p *Process) Line(prefix string) string {
 
 // Wait waits for the child to exit in any way and returns its remaining output.
 func (p *Process) Wait() string {
-	rest, _ := io.ReadAll(p.out) // fails only if the child was already waited for
-	_ = p.cmd.Wait()
+	p.t.Helper()
+	rest, err := io.ReadAll(p.out)
+	p.check(err)
+	<-p.Done()
 	return string(rest)
-}
-
-// Kill kills the child, even a paused one, and waits for it to exit.
-func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // it may have exited
-	p.Wait()
 }
 
 // Pause stops the child and waits until it is stopped.
 func (p *Process) Pause() {
 	p.t.Helper()
-	p.signal(syscall.SIGSTOP)
-	p.WaitPaused()
-}
-
-// Resume continues a paused child.
-func (p *Process) Resume() { p.signal(syscall.SIGCONT) }
-
-func (p *Process) signal(s os.Signal) {
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatalf("send %v to the child: %v", s, err)
-	}
+	p.check(p.Process.Pause(context.Background()))
 }
 
 // WaitPaused waits until the child is stopped, for example by [PauseSelf].
 func (p *Process) WaitPaused() {
 	p.t.Helper()
-	if err := WaitStopped(p.Pid()); err != nil {
-		p.t.Fatal(err)
-	}
+	p.check(p.Process.WaitPaused(context.Background()))
 }
 
-// WaitStopped waits until the kernel reports that the child pid is stopped.
-func WaitStopped(pid int) error {
-	for {
-		var status syscall.WaitStatus
-		_, err := syscall.Wait4(pid, &status, syscall.WUNTRACED, nil)
-		if err == nil && !status.Stopped() {
-			return fmt.Errorf("process %d exited instead of stopping: status %#x", pid, status)
-		}
-		if !errors.Is(err, syscall.EINTR) {
-			return err
-		}
+// Resume continues a paused child.
+func (p *Process) Resume() {
+	p.t.Helper()
+	p.check(p.Process.Resume())
+}
+
+func (p *Process) check(err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatalf("child %d: %v", p.PID(), err)
 	}
 }
 

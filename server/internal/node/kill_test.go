@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 	"holdfast/server/store"
@@ -115,16 +116,13 @@ func TestCasebookC07_KilledProcess(t *testing.T) {
 	seen := map[uint64]bool{}
 	var highest uint64
 	for cycle := range 12 {
-		child := exec.Command(os.Args[0])
-		child.Env = append(os.Environ(), childDir+"="+dir)
-		child.Stderr = os.Stderr
-		out, err := child.StdoutPipe()
+		cmd := exec.Command(os.Args[0])
+		cmd.Env, cmd.Stderr = append(proc.Environ(), childDir+"="+dir), os.Stderr
+		child, in, out, err := proc.StartPiped(cmd)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := child.Start(); err != nil {
-			t.Fatal(err)
-		}
+		t.Cleanup(func() { child.Kill(); in.Close(); out.Close() })
 		killAt := 1 + rand.IntN(400)
 		lines := bufio.NewScanner(out)
 		for i := 0; lines.Scan(); i++ {
@@ -144,10 +142,9 @@ func TestCasebookC07_KilledProcess(t *testing.T) {
 				highest = max(highest, number)
 			}
 			if i == killAt {
-				child.Process.Kill()
+				child.Kill()
 			}
 		}
-		child.Wait() // killed, on purpose
 	}
 	if len(seen) < 200 {
 		t.Errorf("only %d grants in all", len(seen))
