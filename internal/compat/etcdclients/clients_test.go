@@ -112,8 +112,9 @@ func mutexScenario(t *testing.T, c *cluster, endpoint string) func(*testing.T) {
 
 func electionScenario(t *testing.T, c *cluster, endpoint string) func(*testing.T) {
 	client := c.dial(t, endpoint)
-	first := concurrency.NewElection(must(concurrency.NewSession(client))(t), "election")
-	second := concurrency.NewElection(must(concurrency.NewSession(client))(t), "election")
+	// The npm client keeps its elections under "election/".
+	first := concurrency.NewElection(must(concurrency.NewSession(client))(t), "go-election")
+	second := concurrency.NewElection(must(concurrency.NewSession(client))(t), "go-election")
 	observed, elected := second.Observe(t.Context()), make(chan error, 1)
 	expect := func(t *testing.T, want string) {
 		if got := <-observed; got == nil || string(got.Kvs[0].Value) != want {
@@ -123,7 +124,7 @@ func electionScenario(t *testing.T, c *cluster, endpoint string) func(*testing.T
 	check(t, first.Campaign(t.Context(), "first"))
 	expect(t, "first")
 	go func() { elected <- second.Campaign(t.Context(), "second") }()
-	awaitKeys(t, client, "election/", 2)
+	awaitKeys(t, client, "go-election/", 2)
 	return func(t *testing.T) {
 		check(t, first.Proclaim(t.Context(), "still first"))
 		expect(t, "still first")
