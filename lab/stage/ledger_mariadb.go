@@ -14,7 +14,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/dsn"
+	"holdfast/internal/input/dsn"
 )
 
 const mariaPlace = "mariadb:"

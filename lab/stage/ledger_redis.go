@@ -13,7 +13,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/gate/redisgate"
-	"holdfast/internal/dsn"
+	"holdfast/internal/input/dsn"
 )
 
 const redisPlace = "redis:"

@@ -9,7 +9,7 @@ import (
 	"holdfast/gate/redisgate"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
-	"holdfast/internal/dsn"
+	"holdfast/internal/input/dsn"
 )
 
 func openRedis(ctx context.Context, p Config) (Gate, func(), error) {

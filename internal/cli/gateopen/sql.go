@@ -15,7 +15,7 @@ import (
 
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/exit"
-	"holdfast/internal/dsn"
+	"holdfast/internal/input/dsn"
 )
 
 func openSQLite(ctx context.Context, p Config) (Gate, func(), error) {
