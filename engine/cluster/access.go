@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"connectrpc.com/connect"
-
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -34,7 +34,7 @@ type Quota struct {
 
 // WhoAmI returns the client's identity. It succeeds even with an invalid credential.
 func (c *Client) WhoAmI(ctx context.Context) (*Identity, error) {
-	res, err := accessCall(ctx, c.link, always, clients.WhoAmI, &holdfastv1.WhoAmIRequest{})
+	res, err := accessCall(ctx, c.mux, always, clients.WhoAmI, &holdfastv1.WhoAmIRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -59,33 +59,33 @@ func (c *Client) Can(ctx context.Context, right, name string, o CanOptions) (boo
 	if o.EtcdKey {
 		req.Lock, req.Key = "", []byte(name)
 	}
-	res, err := accessCall(ctx, c.link, always, clients.Can, req)
+	res, err := accessCall(ctx, c.mux, always, clients.Can, req)
 	return res.GetAllowed(), err
 }
 
 // Policy returns the access policy as YAML with hashed secrets, or "" if there is
 // none. It is an operator call.
 func (c *Client) Policy(ctx context.Context) (string, error) {
-	res, err := accessCall(ctx, c.link, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{})
+	res, err := accessCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{})
 	return res.GetPolicy(), err
 }
 
 // ApplyPolicy replaces the access policy with a YAML file, and returns the number of
 // policy changes so far. It is an audited operator call; by names the operator.
 func (c *Client) ApplyPolicy(ctx context.Context, file, by string) (revision uint64, err error) {
-	if c.link.tls() == nil && slices.ContainsFunc(c.link.endpoints, func(addr string) bool { return !onThisMachine(addr) }) {
+	if d := c.mux.Dialer(); d.TLS() == nil && slices.ContainsFunc(d.Endpoints, func(addr string) bool { return !dial.IsLoopback(addr) }) {
 		return 0, invalid("", "refusing to send the policy to another machine in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback")
 	}
-	res, err := accessCall(ctx, c.link, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by})
+	res, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by})
 	return res.GetRevision(), err
 }
 
 // RemovePolicy turns access control off. It is an audited operator call.
 func (c *Client) RemovePolicy(ctx context.Context, by string) error {
-	_, err := accessCall(ctx, c.link, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Remove: true, By: by})
+	_, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Remove: true, By: by})
 	return err
 }
 
-func accessCall[Req, Res any](ctx context.Context, l *link, again repeat, call func(clients, context.Context, *connect.Request[Req]) (*connect.Response[Res], error), req *Req) (*Res, error) {
-	return newerCall(ctx, l, again, call, req, "has no access control")
+func accessCall[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req) (*Res, error) {
+	return newerCall(ctx, m, again, call, req, "has no access control")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -80,7 +81,7 @@ const maxValue = 4096
 
 // check refuses what makes no sense together, where the client can say it
 // better than the service, and what no frame could carry: that would break the
-// line, again and again, on which all sessions of the client are kept alive.
+// stream, again and again, on which all sessions of the client are kept alive.
 // The service checks everything.
 func (o *AcquireOptions) check() error {
 	for _, d := range []struct {
@@ -106,11 +107,11 @@ func (o *AcquireOptions) check() error {
 type extension struct{ o AcquireOptions }
 
 // Engine implements driver.Extension.
-func (*extension) Engine() string { return engineName }
+func (*extension) Engine() string { return mux.EngineName }
 
-// put sets the options in a request. Durations are rounded up to the wire's
+// Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
-func (x *extension) put(m *holdfastv1.AcquireRequest) {
+func (x *extension) Apply(m *holdfastv1.AcquireRequest) {
 	m.Shared = x.o.Shared
 	m.Limit = x.o.Limit
 	if x.o.Value != nil {

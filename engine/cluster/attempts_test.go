@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/driver"
 	"holdfast/internal/harness/port"
 )
 
@@ -20,16 +21,14 @@ func TestSlowConnectionsOutliveTheirTurn(t *testing.T) {
 	t.Parallel()
 	proxy := newCutter(t, startService(t).addr)
 	var delay atomic.Int64
-	c := dial(t, proxy.Addr()+","+port.For(t), &Options{Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	c := newClient(t, proxy.Addr()+","+port.For(t), &Options{Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		select {
 		case <-time.After(time.Duration(delay.Load())):
 		case <-ctx.Done():
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}})
-	c.link.mu.Lock()
-	c.link.mu.least = 2 * time.Second
-	c.link.mu.Unlock()
+	must[driver.Session](t)(c.Engine().Open(t.Context(), driver.OpenRequest{TTL: 2 * time.Second}))
 	delay.Store(int64(400 * time.Millisecond))
 	proxy.Reset()
 	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)

@@ -7,7 +7,6 @@ import (
 	"holdfast/driver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // AuditCall describes an operator call and its result. Its strings are for display.
@@ -39,7 +38,7 @@ type AuditRecord struct {
 func (c *Client) Audit(ctx context.Context, limit uint32) (records []AuditRecord, revision uint64, err error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.ListAudit, &holdfastv1.ListAuditRequest{Limit: limit})
+	res, _, e := unary(ctx, c.mux, always, clients.ListAudit, &holdfastv1.ListAuditRequest{Limit: limit})
 	if e != nil {
 		return nil, 0, asRead(e)
 	}

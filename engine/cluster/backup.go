@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -30,11 +31,11 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 	search, cancel := context.WithTimeout(ctx, defaultDeadline)
 	defer cancel()
 	var (
-		not  *stream
+		not  *mux.Stream
 		last *driver.Error
 	)
 	for {
-		st, err := c.link.stream(search, not)
+		st, err := c.mux.Stream(search, not)
 		if err != nil {
 			e := wire.FromError(err)
 			if last != nil {
@@ -42,7 +43,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 			}
 			return withSentinel(e)
 		}
-		began, err := st.backup(ctx, w, o)
+		began, err := copyBackup(ctx, st, w, o)
 		if err == nil {
 			return nil
 		}
@@ -53,12 +54,12 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 			return local.err
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !began && e.Kind == driver.Denied && c.link.rotate(search, st, time.Now()):
+		case !began && e.Kind == driver.Denied && c.mux.Rotate(search, st, time.Now()):
 		case began || e.Kind != driver.Unavailable || search.Err() != nil:
 			return withSentinel(e)
 		}
 		// Nothing came: another server may lead, or have a line.
-		c.link.refusedUnary(st, e)
+		c.mux.Unavailable(st, e)
 		not, last = st, e
 	}
 }
@@ -70,16 +71,16 @@ type writeError struct{ err error }
 
 func (e *writeError) Error() string { return e.err.Error() }
 
-// backup copies one stream; began reports whether anything was written.
-func (st *stream) backup(ctx context.Context, w io.Writer, o BackupOptions) (began bool, err error) {
-	end, ok := st.conn.begin()
+// copyBackup copies one stream; began reports whether anything was written.
+func copyBackup(ctx context.Context, st *mux.Stream, w io.Writer, o BackupOptions) (began bool, err error) {
+	end, ok := st.Conn.Begin()
 	if !ok {
 		return false, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: errLeft}
 	}
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := st.conn.rpc.Backup(ctx, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By, MaxVersion: backupVersion}))
+	s, err := st.Conn.RPC.Backup(ctx, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By, MaxVersion: backupVersion}))
 	if err != nil {
 		return false, err
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/wire"
 )
 
@@ -16,9 +17,9 @@ import (
 // say, fails and says why. It does not wait for a leader for ever.
 func TestBackupWithoutALeaderEnds(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	f.backup = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader is elected"})
-	c, err := Dial(t.Context(), f.addr, nil)
+	f := fakeserver.Start(t)
+	f.BackupErr = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader is elected"})
+	c, err := Dial(t.Context(), f.Addr, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

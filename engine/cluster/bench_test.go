@@ -50,7 +50,7 @@ func BenchmarkUncontended(b *testing.B) {
 	p := startProcess(b)
 	for _, workers := range []int{1, 16, 128, 512} {
 		b.Run(fmt.Sprintf("workers=%d", workers), func(b *testing.B) {
-			c := dial(b, p.addr, nil)
+			c := newClient(b, p.addr, nil)
 			pairs(b, workers, func(ctx context.Context, worker int) error {
 				g, err := c.Locker().Acquire(ctx, fmt.Sprint("bench/", workers, "/", worker))
 				if err != nil {
@@ -68,7 +68,7 @@ func BenchmarkUncontendedDriver(b *testing.B) {
 	p := startProcess(b)
 	for _, workers := range []int{1, 128, 512} {
 		b.Run(fmt.Sprintf("workers=%d", workers), func(b *testing.B) {
-			c := dial(b, p.addr, nil)
+			c := newClient(b, p.addr, nil)
 			s, err := c.Engine().Open(b.Context(), driver.OpenRequest{TTL: time.Minute})
 			if err != nil {
 				b.Fatal(err)
@@ -128,7 +128,7 @@ func BenchmarkHandOff(b *testing.B) {
 	p := startProcess(b)
 	for _, waiters := range []int{16, 128} {
 		b.Run(fmt.Sprintf("waiters=%d", waiters), func(b *testing.B) {
-			clients := []*Client{dial(b, p.addr, nil), dial(b, p.addr, nil)} // a hand-off crosses processes
+			clients := []*Client{newClient(b, p.addr, nil), newClient(b, p.addr, nil)} // a hand-off crosses processes
 			ctx := context.Background()
 			name := fmt.Sprint("bench/handoff/", waiters)
 			var lat latencies
@@ -172,7 +172,7 @@ func BenchmarkKeepalives(b *testing.B) {
 	p := startProcess(b)
 	for _, sessions := range []int{1, 512} {
 		b.Run(fmt.Sprintf("sessions=%d", sessions), func(b *testing.B) {
-			c := dial(b, p.addr, nil)
+			c := newClient(b, p.addr, nil)
 			all := make([]driver.Session, sessions)
 			for i := range all {
 				s, err := c.Engine().Open(b.Context(), driver.OpenRequest{TTL: time.Minute})

@@ -64,8 +64,8 @@ func with(t *testing.T, c *Client, value string) holdfast.AcquireOption {
 func TestBoardObserves(t *testing.T) {
 	t.Parallel()
 	p := startProcess(t)
-	a, b := dial(t, p.addr, &Options{Label: "a"}), dial(t, p.addr, &Options{Label: "b"})
-	c := dial(t, p.addr, nil)
+	a, b := newClient(t, p.addr, &Options{Label: "a"}), newClient(t, p.addr, &Options{Label: "b"})
+	c := newClient(t, p.addr, nil)
 	early := sightings(t, c, "office")
 	expect(t, early, "nobody")
 	g := must[*holdfast.Grant](t)(a.Locker().Acquire(t.Context(), "office", with(t, a, "one")))
@@ -110,7 +110,7 @@ func TestBoardObserves(t *testing.T) {
 func TestBoardRefusesStalePuts(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
-	a, b := dial(t, s.addr, nil), dial(t, s.addr, nil)
+	a, b := newClient(t, s.addr, nil), newClient(t, s.addr, nil)
 	old := must[*holdfast.Grant](t)(a.Locker().Acquire(t.Context(), "office", with(t, a, "old")))
 	if err := old.Release(t.Context()); err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestBoardRefusesStalePuts(t *testing.T) {
 func TestBoardObserveRefusals(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
-	c := dial(t, s.addr, nil)
+	c := newClient(t, s.addr, nil)
 	never := func(fence.Token, string, string, []byte) bool { t.Error("saw something"); return false }
 	if err := c.Board().Observe(t.Context(), "a\x00b", never); driver.KindOf(err) != driver.Invalid {
 		t.Errorf("observed a name that no lock can have: %v", err)

@@ -1,16 +1,13 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"net"
 	"sync"
-	"time"
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/internal/client/ctxerr"
+	"holdfast/engine/cluster/internal/mux"
 )
 
 // A Client is a connection to the Holdfast service. It provides a locker and the
@@ -20,11 +17,10 @@ import (
 // [holdfast.ErrNotFound]. They are or wrap a [*driver.Error], which gives the kind and
 // outcome. Acquire returns a [*holdfast.Error].
 type Client struct {
-	link     *link
+	mux      *mux.Mux
 	locker   *holdfast.FencedLocker
 	presence *presence
 	refusals *refusals
-	timeout  time.Duration
 	once     sync.Once
 	err      error
 }
@@ -42,60 +38,20 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	if o == nil {
 		o = &Options{}
 	}
-	l, err := o.link(endpoints)
+	m, err := o.newMux(endpoints)
 	if err != nil {
 		return nil, err
 	}
-	locker, err := holdfast.NewFencedLocker(engine{l}, o.locker())
+	locker, err := holdfast.NewFencedLocker(m.Engine(), o.locker())
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{link: l, locker: locker, presence: newPresence(l, o), refusals: newRefusals(l, o.host()), timeout: o.searchTimeout()}
-	if err := l.firstConnection(ctx, c.timeout); err != nil {
-		l.close()
+	c := &Client{mux: m, locker: locker, presence: newPresence(m, o), refusals: newRefusals(m, o)}
+	if err := m.Connect(ctx, o.searchTimeout()); err != nil {
+		m.Close()
 		return nil, err
 	}
 	return c, nil
-}
-
-// firstConnection starts the link and waits until it is connected.
-func (l *link) firstConnection(ctx context.Context, timeout time.Duration) error {
-	search, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	search, l.onMismatch = context.WithCancelCause(search)
-	go l.connectLoop()
-	_, err := l.stream(search, nil)
-	if err == nil {
-		return nil
-	}
-	if cause := context.Cause(search); errors.As(cause, new(tlsMismatch)) {
-		err = cause
-	}
-	if ctx.Err() == nil {
-		err = ctxerr.Hide(err)
-	}
-	return &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: err.Error(), Err: errors.Join(err, holdfast.ErrUnavailable)}
-}
-
-// link returns a line to the service that is not open yet.
-func (o *Options) link(endpoints string) (*link, error) {
-	list, err := parseEndpoints(endpoints)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkToken(o, list); err != nil {
-		return nil, err
-	}
-	l := newLink(list, o.dialer(), o.tls(), o.logger())
-	if o.Resolver != nil || o.Dialer == nil {
-		l.book.resolve = cmp.Or(o.Resolver, net.DefaultResolver).LookupHost
-	}
-	l.token = new(*o).token // of a copy: the caller may reuse o
-	l.rotation.enabled = o.AuthTokenNow != nil || o.TLSNow != nil
-	if o.directEvery > 0 {
-		l.directEvery = o.directEvery
-	}
-	return l, nil
 }
 
 // Locker returns the portable locker on this client, the same one each time.
@@ -105,7 +61,7 @@ func (c *Client) Locker() *holdfast.FencedLocker { return c.locker }
 // Engine returns a driver for creating additional lockers, for example with a
 // different TTL. Each has its own session on the client's connection. Close them
 // before closing the client.
-func (c *Client) Engine() driver.Fenced { return engine{c.link} }
+func (c *Client) Engine() driver.Fenced { return c.mux.Engine() }
 
 // Close ends the client's sessions, freeing its locks, and stops its connections and
 // goroutines. It ignores cancellation of ctx and returns in bounded time; if no
@@ -115,7 +71,7 @@ func (c *Client) Close(ctx context.Context) error {
 		ctx := context.WithoutCancel(ctx)
 		c.refusals.close()
 		c.err = errors.Join(c.locker.Close(ctx), c.presence.close(ctx))
-		c.link.close()
+		c.mux.Close()
 	})
 	return c.err
 }

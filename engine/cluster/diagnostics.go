@@ -48,7 +48,7 @@ type Certificate struct {
 
 // Queues returns the queues and possible deadlocks.
 func (c *Client) Queues(ctx context.Context) (*QueueReport, error) {
-	res, err := newerCall(ctx, c.link, always, clients.Diagnose, &holdfastv1.DiagnoseRequest{}, "has no queue diagnostics")
+	res, err := newerCall(ctx, c.mux, always, clients.Diagnose, &holdfastv1.DiagnoseRequest{}, "has no queue diagnostics")
 	if e, failed := errors.AsType[*driver.Error](err); failed {
 		return nil, asRead(e)
 	}

@@ -15,6 +15,8 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testwait"
 )
@@ -41,7 +43,7 @@ func TestBadAddresses(t *testing.T) {
 			t.Errorf("%q: %v, want an error that says %q", c.list, err, c.says)
 		}
 	}
-	got, err := parseEndpoints(" [::1]:7433 , db.example:1,10.0.0.1:65535")
+	got, err := dial.ParseEndpoints(" [::1]:7433 , db.example:1,10.0.0.1:65535")
 	if err != nil || len(got) != 3 || got[0] != "[::1]:7433" {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -57,6 +59,11 @@ func TestBadOptionsAreRefusedBeforeAnythingIsSent(t *testing.T) {
 	if !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "margin < TTL") || dialled {
 		t.Errorf("got %v, dialled %v", err, dialled)
 	}
+	o.Margin, o.OperatorToken = 0, "secret"
+	_, err = Dial(t.Context(), "locks.example:1", o)
+	if driver.KindOf(err) != driver.Invalid || !strings.Contains(err.Error(), "in the clear") || dialled {
+		t.Errorf("a token without TLS: got %v, dialled %v", err, dialled)
+	}
 }
 
 func TestDialSaysWhyEachServerDidNotAnswer(t *testing.T) {
@@ -69,12 +76,12 @@ func TestDialSaysWhyEachServerDidNotAnswer(t *testing.T) {
 	t.Cleanup(secure.Close)
 	dead := port.For(t)
 	addrs := []string{dead, web.Listener.Addr().String(), secure.Listener.Addr().String()}
-	l := line(t, addrs...)
+	l := startMux(t, addrs...)
 	var err error
 	testwait.Until(t, "an error that names every server", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if _, err = l.stream(ctx, nil); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err = l.Stream(ctx, nil); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("got %v", err)
 		}
 		for _, says := range append(addrs, "connection refused", "no lock service answered") {
@@ -102,7 +109,7 @@ func TestDeadEndpointsArePassedOver(t *testing.T) {
 	}
 	defer mute.Close()
 	p := newCutter(t, srv.addr)
-	c := dial(t, strings.Join([]string{port.For(t), mute.Addr().String(), p.Addr()}, ","), &Options{TTL: 3 * time.Second})
+	c := newClient(t, strings.Join([]string{port.For(t), mute.Addr().String(), p.Addr()}, ","), &Options{TTL: 3 * time.Second})
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
 	for range 2 {
 		p.Reset()
@@ -122,9 +129,7 @@ func TestDeadEndpointsArePassedOver(t *testing.T) {
 // our own.
 func TestTLSIsSpokenWhenAskedFor(t *testing.T) {
 	t.Parallel()
-	f := &fake{t: t}
-	f.mu.sessions, f.mu.changed = make(map[string]uint64), make(chan struct{})
-	srv := httptest.NewUnstartedServer(f.handler())
+	srv := httptest.NewUnstartedServer(fakeserver.Start(t).Handler())
 	srv.EnableHTTP2 = true
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
@@ -134,7 +139,7 @@ func TestTLSIsSpokenWhenAskedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	roots := srv.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
-	c := dial(t, "127.0.0.1:"+port, &Options{TLS: &tls.Config{RootCAs: roots}})
+	c := newClient(t, "127.0.0.1:"+port, &Options{TLS: &tls.Config{RootCAs: roots}})
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
 	if err := g.Release(t.Context()); err != nil {
 		t.Error(err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/client/clientconfig"
 	"holdfast/internal/input"
 	"holdfast/server/tlsfiles"
@@ -42,7 +43,7 @@ func (o *Options) readEnv() (endpoints string, err error) {
 	list := cmp.Or(input.Getenv("HOLDFAST_SERVER"), clientconfig.DefaultServer)
 	addrs, transport, err := input.Addresses(list)
 	if endpoints = strings.Join(addrs, ","); err == nil {
-		_, err = parseEndpoints(endpoints)
+		_, err = dial.ParseEndpoints(endpoints)
 	}
 	if err != nil {
 		return "", fmt.Errorf("HOLDFAST_SERVER: %w", err)

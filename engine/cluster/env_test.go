@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/driver"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/tlsfiles/tlstest"
@@ -61,10 +62,15 @@ func dialEnv(t *testing.T, env map[string]string) (c *Client, works func(first s
 	}
 }
 
+// rotates reports whether a denial makes c reconnect with new credentials.
+func rotates(t *testing.T, c *Client) bool {
+	return failOnce(t, c, &driver.Error{Kind: driver.Denied, Outcome: driver.No})
+}
+
 // The token was read once, so a client was denied for ever after a rotation.
 func TestDialEnvFollowsTheTokenFile(t *testing.T) {
 	addr, file := startService(t).addr, filepath.Join(t.TempDir(), "token")
-	ops := dial(t, addr, &Options{AuthToken: opsToken + "\n"})
+	ops := newClient(t, addr, &Options{AuthToken: opsToken + "\n"})
 	rotate := func(n int) {
 		token := fmt.Sprint("team-e85b02c7d94a61f3-", n)
 		tlstest.Replace(t, file, []byte("# a comment\nteam: "+token+"\n"))
@@ -78,7 +84,7 @@ func TestDialEnvFollowsTheTokenFile(t *testing.T) {
 	}
 	for _, text := range []string{"", "one\ntwo\n", "not-yet-in-the-policy"} {
 		tlstest.Replace(t, file, []byte(text))
-		if c.link.rotate(t.Context(), currentStream(t, c), time.Now()) {
+		if rotates(t, c) {
 			t.Errorf("the token file %q replaced a token that works", text)
 		}
 		works("acquire")
@@ -91,14 +97,14 @@ func TestDialEnvFollowsTheCertificates(t *testing.T) {
 	s := startService(t, func(c *server.Config) {
 		c.TLS.Cert, c.TLS.Key, c.TLS.CA = ca.Write(serverDir, "server", tlstest.Certificate{})
 	})
-	ops := dial(t, s.addr, &Options{AuthToken: opsToken, TLS: showing(t, ca, ca, tlstest.Certificate{})})
+	ops := newClient(t, s.addr, &Options{AuthToken: opsToken, TLS: showing(t, ca, ca, tlstest.Certificate{})})
 	applyPolicy(t, ops, "certificates: [old, new]")
 	cert, key, root := ca.Write(dir, "team", tlstest.Certificate{CommonName: "old"})
 	c, works := dialEnv(t, map[string]string{"SERVER": s.addr, "CA": root, "CERT": cert, "KEY": key})
 
 	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
 	tlstest.Replace(t, root, append(ca.PEM(), next.PEM()...))
-	if c.link.rotate(t.Context(), currentStream(t, c), time.Now()) {
+	if rotates(t, c) {
 		t.Error("a certificate that the server refuses replaced one that works")
 	}
 	works("acquire")

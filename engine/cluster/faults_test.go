@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -11,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -22,7 +22,7 @@ func TestCasebookC19_BrokenWatchDoesNotTouchTheLease(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
 	var pulse pulses
-	c := dial(t, srv.addr, pulse.options())
+	c := newClient(t, srv.addr, pulse.options())
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "c19"))
 	watching, breakWatch := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -56,7 +56,7 @@ func TestCasebookC20_ClosedClientIsGone(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	op := dial(t, srv.addr, nil)
+	op := newClient(t, srv.addr, nil)
 	c, err := Dial(t.Context(), p.Addr(), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -86,10 +86,10 @@ func TestCasebookC20_ClosedClientIsGone(t *testing.T) {
 		_, open := p.Connections()
 		return open == 0
 	})
-	if _, err := c.Get(t.Context(), "c20", GetOptions{}); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, errClosed) {
+	if _, err := c.Get(t.Context(), "c20", GetOptions{}); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, mux.ErrClosed) {
 		t.Errorf("get after Close: %v", err)
 	}
-	if _, err := c.Put(t.Context(), "c20", nil, PutOptions{}); !errors.Is(err, errClosed) {
+	if _, err := c.Put(t.Context(), "c20", nil, PutOptions{}); !errors.Is(err, mux.ErrClosed) {
 		t.Errorf("put after Close: %v", err)
 	}
 }
@@ -124,10 +124,10 @@ func TestCasebookC21_C22_LineThatSwallowsEverything(t *testing.T) {
 	const margin = ttl / 10
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	op := dial(t, srv.addr, nil)
+	op := newClient(t, srv.addr, nil)
 	var mu sync.Mutex
 	var sent time.Time // before the last good keepalive left, or a little later
-	a := dial(t, p.Addr(), &Options{TTL: ttl, Label: "vanishing", OnPulse: func(i holdfast.PulseInfo) {
+	a := newClient(t, p.Addr(), &Options{TTL: ttl, Label: "vanishing", OnPulse: func(i holdfast.PulseInfo) {
 		mu.Lock()
 		defer mu.Unlock()
 		if i.Err == nil {
@@ -136,7 +136,7 @@ func TestCasebookC21_C22_LineThatSwallowsEverything(t *testing.T) {
 	}})
 	g := must[*holdfast.Grant](t)(a.Locker().Acquire(t.Context(), "c22"))
 	granted := make(chan time.Time, 1)
-	b := dial(t, srv.addr, &Options{TTL: ttl})
+	b := newClient(t, srv.addr, &Options{TTL: ttl})
 	go func() {
 		next, err := b.Locker().Acquire(t.Context(), "c22")
 		state := g.State()
@@ -197,7 +197,7 @@ func TestCasebookC23_LineFailuresAreRetriedInTime(t *testing.T) {
 			t.Parallel()
 			p := newCutter(t, srv.addr)
 			var pulse pulses
-			c := dial(t, p.Addr(), &Options{TTL: 4 * time.Second, OnPulse: pulse.on})
+			c := newClient(t, p.Addr(), &Options{TTL: 4 * time.Second, OnPulse: pulse.on})
 			g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "c23/"+name))
 			for range 2 {
 				pulse.next(t, 1)
@@ -226,7 +226,7 @@ func TestCasebookC30_LostRepliesAreNoConflict(t *testing.T) {
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
 	var pulse pulses
-	c := dial(t, p.Addr(), pulse.options())
+	c := newClient(t, p.Addr(), pulse.options())
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "c30"))
 	for range 4 {
 		p.stall(false, true) // the service hears the next one, the client not its answer
@@ -291,15 +291,15 @@ func labelled(t *testing.T, op *Client, label string) (n int) {
 func TestLostReplies(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	op := dial(t, srv.addr, nil)
+	op := newClient(t, srv.addr, nil)
 	p := newCutter(t, srv.addr)
-	l := line(t, p.Addr())
+	l := startMux(t, p.Addr())
 	const label = "lost replies"
-	var s *session
+	var s *mux.Session
 	lossy := lossy{t, p}
-	lossy.lose("open", func() error { _, err := l.stream(t.Context(), nil); return err }, func() error {
+	lossy.lose("open", func() error { _, err := l.Stream(t.Context(), nil); return err }, func() error {
 		var e *driver.Error
-		if s, e = l.open(t.Context(), driver.OpenRequest{TTL: 20 * time.Second, Label: label}); e != nil {
+		if s, e = l.Open(t.Context(), driver.OpenRequest{TTL: 20 * time.Second, Label: label}); e != nil {
 			return e
 		}
 		return nil
@@ -323,9 +323,9 @@ func TestLostReplies(t *testing.T) {
 func TestLostRepliesOfWrites(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	op := dial(t, srv.addr, nil)
+	op := newClient(t, srv.addr, nil)
 	p := newCutter(t, srv.addr)
-	c := dial(t, p.Addr(), nil)
+	c := newClient(t, p.Addr(), nil)
 	rev := must[uint64](t)(c.Put(t.Context(), "v", []byte("0"), PutOptions{}))
 	value := func() *Lock { l, _ := op.Get(t.Context(), "v", GetOptions{}); return l }
 	ready := func() error { _, err := c.Status(t.Context()); return err }
@@ -345,11 +345,11 @@ func TestCasebookC26_C42_ShortWaitsOverResetsLeakNothing(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	op := dial(t, srv.addr, nil)
+	op := newClient(t, srv.addr, nil)
 	blocker := must[*holdfast.Grant](t)(op.Locker().Acquire(t.Context(), "c42"))
 	clients := make([]*Client, 10)
 	for i := range clients {
-		clients[i] = dial(t, p.Addr(), new(pulses).options())
+		clients[i] = newClient(t, p.Addr(), new(pulses).options())
 	}
 	stop := p.often(40 * time.Millisecond)
 	defer stop()
@@ -400,38 +400,5 @@ func shortWait(t *testing.T, c *Client, wait time.Duration, name string, o Acqui
 		if err := g.Release(t.Context()); err != nil && !errors.Is(err, holdfast.ErrReleasePending) {
 			t.Error(err)
 		}
-	}
-}
-
-// A copy of a client's secret, used by another process, closes the first one's
-// stream; its other sessions live on.
-func TestCasebookC80_CopiedSecret(t *testing.T) {
-	t.Parallel()
-	srv := startService(t)
-	l, thief := line(t, srv.addr), line(t, srv.addr)
-	s, other := openOne(t, l), openOne(t, l)
-	must[driver.Grant](t)(s.Acquire(t.Context(), request("c80", 0, 1)))
-	openOne(t, thief) // so that its stream stands
-	stolen := &session{link: thief, id: s.id, secret: s.secret, ttl: s.ttl, attaches: 100,
-		gone: make(chan struct{}), calls: map[*call]struct{}{}, asked: map[uint32]uint64{}, acquires: map[driver.RequestID]*call{}}
-	if _, err := stolen.Keepalive(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case <-s.gone:
-	case <-time.After(time.Minute):
-		t.Fatal("the first client was not told")
-	}
-	if _, err := s.Keepalive(t.Context()); driver.KindOf(err) != driver.SessionLost {
-		t.Errorf("keepalive of the taken session: %v", err)
-	}
-	if _, err := other.Keepalive(t.Context()); err != nil {
-		t.Errorf("keepalive of another session of the same stream: %v", err)
-	}
-	if _, err := stolen.Keepalive(t.Context()); err != nil {
-		t.Errorf("the two take turns: %v", err)
-	}
-	if err := stolen.End(t.Context()); err != nil {
-		t.Error(err)
 	}
 }

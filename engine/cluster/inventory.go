@@ -38,7 +38,7 @@ type QuotaUsage struct {
 func (c *Client) Usage(ctx context.Context) (*UsageReport, error) {
 	report, req := &UsageReport{}, &holdfastv1.ListIdentitiesRequest{PageSize: 1000}
 	for {
-		res, err := newerCall(ctx, c.link, always, clients.ListIdentities, req, "cannot list identities")
+		res, err := newerCall(ctx, c.mux, always, clients.ListIdentities, req, "cannot list identities")
 		if e, failed := errors.AsType[*driver.Error](err); failed {
 			return nil, asRead(e)
 		}
@@ -81,7 +81,7 @@ func (c *Client) EtcdLocks(ctx context.Context, prefix []byte, o ListOptions) it
 	return func(yield func(*EtcdLock, error) bool) {
 		req := &holdfastv1.ListKeyLocksRequest{Prefix: prefix, PageSize: o.PageSize, AllowStale: o.AllowStale}
 		for {
-			res, err := newerCall(ctx, c.link, always, clients.ListKeyLocks, req, "cannot list etcd locks")
+			res, err := newerCall(ctx, c.mux, always, clients.ListKeyLocks, req, "cannot list etcd locks")
 			if e, failed := errors.AsType[*driver.Error](err); failed {
 				yield(nil, asRead(e))
 				return

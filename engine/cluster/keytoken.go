@@ -3,13 +3,10 @@ package cluster
 import (
 	"context"
 
-	"connectrpc.com/connect"
-
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // KeyTokenOptions identify the holder of an etcd lock. At least one field must be set.
@@ -53,9 +50,7 @@ func (o KeyTokenOptions) request(key string) *holdfastv1.KeyTokenRequest {
 func (c *Client) keyToken(ctx context.Context, req *holdfastv1.KeyTokenRequest) (*holdfastv1.KeyTokenResponse, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, always, func(c holdfastv1connect.LockServiceClient, ctx context.Context, r *connect.Request[holdfastv1.KeyTokenRequest]) (*connect.Response[holdfastv1.KeyTokenResponse], error) {
-		return c.(clients).KeyToken(ctx, r)
-	}, req)
+	res, _, e := unary(ctx, c.mux, always, clients.KeyToken, req)
 	if e == nil {
 		return res, nil
 	}

@@ -15,7 +15,7 @@ import (
 func TestCallsAndWatchesGoOnOverAKill(t *testing.T) {
 	t.Parallel()
 	p := startProcess(t)
-	c := dial(t, p.addr, &Options{TTL: 10 * time.Second})
+	c := newClient(t, p.addr, &Options{TTL: 10 * time.Second})
 	const watches = 8
 	started, got, ended := make(chan struct{}, watches), make(chan Event, 1000), make(chan error, watches)
 	ctx, cancel := context.WithCancel(t.Context())

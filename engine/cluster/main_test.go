@@ -19,6 +19,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/harness/port"
 	"holdfast/server"
 	"holdfast/server/peer"
@@ -219,8 +222,8 @@ func (s *service) counter(name string) (sum float64) {
 	return sum
 }
 
-// dial makes a client of addr that ends with the test.
-func dial(t testing.TB, addr string, o *Options) *Client {
+// newClient makes a client of addr that ends with the test.
+func newClient(t testing.TB, addr string, o *Options) *Client {
 	t.Helper()
 	c, err := Dial(context.Background(), addr, o)
 	if err != nil {
@@ -280,4 +283,25 @@ func startMembers(t *testing.T, change ...func(*server.Config)) (_ string, membe
 		})
 	}
 	return strings.Join(addrs, ","), members
+}
+
+// startMux connects to the endpoints until the test ends.
+func startMux(t *testing.T, endpoints ...string) *mux.Mux {
+	m := mux.New(mux.Config{Config: dial.Config{Endpoints: endpoints}})
+	m.Start()
+	t.Cleanup(m.Close)
+	return m
+}
+
+func openOne(t *testing.T, m *mux.Mux) *mux.Session {
+	t.Helper()
+	s, err := m.Open(t.Context(), driver.OpenRequest{TTL: 15 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func request(lock string, lane uint32, n uint64) driver.AcquireRequest {
+	return driver.AcquireRequest{ID: driver.RequestID{Lane: lane, N: n}, Lock: lock}
 }

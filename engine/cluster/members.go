@@ -7,9 +7,9 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // A Member is a cluster node, as seen by the responding server.
@@ -69,7 +69,7 @@ func (c *Client) ClusterStatus(ctx context.Context, o ClusterStatusOptions) (*Cl
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var server string
-	r, _, e := unary(ctx, c.link, always, telling(holdfastv1connect.LockServiceClient.ClusterStatus, &server),
+	r, _, e := unary(ctx, c.mux, always, telling(clients.ClusterStatus, &server),
 		&holdfastv1.ClusterStatusRequest{WithHash: o.WithHash, HashIndex: o.HashIndex})
 	if e != nil {
 		return nil, asRead(e)
@@ -82,17 +82,17 @@ func (c *Client) ClusterStatus(ctx context.Context, o ClusterStatusOptions) (*Cl
 func StatusOf(ctx context.Context, address string, o *Options, ask ClusterStatusOptions) (*ClusterStatus, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	if _, err := parseEndpoints(address); err != nil {
-		return nil, err
+	if _, err := dial.ParseEndpoints(address); err != nil {
+		return nil, invalid("", "%v", err)
 	}
 	search, found := context.WithTimeout(ctx, o.searchTimeout())
 	defer found()
-	c, err := dialConn(search, address, o.dialer(), o.tls()(), o.token())
+	c, err := dial.Connect(search, address, o.dialer(), dial.Credentials{TLS: o.tls(), Token: o.token()})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", address, withSentinel(wire.FromError(err)))
 	}
-	defer c.close()
-	r, err := c.rpc.ClusterStatus(ctx, connect.NewRequest(&holdfastv1.ClusterStatusRequest{WithHash: ask.WithHash, HashIndex: ask.HashIndex}))
+	defer c.Close()
+	r, err := c.RPC.ClusterStatus(ctx, connect.NewRequest(&holdfastv1.ClusterStatusRequest{WithHash: ask.WithHash, HashIndex: ask.HashIndex}))
 	if err != nil {
 		return nil, asRead(wire.FromError(err))
 	}
@@ -129,7 +129,7 @@ func membersOf(list []*holdfastv1.Member) []Member {
 func (c *Client) AddMember(ctx context.Context, m Member, by string) ([]Member, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	r, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.AddMember, &holdfastv1.AddMemberRequest{
+	r, _, e := unary(ctx, c.mux, always, clients.AddMember, &holdfastv1.AddMemberRequest{
 		Id: m.ID, Name: m.Name, PeerAddress: m.PeerAddr, ClientAddress: m.ClientAddr, Supports: m.Supports, By: by,
 	})
 	if e != nil {
@@ -144,7 +144,7 @@ func (c *Client) AddMember(ctx context.Context, m Member, by string) ([]Member, 
 func (c *Client) RemoveMember(ctx context.Context, name string, id uint64, by string) ([]Member, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	r, maybe, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.RemoveMember,
+	r, maybe, e := unary(ctx, c.mux, always, clients.RemoveMember,
 		&holdfastv1.RemoveMemberRequest{Name: name, Id: id, By: by})
 	if e != nil && maybe && e.Kind == driver.NotFound { // an earlier try removed it
 		st, err := c.ClusterStatus(ctx, ClusterStatusOptions{})

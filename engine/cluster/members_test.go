@@ -11,7 +11,7 @@ import (
 func TestMembers(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, nil)
+	c := newClient(t, srv.addr, nil)
 	ctx := t.Context()
 	st := must[*ClusterStatus](t)(c.ClusterStatus(ctx, ClusterStatusOptions{WithHash: true}))
 	if st.Server != srv.addr || st.LeaderID != st.NodeID || len(st.Members) != 1 || !st.Members[0].Known || !st.Members[0].Reached ||

@@ -8,7 +8,6 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // RevokeOptions are the settings of [Client.Revoke].
@@ -42,7 +41,7 @@ type Revoked struct {
 func (c *Client) Revoke(ctx context.Context, name string, grant uint64, o RevokeOptions) (*Revoked, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, ifNot, holdfastv1connect.LockServiceClient.RevokeGrant,
+	res, _, e := unary(ctx, c.mux, ifNot, clients.RevokeGrant,
 		&holdfastv1.RevokeGrantRequest{Lock: name, Grant: grant, Now: o.Now, By: o.By, Audience: o.Audience})
 	if e != nil {
 		return nil, e
@@ -59,7 +58,7 @@ func (c *Client) Revoke(ctx context.Context, name string, grant uint64, o Revoke
 func (c *Client) ExpelSession(ctx context.Context, id uint64, by string) error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	_, maybe, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.ExpelSession,
+	_, maybe, e := unary(ctx, c.mux, always, clients.ExpelSession,
 		&holdfastv1.ExpelSessionRequest{SessionId: id, By: by})
 	switch {
 	case e == nil:
@@ -86,7 +85,7 @@ func (c *Client) MoveGate(ctx context.Context, m GateMove, move func(context.Con
 	record := func(ctx context.Context, outcome string) error {
 		ctx, cancel := withDeadline(ctx)
 		defer cancel()
-		_, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.RecordMove, &holdfastv1.RecordMoveRequest{
+		_, _, e := unary(ctx, c.mux, always, clients.RecordMove, &holdfastv1.RecordMoveRequest{
 			Lock: m.Token.Lock, Gate: m.Gate, From: m.From.String(), Token: m.Token.String(), Outcome: outcome, By: m.By,
 		})
 		if e != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 )
 
 // Options configures a client. Zero fields select the defaults. The lease settings
@@ -68,7 +71,7 @@ type Options struct {
 	// OnPulse, if not nil, is called after each keepalive succeeds or fails.
 	OnPulse func(holdfast.PulseInfo)
 
-	directEvery time.Duration // for tests; see the constant
+	directInterval time.Duration // for tests; see [mux.Config]
 }
 
 // defaultDeadline is the longest a call of the client takes whose context has
@@ -92,14 +95,44 @@ func (o *Options) host() string {
 	return strings.ToValidUTF8(name, "")
 }
 
-func (o *Options) tls() func() *tls.Config {
-	if o.TLSNow != nil {
-		return o.TLSNow
+// newMux validates the connection settings and returns a Mux that has not started.
+func (o *Options) newMux(endpoints string) (*mux.Mux, error) {
+	list, err := dial.ParseEndpoints(endpoints)
+	if err == nil {
+		err = dial.CheckToken(o.token(), o.TLS != nil || o.TLSNow != nil, list)
 	}
-	return func() *tls.Config { return o.TLS }
+	if err != nil {
+		return nil, invalid("", "%v", err)
+	}
+	own := *o // the caller may reuse o
+	c := mux.Config{
+		Config: dial.Config{Endpoints: list, Dial: o.dialer(), TLS: own.tls, Token: own.token},
+		Logger: o.Logger, Rotates: o.AuthTokenNow != nil || o.TLSNow != nil, DirectInterval: o.directInterval,
+	}
+	if o.Resolver != nil || o.Dialer == nil {
+		c.LookupHost = cmp.Or(o.Resolver, net.DefaultResolver).LookupHost
+	}
+	return mux.New(c), nil
 }
 
-func (o *Options) dialer() dialFunc {
+// tls returns the current TLS settings, or nil.
+func (o *Options) tls() *tls.Config {
+	if o.TLSNow != nil {
+		return o.TLSNow()
+	}
+	return o.TLS
+}
+
+// token returns the current bearer token, or "".
+func (o *Options) token() string {
+	token := cmp.Or(o.OperatorToken, o.AuthToken)
+	if o.OperatorToken == "" && o.AuthTokenNow != nil {
+		token = o.AuthTokenNow()
+	}
+	return cmp.Or(strings.TrimSpace(token), token) // CheckToken refuses a blank one
+}
+
+func (o *Options) dialer() dial.Func {
 	if o.Dialer != nil {
 		return o.Dialer
 	}

@@ -15,7 +15,7 @@ import (
 func TestAcquireOptions(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	a, b := dial(t, srv.addr, &Options{Label: "a"}), dial(t, srv.addr, &Options{Label: "b"})
+	a, b := newClient(t, srv.addr, &Options{Label: "a"}), newClient(t, srv.addr, &Options{Label: "b"})
 	ctx := t.Context()
 	grant := func(c *Client, name string, o AcquireOptions) *holdfast.Grant {
 		t.Helper()
@@ -76,7 +76,7 @@ func TestAcquireOptions(t *testing.T) {
 func TestMaxHoldAndRevoke(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	a, op := dial(t, srv.addr, new(pulses).options()), dial(t, srv.addr, nil)
+	a, op := newClient(t, srv.addr, new(pulses).options()), newClient(t, srv.addr, nil)
 	ctx := t.Context()
 	ends := func(g *holdfast.Grant, cause holdfast.Cause, by string) {
 		t.Helper()
@@ -122,7 +122,7 @@ func TestMaxHoldAndRevoke(t *testing.T) {
 func TestBadRequestsSayWhatIsAllowed(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, nil)
+	c := newClient(t, srv.addr, nil)
 	ctx := t.Context()
 	acquire := func(name string, o AcquireOptions) func() error {
 		return func() error { _, err := c.Acquire(ctx, name, o); return err }
@@ -188,7 +188,7 @@ func TestBadRequestsSayWhatIsAllowed(t *testing.T) {
 func TestValues(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c, other := dial(t, srv.addr, nil), dial(t, srv.addr, &Options{TTL: time.Second})
+	c, other := newClient(t, srv.addr, nil), newClient(t, srv.addr, &Options{TTL: time.Second})
 	ctx := t.Context()
 	if c.Bound() != nil {
 		t.Error("bound before the first put")
@@ -253,7 +253,7 @@ func TestValues(t *testing.T) {
 func TestListsAndStatus(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, &Options{Label: "lister", Host: "here"})
+	c := newClient(t, srv.addr, &Options{Label: "lister", Host: "here"})
 	ctx := t.Context()
 	for i := range 25 {
 		must[uint64](t)(c.Put(ctx, fmt.Sprintf("l/%02d", i), nil, PutOptions{}))
@@ -300,7 +300,7 @@ func TestOptionsOfAPortableLocker(t *testing.T) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
-	c := dial(t, startService(t).addr, nil)
+	c := newClient(t, startService(t).addr, nil)
 	once := must[holdfast.HoldOption](t)(AcquireOptions{OncePer: time.Hour}.Option())
 	if err := must[*holdfast.Hold](t)(c.Locker().Efficiency().TryAcquire(t.Context(), "once", once)).Release(t.Context()); err != nil {
 		t.Fatal(err)

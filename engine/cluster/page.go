@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // A Page is one page of a listing. To iterate over all pages, use [Client.List] or
@@ -23,7 +22,7 @@ type Page[T any] struct {
 func (c *Client) LockPage(ctx context.Context, prefix, page string, o ListOptions) (Page[*Lock], error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.ListLocks,
+	res, _, e := unary(ctx, c.mux, always, clients.ListLocks,
 		&holdfastv1.ListLocksRequest{Prefix: prefix, PageSize: o.PageSize, PageToken: page, AllowStale: o.AllowStale})
 	if e != nil {
 		return Page[*Lock]{}, asRead(e)
@@ -41,7 +40,7 @@ func (c *Client) LockPage(ctx context.Context, prefix, page string, o ListOption
 func (c *Client) SessionPage(ctx context.Context, page string, o ListOptions) (Page[*Session], error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.ListSessions,
+	res, _, e := unary(ctx, c.mux, always, clients.ListSessions,
 		&holdfastv1.ListSessionsRequest{PageSize: o.PageSize, PageToken: page, AllowStale: o.AllowStale})
 	if e != nil {
 		return Page[*Session]{}, asRead(e)

@@ -13,7 +13,7 @@ import (
 func TestPages(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
-	c := dial(t, s.addr, nil)
+	c := newClient(t, s.addr, nil)
 	for i := range 5 {
 		if _, err := c.Put(t.Context(), fmt.Sprintf("p/%d", i), nil, PutOptions{}); err != nil {
 			t.Fatal(err)
@@ -41,9 +41,9 @@ func TestPages(t *testing.T) {
 func TestSessionPages(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
-	c := dial(t, s.addr, nil)
+	c := newClient(t, s.addr, nil)
 	for range 3 {
-		own := dial(t, s.addr, nil)
+		own := newClient(t, s.addr, nil)
 		if _, err := own.Locker().Acquire(t.Context(), "shared", holdfast.WithExtension(&extension{AcquireOptions{Shared: true}})); err != nil {
 			t.Fatal(err)
 		}

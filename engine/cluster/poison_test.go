@@ -15,7 +15,7 @@ import (
 func TestWhatCannotBeSentIsRefusedBefore(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, nil)
+	c := newClient(t, srv.addr, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	g := must[*holdfast.Grant](t)(c.Acquire(ctx, "a", AcquireOptions{}))

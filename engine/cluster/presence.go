@@ -8,13 +8,14 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 )
 
 // presence is the client's session for what is not a lock: it names puts and
 // deletes, so that a repeated one is one request, and values bound to it live
 // as long as the client does. It is opened when it is first needed.
 type presence struct {
-	link    *link
+	mux     *mux.Mux
 	request driver.OpenRequest
 	turn    chan struct{}   // holds the right to open, so that no lock is held meanwhile
 	ctx     context.Context // ends when closing begins
@@ -30,7 +31,7 @@ type presence struct {
 
 // opened is one session of a presence, with its lanes (C1).
 type opened struct {
-	s    *session
+	s    *mux.Session
 	stop context.CancelFunc // of its keepalives
 
 	mu struct {
@@ -40,9 +41,9 @@ type opened struct {
 	}
 }
 
-func newPresence(l *link, o *Options) *presence {
-	p := &presence{link: l, turn: make(chan struct{}, 1)}
-	p.ctx, p.stop = context.WithCancel(l.ctx)
+func newPresence(m *mux.Mux, o *Options) *presence {
+	p := &presence{mux: m, turn: make(chan struct{}, 1)}
+	p.ctx, p.stop = context.WithCancel(m.Context())
 	p.request = driver.OpenRequest{TTL: o.TTL, Label: o.Label, Host: o.host()}
 	if p.request.TTL == 0 {
 		p.request.TTL = holdfast.DefaultTTL
@@ -56,14 +57,14 @@ func (p *presence) session(ctx context.Context) (*opened, *driver.Error) {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
-		return nil, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: ctx.Err()}
+		return nil, mux.NotSent(ctx.Err())
 	}
 	p.mu.Lock()
 	cur, closed := p.mu.cur, p.mu.closed
 	p.mu.Unlock()
 	switch {
 	case closed:
-		return nil, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: errClosed}
+		return nil, mux.NotSent(mux.ErrClosed)
 	case cur != nil && !cur.lost():
 		return cur, nil
 	case cur != nil:
@@ -72,7 +73,7 @@ func (p *presence) session(ctx context.Context) (*opened, *driver.Error) {
 	opening, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
-	s, e := p.link.open(opening, p.request)
+	s, e := p.mux.Open(opening, p.request)
 	if e != nil {
 		// A session may stand without its opener; nothing of the caller's
 		// request has happened.
@@ -92,7 +93,7 @@ func (p *presence) session(ctx context.Context) (*opened, *driver.Error) {
 
 func (o *opened) lost() bool {
 	select {
-	case <-o.s.gone:
+	case <-o.s.Lost():
 		return true
 	default:
 		return false
@@ -102,19 +103,19 @@ func (o *opened) lost() bool {
 // keepAlive keeps the session until it is lost or ctx ends. It has no lease to
 // watch: nothing here claims to be held.
 func (o *opened) keepAlive(ctx context.Context) {
-	every := o.s.ttl / 4
+	every := o.s.TTL() / 4
 	t := time.NewTicker(every)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-		case <-o.s.gone:
+		case <-o.s.Lost():
 			return
 		case <-ctx.Done():
 			return
 		}
 		call, cancel := context.WithTimeout(ctx, every)
-		_, _ = o.s.Keepalive(call) // the next tick tries again; a loss closes gone
+		_, _ = o.s.Keepalive(call) // the next tick tries again; a loss ends the loop
 		cancel()
 	}
 }
@@ -156,7 +157,7 @@ func (p *presence) close(ctx context.Context) error {
 	}
 	cur.stop()
 	p.loops.Wait()
-	end, cancel := context.WithTimeout(ctx, min(cur.s.ttl/4, maxSilence))
+	end, cancel := context.WithTimeout(ctx, min(cur.s.TTL()/4, mux.MaxSilence))
 	defer cancel()
 	return cur.s.End(end)
 }

@@ -15,6 +15,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/sessionconn"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
@@ -55,7 +56,7 @@ func (n *lossyNet) Enabled(context.Context, slog.Level) bool { return true }
 
 func (n *lossyNet) Handle(_ context.Context, r slog.Record) error {
 	for a := range r.Attrs {
-		if err, ok := a.Value.Any().(error); ok && a.Key == "reason" && errors.Is(err, errSilent) {
+		if err, ok := a.Value.Any().(error); ok && a.Key == "reason" && errors.Is(err, dial.ErrSilent) {
 			n.silences.Add(1)
 		}
 	}
@@ -64,9 +65,14 @@ func (n *lossyNet) Handle(_ context.Context, r slog.Record) error {
 
 // swallowOpen makes the open HTTP/2 connections lose everything in both directions.
 func (n *lossyNet) swallowOpen() {
+	n.each(false, func(c *lossyConn) { c.swallowed.Store(true) })
+}
+
+// each calls f for the upgraded connections so far, or for the HTTP/2 ones.
+func (n *lossyNet) each(upgraded bool, f func(*lossyConn)) {
 	for key := range n.conns.Range {
-		if c := key.(*lossyConn); !c.upgraded.Load() {
-			c.swallowed.Store(true)
+		if c := key.(*lossyConn); c.upgraded.Load() == upgraded {
+			f(c)
 		}
 	}
 }
@@ -96,50 +102,16 @@ func (c *lossyConn) Read(p []byte) (int, error) {
 // stableCluster starts three members whose leader survives a busy machine.
 func stableCluster(t *testing.T) (addrs, leader string) {
 	addrs = startCluster(t, func(c *server.Config) { c.ElectionTimeout = 2 * time.Second })
-	return addrs, must[*ClusterStatus](t)(dial(t, addrs, nil).leaderStatus(t.Context())).Server
-}
-
-// The limit doubled with each silent stream and was not reset, so the second frozen
-// leader of a client's life outlasted its lease.
-func TestSuccessResetsTheSilenceLimit(t *testing.T) {
-	t.Parallel()
-	n := new(lossyNet)
-	c := dial(t, startService(t).addr, n.options())
-	acquireAndRelease(t, c, "a")
-	n.swallowOpen()
-	acquireAndRelease(t, c, "a")
-	c.link.mu.Lock()
-	defer c.link.mu.Unlock()
-	if n.silences.Load() == 0 || c.link.mu.silences != 0 {
-		t.Errorf("after %d silent streams and a success, %d still count", n.silences.Load(), c.link.mu.silences)
-	}
-}
-
-func TestLeaseOutlastsTwoSilentStreams(t *testing.T) {
-	for _, ttl := range []time.Duration{2 * time.Second, 4 * time.Second, 10 * time.Second, 15 * time.Second, time.Hour} {
-		l := new(link)
-		l.mu.sessions = map[uint64]*session{1: {ttl: ttl}, 2: {ttl: time.Second, quit: true}}
-		l.updateLeast()
-		spent := ttl / 6
-		for ; l.mu.silences < 2; l.mu.silences++ {
-			spent += l.silence()
-		}
-		if spent > ttl*7/10 || l.mu.least != ttl {
-			t.Errorf("TTL %v: %v pass before the third stream; the limits follow a TTL of %v", ttl, spent, l.mu.least)
-		}
-		if l.mu.silences = 10; l.silence() != maxSilence {
-			t.Errorf("TTL %v: a slow service gets only %v", ttl, l.silence())
-		}
-	}
+	return addrs, must[*ClusterStatus](t)(newClient(t, addrs, nil).leaderStatus(t.Context())).Server
 }
 
 // Each new stream was upgraded again, and fell silent again.
 func TestSwallowedUpgradeIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	n := &lossyNet{swallows: func(c *lossyConn, _ []byte) bool { return c.upgraded.Load() }}
-	c := dial(t, startService(t).addr, n.options())
+	c := newClient(t, startService(t).addr, n.options())
 	testwait.Until(t, "a silent stream", func() bool { acquireAndRelease(t, c, "a"); return n.silences.Load() > 0 })
-	for range 10 * busyCalls {
+	for range 100 { // far more than make a stream busy
 		acquireAndRelease(t, c, "a")
 	}
 	if n.upgrades.Load() != 1 {
@@ -152,7 +124,7 @@ func TestLargeMessagesAvoidAPathThatLosesThem(t *testing.T) {
 	t.Parallel()
 	addrs, leader := stableCluster(t)
 	n := &lossyNet{swallows: func(c *lossyConn, p []byte) bool { return c.addr == leader && len(p) > 1400 }}
-	c := dial(t, addrs, n.options())
+	c := newClient(t, addrs, n.options())
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
@@ -170,8 +142,8 @@ func TestWaitingCallersNoticeASwallowedConnection(t *testing.T) {
 		t.Run(waiter, func(t *testing.T) {
 			t.Parallel()
 			addr, n := startService(t).addr, new(lossyNet)
-			c := dial(t, addr, n.options())
-			held := must[*holdfast.Grant](t)(dial(t, addr, &Options{TTL: time.Hour}).Locker().Acquire(t.Context(), "a"))
+			c := newClient(t, addr, n.options())
+			held := must[*holdfast.Grant](t)(newClient(t, addr, &Options{TTL: time.Hour}).Locker().Acquire(t.Context(), "a"))
 			free := func() {
 				n.swallowOpen()
 				if err := held.Release(t.Context()); err != nil {
@@ -211,7 +183,7 @@ func TestRedirectedCallKeepsAForwardedStream(t *testing.T) {
 	addrs, leader := stableCluster(t)
 	var blocked atomic.Bool
 	blocked.Store(true)
-	c := dial(t, addrs, &Options{TTL: time.Hour, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	c := newClient(t, addrs, &Options{TTL: time.Hour, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == leader && blocked.Load() {
 			return nil, errors.New("no route to host")
 		}
@@ -221,8 +193,8 @@ func TestRedirectedCallKeepsAForwardedStream(t *testing.T) {
 	st := currentStream(t, c)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := c.leaderStatus(ctx); driver.KindOf(err) != driver.Unavailable || st.ctx.Err() != nil {
-		t.Errorf("the call returned %v; the stream: %v", err, st.ctx.Err())
+	if _, err := c.leaderStatus(ctx); driver.KindOf(err) != driver.Unavailable || st.Context().Err() != nil {
+		t.Errorf("the call returned %v; the stream: %v", err, st.Context().Err())
 	}
 	blocked.Store(false)
 	if s := must[*ClusterStatus](t)(c.leaderStatus(t.Context())); s.Server != leader {
@@ -267,9 +239,9 @@ func TestWaiterLeavesADeposedLeader(t *testing.T) {
 	<-queued
 	st := currentStream(t, c)
 	for _, m := range members {
-		if m.Addr() != st.conn.addr {
+		if m.Addr() != st.Conn.Addr {
 			_ = m.Stop(ctx)
 		}
 	}
-	testwait.Until(t, "the client leaves", func() bool { return st.ctx.Err() != nil })
+	testwait.Until(t, "the client leaves", func() bool { return st.Context().Err() != nil })
 }

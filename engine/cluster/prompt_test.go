@@ -7,25 +7,27 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire/holdfastv1"
 )
 
-var _ driver.Prompter = (*session)(nil)
+var _ driver.Prompter = (*mux.Session)(nil)
 
 // B6: a client that meets a server anew lets a keepalive leave at once, and
 // counts it: its answer extends the lease, and says what was taken back. Next
 // to a session whose owner does not want to be told, each sends one.
 func TestKeepaliveAtOnceAfterAReconnect(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	p := newCutter(t, f.addr)
+	f := fakeserver.Start(t)
+	p := newCutter(t, f.Addr)
 	pulses := make(chan holdfast.PulseInfo, 100)
-	c := dial(t, p.Addr(), &Options{
+	c := newClient(t, p.Addr(), &Options{
 		TTL: 24 * time.Hour, CallTimeout: 5 * time.Second, // the next pulse is hours away
 		OnPulse: func(i holdfast.PulseInfo) { pulses <- i },
 	})
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "a"))
-	plain := openOne(t, c.link)
+	plain := openOne(t, c.mux)
 	for round := 2; round <= 4; round++ {
 		p.Reset()
 		select {
@@ -40,12 +42,12 @@ func TestKeepaliveAtOnceAfterAReconnect(t *testing.T) {
 		if _, err := plain.Acquire(t.Context(), request("b", 0, uint64(round))); err != nil {
 			t.Fatal(err)
 		}
-		ms := f.until("all", func([]message) bool { return true })
+		ms := f.Messages()
 		sent := map[uint64]int{}
 		for _, m := range ms {
-			for _, fr := range m.frames {
+			for _, fr := range m.Frames {
 				for _, id := range fr.GetKeepAlives().GetSessionIds() {
-					if m.stream == round {
+					if m.Stream == round {
 						sent[id]++
 					}
 				}
@@ -72,34 +74,34 @@ func TestKeepaliveAtOnceAfterAReconnect(t *testing.T) {
 // one; that is the one that leaves at once.
 func TestKeepaliveUnderWayIsTheOneThatLeavesAtOnce(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
-	p := newCutter(t, f.addr)
-	f.answers(func(n int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+	f := fakeserver.Start(t)
+	p := newCutter(t, f.Addr)
+	f.SetScript(func(n int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
 		if n == 1 && fr.GetKeepAlives() != nil {
-			return silent
+			return fakeserver.Silent
 		}
 		return nil
 	})
 	pulses := make(chan holdfast.PulseInfo, 100)
-	c := dial(t, p.Addr(), &Options{
+	c := newClient(t, p.Addr(), &Options{
 		TTL: 24 * time.Hour, KeepaliveInterval: 100 * time.Millisecond, CallTimeout: 5 * time.Second,
 		OnPulse: func(i holdfast.PulseInfo) { pulses <- i },
 	})
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "a"))
-	alive := func(n int) func([]message) bool {
-		return func(ms []message) bool {
-			return count(ms, func(stream int, fr *holdfastv1.ClientFrame) bool { return stream == n && fr.GetKeepAlives() != nil }) > 0
+	alive := func(n int) func([]fakeserver.Message) bool {
+		return func(ms []fakeserver.Message) bool {
+			return fakeserver.Count(ms, func(stream int, fr *holdfastv1.ClientFrame) bool { return stream == n && fr.GetKeepAlives() != nil }) > 0
 		}
 	}
-	f.until("a keepalive", alive(1))
+	f.Until("a keepalive", alive(1))
 	p.Reset()
-	ms := f.until("a keepalive on the next stream", alive(2))
+	ms := f.Until("a keepalive on the next stream", alive(2))
 	if i := <-pulses; i.Err != nil {
 		t.Errorf("the keepalive over the reset: %+v", i)
 	}
 	for _, m := range ms {
-		if n := count([]message{m}, func(_ int, fr *holdfastv1.ClientFrame) bool { return fr.GetKeepAlives() != nil }); n > 1 {
-			t.Errorf("%d keepalives in one message: %v", n, m.frames)
+		if n := fakeserver.Count([]fakeserver.Message{m}, func(_ int, fr *holdfastv1.ClientFrame) bool { return fr.GetKeepAlives() != nil }); n > 1 {
+			t.Errorf("%d keepalives in one message: %v", n, m.Frames)
 		}
 	}
 	if err := held.Release(t.Context()); err != nil {

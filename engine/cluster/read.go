@@ -9,7 +9,6 @@ import (
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // GetOptions are the settings of [Client.Get].
@@ -34,7 +33,7 @@ type ListOptions struct {
 func (c *Client) Get(ctx context.Context, name string, o GetOptions) (*Lock, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, err := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.GetLock,
+	res, _, err := unary(ctx, c.mux, always, clients.GetLock,
 		&holdfastv1.GetLockRequest{Lock: name, QueueLimit: o.QueueLimit, AllowStale: o.AllowStale})
 	if err != nil {
 		return nil, asRead(err)
@@ -55,7 +54,7 @@ func (c *Client) List(ctx context.Context, prefix string, o ListOptions) iter.Se
 		req := &holdfastv1.ListLocksRequest{Prefix: prefix, PageSize: o.PageSize, AllowStale: o.AllowStale}
 		for {
 			page, cancel := withDeadline(ctx)
-			res, _, err := unary(page, c.link, always, holdfastv1connect.LockServiceClient.ListLocks, req)
+			res, _, err := unary(page, c.mux, always, clients.ListLocks, req)
 			cancel()
 			if err != nil {
 				yield(nil, asRead(err))
@@ -85,7 +84,7 @@ func (c *Client) Sessions(ctx context.Context, o ListOptions) iter.Seq2[*Session
 		req := &holdfastv1.ListSessionsRequest{PageSize: o.PageSize, AllowStale: o.AllowStale}
 		for {
 			page, cancel := withDeadline(ctx)
-			res, _, err := unary(page, c.link, always, holdfastv1connect.LockServiceClient.ListSessions, req)
+			res, _, err := unary(page, c.mux, always, clients.ListSessions, req)
 			cancel()
 			if err != nil {
 				yield(nil, asRead(err))
@@ -111,7 +110,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var server string
-	r, _, e := unary(ctx, c.link, always, telling(holdfastv1connect.LockServiceClient.GetStatus, &server), &holdfastv1.GetStatusRequest{})
+	r, _, e := unary(ctx, c.mux, always, telling(clients.GetStatus, &server), &holdfastv1.GetStatusRequest{})
 	if e != nil {
 		return nil, asRead(e)
 	}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -10,10 +11,10 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // Reporter returns a reporter that sends gate refusals to the service, where
@@ -36,12 +37,12 @@ func NewReporter(endpoints string, o *Options) (*Reporter, error) {
 	if o == nil {
 		o = &Options{}
 	}
-	l, err := o.link(endpoints)
+	m, err := o.newMux(endpoints)
 	if err != nil {
 		return nil, err
 	}
-	go l.connectLoop()
-	return &Reporter{newRefusals(l, o.host())}, nil
+	m.Start()
+	return &Reporter{newRefusals(m, o)}, nil
 }
 
 // Report implements [fence.Reporter].
@@ -51,7 +52,7 @@ func (r *Reporter) Report(ctx context.Context, f fence.Refusal) { r.refusals.Rep
 // goroutines. Call it only once.
 func (r *Reporter) Close() {
 	r.refusals.close()
-	r.refusals.link.close()
+	r.refusals.mux.Close()
 }
 
 const (
@@ -71,7 +72,8 @@ const (
 // refusals are what gates have refused. A goroutine tells the service of them
 // while there is something to tell, and ends.
 type refusals struct {
-	link *link
+	mux  *mux.Mux
+	log  *slog.Logger
 	at   string // this process
 	ctx  context.Context
 	stop context.CancelFunc
@@ -105,9 +107,12 @@ type refused struct {
 	every       time.Duration // the time between the last two
 }
 
-func newRefusals(l *link, host string) *refusals {
-	r := &refusals{link: l, at: wire.PlainText(fmt.Sprintf("process %d on %s", os.Getpid(), host)), more: make(chan struct{}, 1), closing: make(chan struct{})}
-	r.ctx, r.stop = context.WithCancel(l.ctx)
+func newRefusals(m *mux.Mux, o *Options) *refusals {
+	r := &refusals{
+		mux: m, log: o.logger(), at: wire.PlainText(fmt.Sprintf("process %d on %s", os.Getpid(), o.host())),
+		more: make(chan struct{}, 1), closing: make(chan struct{}),
+	}
+	r.ctx, r.stop = context.WithCancel(m.Context())
 	r.mu.all = map[alike]*refused{}
 	return r
 }
@@ -164,11 +169,11 @@ func (r *refusals) tell() {
 			failed = 0
 			r.pause(reportEvery, nil)
 		case r.isClosing():
-			r.link.log.Warn("failed to report remaining gate refusals", "error", err)
+			r.log.Warn("failed to report remaining gate refusals", "error", err)
 			return
 		default:
 			if failed == 0 {
-				r.link.log.Warn("failed to report gate refusals; retrying", "error", err)
+				r.log.Warn("failed to report gate refusals; retrying", "error", err)
 			}
 			failed = min(max(2*failed, reportEvery), maxReportEvery)
 			r.pause(failed, nil)
@@ -234,12 +239,12 @@ func (r *refusals) send(batch []refused) error {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, defaultDeadline)
 	defer cancel()
-	_, _, e := unary(ctx, r.link, always, holdfastv1connect.LockServiceClient.ReportRefusals, req)
+	_, _, e := unary(ctx, r.mux, always, clients.ReportRefusals, req)
 	if e != nil && e.Kind != driver.Invalid {
 		return e
 	}
 	if e != nil { // it would be refused for ever
-		r.link.log.Error("service rejected a report of gate refusals", "error", e)
+		r.log.Error("service rejected a report of gate refusals", "error", e)
 	}
 	r.settle(batch, now)
 	return nil
@@ -321,7 +326,7 @@ type RefusalRecord struct {
 func (c *Client) Refusals(ctx context.Context, limit uint32) (records []RefusalRecord, revision uint64, err error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.ListRefusals, &holdfastv1.ListRefusalsRequest{Limit: limit})
+	res, _, e := unary(ctx, c.mux, always, clients.ListRefusals, &holdfastv1.ListRefusalsRequest{Limit: limit})
 	if e != nil {
 		return nil, 0, asRead(e)
 	}

@@ -18,7 +18,7 @@ func TestRefusalsReachTheService(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	c := dial(t, p.Addr(), &Options{Host: "db1"})
+	c := newClient(t, p.Addr(), &Options{Host: "db1"})
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "r"))
 	seen := g.Token()
 	seen.Number++
@@ -67,7 +67,7 @@ func TestRefusalsReachTheService(t *testing.T) {
 func TestRefusalsNeverWaitForTheService(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, nil)
+	c := newClient(t, srv.addr, nil)
 	srv.stop()
 	const extra = 500
 	slowest := time.Duration(0)

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testkit/testwait"
-
 	"holdfast"
+	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/testkit/testwait"
 )
 
 // walledDialer cannot reach one address, until the wall is gone.
@@ -54,12 +54,12 @@ func (d *walledDialer) reached(addr string) bool {
 func TestLeaderOutOfReach(t *testing.T) {
 	t.Parallel()
 	addrs := startCluster(t)
-	leader := must[*ClusterStatus](t)(dial(t, addrs, nil).leaderStatus(t.Context())).Server
+	leader := must[*ClusterStatus](t)(newClient(t, addrs, nil).leaderStatus(t.Context())).Server
 	d := &walledDialer{behind: leader, lines: map[string]int{}}
 	var pulse pulses
 	o := pulse.options()
-	o.Dialer, o.directEvery = d.dial, 100*time.Millisecond
-	cut, free := dial(t, addrs, o), dial(t, addrs, &Options{TTL: time.Hour})
+	o.Dialer, o.directInterval = d.dial, 100*time.Millisecond
+	cut, free := newClient(t, addrs, o), newClient(t, addrs, &Options{TTL: time.Hour})
 
 	g := must[*holdfast.Grant](t)(cut.Locker().Acquire(t.Context(), "l"))
 	granted := make(chan *holdfast.Grant, 1)
@@ -90,11 +90,7 @@ func TestLeaderOutOfReach(t *testing.T) {
 		back <- g
 	}()
 	d.fall()
-	testwait.Until(t, "it goes to the leader itself", func() bool {
-		cut.link.mu.Lock()
-		defer cut.link.mu.Unlock()
-		return cut.link.mu.cur != nil && cut.link.mu.cur.conn.addr == leader
-	})
+	testwait.Until(t, "it goes to the leader itself", func() bool { return currentStream(t, cut).Conn.Addr == leader })
 	if err := next.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -114,19 +110,16 @@ func oldLeaderComesBack(t *testing.T, addrs, leader string) {
 		}
 	}
 	d := &walledDialer{behind: old, lines: map[string]int{}}
-	l := newLink([]string{leader}, d.dial, nil, (&Options{}).logger())
-	l.directEvery = 20 * time.Millisecond
-	l.mu.hint = old
-	go l.connectLoop()
-	t.Cleanup(l.close)
-	at := must[*stream](t)(l.stream(t.Context(), nil))
-	if at.unreached != old {
-		t.Fatalf("connected to %s, and could not reach %q; want %s", at.conn.addr, at.unreached, old)
+	c := newClient(t, leader, &Options{Dialer: d.dial, directInterval: 20 * time.Millisecond})
+	failOnce(t, c, fakeserver.NotLeader(old, 0))
+	at := currentStream(t, c)
+	if at.Conn.Unreached != old {
+		t.Fatalf("connected to %s, and could not reach %q; want %s", at.Conn.Addr, at.Conn.Unreached, old)
 	}
 	d.fall()
 	testwait.Until(t, "it looks at the old leader", func() bool { return d.reached(old) })
-	openOne(t, l) // an answer that came after the look
-	if now := must[*stream](t)(l.stream(t.Context(), nil)); now != at {
-		t.Errorf("it left the leader: %s, then %s", at.conn.addr, now.conn.addr)
+	openOne(t, c.mux) // an answer that came after the look
+	if now := currentStream(t, c); now != at {
+		t.Errorf("it left the leader: %s, then %s", at.Conn.Addr, now.Conn.Addr)
 	}
 }

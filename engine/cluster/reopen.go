@@ -5,13 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"holdfast"
-	"holdfast/driver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // Closer is the session whose grant closed a lock for a once-per period.
@@ -51,7 +47,7 @@ func (c *Client) Reopen(ctx context.Context, name string, o ReopenOptions) (*Reo
 		}
 		req.LockDelayMs = new(wire.MillisUp(*o.LockDelay))
 	}
-	res, err := newerCall(ctx, c.link, ifNot, clients.ReopenLock, req, noPeriods)
+	res, err := newerCall(ctx, c.mux, ifNot, clients.ReopenLock, req, noPeriods)
 	if err != nil {
 		return nil, err
 	}
@@ -63,47 +59,12 @@ func (c *Client) Reopen(ctx context.Context, name string, o ReopenOptions) (*Reo
 // is not closed, and fails with kind [driver.Unsupported] until every member is
 // upgraded.
 func (c *Client) RefundPeriod(ctx context.Context, g *holdfast.Grant) error {
-	s := c.link.holderOf(g.Token())
+	s := c.mux.HolderOf(g.Token())
 	if s == nil {
 		return notHeld(g.Lock(), fmt.Sprintf("this client holds no grant with token %s", g.Token()))
 	}
-	_, err := newerCall(ctx, c.link, always, clients.RefundPeriod, &holdfastv1.RefundPeriodRequest{Session: s.ref(), Token: g.Token().String()}, noPeriods)
+	_, err := newerCall(ctx, c.mux, always, clients.RefundPeriod, &holdfastv1.RefundPeriodRequest{Session: s.Ref(), Token: g.Token().String()}, noPeriods)
 	return err
 }
 
-// clients are the RPC clients of one connection.
-type clients struct {
-	holdfastv1connect.LockServiceClient
-	holdfastv1connect.PeriodServiceClient
-	holdfastv1connect.KeyServiceClient
-	holdfastv1connect.DiagnosticsServiceClient
-	holdfastv1connect.AccessServiceClient
-	holdfastv1connect.InventoryServiceClient
-}
-
-func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) clients {
-	return clients{
-		holdfastv1connect.NewLockServiceClient(h, url, opts...), holdfastv1connect.NewPeriodServiceClient(h, url, opts...),
-		holdfastv1connect.NewKeyServiceClient(h, url, opts...),
-		holdfastv1connect.NewDiagnosticsServiceClient(h, url, opts...), holdfastv1connect.NewAccessServiceClient(h, url, opts...),
-		holdfastv1connect.NewInventoryServiceClient(h, url, opts...),
-	}
-}
-
 const noPeriods = "cannot end a once-per period"
-
-// newerCall is unary for a method that older servers lack; lacking describes them.
-func newerCall[Req, Res any](ctx context.Context, l *link, again repeat, call func(clients, context.Context, *connect.Request[Req]) (*connect.Response[Res], error), req *Req, lacking string) (*Res, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	res, _, e := unary(ctx, l, again, func(c holdfastv1connect.LockServiceClient, ctx context.Context, r *connect.Request[Req]) (*connect.Response[Res], error) {
-		return call(c.(clients), ctx, r)
-	}, req)
-	if e == nil {
-		return res, nil
-	}
-	if e.Kind == driver.Unsupported && wire.RemoteOf(e) == nil {
-		e.Msg = "the server runs a release that " + lacking + ": upgrade every member"
-	}
-	return nil, e
-}

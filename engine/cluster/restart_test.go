@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -68,9 +69,9 @@ func TestSessionSurvivesRestartOfTheServer(t *testing.T) {
 	t.Parallel()
 	p := startProcess(t)
 	var pulse pulses
-	c := dial(t, p.addr, &Options{TTL: 20 * time.Second, KeepaliveInterval: 500 * time.Millisecond, CallTimeout: 500 * time.Millisecond, OnPulse: pulse.on})
+	c := newClient(t, p.addr, &Options{TTL: 20 * time.Second, KeepaliveInterval: 500 * time.Millisecond, CallTimeout: 500 * time.Millisecond, OnPulse: pulse.on})
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
-	waiter := dial(t, p.addr, &Options{TTL: 20 * time.Second})
+	waiter := newClient(t, p.addr, &Options{TTL: 20 * time.Second})
 	queued := make(chan *holdfast.Grant, 1)
 	go func() {
 		g, err := waiter.Locker().Acquire(t.Context(), "held")
@@ -113,14 +114,14 @@ func TestManySessionsReconnectOnOneStream(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	l := line(t, p.Addr())
+	l := startMux(t, p.Addr())
 	const n = 300
-	sessions := make([]*session, n)
+	sessions := make([]*mux.Session, n)
 	grants := make([]driver.Grant, n)
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			s, err := l.open(t.Context(), driver.OpenRequest{TTL: 10 * time.Second})
+			s, err := l.Open(t.Context(), driver.OpenRequest{TTL: 10 * time.Second})
 			if err != nil {
 				t.Error(err)
 				return
@@ -159,7 +160,7 @@ func TestManySessionsReconnectOnOneStream(t *testing.T) {
 func TestWatchGoesOnOverARestart(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c := dial(t, srv.addr, nil)
+	c := newClient(t, srv.addr, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	started := make(chan struct{})
@@ -217,7 +218,7 @@ func TestWatchGoesOnOverARestart(t *testing.T) {
 
 func TestWatchFromAnOldRevision(t *testing.T) {
 	t.Parallel()
-	c := dial(t, startService(t).addr, nil)
+	c := newClient(t, startService(t).addr, nil)
 	var want []uint64
 	for i := range 12 {
 		want = append(want, must[uint64](t)(c.Put(t.Context(), fmt.Sprint("w/", i%3), []byte{byte(i)}, PutOptions{})))

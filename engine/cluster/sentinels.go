@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 
 	"holdfast"
 	"holdfast/driver"
@@ -49,4 +50,10 @@ func (e *sentinelError) Unwrap() error        { return e.cause }
 // notHeld is the error for a token that none of the client's sessions holds.
 func notHeld(lock, msg string) *driver.Error {
 	return withSentinel(&driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Lock: lock, Msg: msg})
+}
+
+// invalid is the error of a request that the client refuses itself, because it can say
+// better what is wrong. Nothing was sent.
+func invalid(lock, format string, args ...any) *driver.Error {
+	return withSentinel(&driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: lock, Msg: fmt.Sprintf(format, args...)})
 }

@@ -49,12 +49,12 @@ func callEveryMethod(t *testing.T, c *Client, g *holdfast.Grant) map[string]erro
 func TestEveryMethodMatchesTheSentinels(t *testing.T) {
 	t.Parallel()
 	addr := startService(t).addr
-	ops := dial(t, addr, &Options{TTL: time.Hour, AuthToken: opsToken})
+	ops := newClient(t, addr, &Options{TTL: time.Hour, AuthToken: opsToken})
 	applyPolicy(t, ops, "tokens: team-e85b02c7d94a61f3")
-	team := dial(t, addr, &Options{TTL: time.Hour, AuthToken: "team-e85b02c7d94a61f3"})
+	team := newClient(t, addr, &Options{TTL: time.Hour, AuthToken: "team-e85b02c7d94a61f3"})
 	acquireAndRelease(t, team, "held")
 	g := must[*holdfast.Grant](t)(team.Locker().Acquire(t.Context(), "held"))
-	stranger, closed := dial(t, addr, &Options{AuthToken: "unknown"}), dial(t, addr, nil)
+	stranger, closed := newClient(t, addr, &Options{AuthToken: "unknown"}), newClient(t, addr, nil)
 	_ = closed.Close(t.Context())
 
 	// These fail before they ask the service.

@@ -9,7 +9,6 @@ import (
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // Sequencer asks the service to sign the token of a grant held by this client.
@@ -27,37 +26,24 @@ func (c *Client) Sequencer(ctx context.Context, g *holdfast.Grant, audience stri
 // arm before the Grant is returned. Use it as httpgate.RemoteConfig.Sign.
 func (c *Client) Signer(audience string) func(ctx context.Context, t fence.Token) (string, error) {
 	return func(ctx context.Context, t fence.Token) (string, error) {
-		s := c.link.holderOf(t)
+		s := c.mux.HolderOf(t)
 		if s == nil {
 			return "", notHeld(t.Lock, fmt.Sprintf("sign token: this client holds no grant with token %s", t))
 		}
-		return c.sign(ctx, s.ref(), t, audience)
+		return c.sign(ctx, s.Ref(), t, audience)
 	}
-}
-
-// holderOf returns the session that holds a grant with the token, or nil.
-func (l *link) holderOf(t fence.Token) *session {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, s := range l.mu.sessions {
-		for _, held := range s.held {
-			if held == t {
-				return s
-			}
-		}
-	}
-	return nil
 }
 
 // SessionProof returns a credential that lets another process, such as a child, sign
 // g's token with [Client.SequencerFor]. Keep it secret: it gives full control of the
 // session, including ending it.
 func (c *Client) SessionProof(g *holdfast.Grant) (string, error) {
-	s := c.link.holderOf(g.Token())
+	s := c.mux.HolderOf(g.Token())
 	if s == nil {
 		return "", notHeld(g.Lock(), fmt.Sprintf("this client holds no grant with token %s", g.Token()))
 	}
-	return wire.FormatID(s.id) + "." + s.secret.String(), nil
+	ref := s.Ref()
+	return wire.FormatID(ref.Id) + "." + ref.Secret, nil
 }
 
 // SequencerFor is like [Client.Sequencer] for a token held by another process. proof
@@ -75,7 +61,7 @@ func (c *Client) SequencerFor(ctx context.Context, proof string, t fence.Token, 
 func (c *Client) sign(ctx context.Context, who *holdfastv1.SessionRef, t fence.Token, audience string) (string, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, err := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.SignToken,
+	res, _, err := unary(ctx, c.mux, always, clients.SignToken,
 		&holdfastv1.SignTokenRequest{Session: who, Token: t.String(), Audience: audience})
 	if err != nil {
 		return "", asRead(err)
@@ -110,7 +96,7 @@ type TokenCheck struct {
 func (c *Client) CheckToken(ctx context.Context, text string) (*TokenCheck, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	res, _, err := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.CheckToken, &holdfastv1.CheckTokenRequest{Token: text})
+	res, _, err := unary(ctx, c.mux, always, clients.CheckToken, &holdfastv1.CheckTokenRequest{Token: text})
 	if err != nil {
 		return nil, asRead(err)
 	}

@@ -69,7 +69,7 @@ func TestSequencersThroughALeaderChange(t *testing.T) {
 	api := httptest.NewServer(mux)
 	t.Cleanup(api.Close)
 	holder := func(audience string) (*Client, *httpgate.Remote) {
-		c := dial(t, addrs, nil)
+		c := newClient(t, addrs, nil)
 		return c, must[*httpgate.Remote](t)(httpgate.NewRemote(httpgate.RemoteConfig{URL: api.URL, Lock: "invoices", Logger: quiet, Client: api.Client(), Sign: c.Signer(audience)}))
 	}
 	post := func(g *httpgate.Remote, t fence.Token) error {
@@ -131,7 +131,7 @@ func TestWhoseTokenIsSigned(t *testing.T) {
 	key := keyFile(t, filepath.Join(t.TempDir(), "key.pem"), 'k')
 	s := startService(t, func(c *server.Config) { c.SequencerKeys = []string{key} })
 	v := verifierOf(t, s.addr, "shop")
-	c, thief := dial(t, s.addr, nil), dial(t, s.addr, nil)
+	c, thief := newClient(t, s.addr, nil), newClient(t, s.addr, nil)
 	for _, o := range []AcquireOptions{{}, {Shared: true}, {Limit: 3}} {
 		a := must[*holdfast.Grant](t)(c.Acquire(t.Context(), "l", o))
 		b := a
@@ -192,7 +192,7 @@ func TestRevocationTokenIsSigned(t *testing.T) {
 	t.Parallel()
 	key := keyFile(t, filepath.Join(t.TempDir(), "key.pem"), 'k')
 	s := startService(t, func(c *server.Config) { c.SequencerKeys = []string{key} })
-	c := dial(t, s.addr, nil)
+	c := newClient(t, s.addr, nil)
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "l"))
 	if r, err := c.Revoke(t.Context(), "l", g.Token().Number, RevokeOptions{Now: true, Audience: new(strings.Repeat("a", 257))}); driver.KindOf(err) != driver.Invalid {
 		t.Errorf("revoked for an audience that cannot be signed: %+v, %v", r, err)
@@ -208,7 +208,7 @@ func TestCheckToken(t *testing.T) {
 	t.Parallel()
 	key := keyFile(t, filepath.Join(t.TempDir(), "key.pem"), 'k')
 	s := startService(t, func(c *server.Config) { c.SequencerKeys = []string{key} })
-	c := dial(t, s.addr, &Options{Label: "me"})
+	c := newClient(t, s.addr, &Options{Label: "me"})
 	old := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "l"))
 	signed := must[string](t)(c.Sequencer(t.Context(), old, "shop"))
 	check := func(text string, want TokenState) *TokenCheck {
@@ -252,7 +252,7 @@ func TestKeysAreReadAnew(t *testing.T) {
 	dir := t.TempDir()
 	signs, also := keyFile(t, filepath.Join(dir, "a"), 'a'), keyFile(t, filepath.Join(dir, "b"), 'b')
 	s := startService(t, func(c *server.Config) { c.SequencerKeys = []string{signs, also} })
-	c := dial(t, s.addr, nil)
+	c := newClient(t, s.addr, nil)
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "l"))
 	first := must[string](t)(c.Sequencer(t.Context(), g, ""))
 	header := func(text string) string { h, _, _ := strings.Cut(text, "."); return h }
@@ -278,7 +278,7 @@ func TestKeysAreReadAnew(t *testing.T) {
 	}
 
 	none := startService(t)
-	c = dial(t, none.addr, nil)
+	c = newClient(t, none.addr, nil)
 	g = must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "l"))
 	if _, err := c.Sequencer(t.Context(), g, ""); driver.KindOf(err) != driver.Unsupported || !strings.Contains(err.Error(), "--sequencer-key") {
 		t.Errorf("without a key: %v", err)

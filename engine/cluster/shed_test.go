@@ -8,9 +8,9 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 func TestShedReadsAndWatchesAreRetried(t *testing.T) {
@@ -22,18 +22,18 @@ func TestShedReadsAndWatchesAreRetried(t *testing.T) {
 		}
 		return wire.Error(&driver.Error{Kind: driver.Overloaded, Outcome: driver.No})
 	}
-	f := newFake(t)
-	f.watch = func(_ uint64, send func(*holdfastv1.WatchResponse) error) error {
+	f := fakeserver.Start(t)
+	f.OnWatch = func(_ uint64, send func(*holdfastv1.WatchResponse) error) error {
 		if err := shed(); err != nil {
 			return err
 		}
 		return send(&holdfastv1.WatchResponse{Revision: 1, Events: []*holdfastv1.Event{{Revision: 1}}})
 	}
-	c := dial(t, f.addr, nil)
-	read := func(holdfastv1connect.LockServiceClient, context.Context, *connect.Request[holdfastv1.GetLockRequest]) (*connect.Response[struct{}], error) {
+	c := newClient(t, f.Addr, nil)
+	read := func(clients, context.Context, *connect.Request[holdfastv1.GetLockRequest]) (*connect.Response[struct{}], error) {
 		return connect.NewResponse(&struct{}{}), shed()
 	}
-	if _, _, err := unary(t.Context(), c.link, always, read, &holdfastv1.GetLockRequest{}); err != nil {
+	if _, _, err := unary(t.Context(), c.mux, always, read, &holdfastv1.GetLockRequest{}); err != nil {
 		t.Errorf("read: %v", err)
 	}
 	for _, err := range c.Watch(t.Context(), WatchOptions{After: new(uint64)}) {

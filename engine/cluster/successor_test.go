@@ -10,11 +10,11 @@ func TestSilentLeaderIsLeftForItsSuccessor(t *testing.T) {
 	addrs, leader := stableCluster(t)
 	var frozen atomic.Bool
 	n := &lossyNet{swallows: func(c *lossyConn, _ []byte) bool { return c.addr == leader && frozen.Load() }}
-	c := dial(t, addrs, n.options())
+	c := newClient(t, addrs, n.options())
 	acquireAndRelease(t, c, "a")
 	frozen.Store(true)
 	n.swallowOpen()
-	must[Member](t)(dial(t, addrs, nil).TransferLeadership(t.Context(), "", 0, "test"))
+	must[Member](t)(newClient(t, addrs, nil).TransferLeadership(t.Context(), "", 0, "test"))
 	acquireAndRelease(t, c, "a")
 	if n.silences.Load() != 0 {
 		t.Error("the client waited for the silence limit")

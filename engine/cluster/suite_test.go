@@ -1,13 +1,14 @@
 package cluster
 
 import (
-	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast/driver"
 	"holdfast/driver/drivertest"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 )
 
 // world shows a server to the suites.
@@ -16,17 +17,22 @@ type world struct {
 	addr string
 }
 
-func newWorld(t *testing.T, addr string) world { return world{op: dial(t, addr, nil), addr: addr} }
+func newWorld(t *testing.T, addr string) world { return world{op: newClient(t, addr, nil), addr: addr} }
 
-// lineDriver is an engine that owns its line.
-type lineDriver struct{ engine }
+// owningDriver is an engine that closes its connection.
+type owningDriver struct {
+	fenced
+	mux *mux.Mux
+}
 
-func (d lineDriver) Close() error { d.link.close(); return nil }
+type fenced = driver.Fenced // as a field name, Fenced would hide the method
+
+func (d owningDriver) Close() error { d.mux.Close(); return nil }
 
 func (w world) Driver(testing.TB) driver.Fenced {
-	l := newLink(strings.Split(w.addr, ","), new(net.Dialer).DialContext, nil, (&Options{}).logger())
-	go l.connectLoop()
-	return lineDriver{engine{l}}
+	m := mux.New(mux.Config{Config: dial.Config{Endpoints: strings.Split(w.addr, ",")}})
+	m.Start()
+	return owningDriver{m.Engine(), m}
 }
 
 func (w world) Waiters(t testing.TB, lock string) int {

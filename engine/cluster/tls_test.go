@@ -112,7 +112,7 @@ func TestTLSNow(t *testing.T) {
 	servers := []string{serveTLS(t, first, tlstest.Certificate{}, true), serveTLS(t, second, tlstest.Certificate{}, true)}
 	var now, asked atomic.Int32
 	lines := make(chan net.Conn, 100)
-	client := dial(t, "localhost:7433", &Options{
+	client := newClient(t, "localhost:7433", &Options{
 		OpenTimeout: 20 * time.Second,
 		TLSNow:      func() *tls.Config { asked.Add(1); return set.Client() },
 		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {

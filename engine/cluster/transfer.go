@@ -10,9 +10,9 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // TransferLeadership transfers leadership to a member, identified by name or, if name
@@ -57,7 +57,7 @@ func (c *Client) transferTo(ctx context.Context, name string, id uint64, by stri
 	if name == "" && id == 0 {
 		again = ifNot
 	}
-	r, _, e := unary(ctx, c.link, again, holdfastv1connect.LockServiceClient.TransferLeadership,
+	r, _, e := unary(ctx, c.mux, again, clients.TransferLeadership,
 		&holdfastv1.TransferLeadershipRequest{Name: name, Id: id, By: by})
 	if e == nil {
 		return Member{ID: r.GetLeaderId(), Name: r.GetName()}, nil
@@ -108,28 +108,28 @@ func (s *ClusterStatus) member(id uint64) Member {
 
 // leaderStatus is the cluster as its leader sees it. It moves the line there.
 func (c *Client) leaderStatus(ctx context.Context) (*ClusterStatus, error) {
-	var not *stream
+	var not *mux.Stream
 	for {
-		st, err := c.link.stream(ctx, not)
+		st, err := c.mux.Stream(ctx, not)
 		if err != nil {
 			return nil, withSentinel(wire.FromError(err))
 		}
-		try, cancel := context.WithTimeout(ctx, maxSilence)
-		r, err := st.conn.rpc.ClusterStatus(try, connect.NewRequest(&holdfastv1.ClusterStatusRequest{}))
+		try, cancel := context.WithTimeout(ctx, mux.MaxSilence)
+		r, err := st.Conn.RPC.ClusterStatus(try, connect.NewRequest(&holdfastv1.ClusterStatusRequest{}))
 		cancel()
 		e := wire.FromError(err)
 		switch {
 		case err == nil && r.Msg.GetLeaderId() != 0 && r.Msg.GetLeaderId() == r.Msg.GetNodeId():
-			return statusOf(st.conn.addr, r.Msg), nil
+			return statusOf(st.Conn.Addr, r.Msg), nil
 		case err == nil:
-			s := statusOf(st.conn.addr, r.Msg)
+			s := statusOf(st.Conn.Addr, r.Msg)
 			away := &holdfastv1.ErrorInfo{Message: "the server is not the leader", Term: s.Term, LeaderAddress: s.member(s.LeaderID).ClientAddr}
 			e = &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: &wire.Remote{Info: away}}
-		case e.Kind == driver.Denied && c.link.rotate(ctx, st, time.Now()):
+		case e.Kind == driver.Denied && c.mux.Rotate(ctx, st, time.Now()):
 		case e.Kind != driver.Unavailable || ctx.Err() != nil:
 			return nil, asRead(e)
 		}
-		c.link.refusedUnary(st, e)
+		c.mux.Unavailable(st, e)
 		not = st
 	}
 }

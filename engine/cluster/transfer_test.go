@@ -66,7 +66,7 @@ func (c *deafConn) Close() error {
 func TestTransferWhoseAnswerIsLost(t *testing.T) {
 	t.Parallel()
 	addrs := startCluster(t)
-	look := dial(t, addrs, nil)
+	look := newClient(t, addrs, nil)
 	const by = "whose answer is lost"
 	for _, named := range []bool{false, true} {
 		var before *ClusterStatus
@@ -79,7 +79,7 @@ func TestTransferWhoseAnswerIsLost(t *testing.T) {
 		if !named {
 			d.times.Store(2)
 		}
-		c := dial(t, addrs, &Options{Dialer: d.dial})
+		c := newClient(t, addrs, &Options{Dialer: d.dial})
 		name, want := "", uint64(0)
 		if named {
 			name, want = before.successors()[1].Name, before.successors()[1].ID
@@ -104,7 +104,7 @@ func TestTransferThatNobodyAnswers(t *testing.T) {
 	const by = "whom nobody answers"
 	d := &deafDialer{mark: []byte(by)}
 	d.times.Store(1 << 30)
-	c := dial(t, addrs, &Options{Dialer: d.dial})
+	c := newClient(t, addrs, &Options{Dialer: d.dial})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
 	before := must[*ClusterStatus](t)(c.leaderStatus(ctx))

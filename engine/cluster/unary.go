@@ -7,17 +7,21 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
-// A rpc is one of the service's unary calls.
-type rpc[Req, Res any] func(holdfastv1connect.LockServiceClient, context.Context, *connect.Request[Req]) (*connect.Response[Res], error)
+// clients is short for the receiver in method expressions such as clients.GetLock.
+type clients = dial.Clients
+
+// An rpc is one of the service's unary calls.
+type rpc[Req, Res any] func(clients, context.Context, *connect.Request[Req]) (*connect.Response[Res], error)
 
 // telling is call, which also says which server it asked last.
 func telling[Req, Res any](call rpc[Req, Res], server *string) rpc[Req, Res] {
-	return func(c holdfastv1connect.LockServiceClient, ctx context.Context, req *connect.Request[Req]) (*connect.Response[Res], error) {
+	return func(c clients, ctx context.Context, req *connect.Request[Req]) (*connect.Response[Res], error) {
 		defer func() { *server = req.Peer().Addr }()
 		return call(c, ctx, req)
 	}
@@ -37,15 +41,15 @@ const (
 // unary makes a call on the current connection, and makes it again after the
 // next reconnect while no server can say what came of it, until ctx ends. The
 // second result reports that an earlier try may have taken effect.
-func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Req, Res], req *Req) (*Res, bool, *driver.Error) {
+func unary[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req) (*Res, bool, *driver.Error) {
 	var (
 		last  *driver.Error
 		maybe bool
-		not   *stream
+		not   *mux.Stream
 	)
-	back, first := backoff{l: l}, time.Now()
+	back, first := m.NewBackoff(), time.Now()
 	for {
-		st, err := l.stream(ctx, not)
+		st, err := m.Stream(ctx, not)
 		if err != nil {
 			e := wire.FromError(err)
 			if last != nil {
@@ -56,15 +60,15 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 			}
 			return nil, maybe, withSentinel(e)
 		}
-		end, ok := st.conn.begin()
+		end, ok := st.Conn.Begin()
 		if !ok {
 			not = st
 			continue
 		}
 		began := time.Now()
-		try, cancel := context.WithTimeout(ctx, maxSilence)
-		done := st.await()
-		res, err := call(st.conn.rpc, try, connect.NewRequest(req))
+		try, cancel := context.WithTimeout(ctx, mux.MaxSilence)
+		done := st.Monitor()
+		res, err := call(st.Conn.RPC, try, connect.NewRequest(req))
 		done()
 		cancel()
 		end()
@@ -73,19 +77,19 @@ func unary[Req, Res any](ctx context.Context, l *link, again repeat, call rpc[Re
 		}
 		last = wire.FromError(err)
 		maybe = maybe || last.Outcome != driver.No
-		if last.Kind == driver.Denied && l.rotate(ctx, st, time.Now()) {
+		if last.Kind == driver.Denied && m.Rotate(ctx, st, time.Now()) {
 			not = st
 			continue
 		}
 		if last.Kind == driver.Overloaded && isRead(req) && time.Since(first) < defaultDeadline {
-			if back.wait(ctx, false); ctx.Err() == nil {
+			if back.Wait(ctx); ctx.Err() == nil {
 				continue
 			}
 		}
 		if last.Kind == driver.Unavailable && (ctx.Err() == nil || time.Since(began) > time.Second) {
 			// The server is gone, cannot serve, or has let the call hang:
 			// look for another one, or for a new line.
-			l.refusedUnary(st, last)
+			m.Unavailable(st, last)
 			not = st
 		}
 		if last.Kind != driver.Unavailable || ctx.Err() != nil || (again == ifNot && maybe) {
@@ -108,24 +112,16 @@ func isRead(req any) bool {
 	return false
 }
 
-// refusedUnary leaves st after a unary call learned that its server is gone or
-// cannot serve.
-func (l *link) refusedUnary(st *stream, e *driver.Error) {
-	hint := ""
-	if r := wire.RemoteOf(e); r != nil {
-		hint, _ = r.Leader()
+// newerCall is unary for a method that older servers lack; lacking describes them.
+func newerCall[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req, lacking string) (*Res, error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	res, _, e := unary(ctx, m, again, call, req)
+	if e == nil {
+		return res, nil
 	}
-	if hint != "" && hint == st.unreached {
-		// The follower forwards the sessions, but not this call. Their leases depend on
-		// the stream, so it is left only once the leader can be reached.
-		select {
-		case st.needDirect <- struct{}{}:
-		default:
-		}
-		return
+	if e.Kind == driver.Unsupported && wire.RemoteOf(e) == nil {
+		e.Msg = "the server runs a release that " + lacking + ": upgrade every member"
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	st.refused = true
-	l.leaveLocked(st, e, hint)
+	return nil, e
 }

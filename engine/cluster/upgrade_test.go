@@ -1,15 +1,19 @@
 package cluster
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"holdfast"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/sessionconn"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/tlsfiles/tlstest"
@@ -25,18 +29,18 @@ func acquireAndRelease(t *testing.T, c *Client, lock string) {
 	}
 }
 
-func currentStream(t *testing.T, c *Client) *stream {
-	return must[*stream](t)(c.link.stream(t.Context(), nil))
+func currentStream(t *testing.T, c *Client) *mux.Stream {
+	return must[*mux.Stream](t)(c.mux.Stream(t.Context(), nil))
 }
 
 // upgraded keeps c busy until its messages travel on a second connection.
-func upgraded(t *testing.T, c *Client) (st *stream) {
+func upgraded(t *testing.T, c *Client) (st *mux.Stream) {
 	t.Helper()
 	testwait.Until(t, "the upgrade", func() bool {
 		st = currentStream(t, c)
-		ready := st.upgrade.second.Load() != nil
+		ready := st.Upgraded()
 		acquireAndRelease(t, c, "warm-up")
-		return ready && st.ctx.Err() == nil
+		return ready && st.Context().Err() == nil
 	})
 	return st
 }
@@ -64,12 +68,9 @@ func TestBusyStreamIsUpgraded(t *testing.T) {
 			latest.Store(new(atomic.Int64))
 			return writeCounter{c, latest.Load()}, err
 		}
-		c := dial(t, addr, o)
+		c := newClient(t, addr, o)
 		acquireAndRelease(t, c, "a")
 		first := currentStream(t, c)
-		if first.upgrade.busy.Load() {
-			t.Error("one acquire makes a stream busy")
-		}
 		if upgraded(t, c) != first {
 			t.Error("the upgrade replaced the stream")
 		}
@@ -86,7 +87,7 @@ func TestRefusedUpgradeKeepsTheStream(t *testing.T) {
 	t.Parallel()
 	other := startService(t).addr
 	var dialed, refused atomic.Bool
-	c := dial(t, startService(t).addr, &Options{TTL: time.Hour, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	c := newClient(t, startService(t).addr, &Options{TTL: time.Hour, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if !dialed.Swap(true) {
 			return new(net.Dialer).DialContext(ctx, network, addr)
 		}
@@ -96,7 +97,7 @@ func TestRefusedUpgradeKeepsTheStream(t *testing.T) {
 	st := currentStream(t, c)
 	testwait.Until(t, "the refusal", func() bool { acquireAndRelease(t, c, "a"); return refused.Load() })
 	acquireAndRelease(t, c, "a")
-	if currentStream(t, c) != st || st.upgrade.second.Load() != nil {
+	if currentStream(t, c) != st || st.Upgraded() {
 		t.Error("the stream was replaced or upgraded")
 	}
 }
@@ -104,8 +105,15 @@ func TestRefusedUpgradeKeepsTheStream(t *testing.T) {
 func TestTicketIsUsedOnce(t *testing.T) {
 	t.Parallel()
 	addr := startService(t).addr
-	st := upgraded(t, dial(t, addr, &Options{TTL: time.Hour}))
-	for _, ticket := range []string{st.bidi.ResponseHeader().Get(sessionconn.TicketHeader), "unknown", ""} {
+	var used atomic.Value
+	n := &lossyNet{swallows: func(_ *lossyConn, p []byte) bool {
+		if req, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(p))); err == nil && req.URL.Path == sessionconn.Path {
+			used.Store(req.Header.Get(sessionconn.TicketHeader))
+		}
+		return false
+	}}
+	upgraded(t, newClient(t, addr, n.options()))
+	for _, ticket := range []string{used.Load().(string), "unknown", ""} {
 		c := must[net.Conn](t)(net.Dial("tcp", addr))
 		if sessionconn.Upgrade(c, addr, ticket) == nil {
 			t.Errorf("ticket %q was accepted", ticket)
@@ -116,8 +124,8 @@ func TestTicketIsUsedOnce(t *testing.T) {
 
 func TestUpgradedStreamSurvivesFailures(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	c := dial(t, s.addr, &Options{TTL: time.Hour})
+	s, n := startService(t), new(lossyNet)
+	c := newClient(t, s.addr, n.options())
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	var stop atomic.Bool
 	var workers sync.WaitGroup
@@ -130,15 +138,15 @@ func TestUpgradedStreamSurvivesFailures(t *testing.T) {
 			}
 		})
 	}
-	for name, fail := range map[string]func(*stream){
-		"first connection closed":  func(st *stream) { _ = st.conn.raw.Close() },
-		"second connection closed": func(st *stream) { _ = (*st.upgrade.second.Load()).Close() },
-		"oversized message":        func(st *stream) { _, _ = (*st.upgrade.second.Load()).Write([]byte{255, 0, 0, 0}) },
-		"server restarted":         func(*stream) { s.stop(); s.start() },
+	for name, fail := range map[string]func(){
+		"first connection closed":  func() { n.each(false, func(c *lossyConn) { _ = c.Close() }) },
+		"second connection closed": func() { n.each(true, func(c *lossyConn) { _ = c.Close() }) },
+		"oversized message":        func() { n.each(true, func(c *lossyConn) { _, _ = c.Write([]byte{255, 0, 0, 0}) }) },
+		"server restarted":         func() { s.stop(); s.start() },
 	} {
 		st := upgraded(t, c)
-		fail(st)
-		testwait.Until(t, "the end of the stream: "+name, func() bool { return st.ctx.Err() != nil })
+		fail()
+		testwait.Until(t, "the end of the stream: "+name, func() bool { return st.Context().Err() != nil })
 		upgraded(t, c)
 		if l, err := c.Get(t.Context(), "held", GetOptions{}); err != nil || len(l.Holders) != 1 || held.Err() != nil {
 			t.Errorf("%s: lock %v, %v; grant %v", name, l, err, held.Err())
@@ -147,7 +155,7 @@ func TestUpgradedStreamSurvivesFailures(t *testing.T) {
 }
 
 func TestClientAllocationBudget(t *testing.T) {
-	c := dial(t, startProcess(t).addr, &Options{TTL: time.Hour})
+	c := newClient(t, startProcess(t).addr, &Options{TTL: time.Hour})
 	upgraded(t, c)
 	const budget = 28
 	if n := testing.AllocsPerRun(200, func() { acquireAndRelease(t, c, "lock") }); n > budget {

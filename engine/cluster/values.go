@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // PutOptions are the settings of [Client.Put].
@@ -42,8 +42,8 @@ func (c *Client) Put(ctx context.Context, name string, value []byte, o PutOption
 		return 0, invalid(name, "value of %d bytes: at most %d are allowed", len(value), maxValue)
 	}
 	req := &holdfastv1.PutRequest{Lock: name, Value: value, IfRevision: o.IfRevision, Bind: o.Bind, Token: tokenText(o.Token)}
-	res, err := write(ctx, c, holdfastv1connect.LockServiceClient.Put, req,
-		func(s *session, id driver.RequestID) { req.Session, req.Request = s.ref(), requestID(id) })
+	res, err := write(ctx, c, clients.Put, req,
+		func(s *mux.Session, id driver.RequestID) { req.Session, req.Request = s.Ref(), requestID(id) })
 	return res.GetRevision(), err
 }
 
@@ -51,8 +51,8 @@ func (c *Client) Put(ctx context.Context, name string, value []byte, o PutOption
 // revision of the change. A lock that is held or waited for is not deleted.
 func (c *Client) Delete(ctx context.Context, name string, o DeleteOptions) (revision uint64, err error) {
 	req := &holdfastv1.DeleteRequest{Lock: name, IfRevision: o.IfRevision, Token: tokenText(o.Token)}
-	res, err := write(ctx, c, holdfastv1connect.LockServiceClient.Delete, req,
-		func(s *session, id driver.RequestID) { req.Session, req.Request = s.ref(), requestID(id) })
+	res, err := write(ctx, c, clients.Delete, req,
+		func(s *mux.Session, id driver.RequestID) { req.Session, req.Request = s.Ref(), requestID(id) })
 	return res.GetRevision(), err
 }
 
@@ -78,13 +78,13 @@ func (c *Client) Bound() <-chan struct{} {
 	if c.presence.mu.cur == nil {
 		return nil
 	}
-	return c.presence.mu.cur.s.gone
+	return c.presence.mu.cur.s.Lost()
 }
 
 // write makes one named request of the client's own session. If that session
 // turns out to be gone, and the request has certainly not been done, it is
 // made again in a new one.
-func write[Req, Res any](ctx context.Context, c *Client, call rpc[Req, Res], req *Req, name func(*session, driver.RequestID)) (*Res, error) {
+func write[Req, Res any](ctx context.Context, c *Client, call rpc[Req, Res], req *Req, name func(*mux.Session, driver.RequestID)) (*Res, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	for {
@@ -94,7 +94,7 @@ func write[Req, Res any](ctx context.Context, c *Client, call rpc[Req, Res], req
 		}
 		id := o.next()
 		name(o.s, id)
-		res, maybe, e := unary(ctx, c.link, always, call, req)
+		res, maybe, e := unary(ctx, c.mux, always, call, req)
 		o.done(id)
 		switch {
 		case e == nil:
@@ -105,9 +105,7 @@ func write[Req, Res any](ctx context.Context, c *Client, call rpc[Req, Res], req
 			e.Outcome = driver.Unknown
 			return nil, e
 		}
-		c.link.mu.Lock()
-		c.link.lose(o.s, e)
-		c.link.mu.Unlock()
+		o.s.MarkLost(e)
 	}
 }
 
@@ -116,4 +114,8 @@ func tokenText(t fence.Token) string {
 		return ""
 	}
 	return t.String()
+}
+
+func requestID(id driver.RequestID) *holdfastv1.RequestID {
+	return &holdfastv1.RequestID{Lane: id.Lane, N: id.N}
 }

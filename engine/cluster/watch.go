@@ -10,10 +10,11 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/mux"
 	"holdfast/fence"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
 // ErrCompacted ends a watch whose next events the service has discarded. Reload the
@@ -79,7 +80,7 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Batch, err
 		if !yield(Batch{Revision: after}, nil) {
 			return
 		}
-		w := &watcher{shed: backoff{l: c.link}, link: c.link, o: o, after: after}
+		w := &watcher{shed: c.mux.NewBackoff(), mux: c.mux, o: o, after: after}
 		for {
 			more, err := w.stream(ctx, yield)
 			if err != nil {
@@ -100,7 +101,7 @@ func (c *Client) startWatch(ctx context.Context, o WatchOptions) (uint64, error)
 	if o.After != nil {
 		return *o.After, nil
 	}
-	res, _, e := unary(ctx, c.link, always, holdfastv1connect.LockServiceClient.Poll,
+	res, _, e := unary(ctx, c.mux, always, clients.Poll,
 		&holdfastv1.PollRequest{Lock: o.Lock, Prefix: o.Prefix})
 	if e != nil {
 		return 0, asWatchError(ctx, e)
@@ -110,32 +111,32 @@ func (c *Client) startWatch(ctx context.Context, o WatchOptions) (uint64, error)
 
 // watcher is one watch, over as many streams as it takes.
 type watcher struct {
-	link  *link
+	mux   *mux.Mux
 	o     WatchOptions
 	after uint64
-	not   *stream // that broke
-	shed  backoff // spaces the tries while the server refuses watches
+	not   *mux.Stream   // that broke
+	shed  *dial.Backoff // spaces the tries while the server refuses watches
 }
 
 // stream watches on one connection until it breaks; more reports that the next
 // one is to go on from there.
 func (w *watcher) stream(ctx context.Context, yield func(Batch, error) bool) (more bool, err error) {
-	st, err := w.link.stream(ctx, w.not)
+	st, err := w.mux.Stream(ctx, w.not)
 	if err != nil {
 		return false, asWatchError(ctx, wire.FromError(err))
 	}
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(st.ctx, cancel)() // only the current stream's server is probed
-	defer st.await()()
-	s, err := st.conn.rpc.Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
+	defer context.AfterFunc(st.Context(), cancel)() // only the current stream's server is probed
+	defer st.Monitor()()
+	s, err := st.Conn.RPC.Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
 	if err != nil {
 		return w.broken(ctx, st, err)
 	}
 	defer func() { _ = s.Close() }()
 	var events []Event // of a revision that comes in several messages
 	for s.Receive() {
-		w.shed.reset()
+		w.shed.Reset()
 		m := s.Msg()
 		if events, err = w.events(events, m); err != nil {
 			return false, err
@@ -165,16 +166,16 @@ func (w *watcher) events(events []Event, m *holdfastv1.WatchResponse) ([]Event, 
 }
 
 // broken decides what follows the end of one stream.
-func (w *watcher) broken(ctx context.Context, st *stream, err error) (more bool, _ error) {
+func (w *watcher) broken(ctx context.Context, st *mux.Stream, err error) (more bool, _ error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
 	e := wire.FromError(err)
 	if e != nil && e.Kind == driver.Overloaded {
-		w.shed.wait(ctx, false)
+		w.shed.Wait(ctx)
 		return true, ctx.Err()
 	}
-	if e != nil && e.Kind == driver.Denied && w.link.rotate(ctx, st, time.Now()) {
+	if e != nil && e.Kind == driver.Denied && w.mux.Rotate(ctx, st, time.Now()) {
 		w.not = st
 		return true, nil
 	}
@@ -184,8 +185,8 @@ func (w *watcher) broken(ctx context.Context, st *stream, err error) (more bool,
 	// The server is gone or ends its streams. The session stream notices by
 	// itself if the line is gone; only a server that says it cannot serve is
 	// left from here. Either way the watch goes on where it was.
-	if e != nil && answered(err) {
-		w.link.refusedUnary(st, e)
+	if e != nil && dial.Answered(err) {
+		w.mux.Unavailable(st, e)
 		w.not = st
 		return true, nil
 	}

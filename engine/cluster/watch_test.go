@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"holdfast/driver"
+	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -21,9 +22,9 @@ func events(revision uint64, grants ...uint64) (out []*holdfastv1.Event) {
 // breaks within it: then it comes again from its start.
 func TestWatchNeverSplitsARevision(t *testing.T) {
 	t.Parallel()
-	f := newFake(t)
+	f := fakeserver.Start(t)
 	streams := 0
-	f.watch = func(after uint64, send func(*holdfastv1.WatchResponse) error) error {
+	f.OnWatch = func(after uint64, send func(*holdfastv1.WatchResponse) error) error {
 		streams++
 		if after != 5 {
 			t.Errorf("stream %d begins after %d, want 5", streams, after)
@@ -39,7 +40,7 @@ func TestWatchNeverSplitsARevision(t *testing.T) {
 		_ = send(&holdfastv1.WatchResponse{Events: events(7, 4), Revision: 8})
 		return wire.Error(&driver.Error{Kind: driver.NotFound, Outcome: driver.No, Msg: "compacted"})
 	}
-	c := dial(t, f.addr, nil)
+	c := newClient(t, f.Addr, nil)
 	var got []Batch
 	var last error
 	for b, err := range c.Watch(t.Context(), WatchOptions{After: new(uint64(5))}) {

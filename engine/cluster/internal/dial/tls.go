@@ -1,4 +1,4 @@
-package cluster
+package dial
 
 import (
 	"context"
@@ -11,14 +11,16 @@ import (
 	"time"
 )
 
-// A tlsMismatch is a failure to connect that repeats until one side's TLS settings
-// or certificates change.
 type tlsMismatch struct{ error }
 
 func (e tlsMismatch) Unwrap() error { return e.error }
 
+// IsTLSMismatch reports whether err is a failure to connect that repeats until one side's
+// TLS settings or certificates change.
+func IsTLSMismatch(err error) bool { return errors.As(err, new(tlsMismatch)) }
+
 // classifyTLS marks the failures that explainTLS can explain.
-func classifyTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Config, err error) error {
+func classifyTLS(ctx context.Context, addr string, dial Func, own *tls.Config, err error) error {
 	if explained := explainTLS(ctx, addr, dial, own, err); explained != err {
 		return tlsMismatch{explained}
 	}
@@ -26,8 +28,8 @@ func classifyTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Confi
 }
 
 // explainTLS says what to do about a connection that failed because the two
-// sides do not agree on TLS; any other error is as it was.
-func explainTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Config, err error) error {
+// sides do not agree on TLS; it returns any other error unchanged.
+func explainTLS(ctx context.Context, addr string, dial Func, own *tls.Config, err error) error {
 	if own == nil {
 		if ctx.Err() == nil && speaksTLS(ctx, addr, dial) {
 			return fmt.Errorf("the server requires TLS: set the CA that signed its certificate (--ca FILE, or Options.TLS): %w", err)
@@ -50,18 +52,18 @@ func explainTLS(ctx context.Context, addr string, dial dialFunc, own *tls.Config
 	case errors.As(err, &name):
 		return fmt.Errorf("the server's certificate does not name %s: connect using a name that it lists, or reissue it with this subjectAltName: %w", addr, err)
 	}
-	if told := explainAlert(err); told != nil {
-		return told
+	if explained := explainAlert(err); explained != nil {
+		return explained
 	}
-	if told := explainAlert(hearAlert(ctx, addr, dial, own)); told != nil {
-		return told
+	if explained := explainAlert(readAlert(ctx, addr, dial, own)); explained != nil {
+		return explained
 	}
 	return err
 }
 
-// hearAlert asks again why a server hung up: what it says of a certificate
+// readAlert connects again to learn why a server hung up. Its alert about a certificate
 // comes after the handshake, and the layers above TLS do not pass it on.
-func hearAlert(ctx context.Context, addr string, dial dialFunc, own *tls.Config) error {
+func readAlert(ctx context.Context, addr string, dial Func, own *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	raw, err := dial(ctx, "tcp", addr)
@@ -70,17 +72,22 @@ func hearAlert(ctx context.Context, addr string, dial dialFunc, own *tls.Config)
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	own = own.Clone()
-	if own.ServerName == "" {
-		own.ServerName, _, _ = net.SplitHostPort(addr)
-	}
-	own.NextProtos = []string{"h2"} // then the server is the first to speak
-	_, err = tls.Client(raw, own).Read(make([]byte, 1))
+	_, err = tlsClient(raw, addr, own, "h2").Read(make([]byte, 1)) // an HTTP/2 server writes first
 	return err
 }
 
-// alerts are what a server says of a client's certificate. They have no type
-// that can be told, so their texts must do.
+// tlsClient wraps a connection to addr in TLS, offering one application protocol.
+func tlsClient(raw net.Conn, addr string, config *tls.Config, protocol string) *tls.Conn {
+	config = config.Clone()
+	config.NextProtos = []string{protocol}
+	if config.ServerName == "" {
+		config.ServerName, _, _ = net.SplitHostPort(addr)
+	}
+	return tls.Client(raw, config)
+}
+
+// alerts are a server's TLS alerts about the client. Their type is not exported, so
+// they are matched by text.
 var alerts = []struct{ text, advice string }{
 	{"tls: certificate required", "the server requires a client certificate (--cert FILE --key FILE, or Options.TLS)"},
 	{"tls: unknown certificate authority", "the server does not trust the CA that signed this client's certificate: use one signed by the server's --ca"},
@@ -103,8 +110,8 @@ func explainAlert(err error) error {
 }
 
 // speaksTLS asks a server that hung up on a client without TLS. Nothing is
-// sent but the greeting, so it does not matter who the server is.
-func speaksTLS(ctx context.Context, addr string, dial dialFunc) bool {
+// sent but the handshake, so it does not matter who the server is.
+func speaksTLS(ctx context.Context, addr string, dial Func) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	raw, err := dial(ctx, "tcp", addr)

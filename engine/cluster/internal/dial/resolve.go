@@ -1,4 +1,4 @@
-package cluster
+package dial
 
 import (
 	"context"

@@ -1,32 +1,48 @@
-package cluster
+package dial
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// connectTimeout bounds one connection attempt: TCP, TLS and the first call.
-const connectTimeout = 5 * time.Second
+const (
+	// connectTimeout bounds one connection attempt: TCP, TLS and the first call.
+	connectTimeout = 5 * time.Second
+	// A turn is how long an attempt is awaited before the next one starts too.
+	minTurn = 300 * time.Millisecond
+	maxTurn = 2 * time.Second
+)
+
+// attemptTurn returns a turn that leaves time for other candidates within the shortest
+// lease. minTTL is 0 if there is no lease.
+func attemptTurn(candidates int, minTTL time.Duration) time.Duration {
+	limit := maxTurn / 4
+	if candidates == 1 {
+		limit = maxTurn
+	}
+	if minTTL == 0 {
+		return limit
+	}
+	return min(max(minTTL/8, minTurn), limit)
+}
 
 // attempts are overlapping connection attempts, of which the first to succeed wins.
 // A slow attempt goes on while the next one starts, so a silent server is passed
 // over quickly and a slow network still connects.
 type attempts struct {
-	link    *link
+	dialer  *Dialer
 	ctx     context.Context // ends when an attempt has succeeded
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	winner  atomic.Pointer[conn]
+	winner  atomic.Pointer[Conn]
 	errs    sync.Map // address → the error of its last attempt that ended
 }
 
-func (l *link) newAttempts(ctx context.Context) *attempts {
-	a := &attempts{link: l}
+func (d *Dialer) newAttempts(ctx context.Context) *attempts {
+	a := &attempts{dialer: d}
 	a.ctx, a.cancel = context.WithCancel(ctx)
 	return a
 }
@@ -34,14 +50,14 @@ func (l *link) newAttempts(ctx context.Context) *attempts {
 // try starts an attempt for each address of an endpoint, waiting up to wait for
 // each, and returns their failures. It returns early when a.ctx ends.
 func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
-	addrs, err := a.link.book.addresses(a.ctx, endpoint, wait)
+	addrs, err := a.dialer.names.addresses(a.ctx, endpoint, wait)
 	if err != nil {
 		return []error{fmt.Errorf("%s: %w", endpoint, err)}
 	}
 	for i, addr := range addrs {
 		wait := wait
 		if i < len(addrs)-1 {
-			wait = min(wait, minAttempt)
+			wait = min(wait, minTurn)
 		}
 		failed := make(chan error, 1)
 		a.running.Go(func() {
@@ -60,7 +76,7 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 		case <-a.ctx.Done():
 			return failures
 		}
-		a.link.book.demote(addr)
+		a.dialer.names.demote(addr)
 		if len(addrs) > 1 {
 			err = fmt.Errorf("at %s: %w", addr, err)
 		}
@@ -73,22 +89,20 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 func (a *attempts) dial(endpoint, addr string) error {
 	ctx, cancel := context.WithTimeout(a.ctx, connectTimeout)
 	defer cancel()
-	l := a.link
-	dial := func(ctx context.Context, network, _ string) (net.Conn, error) { return l.dial(ctx, network, addr) }
-	c, err := dialConn(ctx, endpoint, dial, l.tls(), l.token())
+	c, err := Connect(ctx, endpoint, a.dialer.at(addr), a.dialer.Credentials())
 	if err != nil {
 		return err
 	}
 	c.resolved = addr
 	if !a.winner.CompareAndSwap(nil, c) {
-		c.close()
+		c.Close()
 	}
 	a.cancel()
 	return nil
 }
 
 // finish ends the remaining attempts and returns the connection, or nil.
-func (a *attempts) finish() *conn {
+func (a *attempts) finish() *Conn {
 	a.cancel()
 	a.running.Wait()
 	return a.winner.Load()
@@ -97,7 +111,7 @@ func (a *attempts) finish() *conn {
 // allTLSMismatches reports whether every failure needs a change of configuration.
 func allTLSMismatches(failures []error) bool {
 	for _, err := range failures {
-		if _, ok := errors.AsType[tlsMismatch](err); !ok {
+		if !IsTLSMismatch(err) {
 			return false
 		}
 	}

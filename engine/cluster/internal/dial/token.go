@@ -1,8 +1,9 @@
-package cluster
+package dial
 
 import (
-	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"strings"
@@ -10,34 +11,26 @@ import (
 	"connectrpc.com/connect"
 )
 
-// token returns the current bearer token, or "".
-func (o *Options) token() string {
-	token := cmp.Or(o.OperatorToken, o.AuthToken)
-	if o.OperatorToken == "" && o.AuthTokenNow != nil {
-		token = o.AuthTokenNow()
-	}
-	return cmp.Or(strings.TrimSpace(token), token) // checkToken refuses a blank one
-}
-
-// checkToken refuses a token that would cross the network unencrypted.
-func checkToken(o *Options, endpoints []string) error {
-	switch token := o.token(); {
+// CheckToken refuses a token that is malformed, or would cross the network unencrypted.
+func CheckToken(token string, secure bool, endpoints []string) error {
+	switch {
 	case token == "":
 		return nil
 	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return invalid("", "the bearer token contains whitespace, a control character or a non-ASCII character")
-	case o.TLS != nil || o.TLSNow != nil:
+		return errors.New("the bearer token contains whitespace, a control character or a non-ASCII character")
+	case secure:
 		return nil
 	}
 	for _, addr := range endpoints {
-		if !onThisMachine(addr) {
-			return invalid("", "refusing to send the bearer token to %s in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback", addr)
+		if !IsLoopback(addr) {
+			return fmt.Errorf("refusing to send the bearer token to %s in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback", addr)
 		}
 	}
 	return nil
 }
 
-func onThisMachine(addr string) bool {
+// IsLoopback reports whether the endpoint addr is on this machine.
+func IsLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().IsLoopback()
@@ -45,13 +38,12 @@ func onThisMachine(addr string) bool {
 	return host == "localhost"
 }
 
-// presenting is what shows an operator's token on a connection; nothing if there
-// is none, or if others could read it.
-func presenting(addr string, secure bool, token string) []connect.Interceptor {
-	if token == "" || !secure && !onThisMachine(addr) {
+// tokenInterceptors sends the token with each call to addr, unless others could read it.
+func tokenInterceptors(addr string, creds Credentials) []connect.Interceptor {
+	if creds.Token == "" || creds.TLS == nil && !IsLoopback(addr) {
 		return nil
 	}
-	return []connect.Interceptor{bearer(token)}
+	return []connect.Interceptor{bearer(creds.Token)}
 }
 
 // bearer is a token in the header of every call.

@@ -1,13 +1,12 @@
-package cluster
+package mux
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"sync/atomic"
 	"time"
 
+	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/sessionconn"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -33,6 +32,10 @@ type upgrade struct {
 	second    atomic.Pointer[net.Conn] // set when the server has accepted it
 	worked    atomic.Bool              // a response has arrived on it
 
+	// Used by the reader of the first connection only.
+	tried   bool
+	drained chan struct{} // closed when the second connection has ended; nil until it is read
+
 	// Used by the writer only, until the stream has ended.
 	calls  int
 	since  time.Time
@@ -52,45 +55,44 @@ func (u *upgrade) countCall() {
 
 // failed reports whether the second connection may be why its stream was left.
 func (u *upgrade) failed(why error) bool {
-	return errors.Is(why, errSilent) || u.writer != nil && !u.worked.Load() && wire.RemoteOf(why) == nil
+	return errors.Is(why, dial.ErrSilent) || u.writer != nil && !u.worked.Load() && wire.RemoteOf(why) == nil
 }
 
-// read handles responses until the stream ends.
-func (st *stream) read() {
-	var tried bool
-	var drained chan struct{}
-	res, err := st.bidi.Receive()
-	for ; err == nil; res, err = st.bidi.Receive() {
-		st.link.received(st, res)
-		if !tried && st.upgrade.busy.Load() {
-			tried = true
-			if ticket := st.bidi.ResponseHeader().Get(sessionconn.TicketHeader); ticket != "" {
-				st.tasks.Go(func() { st.holdSecond(ticket) })
-			}
-		}
-		if second := st.upgrade.second.Load(); second != nil && drained == nil && len(res.Frames) == 0 {
-			drained = make(chan struct{})
-			st.tasks.Go(func() {
-				err := st.readSecond(*second)
-				close(drained)
-				st.secondFailed(err)
-			})
+// Upgraded reports whether the server has accepted a second connection for the stream.
+func (st *Stream) Upgraded() bool { return st.upgrade.second.Load() != nil }
+
+// advanceUpgrade runs after each message on the first connection. It opens the second one
+// once the stream is busy, and starts to read it after the empty message with which the
+// server moves there.
+func (st *Stream) advanceUpgrade(empty bool) {
+	u := &st.upgrade
+	if !u.tried && u.busy.Load() {
+		u.tried = true
+		if ticket := st.bidi.ResponseHeader().Get(sessionconn.TicketHeader); ticket != "" {
+			st.tasks.Go(func() { st.holdSecond(ticket) })
 		}
 	}
-	if drained != nil {
+	if second := u.second.Load(); second != nil && u.drained == nil && empty {
+		u.drained = make(chan struct{})
+		st.tasks.Go(func() {
+			err := st.readSecond(*second)
+			close(u.drained)
+			st.secondFailed(err)
+		})
+	}
+}
+
+// awaitLastResponses gives the second connection time to end after the first one has.
+func (u *upgrade) awaitLastResponses() {
+	if u.drained != nil {
 		select {
-		case <-drained:
+		case <-u.drained:
 		case <-time.After(endGrace):
 		}
 	}
-	e, hint := wire.FromError(err), ""
-	if r := wire.RemoteOf(e); r != nil {
-		hint, _ = r.Leader()
-	}
-	st.link.leave(st, e, hint)
 }
 
-func (st *stream) readSecond(c net.Conn) error {
+func (st *Stream) readSecond(c net.Conn) error {
 	r := sessionconn.NewReader(c)
 	for first := true; ; first = false {
 		res, err := r.ReadResponse()
@@ -100,21 +102,21 @@ func (st *stream) readSecond(c net.Conn) error {
 		if first {
 			st.upgrade.worked.Store(true)
 		}
-		st.link.received(st, res)
+		st.receive(res)
 	}
 }
 
 // secondFailed leaves the stream, unless the server soon ends it with a reason.
-func (st *stream) secondFailed(err error) {
+func (st *Stream) secondFailed(err error) {
 	select {
 	case <-st.ctx.Done():
 	case <-time.After(endGrace):
-		st.link.leave(st, err, "")
+		st.mux.leave(st, err, "")
 	}
 }
 
 // send writes a message. After an error the stream is about to be left.
-func (st *stream) send(req *holdfastv1.SessionRequest) error {
+func (st *Stream) send(req *holdfastv1.SessionRequest) error {
 	u := &st.upgrade
 	if u.writer == nil {
 		second := u.second.Load()
@@ -135,32 +137,9 @@ func (st *stream) send(req *holdfastv1.SessionRequest) error {
 
 // holdSecond opens the second connection, and closes it when the stream is left. If
 // the upgrade fails, the stream goes on without it.
-func (st *stream) holdSecond(ticket string) {
-	ctx, cancel := context.WithTimeout(st.ctx, connectTimeout)
-	defer cancel()
-	raw, err := st.link.dial(ctx, "tcp", st.conn.resolved)
-	if err == nil {
-		defer raw.Close()
-		stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-		c := secureHTTP1(raw, st.conn.addr, st.link.tls())
-		if err = sessionconn.Upgrade(c, st.conn.addr, ticket); stop() && err == nil {
-			st.upgrade.second.Store(&c)
-			<-st.ctx.Done()
-			return
-		}
+func (st *Stream) holdSecond(ticket string) {
+	err := st.mux.dialer.Upgrade(st.ctx, st.Conn, ticket, func(c net.Conn) { st.upgrade.second.Store(&c) })
+	if err != nil {
+		st.mux.log.Debug("stream upgrade failed; continuing on HTTP/2", "server", st.Conn.Addr, "error", err)
 	}
-	st.link.log.Debug("stream upgrade failed; continuing on HTTP/2", "server", st.conn.addr, "error", err)
-}
-
-// secureHTTP1 wraps c in TLS, unless config is nil.
-func secureHTTP1(c net.Conn, addr string, config *tls.Config) net.Conn {
-	if config == nil {
-		return c
-	}
-	config = config.Clone()
-	config.NextProtos = []string{"http/1.1"}
-	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(addr)
-	}
-	return tls.Client(c, config)
 }

@@ -1,8 +1,10 @@
-package cluster
+package mux
 
 import (
 	"errors"
 	"time"
+
+	"holdfast/engine/cluster/internal/dial"
 )
 
 // history remembers the failures of the two optional paths: the upgraded connection,
@@ -32,17 +34,17 @@ func (f *failures) record(usedSince time.Time, failed bool) {
 func (f failures) pause(base time.Duration) time.Duration { return base << min(max(f-1, 0), 4) }
 
 // apply prepares a stream that has not started.
-func (h *history) apply(st *stream) {
+func (h *history) apply(st *Stream) {
 	st.upgrade.notBefore = h.upgradeAfter
-	st.directEvery = h.direct.pause(st.link.directEvery)
+	st.directInterval = h.direct.pause(st.mux.directInterval)
 }
 
 // record takes note of a stream that was left.
-func (h *history) record(st *stream, why error) {
-	if !st.forwarded() {
-		h.direct.record(st.began, errors.Is(why, errSilent))
+func (h *history) record(st *Stream, why error) {
+	if !st.Conn.Forwarded() {
+		h.direct.record(st.began, errors.Is(why, dial.ErrSilent))
 	}
-	if st.upgrade.second.Load() == nil {
+	if !st.Upgraded() {
 		return
 	}
 	failed := st.upgrade.failed(why)

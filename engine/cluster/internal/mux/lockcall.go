@@ -1,4 +1,4 @@
-package cluster
+package mux
 
 import (
 	"cmp"
@@ -20,41 +20,41 @@ type lockCall struct {
 	self     [1]caller // backs own.callers
 	receiver asyncdriver.Receiver
 
-	// Guarded by link.mu.
+	// Guarded by Mux.mu.
 	awaited *call        // own, or the same request started earlier; nil once finished
 	grant   driver.Grant // the result of an acquire, or the subject of a release
 	err     error
 }
 
 // StartAcquire implements [asyncdriver.Session]. The place in the queue outlives the
-// stream, because the same request is sent on each new one (C3).
-func (s *session) StartAcquire(req driver.AcquireRequest, r asyncdriver.Receiver) asyncdriver.Call {
+// stream, because the same request is sent on each new one.
+func (s *Session) StartAcquire(req driver.AcquireRequest, r asyncdriver.Receiver) asyncdriver.Call {
 	c, err := s.newAcquire(req)
 	return c.start(r, err)
 }
 
 // StartRelease implements [asyncdriver.Session].
-func (s *session) StartRelease(req driver.ReleaseRequest, r asyncdriver.Receiver) asyncdriver.Call {
+func (s *Session) StartRelease(req driver.ReleaseRequest, r asyncdriver.Receiver) asyncdriver.Call {
 	c, err := s.newRelease(req)
 	return c.start(r, err)
 }
 
 // Acquire implements [driver.Session].
-func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
+func (s *Session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
 	c, err := s.newAcquire(req)
 	c.wait(ctx, err)
 	return c.grant, c.err
 }
 
 // Release implements [driver.Session].
-func (s *session) Release(ctx context.Context, req driver.ReleaseRequest) error {
+func (s *Session) Release(ctx context.Context, req driver.ReleaseRequest) error {
 	c, err := s.newRelease(req)
 	c.wait(ctx, err)
 	return c.err
 }
 
 // newAcquire returns a call, and the error that it must fail with if it is invalid.
-func (s *session) newAcquire(req driver.AcquireRequest) (*lockCall, *driver.Error) {
+func (s *Session) newAcquire(req driver.AcquireRequest) (*lockCall, *driver.Error) {
 	var m struct { // one allocation
 		body    holdfastv1.ClientFrame_Acquire
 		request holdfastv1.AcquireRequest
@@ -62,23 +62,23 @@ func (s *session) newAcquire(req driver.AcquireRequest) (*lockCall, *driver.Erro
 	}
 	m.id.Lane, m.id.N = req.ID.Lane, req.ID.N
 	m.request.Session, m.request.Request, m.request.Lock, m.request.WaitForever = s.streamRef, &m.id, req.Lock, !req.Try
-	c := &lockCall{own: call{sess: s, name: req.ID, queued: req.Queued}}
+	c := &lockCall{own: call{sess: s, id: req.ID, queued: req.Queued}}
 	c.frame.Body, m.body.Acquire = &m.body, &m.request
 	switch x := req.Extension.(type) {
 	case nil:
-	case *extension:
-		x.put(&m.request)
+	case Extension:
+		x.Apply(&m.request)
 	default:
 		return c, &driver.Error{
 			Kind: driver.Invalid, Outcome: driver.No,
-			Msg: fmt.Sprintf("options of engine %q were given to engine %q: use this client's own Acquire", x.Engine(), engineName),
+			Msg: fmt.Sprintf("options of engine %q were given to engine %q: use this client's own Acquire", x.Engine(), EngineName),
 		}
 	}
 	return c, nil
 }
 
 // newRelease is like newAcquire.
-func (s *session) newRelease(req driver.ReleaseRequest) (*lockCall, *driver.Error) {
+func (s *Session) newRelease(req driver.ReleaseRequest) (*lockCall, *driver.Error) {
 	c := &lockCall{own: call{sess: s}, grant: driver.Grant{ID: req.Grant}}
 	number, ok := wire.ParseID(req.Grant)
 	if !ok {
@@ -94,14 +94,14 @@ func (s *session) newRelease(req driver.ReleaseRequest) (*lockCall, *driver.Erro
 // start sends the call, or fails it with err if that is not nil.
 func (c *lockCall) start(r asyncdriver.Receiver, err *driver.Error) *lockCall {
 	c.receiver, c.own.kind, c.own.frame, c.own.callers = r, callSession, &c.frame, c.self[:0]
-	l := c.own.sess.link
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	m := c.own.sess.mux
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if err == nil {
-		c.awaited, err = l.start(&c.own, c)
+		c.awaited, err = m.start(&c.own, c)
 	}
 	if err != nil {
-		c.deliver(answer{err: err})
+		c.deliver(response{err: err})
 	}
 	return c
 }
@@ -127,23 +127,23 @@ func (d doneSignal) Done(driver.Grant, error) { close(d) }
 
 // Abort implements [asyncdriver.Call].
 func (c *lockCall) Abort(err error) {
-	l := c.own.sess.link
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	m := c.own.sess.mux
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if c.awaited == nil {
 		return
 	}
 	if r, ok := c.receiver.(asyncdriver.LateReceiver); ok && errors.Is(err, context.DeadlineExceeded) {
-		c.awaited.late = func(a answer) func() {
+		c.awaited.late = func(a response) func() {
 			g, err := c.result(a)
 			return func() { r.Late(g, driver.Pulse{}, err) }
 		}
 	}
-	c.deliver(l.giveUp(c.awaited, c, err))
+	c.deliver(m.giveUp(c.awaited, c, err))
 }
 
-// result interprets an answer, and notes what the session holds. link.mu is held.
-func (c *lockCall) result(a answer) (g driver.Grant, err error) {
+// result interprets an answer, and notes what the session holds. It requires Mux.mu.
+func (c *lockCall) result(a response) (g driver.Grant, err error) {
 	s := c.own.sess
 	if m := c.frame.GetAcquire(); m != nil {
 		if g, err = c.acquired(m.Lock, a); err == nil {
@@ -151,19 +151,19 @@ func (c *lockCall) result(a answer) (g driver.Grant, err error) {
 		}
 		return g, err
 	}
-	if err = settledByEnd(a.err); err == nil {
+	if err = unlessLost(a.err); err == nil {
 		delete(s.held, c.grant.ID)
 	}
 	return c.grant, err
 }
 
-// deliver records the result. The receiver is notified once link.mu is free.
-func (c *lockCall) deliver(a answer) {
+// deliver records the result. The receiver is notified once Mux.mu is free.
+func (c *lockCall) deliver(a response) {
 	c.awaited = nil
 	c.grant, c.err = c.result(a)
 	c.own.sess.forgetIfDone()
-	if a.on != nil {
-		a.on.finished = append(a.on.finished, c)
+	if a.stream != nil {
+		a.stream.finished = append(a.stream.finished, c)
 	} else {
 		go c.notify()
 	}
@@ -171,12 +171,12 @@ func (c *lockCall) deliver(a answer) {
 
 func (c *lockCall) notify() { c.receiver.Done(c.grant, c.err) }
 
-// acquired interprets the answer to an acquire. link.mu is held.
-func (c *lockCall) acquired(lock string, a answer) (driver.Grant, error) {
+// acquired interprets the answer to an acquire. It requires Mux.mu.
+func (c *lockCall) acquired(lock string, a response) (driver.Grant, error) {
 	if a.err != nil {
-		e, id := *a.err, c.own.name
+		e, id := *a.err, c.own.id
 		e.Lock = cmp.Or(e.Lock, lock)
-		if e.Kind == driver.Unavailable && c.own.sess.asked[id.Lane] >= id.N {
+		if e.Kind == driver.Unavailable && c.own.sess.highestSent[id.Lane] >= id.N {
 			e.Outcome = driver.Unknown // an earlier call may have delivered the request
 		}
 		return driver.Grant{}, &e

@@ -1,10 +1,8 @@
-package cluster
+package dial
 
 import (
 	"crypto/tls"
 	"testing"
-
-	"holdfast/driver"
 )
 
 // TestOperatorTokenStaysOnTheMachine: without TLS a token is not sent to any
@@ -23,15 +21,15 @@ func TestOperatorTokenStaysOnTheMachine(t *testing.T) {
 		{"10.0.0.1:1", "secret", true, true, true}, {"10.0.0.1:1", "", false, true, false}, {"127.0.0.1:1", "a b", false, false, true},
 		{"127.0.0.1:1", "a\nb", true, false, true},
 	} {
-		o := &Options{OperatorToken: c.token}
+		creds := Credentials{Token: c.token}
 		if c.tls {
-			o.TLS = &tls.Config{}
+			creds.TLS = &tls.Config{}
 		}
-		err := checkToken(o, []string{"127.0.0.1:2", c.addr})
-		if (err == nil) != c.ok || err != nil && driver.KindOf(err) != driver.Invalid {
+		err := CheckToken(c.token, c.tls, []string{"127.0.0.1:2", c.addr})
+		if (err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, err)
 		}
-		if shown := len(presenting(c.addr, c.tls, c.token)) > 0; shown != c.shown {
+		if shown := len(tokenInterceptors(c.addr, creds)) > 0; shown != c.shown {
 			t.Errorf("%+v: shown %v", c, shown)
 		}
 	}

@@ -1,0 +1,199 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"holdfast/wire"
+)
+
+// Reasons for leaving a connection that affect the choice of the next one.
+var (
+	ErrSilent = errors.New("the server has stopped answering")
+	ErrDirect = errors.New("the leader is directly reachable again")
+)
+
+const (
+	// steadyAfter is how long a connection must last to count as one that worked, if it
+	// brought no response or its server then refused to serve.
+	steadyAfter = time.Second
+	// minAbsence is the shortest time for which a server counts as absent.
+	minAbsence = 300 * time.Millisecond
+)
+
+// A Search chooses the server for each of a client's successive connections. One
+// goroutine calls Connect and Disconnected in turn.
+type Search struct {
+	dialer  *Dialer
+	backoff Backoff
+	next    int    // index of the endpoint to begin with
+	leader  string // the address to try first, or ""
+	hops    int    // redirects followed since the last wait
+	// absent holds the servers that could not be reached, and until when the others
+	// are tried first. Followers name a dead leader until they have elected another.
+	// If its machine is gone too, each attempt to reach it takes a full turn.
+	absent map[string]time.Time
+	// silent lists the servers whose connections fell silent, oldest first. They are
+	// tried last, even if they lead: a path that accepts a connection may still lose
+	// its data, and a follower can forward the stream.
+	silent []string
+	// declined counts the followers that have refused to forward.
+	declined int
+}
+
+// NewSearch starts to resolve the endpoints and returns a search that begins at a random
+// one, so that clients spread over the servers. minTTL is as in [Backoff].
+func (d *Dialer) NewSearch(minTTL func() time.Duration) *Search {
+	for _, e := range d.Endpoints {
+		d.names.refresh(e)
+	}
+	return &Search{dialer: d, backoff: Backoff{MinTTL: minTTL}, next: rand.IntN(len(d.Endpoints)), absent: make(map[string]time.Time)}
+}
+
+// Connect tries the servers, round after round, and returns the first connection to a
+// lock service, or nil if ctx ends first. After each server that fails, it passes the
+// round's errors so far to failed. misconfigured is true at the end of a round in which
+// the TLS settings ruled out every server.
+func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
+	leader := s.leader
+	a := s.dialer.newAttempts(ctx)
+	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
+		leader = ""
+		s.wait(a.ctx, false)
+	}
+	c := a.finish()
+	if c == nil {
+		return nil
+	}
+	delete(s.absent, c.Addr)
+	if i := slices.Index(s.dialer.Endpoints, c.Addr); i >= 0 {
+		s.next = i // tried first when this connection breaks
+	}
+	if c.Addr != leader {
+		c.Unreached = leader
+	}
+	return c
+}
+
+// round tries each candidate once.
+func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
+	candidates := s.candidates(leader)
+	turn := attemptTurn(len(candidates), s.backoff.MinTTL())
+	var failures []error
+	for i, endpoint := range candidates {
+		began := time.Now()
+		if a.ctx.Err() == nil {
+			failures = append(failures, a.try(endpoint, turn)...)
+		}
+		if a.ctx.Err() != nil {
+			return
+		}
+		s.missed(endpoint, time.Since(began))
+		failed(errors.Join(failures...), i == len(candidates)-1 && allTLSMismatches(failures))
+	}
+}
+
+// candidates returns the leader, if known, and then every endpoint from next on, except
+// that absent servers come last.
+func (s *Search) candidates(leader string) []string {
+	var present, absent []string
+	add := func(addr string) {
+		if s.isAbsent(addr) {
+			absent = append(absent, addr)
+		} else {
+			present = append(present, addr)
+		}
+	}
+	if leader != "" {
+		add(leader)
+	}
+	endpoints := s.dialer.Endpoints
+	for i := range endpoints {
+		if e := endpoints[(s.next+i)%len(endpoints)]; e != leader {
+			add(e)
+		}
+	}
+	slices.SortStableFunc(absent, func(a, b string) int { return slices.Index(s.silent, a) - slices.Index(s.silent, b) })
+	return append(present, absent...)
+}
+
+// missed notes that a server could not be reached. It counts as absent for twice as long
+// as it took to find out.
+func (s *Search) missed(addr string, took time.Duration) {
+	now := time.Now()
+	for a, until := range s.absent {
+		if !now.Before(until) {
+			delete(s.absent, a)
+		}
+	}
+	s.absent[addr] = now.Add(max(minAbsence, 2*took))
+}
+
+func (s *Search) isAbsent(addr string) bool {
+	return time.Now().Before(s.absent[addr]) || slices.Contains(s.silent, addr)
+}
+
+// A Report describes a connection that the client has left.
+type Report struct {
+	Err     error         // why it was left
+	Leader  string        // the leader's address according to the server, or ""
+	Age     time.Duration // how long it was in use
+	Refused bool          // the server said that it cannot serve
+	// Responded is true if the server responded to any request, and Served if it did
+	// so to one that is more than a part of reconnecting.
+	Responded, Served bool
+}
+
+// Useful reports whether the connection resets the backoff. A server that answers some
+// requests and refuses others must not be asked again and again at full speed.
+func (r Report) Useful() bool { return r.Responded && !r.Refused || r.Age > steadyAfter }
+
+// Disconnected records why c was left, and returns when it is time to connect again or
+// ctx ends.
+func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
+	if r.Useful() {
+		s.backoff.Reset()
+		s.hops = 0
+	}
+	if errors.Is(r.Err, ErrSilent) || wire.RemoteOf(r.Err) != nil {
+		s.next++ // the server is reachable, but of no use now
+		s.dialer.names.demote(c.resolved)
+	}
+	s.leader = r.Leader
+	s.updateSilent(c, r)
+	if r.Leader != "" && r.Leader != c.Addr && !s.isAbsent(r.Leader) {
+		// A redirect is followed at once, but servers that point at each other must
+		// not be asked in a tight loop.
+		if s.hops++; s.hops <= len(s.dialer.Endpoints)+1 {
+			return
+		}
+	}
+	s.wait(ctx, NotLeader(r.Err))
+}
+
+func (s *Search) updateSilent(c *Conn, r Report) {
+	if errors.Is(r.Err, ErrDirect) || r.Served && !c.Forwarded() && r.Age > steadyAfter {
+		s.silent = nil
+	}
+	switch {
+	case errors.Is(r.Err, ErrSilent):
+		s.silent = append(slices.DeleteFunc(s.silent, func(a string) bool { return a == c.Addr }), c.Addr)
+		s.silent, s.declined = s.silent[max(len(s.silent)-maxEndpoints, 0):], 0
+		// Name the leader, so that the next server is asked to forward at once.
+		if s.leader = c.Addr; c.Forwarded() {
+			s.leader = c.Unreached
+		}
+	case r.Leader != "" && r.Leader == c.Unreached:
+		if s.declined++; s.declined >= len(s.dialer.Endpoints) {
+			s.silent = nil
+		}
+	}
+}
+
+func (s *Search) wait(ctx context.Context, electing bool) {
+	s.hops = 0
+	s.backoff.wait(ctx, electing)
+}

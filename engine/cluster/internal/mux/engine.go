@@ -1,0 +1,71 @@
+package mux
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	"holdfast/driver"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// EngineName names this engine in errors and extensions.
+const EngineName = "cluster"
+
+// An Extension carries this engine's acquire options through a portable locker.
+type Extension interface {
+	driver.Extension
+	// Apply sets the options in a request.
+	Apply(*holdfastv1.AcquireRequest)
+}
+
+// Engine returns a driver that opens sessions on m. Closing it leaves m open, because
+// several lockers may share m.
+func (m *Mux) Engine() driver.Fenced { return engine{m} }
+
+type engine struct{ mux *Mux }
+
+func (engine) Fenced()      {}
+func (engine) Close() error { return nil }
+
+func (e engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
+	s, err := e.mux.Open(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Open opens a session. The request carries a secret of 256 random bits, by which the
+// service recognizes a resent copy.
+func (m *Mux) Open(ctx context.Context, req driver.OpenRequest) (*Session, *driver.Error) {
+	var secret wire.Secret
+	_, _ = rand.Read(secret[:]) // never fails
+	c := newCall(callOpen, nil, &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Open{Open: &holdfastv1.OpenSessionRequest{
+		Secret: secret.String(), TtlMs: wire.MillisUp(req.TTL),
+		Label: req.Label, Host: req.Host, Instance: m.instance[:],
+	}}})
+	res := m.do(ctx, c)
+	if res.err != nil {
+		return nil, res.err
+	}
+	r := res.frame.GetOpen()
+	if r.GetSessionId() == 0 || r.GetTtlMs() == 0 {
+		return nil, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("open session: invalid response: session %d, TTL %d ms", r.GetSessionId(), r.GetTtlMs())}
+	}
+	s := newSession(m, r.GetSessionId(), secret, wire.FromMillis(r.GetTtlMs()))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s.register()
+	if st := m.mu.current; st != nil {
+		// The stream that opened the session is attached to it. But if the request was
+		// also sent on earlier streams, one of those may have taken the attachment.
+		if st == res.stream && c.sent == 1 {
+			s.attached = st
+		} else {
+			st.attach(s)
+		}
+	}
+	return s, nil
+}

@@ -1,0 +1,192 @@
+package mux
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/server"
+	"holdfast/wire/holdfastv1"
+)
+
+func TestCallsAreSentAgainOnTheNextStreamUnderTheSameName(t *testing.T) {
+	t.Parallel()
+	f := fakeserver.Start(t)
+	p := faultproxy.For(t, faultproxy.Config{Target: f.Addr})
+	f.SetScript(func(n int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+		if fr.GetAcquire() != nil && n < 3 {
+			if n == 1 {
+				return []*holdfastv1.ServerFrame{{Body: &holdfastv1.ServerFrame_Queued{Queued: &holdfastv1.QueuedNotice{Place: 1}}}}
+			}
+			return fakeserver.Silent
+		}
+		return nil
+	})
+	m := startMux(t, p.Addr())
+	s := openOne(t, m)
+	type result struct {
+		g   driver.Grant
+		err error
+	}
+	got := make(chan result, 1)
+	go func() {
+		g, err := s.Acquire(t.Context(), request("a", 4, 9))
+		got <- result{g, err}
+	}()
+	for n := range 2 {
+		f.Until("acquire", func(ms []fakeserver.Message) bool { return fakeserver.Count(ms, isAcquire) == n+1 })
+		p.Reset()
+	}
+	r := <-got
+	if r.err != nil || r.g.Token.Lock != "a" {
+		t.Fatalf("got %+v", r)
+	}
+	ms := f.Messages()
+	for _, msg := range ms {
+		for i, fr := range msg.Frames {
+			if a := fr.GetAcquire(); a != nil && (a.GetRequest().GetLane() != 4 || a.GetRequest().GetN() != 9) {
+				t.Errorf("sent again under another name: %v", a)
+			}
+			if msg.Stream > 1 && i == 0 && fr.GetAttach() == nil && fr.GetKeepAlives() == nil {
+				t.Errorf("stream %d: %v came before the attach or the keepalive", msg.Stream, fr)
+			}
+		}
+	}
+	// Attach numbers rise; a keepalive follows each attach at once.
+	for stream := 2; stream <= 3; stream++ {
+		attach := fakeserver.Count(ms, func(n int, fr *holdfastv1.ClientFrame) bool {
+			return n == stream && fr.GetAttach().GetNumber() == uint64(stream-1)
+		})
+		alive := fakeserver.Count(ms, func(n int, fr *holdfastv1.ClientFrame) bool { return n == stream && fr.GetKeepAlives() != nil })
+		if attach != 1 || alive == 0 {
+			t.Errorf("stream %d: %d attaches with its number, %d keepalives", stream, attach, alive)
+		}
+	}
+}
+
+func TestLeaderAddressIsFollowed(t *testing.T) {
+	t.Parallel()
+	leader, follower := fakeserver.Start(t), fakeserver.Start(t)
+	follower.SetScript(fakeserver.Redirect(leader.Addr, 0))
+	m := startMux(t, follower.Addr) // knows the follower only
+	s := openOne(t, m)
+	if _, err := s.Acquire(t.Context(), request("a", 0, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if st, _ := m.Stream(t.Context(), nil); st.Conn.Addr != leader.Addr {
+		t.Errorf("connected to %s, the leader is %s", st.Conn.Addr, leader.Addr)
+	}
+}
+
+func TestServersThatPointAtEachOtherAreNotAskedInATightLoop(t *testing.T) {
+	t.Parallel()
+	a, b := fakeserver.Start(t), fakeserver.Start(t)
+	var asked atomic.Int64
+	point := func(to *fakeserver.Server) func(int, *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+		return func(int, *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+			asked.Add(1)
+			return fakeserver.Refuse(fakeserver.NotLeader(to.Addr, 0))
+		}
+	}
+	a.SetScript(point(b))
+	b.SetScript(point(a))
+	m := startMux(t, a.Addr, b.Addr)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := m.Open(ctx, driver.OpenRequest{TTL: time.Second})
+	if err == nil || err.Kind != driver.Unavailable {
+		t.Fatalf("got %v", err)
+	}
+	if n := asked.Load(); n > 60 {
+		t.Errorf("asked %d times in a second", n)
+	}
+}
+
+// The leader's machine is gone, so that a look at its address takes as long as
+// it may. The followers name it until one of them leads. The client learns that
+// from them soon, and does not look for the dead one again and again.
+func TestDeadLeaderIsNotSoughtAgainAndAgain(t *testing.T) {
+	t.Parallel()
+	dead := port.For(t)
+	a, b := fakeserver.Start(t), fakeserver.Start(t)
+	a.SetScript(fakeserver.Redirect(dead, 3))
+	b.SetScript(fakeserver.Redirect(dead, 3))
+	var (
+		mu    sync.Mutex
+		looks []string
+	)
+	dialer := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		mu.Lock()
+		looks = append(looks, addr)
+		n := len(looks)
+		mu.Unlock()
+		if n == 8 {
+			b.SetScript(nil) // elected
+		}
+		if addr == dead {
+			<-ctx.Done()
+			return nil, errors.New("nobody answers")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	m := New(Config{Config: dial.Config{Endpoints: []string{dead, a.Addr, b.Addr}, Dial: dialer}})
+	m.Start()
+	t.Cleanup(m.Close)
+	openOne(t, m)
+	mu.Lock()
+	defer mu.Unlock()
+	sought := 0
+	for _, addr := range looks {
+		if addr == dead {
+			sought++
+		}
+	}
+	if sought > 2 || len(looks) < 8 {
+		t.Errorf("the dead leader was sought %d times in %d looks", sought, len(looks))
+	}
+}
+
+// A copy of a client's secret, used by another process, closes the first one's
+// stream; its other sessions live on.
+func TestCasebookC80_CopiedSecret(t *testing.T) {
+	t.Parallel()
+	addr := servertest.Start(t, server.Config{}).Addr()
+	m, thief := startMux(t, addr), startMux(t, addr)
+	s, other := openOne(t, m), openOne(t, m)
+	if _, err := s.Acquire(t.Context(), request("c80", 0, 1)); err != nil {
+		t.Fatal(err)
+	}
+	openOne(t, thief) // so that its stream stands
+	stolen := newSession(thief, s.id, s.secret, s.ttl)
+	stolen.attachments = 100
+	if _, err := stolen.Keepalive(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-s.Lost():
+	case <-time.After(time.Minute):
+		t.Fatal("the first client was not told")
+	}
+	if _, err := s.Keepalive(t.Context()); driver.KindOf(err) != driver.SessionLost {
+		t.Errorf("keepalive of the taken session: %v", err)
+	}
+	if _, err := other.Keepalive(t.Context()); err != nil {
+		t.Errorf("keepalive of another session of the same stream: %v", err)
+	}
+	if _, err := stolen.Keepalive(t.Context()); err != nil {
+		t.Errorf("the two take turns: %v", err)
+	}
+	if err := stolen.End(t.Context()); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,196 @@
+package mux
+
+import (
+	"context"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/fence"
+	"holdfast/internal/client/asyncdriver"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// A Session implements [driver.Session] and [asyncdriver.Session]. The service knows it
+// by its ID and secret, so it outlives streams.
+type Session struct {
+	mux       *Mux
+	id        uint64
+	secret    wire.Secret
+	ttl       time.Duration
+	streamRef *holdfastv1.SessionRef // names the session on an attached stream
+	lost      chan struct{}          // closed when lostErr is set
+
+	// The remaining fields are guarded by Mux.mu.
+
+	calls    map[*call]struct{}         // unsettled
+	acquires map[driver.RequestID]*call // those of them that are acquires
+	// highestSent is, by lane, the highest request number that was handed to a stream.
+	// The service may have seen any request up to it.
+	highestSent map[uint32]uint64
+	held        map[string]fence.Token // by grant ID
+	lostErr     *driver.Error          // set once: the session ended, or was taken over
+	ending      bool                   // its owner has called End
+
+	attached    *Stream // whose attachment the service has confirmed
+	attaching   *Stream // that has asked for an attachment
+	attachments uint64  // number of the latest attachment
+	onAttach    func()  // asks the owner for a keepalive; may be nil
+	dueOn       *Stream // whose next keepalive batch includes the session
+}
+
+func newSession(m *Mux, id uint64, secret wire.Secret, ttl time.Duration) *Session {
+	return &Session{
+		mux: m, id: id, secret: secret, ttl: ttl, streamRef: &holdfastv1.SessionRef{Id: id}, lost: make(chan struct{}),
+		calls: make(map[*call]struct{}), acquires: make(map[driver.RequestID]*call),
+		highestSent: make(map[uint32]uint64), held: make(map[string]fence.Token),
+	}
+}
+
+// Ref returns the session's ID and secret, for calls that do not use the stream.
+func (s *Session) Ref() *holdfastv1.SessionRef {
+	return &holdfastv1.SessionRef{Id: s.id, Secret: s.secret.String()}
+}
+
+// TTL returns the TTL that the service granted.
+func (s *Session) TTL() time.Duration { return s.ttl }
+
+// Lost returns a channel that is closed once the session is known to have ended.
+func (s *Session) Lost() <-chan struct{} { return s.lost }
+
+// MarkLost records that the session has ended, and fails its calls with err.
+func (s *Session) MarkLost(err *driver.Error) {
+	s.mux.mu.Lock()
+	defer s.mux.mu.Unlock()
+	s.lose(err)
+}
+
+// lose is MarkLost with Mux.mu held.
+func (s *Session) lose(err *driver.Error) {
+	if s.lostErr == nil {
+		s.lostErr = err
+		close(s.lost)
+	}
+	delete(s.mux.mu.sessions, s.id)
+	for c := range s.calls {
+		c.settle(response{err: s.lostErr})
+	}
+}
+
+// register makes new streams attach s, and has silent ones left soon enough for its
+// lease. It requires Mux.mu.
+func (s *Session) register() {
+	m := s.mux
+	m.mu.sessions[s.id] = s
+	if m.mu.minTTL == 0 || s.ttl < m.mu.minTTL {
+		m.mu.minTTL = s.ttl
+		if st := m.mu.current; st != nil && st.timerSet {
+			st.setSilenceTimer() // it was set for a longer lease
+		}
+	}
+}
+
+// forgetIfDone stops attaching a session that its owner has ended, once all its calls
+// are settled. It requires Mux.mu.
+func (s *Session) forgetIfDone() {
+	if s.ending && len(s.calls) == 0 {
+		delete(s.mux.mu.sessions, s.id)
+	}
+}
+
+// HolderOf returns the session that holds a grant with the token, or nil.
+func (m *Mux) HolderOf(t fence.Token) *Session {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.mu.sessions {
+		for _, held := range s.held {
+			if held == t {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+// do makes one call of the session.
+func (s *Session) do(ctx context.Context, kind callKind, frame *holdfastv1.ClientFrame) response {
+	c := newCall(kind, s, frame)
+	if r := asyncdriver.LateOf(ctx); r != nil {
+		c.late = func(res response) func() {
+			if res.err != nil {
+				return func() { r.Late(driver.Grant{}, driver.Pulse{}, res.err) }
+			}
+			return func() { r.Late(driver.Grant{}, wire.FromKeepAlive(res.keepalive), nil) }
+		}
+	}
+	res := s.mux.do(ctx, c)
+	s.mux.mu.Lock()
+	defer s.mux.mu.Unlock()
+	s.forgetIfDone()
+	return res
+}
+
+// Keepalive implements [driver.Session]. It shares a frame with the client's other
+// sessions that are due at the same moment.
+func (s *Session) Keepalive(ctx context.Context) (driver.Pulse, error) {
+	res := s.do(ctx, callKeepalive, nil)
+	if res.err != nil {
+		return driver.Pulse{}, res.err
+	}
+	return wire.FromKeepAlive(res.keepalive), nil
+}
+
+// OnNewLeader implements [driver.Prompter]. The stream's reader calls f after each new
+// attachment, which may be to a leader that has not heard from the session.
+func (s *Session) OnNewLeader(f func()) {
+	s.mux.mu.Lock()
+	defer s.mux.mu.Unlock()
+	s.onAttach = f
+}
+
+// Cancel implements [driver.Session].
+func (s *Session) Cancel(ctx context.Context, id driver.RequestID) error {
+	res := s.do(ctx, callSession, &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Cancel{
+		Cancel: &holdfastv1.CancelRequest{Session: s.streamRef, Request: &holdfastv1.RequestID{Lane: id.Lane, N: id.N}},
+	}})
+	return unlessLost(res.err)
+}
+
+// End implements [driver.Session]. Whatever its outcome, the session is no longer kept
+// alive, so that it expires if the request does not arrive.
+func (s *Session) End(ctx context.Context) error {
+	s.mux.mu.Lock()
+	s.ending = true
+	s.mux.mu.Unlock()
+	res := s.do(ctx, callSession, endFrame(s.id))
+	if err := unlessLost(res.err); err != nil {
+		return err
+	}
+	s.MarkLost(endedByOwner())
+	return nil
+}
+
+func endedByOwner() *driver.Error {
+	return &driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the session was ended by its owner"}
+}
+
+// unlessLost treats the loss of the session as the success of a release, cancel or end: a
+// lost session holds nothing and waits for nothing.
+func unlessLost(e *driver.Error) error {
+	if e == nil || e.Kind == driver.SessionLost {
+		return nil
+	}
+	return e
+}
+
+func attachFrame(s *Session) *holdfastv1.ClientFrame {
+	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Attach{Attach: &holdfastv1.AttachRequest{
+		Session: s.Ref(), Instance: s.mux.instance[:], Number: s.attachments,
+	}}}
+}
+
+func endFrame(id uint64) *holdfastv1.ClientFrame {
+	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_End{End: &holdfastv1.EndSessionRequest{
+		Session: &holdfastv1.SessionRef{Id: id},
+	}}}
+}
