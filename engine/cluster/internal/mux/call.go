@@ -3,6 +3,7 @@ package mux
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,177 +11,98 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
+	"holdfast/internal/client/asyncdriver"
+	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
 
-// callKind says how the stream treats a call.
 type callKind uint8
 
 const (
-	callOpen      callKind = iota + 1 // starts a session, and attaches the stream to it
-	callAttach                        // the stream's own: attaches to a session again
-	callKeepalive                     // has no frame of its own, see beat
-	callSession                       // any other call of a session
-	callProbe                         // the stream's own: checks that the server still answers
+	callOpen callKind = iota + 1 // also attaches the stream to the new session
+	callAcquire
+	callRelease
+	callCancel
+	callEnd
+	callKeepalive // has no frame of its own; see [Stream.takeKeepalives]
+	callAttach    // sent by a stream itself, without a caller
+	callProbe     // likewise
 )
 
-// A call is one request that has no final answer yet. It outlives streams: the
-// link sends it on each new one until it is settled. All fields below frame
-// are guarded by Mux.mu.
+// A call is the one record of a request: its frame, its progress, and its caller's
+// result. It needs no goroutine, and outlives streams: each new stream sends it again
+// until it is settled. A response finds it only by the frame ID in [Stream.sent].
 type call struct {
-	kind  callKind
-	sess  *Session                // nil for an open
-	frame *holdfastv1.ClientFrame // the body; the stream adds its own frame ID. nil for a keepalive
-	id    driver.RequestID        // of an acquire; N is 0 for all others
-	// queued is called when the server says that the acquire waits; or nil.
-	queued func()
+	mux      *Mux
+	kind     callKind
+	sess     *Session               // nil if the request belongs to no Session
+	frame    holdfastv1.ClientFrame // only the body; each stream adds a frame ID
+	id       driver.RequestID       // of an acquire; N is 0 for all others
+	grantID  string                 // of a release
+	queued   func()                 // called when the server queues the acquire; may be nil
+	receiver asyncdriver.Receiver
 
-	seq uint64 // order of start, kept when calls are sent again
-	// sent counts the streams that the call was handed to. 0: no server can
-	// have seen it.
-	sent int
-	// settled: answered, or given up by everybody. It is not sent again.
-	settled bool
-	// callers wait for the final answer. There are several if a request was
-	// asked for again while it was under way.
-	callers []caller
-	// late, if not nil, takes an answer that comes after the callers have given up. It
-	// returns what to call once Mux.mu is free.
+	// The remaining fields are guarded by Mux.mu.
+
+	seq     uint64 // order of start, which resending keeps
+	sent    int    // streams that the request was handed to; if 0, no server has seen it
+	settled bool   // answered, or abandoned by all its waiters
+	// waiters are the calls that take this request's response: the call itself, and any
+	// that repeated the request while it was unsettled.
+	waiters []*call
+	self    [1]*call // backs waiters
+	// late, if not nil, takes a response that arrives after all waiters have given up. It
+	// returns what to call once Mux.mu is released.
 	late func(response) (notify func())
+
+	awaited *call  // the call among whose waiters this one is; nil once it has a result
+	result  result // set once, before the receiver is notified
 }
 
-// A caller gets the final answer once, with Mux.mu held.
-type caller interface{ deliver(response) }
-
-// blockedCaller is a caller that waits on a channel of capacity 1.
-type blockedCaller chan response
-
-func (c blockedCaller) deliver(a response) { c <- a }
-
-func newCall(kind callKind, s *Session, frame *holdfastv1.ClientFrame) *call {
-	return &call{kind: kind, sess: s, frame: frame}
-}
-
-// An answer is final: an error, or what the server sent.
+// A response settles a request. It holds an error, or what the server sent.
 type response struct {
 	err       *driver.Error
-	frame     *holdfastv1.ServerFrame       // nil for a keepalive
+	frame     *holdfastv1.ServerFrame // may be reused once Mux.mu is released
+	keepalive *holdfastv1.KeepAliveResponse
+	stream    *Stream // whose reader is handling it; nil on any other goroutine
+}
+
+// A result is a response as the caller sees it.
+type result struct {
+	err       *driver.Error
+	grant     driver.Grant                  // acquired or released
 	keepalive *holdfastv1.KeepAliveResponse // of a keepalive
-	stream    *Stream                       // that brought it
+	session   *Session                      // of an open
 }
 
-// settle gives c its final answer. It requires Mux.mu.
-func (c *call) settle(a response) {
-	if c.settled {
-		return
+// failure avoids a non-nil error that holds a nil pointer.
+func (r *result) failure() error {
+	if r.err == nil {
+		return nil
 	}
-	c.end()
-	c.late = nil
-	for _, to := range c.callers {
-		to.deliver(a)
-	}
-	c.callers = nil
+	return r.err
 }
 
-// settleLate hands on the answer to a call that is settled. It requires Mux.mu.
-func (c *call) settleLate(a response) {
-	if c.late != nil {
-		a.stream.callbacks = append(a.stream.callbacks, c.late(a))
-		c.late = nil
-	}
-}
-
-// drop takes one caller out. It requires Mux.mu.
-func (c *call) drop(who caller) {
-	c.callers = slices.DeleteFunc(c.callers, func(o caller) bool { return o == who })
-	if len(c.callers) == 0 {
-		c.end()
-	}
-}
-
-func (c *call) end() {
-	c.settled = true
-	if c.sess != nil {
-		delete(c.sess.calls, c)
-	}
-	if c.id.N > 0 {
-		delete(c.sess.acquires, c.id)
-	}
-}
-
-// size returns an upper bound on the encoded size of the call's frame.
-func (c *call) size() int {
-	const numbers = 120
-	if m := c.frame.GetAcquire(); m != nil || c.frame.GetRelease() != nil {
-		return numbers + len(m.GetLock()) + len(m.GetValue())
-	}
-	return proto.Size(c.frame)
-}
-
-func (m *Mux) settleClosed(c *call) {
-	delete(m.mu.opens, c)
-	c.settle(response{err: &driver.Error{Kind: driver.Unavailable, Outcome: outcomeOf(c), Err: ErrClosed}})
-}
-
-// outcomeOf says what may have become of a call without an answer. Mux.mu is
-// held.
-func outcomeOf(c *call) driver.Outcome {
-	if c.sent == 0 {
-		return driver.No
-	}
-	return driver.Unknown
-}
-
-// do starts c, or joins the same request if it is under way, and waits for the
-// final answer, or until ctx ends.
-func (m *Mux) do(ctx context.Context, c *call) response {
-	if err := ctx.Err(); err != nil {
-		return response{err: &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: err}}
-	}
-	me := make(blockedCaller, 1)
-	m.mu.Lock()
-	c, err := m.start(c, me)
-	m.mu.Unlock()
-	if err != nil {
-		return response{err: err}
-	}
-	select {
-	case a := <-me:
-		return a
-	case <-ctx.Done():
-	}
-	cause := ctx.Err()
+// start sends c, or fails it with err if that is not nil. r is notified of the result.
+func (c *call) start(r asyncdriver.Receiver, err *driver.Error) {
+	m := c.mux
+	c.receiver = r
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(me) > 0 {
-		return <-me
-	}
-	return m.giveUp(c, me, cause)
-}
-
-// start registers c for a caller and hands it to the current stream, if there
-// is one. It returns the call that the caller waits for. It requires Mux.mu.
-func (m *Mux) start(c *call, me caller) (*call, *driver.Error) {
-	if m.mu.closed {
-		return nil, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: ErrClosed}
-	}
-	if c.sess != nil && c.sess.lostErr != nil {
-		return nil, c.sess.lostErr
-	}
-	if c.kind == callKeepalive && c.sess.ending {
-		return nil, endedByOwner()
+	if err = cmp.Or(err, c.refusal()); err != nil {
+		c.finish(response{err: err})
+		return
 	}
 	if c.id.N > 0 {
 		if same := c.sess.acquires[c.id]; same != nil {
-			same.callers = append(same.callers, me)
-			return same, nil
+			c.awaited, same.waiters = same, append(same.waiters, c)
+			return
 		}
 		c.sess.acquires[c.id] = c
 	}
 	m.mu.seq++
-	c.seq = m.mu.seq
-	c.callers = append(c.callers, me)
-	if c.sess == nil {
+	c.seq, c.awaited, c.waiters = m.mu.seq, c, append(c.self[:0], c)
+	if c.kind == callOpen {
 		m.mu.opens[c] = struct{}{}
 	} else {
 		c.sess.calls[c] = struct{}{}
@@ -189,23 +111,156 @@ func (m *Mux) start(c *call, me caller) (*call, *driver.Error) {
 	if m.mu.current != nil {
 		m.mu.current.offer(c)
 	}
-	return c, nil
 }
 
-// giveUp ends one caller's wait for c, with the error of its context. It requires Mux.mu.
-func (m *Mux) giveUp(c *call, me caller, cause error) response {
-	c.drop(me)
-	if c.settled {
-		delete(m.mu.opens, c)
-	}
-	e := &driver.Error{Kind: driver.Unavailable, Outcome: outcomeOf(c)}
+// refusal returns why c cannot be started, or nil. It requires Mux.mu.
+func (c *call) refusal() *driver.Error {
 	switch {
-	case m.mu.current == nil || m.leaderless():
-		e.Err = m.unreachable(cause)
-	default:
-		e.Err = fmt.Errorf("no answer yet: %w", cause)
+	case c.mux.mu.closed:
+		return NotSent(ErrClosed)
+	case c.sess != nil && c.sess.lostErr != nil:
+		return c.sess.lostErr
+	case c.kind == callKeepalive && c.sess.ending:
+		return endedByOwner()
 	}
-	return response{err: e}
+	return nil
+}
+
+// wait is the blocking form of start. It aborts c when ctx ends.
+func (c *call) wait(ctx context.Context, err *driver.Error) *result {
+	if err == nil && ctx.Err() != nil {
+		err = NotSent(ctx.Err())
+	}
+	done := make(doneChan)
+	c.start(done, err)
+	select {
+	case <-done:
+	case <-ctx.Done():
+		c.Abort(ctx.Err())
+	}
+	return &c.result
+}
+
+type doneChan chan struct{}
+
+func (d doneChan) Done(driver.Grant, error) { close(d) }
+
+// Abort implements [asyncdriver.Call]. The request goes on if it has other waiters.
+func (c *call) Abort(cause error) {
+	m := c.mux
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	req := c.awaited
+	if req == nil {
+		return
+	}
+	if r, ok := c.receiver.(asyncdriver.LateReceiver); ok && errors.Is(cause, context.DeadlineExceeded) {
+		req.late = c.lateTo(r)
+	}
+	if req.waiters = slices.DeleteFunc(req.waiters, func(w *call) bool { return w == c }); len(req.waiters) == 0 {
+		req.retire()
+	}
+	if m.mu.current == nil || m.leaderless() {
+		cause = m.unreachable(cause)
+	} else {
+		cause = fmt.Errorf("no answer yet: %w", cause)
+	}
+	c.finish(response{err: req.unanswered(cause)})
+}
+
+// unanswered returns the error of a request that ends without a response. It and the
+// methods below it require Mux.mu.
+func (c *call) unanswered(cause error) *driver.Error {
+	if c.sent == 0 {
+		return NotSent(cause)
+	}
+	return &driver.Error{Kind: driver.Unavailable, Outcome: driver.Unknown, Err: cause}
+}
+
+// settle gives the request's response to its waiters, unless it is settled already.
+func (c *call) settle(res response) {
+	if c.settled {
+		return
+	}
+	c.retire()
+	c.late = nil
+	for _, w := range c.waiters {
+		w.finish(res)
+	}
+	c.waiters = nil
+}
+
+// settleLate passes on the response to a request that is settled already.
+func (c *call) settleLate(res response) {
+	if c.late != nil {
+		res.stream.callbacks = append(res.stream.callbacks, c.late(res))
+		c.late = nil
+	}
+}
+
+// lateTo returns a value for call.late that passes c's result to r.
+func (c *call) lateTo(r asyncdriver.LateReceiver) func(response) func() {
+	return func(res response) func() {
+		out := c.interpret(res)
+		return func() { r.Late(out.grant, wire.FromKeepAlive(out.keepalive), out.failure()) }
+	}
+}
+
+// retire keeps the request from being sent again.
+func (c *call) retire() {
+	c.settled = true
+	switch {
+	case c.kind == callOpen:
+		delete(c.mux.mu.opens, c)
+	case c.sess != nil:
+		delete(c.sess.calls, c)
+	}
+	if c.id.N > 0 {
+		delete(c.sess.acquires, c.id)
+	}
+}
+
+// finish records the caller's result. The receiver is notified without Mux.mu, by the
+// stream's reader or else by a new goroutine.
+func (c *call) finish(res response) {
+	c.awaited, c.result = nil, c.interpret(res)
+	if c.sess != nil {
+		c.sess.forgetIfDone()
+	}
+	st := res.stream
+	if st == nil {
+		go c.notify()
+		return
+	}
+	st.finished = append(st.finished, c)
+	if c.kind == callAcquire || c.kind == callRelease {
+		st.expected++
+	}
+}
+
+// interpret turns a response into c's result, and notes what the session holds.
+func (c *call) interpret(res response) result {
+	switch {
+	case c.kind == callAcquire:
+		return c.acquired(res)
+	case c.kind == callRelease:
+		return c.released(res)
+	case c.kind == callOpen && res.err == nil:
+		return c.opened(res)
+	}
+	return result{err: res.err, keepalive: res.keepalive}
+}
+
+// notify must be called without Mux.mu.
+func (c *call) notify() { c.receiver.Done(c.result.grant, c.result.failure()) }
+
+// size returns an upper bound on the encoded size of the call's frame.
+func (c *call) size() int {
+	const numbers = 120
+	if m := c.frame.GetAcquire(); m != nil || c.kind == callRelease {
+		return numbers + len(m.GetLock()) + len(m.GetValue())
+	}
+	return proto.Size(&c.frame)
 }
 
 // inOrder returns the calls in the order in which they were started.

@@ -13,13 +13,6 @@ import (
 // EngineName names this engine in errors and extensions.
 const EngineName = "cluster"
 
-// An Extension carries this engine's acquire options through a portable locker.
-type Extension interface {
-	driver.Extension
-	// Apply sets the options in a request.
-	Apply(*holdfastv1.AcquireRequest)
-}
-
 // Engine returns a driver that opens sessions on m. Closing it leaves m open, because
 // several lockers may share m.
 func (m *Mux) Engine() driver.Fenced { return engine{m} }
@@ -42,30 +35,29 @@ func (e engine) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessio
 func (m *Mux) Open(ctx context.Context, req driver.OpenRequest) (*Session, *driver.Error) {
 	var secret wire.Secret
 	_, _ = rand.Read(secret[:]) // never fails
-	c := newCall(callOpen, nil, &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Open{Open: &holdfastv1.OpenSessionRequest{
+	c := &call{mux: m, kind: callOpen}
+	c.frame.Body = &holdfastv1.ClientFrame_Open{Open: &holdfastv1.OpenSessionRequest{
 		Secret: secret.String(), TtlMs: wire.MillisUp(req.TTL),
 		Label: req.Label, Host: req.Host, Instance: m.instance[:],
-	}}})
-	res := m.do(ctx, c)
-	if res.err != nil {
-		return nil, res.err
-	}
+	}}
+	out := c.wait(ctx, nil)
+	return out.session, out.err
+}
+
+// opened interprets the successful response to an open. It requires Mux.mu.
+func (c *call) opened(res response) result {
 	r := res.frame.GetOpen()
 	if r.GetSessionId() == 0 || r.GetTtlMs() == 0 {
-		return nil, &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("open session: invalid response: session %d, TTL %d ms", r.GetSessionId(), r.GetTtlMs())}
+		return result{err: &driver.Error{Kind: driver.Internal, Err: fmt.Errorf("open session: invalid response: session %d, TTL %d ms", r.GetSessionId(), r.GetTtlMs())}}
 	}
-	s := newSession(m, r.GetSessionId(), secret, wire.FromMillis(r.GetTtlMs()))
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	s := newSession(c.mux, r.GetSessionId(), c.frame.GetOpen().GetSecret(), wire.FromMillis(r.GetTtlMs()))
 	s.register()
-	if st := m.mu.current; st != nil {
-		// The stream that opened the session is attached to it. But if the request was
-		// also sent on earlier streams, one of those may have taken the attachment.
-		if st == res.stream && c.sent == 1 {
-			s.attached = st
-		} else {
-			st.attach(s)
-		}
+	// The stream that opened the session is attached to it. But if the request was also
+	// sent on earlier streams, one of those may have taken the attachment.
+	if c.sent == 1 {
+		s.attached = res.stream
+	} else {
+		res.stream.attach(s)
 	}
-	return s, nil
+	return result{session: s}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"holdfast/driver"
 )
 
 // lockingContext ends at its first Done, and fails if it is used under Mux.mu.
@@ -29,7 +31,7 @@ func (c lockingContext) Err() error {
 }
 
 // A grant's context takes the locker's lock, under which the locker takes Mux.mu.
-func TestContextIsNotUsedUnderTheLinkLock(t *testing.T) {
+func TestContextIsNotUsedUnderTheMutex(t *testing.T) {
 	m := New(Config{})
 	ending := func() context.Context {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -38,7 +40,7 @@ func TestContextIsNotUsedUnderTheLinkLock(t *testing.T) {
 	if _, err := m.Stream(ending(), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("waiting for a stream: %v", err)
 	}
-	if a := m.do(ending(), newCall(callOpen, nil, nil)); !errors.Is(a.err, context.Canceled) {
-		t.Errorf("waiting for an answer: %v", a.err)
+	if _, err := m.Open(ending(), driver.OpenRequest{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("waiting for an answer: %v", err)
 	}
 }

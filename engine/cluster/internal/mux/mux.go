@@ -151,11 +151,11 @@ func (m *Mux) Close() {
 	m.mu.Lock()
 	m.mu.closed = true
 	for c := range m.mu.opens {
-		m.settleClosed(c)
+		c.settle(response{err: c.unanswered(ErrClosed)})
 	}
 	for _, s := range m.mu.sessions {
 		for c := range s.calls {
-			m.settleClosed(c)
+			c.settle(response{err: c.unanswered(ErrClosed)})
 		}
 	}
 	m.mu.Unlock()

@@ -222,7 +222,7 @@ func TestSameRequestAskedTwiceIsOneCall(t *testing.T) {
 	testwait.Until(t, "three callers", func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return len(s.acquires[driver.RequestID{Lane: 0, N: 1}].callers) == 3
+		return len(s.acquires[driver.RequestID{Lane: 0, N: 1}].waiters) == 3
 	})
 	cancel()
 	if err := <-gone; !isUnknown(err) {

@@ -27,7 +27,7 @@ func (st *Stream) receive(res *holdfastv1.SessionResponse) {
 	m := st.mux
 	m.mu.Lock()
 	st.quietSince = time.Now()
-	st.finished = make([]*lockCall, 0, len(res.GetFrames()))
+	st.finished = make([]*call, 0, len(res.GetFrames()))
 	for _, f := range res.GetFrames() {
 		if m.mu.current != st {
 			break // the next stream resends the requests and gets the responses
@@ -39,7 +39,6 @@ func (st *Stream) receive(res *holdfastv1.SessionResponse) {
 	}
 	finished, callbacks := st.finished, st.callbacks
 	st.finished, st.callbacks = nil, nil
-	st.expected += len(finished)
 	m.mu.Unlock()
 	for _, c := range finished {
 		c.notify()
@@ -103,9 +102,8 @@ func (st *Stream) handleResponse(p *pending, f *holdfastv1.ServerFrame, e *drive
 		st.resume(c.sess)
 	case c.kind == callOpen && c.settled:
 		// The opener has given up. End the session, or it would stay until its TTL.
-		st.push(newCall(callSession, nil, endFrame(f.GetOpen().GetSessionId())))
+		st.push(&call{mux: st.mux, kind: callEnd, frame: holdfastv1.ClientFrame{Body: endBody(f.GetOpen().GetSessionId())}})
 	default:
-		delete(st.mux.mu.opens, c)
 		c.settle(response{frame: f, stream: st})
 	}
 }
@@ -126,7 +124,7 @@ func (st *Stream) handleError(p *pending, e *driver.Error) {
 	case p.keepalives != nil:
 		for _, calls := range p.keepalives {
 			for _, c := range calls {
-				c.settle(response{err: e})
+				c.settle(response{err: e, stream: st})
 			}
 		}
 	case e.Kind == driver.SessionLost && c.sess != nil:
@@ -141,7 +139,6 @@ func (st *Stream) handleError(p *pending, e *driver.Error) {
 	case e.Kind == driver.Denied && m.rotation.enabled:
 		m.denied(st, c, e)
 	default:
-		delete(m.mu.opens, c)
 		c.settle(response{err: e, stream: st})
 	}
 }
@@ -178,11 +175,11 @@ func (st *Stream) handleKeepalives(id uint64, p *pending, res *holdfastv1.KeepAl
 		for _, c := range calls {
 			switch {
 			case e != nil:
-				c.settle(response{err: e})
+				c.settle(response{err: e, stream: st})
 			case c.settled:
 				c.settleLate(response{keepalive: one.GetAlive(), stream: st})
 			default:
-				c.settle(response{keepalive: one.GetAlive()})
+				c.settle(response{keepalive: one.GetAlive(), stream: st})
 			}
 		}
 		delete(p.keepalives, one.GetSessionId())

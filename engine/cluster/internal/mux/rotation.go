@@ -88,7 +88,6 @@ func (m *Mux) denied(st *Stream, c *call, e *driver.Error) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if m.mu.current == st { // else the call is sent again anyway
-				delete(m.mu.opens, c)
 				c.settle(response{err: e})
 			}
 		}

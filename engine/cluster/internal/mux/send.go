@@ -86,7 +86,11 @@ func (st *Stream) attach(s *Session) {
 	}
 	s.attaching = st
 	s.attachments++
-	st.push(newCall(callAttach, s, attachFrame(s)))
+	c := s.newCall(callAttach)
+	c.frame.Body = &holdfastv1.ClientFrame_Attach{Attach: &holdfastv1.AttachRequest{
+		Session: s.Ref(), Instance: st.mux.instance[:], Number: s.attachments,
+	}}
+	st.push(c)
 }
 
 // resume continues s after its attachment succeeded. A keepalive goes first, because a
@@ -163,8 +167,9 @@ func (st *Stream) take() *holdfastv1.SessionRequest {
 		if c.id.N > 0 {
 			c.sess.highestSent[c.id.Lane] = max(c.sess.highestSent[c.id.Lane], c.id.N)
 		}
-		st.addFrame(&pending{call: c}, c.frame)
-		if size += c.size(); c.kind == callSession {
+		st.addFrame(&pending{call: c}, &c.frame)
+		size += c.size()
+		if c.kind != callOpen && c.kind != callAttach && c.kind != callProbe {
 			st.upgrade.countCall()
 		}
 	}
@@ -204,13 +209,13 @@ func (st *Stream) takeKeepalives() {
 			ids = append(ids, s.id)
 		}
 		if len(ids) > 0 {
-			st.addFrame(p, keepalivesFrame(ids))
+			st.addFrame(p, &holdfastv1.ClientFrame{Body: keepalivesBody(ids)})
 		}
 	}
 }
 
-func keepalivesFrame(sessions []uint64) *holdfastv1.ClientFrame {
-	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_KeepAlives{KeepAlives: &holdfastv1.KeepAlivesRequest{SessionIds: sessions}}}
+func keepalivesBody(sessions []uint64) *holdfastv1.ClientFrame_KeepAlives {
+	return &holdfastv1.ClientFrame_KeepAlives{KeepAlives: &holdfastv1.KeepAlivesRequest{SessionIds: sessions}}
 }
 
 // addFrame adds a body to the message under a new frame ID, and notes what waits for its

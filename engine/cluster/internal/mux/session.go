@@ -16,7 +16,7 @@ import (
 type Session struct {
 	mux       *Mux
 	id        uint64
-	secret    wire.Secret
+	secret    string
 	ttl       time.Duration
 	streamRef *holdfastv1.SessionRef // names the session on an attached stream
 	lost      chan struct{}          // closed when lostErr is set
@@ -39,7 +39,7 @@ type Session struct {
 	dueOn       *Stream // whose next keepalive batch includes the session
 }
 
-func newSession(m *Mux, id uint64, secret wire.Secret, ttl time.Duration) *Session {
+func newSession(m *Mux, id uint64, secret string, ttl time.Duration) *Session {
 	return &Session{
 		mux: m, id: id, secret: secret, ttl: ttl, streamRef: &holdfastv1.SessionRef{Id: id}, lost: make(chan struct{}),
 		calls: make(map[*call]struct{}), acquires: make(map[driver.RequestID]*call),
@@ -49,7 +49,7 @@ func newSession(m *Mux, id uint64, secret wire.Secret, ttl time.Duration) *Sessi
 
 // Ref returns the session's ID and secret, for calls that do not use the stream.
 func (s *Session) Ref() *holdfastv1.SessionRef {
-	return &holdfastv1.SessionRef{Id: s.id, Secret: s.secret.String()}
+	return &holdfastv1.SessionRef{Id: s.id, Secret: s.secret}
 }
 
 // TTL returns the TTL that the service granted.
@@ -112,32 +112,22 @@ func (m *Mux) HolderOf(t fence.Token) *Session {
 	return nil
 }
 
-// do makes one call of the session.
-func (s *Session) do(ctx context.Context, kind callKind, frame *holdfastv1.ClientFrame) response {
-	c := newCall(kind, s, frame)
+func (s *Session) newCall(kind callKind) *call { return &call{mux: s.mux, kind: kind, sess: s} }
+
+// do waits for c. A response that arrives after ctx has ended goes to the late receiver
+// of ctx, if it has one.
+func (s *Session) do(ctx context.Context, c *call) *result {
 	if r := asyncdriver.LateOf(ctx); r != nil {
-		c.late = func(res response) func() {
-			if res.err != nil {
-				return func() { r.Late(driver.Grant{}, driver.Pulse{}, res.err) }
-			}
-			return func() { r.Late(driver.Grant{}, wire.FromKeepAlive(res.keepalive), nil) }
-		}
+		c.late = c.lateTo(r)
 	}
-	res := s.mux.do(ctx, c)
-	s.mux.mu.Lock()
-	defer s.mux.mu.Unlock()
-	s.forgetIfDone()
-	return res
+	return c.wait(ctx, nil)
 }
 
 // Keepalive implements [driver.Session]. It shares a frame with the client's other
 // sessions that are due at the same moment.
 func (s *Session) Keepalive(ctx context.Context) (driver.Pulse, error) {
-	res := s.do(ctx, callKeepalive, nil)
-	if res.err != nil {
-		return driver.Pulse{}, res.err
-	}
-	return wire.FromKeepAlive(res.keepalive), nil
+	out := s.do(ctx, s.newCall(callKeepalive))
+	return wire.FromKeepAlive(out.keepalive), out.failure()
 }
 
 // OnNewLeader implements [driver.Prompter]. The stream's reader calls f after each new
@@ -150,10 +140,11 @@ func (s *Session) OnNewLeader(f func()) {
 
 // Cancel implements [driver.Session].
 func (s *Session) Cancel(ctx context.Context, id driver.RequestID) error {
-	res := s.do(ctx, callSession, &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Cancel{
-		Cancel: &holdfastv1.CancelRequest{Session: s.streamRef, Request: &holdfastv1.RequestID{Lane: id.Lane, N: id.N}},
-	}})
-	return unlessLost(res.err)
+	c := s.newCall(callCancel)
+	c.frame.Body = &holdfastv1.ClientFrame_Cancel{Cancel: &holdfastv1.CancelRequest{
+		Session: s.streamRef, Request: &holdfastv1.RequestID{Lane: id.Lane, N: id.N},
+	}}
+	return unlessLost(s.do(ctx, c).err)
 }
 
 // End implements [driver.Session]. Whatever its outcome, the session is no longer kept
@@ -162,8 +153,9 @@ func (s *Session) End(ctx context.Context) error {
 	s.mux.mu.Lock()
 	s.ending = true
 	s.mux.mu.Unlock()
-	res := s.do(ctx, callSession, endFrame(s.id))
-	if err := unlessLost(res.err); err != nil {
+	c := s.newCall(callEnd)
+	c.frame.Body = endBody(s.id)
+	if err := unlessLost(s.do(ctx, c).err); err != nil {
 		return err
 	}
 	s.MarkLost(endedByOwner())
@@ -183,14 +175,6 @@ func unlessLost(e *driver.Error) error {
 	return e
 }
 
-func attachFrame(s *Session) *holdfastv1.ClientFrame {
-	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Attach{Attach: &holdfastv1.AttachRequest{
-		Session: s.Ref(), Instance: s.mux.instance[:], Number: s.attachments,
-	}}}
-}
-
-func endFrame(id uint64) *holdfastv1.ClientFrame {
-	return &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_End{End: &holdfastv1.EndSessionRequest{
-		Session: &holdfastv1.SessionRef{Id: id},
-	}}}
+func endBody(session uint64) *holdfastv1.ClientFrame_End {
+	return &holdfastv1.ClientFrame_End{End: &holdfastv1.EndSessionRequest{Session: &holdfastv1.SessionRef{Id: session}}}
 }

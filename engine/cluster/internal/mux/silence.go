@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster/internal/dial"
+	"holdfast/wire/holdfastv1"
 )
 
 // A frozen server or a path that swallows data closes no connection. So a stream is left
@@ -182,7 +183,9 @@ func (st *Stream) probeStall() {
 }
 
 // pushProbe queues a keepalive for no session, which every release of the server answers.
-func (st *Stream) pushProbe() { st.push(newCall(callProbe, nil, keepalivesFrame(nil))) }
+func (st *Stream) pushProbe() {
+	st.push(&call{mux: st.mux, kind: callProbe, frame: holdfastv1.ClientFrame{Body: keepalivesBody(nil)}})
+}
 
 // Monitor has the server probed until done is called, for a watch or unary call that
 // waits on the stream's connection.

@@ -43,8 +43,8 @@ type Stream struct {
 	lastID   uint64
 	expected int // estimate of the answered callers that will call again at once
 
-	finished  []*lockCall // to be notified once Mux.mu is released
-	callbacks []func()    // to be called after that
+	finished  []*call  // to be notified once Mux.mu is released
+	callbacks []func() // to be called after that
 
 	report   dial.Report // how the stream has fared, and why it was left
 	graceful bool        // it was left although its connection works
