@@ -2,9 +2,7 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"io"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -31,67 +29,48 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 	search, cancel := context.WithTimeout(ctx, defaultDeadline)
 	defer cancel()
 	var (
-		not  *mux.Stream
-		last *driver.Error
+		last  *driver.Error // of the service
+		local error         // of w or ctx
 	)
-	for {
-		st, err := c.mux.Stream(search, not)
-		if err != nil {
-			e := wire.FromError(err)
-			if last != nil {
-				e.Err = last
-			}
-			return withSentinel(e)
+	noServer := c.mux.Retry(search, func(st *mux.Stream) (bool, *driver.Error) {
+		end, ok := st.Conn.Begin()
+		if !ok {
+			return true, nil
 		}
-		began, err := copyBackup(ctx, st, w, o)
-		if err == nil {
-			return nil
+		defer end()
+		var began bool
+		began, last, local = copyBackup(ctx, st.Conn.RPC, w, o)
+		if last == nil || began || last.Kind == driver.Unavailable && search.Err() != nil {
+			return false, nil
 		}
-		e := wire.FromError(err)
-		var local *writeError
-		switch {
-		case errors.As(err, &local):
-			return local.err
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case !began && e.Kind == driver.Denied && c.mux.Rotate(search, st, time.Now()):
-		case began || e.Kind != driver.Unavailable || search.Err() != nil:
-			return withSentinel(e)
-		}
-		// Nothing came: another server may lead, or have a line.
-		c.mux.Unavailable(st, e)
-		not, last = st, e
+		return true, last // nothing was written, so another server can start again
+	})
+	if e := causedBy(noServer, last); e != nil {
+		return withSentinel(e)
 	}
+	return local
 }
 
-var errLeft = errors.New("connection closed before the call started")
-
-// writeError is an error of the caller's own writer.
-type writeError struct{ err error }
-
-func (e *writeError) Error() string { return e.err.Error() }
-
-// copyBackup copies one stream; began reports whether anything was written.
-func copyBackup(ctx context.Context, st *mux.Stream, w io.Writer, o BackupOptions) (began bool, err error) {
-	end, ok := st.Conn.Begin()
-	if !ok {
-		return false, &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: errLeft}
-	}
-	defer end()
-	ctx, cancel := context.WithCancel(ctx)
+// copyBackup copies one server's backup to w. began reports whether anything was written.
+// At most one of the errors is not nil: the service's, or that of w or ctx.
+func copyBackup(ctx context.Context, rpc clients, w io.Writer, o BackupOptions) (began bool, remote *driver.Error, local error) {
+	call, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := st.Conn.RPC.Backup(ctx, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By, MaxVersion: backupVersion}))
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = s.Close() }()
-	for s.Receive() {
-		began = true
-		if _, err := w.Write(s.Msg().GetData()); err != nil {
-			return true, &writeError{err}
+	s, err := rpc.Backup(call, connect.NewRequest(&holdfastv1.BackupRequest{Stale: o.Stale, By: o.By, MaxVersion: backupVersion}))
+	if err == nil {
+		defer func() { _ = s.Close() }()
+		for s.Receive() {
+			began = true
+			if _, err := w.Write(s.Msg().GetData()); err != nil {
+				return true, nil, err
+			}
 		}
+		err = s.Err()
 	}
-	return began, s.Err()
+	if err != nil && ctx.Err() != nil {
+		return began, nil, ctx.Err()
+	}
+	return began, wire.FromError(err), nil
 }
 
 // backupVersion is the newest cluster version that this release can decode.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
-
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/wire"
@@ -106,30 +104,29 @@ func (s *ClusterStatus) member(id uint64) Member {
 	return Member{ID: id}
 }
 
-// leaderStatus is the cluster as its leader sees it. It moves the line there.
+// leaderStatus returns the cluster as its leader sees it. It moves the connection there.
 func (c *Client) leaderStatus(ctx context.Context) (*ClusterStatus, error) {
-	var not *mux.Stream
-	for {
-		st, err := c.mux.Stream(ctx, not)
-		if err != nil {
-			return nil, withSentinel(wire.FromError(err))
+	var (
+		s *ClusterStatus
+		e *driver.Error
+	)
+	noServer := c.mux.Retry(ctx, func(st *mux.Stream) (bool, *driver.Error) {
+		var r *holdfastv1.ClusterStatusResponse
+		if r, e = callOnce(ctx, st, clients.ClusterStatus, &holdfastv1.ClusterStatusRequest{}); e != nil {
+			if ctx.Err() != nil {
+				return false, nil
+			}
+			return true, e
 		}
-		try, cancel := context.WithTimeout(ctx, mux.MaxSilence)
-		r, err := st.Conn.RPC.ClusterStatus(try, connect.NewRequest(&holdfastv1.ClusterStatusRequest{}))
-		cancel()
-		e := wire.FromError(err)
-		switch {
-		case err == nil && r.Msg.GetLeaderId() != 0 && r.Msg.GetLeaderId() == r.Msg.GetNodeId():
-			return statusOf(st.Conn.Addr, r.Msg), nil
-		case err == nil:
-			s := statusOf(st.Conn.Addr, r.Msg)
-			away := &holdfastv1.ErrorInfo{Message: "the server is not the leader", Term: s.Term, LeaderAddress: s.member(s.LeaderID).ClientAddr}
-			e = &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: &wire.Remote{Info: away}}
-		case e.Kind == driver.Denied && c.mux.Rotate(ctx, st, time.Now()):
-		case e.Kind != driver.Unavailable || ctx.Err() != nil:
-			return nil, asRead(e)
+		if s = statusOf(st.Conn.Addr, r); r.GetLeaderId() != 0 && r.GetLeaderId() == r.GetNodeId() {
+			return false, nil
 		}
-		c.mux.Unavailable(st, e)
-		not = st
+		redirect := &holdfastv1.ErrorInfo{Message: "the server is not the leader", Term: s.Term, LeaderAddress: s.member(s.LeaderID).ClientAddr}
+		e = &driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Err: &wire.Remote{Info: redirect}}
+		return true, e
+	})
+	if e = cmp.Or(noServer, e); e != nil {
+		return nil, asRead(e)
 	}
+	return s, nil
 }

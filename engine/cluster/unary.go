@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -38,67 +39,60 @@ const (
 	ifNot
 )
 
-// unary makes a call on the current connection, and makes it again after the
-// next reconnect while no server can say what came of it, until ctx ends. The
-// second result reports that an earlier try may have taken effect.
-func unary[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req) (*Res, bool, *driver.Error) {
-	var (
-		last  *driver.Error
-		maybe bool
-		not   *mux.Stream
-	)
-	back, first := m.NewBackoff(), time.Now()
-	for {
-		st, err := m.Stream(ctx, not)
-		if err != nil {
-			e := wire.FromError(err)
-			if last != nil {
-				e.Err = last
-			}
-			if maybe {
-				e.Outcome = driver.Unknown
-			}
-			return nil, maybe, withSentinel(e)
-		}
+// unary makes a call on the current connection, and repeats it after each reconnect for
+// as long as no server can say what came of it, until ctx ends. maybe reports that an
+// attempt which failed may have taken effect.
+func unary[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc[Req, Res], req *Req) (res *Res, maybe bool, e *driver.Error) {
+	shed, first := m.NewBackoff(), time.Now()
+	noServer := m.Retry(ctx, func(st *mux.Stream) (bool, *driver.Error) {
 		end, ok := st.Conn.Begin()
 		if !ok {
-			not = st
-			continue
+			return true, nil
 		}
-		began := time.Now()
-		try, cancel := context.WithTimeout(ctx, mux.MaxSilence)
-		done := st.Monitor()
-		res, err := call(st.Conn.RPC, try, connect.NewRequest(req))
+		began, done := time.Now(), st.Monitor()
+		res, e = callOnce(ctx, st, call, req)
 		done()
-		cancel()
 		end()
-		if err == nil {
-			return res.Msg, maybe, nil
+		if e == nil {
+			return false, nil
 		}
-		last = wire.FromError(err)
-		maybe = maybe || last.Outcome != driver.No
-		if last.Kind == driver.Denied && m.Rotate(ctx, st, time.Now()) {
-			not = st
-			continue
+		maybe = maybe || e.Outcome != driver.No
+		switch {
+		case e.Kind == driver.Overloaded && isRead(req) && time.Since(first) < defaultDeadline:
+			shed.Wait(ctx)
+			return ctx.Err() == nil, nil
+		case e.Kind != driver.Unavailable:
+			return true, e
+		case ctx.Err() != nil && time.Since(began) <= time.Second:
+			return false, nil // the caller left the server too little time to blame it
 		}
-		if last.Kind == driver.Overloaded && isRead(req) && time.Since(first) < defaultDeadline {
-			if back.Wait(ctx); ctx.Err() == nil {
-				continue
-			}
-		}
-		if last.Kind == driver.Unavailable && (ctx.Err() == nil || time.Since(began) > time.Second) {
-			// The server is gone, cannot serve, or has let the call hang:
-			// look for another one, or for a new line.
-			m.Unavailable(st, last)
-			not = st
-		}
-		if last.Kind != driver.Unavailable || ctx.Err() != nil || (again == ifNot && maybe) {
-			if maybe && last.Kind == driver.Unavailable {
-				last.Outcome = driver.Unknown
-			}
-			return nil, maybe, withSentinel(last)
-		}
+		return ctx.Err() == nil && (again == always || !maybe), e
+	})
+	e = causedBy(noServer, e)
+	if maybe && e != nil && e.Kind == driver.Unavailable {
+		e.Outcome = driver.Unknown
 	}
+	return res, maybe, withSentinel(e)
+}
+
+// callOnce gives the server of st a limited time to answer a call.
+func callOnce[Req, Res any](ctx context.Context, st *mux.Stream, call rpc[Req, Res], req *Req) (*Res, *driver.Error) {
+	ctx, cancel := context.WithTimeout(ctx, mux.MaxSilence)
+	defer cancel()
+	res, err := call(st.Conn.RPC, ctx, connect.NewRequest(req))
+	if err != nil {
+		return nil, wire.FromError(err)
+	}
+	return res.Msg, nil
+}
+
+// causedBy returns the error of [mux.Mux.Retry] with that of the last attempt as its
+// cause. If either is nil, it returns the other.
+func causedBy(noServer, last *driver.Error) *driver.Error {
+	if noServer != nil && last != nil {
+		noServer.Err = last
+	}
+	return cmp.Or(noServer, last)
 }
 
 // isRead reports whether req is one of the calls that a busy server sheds first. They

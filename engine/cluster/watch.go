@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,15 +81,13 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) iter.Seq2[Batch, err
 		if !yield(Batch{Revision: after}, nil) {
 			return
 		}
-		w := &watcher{shed: c.mux.NewBackoff(), mux: c.mux, o: o, after: after}
-		for {
-			more, err := w.stream(ctx, yield)
-			if err != nil {
-				yield(Batch{}, err)
-			}
-			if !more || err != nil {
-				return
-			}
+		w := &watcher{o: o, after: after, yield: yield, shed: c.mux.NewBackoff()}
+		noServer := c.mux.Retry(ctx, func(st *mux.Stream) (bool, *driver.Error) { return w.attempt(ctx, st) })
+		if noServer != nil {
+			w.err = asWatchError(ctx, noServer)
+		}
+		if w.err != nil {
+			yield(Batch{}, cmp.Or(ctx.Err(), w.err))
 		}
 	}
 }
@@ -109,48 +108,43 @@ func (c *Client) startWatch(ctx context.Context, o WatchOptions) (uint64, error)
 	return res.GetRevision(), nil
 }
 
-// watcher is one watch, over as many streams as it takes.
+// watcher is one watch, over as many connections as it takes.
 type watcher struct {
-	mux   *mux.Mux
 	o     WatchOptions
 	after uint64
-	not   *mux.Stream   // that broke
+	yield func(Batch, error) bool
 	shed  *dial.Backoff // spaces the tries while the server refuses watches
+	err   error         // ends the watch if no attempt follows; nil if the caller stopped it
 }
 
-// stream watches on one connection until it breaks; more reports that the next
-// one is to go on from there.
-func (w *watcher) stream(ctx context.Context, yield func(Batch, error) bool) (more bool, err error) {
-	st, err := w.mux.Stream(ctx, w.not)
-	if err != nil {
-		return false, asWatchError(ctx, wire.FromError(err))
-	}
+// attempt is a [mux.Attempt] that watches until the connection breaks.
+func (w *watcher) attempt(ctx context.Context, st *mux.Stream) (again bool, failure *driver.Error) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(st.Context(), cancel)() // only the current stream's server is probed
 	defer st.Monitor()()
 	s, err := st.Conn.RPC.Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
 	if err != nil {
-		return w.broken(ctx, st, err)
+		return w.broken(ctx, err)
 	}
 	defer func() { _ = s.Close() }()
 	var events []Event // of a revision that comes in several messages
 	for s.Receive() {
 		w.shed.Reset()
 		m := s.Msg()
-		if events, err = w.events(events, m); err != nil {
-			return false, err
+		if events, w.err = w.events(events, m); w.err != nil {
+			return false, nil
 		}
 		if m.GetMore() {
-			continue // if the rest does not come, the next stream begins before it
+			continue // if the rest does not come, the next attempt begins before it
 		}
 		w.after = max(w.after, m.GetRevision())
-		if len(events) > 0 && !yield(Batch{Events: events, Revision: w.after}, nil) {
+		if len(events) > 0 && !w.yield(Batch{Events: events, Revision: w.after}, nil) {
 			return false, nil
 		}
 		events = nil
 	}
-	return w.broken(ctx, st, s.Err())
+	return w.broken(ctx, s.Err())
 }
 
 // events decodes one message's events, and leaves out what was delivered
@@ -165,40 +159,22 @@ func (w *watcher) events(events []Event, m *holdfastv1.WatchResponse) ([]Event, 
 	return events, d.result()
 }
 
-// broken decides what follows the end of one stream.
-func (w *watcher) broken(ctx context.Context, st *mux.Stream, err error) (more bool, _ error) {
-	if ctx.Err() != nil {
-		return false, ctx.Err()
-	}
-	e := wire.FromError(err)
-	if e != nil && e.Kind == driver.Overloaded {
+// broken decides what follows an attempt that ended with err, which may be nil.
+func (w *watcher) broken(ctx context.Context, err error) (again bool, failure *driver.Error) {
+	switch e := wire.FromError(err); {
+	case ctx.Err() != nil:
+	case e == nil || e.Kind == driver.Unavailable && !dial.Answered(err):
+		// The session stream notices by itself if the connection is gone. Only a server
+		// that says that it cannot serve is left from here.
+		dial.Sleep(ctx, watchPause)
+	case e.Kind == driver.Overloaded:
 		w.shed.Wait(ctx)
-		return true, ctx.Err()
+	default:
+		w.err = asWatchError(ctx, e)
+		return true, e
 	}
-	if e != nil && e.Kind == driver.Denied && w.mux.Rotate(ctx, st, time.Now()) {
-		w.not = st
-		return true, nil
-	}
-	if e != nil && e.Kind != driver.Unavailable {
-		return false, asWatchError(ctx, e)
-	}
-	// The server is gone or ends its streams. The session stream notices by
-	// itself if the line is gone; only a server that says it cannot serve is
-	// left from here. Either way the watch goes on where it was.
-	if e != nil && dial.Answered(err) {
-		w.mux.Unavailable(st, e)
-		w.not = st
-		return true, nil
-	}
-	w.not = nil
-	t := time.NewTimer(watchPause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true, nil
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
+	w.err = ctx.Err()
+	return w.err == nil, nil
 }
 
 // watchPause spaces the tries of a watch whose stream broke.

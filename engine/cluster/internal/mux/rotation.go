@@ -37,15 +37,15 @@ func (m *Mux) followRotation() {
 			return
 		}
 		if st, err := m.Stream(m.ctx, nil); err == nil {
-			m.Rotate(m.ctx, st, time.Now().Add(-rotationRetry))
+			m.rotate(m.ctx, st, time.Now().Add(-rotationRetry))
 		}
 	}
 }
 
-// Rotate leaves st if the client has newer credentials that its server accepts, and
+// rotate leaves st if the client has newer credentials that its server accepts, and
 // reports whether the next stream will have them. The sessions move as after any
 // reconnect. Credentials that were rejected after since are not tried again.
-func (m *Mux) Rotate(ctx context.Context, st *Stream, since time.Time) bool {
+func (m *Mux) rotate(ctx context.Context, st *Stream, since time.Time) bool {
 	r := &m.rotation
 	if !r.enabled {
 		return false
@@ -84,7 +84,7 @@ func (m *Mux) Rotate(ctx context.Context, st *Stream, since time.Time) bool {
 func (m *Mux) denied(st *Stream, c *call, e *driver.Error) {
 	at := time.Now()
 	st.tasks.Go(func() {
-		if !m.Rotate(st.ctx, st, at) {
+		if !m.rotate(st.ctx, st, at) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if m.mu.current == st { // else the call is sent again anyway
