@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync"
+	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/harness/faultnet"
 	"holdfast/internal/harness/faultproxy"
-	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/server"
 	"holdfast/wire/holdfastv1"
 )
@@ -112,48 +114,43 @@ func TestServersThatPointAtEachOtherAreNotAskedInATightLoop(t *testing.T) {
 	}
 }
 
-// The leader's machine is gone, so that a look at its address takes as long as
-// it may. The followers name it until one of them leads. The client learns that
-// from them soon, and does not look for the dead one again and again.
+// The leader's machine is gone, so each attempt to reach it takes a full turn. The
+// followers name it until one of them leads. The client learns that from them soon, and
+// does not try the dead one again and again.
+//
+// A server counts as absent for a time, while the election here lasts for a number of
+// connections. The test runs in virtual time, because on a busy machine those
+// connections outlast the absence.
 func TestDeadLeaderIsNotSoughtAgainAndAgain(t *testing.T) {
-	t.Parallel()
-	dead := port.For(t)
-	a, b := fakeserver.Start(t), fakeserver.Start(t)
-	a.SetScript(fakeserver.Redirect(dead, 3))
-	b.SetScript(fakeserver.Redirect(dead, 3))
-	var (
-		mu    sync.Mutex
-		looks []string
-	)
-	dialer := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		mu.Lock()
-		looks = append(looks, addr)
-		n := len(looks)
-		mu.Unlock()
-		if n == 8 {
-			b.SetScript(nil) // elected
+	synctest.Test(t, func(t *testing.T) {
+		const dead = "127.0.0.1:1"
+		host := new(faultnet.Network).NewHost("all", netip.MustParseAddr("127.0.0.1"))
+		follower := func(addr string) *fakeserver.Server {
+			f := fakeserver.Serve(t, testutil.Must(host.Listen(addr))(t))
+			f.SetScript(fakeserver.Redirect(dead, 3))
+			return f
 		}
-		if addr == dead {
-			<-ctx.Done()
-			return nil, errors.New("nobody answers")
+		a, b := follower("127.0.0.1:2"), follower("127.0.0.1:3")
+		var dials, sought atomic.Int64
+		dialer := func(ctx context.Context, _, addr string) (net.Conn, error) {
+			if dials.Add(1) == 8 {
+				b.SetScript(nil) // elected
+			}
+			if addr == dead {
+				sought.Add(1)
+				<-ctx.Done()
+				return nil, errors.New("nobody answers")
+			}
+			return host.Dial(ctx, addr)
 		}
-		return new(net.Dialer).DialContext(ctx, network, addr)
-	}
-	m := New(Config{Config: dial.Config{Endpoints: []string{dead, a.Addr, b.Addr}, Dial: dialer}})
-	m.Start()
-	t.Cleanup(m.Close)
-	openOne(t, m)
-	mu.Lock()
-	defer mu.Unlock()
-	sought := 0
-	for _, addr := range looks {
-		if addr == dead {
-			sought++
+		m := New(Config{Config: dial.Config{Endpoints: []string{dead, a.Addr, b.Addr}, Dial: dialer}})
+		m.Start()
+		defer m.Close()
+		openOne(t, m)
+		if sought.Load() != 1 || dials.Load() < 8 {
+			t.Errorf("%d of %d connection attempts went to the dead leader", sought.Load(), dials.Load())
 		}
-	}
-	if sought > 2 || len(looks) < 8 {
-		t.Errorf("the dead leader was sought %d times in %d looks", sought, len(looks))
-	}
+	})
 }
 
 // A copy of a client's secret, used by another process, closes the first one's
