@@ -87,7 +87,7 @@ func TestBoardObserves(t *testing.T) {
 		l, err := c.Get(t.Context(), "office", GetOptions{})
 		return err == nil && l.Waiters == 1
 	})
-	p.kill()
+	p.Kill()
 	p.start()
 	if err := g.Release(t.Context()); err != nil {
 		t.Fatal(err)

@@ -117,9 +117,7 @@ func TestDialEnvFollowsTheCertificates(t *testing.T) {
 	works("acquire")
 
 	s.stop()
-	s.with = []func(*server.Config){func(c *server.Config) {
-		c.TLS.Cert, c.TLS.Key, c.TLS.CA = next.Write(serverDir, "server", tlstest.Certificate{})
-	}}
+	s.Config.TLS.Cert, s.Config.TLS.Key, s.Config.TLS.CA = next.Write(serverDir, "server", tlstest.Certificate{})
 	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
 	s.start()
 	works("acquire")

@@ -40,7 +40,7 @@ func TestCallsAndWatchesGoOnOverAKill(t *testing.T) {
 		<-started
 	}
 	for round := range 3 {
-		p.kill()
+		p.Kill()
 		outcomes := callAtOnce(ctx, c, watches, byte(round))
 		p.start()
 		for range 2 * watches {

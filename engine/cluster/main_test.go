@@ -1,17 +1,14 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
 	"flag"
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,6 +20,9 @@ import (
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/mux"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/server"
 	"holdfast/server/peer"
 )
@@ -36,6 +36,8 @@ const (
 	envFounders = "HOLDFAST_TEST_SERVER_FOUNDERS"
 )
 
+const readyLine = "ready to serve"
+
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(envDir); dir != "" {
 		os.Exit(serveProcess(dir, os.Getenv(envListen)))
@@ -48,8 +50,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// serveProcess is a server process: it prints its address, and ends with its
-// standard input or on SIGTERM.
+// serveProcess is a server process: it prints readyLine when it serves, and ends on
+// SIGTERM.
 func serveProcess(dir, listen string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -68,8 +70,7 @@ func serveProcess(dir, listen string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	fmt.Println(s.Addr())
-	go func() { _, _ = os.Stdin.Read(make([]byte, 1)); stop() }()
+	fmt.Println(readyLine)
 	<-ctx.Done()
 	end, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -80,135 +81,87 @@ func serveProcess(dir, listen string) int {
 	return 0
 }
 
-// process is a server in a process of its own, which can be killed and started
-// again on the same data and address.
+// process is a server in a process of its own, which can be killed and started again on
+// the same data and address.
 type process struct {
-	t    testing.TB
-	dir  string
-	addr string
-	env  []string // besides these two
+	proc.Program
+	t      testing.TB
+	addr   string
+	starts int
+}
 
-	mu  sync.Mutex
-	cmd *exec.Cmd
-	in  interface{ Close() error }
+// newProcess prepares a server process, which is killed when the test ends.
+func newProcess(t testing.TB, dir string, env ...string) *process {
+	p := &process{t: t, addr: port.For(t)}
+	p.Args, p.Env = os.Args[:1], append(env, envDir+"="+dir, envListen+"="+p.addr)
+	t.Cleanup(func() {
+		if err := p.Err(); err != nil {
+			t.Error(err)
+		}
+		p.Kill()
+	})
+	return p
 }
 
 // startProcess starts a server process. Its data is below the temporary
 // directory, which should be a real disk for numbers to mean something.
 func startProcess(t testing.TB) *process {
 	t.Helper()
-	p := &process{t: t, dir: t.TempDir(), addr: port.For(t)}
+	p := newProcess(t, t.TempDir())
 	p.start()
-	t.Cleanup(p.kill)
 	return p
 }
 
-func (p *process) start() {
-	p.t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), envDir+"="+p.dir, envListen+"="+p.addr)
-	cmd.Env = append(cmd.Env, p.env...)
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	addr, err := bufio.NewReader(out).ReadString('\n')
-	if err != nil {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		p.t.Fatalf("the server process did not start: %v", err)
-	}
-	p.mu.Lock()
-	p.addr, p.cmd, p.in = strings.TrimSpace(addr), cmd, in
-	p.mu.Unlock()
-}
+func (p *process) start() { startTogether(p.t, p) }
 
-func (p *process) dead() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.cmd == nil
-}
-
-// kill is kill -9.
-func (p *process) kill() {
-	p.mu.Lock()
-	cmd := p.cmd
-	p.cmd = nil
-	p.mu.Unlock()
-	if cmd != nil {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}
-}
-
-// service is a server in this process, which can be stopped and started again
-// on the same data and address.
-type service struct {
-	t    testing.TB
-	dir  string
-	addr string
-	reg  *prometheus.Registry // of the server that runs
-	with []func(*server.Config)
-	*server.Server
-}
-
-func startService(t testing.TB, with ...func(*server.Config)) *service {
+// startTogether starts those that do not run, and only then waits until they serve: a
+// member needs a majority for that.
+func startTogether(t testing.TB, processes ...*process) {
 	t.Helper()
-	s := &service{t: t, dir: memoryDir(t), addr: port.For(t), with: with}
-	s.start()
-	t.Cleanup(s.stop)
+	for _, p := range processes {
+		if !p.Running() {
+			testutil.Check(t, p.Start())
+			p.starts++
+		}
+	}
+	for _, p := range processes {
+		testutil.Check(t, p.Await("the server", func() bool { return strings.Count(p.Output(), readyLine) == p.starts }))
+	}
+}
+
+// service is a server in this process, which can be stopped and started again on the
+// same data and address. Its data is in memory, so that short leases do not depend on how
+// busy the disk is.
+type service struct {
+	*servertest.Server
+	t        testing.TB
+	addr     string
+	registry *prometheus.Registry // of the server that runs
+}
+
+func startService(t testing.TB, change ...func(*server.Config)) *service {
+	t.Helper()
+	s := &service{t: t, addr: port.For(t), registry: prometheus.NewRegistry()}
+	cfg := server.Config{Listen: s.addr, Dir: testutil.MemoryDir(t), Registry: s.registry}
+	for _, f := range change {
+		f(&cfg)
+	}
+	s.Server = servertest.Start(t, cfg)
 	return s
 }
 
-// memoryDir is a directory in memory, where there is such a thing: leases of a
-// second should not depend on how busy the disk is just now.
-func memoryDir(t testing.TB) string {
-	dir, err := os.MkdirTemp("/dev/shm", "holdfast-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return dir
-}
+func (s *service) stop() { s.Shutdown(s.t) }
 
 func (s *service) start() {
-	s.t.Helper()
-	s.reg = prometheus.NewRegistry()
-	cfg := server.Config{Listen: s.addr, Dir: s.dir, Logger: slog.New(slog.DiscardHandler), Registry: s.reg}
-	for _, change := range s.with {
-		change(&cfg)
-	}
-	srv, err := server.Start(context.Background(), cfg)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.Server, s.addr = srv, srv.Addr()
-}
-
-func (s *service) stop() {
-	if s.Server == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	if err := s.Server.Stop(ctx); err != nil {
-		s.t.Errorf("stop: %v", err)
-	}
-	s.Server = nil
+	s.registry = prometheus.NewRegistry()
+	s.Config.Registry = s.registry
+	s.Restart(s.t)
 }
 
 // counter is the value of one of the server's counters, by the end of its name.
 func (s *service) counter(name string) (sum float64) {
 	s.t.Helper()
-	families, err := s.reg.Gather()
+	families, err := s.registry.Gather()
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -246,41 +199,16 @@ func startCluster(t *testing.T, change ...func(*server.Config)) string {
 }
 
 // startMembers is startCluster, and also returns the servers.
-func startMembers(t *testing.T, change ...func(*server.Config)) (_ string, members []*server.Server) {
+func startMembers(t *testing.T, change ...func(*server.Config)) (string, []*servertest.Server) {
 	t.Helper()
-	var list []peer.Founder
-	for i := range 3 {
-		list = append(list, peer.Founder{Name: fmt.Sprint("n", i), Addr: port.For(t)})
+	defaults := func(c *server.Config) {
+		c.Dir, c.Tick = testutil.MemoryDir(t), 50*time.Millisecond
+		c.Cluster.PeerAdvertise = c.Cluster.PeerListen // no proxy
 	}
-	servers := make(chan *server.Server, 3)
-	for _, f := range list {
-		cfg := server.Config{
-			Listen: "127.0.0.1:0", Dir: memoryDir(t), Logger: slog.New(slog.DiscardHandler), Tick: 50 * time.Millisecond,
-			Cluster: server.ClusterConfig{Name: f.Name, PeerListen: f.Addr, Founders: list},
-		}
-		for _, c := range change {
-			c(&cfg)
-		}
-		go func() {
-			s, err := server.Start(context.Background(), cfg)
-			if err != nil {
-				t.Error(err)
-			}
-			servers <- s
-		}()
-	}
+	members := servertest.StartCluster(t, slices.Insert(change, 0, defaults)...)
 	var addrs []string
-	for range 3 {
-		s := <-servers
-		if s == nil {
-			t.FailNow()
-		}
-		addrs, members = append(addrs, s.Addr()), append(members, s)
-		t.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			defer cancel()
-			_ = s.Stop(ctx)
-		})
+	for _, m := range members {
+		addrs = append(addrs, m.Addr())
 	}
 	return strings.Join(addrs, ","), members
 }

@@ -5,11 +5,11 @@ package cluster
 import (
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 
 	"holdfast/driver/drivertest"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testutil"
 )
 
 // fragile is a cluster of three processes, which may be killed.
@@ -24,43 +24,23 @@ func newFragile(t *testing.T) fragile {
 	for i := range 3 {
 		all = append(all, fmt.Sprintf("n%d=%s", i, port.For(t)))
 	}
+	var addrs []string
 	for i := range all {
-		p := &process{t: t, dir: memoryDir(t), addr: port.For(t)}
-		p.env = []string{fmt.Sprint(envName, "=n", i), envFounders + "=" + strings.Join(all, ",")}
-		f.members = append(f.members, p)
-		t.Cleanup(p.kill)
+		p := newProcess(t, testutil.MemoryDir(t), fmt.Sprint(envName, "=n", i), envFounders+"="+strings.Join(all, ","))
+		f.members, addrs = append(f.members, p), append(addrs, p.addr)
 	}
 	f.StartAll(t)
-	var addrs []string
-	for _, p := range f.members {
-		addrs = append(addrs, p.addr)
-	}
 	f.world = newWorld(t, strings.Join(addrs, ","))
 	return f
 }
 
 func (f fragile) StopAll(testing.TB) {
 	for _, p := range f.members {
-		p.kill()
+		p.Kill()
 	}
 }
 
-// StartAll starts the dead ones together: a member serves when most are there.
-func (f fragile) StartAll(t testing.TB) {
-	t.Helper()
-	var all sync.WaitGroup
-	for _, p := range f.members {
-		if p.dead() {
-			all.Go(p.start)
-		}
-	}
-	all.Wait()
-	for _, p := range f.members {
-		if p.dead() { // and has said why
-			t.FailNow()
-		}
-	}
-}
+func (f fragile) StartAll(t testing.TB) { startTogether(t, f.members...) }
 
 func (f fragile) StopOne(t testing.TB) {
 	t.Helper()
@@ -71,7 +51,7 @@ func (f fragile) StopOne(t testing.TB) {
 	for _, m := range c.Members {
 		for _, p := range f.members {
 			if m.ID == c.LeaderID && m.ClientAddr == p.addr {
-				p.kill()
+				p.Kill()
 				return
 			}
 		}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -81,14 +83,7 @@ func TestSessionSurvivesRestartOfTheServer(t *testing.T) {
 		queued <- g
 	}()
 	testwait.Until(t, "a waiter", func() bool { l, err := c.Get(t.Context(), "held", GetOptions{}); return err == nil && l.Waiters == 1 })
-	p.mu.Lock()
-	in, cmd := p.in, p.cmd
-	p.cmd = nil
-	p.mu.Unlock()
-	_ = in.Close()
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, errors.Join(p.StopWith(syscall.SIGTERM), p.Process().Wait()))
 	p.start()
 	pulse.next(t, 2)
 	if g.State() != holdfast.StateHeld {

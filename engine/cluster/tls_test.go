@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/servertest"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -24,20 +24,7 @@ func serveTLS(t *testing.T, ca *tlstest.CA, c tlstest.Certificate, mutual bool) 
 	if !mutual {
 		f.CA = ""
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	s, err := server.Start(ctx, server.Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), TLS: f})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-		defer cancel()
-		if err := s.Stop(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	return s.Addr()
+	return servertest.Start(t, server.Config{TLS: f}).Addr()
 }
 
 // showing trusts a CA, and shows a certificate of another one, or of the same.

@@ -22,8 +22,7 @@ import (
 // if it ended with an error.
 type Server struct {
 	*server.Server
-	// Config is what the server was started with. Pass it to [Start] to restart a
-	// stopped server on the same data.
+	// Config is what the server was started with, and what [Server.Restart] uses.
 	Config server.Config
 	// Peers is the proxy in front of a cluster member's peer port, if it has one.
 	Peers *faultproxy.Proxy
@@ -85,6 +84,19 @@ func start(t testing.TB, servers ...*Server) {
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Restart starts a stopped server again on the same data. It keeps its place among the
+// test's cleanups, so it outlives the clients that were created since its first start.
+func (s *Server) Restart(t testing.TB) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	defer cancel()
+	restarted, err := server.Start(ctx, s.Config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Server = restarted
 }
 
 // Shutdown stops the server, and fails the test if it ended with an error.
