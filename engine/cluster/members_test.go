@@ -25,7 +25,7 @@ func TestMembers(t *testing.T) {
 	if _, err := c.ClusterStatus(ctx, ClusterStatusOptions{WithHash: true, HashIndex: 1}); driver.KindOf(err) != driver.NotFound {
 		t.Errorf("the hash of a past entry: %v", err)
 	}
-	n := Member{ID: 7, Name: "n2", PeerAddr: "10.0.0.2:7434", ClientAddr: "10.0.0.2:7433", Supports: st.Supports}
+	n := Member{ID: 7, Name: "n2", PeerAddr: port.For(t), ClientAddr: port.For(t), Supports: st.Supports}
 	if got, err := c.AddMember(ctx, n, "op"); err != nil || len(got) != 2 || !got[0].Learner || got[0].Name != "n2" {
 		t.Fatalf("added %+v, %v", got, err)
 	}
