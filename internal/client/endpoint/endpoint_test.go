@@ -115,3 +115,27 @@ func TestDialVerifiesTheConfiguredName(t *testing.T) {
 		}
 	}
 }
+
+func TestCacheOrdersAndKeepsAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ips []string
+		var failure error
+		c := Cache{Context: t.Context(), LookupHost: func(context.Context, string) ([]string, error) { return ips, failure }}
+		check := func(when string, want ...string) {
+			t.Helper()
+			if got, err := c.Addresses(t.Context(), "locks.test:1", time.Second); !slices.Equal(got, want) || (err != nil) != (want == nil) {
+				t.Errorf("%s: got %v, %v; want %v", when, got, err, want)
+			}
+		}
+		ips = []string{"127.0.0.2", "127.0.0.3"}
+		check("at first", "127.0.0.2:1", "127.0.0.3:1")
+		c.Demote("127.0.0.2:1")
+		check("after a demotion", "127.0.0.3:1", "127.0.0.2:1")
+		ips = []string{"127.0.0.2", "127.0.0.4"}
+		check("with a new address", "127.0.0.4:1", "127.0.0.2:1")
+		ips, failure = nil, &net.DNSError{IsTimeout: true}
+		check("while the resolver fails", "127.0.0.4:1", "127.0.0.2:1")
+		failure = &net.DNSError{IsNotFound: true}
+		check("after the name is deleted")
+	})
+}

@@ -5,19 +5,22 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 )
 
-const (
-	lookupTimeout = 30 * time.Second
-	// dialDelay is how long a lookup or a TCP handshake may take before the
-	// previous answer or the next address is used.
-	dialDelay = 250 * time.Millisecond
-)
+// dialDelay is how long a lookup or a TCP handshake may take before the previous answer
+// or the next address is used.
+const dialDelay = 250 * time.Millisecond
 
-// answers maps each configured "host:port" to its latest addresses.
-var answers sync.Map
+// configured caches the endpoints that users have configured, for the whole process.
+var configured = Cache{Context: context.Background(), LookupHost: func(ctx context.Context, host string) ([]string, error) {
+	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host) // in the order in which a dialer tries them
+	hosts := make([]string, len(ips))
+	for i, ip := range ips {
+		hosts[i] = ip.String()
+	}
+	return hosts, err
+}}
 
 // IsName reports whether endpoint is "host:port" with a host that needs a lookup.
 func IsName(endpoint string) bool {
@@ -31,33 +34,23 @@ func IsName(endpoint string) bool {
 // if the resolver is slow. The lookup outlives ctx, so a name that resolves more
 // slowly than one call may take is known to a later call.
 func Resolve(ctx context.Context, endpoint string) ([]string, error) {
-	if !IsName(endpoint) {
+	n, done := configured.refresh(endpoint)
+	if n == nil {
 		return []string{endpoint}, nil
 	}
-	done := make(chan result[[]string], 1)
-	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-		defer cancel()
-		host, port, _ := net.SplitHostPort(endpoint)
-		ips, err := net.DefaultResolver.LookupIPAddr(ctx, host) // concurrent lookups share a query
-		var addrs []string
-		for _, ip := range ips {
-			addrs = append(addrs, net.JoinHostPort(ip.String(), port))
-		}
-		if err == nil {
-			answers.Store(endpoint, addrs)
-		}
-		done <- result[[]string]{value: addrs, err: err}
-	}()
 	for slow := time.After(dialDelay); ; {
 		select {
-		case r := <-done:
-			return r.value, r.err
+		case <-done:
+			now := configured.read(n)
+			if now.err != nil {
+				return nil, now.err
+			}
+			return now.answer, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-slow:
-			if addrs, ok := answers.Load(endpoint); ok {
-				return addrs.([]string), nil
+			if addrs := configured.read(n).answer; addrs != nil {
+				return addrs, nil
 			}
 		}
 	}
@@ -68,8 +61,10 @@ func Origin(endpoints []string, addr string) (string, bool) {
 	if slices.Contains(endpoints, addr) {
 		return addr, true
 	}
+	configured.mu.Lock()
+	defer configured.mu.Unlock()
 	for _, e := range endpoints {
-		if addrs, ok := answers.Load(e); ok && slices.Contains(addrs.([]string), addr) {
+		if n := configured.names[e]; n != nil && slices.Contains(n.answer, addr) {
 			return e, true
 		}
 	}

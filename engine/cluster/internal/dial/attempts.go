@@ -32,6 +32,10 @@ func attemptTurn(candidates int, minTTL time.Duration) time.Duration {
 // attempts are overlapping connection attempts, of which the first to succeed wins.
 // A slow attempt goes on while the next one starts, so a silent server is passed
 // over quickly and a slow network still connects.
+//
+// endpoint.Race does not serve here, because it never repeats an attempt that hangs. A
+// new connection may pass where the first was swallowed, and a short lease cannot wait
+// for connectTimeout.
 type attempts struct {
 	dialer  *Dialer
 	ctx     context.Context // ends when an attempt has succeeded
@@ -50,7 +54,7 @@ func (d *Dialer) newAttempts(ctx context.Context) *attempts {
 // try starts an attempt for each address of an endpoint, waiting up to wait for
 // each, and returns their failures. It returns early when a.ctx ends.
 func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
-	addrs, err := a.dialer.names.addresses(a.ctx, endpoint, wait)
+	addrs, err := a.dialer.names.Addresses(a.ctx, endpoint, wait)
 	if err != nil {
 		return []error{fmt.Errorf("%s: %w", endpoint, err)}
 	}
@@ -76,7 +80,7 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 		case <-a.ctx.Done():
 			return failures
 		}
-		a.dialer.names.demote(addr)
+		a.dialer.names.Demote(addr)
 		if len(addrs) > 1 {
 			err = fmt.Errorf("at %s: %w", addr, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/internal/client/endpoint"
 	"holdfast/internal/sessionconn"
 	"holdfast/wire/holdfastv1"
 )
@@ -36,7 +37,7 @@ type Config struct {
 // A Dialer opens the connections of one client. It is safe for concurrent use.
 type Dialer struct {
 	Config
-	names addressBook
+	names endpoint.Cache
 }
 
 // New returns a dialer whose name lookups end with ctx.
@@ -50,11 +51,12 @@ func New(ctx context.Context, c Config) *Dialer {
 	if c.Token == nil {
 		c.Token = func() string { return "" }
 	}
-	return &Dialer{Config: c, names: addressBook{ctx: ctx, resolve: c.LookupHost}}
+	// The cache also holds the names of past leaders.
+	return &Dialer{Config: c, names: endpoint.Cache{Context: ctx, LookupHost: c.LookupHost, Limit: 4 * maxEndpoints}}
 }
 
 // Wait waits for the running name lookups.
-func (d *Dialer) Wait() { d.names.lookups.Wait() }
+func (d *Dialer) Wait() { d.names.Wait() }
 
 // Credentials are what a client presents on a connection.
 type Credentials struct {

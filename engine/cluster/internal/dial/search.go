@@ -47,9 +47,7 @@ type Search struct {
 // NewSearch starts to resolve the endpoints and returns a search that begins at a random
 // one, so that clients spread over the servers. minTTL is as in [Backoff].
 func (d *Dialer) NewSearch(minTTL func() time.Duration) *Search {
-	for _, e := range d.Endpoints {
-		d.names.refresh(e)
-	}
+	d.names.Prefetch(d.Endpoints)
 	return &Search{dialer: d, backoff: Backoff{MinTTL: minTTL}, next: rand.IntN(len(d.Endpoints)), absent: make(map[string]time.Time)}
 }
 
@@ -160,7 +158,7 @@ func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
 	}
 	if errors.Is(r.Err, ErrSilent) || wire.RemoteOf(r.Err) != nil {
 		s.next++ // the server is reachable, but of no use now
-		s.dialer.names.demote(c.resolved)
+		s.dialer.names.Demote(c.resolved)
 	}
 	s.leader = r.Leader
 	s.updateSilent(c, r)
