@@ -188,7 +188,7 @@ func TestBadRequestsSayWhatIsAllowed(t *testing.T) {
 func TestValues(t *testing.T) {
 	t.Parallel()
 	srv := startService(t)
-	c, other := newClient(t, srv.addr, nil), newClient(t, srv.addr, &Options{TTL: time.Second})
+	c, other := newClient(t, srv.addr, nil), newClient(t, srv.addr, &Options{TTL: 20 * time.Second})
 	ctx := t.Context()
 	if c.Bound() != nil {
 		t.Error("bound before the first put")

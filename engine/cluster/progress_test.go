@@ -111,7 +111,7 @@ func TestSwallowedUpgradeIsNotRepeated(t *testing.T) {
 	n := &lossyNet{swallows: func(c *lossyConn, _ []byte) bool { return c.upgraded.Load() }}
 	c := newClient(t, startService(t).addr, n.options())
 	testwait.Until(t, "a silent stream", func() bool { acquireAndRelease(t, c, "a"); return n.silences.Load() > 0 })
-	for range 100 { // far more than make a stream busy
+	for range 20 { // five times the calls that make a stream busy
 		acquireAndRelease(t, c, "a")
 	}
 	if n.upgrades.Load() != 1 {

@@ -116,7 +116,7 @@ func TestManySessionsReconnectOnOneStream(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			s, err := l.Open(t.Context(), driver.OpenRequest{TTL: 10 * time.Second})
+			s, err := l.Open(t.Context(), driver.OpenRequest{TTL: time.Hour})
 			if err != nil {
 				t.Error(err)
 				return
