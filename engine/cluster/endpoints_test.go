@@ -109,7 +109,7 @@ func TestDeadEndpointsArePassedOver(t *testing.T) {
 	}
 	defer mute.Close()
 	p := newCutter(t, srv.addr)
-	c := newClient(t, strings.Join([]string{port.For(t), mute.Addr().String(), p.Addr()}, ","), &Options{TTL: 3 * time.Second})
+	c := newClient(t, strings.Join([]string{port.For(t), mute.Addr().String(), p.Addr()}, ","), nil)
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
 	for range 2 {
 		p.Reset()

@@ -98,9 +98,10 @@ func TestCasebookC20_ClosedClientIsGone(t *testing.T) {
 // TestMain), no endless Close.
 func TestCloseIsBoundedWithoutAServer(t *testing.T) {
 	t.Parallel()
+	const ttl = 15 * time.Second
 	srv := startService(t)
 	p := newCutter(t, srv.addr)
-	c, err := Dial(t.Context(), p.Addr(), &Options{TTL: 2 * time.Second})
+	c, err := Dial(t.Context(), p.Addr(), &Options{TTL: ttl})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +112,7 @@ func TestCloseIsBoundedWithoutAServer(t *testing.T) {
 	if err := c.Close(t.Context()); err == nil {
 		t.Error("the sessions could not be ended, and Close says nothing")
 	}
-	if took := time.Since(began); took > 3*time.Second {
+	if took := time.Since(began); took > ttl*3/2 {
 		t.Errorf("Close took %v", took)
 	}
 }

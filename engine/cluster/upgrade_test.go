@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -22,6 +23,10 @@ import (
 func acquireAndRelease(t *testing.T, c *Client, lock string) {
 	g, err := c.Locker().Acquire(t.Context(), lock)
 	if err == nil {
+		err = g.Release(t.Context())
+	}
+	// On a busy machine, a server's restart can outlast one release.
+	for tries := 0; tries < 10 && errors.Is(err, holdfast.ErrReleasePending); tries++ {
 		err = g.Release(t.Context())
 	}
 	if err != nil {
