@@ -217,7 +217,8 @@ func (t *trial) weigh(ctx context.Context) error {
 func (t *trial) hash(ctx context.Context) error {
 	t.doing("hashing the state of each node")
 	var took time.Duration
-	_, err := t.await(ctx, time.Now(), "equal states", func() bool {
+	var differ bool
+	_, err := t.await(ctx, time.Now(), "the hashes", func() bool {
 		seen := map[uint64]string{}
 		for _, n := range t.fleet.Nodes {
 			began := time.Now()
@@ -226,10 +227,16 @@ func (t *trial) hash(ctx context.Context) error {
 				return false
 			}
 			took = time.Since(began)
+			if other, ok := seen[st.AppliedIndex]; ok && other != st.StateHash {
+				differ = true
+			}
 			seen[st.AppliedIndex] = st.StateHash
 		}
-		return len(seen) <= len(t.fleet.Nodes)
+		return true
 	})
+	if differ {
+		return errors.New("two nodes have different states at the same index")
+	}
 	t.tell("hash of one node's state", "%s", seconds(took))
 	return err
 }
