@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/server/tlsfiles"
 )
 
 // lowDisk leaves a server less space than it needs to go on, and later gives it
@@ -130,8 +131,9 @@ func expired(ctx context.Context, b *blow) error {
 	if err != nil {
 		return err
 	}
-	all := b.reissue(v, ttl)
-	pause(ctx, ttl+b.between(ttl/4, 2*ttl))
+	const lifetime = 2 * tlsfiles.Every // a server does not load a certificate that has expired
+	all := b.reissue(v, lifetime)
+	pause(ctx, lifetime+b.between(ttl/4, 2*ttl))
 	if b.real {
 		if undo, err := b.net.impose(resetAll(v)); err == nil {
 			pause(ctx, 300*time.Millisecond)
