@@ -101,10 +101,10 @@ func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Clust
 	return c
 }
 
-// build builds the holdfast command of a release's source tree.
+// build builds the holdfast command of a release's source tree, unoptimized to save time.
 func build(t *testing.T, tree string) string {
 	binary := filepath.Join(t.TempDir(), "holdfast")
-	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-o", binary, "./cmd/holdfast")
+	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-o", binary, "./cmd/holdfast")
 	return binary
 }
 

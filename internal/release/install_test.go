@@ -30,7 +30,9 @@ func offline(t *testing.T) (host, proxy string) {
 	t.Setenv("GOPROXY", "file://"+proxy+",file://"+cache+"/cache/download")
 	t.Setenv("GONOPROXY", "none")
 	t.Setenv("GOSUMDB", "off")
-	t.Setenv("GOFLAGS", sh(t, root, "go env GOFLAGS")+" -modcacherw")
+	// Each test compiles all of Holdfast at a new path, which is faster without optimization.
+	const unoptimized = "/...=-N -l -dwarf=false'"
+	t.Setenv("GOFLAGS", sh(t, root, "go env GOFLAGS")+" -modcacherw '-gcflags=holdfast"+unoptimized+" '-gcflags="+host+unoptimized)
 	t.Setenv("GOBIN", t.TempDir())
 	t.Cleanup(func() {
 		added := []string{filepath.Join(cache, host), filepath.Join(cache, "cache/download", host)}
