@@ -5,7 +5,7 @@ BIN     := bin/holdfast
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
 MODULES := . internal/tools $(ADAPTORS)
-# client-go has 716 packages. To save time they are not linted, and are compiled without inlining.
+# client-go has 716 packages. To save time they are not linted, and are compiled without optimization.
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
@@ -16,7 +16,7 @@ DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 MODULE_VERSION ?= v0.1.0
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-etcd test-loads test-alone test-beside test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -56,26 +56,19 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
 
-# test-all first runs the LOADS, which would starve other tests' leases, and then two lanes in
-# parallel. BUSY packages start many servers, so they run one at a time while the next ones
-# compile, and the time that go test prints includes their wait. The other lane has the
-# packages that mostly wait, and then the simulator.
-LOADS := ^holdfast/(bench|chaos)(/|$$)
-BUSY  := ^holdfast/((bench|chaos|cmd|deploy|elect|engine/cluster|examples|internal/(cli/remote|compat|foreign|release)|lab|server/internal)(/|$$)|server$$)
-# The race detector makes a test about five times slower. It is left out for the SERIAL
-# packages, which have no concurrency, and for the tests that drive whole PROGRAMS. make race
-# adds it to those.
+# The race detector makes a test about five times slower. test-all leaves it out for the SERIAL
+# packages, which have no concurrency, for the tests that drive whole PROGRAMS, and for the
+# adaptors, whose libraries are large. make race adds it to the last two.
 SERIAL   := ^holdfast/(internal/(node/(keyspace|nodeloop)|client/watchdog)|server/(backup|core|lease|replica)|sim)(/|$$)
 PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab)(/|$$)
 # SQLite is translated from C. Instrumenting it is slow and covers none of our code.
 RACE := -race '-gcflags=modernc.org/...=-dwarf=false -race=false'
 PACKAGES = $(GO) list -tags integration ./...
-INTEGRATION = $(GO) test -tags integration -vet=off
-# internal/tidy and the TestSurface tests run in make check.
-TESTS = nice $(INTEGRATION) -skip '^TestSurface' -timeout 60m
-TURN := $(CURDIR)/internal/tools/turn
-IN_TURN := -p 3 -exec '$(TURN) $(CURDIR)/bin/turn.lock'
-AT_ONCE := -p 2 -exec '$(TURN) -'
+INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
+# Packages that use real time would starve each other's leases, so they run one at a time, and
+# the time that go test prints includes their wait. Compilers and the simulator run beside them
+# at a low priority. internal/tidy and the TestSurface tests run in make check.
+IN_TURN = nice $(INTEGRATION) -skip '^TestSurface' -p 3 -exec '$(CURDIR)/internal/tools/turn $(CURDIR)/bin/turn.lock'
 
 # By default the race detector delays every exit by a second, and tests start hundreds
 # of processes.
@@ -85,48 +78,41 @@ test-all: deps ## run all tests of all modules, with real servers, a browser and
 	@mkdir -p bin
 	@echo "== JavaScript tests of the lab"
 	@node --test $$(find lab/page_test -name '*.test.js')
-	@$(MAKE) --no-print-directory -j2 test-loads test-etcd
-	@$(MAKE) --no-print-directory -j2 test-alone test-simulator
+	@$(MAKE) --no-print-directory -k -j3 test-programs test-concurrent test-simulator test-modules test-portable
 	@echo "make test-all: all passed"
 
-test-etcd:
+test-programs:
+	@echo "== whole programs"
+	@all=$$($(PACKAGES) | grep -E '$(PROGRAMS)') && $(IN_TURN) $(PROGRAM_FLAGS) $$all
+
+test-concurrent:
 	@echo "== building etcd for the tests (several minutes the first time)"
 	@nice $(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
+	@echo "== the server, clients, engines and gates, with the race detector"
+	@all=$$($(PACKAGES) | grep -vE '$(PROGRAMS)|$(SERIAL)|^holdfast/internal/tidy$$') && $(IN_TURN) $(RACE) $$all
 
-test-loads:
-	@echo "== the benchmarks and chaos, one package at a time"
-	@all=$$($(PACKAGES) | grep -E '$(LOADS)') && $(TESTS) $(PROGRAM_FLAGS) $(IN_TURN) $$all
-
-test-alone:
-	@echo "== programs, one package at a time"
-	@all=$$($(PACKAGES) | grep -E '$(PROGRAMS)' | grep -vE '$(LOADS)') && $(TESTS) $(PROGRAM_FLAGS) $(IN_TURN) $$all
-	@$(MAKE) --no-print-directory test-portable
-	@echo "== the server and its client, one package at a time, with the race detector"
-	@all=$$($(PACKAGES) | grep -E '$(BUSY)' | grep -vE '$(PROGRAMS)') && $(TESTS) $(RACE) $(IN_TURN) $$all
+test-modules:
+	@for m in $(filter-out .,$(MODULES)); do echo "== $$m"; (cd $$m && $(IN_TURN) $(PROGRAM_FLAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' ./...) || exit 1; done
 
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
 
 test-portable:
 	@echo "== the process supervision used on macOS, run on Linux"
-	@$(GO) test -vet=off -tags integration,portable -run '$(PORTABLE)' ./cmd/holdfast
+	@mkdir -p bin
+	@$(IN_TURN) -tags integration,portable -run '$(PORTABLE)' ./cmd/holdfast
 
-test-beside:
-	@echo "== remaining packages, with the race detector"
-	@all=$$($(PACKAGES) | grep -vE '$(BUSY)|$(SERIAL)|^holdfast/internal/tidy$$') && $(TESTS) $(RACE) $(AT_ONCE) $$all
-	@for m in $(filter-out .,$(MODULES)); do echo "== $$m with the race detector"; (cd $$m && case $$m in $(CLIENTGO)) export GOFLAGS="$$($(GO) env GOFLAGS) '-gcflags=k8s.io/...=-l -dwarf=false'";; esac && $(TESTS) $(RACE) $(AT_ONCE) ./...) || exit 1; done
-
-test-simulator: test-beside
+test-simulator:
 	@echo "== the state machines, the simulator, and the explorer at full depth"
-	@all=$$($(PACKAGES) | grep -E '$(SERIAL)') && nice $(INTEGRATION) -timeout 60m $$all
+	@all=$$($(PACKAGES) | grep -E '$(SERIAL)') && nice $(INTEGRATION) $$all
 	@echo "== the simulator: $(SIMWORLDS) fixed seeds"
 	@nice $(GO) run ./cmd/holdfast sim --seeds $(SIMWORLDS)
 	@echo "== the progress test: $(PROGRESS_SEEDS) fixed seeds"
 	@nice $(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -seeds $(PROGRESS_SEEDS)
 	@echo "== the simulator's checkers, against injected bugs"
-	@nice $(GO) test -vet=off -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
+	@nice $(GO) test -vet=off -timeout 60m -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
 
-race: ## run test-all with the race detector in the tests of whole programs too (much slower)
+race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all PROGRAM_FLAGS=-race
 
 compat: ## compare the Go API, commands, protobuf and metrics with each release
@@ -138,9 +124,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }
 	@for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff) || exit 1; done
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
-	bin/lint -tags integration ./...
-	@# With the flags of make test-all, so that these modules' libraries are compiled once.
-	@for m in $(filter-out . $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
+	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
 	bin/lint -tags planted,integration ./internal/cli/simcmd ./internal/planted ./sim/... ./cmd/holdfast
 	internal/tools/web/install
 	internal/tools/web/node_modules/.bin/tsc -p internal/tools/web
