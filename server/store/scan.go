@@ -251,6 +251,10 @@ func (s *scan) entry(e *raftpb.Entry, name segmentName) error {
 		return fmt.Errorf("it has term %d, but the previous entry has term %d", e.GetTerm(), s.terms[i-1-s.base])
 	case e.GetType() > raftpb.EntryConfChangeV2 || e.GetType() < 0:
 		return fmt.Errorf("it is an entry of unknown type %d", e.GetType())
+	case e.GetType() != raftpb.EntryNormal && len(e.GetData()) == 0:
+		// Raft writes these only for joint consensus, which is not used. A hard state
+		// whose record type is damaged looks like one.
+		return errors.New("it is an empty membership change")
 	}
 	s.terms = append(s.terms[:i-s.base], e.GetTerm())
 	s.last = i

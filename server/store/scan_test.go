@@ -5,7 +5,27 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
+
+// A record's type is outside its checksum. With one bit of it flipped, the term, vote and
+// commit index of a hard state were read as the type, term and index of an entry.
+func TestHardStateIsNotReadAsAnEntry(t *testing.T) {
+	for term := uint64(1); term <= 3; term++ {
+		data, err := proto.Marshal(hardState(term, 1, 2))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &scan{state: &raftpb.HardState{}, base: 1, last: 2, terms: []uint64{1, 1}}
+		if s.record(nil, &walpb.Record{Type: new(wal.EntryType), Data: data}, segmentName{}) == nil {
+			t.Errorf("the hard state of term %d replaced entry 2", term)
+		}
+	}
+}
 
 // What is written of a segment is found wherever it ends, and an empty one of
 // full size is neither held in memory nor looked at byte by byte.
