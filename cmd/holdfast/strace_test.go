@@ -165,22 +165,47 @@ func TestSystemCallFailsInAStart(t *testing.T) {
 		{"renameat:error=EIO:when=1", segment, "input/output error"},
 		{"renameat:error=EIO:when=1", filepath.Join(group, "mark"), "input/output error"},
 	} {
-		call, _, _ := strings.Cut(c.fault, ":")
-		out := filepath.Join(t.TempDir(), "strace")
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		cmd := exec.CommandContext(ctx, "strace", append([]string{"-f", "--seccomp-bpf", "-o", out, "-P", c.path, "-e", "trace=" + call, "-e", "inject=" + c.fault, binary(t)}, serve...)...)
-		cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // also the server, if it serves
-		text, err := cmd.CombinedOutput()
-		cancel()
-		if !strings.Contains(readFile(out), "(INJECTED)") {
-			t.Fatalf("strace did not make %s of %s fail (ptrace must be permitted): %v, %s", c.fault, c.path, err, text)
-		}
-		if err == nil || !strings.Contains(string(text), c.says) || !strings.Contains(string(text), data) {
+		text, err := startWithFault(t, c.path, c.fault, serve)
+		if err == nil || !strings.Contains(text, c.says) || !strings.Contains(text, data) {
 			t.Errorf("%s of %s: %v, %s", c.fault, c.path, err, text)
 		}
 	}
 	again := startService(t, serve...)
 	p.kept(t, again)
+}
+
+// startWithFault runs a server under strace, and returns its output and exit error. strace
+// counts the calls of each thread, so a later call escapes if the goroutine has moved to
+// another thread. The server then starts, and the run is repeated.
+func startWithFault(t *testing.T, path, fault string, serve []string) (output string, exit error) {
+	t.Helper()
+	call, _, _ := strings.Cut(fault, ":")
+	for range 30 {
+		trace, text := filepath.Join(t.TempDir(), "strace"), &proc.Buffer{}
+		cmd := exec.Command("strace", append([]string{"-f", "--seccomp-bpf", "-o", trace, "-P", path, "-e", "trace=" + call, "-e", "inject=" + fault, binary(t)}, serve...)...)
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "TMPDIR="+t.TempDir()), text, text
+		p, err := proc.Start(cmd)
+		noError(t, err)
+		t.Cleanup(func() { killGroup(p) })
+		eventually(t, "the server's exit or start", func() bool { return !p.Running() || strings.Contains(text.String(), "serving on") })
+		started := p.Running()
+		killGroup(p)
+		output, exit = text.String(), p.Wait()
+		if strings.Contains(readFile(trace), "(INJECTED)") {
+			if started {
+				t.Fatalf("the server started despite %s of %s: %s", fault, path, output)
+			}
+			return output, exit
+		}
+	}
+	t.Fatalf("strace did not make %s of %s fail (ptrace must be permitted): %v, %s", fault, path, exit, output)
+	return "", nil
+}
+
+// killGroup ends strace and the server that it runs.
+func killGroup(p *proc.Process) {
+	if p.Running() {
+		_ = syscall.Kill(-p.PID(), syscall.SIGKILL)
+	}
+	<-p.Done()
 }
