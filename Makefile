@@ -65,10 +65,13 @@ PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|comp
 RACE := -race '-gcflags=modernc.org/...=-dwarf=false -race=false'
 PACKAGES = $(GO) list -tags integration ./...
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
-# Packages that use real time would starve each other's leases, so they run one at a time, and
-# the time that go test prints includes their wait. Compilers and the simulator run beside them
-# at a low priority. internal/tidy and the TestSurface tests run in make check.
-IN_TURN = nice $(INTEGRATION) -skip '^TestSurface' -p 3 -exec '$(CURDIR)/internal/tools/turn $(CURDIR)/bin/turn.lock'
+# Too many packages at once would starve each other's leases. So they take turns in two lanes,
+# and the LOADS take both; the time that go test prints includes the wait. Compilers and the
+# simulator run beside them at a low priority. internal/tidy and TestSurface run in make check.
+LOADS  := ^holdfast/(bench|chaos|cmd)(/|$$)
+LANE_A := $(CURDIR)/internal/tools/turn $(CURDIR)/bin/lane-a.lock
+LANE_B := $(CURDIR)/internal/tools/turn $(CURDIR)/bin/lane-b.lock
+TEST_IN = nice $(INTEGRATION) -skip '^TestSurface' -p 3 -exec
 
 # By default the race detector delays every exit by a second, and tests start hundreds
 # of processes.
@@ -83,16 +86,17 @@ test-all: deps ## run all tests of all modules, with real servers, a browser and
 
 test-programs:
 	@echo "== whole programs"
-	@all=$$($(PACKAGES) | grep -E '$(PROGRAMS)') && $(IN_TURN) $(PROGRAM_FLAGS) $$all
+	@all=$$($(PACKAGES) | grep -E '$(LOADS)') && $(TEST_IN) '$(LANE_A) $(LANE_B)' $(PROGRAM_FLAGS) $$all
+	@all=$$($(PACKAGES) | grep -E '$(PROGRAMS)' | grep -vE '$(LOADS)') && $(TEST_IN) '$(LANE_A)' $(PROGRAM_FLAGS) $$all
 
 test-concurrent:
 	@echo "== building etcd for the tests (several minutes the first time)"
 	@nice $(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
 	@echo "== the server, clients, engines and gates, with the race detector"
-	@all=$$($(PACKAGES) | grep -vE '$(PROGRAMS)|$(SERIAL)|^holdfast/internal/tidy$$') && $(IN_TURN) $(RACE) $$all
+	@all=$$($(PACKAGES) | grep -vE '$(PROGRAMS)|$(SERIAL)|^holdfast/internal/tidy$$') && $(TEST_IN) '$(LANE_B)' $(RACE) $$all
 
 test-modules:
-	@for m in $(filter-out .,$(MODULES)); do echo "== $$m"; (cd $$m && $(IN_TURN) $(PROGRAM_FLAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' ./...) || exit 1; done
+	@for m in $(filter-out .,$(MODULES)); do echo "== $$m"; (cd $$m && $(TEST_IN) '$(LANE_A)' $(PROGRAM_FLAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' ./...) || exit 1; done
 
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
@@ -100,7 +104,7 @@ PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFai
 test-portable:
 	@echo "== the process supervision used on macOS, run on Linux"
 	@mkdir -p bin
-	@$(IN_TURN) -tags integration,portable -run '$(PORTABLE)' ./cmd/holdfast
+	@$(TEST_IN) '$(LANE_A) $(LANE_B)' -tags integration,portable -run '$(PORTABLE)' ./cmd/holdfast
 
 test-simulator:
 	@echo "== the state machines, the simulator, and the explorer at full depth"
