@@ -135,11 +135,7 @@ func (e *engine) findPrimary(ctx context.Context, check probe, failed func(error
 		if i == 0 {
 			return try(ctx, endpoint.Address{})
 		}
-		if e.config.Load() == nil { // the error of a short attempt has the settings
-			short, cancel := context.WithTimeout(ctx, searchDelay/5)
-			_ = e.probe(short, e.db, func(context.Context, *pgx.Conn) error { return nil })
-			cancel()
-		}
+		e.learnConfig(ctx)
 		hosts := hostsOf(e.config.Load())
 		return endpoint.Find(ctx, hosts, searchDelay, func(ctx context.Context, a endpoint.Address) (*route, error) {
 			if len(hosts) == 1 && !a.Resolved() {
@@ -157,6 +153,17 @@ func (e *engine) findPrimary(ctx context.Context, check probe, failed func(error
 		time.AfterFunc(time.Second, old.close) // its statements may only be slow
 	}
 	return nil
+}
+
+// learnConfig gets the settings of the caller's pool from a short attempt to connect, whose
+// error has them too. An attempt that ends before it has dialed is repeated with more time.
+func (e *engine) learnConfig(ctx context.Context) {
+	for limit, timedOut := searchDelay/5, true; timedOut && e.config.Load() == nil && ctx.Err() == nil; limit *= 2 {
+		short, cancel := context.WithTimeout(ctx, limit)
+		_ = e.probe(short, e.db, func(context.Context, *pgx.Conn) error { return nil })
+		timedOut = short.Err() != nil
+		cancel()
+	}
 }
 
 // probe runs check on db. It keeps the newest settings of the caller's pool, whose

@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+
 	"holdfast"
 	"holdfast/driver/drivertest"
 	"holdfast/engine/pglock"
@@ -136,6 +139,27 @@ func TestPostgresLeavesTheStandby(t *testing.T) {
 		testwait.Until(t, "a keepalive on the primary", recovered.Load)
 		check(t, h.Err())
 	}
+}
+
+// The search for the primary knew no hosts if its short attempt to learn the pool's
+// settings ended before it had dialed, as on a busy machine or with a slow password hook.
+func TestPostgresSlowPoolFindsThePrimary(t *testing.T) {
+	t.Parallel()
+	primary := startPostgres(t)
+	standby := primary.Standby(t)
+	config, err := pgx.ParseConfig(fmt.Sprintf("postgres://postgres@127.0.0.1:%d,127.0.0.1:%d/postgres?sslmode=disable", standby.Port(), primary.Port()))
+	check(t, err)
+	db := stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(func(ctx context.Context, _ *pgx.ConnConfig) error {
+		select {
+		case <-time.After(450 * time.Millisecond):
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}))
+	defer db.Close()
+	l, err := pglock.New(t.Context(), db, &pglock.Options{Options: holdfast.Options{OpenTimeout: time.Minute}})
+	check(t, err)
+	check(t, l.Close(t.Context()))
 }
 
 func TestPostgresMistakes(t *testing.T) {
