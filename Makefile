@@ -61,8 +61,8 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 # adaptors, whose libraries are large. make race adds it to the last two.
 SERIAL   := ^holdfast/(internal/(node/(keyspace|nodeloop)|client/watchdog)|server/(backup|core|lease|replica)|sim)(/|$$)
 PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab)(/|$$)
-# SQLite is translated from C. Instrumenting it is slow and covers none of our code.
-RACE := -race '-gcflags=modernc.org/...=-dwarf=false -race=false'
+# SQLite is translated from C. Its pointer checks are slow and cover none of our code.
+RACE := -race '-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0'
 PACKAGES = $(GO) list -tags integration ./...
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
 # Too many packages at once would starve each other's leases. So they take turns in two lanes,
