@@ -164,7 +164,8 @@ func TestCasebookC73_SessionDiesUnnoticed(t *testing.T) {
 	}()
 	testwait.Until(t, "a waiter for the lock", func() bool {
 		var n int
-		if err := openDB(t, dsn).QueryRow(`SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted`).Scan(&n); err != nil {
+		if err := openDB(t, dsn).QueryRow(`SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted
+AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
 		return n == 1
@@ -191,7 +192,7 @@ func TestCasebookC73_SessionDiesUnnoticed(t *testing.T) {
 		again, err := d.Enter(t.Context(), token(5))
 		if err == nil {
 			again.Leave()
-		} else if !errors.Is(err, door.ErrLost) {
+		} else if d.Answer(err).Kind != door.KindFailed { // a broken connection fails closed too
 			t.Fatal(err)
 		}
 		return err == nil
