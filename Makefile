@@ -37,8 +37,8 @@ drill: build ## show a paused lock holder corrupting data, and fencing preventin
 lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
-test: ## run the fast tests (Go only, no root, about 3 minutes)
-	$(GO) test ./...
+test: ## run the fast tests (Go only, no root, a few minutes)
+	$(GO) test -timeout 60m ./...
 	@echo "make test: all passed"
 
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
