@@ -118,8 +118,8 @@ func TestCallersWithoutCertificateNeedAPolicy(t *testing.T) {
 identities:
   admin: {roles: [admin], certificates: [admin]}
   anonymous: {roles: [all]}
-  team: {roles: [all], tokens: [%[1]s], password: %[2]s}`
-	c.setPolicy(fmt.Sprintf(`{"policy":%q}`, fmt.Sprintf(open, secretOf("team"), password)))
+  team: {roles: [all], tokens: [%[1]s], password: %[2]q}`
+	c.setPolicy(fmt.Sprintf(`{"policy":%q}`, fmt.Sprintf(open, secretOf("team"), cheapHash(password))))
 	var streams []*http.Response
 	for i, s := range c.members { // two of them forward
 		// The rights of anonymous are only for those whom the CA has vouched for.

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -38,7 +39,7 @@ func (l *Logins) Login(ctx context.Context, p *policy.Policy, c Caller, user, pa
 		candidates = append(candidates, who.Passwords...)
 	}
 	if len(candidates) == 0 {
-		candidates = append(candidates, &policy.Password{Iterations: policy.Iterations})
+		candidates = append(candidates, decoy(p))
 	}
 	proof, err := l.check(ctx, c.Host(), user, candidates, password)
 	if err != nil {
@@ -50,6 +51,18 @@ func (l *Logins) Login(ctx context.Context, p *policy.Policy, c Caller, user, pa
 	}
 	expires := binary.BigEndian.AppendUint64(nil, uint64(time.Now().Add(p.LoginTTL()).Unix()+1))
 	return user + ":" + base64.RawURLEncoding.EncodeToString(sealer.Seal(nil, nil, append(expires, proof.key...), []byte(user))), nil
+}
+
+// decoy returns a password that nobody knows, and that is as costly to check as the
+// policy's own.
+func decoy(p *policy.Policy) *policy.Password {
+	iterations := 0
+	for name := range p.Document.Identities {
+		for _, stored := range p.ByName(name).Passwords {
+			iterations = max(iterations, stored.Iterations)
+		}
+	}
+	return &policy.Password{Iterations: cmp.Or(iterations, policy.Iterations)}
 }
 
 func proves(key []byte, stored *policy.Password) bool {
