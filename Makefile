@@ -60,7 +60,7 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 # packages, which have no concurrency, for the tests that drive whole PROGRAMS, and for the
 # adaptors, whose libraries are large. make race adds it to the last two.
 SERIAL   := ^holdfast/(internal/(node/(keyspace|nodeloop)|client/watchdog)|server/(backup|core|lease|replica)|sim)(/|$$)
-PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab)(/|$$)
+PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab|server/internal/progresstest)(/|$$)
 # SQLite is translated from C. Its pointer checks are slow and cover none of our code.
 RACE := -race '-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0'
 PACKAGES = $(GO) list -tags integration ./...
