@@ -341,27 +341,27 @@ func TestThreeNodesFromALoneSurvivor(t *testing.T) {
 	if b.Survivor == nil || len(b.Survivor.Lost) != 2 {
 		t.Errorf("recovered %+v", b.Survivor)
 	}
-	anew := fleetFrom(t, data, survivor)
-	anew.restored("after recover")
+	rebuilt := fleetFrom(t, data, survivor)
+	rebuilt.restored("after recover")
 	p.begin(back)
 	eventually(t, "the old member is refused", func() bool {
-		return strings.Contains(anew.Nodes[0].Output(), "member of another cluster")
+		return strings.Contains(rebuilt.Nodes[0].Output(), "member of another cluster")
 	})
-	got := anew.mint()
+	got := rebuilt.mint()
 	if got.lowest() <= lost.last().Number || got.lowest() < b.Lowest || got.paper().Domain != lost.paper().Domain {
 		t.Errorf("tokens from %d on, after %d", got.lowest(), lost.last().Number)
 	}
 	if st, _ := back.Status(t.Context()); st.GetReady() {
 		t.Errorf("the old member serves: %+v", st)
 	}
-	anew.kill(anew.Nodes[0]) // the two that joined have everything
-	anew.leader()
-	after := anew.mint()
+	rebuilt.kill(rebuilt.Nodes[0]) // the two that joined have everything
+	rebuilt.leader()
+	after := rebuilt.mint()
 	if after.lowest() <= got.last().Number {
 		t.Errorf("tokens from %d on, after %d", after.lowest(), got.last().Number)
 	}
-	anew.start(anew.Nodes[0])
-	anew.restored("after the recovered one has died and is back")
+	rebuilt.start(rebuilt.Nodes[0])
+	rebuilt.restored("after the recovered one has died and is back")
 	p.kill(back)
-	anew.end()
+	rebuilt.end()
 }
