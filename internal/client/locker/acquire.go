@@ -35,7 +35,19 @@ func (r *Request) Op() string {
 // Acquire returns a held lock whose gates are armed. After an error nothing stays held,
 // although the cancellation or release may finish in the background.
 func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
-	h, err := c.acquire(ctx, &req)
+	h, err := c.obtain(ctx, &req)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.prepare(ctx, &req); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// obtain returns a held lock with a valid token, before its gates are armed.
+func (c *Client) obtain(ctx context.Context, req *Request) (*Handle, error) {
+	h, err := c.acquire(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -44,9 +56,6 @@ func (c *Client) Acquire(ctx context.Context, req Request) (*Handle, error) {
 	} else if err := checkToken(h); err != nil {
 		_ = h.Release(ctx, false) // continues in the background if unconfirmed
 		return nil, c.cfg.Errors.CallFailed(req.Op(), req.Lock, nil, err)
-	}
-	if err := h.prepare(ctx, &req); err != nil {
-		return nil, err
 	}
 	return h, nil
 }
@@ -122,14 +131,24 @@ func (c *Client) restartBackoff(ctx context.Context, restarts int) {
 }
 
 // prepare arms the gates and starts the liveness check. On failure it releases the grant.
-func (h *Handle) prepare(ctx context.Context, req *Request) (err error) {
-	op := req.Op()
+func (h *Handle) prepare(ctx context.Context, req *Request) error {
 	ready := false
 	defer func() {
 		if !ready { // also when a gate panics
 			_ = h.Release(ctx, true) // continues in the background if unconfirmed
 		}
 	}()
+	if err := h.armAndCheck(ctx, req); err != nil {
+		return err
+	}
+	h.activate(req)
+	ready = true
+	return nil
+}
+
+// armAndCheck arms the gates, and fails if ctx or the grant has ended by then.
+func (h *Handle) armAndCheck(ctx context.Context, req *Request) error {
+	op := req.Op()
 	if len(req.Gates) > 0 {
 		if err := h.arm(ctx, req.Gates); err != nil {
 			var kind error
@@ -145,13 +164,16 @@ func (h *Handle) prepare(ctx context.Context, req *Request) (err error) {
 	if loss := h.Loss(); loss != nil {
 		return h.wrap(op, nil, loss)
 	}
+	return nil
+}
+
+// activate applies the options that last as long as the grant.
+func (h *Handle) activate(req *Request) {
 	if req.Liveness != nil {
 		h.hasLiveness = true
 		go h.monitorLiveness(*req.Liveness)
 	}
 	h.untilClose = req.UntilClose
-	ready = true
-	return nil
 }
 
 // Gate is holdfast.Gate.

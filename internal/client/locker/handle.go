@@ -43,6 +43,7 @@ type Handle struct {
 	releaseErr    error           // of the last attempt to release
 	checkDone     chan struct{}   // closed when the latest liveness check has returned
 	answered      chan struct{}   // closed when the release is confirmed or refused; nil unless awaited
+	onLoss        func(error)     // of the set that the grant belongs to, or nil
 }
 
 func newHandle(s *session, w *waiter, g driver.Grant) *Handle {
@@ -61,6 +62,9 @@ func (h *Handle) lose(a watchdog.Action, err error) {
 	h.loss = h.s.c.cfg.Errors.GrantLost(h.lock, a.Cause, a.By, err)
 	h.s.c.losses.Add(1)
 	h.s.warn("lock lost", "lock", h.lock, "grant", h.id, "cause", a.Cause.String(), "by", a.By, "error", err)
+	if h.onLoss != nil {
+		h.onLoss(h.loss)
+	}
 	h.end(h.loss)
 }
 
