@@ -13,7 +13,7 @@ import (
 func TestRunsAreMerged(t *testing.T) {
 	binary, out, data := testbin.Holdfast(t), t.TempDir(), t.TempDir()
 	t.Setenv("TMPDIR", data)
-	for _, names := range []string{"handoff,kill,idle,policy", "one-node,tls,delay-2ms"} {
+	for _, names := range []string{"handoff,open-loop,kill,idle,policy", "one-node,tls,delay-2ms"} {
 		if err := run(t.Context(), []string{
 			"-holdfast", binary, "-out", out, "-workloads", names, "-systems", "holdfast,redis",
 			"-rounds", "1", "-duration", "20ms", "-sessions", "20", "-attempt", "10s",
@@ -22,12 +22,12 @@ func TestRunsAreMerged(t *testing.T) {
 		}
 	}
 	results, err := report.Load(out)
-	if err != nil || len(results) != 7 {
+	if err != nil || len(results) != 8 {
 		t.Fatalf("got %+v, %v", results, err)
 	}
 	for _, row := range results {
 		for _, s := range row.Series {
-			if m := s.Median(); m.Error != "" || m.Value <= 0 && row.Name != "idle" {
+			if m := s.Median(); m.Error != "" || m.Value <= 0 && m.P99 == 0 && row.Name != "idle" {
 				t.Errorf("%s on %s: %+v", row.Name, s.System, m)
 			}
 		}

@@ -54,6 +54,24 @@ func throughput(workers, clients int) measureFunc {
 	}
 }
 
+// openLoop offers pairs at a fixed mean rate, each on a new name, and measures the
+// servers' CPU time per pair in microseconds.
+func openLoop(rate float64, clients int) measureFunc {
+	return func(ctx context.Context, t *trial) (report.Round, error) {
+		pool, err := load.Open(ctx, t.cluster, t.dial, clients, clients)
+		if err != nil {
+			return report.Round{}, err
+		}
+		defer pool.Close()
+		round, err := load.OpenLoop{
+			Rate: rate, Name: t.name, Warmup: t.warmup, Duration: t.duration, Servers: t.cluster.PIDs(),
+			OnStart: func() { t.profiler.start(ctx, t.duration) },
+		}.Run(ctx, pool)
+		round.Value = float64(round.ServerCPU) / float64(time.Microsecond)
+		return round, err
+	}
+}
+
 // handOff passes one lock along a queue. Each worker has its own session,
 // because etcd's Mutex does not exclude users of the same session.
 func handOff(waiters int) measureFunc {

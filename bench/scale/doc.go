@@ -1,6 +1,6 @@
 // Command scale fills a three-node cluster on this machine with 100,000 sessions
-// that hold 1,000,000 locks. With -short it measures memory per lock, the cost of
-// an acquire and release as the state grows, a snapshot and a follower restart.
+// that hold 1,000,000 locks. With -short it measures memory per lock, the cost and
+// latency of an acquire and release as the state grows, a snapshot and a follower restart.
 // Otherwise it also measures member replacement, leader failure, backup and a
 // restart of all nodes. With -baseline it repeats the short form on an older
 // binary. make bench-scale runs it; docs/performance.md has the figures.

@@ -25,7 +25,8 @@ type trial struct {
 	probe *probe
 	dir   string
 
-	held, passes int // progress of fillTo
+	held, passes int           // progress of fillTo
+	filling      time.Duration // spent in timeFill
 	summary      summary
 
 	// took is what the leader's death cost.
@@ -47,7 +48,7 @@ func (t *trial) close() {
 }
 
 func (t *trial) run(ctx context.Context) error {
-	if err := runSteps(ctx, t.found, t.grow, t.weigh, t.snapshot, t.restartFollower); err != nil || t.short {
+	if err := runSteps(ctx, t.found, t.grow, t.weigh, t.rest, t.snapshot, t.restartFollower); err != nil || t.short {
 		return err
 	}
 	return runSteps(ctx, t.hash, t.regrowFollower, t.killLeader, t.backup, t.restartAll, t.weigh, t.settle)
@@ -244,9 +245,12 @@ func (t *trial) hash(ctx context.Context) error {
 const (
 	snapshotsTaken = "holdfast_snapshots_total"
 	churnValue     = 4096
+	// churnRounds of 64 values are a little more than the 64 MiB of log that start a snapshot.
+	churnRounds = 264
 )
 
-// snapshot logs so much that each node writes a snapshot of the full state.
+// snapshot logs so much that each node writes a snapshot of the full state. The writes
+// are paced and then stop, so that the probe waits for the snapshot and not for them.
 func (t *trial) snapshot(ctx context.Context) error {
 	t.doing("writing until each node has taken a snapshot")
 	before := map[*node]float64{}
@@ -269,10 +273,14 @@ func (t *trial) snapshot(ctx context.Context) error {
 	began := time.Now()
 	taken := map[*node]bool{}
 	for n := uint64(1); len(taken) < len(t.fleet.Nodes); n++ {
-		if n > 4000 {
+		if n > 6000 {
 			return errors.New("no snapshot was taken")
 		}
-		if err := c.persist(ctx, func() error { return c.churn(ctx, n) }); err != nil {
+		err := testbed.Wait(ctx, 20*time.Millisecond)
+		if err == nil && n <= churnRounds {
+			err = c.persist(ctx, func() error { return c.churn(ctx, n) })
+		}
+		if err != nil {
 			return fmt.Errorf("writing: %w", err)
 		}
 		if n%10 != 0 {
@@ -289,6 +297,7 @@ func (t *trial) snapshot(ctx context.Context) error {
 		}
 	}
 	gap, grants := t.probe.gap()
+	t.summary.snapshotPause = gap
 	t.tell("time until every node had a snapshot", "%s, in which the probe had %d grants", seconds(time.Since(began)), grants)
 	t.tell("  longest time without a grant", "%s", seconds(gap))
 	for _, n := range t.fleet.Nodes {

@@ -18,19 +18,24 @@ func TestTable(t *testing.T) {
 	ours := series(Holdfast, "", 90000, 1, 30000)
 	failed := Series{System: Etcd, Rounds: []Round{{Value: 1}, {Error: "timeout"}, {Value: 1}}}
 	for _, c := range []struct {
-		target Target
-		peer   Series
-		want   string
+		target       Target
+		peer         Series
+		row, verdict string
 	}{
-		{Target{Peer: Etcd, Min: 10}, series(Etcd, "", 2000, 4000), "| 30,000 | 3,000 |  |  | 10× | ≥ 10× etcd: met |"},
-		{Target{Peer: Etcd, Min: 10}, series(Etcd, "", 3100), "| 9.68× | ≥ 10× etcd: missed |"},
-		{Target{Peer: Redis, Max: 0.5}, series(Redis, "", 1e6), "| Redis 1,000,000 | 0.03× | ≤ 0.5× Redis: met |"},
-		{Target{Max: 500}, series(Etcd, "", 1e6), "|  | ≤ 500: missed |"},
-		{Target{Peer: Etcd, Min: 10}, failed, "| failed |  |  |  | ≥ 10× etcd: no result |"},
-		{Target{Peer: Etcd, Min: 10}, series(Redis, "", 1), "no result"},
+		{Target{Peer: Etcd, Min: 10}, series(Etcd, "", 2000, 4000), "| 30,000 | 3,000 |  |  | 10× |", "≥ 10× etcd: met"},
+		{Target{Peer: Etcd, Min: 10}, series(Etcd, "", 3100), "| 9.68× |", "≥ 10× etcd: missed"},
+		{Target{Peer: Redis, Max: 0.5}, series(Redis, "", 1e6), "| Redis 1,000,000 | 0.03× |", "≤ 0.5× Redis: met"},
+		{Target{Max: 500}, series(Etcd, "", 1e6), "| 1,000,000 |  |  |  |", "≤ 500: missed"},
+		{Target{Peer: Etcd, Min: 10}, failed, "| failed |  |  |  |", "≥ 10× etcd: no result"},
+		{Target{Peer: Etcd, Min: 10}, series(Redis, "", 1), "| Redis 1 |  |", "no result"},
+		{Target{Peer: Baseline, Max: 1}, series(Baseline, "", 1e6), "| 30,000 |  |  |  |  |", "≤ 1× previous release: met"},
 	} {
-		if got := (Results{{Target: c.target, Series: []Series{ours, c.peer}}}).Markdown(); !strings.Contains(got, c.want) {
-			t.Errorf("want %q in\n%s", c.want, got)
+		rs := Results{{Target: c.target, Series: []Series{ours, c.peer}}}
+		if got := rs.Markdown(); !strings.HasSuffix(got, c.row+"\n") {
+			t.Errorf("want %q at the end of\n%s", c.row, got)
+		}
+		if got := rs.Text(); !strings.Contains(got, c.verdict) {
+			t.Errorf("want %q in\n%s", c.verdict, got)
 		}
 	}
 }

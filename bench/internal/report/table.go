@@ -117,22 +117,23 @@ func (rs Results) Text() string {
 	return b.String()
 }
 
-// Markdown renders the table for the manual. Latency and CPU time are Holdfast's.
+// Markdown renders the table for the manual: current figures beside the peers, without
+// targets or earlier releases.
 func (rs Results) Markdown() string {
 	var b strings.Builder
-	b.WriteString("| Workload | Holdfast | etcd | etcd (leader only) | Other | Ratio | Target | p50 / p99, ms | Client / server CPU, µs per pair |\n")
-	b.WriteString("|---|--:|--:|--:|---|--:|---|--:|--:|\n")
+	b.WriteString("| Workload | Holdfast | etcd | etcd (leader only) | Other | Ratio |\n")
+	b.WriteString("|---|--:|--:|--:|---|--:|\n")
 	for _, r := range rs {
+		r.Series = slices.DeleteFunc(slices.Clone(r.Series), func(s Series) bool { return s.System == Baseline })
 		var others []string
 		for _, s := range r.Series {
 			if s.System != Holdfast && s.System != Etcd && s.System != EtcdLeader {
 				others = append(others, label(s.System)+" "+s.value())
 			}
 		}
-		ours := r.series(Holdfast)
 		cells := []string{
-			r.Title + " (" + r.Unit + ")", ours.value(), r.series(Etcd).value(), r.series(EtcdLeader).value(),
-			strings.Join(others, "; "), r.comparison(r.Target.Peer), r.verdict(), ours.Median().latency(), ours.Median().cpu(),
+			r.Title + " (" + r.Unit + ")", r.series(Holdfast).value(), r.series(Etcd).value(), r.series(EtcdLeader).value(),
+			strings.Join(others, "; "), r.comparison(r.Target.Peer),
 		}
 		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
 	}
