@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"holdfast"
 	"holdfast/driver"
@@ -21,6 +23,7 @@ type Client struct {
 	locker   *holdfast.FencedLocker
 	presence *presence
 	refusals *refusals
+	ttl      time.Duration
 	once     sync.Once
 	err      error
 }
@@ -46,7 +49,10 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{mux: m, locker: locker, presence: newPresence(m, o), refusals: newRefusals(m, o)}
+	c := &Client{
+		mux: m, locker: locker, presence: newPresence(m, o), refusals: newRefusals(m, o),
+		ttl: cmp.Or(o.TTL, holdfast.DefaultTTL),
+	}
 	if err := m.Connect(ctx, o.searchTimeout()); err != nil {
 		m.Close()
 		return nil, err
@@ -57,6 +63,9 @@ func Dial(ctx context.Context, endpoints string, o *Options) (*Client, error) {
 // Locker returns the portable locker on this client, the same one each time.
 // Closing the client closes it.
 func (c *Client) Locker() *holdfast.FencedLocker { return c.locker }
+
+// TTL returns how long the service keeps this client's locks after their last contact.
+func (c *Client) TTL() time.Duration { return c.ttl }
 
 // Engine returns a driver for creating additional lockers, for example with a
 // different TTL. Each has its own session on the client's connection. Close them
