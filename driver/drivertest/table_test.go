@@ -81,11 +81,7 @@ func tableOf(all []Measured) string {
 			free += fmt.Sprintf(" + %g s", c.FreePlus.Seconds())
 		}
 		free += fmt.Sprintf(" at most (measured: %.1f s with a TTL of %g s)", m.FreeTTLs*m.TTL, m.TTL)
-		failover := c.Failover
-		if m.Gap > 0 {
-			failover += fmt.Sprintf(" (grants resumed after %.1f s)", m.Gap)
-		}
-		fmt.Fprintf(&b, "| `engine/%s` | %s | %s | %s | %s | %s | %s | %s |\n", c.Engine, c.RunsOn, yes(m.Tokens), yes(c.Queue), waits, free, failover, c.Choose)
+		fmt.Fprintf(&b, "| `engine/%s` | %s | %s | %s | %s | %s | %s | %s |\n", c.Engine, c.RunsOn, yes(m.Tokens), yes(c.Queue), waits, free, c.Failover, c.Choose)
 	}
 	return b.String()
 }
