@@ -14,5 +14,6 @@
 // lease expires. Expiry is detected by the local clock alone. Loss is final, and
 // cancels [Grant.Context] with the cause.
 //
-// Most programs need only [FencedLocker.Run] and [Grant].
+// Most programs need only [FencedLocker.Run] and [Grant]. Work that needs several
+// locks at once uses [FencedLocker.RunAll] and [Set].
 package holdfast

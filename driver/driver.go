@@ -107,6 +107,14 @@ type Extension interface {
 	Engine() string
 }
 
+// SetExtension is an optional interface by which an [Extension] refuses to be used in a
+// lock set. A set may release a member unused, and then acquire it again.
+type SetExtension interface {
+	Extension
+	// CheckSetMember returns why a member of a set cannot have these options, or nil.
+	CheckSetMember() error
+}
+
 // A Grant is the result of a successful acquire.
 type Grant struct {
 	// ID names the grant within its session, for Release and Pulse. It is

@@ -32,6 +32,7 @@ func fencedCases() []testCase {
 		{"Gates", (*stage).gatesCase},
 		{"LostReplies", (*stage).lostRepliesCase},
 		{"QueueOrder", (*stage).queueOrderCase},
+		{"Sets", (*stage).setsCase},
 		{"CasebookC16_EndedWaiterIsNeverGranted", (*stage).c16},
 		{"CasebookC17_ExpelledWaiterIsTold", (*stage).c17},
 		{"CasebookC19_LostIsNotRenewed", (*stage).c19},

@@ -109,6 +109,14 @@ type extension struct{ o AcquireOptions }
 // Engine implements driver.Extension.
 func (*extension) Engine() string { return mux.EngineName }
 
+// CheckSetMember implements driver.SetExtension.
+func (x *extension) CheckSetMember() error {
+	if x.o.OncePer > 0 {
+		return errors.New("option OncePer in a lock set: a set that fails would use up the period; acquire this lock by itself")
+	}
+	return nil
+}
+
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
 func (x *extension) Apply(m *holdfastv1.AcquireRequest) {
