@@ -13,13 +13,16 @@ import (
 type Session interface {
 	StartAcquire(req driver.AcquireRequest, r Receiver) Call
 	StartRelease(req driver.ReleaseRequest, r Receiver) Call
+	StartKeepalive(r Receiver) Call
+	// Beat returns the timer of the sessions whose keepalives can share a message.
+	Beat() *Beat
 }
 
 // Receiver takes the result of a call.
 type Receiver interface {
 	// Done is called exactly once. It never runs on the goroutine that started or
 	// aborted the call, nor under a lock of the engine. It must not block.
-	Done(driver.Grant, error)
+	Done(driver.Grant, driver.Pulse, error)
 }
 
 // A LateReceiver takes an answer that arrives after its call has timed out. Without it,

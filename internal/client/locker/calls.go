@@ -40,6 +40,11 @@ func (s *session) start(a watchdog.Action) {
 	s.mu.calls[a.Call] = c
 	ctx := context.Background()
 	switch a.Send {
+	case watchdog.CallKeepalive:
+		if s.c.keepalives.Add(1); s.async != nil {
+			c.async = s.async.StartKeepalive(c)
+			return
+		}
 	case watchdog.CallAcquire:
 		if c.w = s.mu.waiters[a.Request]; s.async != nil {
 			c.async = s.async.StartAcquire(c.acquireRequest(), c)
@@ -94,54 +99,63 @@ func (c *engineCall) releaseRequest() driver.ReleaseRequest {
 // run makes a blocking call.
 func (c *engineCall) run(ctx context.Context) {
 	defer c.cancel()
+	var o outcome
+	var p driver.Pulse
 	switch ds := c.s.ds; c.action.Send {
 	case watchdog.CallKeepalive:
-		c.keepalive(ctx)
+		began := time.Now()
+		p, o.err = ds.Keepalive(ctx)
+		c.settleKeepalive(p, o, time.Since(began))
+		return
 	case watchdog.CallAcquire:
-		c.Done(ds.Acquire(ctx, c.acquireRequest()))
+		o.grant, o.err = ds.Acquire(ctx, c.acquireRequest())
 	case watchdog.CallCancel:
-		c.Done(driver.Grant{}, ds.Cancel(ctx, driver.RequestID(c.action.Request)))
+		o.err = ds.Cancel(ctx, driver.RequestID(c.action.Request))
 	case watchdog.CallRelease:
-		c.Done(driver.Grant{}, ds.Release(ctx, c.releaseRequest()))
+		o.err = ds.Release(ctx, c.releaseRequest())
 	case watchdog.CallEnd:
-		c.Done(driver.Grant{}, ds.End(ctx))
+		o.err = ds.End(ctx)
 	}
+	c.done(p, o)
 }
 
-func (c *engineCall) keepalive(ctx context.Context) {
-	s, began := c.s, time.Now()
-	s.c.keepalives.Add(1)
-	p, err := s.ds.Keepalive(ctx)
-	r := watchdog.Reply{Verdict: verdict(watchdog.CallKeepalive, err)}
-	if err == nil {
-		r.Revoked, r.Contended = revocations(p.Revoked), p.Contended
-	} else {
-		s.c.failures.Add(1)
-	}
-	s.settle(c, r, outcome{err: err}, time.Since(began))
+// Done implements [asyncdriver.Receiver].
+func (c *engineCall) Done(g driver.Grant, p driver.Pulse, err error) {
+	c.done(p, outcome{err: err, grant: g})
 }
-
-// Done implements [asyncdriver.Receiver]. It settles any call but a keepalive.
-func (c *engineCall) Done(g driver.Grant, err error) { c.done(g, err, false) }
 
 // Late implements [asyncdriver.LateReceiver].
 func (c *engineCall) Late(g driver.Grant, p driver.Pulse, err error) {
-	if c.action.Send != watchdog.CallKeepalive {
-		c.done(g, err, true)
-		return
-	}
-	r := watchdog.Reply{Verdict: verdict(watchdog.CallKeepalive, err), Revoked: revocations(p.Revoked), Contended: p.Contended}
-	c.s.mu.Lock()
-	took := c.s.now().At - c.began
-	c.s.mu.Unlock()
-	go c.s.settle(c, r, outcome{err: err, late: true}, took) // it calls OnKeepalive, which may be slow
+	c.done(p, outcome{err: err, grant: g, late: true})
 }
 
-func (c *engineCall) done(g driver.Grant, err error, late bool) {
-	if c.w != nil && err == nil && g.ID == "" {
-		err = &driver.Error{Kind: driver.Internal, Lock: c.w.lock, Msg: "engine returned a grant without an ID"}
+// done settles the call without blocking.
+func (c *engineCall) done(p driver.Pulse, o outcome) {
+	s := c.s
+	switch {
+	case c.action.Send != watchdog.CallKeepalive:
+		if c.w != nil && o.err == nil && o.grant.ID == "" {
+			o.err = &driver.Error{Kind: driver.Internal, Lock: c.w.lock, Msg: "engine returned a grant without an ID"}
+		}
+		s.settle(c, watchdog.Reply{Verdict: verdict(c.action.Send, o.err), Grant: o.grant.ID}, o, 0)
+	case s.c.cfg.OnKeepalive == nil:
+		c.settleKeepalive(p, o, 0)
+	default:
+		s.mu.Lock()
+		took := s.now().At - c.began
+		s.mu.Unlock()
+		go c.settleKeepalive(p, o, took) // OnKeepalive may be slow
 	}
-	c.s.settle(c, watchdog.Reply{Verdict: verdict(c.action.Send, err), Grant: g.ID}, outcome{err: err, grant: g, late: late}, 0)
+}
+
+func (c *engineCall) settleKeepalive(p driver.Pulse, o outcome, took time.Duration) {
+	r := watchdog.Reply{Verdict: verdict(watchdog.CallKeepalive, o.err)}
+	if o.err == nil {
+		r.Revoked, r.Contended = revocations(p.Revoked), p.Contended
+	} else if !o.late {
+		c.s.c.failures.Add(1)
+	}
+	c.s.settle(c, r, o, took)
 }
 
 // verdict classifies the result of a call by whether a retry under the same ID can help.

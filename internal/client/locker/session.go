@@ -13,17 +13,13 @@ import (
 	"holdfast/internal/client/watchdog"
 )
 
-// maxTickInterval is the longest time between two clock readings of a session in use.
-// Timers stop while the machine is suspended, so one timer for the whole lease would
-// fire too late.
-const maxTickInterval = time.Second
-
 // session runs one watchdog machine. It makes the calls that the machine asks for and
 // ticks it with a single timer. Between calls it has no goroutine.
 type session struct {
 	c          *Client
 	ds         driver.Session
 	async      asyncdriver.Session // ds, if it implements that
+	beat       *asyncdriver.Beat   // of async, or nil
 	finished   chan struct{}       // closed when the session has ended and has no calls left
 	hasDropped atomic.Bool         // some handle's dropped flag is set
 
@@ -39,9 +35,7 @@ type session struct {
 		at      watchdog.Instant // the session's time, which never decreases
 		reading watchdog.Instant // the reading of clock at that time
 
-		timer      *time.Timer // calls tick at timerAt, if timerSet
-		timerSet   bool
-		timerAt    watchdog.Instant
+		timer
 		idleTimers []*time.Timer // stopped, for reuse by releases
 
 		keepaliveErr error // of the last keepalive
@@ -54,7 +48,9 @@ type session struct {
 
 func newSession(c *Client, ds driver.Session, sent watchdog.Instant) *session {
 	s := &session{c: c, ds: ds, finished: make(chan struct{})}
-	s.async, _ = ds.(asyncdriver.Session)
+	if s.async, _ = ds.(asyncdriver.Session); s.async != nil {
+		s.beat = s.async.Beat()
+	}
 	s.mu.machine = watchdog.New(c.cfg.Settings, sent)
 	s.mu.at, s.mu.reading = sent, sent
 	if s.mu.clock = c.cfg.Clock; c.defaultClock {
@@ -88,17 +84,6 @@ func (s *session) input(in func(*watchdog.Machine, watchdog.Moment) []watchdog.A
 
 func (s *session) close() { s.input((*watchdog.Machine).Close) }
 
-// tick is called by the timer.
-func (s *session) tick() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.timerSet = false
-	if s.hasDropped.Swap(false) {
-		s.abandonDropped()
-	}
-	s.perform(s.mu.machine.Tick(s.now()), outcome{})
-}
-
 // checkExpiry ends the session if the clock shows that its lease has expired, without
 // waiting for the timer or the service. It returns the current time. s.mu is held.
 func (s *session) checkExpiry() watchdog.Instant {
@@ -116,29 +101,6 @@ func (s *session) remaining() time.Duration {
 		return 0
 	}
 	return max(s.mu.machine.Deadline()-now, 0)
-}
-
-// schedule sets the timer after every input. s.mu is held. A timer that fires early
-// enough is left alone, since an early tick is harmless.
-func (s *session) schedule() {
-	wake, ok := s.mu.machine.Wake()
-	if !ok || s.mu.killed {
-		if s.mu.timer != nil {
-			s.mu.timer.Stop()
-		}
-		s.mu.timerSet = false
-		return
-	}
-	if s.mu.timerSet && s.mu.at < s.mu.timerAt && s.mu.timerAt <= wake {
-		return
-	}
-	d := min(max(wake-s.mu.at, 0), maxTickInterval)
-	s.mu.timerSet, s.mu.timerAt = true, s.mu.at+d
-	if s.mu.timer == nil {
-		s.mu.timer = time.AfterFunc(d, s.tick)
-	} else {
-		s.mu.timer.Reset(d)
-	}
 }
 
 // perform carries out the machine's actions. s.mu is held. o is the outcome of the call

@@ -187,6 +187,12 @@ func (m *Machine) Deadline() Instant {
 // Good is the instant before the last answered call left.
 func (m *Machine) Good() Instant { return m.good }
 
+// NextKeepalive returns when the next regular keepalive is due. It returns false if none
+// is needed, one is in flight, or the next one is a retry.
+func (m *Machine) NextKeepalive() (Instant, bool) {
+	return m.pulse.next, !m.over && m.needed() && m.pulse.call == 0 && m.pulse.failures == 0
+}
+
 // Failures is how many keepalives failed in a row.
 func (m *Machine) Failures() int { return m.pulse.failures }
 
@@ -279,7 +285,8 @@ func (m *Machine) Fail(now Moment, id string, cause Cause) []Action {
 	return m.turn(now, acts)
 }
 
-// Hurry asks for a keepalive at once: the client met a new leader (B6).
+// Hurry asks for a keepalive at once: the client met a new leader (B6), or
+// other sessions are sending theirs.
 func (m *Machine) Hurry(now Moment) []Action {
 	acts := m.expire(now, m.buffer())
 	m.pulse.next = min(m.pulse.next, now.At)

@@ -143,7 +143,7 @@ func (c *call) wait(ctx context.Context, err *driver.Error) *result {
 
 type doneChan chan struct{}
 
-func (d doneChan) Done(driver.Grant, error) { close(d) }
+func (d doneChan) Done(driver.Grant, driver.Pulse, error) { close(d) }
 
 // Abort implements [asyncdriver.Call]. The request goes on if it has other waiters.
 func (c *call) Abort(cause error) {
@@ -252,7 +252,9 @@ func (c *call) interpret(res response) result {
 }
 
 // notify must be called without Mux.mu.
-func (c *call) notify() { c.receiver.Done(c.result.grant, c.result.failure()) }
+func (c *call) notify() {
+	c.receiver.Done(c.result.grant, wire.FromKeepAlive(c.result.keepalive), c.result.failure())
+}
 
 // size returns an upper bound on the encoded size of the call's frame.
 func (c *call) size() int {

@@ -32,6 +32,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
+	"holdfast/internal/client/asyncdriver"
 	"holdfast/internal/client/ctxerr"
 	"holdfast/wire"
 )
@@ -55,6 +56,7 @@ type Mux struct {
 	instance       [16]byte // lets the service tell this client from another with the same secrets
 	directInterval time.Duration
 	rotation       rotation
+	beat           *asyncdriver.Beat
 
 	ctx             context.Context // ends with Close
 	stop            context.CancelFunc
@@ -79,7 +81,7 @@ type Mux struct {
 
 // New returns a Mux that connects once Start or Connect is called.
 func New(c Config) *Mux {
-	m := &Mux{log: c.Logger, directInterval: c.DirectInterval}
+	m := &Mux{log: c.Logger, directInterval: c.DirectInterval, beat: asyncdriver.NewBeat()}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}

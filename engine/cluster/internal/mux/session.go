@@ -39,6 +39,8 @@ type Session struct {
 	dueOn       *Stream // whose next keepalive batch includes the session
 }
 
+var _ asyncdriver.Session = (*Session)(nil)
+
 func newSession(m *Mux, id uint64, secret string, ttl time.Duration) *Session {
 	return &Session{
 		mux: m, id: id, secret: secret, ttl: ttl, streamRef: &holdfastv1.SessionRef{Id: id}, lost: make(chan struct{}),
@@ -129,6 +131,16 @@ func (s *Session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 	out := s.do(ctx, s.newCall(callKeepalive))
 	return wire.FromKeepAlive(out.keepalive), out.failure()
 }
+
+// StartKeepalive implements [asyncdriver.Session].
+func (s *Session) StartKeepalive(r asyncdriver.Receiver) asyncdriver.Call {
+	c := s.newCall(callKeepalive)
+	c.start(r, nil)
+	return c
+}
+
+// Beat implements [asyncdriver.Session].
+func (s *Session) Beat() *asyncdriver.Beat { return s.mux.beat }
 
 // OnNewLeader implements [driver.Prompter]. The stream's reader calls f after each new
 // attachment, which may be to a leader that has not heard from the session.

@@ -22,7 +22,7 @@ const (
 	// stallDelay is how long a stream may be silent before the client probes it and asks
 	// another member who leads, because the silence limit is much longer than an
 	// election. A leader that is merely slow is not left.
-	stallDelay = 900 * time.Millisecond
+	stallDelay = 750 * time.Millisecond
 
 	// probeInterval is how long a stream may be quiet while a caller waits on it. No
 	// response is due to a queued acquire or a watch, so without a probe the silence
