@@ -122,9 +122,18 @@ func (p prefixed) Once(ctx context.Context, name string, granted func()) error {
 	return p.Pool.Once(ctx, p.prefix+name, granted)
 }
 
-// idleSessions measures the servers' CPU use, in percent of a core, while
-// sessions hold one lock each and only send keepalives. A lost lock fails the round.
-func idleSessions(ctx context.Context, t *trial) (round report.Round, err error) {
+// idleServers and idleClient measure the CPU use of one side of [idleSessions].
+func idleServers(ctx context.Context, t *trial) (report.Round, error) {
+	return idleSessions(ctx, t, false)
+}
+
+func idleClient(ctx context.Context, t *trial) (report.Round, error) {
+	return idleSessions(ctx, t, true)
+}
+
+// idleSessions measures the CPU use of the servers or the client, in percent of a core,
+// while sessions hold one lock each and only send keepalives. A lost lock fails the round.
+func idleSessions(ctx context.Context, t *trial, ofClient bool) (round report.Round, err error) {
 	pool, err := load.Open(ctx, t.cluster, t.dial, sharedClients, t.sessions)
 	if err != nil {
 		return round, err
@@ -150,8 +159,11 @@ func idleSessions(ctx context.Context, t *trial) (round report.Round, err error)
 	if err != nil {
 		return round, err
 	}
-	round.Value = 100 * servers.Seconds() / window.Seconds()
-	round.Note = fmt.Sprintf("client CPU %.1f%%, largest node %d MB", 100*client.Seconds()/window.Seconds(), usage.Resident/1e6)
+	percent := func(cpu time.Duration) float64 { return 100 * cpu.Seconds() / window.Seconds() }
+	if round.Value = percent(servers); ofClient {
+		round.Value = percent(client)
+	}
+	round.Note = fmt.Sprintf("server CPU %.1f%%, client CPU %.1f%%, largest node %d MB", percent(servers), percent(client), usage.Resident/1e6)
 	for _, lock := range locks {
 		if err := lock.(systems.Renewed).Err(); err != nil {
 			return round, fmt.Errorf("an idle session lost its lock: %w", err)

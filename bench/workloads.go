@@ -95,7 +95,9 @@ func workloads(s settings) []workload {
 			systems: withEtcd, measure: outage(syscall.SIGSTOP)},
 		// An etcd follower forwards keepalives one by one, which can be too slow for this many.
 		{name: "idle", title: report.Number(float64(s.sessions)) + " idle sessions, server CPU", unit: "% of a core", target: report.Target{Peer: report.EtcdLeader, Max: 1},
-			systems: []system{holdfast, etcdLeader}, fresh: true, measure: idleSessions},
+			systems: []system{holdfast, etcdLeader}, fresh: true, measure: idleServers},
+		{name: "idle-client", title: report.Number(float64(s.sessions)) + " idle sessions, client CPU", unit: "% of a core", target: report.Target{Peer: report.EtcdLeader, Max: 2},
+			systems: []system{holdfast, etcdLeader}, fresh: true, measure: idleClient},
 		{name: "etcd-api-memory", title: "Memory with " + report.Number(float64(s.keys)) + " etcd keys", unit: "MB", target: atMost(1),
 			systems: sameClient, fresh: true, measure: keyMemory},
 	}, accessWorkloads(holdfast)...)
