@@ -1,0 +1,49 @@
+"""Distributed locks with fencing tokens.
+
+    client = holdfast.Client()
+    with client.lock("invoices", wait=30, arm=[gate]) as grant:
+        with gate.transaction(grant) as cursor:
+            cursor.execute("UPDATE invoice SET paid = true")
+
+A paused process can outlive its lease. Only a gate from `holdfast.gates`, or
+another check of `grant.token` at the resource, stops its writes.
+"""
+
+from ._block import Block
+from ._client import Client
+from ._grant import Grant, LockSet, Member
+from ._want import Gate, Want
+from .errors import (
+    Busy,
+    Closed,
+    Denied,
+    HeldByYou,
+    HoldfastError,
+    Invalid,
+    Limit,
+    LockLost,
+    OutcomeUnknown,
+    Refused,
+    Unavailable,
+)
+
+__all__ = [
+    "Block",
+    "Busy",
+    "Client",
+    "Closed",
+    "Denied",
+    "Gate",
+    "Grant",
+    "HeldByYou",
+    "HoldfastError",
+    "Invalid",
+    "Limit",
+    "LockLost",
+    "LockSet",
+    "Member",
+    "OutcomeUnknown",
+    "Refused",
+    "Unavailable",
+    "Want",
+]

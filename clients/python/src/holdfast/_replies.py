@@ -1,0 +1,119 @@
+"""Classifies the results of calls."""
+
+import errno
+import json
+import os
+import socket
+import ssl
+from typing import Any
+
+from . import errors
+from ._addresses import Address
+from ._http import NotHttp, Response
+
+Message = dict[str, Any]
+
+_ERRORS: dict[str, type[errors.HoldfastError]] = {
+    "busy": errors.Busy,
+    "held-by-you": errors.HeldByYou,
+    "closed": errors.Closed,
+    "denied": errors.Denied,
+    "limit": errors.Limit,
+    "invalid": errors.Invalid,
+    "unsupported": errors.Invalid,
+}
+# For errors from the RPC layer, which have no kind.
+_KIND_OF_CODE = {
+    "invalid_argument": "invalid",
+    "unimplemented": "unsupported",
+    "permission_denied": "denied",
+    "unauthenticated": "denied",
+}
+
+
+class Retry(errors.Unavailable):
+    """One attempt failed. The call must be resent unchanged."""
+
+
+class Misconfigured(Retry):
+    """An attempt failed in a way that waiting is unlikely to cure."""
+
+    denied = False
+
+
+class SessionLost(errors.HoldfastError):
+    """The session has ended, along with its grants and queued requests."""
+
+    kind = "session-lost"
+
+
+def decode(address: Address, response: Response) -> Message:
+    """Return the message of a successful response, or raise its error."""
+    try:
+        message = json.loads(response.body)
+    except ValueError:
+        message = None
+    if not isinstance(message, dict):
+        raise _foreign(address, response)
+    if response.status == 200:
+        return message
+    kind = response.headers.get(b"holdfast-error-kind", b"").decode("latin-1")
+    kind = kind or _KIND_OF_CODE.get(str(message.get("code")), "")
+    if not kind:
+        raise _foreign(address, response)
+    text = str(message.get("message", kind))
+    unknown = response.headers.get(b"holdfast-error-outcome") == b"unknown"
+    if unknown or kind in ("unavailable", "overloaded"):
+        raise Retry(f"{address}: {text}")
+    if kind == "session-lost":
+        raise SessionLost(text)
+    error = _ERRORS.get(kind, errors.HoldfastError)(text)
+    if isinstance(error, errors.Closed):
+        details = message.get("details") or [{}]
+        error.opens_in = int(details[0].get("debug", {}).get("opensInMs", 0)) / 1000
+    elif kind not in _ERRORS:
+        error.kind = kind
+    raise error
+
+
+def _foreign(address: Address, response: Response) -> Retry:
+    """Describe a response that comes from a proxy or another kind of server."""
+    text = response.body[:120].decode(errors="replace").strip()
+    answer = f"{address} answered HTTP {response.status} {text!r}"
+    if response.status >= 500 or response.status in (408, 429):
+        return Retry(answer)
+    if "HTTPS" in text:
+        return Misconfigured(f"{address} requires TLS: set HOLDFAST_CA or ssl")
+    error = Misconfigured(f"{answer}: is it a Holdfast server?")
+    error.denied = response.status in (401, 403)
+    return error
+
+
+def network_failure(address: Address, error: OSError) -> Retry:
+    """Describe an attempt that got no response."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return Misconfigured(
+            f"the certificate of {address} is not trusted ({error.verify_message}): "
+            "check HOLDFAST_CA or ssl, and the address"
+        )
+    reason = str(getattr(error, "reason", ""))
+    if "ALERT" in reason and ("CERTIFICATE" in reason or "UNKNOWN_CA" in reason):
+        refusal = Misconfigured(
+            f"{address} requires a client certificate that it trusts ({reason}): "
+            "check HOLDFAST_CERT and HOLDFAST_KEY, or ssl"
+        )
+        refusal.denied = True
+        return refusal
+    if reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+        return Misconfigured(
+            f"{address} does not speak TLS: remove HOLDFAST_CA or ssl, and https"
+        )
+    if isinstance(error, NotHttp):
+        return Misconfigured(f"{address}: {error}: is it a Holdfast server?")
+    if isinstance(error, socket.gaierror) and error.errno != socket.EAI_AGAIN:
+        return Misconfigured(f"{address}: the host is unknown ({error.strerror})")
+    if isinstance(error, TimeoutError):
+        return Retry(f"{address} did not answer in time")
+    if error.errno in (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH):
+        return Retry(f"{address}: {os.strerror(error.errno)}")
+    return Retry(f"{address}: {str(error) or 'the connection was reset'}")

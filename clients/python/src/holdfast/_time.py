@@ -1,0 +1,45 @@
+"""The lease clock, durations and backoff."""
+
+import random
+import sys
+import time
+from collections.abc import Iterator
+from datetime import timedelta
+
+from .errors import Invalid
+
+Duration = float | timedelta
+
+# The module's own generator leaves a seeded application's sequence alone, and
+# differs between forked workers.
+_jitter = random.SystemRandom()
+
+
+def now() -> float:
+    """Return monotonic seconds that include the time spent in suspend."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    elif sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    else:
+        return time.monotonic()
+
+
+def seconds(name: str, value: Duration, least: float, most: float) -> float:
+    """Convert the argument `name` to seconds, and check its range."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        raise Invalid(f"{name} is {value!r}: want seconds or a timedelta")
+    if not least <= value <= most:
+        limit = "or more" if most == float("inf") else f"to {most:.0f}"
+        raise Invalid(f"{name} is {value!r}: want seconds from {least:g} {limit}")
+    return float(value)
+
+
+def backoff(most: float) -> Iterator[float]:
+    """Yield growing, jittered pauses of at most `most` seconds."""
+    pause = 0.02
+    while True:
+        yield min(pause, most) * _jitter.uniform(0.5, 1)
+        pause = min(2 * pause, most)

@@ -1,0 +1,141 @@
+"""What a caller asks for, validated before anything is sent."""
+
+import base64
+import copy
+import inspect
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Protocol
+
+from . import names
+from ._time import Duration, seconds
+from .errors import Invalid
+
+if TYPE_CHECKING:
+    from ._grant import Member
+
+_MAX_PERMITS = 10_000
+_MAX_VALUE_BYTES = 4096
+_MAX_PERIOD_SECONDS = 400 * 86400
+_MAX_SET_SIZE = 1000
+
+
+class Gate(Protocol):
+    """Anything that `arm=` accepts."""
+
+    def arm(self, grant: "Member", /) -> None:
+        """Refuse older tokens from now on, or raise."""
+
+
+class Want:
+    """A lock with its own options, for `Client.lock_all`.
+
+    The options are those of `Client.lock`.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        shared: bool = False,
+        limit: int = 1,
+        value: bytes | str | None = None,
+        lock_delay: Duration | None = None,
+        once_per: Duration | None = None,
+        retry_failed: bool = False,
+        max_hold: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> None:
+        names.validate(name)
+        if type(limit) is not int or not 1 <= limit <= _MAX_PERMITS:
+            raise Invalid(f"limit is {limit!r}: want a whole number, 1 to 10000")
+        fields = {
+            "lock": name,
+            "shared": _flag("shared", shared),
+            "limit": limit if limit > 1 else None,
+            "value": _value(value),
+            "lockDelayMs": _milliseconds("lock_delay", lock_delay, 0),
+            "oncePerMs": _milliseconds("once_per", once_per, 0.001),
+            "retryFailed": _flag("retry_failed", retry_failed),
+            "maxHoldMs": _milliseconds("max_hold", max_hold, 0.001),
+        }
+        if shared and limit > 1:
+            raise Invalid("shared and limit exclude each other")
+        if retry_failed and once_per is None:
+            raise Invalid("retry_failed requires once_per")
+        self.name = name
+        self.gates = _gates(arm)
+        # The name and the options as fields of an AcquireRequest.
+        self.fields: dict[str, Any] = {k: v for k, v in fields.items() if v is not None}
+
+    def __repr__(self) -> str:
+        return f"<holdfast.Want {self.name!r}>"
+
+
+def merge(entries: Iterable[str | Want], arm: Iterable[Gate]) -> list[Want]:
+    """Return the members of a lock set, in the order of acquisition."""
+    if isinstance(entries, (str, bytes)) or not isinstance(entries, Iterable):
+        raise Invalid(f"the lock set is {entries!r:.80}: want a list of names")
+    common = _gates(arm)
+    members: dict[str, Want] = {}
+    for entry in entries:
+        want = entry if isinstance(entry, Want) else Want(entry)
+        if "oncePerMs" in want.fields:
+            raise Invalid(
+                f"lock {want.name!r} has once_per, which a lock set does not allow: "
+                "a set that fails would use up the period"
+            )
+        if want.name not in members:
+            members[want.name] = copy.copy(want)
+            members[want.name].gates = list(common)
+        member = members[want.name]
+        if member.fields != want.fields:
+            raise Invalid(f"lock {want.name!r} is listed twice with different options")
+        member.gates += [gate for gate in want.gates if gate not in member.gates]
+        if len(members) > _MAX_SET_SIZE:
+            raise Invalid(f"the lock set has more than {_MAX_SET_SIZE} names")
+    if not members:
+        raise Invalid("the lock set is empty")
+    return [members[name] for name in names.order(members)]
+
+
+def check_function(name: str, function: object) -> None:
+    """Raise `Invalid` unless calling `function` runs its body."""
+    if not callable(function):
+        raise Invalid(f"{name} is {function!r:.80}: want a function")
+    if inspect.iscoroutinefunction(function):
+        raise Invalid(f"{name} is async and would not be awaited: want a plain def")
+
+
+def _gates(arm: Iterable[Gate]) -> list[Gate]:
+    if isinstance(arm, str) or not isinstance(arm, Iterable):
+        raise Invalid(f"arm is {arm!r:.80}: want a list of gates, such as [gate]")
+    gates = list(arm)
+    for gate in gates:
+        if isinstance(gate, type) or not hasattr(gate, "arm"):
+            raise Invalid(f"arm contains {gate!r:.80}, which is not a gate")
+        check_function(f"{type(gate).__name__}.arm", gate.arm)
+    return gates
+
+
+def _flag(name: str, value: bool) -> bool | None:
+    if not isinstance(value, bool):
+        raise Invalid(f"{name} is {value!r:.80}: want True or False")
+    return value or None
+
+
+def _milliseconds(name: str, value: Duration | None, least: float) -> int | None:
+    if value is None:
+        return None
+    return round(1000 * seconds(name, value, least, _MAX_PERIOD_SECONDS)) or None
+
+
+def _value(value: bytes | str | None) -> str | None:
+    if value is None:
+        return None
+    try:
+        data = value.encode() if isinstance(value, str) else bytes(memoryview(value))
+    except (TypeError, UnicodeError):
+        raise Invalid(f"value is {value!r:.80}: want bytes or valid text") from None
+    if len(data) > _MAX_VALUE_BYTES:
+        raise Invalid(f"value has {len(data)} bytes: want at most {_MAX_VALUE_BYTES}")
+    return base64.b64encode(data).decode()

@@ -1,0 +1,86 @@
+"""The exceptions of this package. All of them can be pickled."""
+
+
+class HoldfastError(Exception):
+    """The base class. `kind` names the error, and `lock` its lock if known."""
+
+    kind = "internal"
+    lock: str | None = None
+
+
+class Busy(HoldfastError):
+    """The lock is held, and was not granted within the wait."""
+
+    kind = "busy"
+
+
+class HeldByYou(Busy):
+    """This client already holds the lock. Locks are not reentrant."""
+
+    kind = "held-by-you"
+
+
+class Closed(HoldfastError):
+    """A once-per period or a lock-delay closes the lock for `opens_in` seconds."""
+
+    kind = "closed"
+    opens_in = 0.0
+
+
+class Unavailable(HoldfastError):
+    """No server could be used in time."""
+
+    kind = "unavailable"
+
+
+class Denied(HoldfastError):
+    """The credentials are not accepted, or lack the right."""
+
+    kind = "denied"
+
+
+class Limit(HoldfastError):
+    """A limit was reached, or the lock is in use with other permits."""
+
+    kind = "limit"
+
+
+class Invalid(HoldfastError, ValueError):
+    """An argument or a setting is wrong. Repeating the call will not help."""
+
+    kind = "invalid"
+
+
+class LockLost(HoldfastError):
+    """The lock is no longer held, and the work must stop.
+
+    `cause` is "expired", "unreachable", "session-ended", "revoked", "max-hold",
+    "closed", "dropped", "forked" or "released".
+    """
+
+    kind = "lost"
+
+    def __init__(self, message: str, cause: str = "", lock: str | None = None) -> None:
+        super().__init__(message)
+        self.cause = cause
+        self.lock = lock
+
+
+class Refused(HoldfastError):
+    """A gate refused the token, and nothing was written.
+
+    `kind` is the reason. "stale" means that a newer holder exists.
+    """
+
+    def __init__(self, kind: str, detail: str) -> None:
+        super().__init__(kind, detail)
+        self.kind = kind
+
+    def __str__(self) -> str:
+        return f"the gate refused the token ({self.kind}): {self.args[1]}"
+
+
+class OutcomeUnknown(HoldfastError):
+    """A write may have taken effect. Read the resource before writing again."""
+
+    kind = "outcome-unknown"

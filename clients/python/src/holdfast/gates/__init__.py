@@ -1,0 +1,1 @@
+"""Gates, which check fencing tokens at the resource."""
