@@ -1,16 +1,13 @@
-// Command gates measures what each gate costs: the same small write to the same
-// resource, with the gate and without it, in turn and in one run, so that both
-// meet the same disk and the same neighbours. make bench-gates runs it.
+// Command gates measures the cost of each gate. It alternates the same small write
+// with and without the gate, so that both see the same disk and the same load. Run it
+// with make bench-gates, or select one gate:
 //
 //	go run ./bench/gates -only postgres -time 10s
 //
-// There is one writer at a time, as there is one holder of a lock; what it waits
-// for is what the table has. Data is in the temporary directory (TMPDIR), and
-// everything is synced as the resource itself would do it. PostgreSQL and MariaDB
-// are real servers with fsync on, Redis a real one that keeps all in memory; S3 is
-// a server within this process.
+// There is one writer, as a lock has one holder, and the table shows its latency. Data
+// is stored under TMPDIR, and synced as each resource normally does. PostgreSQL and
+// MariaDB are real servers with fsync on. Redis is a real server without persistence,
+// and S3 is a server in this process.
 //
-// To add a gate: write a function that returns a [pair], and name it in kinds.
-// The command may import anything public, and the packages of internal that start
-// servers. Start reading at kinds, then measure.
+// To add a gate, write a function that returns a [pair], and list it in kinds.
 package main

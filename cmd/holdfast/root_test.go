@@ -91,6 +91,14 @@ func TestHelpHasTheExitCodes(t *testing.T) {
 			t.Errorf("%s --help has %q, want %q and only the exit codes that it has", sub, stdout, want)
 		}
 	}
+	for sub, want := range map[string]string{
+		"serve": "70       ", "auth show": "66       there is no policy", "backup": "access policy",
+		"cluster remove": "66       no such member", "gate move": "66       the resource has no gate",
+	} {
+		if _, stdout, _ := execute(append(strings.Fields(sub), "--help")...); !strings.Contains(stdout, want) || strings.Count(stdout, "66") > 1 {
+			t.Errorf("%s --help has %q, want %q and at most one meaning of 66", sub, stdout, want)
+		}
+	}
 	for _, sub := range []string{"lock list", "lock get", "lock watch", "lock revoke", "session list", "session end"} {
 		if _, stdout, _ := execute(append(strings.Fields(sub), "--help")...); !strings.Contains(stdout, "66       no such lock or session") {
 			t.Errorf("%s --help has no exit codes", sub)

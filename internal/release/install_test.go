@@ -52,14 +52,14 @@ func offline(t *testing.T) (host, proxy string) {
 	return host, proxy
 }
 
-// readmeBlock returns the README's first code block that contains marker.
-func readmeBlock(t *testing.T, marker string) string {
-	for _, m := range regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$").FindAllStringSubmatch(sh(t, root, "cat README.md"), -1) {
+// pageBlock returns a page's first code block that contains marker.
+func pageBlock(t *testing.T, page, marker string) string {
+	for _, m := range regexp.MustCompile("(?ms)^```\\w*\n(.*?)^```$").FindAllStringSubmatch(sh(t, root, `cat "$1"`, page), -1) {
 		if strings.Contains(m[1], marker) {
 			return m[1]
 		}
 	}
-	t.Fatalf("the README has no code block with %q", marker)
+	t.Fatalf("%s has no code block with %q", page, marker)
 	return ""
 }
 
@@ -81,7 +81,7 @@ func serve(t *testing.T, binary string, args ...string) string {
 // runExample runs the README's program in the module app, against the installed server.
 func runExample(t *testing.T, app, modulePath string) {
 	addr := serve(t, os.Getenv("GOBIN")+"/holdfast")
-	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(readmeBlock(t, "package main"))
+	program := strings.NewReplacer("127.0.0.1:7433", addr, "\t\"holdfast", "\t\""+modulePath).Replace(pageBlock(t, "README.md", "package main"))
 	contains(t, sh(t, app, `echo "$1" >main.go; go run .`, program), "token 1")
 	contains(t, sh(t, app, `"$GOBIN/holdfast" run next --server "$1" -- printenv HOLDFAST_TOKEN_NUMBER`, addr), "2")
 }
@@ -101,7 +101,12 @@ func TestInstallFromGitURL(t *testing.T) {
 		cd "$1/holdfast.git"
 		git add --force .
 		git -c user.name=test -c user.email=test@example.com commit --quiet -m snapshot`, repos, host)
-	sh(t, app, "go mod init myapp\n"+strings.ReplaceAll(readmeBlock(t, "go mod edit -replace"), "HOST/PATH", host+"/holdfast"))
+	url := strings.NewReplacer("HOST/PATH", host+"/holdfast")
+	sh(t, app, "go mod init myapp\n"+url.Replace(pageBlock(t, "README.md", "go mod edit -replace")))
+	if required := sh(t, app, "cat go.mod"); strings.Contains(required, "go.etcd.io") {
+		t.Errorf("the library brings the server's dependencies:\n%s", required)
+	}
+	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/install.md", "go install holdfast/cmd/holdfast")))
 	contains(t, sh(t, app, `"$GOBIN/holdfast" version`), sh(t, repos, "git -C holdfast.git rev-parse --short=12 HEAD"))
 	runExample(t, app, "holdfast")
 	drill(t, os.Getenv("GOBIN")+"/holdfast")

@@ -41,6 +41,26 @@ func TestReadmeExample(t *testing.T) {
 	}
 }
 
+// TestGoGuideExamples checks that the Go code of docs/go.md is the code that package
+// examples tests.
+func TestGoGuideExamples(t *testing.T) {
+	page := tracked(t, "docs/go.md")["docs/go.md"]
+	tested := strings.Join(strings.Fields(tracked(t, "examples/guide_test.go")["examples/guide_test.go"]), " ")
+	shown := 0
+	for _, m := range codeBlock.FindAllStringSubmatch(page, -1) {
+		if m[1] != "go" {
+			continue
+		}
+		shown++
+		if !strings.Contains(tested, strings.Join(strings.Fields(m[2]), " ")) {
+			t.Errorf("the guide's code is not in examples/guide_test.go:\n%s", m[2])
+		}
+	}
+	if shown == 0 {
+		t.Error("the guide shows no Go code")
+	}
+}
+
 // TestNoGateExamples holds the Go code of docs/no-gate.md to the examples that
 // run.
 func TestNoGateExamples(t *testing.T) {

@@ -1,22 +1,20 @@
-// Package lease is the leader's deadline machine: it decides, and core only
-// records, when a silent session is suspected, cleared and expired, when a
-// closed lock opens again, and when a grant is taken back (protocol rule B1–B11,
-// and the timing of B13).
+// Package lease makes the leader's timing decisions. It decides when a silent session
+// is suspected, cleared or expired, when a closed lock opens again, and when a revoked
+// grant is freed. Package server/core only records these decisions. They follow rules
+// B1 to B11 and B13 of docs/protocol.md.
 //
-// It is pure. Instants, arrivals, applied entries and raft's answers come in by
-// method calls; proposals, answers to keepalives and the instant of the next
-// turn go out of [Machine.Turn]. It reads no clock, starts no goroutine, draws
-// no random number and imports server/core only. One goroutine owns a Machine.
+// A [Machine] is deterministic: it uses no clock, goroutines or randomness, and is not
+// safe for concurrent use. The caller passes in the current time, keepalives, applied
+// entries and Raft's confirmations. After each batch of such calls it calls
+// [Machine.Turn], carries out the returned [Effects], and calls Turn again no later
+// than Effects.Wake.
 //
-// Two kinds of time meet here, and are never mixed. An [Instant] is this
-// machine's CLOCK_MONOTONIC, meaningless elsewhere; a core.Clock is the log's
-// duration, which all leaders continue in turn. The map between them is in
-// clock.go: it never runs faster than real time, and stands still while the
-// process was stalled (B9). No wall time occurs at all.
+// The package uses two kinds of time, and never wall time. An [Instant] is a reading
+// of this machine's monotonic clock, and means nothing on another machine. A
+// core.Clock is the elapsed time recorded in the log, which each leader continues from
+// its predecessor. clock.go converts between them. The log's clock never runs faster
+// than real time, and does not advance while the process is stalled.
 //
-// How a shell drives it: after any batch of calls it calls Turn once, does what
-// the [Effects] say, and comes back by Effects.Wake at the latest.
-//
-// Start reading at [Machine.Turn], then keepalive.go for who is answered when,
-// then deadlines.go for what is proposed when.
+// Start reading at [Machine.Turn], then keepalive.go for the answers to keepalives,
+// and deadlines.go for the proposals.
 package lease

@@ -1,20 +1,20 @@
-// Package peer carries raft's messages between the members of a cluster, over
-// a port of their own. It imports nothing of ours, knows no state and decides
-// nothing about membership: whoever uses it says who the members are.
+// Package peer carries Raft messages between the members of a cluster, on a port of
+// their own. It knows nothing of the replicated state, and its caller tells it who the
+// members are.
 //
-// A member dials each other member twice: a prompt line for votes, heartbeats
-// and answers, and a bulk line for entries, so that the former never wait
-// behind the latter. A line carries frames in one direction, in order; back
-// come only the answers to its handshake and its pings, and reports of progress
-// (monitor.go) and health (health.go). A snapshot travels on a
-// line of its own (snapshot_send.go, snapshot_take.go). What cannot be sent is
-// dropped, and raft is told: nothing here blocks the caller.
+// Each member opens two connections to every other member. One carries votes,
+// heartbeats and responses, and the other carries log entries, so that a heartbeat
+// never waits behind entries. Messages travel in order and in one direction. The other
+// direction carries only replies to the handshake and to pings, and reports of
+// progress (monitor.go) and health (health.go). Each snapshot uses a separate
+// connection. Sending never blocks: a message that cannot be sent is dropped, and Raft
+// is told.
 //
-// Before a line carries anything its two ends compare who they are (hello.go):
-// a member of another incarnation, a removed one, or one that looks for
-// somebody else is refused by name, and both ends log it. The one thing that
-// is answered without that is the question who listens here ([Ask]), by which
-// the founders of a cluster find each other.
+// A connection begins with a handshake in which both ends identify themselves
+// (hello.go). It is refused, and both ends log why, if the caller belongs to another
+// incarnation of the cluster, has been removed, or meant to reach a different member.
+// Only [Ask] is answered without this check. New nodes use it to find each other during
+// bootstrap.
 //
 // Start reading at [Port], then [Hello].
 package peer

@@ -1,14 +1,15 @@
-// Package replica is the lock service under consensus: package core driven by
-// raft (go.etcd.io/raft/v3), as a pure step machine. Ticks, messages,
-// proposals, read requests and finished disk writes come in by method calls;
-// what is to be done comes out of [Machine.Advance] in order, through
-// [Effects]. It starts no goroutine, reads no clock and does no I/O (only
-// raft's own election jitter is random), so the simulator runs it as it is.
-// Its goroutine shell is in package server.
+// Package replica replicates the state of package core with Raft
+// (go.etcd.io/raft/v3).
 //
-// It imports core and raft. The disk stands behind [Storage], which package
-// store implements; the shell, not the machine, calls it. Everything carries a
-// group ID, so that one process can run many groups one day.
+// A [Machine] receives ticks, messages, proposals, read requests and completed disk
+// writes as method calls. [Machine.Advance] then reports through [Effects], in order,
+// what the caller must do. The machine starts no goroutine, reads no clock and does no
+// I/O, so the server and the simulator run the same code. Only Raft's election jitter
+// is random.
+//
+// [Storage] is the interface to the disk, which package store implements. The caller
+// uses it to carry out the effects; the machine never calls it. Each machine has a
+// group ID, although a server runs only one Raft group.
 //
 // Start reading at [Machine], then [Effects].
 package replica

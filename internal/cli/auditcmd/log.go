@@ -33,7 +33,7 @@ func (l recordLog[R, J]) command(use, short, long string) *cobra.Command {
 --follow prints new records until interrupted, and then exits with 0.
 -o json prints one object per line.
 
-` + exit.Help}
+` + exit.HelpFor("")}
 	limit, follow := 100, false
 	cmd.Flags().Var(flags.Int(&limit, 1, maxRecords), "limit", "maximum number of records, 1 to 1000")
 	flags.AddBool(cmd.Flags(), &follow, "follow", "keep printing new records")

@@ -58,7 +58,7 @@ func whoamiCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "whoami",
 		Short: "Print your identity, roles and quotas",
-		Long:  "Prints who you are to the service. It fails if there is a policy that does not\nknow your credential.\n\n" + exit.Help,
+		Long:  "Prints who you are to the service. It fails if there is a policy that does not\nknow your credential.\n\n" + exit.HelpFor(""),
 		Args:  flags.ExactArgs(),
 	}
 	format := flags.AddOutput(cmd)

@@ -45,7 +45,7 @@ old one, switch the clients, and then remove the old one.
       certificates: [billing.example.com]
       quotas: {sessions: 100, locks: 1000}
 
-` + exit.Help,
+` + exit.HelpFor(""),
 		Args: flags.ExactArgs("FILE"),
 	}
 	var check bool
@@ -169,9 +169,9 @@ func showCmd() *cobra.Command {
 		Use:   "show",
 		Short: "Print the access policy",
 		Long: `Prints the policy with its secrets hashed, as a file that 'holdfast auth apply'
-accepts. It is for operators, and exits with 66 if there is no policy.
+accepts. Only operators may do this.
 
-` + exit.Help,
+` + exit.HelpFor("there is no policy"),
 		Args: flags.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withClient(cmd, func(client *cluster.Client) error {
@@ -193,7 +193,7 @@ func disableCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "disable",
 		Short: "Remove the access policy",
-		Long:  "Removes the policy, so that every client can use every name again. To keep a\ncopy, run 'holdfast auth show' first.\n\n" + exit.Help,
+		Long:  "Removes the policy, so that every client can use every name again. To keep a\ncopy, run 'holdfast auth show' first.\n\n" + exit.HelpFor(""),
 		Args:  flags.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return withClient(cmd, func(client *cluster.Client) error {

@@ -24,7 +24,7 @@ a quota or a missing right ("denied") has refused since the members started.
 Watches are limited per member, so the busiest member counts. You see other
 identities only if you may read every lock. -o json prints one object per line.
 
-` + exit.Help,
+` + exit.HelpFor(""),
 		Args: flags.ExactArgs(),
 	}
 	format := flags.AddOutput(cmd)

@@ -30,6 +30,12 @@ const backupExitTable = `Exit codes:
   66       no such file
   69       no server reachable`
 
+const verifyExitTable = `Exit codes:
+  0        the backup is valid
+  1        the backup is damaged or cannot be read; see stderr
+  64       invalid flags or arguments
+  66       no such file`
+
 // dash stands for standard input or output.
 const dash = "-"
 
@@ -40,9 +46,13 @@ func NewBackup() *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Write a backup of a running service to a file",
 		Long: `Writes a consistent snapshot of a running service to FILE: locks, queues, values,
-sessions (with hashes of their secrets), closed locks and recent events. The
-service keeps running. FILE appears only after the backup has been verified and
-synced to disk, and only its owner can read it. "-" writes to standard output.
+closed locks, sessions, recent events, etcd keys and leases, and the access policy.
+Values and keys are in clear text; secrets and credentials are hashed. Only
+operators may take a backup, and the service keeps running meanwhile.
+
+FILE appears only after the backup has been verified and synced to disk, and only
+its owner can read it. "-" writes to standard output. See docs/backup.md for
+scheduled backups.
 
 Use 'holdfast backup verify FILE' to check a backup offline, and
 'holdfast restore' to create a new service from it.

@@ -22,7 +22,7 @@ func backupVerifyCmd() *cobra.Command {
 any backup that passes; a truncated or corrupt one is refused. The check needs no
 server, but enough memory for the state. "-" reads standard input.
 
-` + backupExitTable,
+` + verifyExitTable,
 		Args: filledArg("FILE"),
 	}
 	format := flags.AddOutput(cmd)

@@ -55,7 +55,7 @@ HOST:PORT is its peer address. The node receives the log and becomes a voter whe
 it has caught up; 'holdfast cluster status' shows its progress. Add one node at
 a time.
 
-` + exit.Help,
+` + exit.HelpFor(""),
 		Args: flags.ExactArgs("NAME"),
 	}
 	cmd.Flags().StringVar(&peer, "peer", "", "peer `host:port` of the new node (required)")
@@ -91,7 +91,7 @@ back, add it as a new member with an empty data directory. The removal is refuse
 if the remaining reachable members would not form a quorum. A leader transfers
 leadership before it is removed.
 
-` + exit.Help,
+` + exit.HelpFor("no such member"),
 		Args: flags.ExactArgs("NAME|ID"),
 	}
 	format := flags.AddOutput(cmd)
@@ -122,7 +122,7 @@ func clusterTransferCmd() *cobra.Command {
 		Long: `Transfers leadership to the named member, or to the one whose log is most up to
 date. Sessions and locks are kept.
 
-` + exit.Help,
+` + exit.HelpFor("no such member"),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return flags.ExactArgs("[NAME|ID]")(cmd, args)

@@ -25,7 +25,7 @@ status that each reports itself. --hash also checks that all members have the
 same state at the same log entry. It warns of certificates that expire within
 30 days.
 
-` + checkHelp + exit.Help,
+` + checkHelp + exit.HelpFor(""),
 		Args: flags.ExactArgs(),
 	}
 	var hash, check bool

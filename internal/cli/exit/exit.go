@@ -4,6 +4,7 @@ package exit
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 
 	"holdfast/driver"
@@ -34,6 +35,15 @@ const Help = `Exit codes:
   64       invalid flags, arguments or configuration
   66       no such lock or session
   69       no server reachable`
+
+// HelpFor is [Help] for a command in which the code Missing has the given meaning. If
+// missing is empty, the code is left out.
+func HelpFor(missing string) string {
+	if missing != "" {
+		missing = "  66       " + missing + "\n"
+	}
+	return strings.Replace(Help, "  66       no such lock or session\n", missing, 1)
+}
 
 // ListenerHelp lists the exit codes of commands that listen until they are stopped.
 const ListenerHelp = `Exit codes:

@@ -44,9 +44,8 @@ log (holdfast audit); other engines have no audit log.
 Stop writers that use the old service first: the gate refuses them as soon as it
 has moved.
 
-` + exit.Help + `
-  75       the lock is held at the new service
-  (66 also: the resource has no gate for this lock)`,
+` + exit.HelpFor("the resource has no gate for this lock") + `
+  75       the lock is held at the new service`,
 		Example: `  holdfast gate move --kind sqlite --path /srv/shop.db --lock invoices --server 127.0.0.1:7433
   holdfast gate move --kind sqlite --path /srv/shop.db --lock invoices --engine etcd://127.0.0.1`,
 		Args: flags.ExactArgs(),

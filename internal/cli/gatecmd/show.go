@@ -44,7 +44,7 @@ reads the resource directly; no lock service is contacted.
 Restoring the resource from a backup may lower its marks. Acquire the lock and arm
 the gate with the new token before writes resume.
 
-` + exit.Help + "\n  (66 also: the resource has no gate for this lock)",
+` + exit.HelpFor("the resource has no gate for this lock"),
 		Example: "  holdfast gate show --kind sqlite --path /srv/shop.db --lock invoices\n" +
 			"  holdfast gate show --kind postgres --dsn postgres://me@localhost/shop --lock invoices -o json",
 		Args: flags.ExactArgs(),

@@ -83,9 +83,11 @@ by --config, whose keys are the flag names. See docs/configuration.md.
 
 --cert and --key enable TLS and allow non-loopback addresses; --ca also requires
 client certificates. The files are reloaded when they change; see
-docs/certificates.md. Every local user is an operator unless you set
---operator-token-file or --operator-cert-name. --sequencer-key enables signed
-tokens.
+docs/certificates.md. --sequencer-key enables signed tokens.
+
+Until you apply an access policy with 'holdfast auth apply', every client may use
+every lock. Every local user is then also an operator, unless you set
+--operator-token-file or --operator-cert-name. See docs/access-control.md.
 
 'holdfast cluster init' generates the settings of a TLS cluster. To set one up
 yourself, start each node with its own --name and the same --initial-cluster.
@@ -212,6 +214,7 @@ const serveExitTable = `Exit codes:
   0        stopped on request
   1        failed to start, or failed while running; see stderr
   64       invalid flags, environment or config file
+  70       the node hung and ended itself; restart it, and report it with the log
   78       permanent failure that a restart will not fix; see stderr. The data is
-           damaged, from a newer release or from another node; the node was
-           removed; or it tried to bootstrap a cluster that already exists`
+           damaged, rolled back, from a newer release or from another node; the
+           node was removed; or it tried to bootstrap a cluster that already exists`

@@ -50,7 +50,7 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show a live view of locks, waiters, sessions and members",
-		Long:  topHelp + "\n\n" + exit.Help + "\n  128+1    the terminal was closed",
+		Long:  topHelp + "\n\n" + exit.HelpFor("") + "\n  128+1    the terminal was closed",
 		Args:  flags.ExactArgs(),
 	}
 	cmd.Flags().StringVar(&f.prefix, "prefix", "", "only locks that begin with `PREFIX`")

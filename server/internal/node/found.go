@@ -113,7 +113,7 @@ func (i *identity) decide(p *peer.Plan) bool {
 }
 
 // founding is a new node that looks for the other founders (D7). Why it is
-// done so, and what each crash leaves, is in ADR 0022.
+// done so, and what each crash leaves, is in docs/decisions/membership.md.
 type founding struct {
 	newcomer
 	plan *peer.Plan // this node's own, if it is the one that makes it

@@ -1,0 +1,92 @@
+package examples
+
+import (
+	"context"
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/server"
+)
+
+// guideClient starts a server, points the environment at it, and returns a client
+// whose lease outlasts the test.
+func guideClient(t *testing.T) *cluster.Client {
+	for _, name := range []string{"CA", "CERT", "KEY", "AUTH_TOKEN_FILE", "OPERATOR_TOKEN_FILE"} {
+		t.Setenv("HOLDFAST_"+name, "")
+	}
+	t.Setenv("HOLDFAST_SERVER", servertest.Start(t, server.Config{}).Addr())
+	client, err := cluster.DialEnv(t.Context(), &cluster.Options{TTL: time.Hour, OpenTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close(t.Context()) })
+	return client
+}
+
+func TestGuideSkipsABusyLock(t *testing.T) {
+	locker, runs := guideClient(t).Locker(), 0
+	job := func(ctx context.Context, _ *holdfast.Grant) error { runs++; return ctx.Err() }
+	if err := runIfFree(t.Context(), locker, time.Minute, job); err != nil || runs != 1 {
+		t.Fatalf("with a free lock: %d runs, error %v", runs, err)
+	}
+	held, err := locker.TryAcquire(t.Context(), "invoices")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Release(t.Context())
+	// On a busy machine, so short a wait can end before the server has answered.
+	testwait.Until(t, "the job to be skipped", func() bool {
+		return runIfFree(t.Context(), locker, 100*time.Millisecond, job) == nil
+	})
+	if runs != 1 {
+		t.Error("the job ran although the lock was held")
+	}
+}
+
+func TestGuideShutdown(t *testing.T) {
+	other := guideClient(t).Locker()
+	var whileStopping error
+	err := serve(func(ctx context.Context, _ *holdfast.Grant) error {
+		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
+			return err
+		}
+		<-ctx.Done()
+		_, whileStopping = other.TryAcquire(t.Context(), "invoices")
+		return nil
+	})
+	if err != nil || !errors.Is(whileStopping, holdfast.ErrBusy) {
+		t.Fatalf("serve returned %v; a try while the job stopped returned %v, want busy", err, whileStopping)
+	}
+	grant, err := other.TryAcquire(t.Context(), "invoices")
+	if err != nil {
+		t.Fatalf("after the shutdown: %v", err)
+	}
+	_ = grant.Release(t.Context())
+}
+
+func TestGuideSpanCoversTheWait(t *testing.T) {
+	locker := guideClient(t).Locker()
+	held, err := locker.Acquire(t.Context(), "invoices")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Release(t.Context())
+	// Only the start of the span ends the wait, and the span must end with its result.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var recorded error
+	_, err = acquireTraced(ctx, func(context.Context, string) func(error) {
+		cancel()
+		return func(err error) { recorded = err }
+	}, locker, "invoices")
+	if !errors.Is(err, context.Canceled) || !errors.Is(recorded, context.Canceled) {
+		t.Errorf("the wait returned %v and its span recorded %v, want both cancelled", err, recorded)
+	}
+}

@@ -1,0 +1,115 @@
+package examples
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/engine/memlock"
+	"holdfast/fence"
+	"holdfast/gate/memgate"
+)
+
+// This file holds the code of docs/go.md, which internal/tidy compares with the page.
+// The tests in guide_linux_test.go run it against a server.
+
+// work is what a program does while it holds a lock.
+type work = func(ctx context.Context, g *holdfast.Grant) error
+
+func connect(ctx context.Context) (*cluster.Client, error) {
+	return cluster.DialEnv(ctx, &cluster.Options{Label: "billing", Logger: slog.Default()})
+}
+
+// runIfFree waits up to wait for the lock, and skips the job if it stays busy.
+func runIfFree(ctx context.Context, locker *holdfast.FencedLocker, wait time.Duration, job work) error {
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	grant, err := locker.Acquire(waiting, "invoices")
+	if errors.Is(err, holdfast.ErrBusy) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer grant.Release(ctx)
+	return job(grant.Context(), grant)
+}
+
+// runToCompletion starts the job again whenever it loses the lock.
+func runToCompletion(ctx context.Context, locker *holdfast.FencedLocker, gate holdfast.Gate, job work) error {
+	for {
+		err := locker.Run(ctx, "invoices", job, holdfast.Arm(gate))
+		var stale *fence.StaleError
+		if !errors.Is(err, holdfast.ErrLost) && !errors.As(err, &stale) {
+			return err
+		}
+		slog.Warn("lost the lock; starting again", "error", err)
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// serve runs the job until it ends or the process is told to stop.
+func serve(job work) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	client, err := connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close(ctx)
+	return client.Locker().Run(ctx, "invoices", job)
+}
+
+// startSpan starts a tracing span, and returns the function that ends it.
+type startSpan = func(ctx context.Context, name string) (end func(error))
+
+// acquireTraced records the wait for a lock as a span.
+func acquireTraced(ctx context.Context, start startSpan, locker *holdfast.FencedLocker, name string) (*holdfast.Grant, error) {
+	end := start(ctx, "wait for lock "+name)
+	grant, err := locker.Acquire(ctx, name)
+	end(err)
+	return grant, err
+}
+
+func TestJobSurvivesLosingItsLock(t *testing.T) {
+	service := memlock.New(nil)
+	defer service.Close()
+	locker, err := service.Locker(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locker.Close(t.Context())
+	gate, err := memgate.New(memgate.Config{Lock: "invoices"})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	attempts, writes := 0, 0
+	err = runToCompletion(t.Context(), locker, gate, func(ctx context.Context, g *holdfast.Grant) error {
+		if attempts++; attempts == 1 {
+			// Take the lock away, and fence this holder before it writes.
+			revocation, err := service.Revoke("invoices", g.Token().Number, true, "test")
+			if err != nil {
+				return err
+			}
+			if err := gate.Arm(t.Context(), revocation); err != nil {
+				return err
+			}
+		}
+		return gate.Do(ctx, g.Token(), func() error { writes++; return nil })
+	})
+	if err != nil || attempts != 2 || writes != 1 {
+		t.Fatalf("got %d attempts, %d writes and error %v; want 2, 1 and none", attempts, writes, err)
+	}
+}
