@@ -16,17 +16,30 @@ import (
 // What Apply returns is the caller's, except for grants and the bytes of
 // values, which are read only.
 func (s *State) Apply(e Entry) (a Applied, err error) {
+	if err := s.ApplyInto(&a, e); err != nil {
+		return Applied{}, err
+	}
+	return a, nil
+}
+
+// ApplyInto is [State.Apply] that overwrites a and reuses the memory of its slices.
+// After an error a means nothing.
+func (s *State) ApplyInto(a *Applied, e Entry) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			a, err = Applied{}, haltFrom(r, e.Index)
+			err = haltFrom(r, e.Index)
 		}
 	}()
+	*a = Applied{
+		Results: emptied(a.Results), Notices: emptied(a.Notices), Events: emptied(a.Events),
+		Sessions: emptied(a.Sessions), Grants: emptied(a.Grants), Locks: emptied(a.Locks),
+	}
 	if e.Index <= s.index {
-		return Applied{}, &HaltError{Index: e.Index, Kind: ErrOutOfOrder, Msg: fmt.Sprintf("entry %d has already been applied", s.index)}
+		return &HaltError{Index: e.Index, Kind: ErrOutOfOrder, Msg: fmt.Sprintf("entry %d has already been applied", s.index)}
 	}
 	for _, c := range e.Commands {
 		if !s.knows(c) && !planted.On("D9-unknown-skipped") {
-			return Applied{}, &HaltError{Index: e.Index, Kind: ErrUnknownCommand, Msg: fmt.Sprintf("%T: start a newer binary", c)}
+			return &HaltError{Index: e.Index, Kind: ErrUnknownCommand, Msg: fmt.Sprintf("%T: start a newer binary", c)}
 		}
 	}
 	s.index = e.Index
@@ -35,7 +48,7 @@ func (s *State) Apply(e Entry) (a Applied, err error) {
 		s.clock = e.Header.Clock
 	}
 	a.Results = slices.Grow(a.Results, len(e.Commands))
-	t := step{State: s, out: &a}
+	t := step{State: s, out: a}
 	for _, c := range e.Commands {
 		if planted.On("D9-unknown-skipped") && !s.knows(c) {
 			a.Results = append(a.Results, Result{Status: Done})
@@ -44,7 +57,16 @@ func (s *State) Apply(e Entry) (a Applied, err error) {
 		a.Results = append(a.Results, t.run(c))
 		t.finish()
 	}
-	return a, nil
+	return nil
+}
+
+// emptied returns a slice for reuse, or nil if one large entry has made it too long to keep.
+func emptied[T any](s []T) []T {
+	if cap(s) > 4096 {
+		return nil
+	}
+	clear(s)
+	return s[:0]
 }
 
 // A step applies the commands of one entry, one after the other.

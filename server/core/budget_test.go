@@ -28,11 +28,11 @@ func pairs(t testing.TB, s *State, n int) func() {
 	for i := range n {
 		names[i] = fmt.Sprintf("held/%07d/free%d", i*s.SessionCount()/n, i)
 	}
+	var a Applied
 	replicate := func() []Result {
 		data, _ := EncodeEntry(Header{}, cmds)
 		e, _ := DecodeEntry(s.Index()+1, 1, data)
-		a, err := s.Apply(e)
-		if err != nil {
+		if err := s.ApplyInto(&a, e); err != nil {
 			t.Fatal(err)
 		}
 		return a.Results
@@ -50,9 +50,9 @@ func pairs(t testing.TB, s *State, n int) func() {
 
 func TestAllocationBudget(t *testing.T) {
 	// Two commands, each made and decoded; the lock's name; the grant.
-	const n, budget = 100, 7
+	const n, budget = 100, 6.2
 	if got := testing.AllocsPerRun(20, pairs(t, heldLocks(t, 1000), n)) / n; got > budget {
-		t.Errorf("%.1f allocations per acquire and release; the budget is %d", got, budget)
+		t.Errorf("%.2f allocations per acquire and release; the budget is %v", got, budget)
 	}
 }
 

@@ -87,7 +87,9 @@ func DecodeAs(r io.Reader, supports uint32) (s *State, err error) {
 	x.format = head[len(stateMagic)]
 	s = New(Config{})
 	s.supports = supports
+	s.setPendingLimit(0) // every item stays
 	x.state(s)
+	s.setPendingLimit(maxPending)
 	x.checksum()
 	if x.err != nil {
 		return nil, x.err

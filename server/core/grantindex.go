@@ -25,7 +25,7 @@ func (s *State) grant(number uint64) (*grant, bool) {
 }
 
 func (s *State) eachGrantOf(id SessionID, fn func(*grant) bool) {
-	ascendFrom(s.grantsBySess, grantEntry{key: uint64(id)}, func(e grantEntry) bool { return e.key == uint64(id) && fn(e.g) })
+	s.grantsBySess.AscendFrom(grantEntry{key: uint64(id)}, func(e grantEntry) bool { return e.key == uint64(id) && fn(e.g) })
 }
 
 // eachHolder calls fn for the grants of a lock, by slot and number.
@@ -57,17 +57,21 @@ func (s *State) addHolder(l *lock, g *grant) {
 	}
 }
 
-// indexGrant inserts or replaces a grant in the trees that do not depend on its lock.
+// indexGrant inserts a new grant in the trees that do not depend on its lock.
 func (s *State) indexGrant(g *grant) {
-	s.grants.ReplaceOrInsert(g.byNumber())
-	s.grantsBySess.ReplaceOrInsert(g.bySession())
+	s.grants.Insert(g.byNumber())
+	s.grantsBySess.Insert(g.bySession())
 	if g.isTimed() {
 		s.timed.ReplaceOrInsert(g)
 	}
 }
 
 func (s *State) replaceGrant(old, next *grant) {
-	s.indexGrant(next)
+	s.grants.ReplaceOrInsert(next.byNumber())
+	s.grantsBySess.ReplaceOrInsert(next.bySession())
+	if next.isTimed() {
+		s.timed.ReplaceOrInsert(next)
+	}
 	if l := s.mustLock(old.Lock); l.first == old {
 		l.first = next
 		s.putLock(l)

@@ -78,7 +78,7 @@ func (s *State) CountLocksIn(names policy.Set) (n int) {
 		return s.LockCount()
 	}
 	for _, r := range names {
-		ascendFrom(s.locks.BTreeG, lockEntry{name: r.From}, func(e lockEntry) bool {
+		s.locks.AscendFrom(lockEntry{name: r.From}, func(e lockEntry) bool {
 			inside := r.To == "" || e.name < r.To
 			if inside {
 				n++

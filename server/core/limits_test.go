@@ -361,7 +361,7 @@ func TestVersionRises(t *testing.T) {
 func TestPanicHalts(t *testing.T) {
 	s := testState()
 	do(t, s, "open 1", "acquire 1 0/1 a")
-	s.sessions.Clear(false) // a defect
+	s.sessions.Delete(session{id: 1}) // a defect
 	if _, err := s.Apply(Entry{Index: 9, Commands: []Command{Release{Session: 1, Grant: 1}}}); !errors.Is(err, ErrInvariant) {
 		t.Errorf("broken invariant: %v", err)
 	}

@@ -71,5 +71,5 @@ func (s *State) putLock(l *lock) {
 // eachLock calls fn for the locks from a name on. fn must not keep its argument.
 func (s *State) eachLock(from string, fn func(*lock) bool) {
 	var l lock
-	ascendFrom(s.locks.BTreeG, lockEntry{name: from}, func(e lockEntry) bool { return fn(e.unpack(&l)) })
+	s.locks.AscendFrom(lockEntry{name: from}, func(e lockEntry) bool { return fn(e.unpack(&l)) })
 }

@@ -89,8 +89,10 @@ func (t *step) tidy(l *lock) {
 	default:
 		old, _ := t.locks.Delete(lockEntry{name: l.name})
 		t.chargeLock(old.full, -1) // the stored entry may still have its value
-		if last, any := t.grants.Max(); any && planted.On("A2-counter-restarts") {
-			t.counter = last.key & MaxCounter // as high as what is held
+		if planted.On("A2-counter-restarts") {
+			if last, any := t.grants.Max(); any {
+				t.counter = last.key & MaxCounter // as high as what is held
+			}
 		}
 	}
 }

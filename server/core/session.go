@@ -211,7 +211,7 @@ func (s *State) tombsOf(id SessionID) (out []tomb) {
 }
 
 func (s *State) lanesOf(id SessionID) (out []lane) {
-	ascendFrom(s.lanes.BTreeG, lane{session: id}, func(n lane) bool {
+	s.lanes.AscendFrom(lane{session: id}, func(n lane) bool {
 		if n.session != id {
 			return false
 		}

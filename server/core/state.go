@@ -22,8 +22,8 @@ const grantDegree = 32
 // State is the whole replicated state of a lock service. It is not safe for
 // concurrent use, but a [State.Clone] may be read while the original goes on.
 //
-// Everything lives in flat copy-on-write trees. A value in a tree is never
-// changed, a change inserts a new one, so that versions can share them (D5).
+// Everything lives in flat copy-on-write trees, of which the busiest are behind a [table].
+// A value in a tree is never changed, a change inserts a new one, so that versions can share them (D5).
 // The invariants that bind fields are numbered as in docs/architecture.md; [State.Check]
 // tests them.
 type State struct {
@@ -43,21 +43,21 @@ type State struct {
 	members  []Member // by ID; replaced, never changed
 	removed  []uint64 // IDs that may not come back, ascending
 
-	sessions *sizedTree[session]   // by ID
-	secrets  *btree.BTreeG[secret] // by hash: Open is idempotent (B12)
-	lanes    *sizedTree[lane]      // by session and lane (C1)
+	sessions *table[SessionID, session] // by ID
+	secrets  *btree.BTreeG[secret]      // by hash: Open is idempotent (B12)
+	lanes    *table[laneKey, lane]      // by session and lane (C1)
 	// Invariant 3: the session of every item in the trees below is in
 	// sessions; endSession removes all of them in one command.
-	grants       *sizedTree[grantEntry]        // by number: all calls name grants so (invariant 6)
+	grants       *table[uint64, grantEntry]    // by number: all calls name grants so (invariant 6)
 	grantsByLock *btree.BTreeG[*grant]         // all but each lock's first, by lock, slot, number
-	grantsBySess *btree.BTreeG[grantEntry]     // by session, number
+	grantsBySess *table[uint64, grantEntry]    // by session, number
 	timed        *btree.BTreeG[*grant]         // those with an end or a mark, by number
 	tombs        *sizedTree[tomb]              // by grant number
 	tombsBySess  *btree.BTreeG[tomb]           // the same, by session, number
 	waits        *sizedTree[*wait]             // by lock, ticket: the queues (invariant 5)
 	waitsBySess  *btree.BTreeG[*wait]          // the same, by session, lane
 	bound        *btree.BTreeG[bond]           // values bound to sessions, by session, lock
-	locks        *sizedTree[lockEntry]         // by name
+	locks        *table[string, lockEntry]     // by name
 	closings     *btree.BTreeG[*lock]          // those that are closed, by name
 	events       eventLog                      // by revision, place in it
 	audits       *btree.BTreeG[*AuditRecord]   // by revision
@@ -90,27 +90,33 @@ func New(c Config) *State {
 	s.keys = keyspace.New()
 	s.accounts = newAccounts()
 	s.members = sortedMembers(c.Members)
-	s.sessions = newSizedTree(func(a, b session) bool { return a.id < b.id })
+	s.sessions = newTable(degree, func(a, b session) bool { return a.id < b.id }, func(x session) SessionID { return x.id })
 	s.secrets = btree.NewG(degree, func(a, b secret) bool { return string(a.hash[:]) < string(b.hash[:]) })
-	s.lanes = newSizedTree(laneLess)
-	s.grants = &sizedTree[grantEntry]{BTreeG: btree.NewG(grantDegree, grantNumberLess)}
+	s.lanes = newTable(degree, laneLess, func(n lane) laneKey { return laneKey{n.session, uint64(n.lane)} })
+	s.grants = newTable(grantDegree, grantNumberLess, func(e grantEntry) uint64 { return e.key })
 	s.grantsByLock = btree.NewG(degree, grantLockLess)
-	s.grantsBySess = btree.NewG(grantDegree, grantSessionLess)
+	s.grantsBySess = newTable(grantDegree, grantSessionLess, func(e grantEntry) uint64 { return e.g.Number })
 	s.timed = btree.NewG(degree, grantLess)
 	s.tombs = newSizedTree(func(a, b tomb) bool { return a.Grant < b.Grant })
 	s.tombsBySess = btree.NewG(degree, tombSessionLess)
 	s.waits = newSizedTree(waitLockLess)
 	s.waitsBySess = btree.NewG(degree, waitSessionLess)
 	s.bound = btree.NewG(degree, bondLess)
-	s.locks = newSizedTree(lockEntryLess)
+	s.locks = newTable(degree, lockEntryLess, func(e lockEntry) string { return e.name })
 	s.closings = btree.NewG(degree, lockLess)
 	s.audits = newHistory[AuditRecord]()
 	s.refusals = newHistory[RefusedRecord]()
+	s.setPendingLimit(maxPending)
 	return s
 }
 
+// setPendingLimit sets how many changes each table holds back from its tree.
+func (s *State) setPendingLimit(n int) {
+	s.sessions.limit, s.lanes.limit, s.grants.limit, s.grantsBySess.limit, s.locks.limit = n, n, n, n, n
+}
+
 // Clone returns a version of the state that later changes of s do not touch;
-// it costs the same whatever the size. It is called where Apply is called;
+// its cost is bounded whatever the size. It is called where Apply is called;
 // the clone may then be read anywhere.
 func (s *State) Clone() *State {
 	c := *s
@@ -201,6 +207,12 @@ func firstFrom[T any](t *btree.BTreeG[T], pivot T) (item T, ok bool) {
 }
 
 func lockLess(a, b *lock) bool { return a.name < b.name }
+
+// laneKey has no padding, so that it is hashed in one step.
+type laneKey struct {
+	session SessionID
+	lane    uint64
+}
 
 func laneLess(a, b lane) bool {
 	if a.session != b.session {

@@ -19,7 +19,7 @@ func (s *State) TakenBack(id SessionID) (out []Taken) {
 		return true
 	}
 	x, _ := s.session(id)
-	if s.timed.Len() < int(x.held) {
+	if s.timed.Len() <= int(x.held) {
 		s.timed.Ascend(collect)
 	} else {
 		s.eachGrantOf(id, collect)

@@ -116,11 +116,6 @@ func (t *sizedTree[T]) ReplaceOrInsert(item T) (T, bool) {
 	return t.removed(t.BTreeG.ReplaceOrInsert(item))
 }
 
-func (t *sizedTree[T]) Clear(reuseNodes bool) {
-	t.BTreeG.Clear(reuseNodes)
-	t.total = Usage{}
-}
-
 func (t *sizedTree[T]) removed(item T, ok bool) (T, bool) {
 	if ok {
 		t.total.add(item.usage(), -1)

@@ -79,7 +79,7 @@ func (s *State) waitView(w *wait, x session, place int) WaitView {
 func (s *State) Sessions(after SessionID, limit int) []SessionView {
 	var out []SessionView
 	budget := maxPlaceScan
-	ascendFrom(s.sessions.BTreeG, session{id: after}, func(x session) bool {
+	s.sessions.AscendFrom(session{id: after}, func(x session) bool {
 		if len(out) >= limit {
 			return false
 		}
@@ -234,7 +234,7 @@ func (s *State) EachSessionTiming(fn func(SessionTiming) bool) {
 // EachSessionTimingAfter is EachSessionTiming for those with a higher ID than
 // after.
 func (s *State) EachSessionTimingAfter(after SessionID, fn func(SessionTiming) bool) {
-	ascendFrom(s.sessions.BTreeG, session{id: after + 1}, func(x session) bool { return fn(x.timing()) })
+	s.sessions.AscendFrom(session{id: after + 1}, func(x session) bool { return fn(x.timing()) })
 }
 
 // GrantTiming is what the lease machine needs of a grant that has an end or a
