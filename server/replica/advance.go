@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 
@@ -176,14 +177,17 @@ func (m *Machine) apply(e *raftpb.Entry, eff Effects) {
 	}
 	out.Proposal = own.handle
 	delete(m.placed, e.GetIndex())
+	if !m.cfg.ReuseApplied {
+		m.did = core.Applied{}
+	}
 	if err == nil {
-		out.Did, err = m.state.Apply(out.Entry)
+		err = m.state.ApplyInto(&m.did, out.Entry)
 	}
 	if err != nil {
 		m.halt(&HaltError{Index: e.GetIndex(), Err: err})
 		return
 	}
-	m.appliedTerm = e.GetTerm()
+	out.Did, m.appliedTerm = m.did, e.GetTerm()
 	eff.Applied(out)
 	m.follow(eff)
 }
@@ -209,7 +213,7 @@ type View struct {
 	meta  *raftpb.SnapshotMetadata
 }
 
-// View returns the present view; it costs the same whatever the size.
+// View returns the present view; its cost is bounded whatever the size.
 func (m *Machine) View() View {
 	return View{m.state.Clone(), &raftpb.SnapshotMetadata{
 		Index: new(m.state.Index()), Term: new(m.appliedTerm),
@@ -228,9 +232,22 @@ func (v View) Encode() (*raftpb.Snapshot, error) {
 	return &raftpb.Snapshot{Data: b.Bytes(), Metadata: v.meta}, nil
 }
 
+// Metadata returns that of the view's snapshot. It is read only.
+func (v View) Metadata() *raftpb.SnapshotMetadata { return v.meta }
+
+// EncodeTo writes the data of the view's snapshot, without holding it in memory.
+// An error is the writer's, or a [*core.HaltError].
+func (v View) EncodeTo(w io.Writer) error { return v.state.Encode(w) }
+
 // SnapshotSaved tells that a snapshot of an own view is durable: the log in
 // memory is cut, leaving some entries for peers that lag.
 func (m *Machine) SnapshotSaved(snap *raftpb.Snapshot) error {
+	return m.SnapshotSavedWithSize(snap, int64(len(snap.GetData())))
+}
+
+// SnapshotSavedWithSize is SnapshotSaved for a snapshot whose data, of the given size,
+// may be on disk only. That needs [Config.SnapshotsOnDisk].
+func (m *Machine) SnapshotSavedWithSize(snap *raftpb.Snapshot, size int64) error {
 	m.guard(func() {
 		i := snap.GetMetadata().GetIndex()
 		if i <= m.snapIndex {
@@ -242,7 +259,7 @@ func (m *Machine) SnapshotSaved(snap *raftpb.Snapshot) error {
 		}
 		m.snapIndex, m.bytesLogged = i, 0
 		m.wanted = m.wanted && i < m.changedAt
-		if err := m.compact(len(snap.GetData())); err != nil {
+		if err := m.compact(int(size)); err != nil {
 			m.halt(&HaltError{Index: i, Err: err})
 		}
 	})

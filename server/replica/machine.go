@@ -41,6 +41,9 @@ type Config struct {
 	// SnapshotsOnDisk keeps no snapshot data in memory. Snapshot messages then
 	// have only the metadata, and their sender reads the data from storage.
 	SnapshotsOnDisk bool
+	// ReuseApplied lets the machine overwrite the slices of [Applied.Did] once
+	// [Effects.Applied] has returned.
+	ReuseApplied bool
 	// Supports, if not 0, is the newest cluster version that the replica
 	// pretends to apply, in tests of upgrades.
 	Supports uint32
@@ -64,6 +67,7 @@ type Machine struct {
 	// StorageDone says so, and leave after a snapshot.
 	log   *raft.MemoryStorage
 	state *core.State
+	did   core.Applied // by the last entry
 	conf  *raftpb.ConfState
 	role  Role
 

@@ -11,7 +11,7 @@ func LogReserve() uint64 { return 3 * uint64(wal.SegmentSizeBytes) }
 // concurrently with [Store.StageSnapshot].
 func (s *Store) Compact() error {
 	return s.do("compact", func() error {
-		s.staged.set("")
+		s.staged.set("", 0)
 		if err := s.dropStaged(); err != nil {
 			return err
 		}

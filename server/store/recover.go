@@ -43,7 +43,7 @@ func (s *Store) recover() error {
 	}
 	s.last = mark{seq: m.seq + 1, index: sc.last, term: sc.terms[len(sc.terms)-1], vterm: sc.state.GetTerm(), vote: sc.state.GetVote(), snap: sc.snapped}
 	s.commit = sc.state.GetCommit()
-	s.snapBytes = uint64(len(chosen.GetData()))
+	s.snapBytes.Store(int64(len(chosen.GetData())))
 	if s.mark, err = createMark(s.markPath(), s.last); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnusable, err)
 	}

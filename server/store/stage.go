@@ -1,28 +1,26 @@
 package store
 
 import (
-	"hash/crc32"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 )
 
 // stagedSuffix is that of a snapshot's file that does not count yet.
 const stagedSuffix = ".staged"
 
-// pieceBytes is how much of a snapshot is written between two syncs. A sync of
-// the log that comes meanwhile may have to wait for one piece, not for all.
-const pieceBytes = 4 << 20
-
 // staged is what lies ready for SaveSnapshot.
 type staged struct {
 	sync.Mutex
 	name string
+	size int64 // of its state
+	// streamed is the name of the last snapshot whose state is only in its staged file.
+	streamed string
 }
 
 // StageSnapshot writes a snapshot of this member's own state beside the others,
@@ -33,23 +31,41 @@ type staged struct {
 // repeated.
 func (s *Store) StageSnapshot(sn *raftpb.Snapshot) (err error) {
 	defer s.recoverPanic("stage", &err)
-	s.staged.set("")
-	md := sn.GetMetadata()
-	name := snapName(md.GetTerm(), md.GetIndex())
-	if err := s.dropStaged(); err != nil { // one that was overtaken
-		return err
-	}
-	if err := writeSnapshotFile(filepath.Join(s.snapDir(), name+stagedSuffix), sn); err != nil {
-		return err
-	}
-	s.staged.set(name)
-	return nil
+	_, err = s.stage(sn.GetMetadata(), func(path string) (int64, error) {
+		return int64(len(sn.GetData())), writeSnapshotFile(path, sn)
+	})
+	return err
 }
 
-func (st *staged) set(name string) {
+// StreamSnapshot is [Store.StageSnapshot] for a state that is not in memory, and returns
+// its size. It may call encode twice, which must write the same bytes each time.
+// [Store.SaveSnapshot] then needs only the metadata.
+func (s *Store) StreamSnapshot(md *raftpb.SnapshotMetadata, encode func(io.Writer) error) (size int64, err error) {
+	s.staged.Lock()
+	s.staged.streamed = snapName(md.GetTerm(), md.GetIndex())
+	s.staged.Unlock()
+	return s.stage(md, func(path string) (int64, error) {
+		return streamSnapshotFile(path, md, s.snapBytes.Load(), encode)
+	})
+}
+
+func (s *Store) stage(md *raftpb.SnapshotMetadata, write func(path string) (int64, error)) (int64, error) {
+	s.staged.set("", 0)
+	name := snapName(md.GetTerm(), md.GetIndex())
+	if err := s.dropStaged(); err != nil { // one that was overtaken
+		return 0, err
+	}
+	size, err := write(filepath.Join(s.snapDir(), name+stagedSuffix))
+	if err == nil {
+		s.staged.set(name, size)
+	}
+	return size, err
+}
+
+func (st *staged) set(name string, size int64) {
 	st.Lock()
 	defer st.Unlock()
-	st.name = name
+	st.name, st.size = name, size
 }
 
 // placeSnapshot puts a snapshot's file in its place: the staged one, or else it
@@ -62,8 +78,13 @@ func (s *Store) placeSnapshot(sn *raftpb.Snapshot) error {
 	defer s.staged.Unlock()
 	if s.staged.name == name {
 		s.staged.name = ""
+		s.snapBytes.Store(s.staged.size)
 		return os.Rename(path+stagedSuffix, path)
 	}
+	if sn.Data == nil && s.staged.streamed == name {
+		return fmt.Errorf("store: the streamed snapshot of entry %d is no longer staged", md.GetIndex())
+	}
+	s.snapBytes.Store(int64(len(sn.GetData())))
 	return writeSnapshotFile(path, sn)
 }
 
@@ -82,53 +103,4 @@ func (s *Store) dropStaged() error {
 		}
 	}
 	return nil
-}
-
-// writeSnapshotFile writes and syncs a file as etcd's package snap does, which
-// reads it: a snappb.Snapshot, that is a checksum and an encoded
-// raftpb.Snapshot. That package copies the state twice on the way; this does
-// not.
-func writeSnapshotFile(path string, sn *raftpb.Snapshot) error {
-	meta, err := proto.Marshal(sn.GetMetadata())
-	if err != nil {
-		return err
-	}
-	var head []byte
-	if sn.Data != nil {
-		head = protowire.AppendTag(head, 1, protowire.BytesType)
-		head = protowire.AppendVarint(head, uint64(len(sn.Data)))
-	}
-	tail := protowire.AppendTag(nil, 2, protowire.BytesType)
-	tail = protowire.AppendBytes(tail, meta)
-	parts := [][]byte{nil, head, sn.Data, tail}
-	sum, size := uint32(0), 0
-	for _, p := range parts {
-		sum, size = crc32.Update(sum, castagnoli, p), size+len(p)
-	}
-	out := protowire.AppendTag(nil, 1, protowire.VarintType)
-	out = protowire.AppendVarint(out, uint64(sum))
-	out = protowire.AppendTag(out, 2, protowire.BytesType)
-	parts[0] = protowire.AppendVarint(out, uint64(size))
-
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	for _, p := range parts {
-		for at := 0; at < len(p) && err == nil; at += pieceBytes {
-			if _, err = f.Write(p[at:min(at+pieceBytes, len(p))]); err == nil && at+pieceBytes < len(p) {
-				err = fsync(f)
-			}
-		}
-	}
-	if err == nil {
-		err = fsync(f)
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		_ = os.Remove(path) // what is broken must not lie under this name
-	}
-	return err
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/server/v3/etcdserver/api/snap"
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -63,7 +64,7 @@ type Store struct {
 	// rising order; at most two.
 	kept []*walpb.Snapshot
 	// snapBytes is the size of the last snapshot.
-	snapBytes uint64
+	snapBytes atomic.Int64
 }
 
 // Recovered is what a store held when it was opened.
@@ -294,5 +295,5 @@ func (s *Store) Space() (free, reserve uint64, err error) {
 	if free, err = platform.FreeSpace(s.root); err != nil {
 		return 0, 0, fmt.Errorf("measuring the free space of %s: %w", s.root, err)
 	}
-	return free, LogReserve() + 2*s.snapBytes, nil
+	return free, LogReserve() + 2*uint64(s.snapBytes.Load()), nil
 }

@@ -107,7 +107,6 @@ func (s *Store) writeSnapshot(sn *raftpb.Snapshot) error {
 		return err
 	}
 	s.kept = append(s.kept, rec)
-	s.snapBytes = uint64(len(sn.GetData()))
 	return nil
 }
 

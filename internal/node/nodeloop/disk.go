@@ -39,6 +39,7 @@ type DiskJob struct {
 	Op        DiskOp
 	Append    *replica.Append
 	Snapshot  *raftpb.Snapshot // nil for an OpStage that failed to encode
+	Size      int64            // of the snapshot's data, if that is on disk only
 	Submitted time.Duration
 	Merged    int // number of later jobs that this one includes
 

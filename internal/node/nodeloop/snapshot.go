@@ -59,14 +59,14 @@ func (l *Loop) snapshotStaged(j DiskJob) {
 		l.snapshot.busy = false // the store refuses one older than it has
 		l.compact()
 	case !l.stopping:
-		l.submit(DiskJob{Op: OpSaveSnapshot, Snapshot: j.Snapshot})
+		l.submit(DiskJob{Op: OpSaveSnapshot, Snapshot: j.Snapshot, Size: j.Size})
 		l.compact()
 	}
 }
 
 func (l *Loop) snapshotSaved(j DiskJob) {
 	l.snapshot.busy, l.snapshot.savedBytes, l.snapshot.finishedAt = false, l.space.staging, l.now()
-	l.fail(l.replica.SnapshotSaved(j.Snapshot))
+	l.fail(l.replica.SnapshotSavedWithSize(j.Snapshot, max(j.Size, int64(len(j.Snapshot.GetData())))))
 }
 
 func (l *Loop) snapshotReceived(j DiskJob) {

@@ -19,6 +19,7 @@ type disk struct {
 	now     func() time.Duration
 	wake    func() // tells the loop that jobs have completed
 	workers sync.WaitGroup
+	stager  stager
 	failed  error // first write error; the store is not called after it
 
 	mu              sync.Mutex
@@ -26,10 +27,14 @@ type disk struct {
 	jobs, completed []nodeloop.DiskJob
 }
 
-// logStorage reports the reserve of the log alone. The loop adds the size of the
-// next snapshot, which the store cannot know.
-type logStorage struct{ *store.Store }
+// logStorage adapts the store to the node.
+type logStorage struct {
+	*store.Store
+	stager *stager
+}
 
+// Space reports the reserve of the log alone. The loop adds the size of the
+// next snapshot, which the store cannot know.
 func (s logStorage) Space() (free, reserve uint64, err error) {
 	free, _, err = s.Store.Space()
 	return free, store.LogReserve(), err
@@ -72,8 +77,9 @@ func (d *disk) runAll(jobs []nodeloop.DiskJob) {
 	}
 }
 
-// close finishes all work and closes the store.
+// close abandons an unfinished snapshot and closes the store.
 func (d *disk) close() error {
+	d.stager.closing.Store(true)
 	d.workers.Wait()
 	return d.store.Close()
 }
@@ -82,19 +88,6 @@ func (d *disk) Submit(j nodeloop.DiskJob) {
 	d.mu.Lock()
 	d.jobs = append(d.jobs, j)
 	d.mu.Unlock()
-}
-
-func (d *disk) Stage(view replica.View) {
-	d.workers.Go(func() {
-		j, began := nodeloop.DiskJob{Op: nodeloop.OpStage}, d.now()
-		if j.Snapshot, j.Err = view.Encode(); j.Err == nil {
-			encoded := d.now()
-			j.Err = d.store.StageSnapshot(j.Snapshot)
-			d.met.steps.WithLabelValues(stepEncode).Observe((encoded - began).Seconds())
-			d.met.steps.WithLabelValues(stepWrite).Observe((d.now() - encoded).Seconds())
-		}
-		d.complete(j)
-	})
 }
 
 func (d *disk) Completed() (jobs []nodeloop.DiskJob) {
@@ -121,6 +114,9 @@ func (d *disk) run(j nodeloop.DiskJob) nodeloop.DiskJob {
 		if j.Err = d.store.Append(j.Append.HardState, j.Append.Entries, j.Append.Snapshot); j.Err == nil {
 			j.Took = d.now() - began
 			d.met.writes.Observe(j.Took.Seconds())
+			for _, e := range j.Append.Entries {
+				d.stager.logged.Add(int64(len(e.GetData())))
+			}
 			j.Append.Decode() // a large received snapshot would stall the loop
 		}
 	case nodeloop.OpSaveSnapshot:

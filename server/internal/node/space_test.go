@@ -60,10 +60,14 @@ func (v *smallVolume) Append(hs *raftpb.HardState, entries []*raftpb.Entry, rece
 }
 
 func (v *smallVolume) StageSnapshot(snap *raftpb.Snapshot) error {
-	if v.failStage.Add(-1) >= 0 || v.free() < int64(len(snap.GetData())) {
+	if v.failStage.Add(-1) >= 0 {
 		return syscall.ENOSPC
 	}
-	return v.Storage.StageSnapshot(snap)
+	err := v.Storage.StageSnapshot(snap)
+	if v.free() < 0 { // the size of a streamed snapshot is known only afterwards
+		return syscall.ENOSPC
+	}
+	return err
 }
 
 func (v *smallVolume) SaveSnapshot(snap *raftpb.Snapshot) error {

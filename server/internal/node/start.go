@@ -145,7 +145,8 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
 	}
-	n.disk = &disk{store: logStorage{s}, compact: s.Compact, met: n.met, now: n.now, wake: n.in.wake}
+	n.disk = &disk{compact: s.Compact, met: n.met, now: n.now, wake: n.in.wake}
+	n.disk.store = logStorage{s, &n.disk.stager}
 	if wrap := n.cfg.hooks.Storage; wrap != nil {
 		n.disk.store = wrap(n.disk.store)
 	}
@@ -220,6 +221,7 @@ func (n *Node) newReplica(s *store.Store) (*replica.Machine, error) {
 		ElectionTicks:   int(n.cfg.ElectionTimeout / n.cfg.Tick),
 		Supports:        n.cfg.hooks.Supports,
 		SnapshotsOnDisk: true,
+		ReuseApplied:    true,
 		TrailingEntries: n.cfg.hooks.Trailing,
 	})
 	if err != nil {
