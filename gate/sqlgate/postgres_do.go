@@ -33,6 +33,8 @@ import (
 // ended the transaction and t is now stale. A refusal wraps [fence.ErrRefused] or
 // [fence.ErrMalformed]. A serialization failure or deadlock at commit wraps
 // [ErrChanged]; call Do again.
+//
+// To write under several locks, pass tx to [Postgres.Carry] of their gates.
 func (g *Postgres) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn func(ctx context.Context, tx *sql.Tx) error) error {
 	switch {
 	case fn == nil:
@@ -42,7 +44,7 @@ func (g *Postgres) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, f
 	}
 	return g.Through(ctx, t, func(ctx context.Context, s Script) (end Ending) {
 		err := g.withConn(ctx, t, func(conn *sql.Conn) error {
-			if end = g.transact(ctx, conn, s, opts, fn); end.Lost {
+			if end = g.transact(ctx, conn, s, opts, s.carried.track(fn)); end.Lost {
 				return &brokenConn{end.Err}
 			}
 			if end.Err == nil {
@@ -94,6 +96,10 @@ func milliseconds(d time.Duration) string { return fmt.Sprintf("%dms", max(d.Mil
 
 // judge reads the record and judges t by it.
 func (g *Postgres) judge(ctx context.Context, q queryer, t fence.Token, use fence.Use) (fence.Verdict, record, error) {
+	return g.judgeBy(ctx, rowQuery(q), t, use)
+}
+
+func (g *Postgres) judgeBy(ctx context.Context, query RowQuery, t fence.Token, use fence.Use) (fence.Verdict, record, error) {
 	ctx, cancel := context.WithTimeout(ctx, g.bound)
 	defer cancel()
 	var (
@@ -103,7 +109,7 @@ func (g *Postgres) judge(ctx context.Context, q queryer, t fence.Token, use fenc
 		token, intent sql.NullString
 		standby       bool
 	)
-	err := q.QueryRowContext(ctx, g.sql.load, g.guard.Lock, t.Domain.String(), int64(t.Slot)).Scan(&active, &number, &token, &intent, &standby, &r.guarded, &r.synchronous)
+	err := query(ctx, g.sql.load, []any{g.guard.Lock, t.Domain.String(), int64(t.Slot)}, &active, &number, &token, &intent, &standby, &r.guarded, &r.synchronous)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return fence.Refuse, r, g.damaged("the row of lock %q is missing", g.guard.Lock)

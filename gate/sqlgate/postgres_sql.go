@@ -14,6 +14,7 @@ type postgresSQL struct {
 	lockGate, lockMark, lockMove  string
 	insertMark, updateMark        string
 	enter, enterGuarded           string
+	carry, carryByGuard, abort    string
 	barrier, endStalled           string
 	leave, sweep                  string
 	hasLock, addLock              string
@@ -108,6 +109,14 @@ WHERE lock = $1 AND domain = $2 AND slot = $3`),
 		enterGuarded: fill(enter + carried + `)`),
 		leave:        fill(`SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = split_part($1::text, ' ', 1) THEN '' ELSE @.holdfast_gate_astray() END`),
 		sweep:        fill(`DELETE FROM @.holdfast_gate_step WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_gate_step LIMIT 10000 FOR UPDATE SKIP LOCKED))`),
+
+		// carry queues the same check as enter. holdfast.deferred tells the triggers of
+		// guarded tables that they need not queue another.
+		carry: fill(`INSERT INTO @.holdfast_gate_step (lock, domain, slot, token) VALUES ($1, $2, $3, $4)
+RETURNING set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id()::text || ' ' || $5::text, true), true)`),
+		// The second call fails in a schema whose holdfast_carry is too old to queue a check.
+		carryByGuard: fill(`SELECT concat(@.holdfast_carry($1, $2::text::interval), @.holdfast_guard_defer())`),
+		abort:        fill(`SELECT @.holdfast_gate_closed()`),
 
 		barrier:    fill(barrierSQL),
 		endStalled: fill("SELECT " + endStalled("$1")),

@@ -30,6 +30,8 @@ type Script struct {
 	// has the connection; Through returns the result. If it is not called, the gate
 	// waits for another connection of the pool. A Transactor need not call it.
 	Confirm func(number string, query RowQuery)
+
+	carried *carriedTokens
 }
 
 // A RowQuery runs a statement and scans its only row into dest.
@@ -90,7 +92,7 @@ func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.
 		Enter: g.sql.enter,
 		EnterArgs: []any{g.guard.Lock, t.Domain.String(), int64(t.Slot), a.mark, int64(t.Number),
 			milliseconds(g.bound / 2), milliseconds(g.bound)},
-		Leave: g.sql.leave, Bound: g.bound,
+		Leave: g.sql.leave, Bound: g.bound, carried: new(carriedTokens),
 	}
 	if a.guarded {
 		s.Enter, s.EnterArgs = g.sql.enterGuarded, append(s.EnterArgs, t.String())
@@ -102,15 +104,23 @@ func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.
 	}
 	end := run(ctx, s)
 	if end.Err != nil {
-		return g.explain(ctx, t, end)
+		return g.explainCarried(ctx, s.carried.list(), end, g.explain(ctx, t, end))
 	}
 	if !confirmed {
 		s.Confirm(end.Number, rowQuery(g.db))
 	}
+	g.countStep(ctx)
+	for _, c := range s.carried.list() {
+		c.gate.countStep(ctx)
+	}
+	return err
+}
+
+// countStep notes a committed row of holdfast_gate_step, and sometimes sweeps.
+func (g *Postgres) countStep(ctx context.Context) {
 	if g.written.Add(1)%sweepEvery == 0 {
 		g.sweep(ctx, g.db)
 	}
-	return err
 }
 
 // sweep deletes rows that have done their work. If it fails, the next does it.

@@ -78,6 +78,16 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, opts pgx.TxOptions, fn fun
 	})
 }
 
+// Carry is [sqlgate.Postgres.Carry] for the transaction of another gate's [Gate.Do].
+func (g *Gate) Carry(ctx context.Context, tx *Tx, t fence.Token) error {
+	if tx == nil {
+		return errors.New("pgxgate: Carry called with a nil transaction")
+	}
+	return g.CarryThrough(ctx, tx.script, t, func(ctx context.Context, text string, args []any, dest ...any) error {
+		return tx.QueryRow(ctx, text, args...).Scan(dest...)
+	})
+}
+
 // acquire waits for a connection at most for the gate's bound.
 func (g *Gate) acquire(ctx context.Context, t fence.Token) (*pgxpool.Conn, error) {
 	bounded, cancel := context.WithTimeout(ctx, g.bound)

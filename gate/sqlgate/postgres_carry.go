@@ -1,0 +1,134 @@
+package sqlgate
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+
+	"holdfast/fence"
+)
+
+// Carry adds t to a transaction of another gate's [Postgres.Do] on the same database. The
+// transaction then commits only if t is current too. Use it for each further lock of a
+// lock set, also one that guards only a read. Guarded tables check a statement against the
+// token that was carried last, so write the rows of one lock at a time.
+//
+// Arm the gate with t before the transaction. A stale token gives a [*fence.StaleError],
+// from Carry or from Do. After an error from Carry, the transaction cannot commit.
+//
+// If t is not armed, or tx is not a transaction of Do, Carry calls the SQL function
+// holdfast_carry, which needs an installed guard. [RefusalKind] classifies the error of
+// a commit that Do does not make.
+func (g *Postgres) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
+	if tx == nil {
+		return errors.New("sqlgate: Carry called with a nil transaction")
+	}
+	var s Script
+	if carried, ok := transactions.Load(tx); ok {
+		s.carried = carried.(*carriedTokens)
+	}
+	return g.CarryThrough(ctx, s, t, rowQuery(tx))
+}
+
+// CarryThrough is like Carry for the transaction that [Postgres.Through] runs with s. query
+// must run its statements in that transaction.
+func (g *Postgres) CarryThrough(ctx context.Context, s Script, t fence.Token, query RowQuery) error {
+	err := g.carry(ctx, s.carried, t, query)
+	if err != nil {
+		// This statement fails, so the transaction cannot commit even if the caller ignores err.
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
+		defer cancel()
+		_ = query(bounded, g.sql.abort, nil, new(string))
+	}
+	g.tell(ctx, fence.ToWrite, t, err)
+	return err
+}
+
+// carry uses only the transaction's connection. If it took another, a pool full of
+// transactions would deadlock.
+func (g *Postgres) carry(ctx context.Context, carried *carriedTokens, t fence.Token, query RowQuery) error {
+	if err := t.Validate(); err != nil {
+		return fmt.Errorf("gate %s: %w", g.guard.Gate, err)
+	}
+	verdict, r, err := g.judgeBy(ctx, query, t, fence.ToWrite)
+	switch {
+	case err != nil:
+		return err
+	case verdict == fence.Accept && carried != nil:
+		// Unlike holdfast_carry, this follows the gate's Slots and AllowShared.
+		err = query(ctx, g.sql.carry, []any{g.guard.Lock, t.Domain.String(), int64(t.Slot), r.seen.String(), t.String()}, new(string))
+	case r.guarded:
+		err = query(ctx, g.sql.carryByGuard, []any{t.String(), milliseconds(g.bound / 2)}, new(string))
+	case carried != nil:
+		err = errors.New("the gate is not armed with it: arm it before the transaction")
+	default:
+		err = errors.New("the transaction is not one of Do, and the schema has no guard that could check the token")
+	}
+	if err != nil {
+		return fmt.Errorf("gate %s: cannot carry token %d: %w", g.guard.Gate, t.Number, err)
+	}
+	if carried != nil {
+		carried.add(g, t)
+	}
+	return nil
+}
+
+// transactions maps the *sql.Tx of each running function of Do to its *carriedTokens. A
+// context could not do that, because the function may give Carry any context.
+var transactions sync.Map
+
+// carriedTokens lists the tokens that Carry has added to one transaction.
+type carriedTokens struct {
+	mu     sync.Mutex
+	tokens []carriedToken
+}
+
+type carriedToken struct {
+	gate  *Postgres
+	token fence.Token
+}
+
+func (c *carriedTokens) add(g *Postgres, t fence.Token) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tokens = append(c.tokens, carriedToken{g, t})
+}
+
+func (c *carriedTokens) list() []carriedToken {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tokens
+}
+
+// track returns fn, with its transaction known to Carry while it runs.
+func (c *carriedTokens) track(fn func(context.Context, *sql.Tx) error) func(context.Context, *sql.Tx) error {
+	return func(ctx context.Context, tx *sql.Tx) error {
+		transactions.Store(tx, c)
+		defer transactions.Delete(tx)
+		return fn(ctx, tx)
+	}
+}
+
+// explainCarried returns the refusal of a carried token if the server ended the
+// transaction and that token is now stale. Otherwise it returns err, the result of explain.
+func (g *Postgres) explainCarried(ctx context.Context, carried []carriedToken, end Ending, err error) error {
+	switch {
+	case len(carried) == 0 || err == nil || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrTransaction):
+		return err // it may have been committed
+	case errors.Is(err, fence.ErrRefused) || errors.Is(end.Err, fence.ErrRefused):
+		return err
+	case end.At == Working && !end.Lost && !ofTransaction(end.Err) && RefusalKind(end.Err) != fence.KindStale:
+		return err // the function's own error
+	}
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
+	defer cancel()
+	for _, c := range carried {
+		if _, _, refusal := c.gate.judge(bounded, g.db, c.token, fence.ToWrite); errors.Is(refusal, fence.ErrRefused) {
+			c.gate.tell(ctx, fence.ToWrite, c.token, refusal)
+			return &notOurs{fmt.Errorf("%w (the transaction was ended: %w)", refusal, end.Err)}
+		}
+	}
+	return err
+}
