@@ -4,7 +4,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,32 +20,40 @@ const (
 	idleClients  = 1000
 	floodReaders = 100
 	floodValues  = 200
+	floodStarted = "reading" // printed by the flood's process
 )
 
-// withClients connects up to n clients from the hub, runs fn and closes them.
-// Another fault may be active, so failures to connect are tolerated.
-func (b *blow) withClients(ctx context.Context, n int, fn func([]*cluster.Client) error) error {
-	var clients []*cluster.Client
-	dialing, cancel := context.WithTimeout(ctx, 15*time.Second)
+// dialClients connects up to n clients. Another fault may be active, so it tolerates
+// failures to connect.
+func dialClients(ctx context.Context, endpoints string, o *cluster.Options, n int) (clients []*cluster.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	for len(clients) < n {
-		c, err := cluster.Dial(dialing, b.cluster.Endpoints(), &cluster.Options{Label: "load", TLSNow: b.tls.Client, Dialer: b.net.dial})
+		c, err := cluster.Dial(ctx, endpoints, o)
 		if err != nil {
 			break
 		}
-		defer c.Close(ctx)
 		clients = append(clients, c)
+	}
+	return clients
+}
+
+// withClients connects up to n clients from the hub, runs fn and closes them.
+func (b *blow) withClients(ctx context.Context, n int, fn func() error) error {
+	clients := dialClients(ctx, b.cluster.Endpoints(), &cluster.Options{Label: "load", TLSNow: b.tls.Client, Dialer: b.net.dial}, n)
+	for _, c := range clients {
+		defer c.Close(ctx)
 	}
 	if len(clients) == 0 {
 		return errTaken
 	}
-	return fn(clients)
+	return fn()
 }
 
 // idleConnections kills a client and then pauses the leader every second, with many
 // connections open. The dead client's locks must pass on while the pauses continue.
 func idleConnections(ctx context.Context, b *blow) error {
-	return b.withClients(ctx, idleClients, func([]*cluster.Client) error {
+	return b.withClients(ctx, idleClients, func() error {
 		leader, err := b.lead(ctx)
 		if err != nil {
 			return err
@@ -65,28 +76,52 @@ func idleConnections(ctx context.Context, b *blow) error {
 	})
 }
 
-// readFlood has many clients list large values in a loop.
+// readFlood has many clients list large values in a loop. They run in their own process,
+// where they cannot starve the checks of this one.
 func readFlood(ctx context.Context, b *blow) error {
-	return b.withClients(ctx, floodReaders, func(clients []*cluster.Client) error {
-		filling, cancel := context.WithTimeout(ctx, 5*time.Second)
-		defer cancel()
-		for i := range floodValues {
-			_, _ = clients[0].Put(filling, fmt.Sprint("filler/flood/", i), make([]byte, 4096), cluster.PutOptions{IfRevision: new(uint64)})
-		}
-		var readers sync.WaitGroup
-		defer readers.Wait()
-		reading, stop := context.WithCancel(ctx)
-		defer stop()
-		for _, c := range clients {
-			readers.Go(func() {
-				for pause(reading, time.Millisecond) {
-					_, _ = c.LockPage(reading, "filler/", "", cluster.ListOptions{PageSize: 1000})
-				}
-			})
-		}
-		pause(ctx, b.between(ttl, 2*ttl))
-		return b.requireService(ctx)
-	})
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	flood := &proc.Program{Args: inNamespace(b.net.hub, self, "flood", b.dir, b.cluster.Endpoints())}
+	if err := flood.Start(); err != nil {
+		return err
+	}
+	defer flood.Kill()
+	if flood.Await("the flood", func() bool { return strings.Contains(flood.Output(), floodStarted) }) != nil {
+		return errTaken // another fault keeps the readers from connecting
+	}
+	pause(ctx, b.between(ttl, 2*ttl))
+	return errors.Join(b.requireService(ctx), flood.Err())
+}
+
+// runFlood is the process of [readFlood]. It runs until it is killed.
+func runFlood(certDir, endpoints string) error {
+	certs, err := openCerts(certDir, hubCert)
+	if err != nil {
+		return err
+	}
+	ctx := context.Background()
+	clients := dialClients(ctx, endpoints, &cluster.Options{Label: "load", TLSNow: certs.Client}, floodReaders)
+	if len(clients) == 0 {
+		return errTaken
+	}
+	filling, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for i := range floodValues {
+		_, _ = clients[0].Put(filling, fmt.Sprint("filler/flood/", i), make([]byte, 4096), cluster.PutOptions{IfRevision: new(uint64)})
+	}
+	fmt.Println(floodStarted)
+	var readers sync.WaitGroup
+	for _, c := range clients {
+		readers.Go(func() {
+			for pause(ctx, time.Millisecond) {
+				_, _ = c.LockPage(ctx, "filler/", "", cluster.ListOptions{PageSize: 1000})
+			}
+		})
+	}
+	readers.Wait()
+	return nil
 }
 
 // stalledLogs blocks the log output of every server, and pauses the leader so that

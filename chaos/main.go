@@ -19,17 +19,27 @@ import (
 )
 
 func main() {
-	err := errors.New("usage: chaos worker SPEC")
-	switch {
-	case len(os.Args) < 2 || os.Args[1] != "worker":
-		err = chaos()
-	case len(os.Args) == 3:
-		err = runWorker(os.Args[2])
+	run := childProcess(os.Args[1:])
+	if run == nil {
+		run = chaos
 	}
-	if err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		os.Exit(1)
 	}
+}
+
+// childProcess returns the function of the child process that args name, or nil.
+func childProcess(args []string) func() error {
+	switch {
+	case len(args) == 2 && args[0] == "worker":
+		return func() error { return runWorker(args[1]) }
+	case len(args) == 3 && args[0] == "flood":
+		return func() error { return runFlood(args[1], args[2]) }
+	case len(args) > 0 && (args[0] == "worker" || args[0] == "flood"):
+		return func() error { return errors.New("usage: chaos worker SPEC, or chaos flood DIR ENDPOINTS") }
+	}
+	return nil
 }
 
 // chaos reads the flags and runs each size of cluster for its share of the time.

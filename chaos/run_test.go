@@ -14,10 +14,10 @@ import (
 	"holdfast/internal/testkit/testbin"
 )
 
-// The clients of a run are this program, called as "… worker SPEC".
+// The child processes of a run are this program too.
 func TestMain(m *testing.M) {
-	if len(os.Args) == 3 && os.Args[1] == "worker" {
-		if err := runWorker(os.Args[2]); err != nil {
+	if run := childProcess(os.Args[1:]); run != nil {
+		if err := run(); err != nil {
 			os.Stderr.WriteString(err.Error())
 			os.Exit(1)
 		}

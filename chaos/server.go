@@ -106,7 +106,7 @@ func (r *run) ready(ctx context.Context, patience time.Duration) error {
 	for {
 		var missing []string
 		for _, v := range r.servers {
-			// During a flood of reads this process is so busy that its own handshake takes seconds.
+			// A flood of reads keeps the machine so busy that a handshake can take seconds.
 			if st, err := v.statusWithin(ctx, resumeWithin); err != nil || !st.Ready {
 				missing = append(missing, fmt.Sprintf("%s (%v)", v.name, err))
 			}
