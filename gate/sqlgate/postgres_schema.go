@@ -299,6 +299,9 @@ func (g *Postgres) addLock(ctx context.Context, conn *sql.Conn) error {
 		err := conn.QueryRowContext(ctx, g.sql.hasLock, lock).Scan(&there)
 		if err == nil && !there {
 			err = g.inTx(ctx, conn, func(tx *sql.Tx) error {
+				if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+					return err
+				}
 				_, err := tx.ExecContext(ctx, g.sql.addLock, lock)
 				return err
 			})

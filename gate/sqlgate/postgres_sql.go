@@ -85,7 +85,9 @@ WHERE g.lock = $1`),
 FROM @.holdfast_gate AS g LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = g.lock
 WHERE g.lock = $1 ORDER BY m.domain, m.slot`),
 
-		limit: `SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $1, true), set_config('synchronous_commit', $2, true)`,
+		// Without the idle limit, a paused client would keep its row locks, and block its successors.
+		limit: `SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $1, true),
+set_config('idle_in_transaction_session_timeout', $1, true), set_config('synchronous_commit', $2, true)`,
 		limitDurably: `SELECT pg_backend_pid() FROM (SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $1, true),
 set_config('idle_in_transaction_session_timeout', $1, true), ` + durably + ` OFFSET 0) AS limits`,
 		announce: fill(`INSERT INTO @.holdfast_gate_intent AS i (lock, domain, slot, number, token) VALUES ($1, $2, $3, $4, $5)
