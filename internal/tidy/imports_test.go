@@ -11,7 +11,7 @@ import (
 // In these lists a folder stands for itself and everything below it, except for "", which
 // is the root package alone.
 var (
-	public = []string{"", "fence", "driver", "engine", "gate", "elect", "adaptor"}
+	public = []string{"", "fence", "driver", "engine", "gate", "elect", "shard", "adaptor"}
 	// leaves belong to no layer, and import none.
 	leaves  = []string{"internal/asynclog", "internal/input", "internal/pki", "internal/planted", "internal/platform"}
 	product = slices.Concat(public, leaves, []string{"wire", "server", "sim", "internal/foreign"})
@@ -33,6 +33,7 @@ var allowedImports = map[string][]string{
 	"driver":          {"fence"},
 	"wire":            {"fence", "driver"},
 	"elect":           {"", "fence"},
+	"shard":           {"", "fence", "engine/cluster"},
 	"idempotency":     nil,
 	"engine":          {"", "fence", "driver", "internal/client"},
 	"engine/cluster":  {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
@@ -112,6 +113,7 @@ var allowedInTests = map[string][]string{
 	"internal/compat":   with(product, "idempotency", "internal/cli", "internal/node/policy"),
 	"internal/foreign":  {"server/tlsfiles"},
 	"server":            {"engine/cluster"},
+	"shard":             {"server", "gate"},
 	"sim":               {"engine/memlock"},
 	"wire":              {"server"},
 }
