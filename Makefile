@@ -16,7 +16,7 @@ DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 MODULE_VERSION ?= v0.1.0
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -169,6 +169,9 @@ bin/baseline-%:
 
 bench-overload: build ## measure holders under read floods, and expiry with 10,000 connections and a paused leader
 	$(GO) run ./bench/overload -holdfast $(BIN)
+
+bench-shards: build ## measure how fast shards move after a join or a crash, and a restart of 100 workers
+	$(GO) run ./bench/shards -holdfast $(BIN)
 
 bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
