@@ -100,5 +100,6 @@ func workloads(s settings) []workload {
 			systems: []system{holdfast, etcdLeader}, fresh: true, measure: idleClient},
 		{name: "etcd-api-memory", title: "Memory with " + report.Number(float64(s.keys)) + " etcd keys", unit: "MB", target: atMost(1),
 			systems: sameClient, fresh: true, measure: keyMemory},
+		setWorkload(holdfast),
 	}, accessWorkloads(holdfast)...)
 }
