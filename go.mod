@@ -2,6 +2,9 @@ module holdfast
 
 go 1.26.0
 
+// Some npm packages contain Go source.
+ignore ./clients/node/node_modules
+
 require (
 	connectrpc.com/connect v1.21.1
 	connectrpc.com/grpchealth v1.5.0

@@ -1,0 +1,64 @@
+import { isIPv4, isIPv6 } from "node:net";
+import { clean } from "./text.js";
+
+/** The address of one server. */
+export interface Address {
+  readonly host: string;
+  readonly port: number;
+}
+
+type Scheme = "http" | "https" | undefined;
+
+const schemes = new Map<string, Scheme>([
+  ["tcp", undefined],
+  ["grpc", undefined],
+  ["http", "http"],
+  ["https", "https"],
+  ["grpcs", "https"],
+]);
+
+/** Parses a list of addresses or URLs, and returns the scheme that they ask for, if any. */
+export function parseAddresses(list: string): { addresses: Address[]; scheme: Scheme } {
+  const items = clean(list)
+    .replace(/^\[(.*)\]$/s, "$1")
+    .split(/[,;\s\p{Cf}]+/u)
+    .map(clean)
+    .filter((item) => item !== "");
+  if (items.length === 0) throw new Error("the list is empty: want host:port");
+
+  const parsed = items.map(parseItem);
+  const asked = new Set(parsed.map((item) => item.scheme).filter((scheme) => scheme !== undefined));
+  if (asked.size > 1) throw new Error("the list mixes http and https: use one scheme");
+  const addresses = parsed.map((item) => item.address);
+  const repeated = addresses.map(formatAddress).find((text, index, all) => all.indexOf(text) !== index);
+  if (repeated !== undefined) throw new Error(`${repeated} is listed twice`);
+  return { addresses, scheme: [...asked][0] };
+}
+
+function parseItem(item: string): { address: Address; scheme: Scheme } {
+  const [, name = "tcp", rest = ""] = /^(?:(.*?):\/\/)?(.*?)\/*$/.exec(item) ?? [];
+  // This message omits the address, which may contain a password.
+  if (/[/?#@]/.test(rest)) throw new Error("an address has a path, a query or credentials: want host:port only");
+  if (!schemes.has(name.toLowerCase())) {
+    throw new Error(`unknown scheme ${JSON.stringify(name)}: want host:port, or an http or https URL`);
+  }
+  const [, ipv6, hostname, digits] = /^(?:\[(.+)\]|([\p{L}\p{N}_.-]+)):(\d+)$/u.exec(rest) ?? [];
+  const host = ipv6 !== undefined && isIPv6(ipv6) ? ipv6 : hostname;
+  if (host === undefined) {
+    const problem = /:\d+$/.test(rest) ? "has no valid host" : "has no port";
+    throw new Error(`${JSON.stringify(item)} ${problem}: want host:port, such as 127.0.0.1:7433 or [::1]:7433`);
+  }
+  const port = Number(digits);
+  if (port < 1 || port > 65535) throw new Error(`${JSON.stringify(item)} has an invalid port: want 1 to 65535`);
+  return { address: { host, port }, scheme: schemes.get(name.toLowerCase()) };
+}
+
+/** Returns `host:port`. */
+export function formatAddress({ host, port }: Address): string {
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/** Reports whether traffic to the address stays on this machine. */
+export function isLoopback({ host }: Address): boolean {
+  return host.toLowerCase() === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
+}

@@ -1,0 +1,60 @@
+import { X509Certificate } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import tls from "node:tls";
+
+const block = /-----BEGIN ([A-Z0-9 ]{1,64})-----(.*?)-----END \1-----/gs;
+
+/** Where Linux distributions and the BSDs keep their trusted authorities. */
+const systemBundles = [
+  "/etc/ssl/certs/ca-certificates.crt",
+  "/etc/pki/tls/certs/ca-bundle.crt",
+  "/etc/ssl/ca-bundle.pem",
+  "/etc/ssl/cert.pem",
+];
+
+/** Returns the blocks of a PEM file in canonical form. OpenSSL would silently skip those that it cannot read. */
+function pemBlocks(data: Buffer): { type: string; pem: string }[] {
+  if (data[0] === 0x30 && (data[1] ?? 0) > 0x80) {
+    throw new Error("the file is binary DER or PKCS #12: convert it to PEM with openssl");
+  }
+  // PEM is ASCII, so dropping all other bytes decodes UTF-16 and removes byte order marks.
+  const ascii = Buffer.from(data.filter((byte) => byte > 0 && byte < 0x80)).toString();
+  const text = ascii.replace(/^[ \t]*#.*/gm, "");
+  if (/-----(BEG|END)/.test(text.replace(block, ""))) throw new Error("a PEM block is damaged: its BEGIN or END line is missing");
+  return Array.from(text.matchAll(block), ([, type = "", body = ""]) => {
+    if (type.includes("ENCRYPTED") || body.includes("ENCRYPTED")) throw new Error("the key is encrypted: decrypt it with openssl");
+    const base64 = body.replace(/\\[nr]|\s/g, "");
+    if (!/^[A-Za-z0-9+/]+=*$/.test(base64)) throw new Error("a PEM block is damaged: its content is not valid base64");
+    return { type, pem: `-----BEGIN ${type}-----\n${base64.replace(/.{1,64}/g, "$&\n")}-----END ${type}-----\n` };
+  });
+}
+
+/** Returns all certificates of a PEM file, at least one. */
+export function parseCertificates(data: Buffer): string {
+  const blocks = pemBlocks(data);
+  const unsupported = blocks.find(({ type }) => / CERTIFICATE$|^PKCS7$|^CMS$/.test(type));
+  if (unsupported) throw new Error(`a PEM block has the type ${unsupported.type}: convert it to CERTIFICATE with openssl`);
+  const certificates = blocks.filter(({ type }) => type === "CERTIFICATE");
+  if (certificates.length === 0) throw new Error("no certificate found: want PEM with a CERTIFICATE block");
+  return certificates.map(({ pem }) => new X509Certificate(pem).toString()).join("");
+}
+
+/** Returns the private key of a PEM file. */
+export function parseKey(data: Buffer): string {
+  const key = pemBlocks(data).find(({ type }) => type.endsWith("PRIVATE KEY"));
+  if (!key) throw new Error("no private key found: want PEM with a PRIVATE KEY block");
+  return key.pem;
+}
+
+/** Returns the authorities that the operating system trusts. By default Node.js uses only its own list. */
+export function systemAuthorities(): string {
+  const read = (path: string | undefined): string[] => (path && existsSync(path) ? [readFileSync(path, "utf8")] : []);
+  const bundle = read(process.env.SSL_CERT_FILE || systemBundles.find((path) => existsSync(path)));
+  // Added in Node.js 22.15; it also reads the stores of macOS and Windows.
+  const { getCACertificates } = tls as { getCACertificates?: (type: string) => string[] };
+  return [
+    ...(bundle.length > 0 ? bundle : tls.rootCertificates),
+    ...(getCACertificates?.("system") ?? []),
+    ...read(process.env.NODE_EXTRA_CA_CERTS),
+  ].join("\n");
+}

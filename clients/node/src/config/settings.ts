@@ -1,0 +1,186 @@
+import { hostname } from "node:os";
+import { basename } from "node:path";
+import { InvalidError, messageOf } from "../errors.js";
+import { checkCount, checkDuration, checkKeys, checkText, invalid } from "../validate.js";
+import { type Address, formatAddress, isLoopback, parseAddresses } from "./addresses.js";
+import { type CredentialFile, type CredentialSource, type Credentials, checkToken, loadCredentials, parsers } from "./credentials.js";
+import { systemAuthorities } from "./pem.js";
+import { clean, expandPath, trim, variable } from "./text.js";
+
+/** TLS settings. Give each part as a file, which the client follows when it changes, or as PEM text. */
+export interface TlsOptions {
+  /** The file of the authorities to trust. Default: the system's. */
+  caFile?: string | undefined;
+  /** The file of the client certificate. */
+  certFile?: string | undefined;
+  /** The file of its private key. */
+  keyFile?: string | undefined;
+  /** The authorities to trust, in PEM. */
+  ca?: string | Uint8Array | undefined;
+  /** The client certificate, in PEM. */
+  cert?: string | Uint8Array | undefined;
+  /** Its private key, in PEM. */
+  key?: string | Uint8Array | undefined;
+}
+
+/** The options of a client. Addresses and credentials default to the variables of the `holdfast` command. */
+export interface ClientOptions {
+  /** Addresses as `host:port` or URLs. Default: `HOLDFAST_SERVER`, or `127.0.0.1:7433`. */
+  servers?: string | readonly string[] | undefined;
+  /** How long the service keeps this client's locks after it last heard from it. Default: 15,000. */
+  ttlMs?: number | undefined;
+  /** The name under which others see this client. Default: the script's name and the process ID. */
+  label?: string | undefined;
+  /** Turns TLS on. Default: `HOLDFAST_CA`, `HOLDFAST_CERT` and `HOLDFAST_KEY`. */
+  tls?: TlsOptions | undefined;
+  /** The file of a bearer token. Default: `HOLDFAST_AUTH_TOKEN_FILE`, or `HOLDFAST_OPERATOR_TOKEN_FILE`. */
+  authTokenFile?: string | undefined;
+  /** A bearer token, in place of a file. */
+  authToken?: string | undefined;
+  /** How long renewal continues while the event loop is blocked. Default: 60,000. */
+  maxStallMs?: number | undefined;
+  /** How many requests may wait at once; each needs a connection. Default: 256. */
+  maxWaits?: number | undefined;
+}
+
+/** The durations of a session. */
+export interface Timing {
+  readonly ttlMs: number;
+  /** How much earlier than the service the client gives up a lease. */
+  readonly marginMs: number;
+  /** The keepalive interval, which is also the call timeout and the idle time of a session. */
+  readonly intervalMs: number;
+  /** How long a caller waits for a release to be confirmed. */
+  readonly releaseWaitMs: number;
+  readonly maxBackoffMs: number;
+  readonly maxStallMs: number;
+}
+
+/** Validated options, with all defaults applied. */
+export interface Settings {
+  readonly addresses: readonly Address[];
+  readonly credentials: CredentialSource;
+  readonly timing: Timing;
+  readonly label: string;
+  readonly host: string;
+  readonly maxWaits: number;
+}
+
+const clientKeys = ["servers", "ttlMs", "label", "tls", "authTokenFile", "authToken", "maxStallMs", "maxWaits"];
+const tlsParts = ["ca", "cert", "key"] as const;
+
+/** Combines the options with the environment, and reads the credential files. */
+export function resolveSettings(options: ClientOptions): Settings {
+  checkKeys("the client's options", options, clientKeys);
+  const { addresses, scheme } = resolveServers(options.servers);
+  const sources = new Sources();
+  if (options.tls === undefined) addTlsVariables(sources);
+  else addTlsOptions(sources, options.tls);
+  if (sources.has("cert") !== sources.has("key")) {
+    throw new InvalidError(`${options.tls ? "the certificate and key of tls" : "HOLDFAST_CERT and HOLDFAST_KEY"} must be set together`);
+  }
+  if (!sources.has("ca") && (scheme === "https" || options.tls)) sources.given.ca = systemAuthorities();
+  if (sources.has("cert") && !sources.has("ca")) {
+    throw new InvalidError(`HOLDFAST_CERT and HOLDFAST_KEY require HOLDFAST_CA: set it to the servers' CA file, or to "system"`);
+  }
+  if (sources.has("ca") && scheme === "http") {
+    throw new InvalidError("the server address is an http URL, but tls or HOLDFAST_CA turns TLS on: use https, or remove the TLS settings");
+  }
+
+  addToken(sources, options);
+  const remote = addresses.find((address) => !isLoopback(address));
+  if (remote && sources.has("token") && !sources.has("ca")) {
+    throw new InvalidError(`the token would be sent unencrypted to ${formatAddress(remote)}: set tls or HOLDFAST_CA, or use an https address`);
+  }
+
+  return {
+    addresses,
+    timing: resolveTiming(options),
+    label: options.label === undefined ? defaultLabel() : checkText("label", options.label),
+    host: hostname(),
+    maxWaits: checkCount("maxWaits", options.maxWaits, 10_000) ?? 256,
+    credentials: loadCredentials(sources.given, sources.files),
+  };
+}
+
+/** Collects the parts of the credentials. */
+class Sources {
+  readonly given: Credentials = {};
+  readonly files: CredentialFile[] = [];
+
+  has(part: keyof Credentials): boolean {
+    return part in this.given || this.files.some((file) => file.part === part);
+  }
+
+  addFile(part: keyof Credentials, setting: string, path: unknown): void {
+    if (path === undefined) return;
+    if (typeof path !== "string" || clean(path) === "") throw invalid(setting, path, "the path of a file");
+    if (path.includes("-----BEGIN")) throw new InvalidError(`${setting} contains PEM text: want the path of a file`);
+    if (part === "ca" && clean(path) === "system") this.given.ca = systemAuthorities();
+    else this.files.push({ part, setting, path: named(setting, () => expandPath(path)) });
+  }
+}
+
+/** Reports a failure of `parse` as an invalid setting. */
+function named<T>(setting: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw new InvalidError(`${setting}: ${messageOf(error)}`);
+  }
+}
+
+function resolveServers(servers: unknown): ReturnType<typeof parseAddresses> {
+  if (servers === undefined) return named("HOLDFAST_SERVER", () => parseAddresses(variable("HOLDFAST_SERVER") ?? "127.0.0.1:7433"));
+  const items: unknown[] = Array.isArray(servers) ? servers : [servers];
+  if (!items.every((item) => typeof item === "string")) throw invalid("servers", servers, "host:port, or an array of such strings");
+  return named("servers", () => parseAddresses(items.join(",")));
+}
+
+function addTlsVariables(sources: Sources): void {
+  for (const part of tlsParts) {
+    const name = `HOLDFAST_${part.toUpperCase()}`;
+    sources.addFile(part, name, variable(name));
+  }
+}
+
+function addTlsOptions(sources: Sources, tls: TlsOptions): void {
+  checkKeys("tls", tls, ["caFile", "certFile", "keyFile", ...tlsParts]);
+  for (const part of tlsParts) {
+    sources.addFile(part, `tls.${part}File`, tls[`${part}File`]);
+    const pem = tls[part];
+    if (pem === undefined) continue;
+    if (sources.has(part)) throw new InvalidError(`tls.${part} and tls.${part}File are both set: want one of them`);
+    sources.given[part] = named(`tls.${part}`, () => parsers[part](Buffer.from(pem)));
+  }
+}
+
+function addToken(sources: Sources, { authToken, authTokenFile }: ClientOptions): void {
+  sources.addFile("token", "authTokenFile", authTokenFile);
+  if (authToken !== undefined) {
+    if (sources.has("token")) throw new InvalidError("authToken and authTokenFile are both set: want one of them");
+    if (typeof authToken !== "string") throw new InvalidError("authToken is not a string");
+    sources.given.token = named("authToken", () => checkToken(trim(authToken)));
+  }
+  for (const name of ["HOLDFAST_AUTH_TOKEN_FILE", "HOLDFAST_OPERATOR_TOKEN_FILE"]) {
+    if (!sources.has("token")) sources.addFile("token", name, variable(name));
+  }
+}
+
+function resolveTiming(options: ClientOptions): Timing {
+  const ttlMs = checkDuration("ttlMs", options.ttlMs, 1000, 86_400_000) ?? 15_000;
+  const intervalMs = ttlMs / 6;
+  return {
+    ttlMs,
+    marginMs: ttlMs / 10,
+    intervalMs,
+    releaseWaitMs: Math.min(2 * intervalMs, 10_000),
+    maxBackoffMs: Math.min(intervalMs / 2, 500),
+    maxStallMs: checkDuration("maxStallMs", options.maxStallMs, 1, Infinity) ?? 60_000,
+  };
+}
+
+function defaultLabel(): string {
+  const script = basename(process.argv[1] ?? "node").slice(0, 64);
+  return `${script.replace(/[\p{Cc}\p{Cs}]/gu, "?")} (pid ${process.pid})`;
+}

@@ -1,0 +1,62 @@
+// Reads settings and small files in the spellings that the holdfast command accepts.
+import { closeSync, existsSync, openSync, readSync } from "node:fs";
+import { homedir } from "node:os";
+import { resolve } from "node:path";
+
+const quotes = ['""', "''", "“”", "‘’"];
+
+/** Removes white space and invisible characters from both ends. */
+export function trim(text: string): string {
+  return text.replace(/^[\s\p{Cf}]+|[\s\p{Cf}]+$/gu, "");
+}
+
+/** Like {@link trim}, and also removes the enclosing quotes that env files leave. */
+export function clean(raw: string): string {
+  const text = trim(raw);
+  const quoted = quotes.some((pair) => text.startsWith(pair.charAt(0)) && text.indexOf(pair.charAt(1), 1) === text.length - 1);
+  return quoted ? trim(text.slice(1, -1)) : text;
+}
+
+/** Returns an environment variable unless it is blank. An env file may have left a byte order mark in its name. */
+export function variable(name: string): string | undefined {
+  const value = process.env[name] ?? Object.entries(process.env).find(([key]) => trim(key) === name)?.[1];
+  return value !== undefined && clean(value) !== "" ? value : undefined;
+}
+
+/** Returns an absolute path with `~`, `$NAME` and `${NAME}` expanded, unless the path exists as written. */
+export function expandPath(raw: string): string {
+  const literal = [raw, clean(raw)].find((path) => existsSync(path));
+  if (literal !== undefined) return resolve(literal);
+  const expanded = clean(raw).replace(/\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})/g, (reference) => {
+    const name = reference.replace(/[${}]/g, "");
+    const value = variable(name);
+    if (value === undefined) throw new Error(`the variable ${name} is not set, or is empty`);
+    return clean(value);
+  });
+  return resolve(expanded.replace(/^~(?=$|[/\\])/, () => homedir()));
+}
+
+/** Reads a file or pipe of at most `limit` bytes. */
+export function readBytes(path: string, limit: number): Buffer {
+  const buffer = Buffer.allocUnsafe(limit + 1);
+  const fd = openSync(path, "r");
+  try {
+    for (let length = 0; length <= limit; ) {
+      const count = readSync(fd, buffer, length, buffer.length - length, null);
+      if (count === 0) return buffer.subarray(0, length);
+      length += count;
+    }
+    throw new Error(`the file is longer than ${limit} bytes`);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** Decodes UTF-8 or UTF-16, which it recognizes by a byte order mark or a first ASCII character. */
+export function decodeText(data: Buffer): string {
+  const littleEndian = (data[0] === 0xff && data[1] === 0xfe) || data[1] === 0;
+  const bigEndian = (data[0] === 0xfe && data[1] === 0xff) || data[0] === 0;
+  if (!littleEndian && !bigEndian) return data.toString("utf8");
+  if (data.length % 2 !== 0) throw new Error("the file is truncated UTF-16, or mixes encodings; save it as UTF-8");
+  return (littleEndian ? data : Buffer.from(data).swap16()).toString("utf16le");
+}

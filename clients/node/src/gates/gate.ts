@@ -1,0 +1,65 @@
+import { unescape } from "node:querystring";
+import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
+import { RefusedError, UnavailableError } from "../errors.js";
+import type { HeldLock } from "../grant.js";
+import { backoffMs, sleep, startTimer } from "../timers.js";
+import { invalid } from "../validate.js";
+
+/** The client's side of a check that a resource makes on fencing tokens. */
+export interface Gate {
+  /** Resolves once no write with an older token can take effect. It should stop when `held.signal` aborts. */
+  arm(held: HeldLock): PromiseLike<unknown>;
+}
+
+/** A held lock, or the text of a token that another process holds, such as `HOLDFAST_TOKEN`. */
+export type Fenced = HeldLock | string;
+
+/** How long arming with token text may take. Its lease is unknown, so this is the default TTL. */
+const defaultArmMs = 15_000;
+
+// A token that matches contains no quote, backslash or space.
+const tokenFormat = /^[1-9]\d*@[0-9a-f]{32}\.[0-9a-f]{16}\.[xsr]\d+e?\.((?:[\w.~/-]|%[0-9A-F]{2})+)$/;
+
+/** Returns the token and its lock. It throws if the lock is known to be lost. */
+export function tokenOf(fenced: Fenced): { token: string; lock: string } {
+  if (typeof fenced !== "string") {
+    if (typeof fenced?.check !== "function") throw invalid("the grant", fenced, "a grant or the text of a token");
+    fenced.check();
+  }
+  const token = typeof fenced === "string" ? fenced.trim() : fenced.token;
+  const escaped = tokenFormat.exec(token)?.[1];
+  if (escaped === undefined) {
+    throw new RefusedError("malformed", `${JSON.stringify(token.slice(0, 64))} is not a fencing token: pass it as the lock service issued it`);
+  }
+  return { token, lock: unescape(escaped) };
+}
+
+/** Repeats `attempt` while older writes are still running, for at most the rest of the lease. */
+export async function armWithinLease(fenced: Fenced, attempt: (signal: AbortSignal, leftMs: number) => Promise<void>): Promise<void> {
+  const { lock } = tokenOf(fenced);
+  const limitMs = typeof fenced === "string" ? defaultArmMs : fenced.remainingMs();
+  const deadline = monotonicMs() + limitMs;
+  const controller = new AbortController();
+  const cancellation = Cancellation.of(controller.signal);
+  let undrained: RefusedError | undefined;
+  const stopTimer = startTimer(limitMs, () => {
+    const message = `lock ${JSON.stringify(lock)}: the gate did not answer within ${Math.round(limitMs)} ms`;
+    controller.abort(undrained ?? new UnavailableError(message, { lock }));
+  });
+  const unsubscribe = typeof fenced === "string" ? undefined : Cancellation.of(fenced.signal).subscribe((reason) => controller.abort(reason));
+  try {
+    for (let failures = 1; ; failures++) {
+      try {
+        return await cancellation.race(attempt(controller.signal, deadline - monotonicMs()));
+      } catch (error) {
+        if (!(error instanceof RefusedError && error.kind === "undrained")) throw error;
+        undrained = error;
+      }
+      await sleep(backoffMs(failures, 500), cancellation);
+    }
+  } finally {
+    stopTimer();
+    unsubscribe?.();
+  }
+}

@@ -1,0 +1,106 @@
+import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
+import type { HeldLock } from "../grant.js";
+import { checkFunction, checkKeys, checkText } from "../validate.js";
+import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
+
+/** The options of an {@link HttpGate}. */
+export interface HttpGateOptions {
+  /** Sends signed tokens, for a gate that requires them. It is the gate's configured name, which may be empty. */
+  audience?: string | undefined;
+  /** Headers for every request, such as `Authorization`. */
+  headers?: Record<string, string> | undefined;
+  /** Sends the requests. Default: the global `fetch`. */
+  fetch?: ((url: URL, init: RequestInit) => Promise<Response>) | undefined;
+}
+
+/** The errors of a connection that prove that nothing was sent. */
+const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT/;
+
+/** The client of a server behind `holdfast gate http` or the Go middleware. */
+export class HttpGate implements Gate {
+  readonly #base: URL;
+  readonly #options: HttpGateOptions;
+  readonly #signatures = new WeakMap<HeldLock, string>();
+
+  /** @param url - The URL under which the gate serves `/.well-known/fencing/arm`. */
+  constructor(url: string | URL, options: HttpGateOptions = {}) {
+    checkKeys("options", options, ["audience", "headers", "fetch"]);
+    if (options.audience !== undefined) checkText("audience", options.audience);
+    if (options.fetch !== undefined) checkFunction("fetch", options.fetch);
+    const base = URL.canParse(String(url)) ? new URL(url) : undefined;
+    if (!base || !/^https?:$/.test(base.protocol) || base.search || base.hash || base.username || base.password) {
+      throw new InvalidError("the gate's URL is invalid: want http://HOST or https://HOST with an optional path, and no query or credentials");
+    }
+    if (!base.pathname.endsWith("/")) base.pathname += "/";
+    this.#base = base;
+    this.#options = { ...options };
+  }
+
+  /** Makes the gate refuse older tokens, and waits for their requests to finish. */
+  arm(fenced: Fenced): Promise<void> {
+    return armWithinLease(fenced, async (signal, leftMs) => {
+      const { lock } = tokenOf(fenced);
+      const url = new URL(".well-known/fencing/arm", this.#base);
+      // The gate gives up first, so that its answer, which names the blocking request, still arrives.
+      url.search = new URLSearchParams({ lock, wait: `${Math.max(Math.floor(leftMs * 0.8), 1)}ms` }).toString();
+      const response = await this.#send(fenced, url, { method: "POST", signal }).catch((error: unknown) => {
+        throw error instanceof OutcomeUnknownError ? new UnavailableError(error.message, { lock, cause: error.cause }) : error;
+      });
+      if (response.status === 204 && !response.redirected) return;
+      const answer = `HTTP ${response.status} ${JSON.stringify((await response.text()).trim().slice(0, 200))}`;
+      const message = `lock ${JSON.stringify(lock)}: no gate was armed at ${this.#base.href}, which answered ${answer}`;
+      throw response.status >= 500 ? new UnavailableError(message, { lock }) : new InvalidError(message, { lock });
+    });
+  }
+
+  /**
+   * Sends a request with the token, and aborts it if the lock is lost. It never resends.
+   *
+   * @param path - A path under the gate's URL.
+   * @throws `RefusedError` if the gate refused the token, and `OutcomeUnknownError` if no response came.
+   */
+  async fetch(fenced: Fenced, path: string | URL, init: RequestInit = {}): Promise<Response> {
+    const url = new URL(String(path).replace(/^\/+/, "./"), this.#base);
+    if (url.origin !== this.#base.origin) throw new InvalidError(`${url.origin} is not the gate's address, ${this.#base.origin}`);
+    tokenOf(fenced);
+    const signals = [init.signal, typeof fenced === "string" ? undefined : fenced.signal].filter((signal) => signal != null);
+    return this.#send(fenced, url, { ...init, signal: signals.length > 1 ? AbortSignal.any(signals) : signals[0] });
+  }
+
+  async #send(fenced: Fenced, url: URL, init: RequestInit): Promise<Response> {
+    const { token, lock } = tokenOf(fenced);
+    const headers = new Headers(this.#options.headers);
+    new Headers(init.headers).forEach((value, name) => headers.set(name, value));
+    headers.set("Fencing-Token", (await this.#signature(fenced)) ?? token);
+
+    let response;
+    try {
+      // A refusal after a redirect would hide that the first request took effect.
+      response = await (this.#options.fetch ?? fetch)(url, { redirect: "manual", ...init, headers });
+    } catch (error) {
+      init.signal?.throwIfAborted();
+      const { cause } = error as Error;
+      if (cause === undefined) throw error; // fetch refused its arguments.
+      const message = `lock ${JSON.stringify(lock)}: no response from the gate at ${url.origin}: ${messageOf(cause)}`;
+      const unsent = notSent.test(stringProperty(cause, "code") ?? "");
+      throw new (unsent ? UnavailableError : OutcomeUnknownError)(message, { lock, cause: error });
+    }
+
+    const kind = response.headers.get("Fencing-Refused");
+    if (kind === null) return response;
+    if (typeof fenced !== "string" && (kind === "expired" || kind === "untrusted")) this.#signatures.delete(fenced);
+    const message = stringProperty(await response.json().catch(() => undefined), "detail") ?? `the gate answered ${kind}`;
+    if (kind === "unanswered") throw new OutcomeUnknownError(message, { lock });
+    if (kind === "unreachable" || kind === "failed") throw new UnavailableError(message, { lock });
+    throw new RefusedError(kind, message, { lock });
+  }
+
+  async #signature(fenced: Fenced): Promise<string | undefined> {
+    const { audience } = this.#options;
+    if (audience === undefined) return undefined;
+    if (typeof fenced === "string") throw new InvalidError("only a grant can be signed: pass the grant, not the text of its token");
+    const signature = this.#signatures.get(fenced) ?? (await fenced.sign(audience));
+    this.#signatures.set(fenced, signature);
+    return signature;
+  }
+}

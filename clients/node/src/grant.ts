@@ -1,0 +1,150 @@
+import { createHash } from "node:crypto";
+import { setMaxListeners } from "node:events";
+import { InvalidError, type LockLostError } from "./errors.js";
+import { CallError, failedAs } from "./rpc/call-error.js";
+import type { Holding } from "./session/holding.js";
+import { within } from "./timers.js";
+import { checkDuration, checkFlag, checkFunction, checkKeys, checkText, invalid } from "./validate.js";
+
+/** The options of a release. */
+export interface ReleaseOptions {
+  /** Tells the service that the work failed. */
+  failed?: boolean | undefined;
+}
+
+/** A lock that is held, alone or as a member of a set. */
+export class HeldLock {
+  /** The name of the lock. */
+  readonly lock: string;
+  /** The fencing token. Pass it unchanged to the gate of the resource. */
+  readonly token: string;
+  readonly #holding: Holding;
+  #signal: AbortSignal | undefined;
+
+  constructor(holding: Holding) {
+    this.#holding = holding;
+    this.lock = holding.terms.lock;
+    this.token = holding.token;
+  }
+
+  /** The HTTP header that carries the token. */
+  get headers(): { "Fencing-Token": string } {
+    return { "Fencing-Token": this.token };
+  }
+
+  /**
+   * Aborts with a `LockLostError` on loss and on release. A saved signal changes only
+   * when the event loop runs, so synchronous loops must call {@link check}.
+   */
+  get signal(): AbortSignal {
+    this.#holding.remainingMs();
+    return (this.#signal ??= signalOf([this.#holding]));
+  }
+
+  /** Whether others were waiting for the lock at the last keepalive. */
+  get contended(): boolean {
+    return this.#holding.remainingMs() > 0 && this.#holding.session.isContended(this.#holding);
+  }
+
+  /** Throws a `LockLostError` unless the lock is still held. It makes no network call. */
+  check(): void {
+    this.#holding.check();
+  }
+
+  /** Returns how long the lease lasts without another renewal, or 0 if the lock is no longer held. */
+  remainingMs(): number {
+    return this.#holding.remainingMs();
+  }
+
+  /** Calls `callback` once if the lock is lost before its release. The result unregisters it. */
+  onLost(callback: (error: LockLostError) => void): () => void {
+    checkFunction("the callback", callback);
+    const holding = this.#holding;
+    holding.remainingMs();
+    return holding.ended.subscribe(() => {
+      // On its own stack, so that an exception cannot keep other grants from being notified.
+      if (holding.lost) queueMicrotask(() => callback(holding.error()));
+    });
+  }
+
+  /** Resolves to true on loss, and to false on release or after `timeoutMs`. It keeps the process alive. */
+  async waitLost(timeoutMs = Infinity): Promise<boolean> {
+    checkDuration("timeoutMs", timeoutMs, 0, Infinity);
+    let unsubscribe = (): void => {};
+    await within(timeoutMs, new Promise((resolve) => (unsubscribe = this.#holding.ended.subscribe(resolve))));
+    unsubscribe();
+    return this.#holding.remainingMs() === 0 && this.#holding.lost;
+  }
+
+  /** Returns a signed token for a gate that requires one. `audience` is the gate's configured name. */
+  async sign(audience = ""): Promise<string> {
+    const { session, ended } = this.#holding;
+    const request = { session: session.ref, token: this.token, audience: checkText("audience", audience) };
+    this.check();
+    try {
+      return (await session.service.call("SignToken", request, { cancellation: ended })).sequencer;
+    } catch (error) {
+      if (failedAs(error, "session-lost")) session.apply({ type: "ended" });
+      if (failedAs(error, "not-held")) this.#holding.lose({ reason: "revoked" });
+      this.check();
+      throw error instanceof CallError ? error.toPublic(this.lock) : error;
+    }
+  }
+
+  /**
+   * Returns a key for a resource that deduplicates requests but cannot compare tokens.
+   * Every holder of the lock, in any language, derives the same key for an operation.
+   *
+   * @param operation - Identifies the work, such as `charge invoice 42`, and nothing about the attempt.
+   */
+  idempotencyKey(operation: string): string {
+    if (typeof operation !== "string" || operation === "") throw invalid("the operation", operation, "a name for the work");
+    if (operation.includes(this.token)) {
+      throw new InvalidError("the operation contains the fencing token: use a name that is the same for every holder");
+    }
+    const hex = createHash("sha256").update(`holdfast idempotency 1\n${this.lock}\n${operation}`).digest("hex");
+    return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-8${hex.slice(13, 16)}-8${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
+  }
+}
+
+/** One acquisition of a lock. Release it, or declare it with `await using`. */
+export class Grant extends HeldLock implements AsyncDisposable {
+  readonly #holding: Holding;
+
+  constructor(holding: Holding) {
+    super(holding);
+    this.#holding = holding;
+  }
+
+  /**
+   * Releases the lock. If the service does not confirm that in time, it resolves anyway
+   * and the release continues in the background.
+   *
+   * @throws `LockLostError` from the first call, if the lock was lost before.
+   */
+  release(options: ReleaseOptions = {}): Promise<void> {
+    return releaseAll([this.#holding], options);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}
+
+/** Returns a signal that aborts when the first of the holdings ends. */
+export function signalOf(holdings: readonly Holding[]): AbortSignal {
+  const controller = new AbortController();
+  setMaxListeners(0, controller.signal);
+  const abort = (holding: Holding): void => controller.abort((holdings.find((other) => other.lost) ?? holding).error());
+  for (const holding of holdings) holding.ended.subscribe(() => controller.signal.aborted || abort(holding));
+  return controller.signal;
+}
+
+/** Releases the holdings concurrently, and then throws the first loss among them. */
+export async function releaseAll(holdings: readonly Holding[], options: ReleaseOptions): Promise<void> {
+  checkKeys("options", options, ["failed"]);
+  const outcome = checkFlag("failed", options.failed) ? "failed" : "done";
+  const losses = await Promise.all(holdings.map((holding) => holding.release(outcome)));
+  const loss = losses.find((error) => error !== undefined);
+  if (loss) throw loss;
+}

@@ -1,0 +1,153 @@
+import { isUint8Array } from "node:util/types";
+import { InvalidError } from "./errors.js";
+import type { Gate } from "./gates/gate.js";
+import type { LockTerms } from "./rpc/messages.js";
+import { checkCount, checkDuration, checkFlag, checkKeys, checkLockName, invalid } from "./validate.js";
+
+interface WaitOptions {
+  /** How long to wait in the queue before failing as busy; 0 tries once. Default: no limit. */
+  waitMs?: number | undefined;
+  /** Cancels the wait, which then rejects with the signal's reason. It has no effect once the lock is held. */
+  signal?: AbortSignal | undefined;
+}
+
+interface HoldOptions {
+  /** Gates to arm, in order, before the lock is handed over. */
+  arm?: readonly Gate[] | undefined;
+  /** Holds the lock together with other shared holders. */
+  shared?: boolean | undefined;
+  /** Makes the lock a semaphore with this many permits. */
+  limit?: number | undefined;
+  /** At most 4,096 bytes that others can read while the lock is held. */
+  value?: string | Uint8Array | undefined;
+  /** Keeps the lock closed for this long if the grant ends without a release. */
+  lockDelayMs?: number | undefined;
+  /** Has the service revoke the grant after this long. */
+  maxHoldMs?: number | undefined;
+}
+
+/** The options of a single lock. */
+export interface LockOptions extends WaitOptions, HoldOptions {
+  /** Grants the lock once per period: a grant closes it for 90% of this time. */
+  oncePerMs?: number | undefined;
+  /** With `oncePerMs`, lets the work run again in the same period if it failed. */
+  retryFailed?: boolean | undefined;
+}
+
+/** The options of `runOnce`. Here `waitMs` defaults to 0. */
+export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs"> {
+  /** The period in which the work runs once. */
+  periodMs: number;
+}
+
+/** The options of a lock set. The wait covers the whole set, and the others apply to each member. */
+export interface LockSetOptions extends WaitOptions, HoldOptions {}
+
+/** A member of a lock set. Its options replace the set's, except that its gates are armed after the set's. */
+export type LockEntry = string | ({ name: string } & HoldOptions);
+
+/** One lock to acquire, and the gates to arm with it. */
+export interface Want {
+  readonly terms: LockTerms;
+  readonly gates: readonly Gate[];
+}
+
+/** A validated call: its locks in the order of acquisition, and its wait. */
+export interface Plan {
+  readonly wants: readonly Want[];
+  readonly waitMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+const maxPeriodMs = 400 * 86_400_000;
+const maxValueBytes = 4096;
+const maxSetSize = 1000;
+
+const holdKeys = ["arm", "shared", "limit", "value", "lockDelayMs", "maxHoldMs"];
+const setKeys = ["waitMs", "signal", ...holdKeys];
+const lockKeys = [...setKeys, "oncePerMs", "retryFailed"];
+
+/** Validates the arguments for a single lock. */
+export function planLock(name: string, options: LockOptions): Plan {
+  checkKeys("options", options, lockKeys);
+  return plan([parseWant(name, options)], options);
+}
+
+/** Validates the arguments of `runOnce`. */
+export function planOnce(name: string, options: RunOnceOptions): Plan {
+  checkKeys("options", options, ["periodMs", ...setKeys, "retryFailed"]);
+  const { periodMs, waitMs = 0, ...rest } = options;
+  const oncePerMs = checkDuration("periodMs", periodMs, 1, maxPeriodMs);
+  if (oncePerMs === undefined) throw invalid("periodMs", periodMs, "a number of milliseconds");
+  return planLock(name, { ...rest, waitMs, oncePerMs });
+}
+
+/** Validates a lock set, merges its duplicates, and sorts it in the order that all clients share. */
+export function planSet(entries: Iterable<LockEntry>, options: LockSetOptions): Plan {
+  checkSetKeys("options", options, setKeys);
+  if (typeof entries !== "object" || !(Symbol.iterator in Object(entries))) throw invalid("the lock set", entries, "an array of names");
+  const wants = new Map<string, Want>();
+  for (const entry of entries) {
+    const { terms, gates } = parseEntry(entry, options);
+    const earlier = wants.get(terms.lock);
+    if (earlier && JSON.stringify(earlier.terms) !== JSON.stringify(terms)) {
+      throw new InvalidError(`the set contains lock ${JSON.stringify(terms.lock)} twice with different options`, { lock: terms.lock });
+    }
+    wants.set(terms.lock, { terms, gates: [...new Set([...(earlier?.gates ?? []), ...gates])] });
+    if (wants.size > maxSetSize) throw new InvalidError(`the lock set has more than ${maxSetSize} names`);
+  }
+  if (wants.size === 0) throw new InvalidError(`the lock set is empty: want 1 to ${maxSetSize} names`);
+  // Comparing strings would use UTF-16 order, which differs from that of other languages.
+  const sorted = [...wants.values()].sort((a, b) => Buffer.compare(Buffer.from(a.terms.lock), Buffer.from(b.terms.lock)));
+  return plan(sorted, options);
+}
+
+function checkSetKeys(name: string, options: unknown, known: readonly string[]): void {
+  if ((options as LockOptions | null | undefined)?.oncePerMs !== undefined) {
+    throw new InvalidError("a lock set cannot use oncePerMs, because a failed set would use up the period");
+  }
+  checkKeys(name, options, known);
+}
+
+function parseEntry(entry: LockEntry, set: LockSetOptions): Want {
+  if (typeof entry !== "object") return parseWant(entry, set);
+  checkSetKeys("an entry of the lock set", entry, ["name", ...holdKeys]);
+  const own: HoldOptions = Object.fromEntries(Object.entries(entry).filter(([, value]) => value !== undefined));
+  return parseWant(entry.name, { ...set, ...own, arm: [...parseGates(set.arm), ...parseGates(entry.arm)] });
+}
+
+function plan(wants: readonly Want[], { waitMs, signal }: WaitOptions): Plan {
+  if (signal !== undefined && typeof signal?.addEventListener !== "function") throw invalid("signal", signal, "an AbortSignal");
+  return { wants, waitMs: checkDuration("waitMs", waitMs, 0, Infinity) ?? Infinity, signal };
+}
+
+function parseWant(name: string, options: LockOptions): Want {
+  const limit = checkCount("limit", options.limit, 10_000);
+  const terms: LockTerms = {
+    lock: checkLockName(name),
+    shared: checkFlag("shared", options.shared) || undefined,
+    limit: limit === 1 ? undefined : limit,
+    value: parseValue(options.value),
+    lockDelayMs: checkDuration("lockDelayMs", options.lockDelayMs, 0, maxPeriodMs) || undefined,
+    oncePerMs: checkDuration("oncePerMs", options.oncePerMs, 1, maxPeriodMs),
+    retryFailed: checkFlag("retryFailed", options.retryFailed) || undefined,
+    maxHoldMs: checkDuration("maxHoldMs", options.maxHoldMs, 1, maxPeriodMs),
+  };
+  if (terms.shared && terms.limit) throw new InvalidError("shared and limit are both set: a lock has either shared holders or permits");
+  if (terms.retryFailed && !terms.oncePerMs) throw new InvalidError("retryFailed needs oncePerMs");
+  return { terms, gates: parseGates(options.arm) };
+}
+
+function parseValue(value: unknown): string | undefined {
+  if (value === undefined) return undefined;
+  if (typeof value !== "string" && !isUint8Array(value)) throw invalid("value", value, "a string or a Uint8Array");
+  const bytes = Buffer.from(value);
+  if (bytes.length > maxValueBytes) throw new InvalidError(`value has ${bytes.length} bytes: want at most ${maxValueBytes}`);
+  return bytes.toString("base64");
+}
+
+function parseGates(gates: unknown = []): Gate[] {
+  const isGate = (gate: unknown): gate is Gate => typeof (gate as Partial<Gate> | null | undefined)?.arm === "function";
+  if (!Array.isArray(gates) || !gates.every(isGate)) throw invalid("arm", gates, "an array of gates, such as [new PostgresGate(pool)]");
+  return [...gates];
+}

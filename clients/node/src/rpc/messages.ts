@@ -1,0 +1,72 @@
+// The parts of wire/holdfast/v1/holdfast.proto that the client uses. 64-bit integers are
+// strings, and responses omit zero values.
+
+export interface SessionRef {
+  readonly id: string;
+  readonly secret: string;
+}
+
+export interface RequestId {
+  readonly lane: number;
+  readonly n: string;
+}
+
+/** What an acquire asks for, apart from its identity and its wait. */
+export interface LockTerms {
+  readonly lock: string;
+  readonly shared?: true | undefined;
+  readonly limit?: number | undefined;
+  /** In base64. */
+  readonly value?: string | undefined;
+  readonly lockDelayMs?: number | undefined;
+  readonly oncePerMs?: number | undefined;
+  readonly retryFailed?: true | undefined;
+  readonly maxHoldMs?: number | undefined;
+}
+
+export interface GrantMessage {
+  readonly number: string;
+  readonly token: string;
+}
+
+export interface Revocation {
+  readonly grant: string;
+  readonly cause?: string;
+  readonly by?: string;
+}
+
+export interface ErrorInfo {
+  readonly kind?: string;
+  readonly outcome?: string;
+  readonly holder?: { readonly label?: string; readonly host?: string };
+  readonly opensInMs?: string;
+}
+
+/** The request and response of each method. */
+export interface Methods {
+  OpenSession: [{ secret: string; ttlMs: number; label: string; host: string }, { sessionId: string }];
+  KeepAlive: [{ session: SessionRef }, { revoked?: Revocation[]; contended?: string[] }];
+  EndSession: [{ session: SessionRef }, object];
+  Acquire: [{ session: SessionRef; request: RequestId; waitForever?: true | undefined } & LockTerms, { grant: GrantMessage; ended?: boolean }];
+  Cancel: [{ session: SessionRef; request: RequestId }, object];
+  Release: [{ session: SessionRef; grant: string; failed?: true | undefined }, object];
+  RefundPeriod: [{ session: SessionRef; token: string }, object];
+  SignToken: [{ session: SessionRef; token: string; audience: string }, { sequencer: string }];
+}
+
+export type Method = keyof Methods;
+export type RequestOf<M extends Method> = Methods[M][0];
+export type ResponseOf<M extends Method> = Methods[M][1];
+
+/** The field that a successful response must have. Without it, some other program has answered. */
+export const requiredFields: Partial<Record<Method, string>> = {
+  OpenSession: "sessionId",
+  KeepAlive: "ttlMs",
+  Acquire: "grant",
+  SignToken: "sequencer",
+};
+
+/** Returns the URL path of a method. */
+export function pathOf(method: Method): string {
+  return `/holdfast.v1.${method === "RefundPeriod" ? "PeriodService" : "LockService"}/${method}`;
+}

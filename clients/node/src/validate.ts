@@ -1,0 +1,70 @@
+import { inspect } from "node:util";
+import { InvalidError } from "./errors.js";
+
+const maxLockNameBytes = 512;
+const plainLockName = /^[ -~]{1,512}$/;
+const forbiddenInLockName = /[\p{Cc}\p{Cs}\p{Cf}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/u;
+
+/** Returns the error for an argument that is not what `want` describes. */
+export function invalid(name: string, value: unknown, want: string): InvalidError {
+  // The properties of an object could be credentials.
+  const shown = inspect(value, { depth: -1, maxStringLength: 80, breakLength: Infinity });
+  return new InvalidError(`${name} is ${shown}: want ${want}`);
+}
+
+/** Refuses unknown options, so that a misspelled one is not silently ignored. */
+export function checkKeys(name: string, options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) throw invalid(name, options, "an object");
+  for (const [key, value] of Object.entries(options)) {
+    if (value !== undefined && !known.includes(key)) {
+      throw new InvalidError(`${name} has the unknown property ${JSON.stringify(key)}: want ${known.join(", ")}`);
+    }
+  }
+}
+
+/** Checks an optional duration, and rounds it up to whole milliseconds. */
+export function checkDuration(name: string, value: unknown, min: number, max: number): number | undefined {
+  if (value === undefined) return undefined;
+  if (typeof value === "number" && value >= min && value <= max) return Math.ceil(value);
+  throw invalid(name, value, `a number of milliseconds, ${max === Infinity ? `${min} or more` : `from ${min} to ${max}`}`);
+}
+
+/** Checks an optional count. */
+export function checkCount(name: string, value: unknown, max: number): number | undefined {
+  if (value === undefined || (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= max)) return value;
+  throw invalid(name, value, `a whole number from 1 to ${max}`);
+}
+
+/** Checks an optional flag. */
+export function checkFlag(name: string, value: unknown): boolean {
+  if (value === undefined || typeof value === "boolean") return value ?? false;
+  throw invalid(name, value, "true or false");
+}
+
+/** Checks a required function. */
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== "function") throw invalid(name, value, "a function");
+}
+
+/** Checks a short text, such as a label. */
+export function checkText(name: string, value: unknown): string {
+  if (typeof value === "string" && Buffer.byteLength(value) <= 256 && !/[\p{Cc}\p{Cs}]/u.test(value)) return value;
+  throw invalid(name, value, "a string of at most 256 bytes, without control characters");
+}
+
+/** Applies the service's rules for lock names. */
+export function checkLockName(name: unknown): string {
+  if (typeof name !== "string" || name === "") throw invalid("the lock name", name, `a string of 1 to ${maxLockNameBytes} bytes`);
+  if (plainLockName.test(name)) return name;
+  const bytes = Buffer.byteLength(name);
+  if (bytes > maxLockNameBytes) throw new InvalidError(`the lock name has ${bytes} bytes: want at most ${maxLockNameBytes}`);
+  const forbidden = forbiddenInLockName.exec(name)?.[0].codePointAt(0);
+  if (forbidden !== undefined) {
+    const codePoint = forbidden.toString(16).toUpperCase().padStart(4, "0");
+    throw new InvalidError(`lock name ${JSON.stringify(name)} contains U+${codePoint}: want no control, invisible or incomplete characters`);
+  }
+  if (name !== name.normalize("NFC")) {
+    throw new InvalidError(`lock name ${JSON.stringify(name)} is not in Unicode normal form C: call normalize() on it`);
+  }
+  return name;
+}
