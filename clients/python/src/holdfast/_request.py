@@ -126,7 +126,7 @@ class Request:
         may_wait = now() < self._deadline and not self._would_deadlock(want)
         waits = may_wait and self._state.waits < self._settings.max_waits
         request = session.lanes.take()
-        message = {"session": session.ref, "request": request, **want.fields}
+        message: Message = {"session": session.ref, "request": request, **want.fields}
         if waits:
             # The server's own timer would die with the connection.
             message["waitForever"] = True

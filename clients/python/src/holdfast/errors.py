@@ -77,7 +77,7 @@ class Refused(HoldfastError):
         self.kind = kind
 
     def __str__(self) -> str:
-        return f"the gate refused the token ({self.kind}): {self.args[1]}"
+        return f"refused by the gate ({self.kind}): {self.args[1]}"
 
 
 class OutcomeUnknown(HoldfastError):

@@ -1,0 +1,138 @@
+"""Parses fencing tokens, and decides whether a gate accepts them."""
+
+import datetime
+import os
+import re
+import urllib.parse
+from dataclasses import dataclass
+
+from .._grant import LockSet, Member
+from ..errors import Invalid, Refused
+
+Holder = Member | str
+
+_FORM = re.compile(
+    r"([1-9][0-9]{0,18})@(?!0{32})([0-9a-f]{32})\.([0-9a-f]{16})"
+    r"\.([xsr])(0|[1-9][0-9]{0,9})(e?)\.([!-~]+)"
+)
+_ADVICE = {
+    "domain": "the gate serves another lock service; see 'holdfast gate move'",
+    "lock": "the gate guards another lock",
+    "slot": "give the gate as many slots as the lock has permits",
+    "stale": "a newer holder exists; stop, and acquire the lock again",
+    "fork": "two lock services have issued this number",
+    "shared": "the gate accepts exclusive tokens only; see shared=True",
+    "revocation": "a revocation token can arm a gate, but not write",
+    "expired": "the token's signature has expired",
+}
+
+
+@dataclass(frozen=True)
+class Token:
+    """A fencing token, with its fields."""
+
+    text: str
+    number: int
+    domain: str
+    incarnation: str
+    mode: str
+    slot: int
+    expired: bool
+    lock: str
+
+
+def parse(text: str) -> Token:
+    """Parse the canonical form of a token, and refuse any other text."""
+    if match := _FORM.fullmatch(text):
+        number, domain, incarnation, mode, slot, expired, escaped = match.groups()
+        lock = urllib.parse.unquote(escaped)
+        if (
+            int(number) < 2**63
+            and int(slot) < 2**32
+            and len(lock.encode()) <= 512
+            and urllib.parse.quote(lock) == escaped
+            and not re.search("[\0-\x1f\x7f-\x9f]", lock)
+        ):
+            fields = (int(number), domain, incarnation, mode, int(slot), bool(expired))
+            return Token(text, *fields, lock)
+    raise Refused("malformed", f"{text[:80]!r} is not a fencing token")
+
+
+def token_of(holder: Holder) -> Token:
+    """Return the token to offer. Raise `LockLost` for a grant that has ended."""
+    if isinstance(holder, Member):
+        holder.check()
+        return parse(holder.token)
+    if isinstance(holder, LockSet):
+        raise Invalid("this call takes one lock of the set: pass locks[name]")
+    if not isinstance(holder, str):
+        raise Invalid(f"want a grant or a token's text, not {holder!r:.80}")
+    return parse(holder)
+
+
+def parse_mark(text: str) -> Token:
+    """Parse a token that a gate has stored."""
+    try:
+        return parse(text)
+    except Refused:
+        raise Refused("bad-record", f"the mark {text[:80]!r} is damaged") from None
+
+
+@dataclass(frozen=True)
+class Policy:
+    """Which tokens a gate admits, apart from their order."""
+
+    slots: int
+    shared: bool
+
+    def __post_init__(self) -> None:
+        if type(self.slots) is not int or self.slots < 1:
+            raise Invalid(f"slots is {self.slots!r}: want a whole number from 1")
+        if not isinstance(self.shared, bool):
+            raise Invalid(f"shared is {self.shared!r}: want True or False")
+
+    def judge(
+        self, token: Token, lock: str, active: str, seen: Token | None, writing: bool
+    ) -> bool:
+        """Refuse the token, or return whether it must replace the mark `seen`.
+
+        `active` is the gate's domain, or "" before its first token.
+        """
+        mark = seen.number if seen else 0
+        forked = seen is not None and token.incarnation != seen.incarnation
+        for kind, refused in (
+            ("domain", active not in ("", token.domain)),
+            ("lock", token.lock != lock),
+            ("slot", token.slot >= self.slots),
+            ("stale", token.number < mark),
+            ("fork", token.number == mark and forked),
+            ("shared", token.mode == "s" and not self.shared),
+            ("revocation", token.mode == "r" and writing),
+            ("expired", token.expired and token.number > mark),
+        ):
+            if refused:
+                raise Refused(
+                    kind,
+                    f"offered {token.number} of lock {token.lock!r}, "
+                    f"seen {mark} of lock {lock!r}: {_ADVICE[kind]}",
+                )
+        return token.number > mark
+
+
+def content_bytes(content: bytes | str) -> bytes:
+    """Return the content of a write. Text is encoded as UTF-8."""
+    if isinstance(content, str):
+        return content.encode()
+    if not isinstance(content, (bytes, bytearray, memoryview)):
+        raise Invalid(f"content has the type {type(content).__name__}: want bytes")
+    return bytes(content)
+
+
+def raised_at() -> str:
+    """Return the time to store with a new mark."""
+    return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def raised_by() -> str:
+    """Return the author to store with a new mark."""
+    return f"python process {os.getpid()}"

@@ -1,0 +1,124 @@
+"""The gate for a local file."""
+
+import contextlib
+import fcntl
+import hashlib
+import os
+import secrets
+import time
+from pathlib import Path
+
+from .._input import StrPath
+from ..errors import OutcomeUnknown, Refused
+from . import _record
+from ._fence import Holder, Policy, Token, content_bytes, token_of
+
+_HEADER = "holdfast filegate 1"
+_BOUND_SECONDS = 3.0
+
+
+class FileGate:
+    """Replaces a file atomically. Readers use the plain file.
+
+    Create the gate with `holdfast gate init --kind file`. `slots` is the lock's
+    number of permits, and `shared` lets shared holders write.
+    """
+
+    def __init__(self, path: StrPath, *, slots: int = 1, shared: bool = False) -> None:
+        self._path = Path(path).absolute()
+        self._policy = Policy(slots, shared)
+
+    def arm(self, grant: Holder) -> None:
+        """Refuse older tokens from now on."""
+        self._step(token_of(grant), None)
+
+    def write(self, grant: Holder, content: bytes | str) -> None:
+        """Replace the file's content, and keep its mode and owner."""
+        self._step(token_of(grant), content_bytes(content))
+
+    def _step(self, token: Token, content: bytes | None) -> None:
+        path = self._path.resolve()
+        home = path.with_name(f".{path.name}.holdfast")
+        if not (home / "record").exists():
+            raise Refused("bad-record", f"{path} has no gate: run holdfast gate init")
+        with contextlib.ExitStack() as cleanup:
+            new = None
+            if content is not None:
+                like = path.stat() if path.exists() else None
+                new = _stage(cleanup, home, content, 0o600 if like else 0o644, like)
+            parent = _open_directory(cleanup, path.parent)
+            locked = _lock_directory(cleanup, home)
+            lines = _read_record(home, locked)
+            raised, lines = _record.advance(lines, self._policy, token, bool(new))
+            if raised:
+                _stage(cleanup, home, _encode(lines), 0o666).rename(home / "record")
+            os.fsync(locked)  # the mark reaches the disk before the content
+            if new:
+                new.rename(path)
+            try:
+                os.fsync(parent)
+            except OSError as error:
+                raise OutcomeUnknown(f"{path} may not be on disk: {error}") from error
+
+
+def _stage(
+    cleanup: contextlib.ExitStack,
+    home: Path,
+    data: bytes,
+    mode: int,
+    like: os.stat_result | None = None,
+) -> Path:
+    """Return a synced temporary file."""
+    while True:
+        name = home / f"{secrets.token_hex(8)}.scratch"
+        descriptor = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+        file = cleanup.enter_context(open(descriptor, "wb"))
+        cleanup.callback(name.unlink, missing_ok=True)
+        fcntl.flock(file, fcntl.LOCK_EX)  # gates remove unlocked temporary files
+        if name.exists():
+            break
+    if like:
+        os.fchmod(descriptor, like.st_mode & 0o777)
+        with contextlib.suppress(OSError):  # needs privileges
+            os.fchown(descriptor, like.st_uid, like.st_gid)
+    file.write(data)
+    file.flush()
+    os.fsync(descriptor)
+    return name
+
+
+def _open_directory(cleanup: contextlib.ExitStack, path: Path) -> int:
+    descriptor = os.open(path, os.O_RDONLY)
+    cleanup.callback(os.close, descriptor)
+    return descriptor
+
+
+def _lock_directory(cleanup: contextlib.ExitStack, home: Path) -> int:
+    descriptor = _open_directory(cleanup, home)
+    give_up = time.monotonic() + _BOUND_SECONDS
+    while True:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            if time.monotonic() >= give_up:
+                raise Refused("undrained", f"another writer locks {home}") from None
+            time.sleep(0.001)
+        else:
+            # Closing would not unlock while a forked child has the descriptor.
+            cleanup.callback(fcntl.flock, descriptor, fcntl.LOCK_UN)
+            return descriptor
+
+
+def _read_record(home: Path, locked: int) -> list[str]:
+    record = (home / "record").read_bytes()
+    lines = record.decode(errors="replace").split("\n")[:-2]
+    if lines[:1] != [_HEADER] or _encode(lines) != record:
+        raise Refused("bad-record", f"{home} is damaged")
+    if not os.path.samestat(os.fstat(locked), home.stat()):
+        raise Refused("bad-record", f"{home} was replaced")
+    return lines
+
+
+def _encode(lines: list[str]) -> bytes:
+    text = "\n".join([*lines, ""]).encode()
+    return text + f"sum {hashlib.sha256(text).hexdigest()}\n".encode()

@@ -1,0 +1,163 @@
+"""The gate for an S3 object."""
+
+import secrets
+import time
+from typing import Any, NamedTuple
+
+from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
+
+from ..errors import Invalid, OutcomeUnknown, Refused
+from . import _record
+from ._fence import Holder, Policy, Token, content_bytes, token_of
+
+_HEADER = "holdfast s3gate 1"
+_ATTEMPTS = 10
+_REMEMBERED_WRITES = 16
+_MAX_OBJECT_BYTES = 64 << 20
+_KEPT_ATTRIBUTES = (
+    "CacheControl",
+    "ContentDisposition",
+    "ContentLanguage",
+    "ContentType",
+    "Metadata",
+)
+
+
+class _Envelope(NamedTuple):
+    """One version of the object."""
+
+    lines: list[str]
+    payload: bytes
+    writes: list[str]  # the names of the latest writes, newest first
+    put_arguments: dict[str, Any]  # for a put that replaces exactly this version
+
+
+class S3Gate:
+    """Keeps the mark inside an object, and writes with conditional puts.
+
+    `client` is a boto3 S3 client. Create the gate with `holdfast gate init
+    --kind s3`. `slots` is the lock's number of permits, and `shared` lets shared
+    holders write.
+    """
+
+    def __init__(
+        self,
+        client: Any,
+        bucket: str,
+        key: str,
+        *,
+        slots: int = 1,
+        shared: bool = False,
+    ) -> None:
+        if not hasattr(client, "put_object") or not hasattr(client, "get_object"):
+            raise Invalid(f"client is {client!r:.80}: want boto3.client('s3')")
+        _support_if_match(client)
+        self._client = client
+        self._object = {"Bucket": bucket, "Key": key}
+        self._name = f"s3://{bucket}/{key}"
+        self._policy = Policy(slots, shared)
+
+    def arm(self, grant: Holder) -> None:
+        """Refuse older tokens from now on."""
+        self._step(token_of(grant), None)
+
+    def write(self, grant: Holder, content: bytes | str) -> None:
+        """Replace the payload."""
+        self._step(token_of(grant), content_bytes(content))
+
+    def read(self) -> bytes | None:
+        """Return the payload, or None if there is none. It needs no token."""
+        envelope = self._get()
+        return envelope.payload if _record.values(envelope.lines, "payload") else None
+
+    def _step(self, token: Token, payload: bytes | None) -> None:
+        name = secrets.token_hex(16)
+        envelope = self._get()
+        for attempt in range(1, _ATTEMPTS + 1):
+            body = self._successor(envelope, token, name, payload)
+            if body is None:
+                return
+            try:
+                self._client.put_object(Body=body, **envelope.put_arguments)
+                return
+            except ParamValidationError:
+                raise
+            except (BotoCoreError, ClientError) as error:
+                failure = error
+            # The client may have retried, so only the object shows what happened.
+            time.sleep(0.05 * attempt)
+            base = envelope.writes[0]
+            try:
+                envelope = self._get()
+            except (BotoCoreError, ClientError, Refused):
+                break
+            if name in envelope.writes:
+                return
+            if base not in envelope.writes:
+                break  # too many writes have followed to tell
+            if envelope.writes[0] == base and _was_denied(failure):
+                raise failure
+        raise OutcomeUnknown(
+            f"the put of {self._name} may have taken effect: {failure}"
+        ) from failure
+
+    def _successor(
+        self, envelope: _Envelope, token: Token, name: str, payload: bytes | None
+    ) -> bytes | None:
+        """Return the object's next version, or None if nothing has to change."""
+        writing = payload is not None
+        raised, lines = _record.advance(envelope.lines, self._policy, token, writing)
+        if not raised and not writing:
+            return None
+        lines += [f"write {w}" for w in [name, *envelope.writes][:_REMEMBERED_WRITES]]
+        if payload is None:
+            lines += [f"payload {p}" for p in _record.values(envelope.lines, "payload")]
+            payload = envelope.payload
+        else:
+            lines.append(f"payload {name} {len(payload)}")
+        body = "\n".join(lines).encode() + b"\n\n" + payload
+        if writing and len(body) > _MAX_OBJECT_BYTES:
+            raise Invalid(f"{self._name} would exceed 64 MiB")
+        return body
+
+    def _get(self) -> _Envelope:
+        no_gate = f"{self._name} is damaged or has no gate: see holdfast gate init"
+        try:
+            response = self._client.get_object(**self._object)
+        except self._client.exceptions.NoSuchKey as error:
+            raise Refused("bad-record", no_gate) from error
+        header, _, payload = response["Body"].read().partition(b"\n\n")
+        lines = header.decode(errors="replace").split("\n")
+        writes = _record.values(lines, "write")
+        sizes = [p.split(" ")[-1] for p in _record.values(lines, "payload")] or ["0"]
+        if lines[0] != _HEADER or not writes or sizes != [str(len(payload))]:
+            raise Refused("bad-record", no_gate)
+        arguments = {k: response[k] for k in _KEPT_ATTRIBUTES if k in response}
+        arguments.update(self._object, IfMatch=response["ETag"])
+        return _Envelope(lines, payload, writes, arguments)
+
+
+def _was_denied(error: Exception) -> bool:
+    """Report whether a put was refused at the client's first attempt."""
+    metadata = getattr(error, "response", None) or {}
+    metadata = metadata.get("ResponseMetadata", {})
+    denied = metadata.get("HTTPStatusCode") in (401, 403)
+    return denied and not metadata.get("RetryAttempts")
+
+
+def _support_if_match(client: Any) -> None:
+    """Teach older versions of boto3 the IfMatch parameter of put_object."""
+    operation = client.meta.service_model.operation_model("PutObject")
+    if "IfMatch" in operation.input_shape.members:
+        return
+
+    def take(params: dict[str, Any], context: dict[str, Any], **_: object) -> None:
+        if "IfMatch" in params:
+            context["holdfast_etag"] = params.pop("IfMatch")
+
+    def send(params: dict[str, Any], context: dict[str, Any], **_: object) -> None:
+        if "holdfast_etag" in context:
+            params["headers"]["If-Match"] = context["holdfast_etag"]
+
+    for event, hook in (("before-parameter-build", take), ("before-call", send)):
+        client.meta.events.register(f"{event}.s3.PutObject", hook, f"holdfast-{event}")
