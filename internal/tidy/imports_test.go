@@ -85,6 +85,7 @@ var allowedImports = map[string][]string{
 	"fence/fencetest":                       {"fence", "internal/harness"},
 	"internal/client/majority/majoritytest": with(testSupport, "internal/client/majority"),
 	"internal/release":                      {"internal/cli"},
+	"clients":                               nil,
 	"internal/compat":                       nil,
 	"internal/tidy":                         nil,
 	"internal/tools":                        nil,
@@ -101,6 +102,7 @@ var allowedImports = map[string][]string{
 var allowedInTests = map[string][]string{
 	"":                  {"engine/memlock", "gate"},
 	"adaptor":           {"server", "gate"},
+	"clients":           {"engine/cluster", "gate", "server", "wire"},
 	"cmd/holdfast":      allowedImports["internal/cli"],
 	"driver/drivertest": {"engine/memlock"},
 	"elect":             {"engine", "server"},

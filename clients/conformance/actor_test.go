@@ -1,0 +1,353 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/internal/harness/proc"
+)
+
+// A command is a line to an adapter, whose arguments are its TTL in milliseconds and its
+// label. Addresses and credentials are in the usual environment variables.
+//
+//	acquire  take Lock, or the set Locks, and enter the block   granted or failed
+//	abandon  interrupt the acquire, in the language's own way   (no event of its own)
+//	check    check the grant                                    checked
+//	write    run SQL through the acquire's first gate           written
+//	release  leave the block                                    released
+//	close    close the client and exit                          (the process exits)
+//
+// A set supports only abandon and release. An adapter first prints "ready". It prints
+// "lost" when the client signals a loss.
+type command struct {
+	Op string `json:"op"`
+	ID int    `json:"id"` // of the acquire that the command belongs to
+
+	Lock        string   `json:"lock"`
+	Locks       []string `json:"locks,omitempty"`
+	WaitMs      *int     `json:"waitMs,omitempty"` // nil: no limit
+	Shared      bool     `json:"shared,omitempty"`
+	Limit       uint32   `json:"limit,omitempty"`
+	Value       string   `json:"value,omitempty"`
+	LockDelayMs int      `json:"lockDelayMs,omitempty"`
+	OncePerMs   int      `json:"oncePerMs,omitempty"`
+	RetryFailed bool     `json:"retryFailed,omitempty"`
+	MaxHoldMs   int      `json:"maxHoldMs,omitempty"`
+	Arm         []string `json:"arm,omitempty"` // URLs of PostgreSQL databases and HTTP gates
+	// Abandonable announces an abandon. Python can interrupt only its main thread.
+	Abandonable bool `json:"abandonable,omitempty"`
+
+	Operation string `json:"operation,omitempty"` // check: also derive this idempotency key
+	SQL       string `json:"sql,omitempty"`
+	// Unchecked writes with the token's text, so that only the database can refuse.
+	Unchecked bool `json:"unchecked,omitempty"`
+	Fail      bool `json:"fail,omitempty"` // release: leave the block with an error of kind WorkFailed
+}
+
+// An event is a line from an adapter.
+type event struct {
+	Event  string   `json:"event"`
+	ID     int      `json:"id"`
+	Tokens []string `json:"tokens,omitempty"` // granted: in the order of Locks
+
+	Error   string `json:"error,omitempty"`  // the Python name of the error's class, or Abandoned
+	Detail  string `json:"detail,omitempty"` // the cause of a loss, or the kind of a refusal
+	Message string `json:"message,omitempty"`
+
+	RemainingMs float64 `json:"remainingMs,omitempty"`
+	Contended   bool    `json:"contended,omitempty"`
+	Key         string  `json:"key,omitempty"`
+}
+
+// An actor is a running adapter, and so one client.
+type actor struct {
+	s       *stage
+	label   string
+	ttl     time.Duration
+	proxy   *proxy // nil if the client connects directly
+	process *proc.Process
+	input   io.WriteCloser
+	stderr  proc.Buffer
+
+	mu       sync.Mutex
+	requests []*request // by ID
+}
+
+// A request is one acquire of an actor, and then its grant.
+type request struct {
+	*actor
+	id      int
+	lock    string
+	tokens  []fence.Token
+	replies chan event
+	losses  chan event
+}
+
+var labels atomic.Int64
+
+// start starts a client of the stage's cluster, behind a proxy if it uses the JSON API.
+func (s *stage) start(ttl time.Duration) *actor {
+	if !s.language.json {
+		return s.startWith(ttl, nil, "HOLDFAST_SERVER="+s.cluster.Endpoints())
+	}
+	p := newProxy(s)
+	return s.startWith(ttl, p, "HOLDFAST_SERVER="+strings.Join(p.addrs, ","))
+}
+
+func (s *stage) startWith(ttl time.Duration, p *proxy, env ...string) *actor {
+	a := &actor{s: s, label: fmt.Sprint(s.language.name, "-", labels.Add(1)), ttl: ttl, proxy: p}
+	args := slices.Concat(s.language.command, []string{strconv.FormatInt(ttl.Milliseconds(), 10), a.label})
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = slices.Concat(proc.Environ(), env, adapterEnv)
+	cmd.Stderr = &a.stderr
+	process, input, output, err := proc.StartPiped(cmd)
+	check(s, err)
+	a.process, a.input = process, input
+	s.Cleanup(func() {
+		process.Kill()
+		input.Close()
+		output.Close()
+		if s.Failed() {
+			s.Logf("standard error of %s:\n%s", a.label, a.stderr.String())
+		}
+	})
+	ready := make(chan event, 1)
+	go a.read(output, ready)
+	a.receive(ready, "ready")
+	s.started()
+	s.actors = append(s.actors, a)
+	return a
+}
+
+// read passes each event to its request.
+func (a *actor) read(output io.Reader, ready chan<- event) {
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		var e event
+		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
+			fmt.Fprintf(&a.stderr, "not an event: %s\n", lines.Bytes())
+			continue
+		}
+		switch e.Event {
+		case "ready":
+			ready <- e
+		case "lost":
+			a.request(e.ID).losses <- e
+		default:
+			a.request(e.ID).replies <- e
+		}
+	}
+}
+
+func (a *actor) request(id int) *request {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.requests[id]
+}
+
+func (a *actor) send(c command) {
+	a.s.Helper()
+	check(a.s, json.NewEncoder(a.input).Encode(c))
+}
+
+// receive returns the next event, which must have one of the names.
+func (a *actor) receive(events <-chan event, names ...string) (e event) {
+	a.s.Helper()
+	select {
+	case e = <-events:
+		if !slices.Contains(names, e.Event) {
+			a.s.Fatalf("%s sent %+v, want %q", a.label, e, names)
+		}
+	case <-a.process.Done():
+		a.s.Fatalf("%s exited (%v) instead of sending %q", a.label, a.process.Wait(), names)
+	case <-time.After(patience):
+		a.s.Fatalf("%s did not send %q", a.label, names)
+	}
+	return e
+}
+
+// begin starts an acquire, by default of the stage's lock.
+func (a *actor) begin(c command) *request {
+	a.s.Helper()
+	c.Lock = cmp.Or(c.Lock, a.s.lock)
+	return a.beginExactly(c)
+}
+
+func (a *actor) beginExactly(c command) *request {
+	a.s.Helper()
+	a.mu.Lock()
+	r := &request{actor: a, id: len(a.requests), lock: c.Lock, replies: make(chan event, 4), losses: make(chan event, 4)}
+	a.requests = append(a.requests, r)
+	a.mu.Unlock()
+	c.Op, c.ID = "acquire", r.id
+	a.send(c)
+	return r
+}
+
+// hold acquires a lock. A client gives up opening its session after five seconds, which
+// a busy machine can exceed, so hold tries again unless a fault may be the cause.
+func (a *actor) hold(c command) *request {
+	a.s.Helper()
+	for tries := 1; ; tries++ {
+		r := a.begin(c)
+		e := r.outcome()
+		if e.Event == "granted" {
+			return r
+		}
+		if e.Error != "Unavailable" || tries == 3 || a.proxy != nil && a.proxy.hasRules() {
+			a.s.Fatalf("%s could not acquire %q: %+v", a.label, r.lock, e)
+		}
+	}
+}
+
+// anchor holds another lock. Without one the idle session would end, and with it
+// whatever the client has leaked.
+func (a *actor) anchor() *request {
+	a.s.Helper()
+	return a.hold(command{Lock: a.s.lock + "/" + a.label})
+}
+
+// queue starts an acquire and waits until it is in the lock's queue.
+func (a *actor) queue(c command) *request {
+	a.s.Helper()
+	r := a.begin(c)
+	a.s.until(a.label+" to queue", func() bool {
+		r.pending()
+		return slices.Contains(a.s.waiters(r.lock), a.label)
+	})
+	return r
+}
+
+func (a *actor) pause()  { check(a.s, a.process.Pause(a.s.ctx)) }
+func (a *actor) resume() { check(a.s, a.process.Resume()) }
+
+// finish checks that the client has leaked nothing, and that it closes its session.
+func (a *actor) finish() {
+	if a.proxy != nil {
+		a.proxy.heal()
+	}
+	a.s.until(a.label+" to hold and await nothing", func() bool {
+		for _, session := range a.s.sessions(a.label) {
+			if len(session.Holds)+len(session.WaitsFor) > 0 {
+				return false
+			}
+		}
+		return true
+	})
+	a.send(command{Op: "close"})
+	a.input.Close()
+	check(a.s, a.process.WaitOrKill(patience))
+	check(a.s, a.process.Wait())
+	a.s.until("the session of "+a.label+" to end", func() bool { return len(a.s.sessions(a.label)) == 0 })
+	if a.proxy != nil && a.ttl >= longTTL {
+		a.proxy.checkSessionsEnded()
+	}
+}
+
+// outcome waits until the acquire is granted or has failed.
+func (r *request) outcome() event {
+	r.s.Helper()
+	e := r.receive(r.replies, "granted", "failed")
+	for _, text := range e.Tokens {
+		r.tokens = append(r.tokens, must(fence.ParseToken(text))(r.s))
+	}
+	return e
+}
+
+func (r *request) granted() *request {
+	r.s.Helper()
+	if e := r.outcome(); e.Event != "granted" {
+		r.s.Fatalf("%s could not acquire %q: %+v", r.label, r.lock, e)
+	}
+	return r
+}
+
+// fails requires the acquire to fail with one of the errors.
+func (r *request) fails(errors ...string) event {
+	r.s.Helper()
+	e := r.receive(r.replies, "failed")
+	r.s.wantError(e, errors...)
+	return e
+}
+
+// pending requires that the acquire has no outcome yet.
+func (r *request) pending() {
+	r.s.Helper()
+	select {
+	case e := <-r.replies:
+		r.s.Fatalf("%s should be waiting for %q, but sent %+v", r.label, r.lock, e)
+	default:
+	}
+}
+
+func (r *request) token() fence.Token { return r.tokens[0] }
+
+func (r *request) abandon() { r.send(command{Op: "abandon", ID: r.id}) }
+
+// call sends a command for the grant and returns its reply.
+func (r *request) call(c command, reply string) event {
+	r.s.Helper()
+	c.ID = r.id
+	r.send(c)
+	return r.receive(r.replies, reply)
+}
+
+func (r *request) check() event {
+	r.s.Helper()
+	return r.call(command{Op: "check"}, "checked")
+}
+
+// valid requires that the client and the cluster both consider the grant held.
+func (r *request) valid() {
+	r.s.Helper()
+	r.s.wantError(r.check(), "")
+	if !slices.Contains(r.s.holders(r.lock), r.label) {
+		r.s.Fatalf("%s does not hold %q on the server", r.label, r.lock)
+	}
+}
+
+// invalid requires that the grant's next check fails, with one of the causes.
+func (r *request) invalid(causes ...string) {
+	r.s.Helper()
+	if e := r.check(); e.Error != "LockLost" || !slices.Contains(causes, e.Detail) || e.RemainingMs > 0 {
+		r.s.Fatalf("%s sent %+v, want LockLost with a cause in %q and no time left", r.label, e, causes)
+	}
+}
+
+// lost waits until the client signals the loss by itself, with one of the causes.
+func (r *request) lost(causes ...string) {
+	r.s.Helper()
+	if e := r.receive(r.losses, "lost"); !slices.Contains(causes, e.Detail) {
+		r.s.Fatalf("%s sent %+v, want a cause in %q", r.label, e, causes)
+	}
+	r.invalid(causes...)
+}
+
+// leave leaves the block and returns the result.
+func (r *request) leave() event {
+	r.s.Helper()
+	return r.call(command{Op: "release"}, "released")
+}
+
+func (r *request) release() {
+	r.s.Helper()
+	r.s.wantError(r.leave(), "")
+}
+
+// releaseLost leaves the block of a lost grant, which must report the loss.
+func (r *request) releaseLost() {
+	r.s.Helper()
+	r.s.wantError(r.leave(), "LockLost")
+}

@@ -1,0 +1,231 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"holdfast"
+	"holdfast/engine/cluster"
+	"holdfast/fence"
+	"holdfast/gate/httpgate"
+	"holdfast/gate/sqlgate"
+)
+
+// adapterVariable makes the test binary act as the Go client's adapter.
+const adapterVariable = "HOLDFAST_TEST_ADAPTER"
+
+type goAdapter struct {
+	options cluster.Options
+
+	mu     sync.Mutex
+	client *cluster.Client
+	gates  map[string]holdfast.Gate
+}
+
+func runGoAdapter() {
+	ttlMs, err := strconv.Atoi(os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	a := &goAdapter{options: cluster.Options{TTL: milliseconds(ttlMs), Label: os.Args[2]}, gates: map[string]holdfast.Gate{}}
+	inboxes, cancels := map[int]chan command{}, map[int]context.CancelFunc{}
+	emit(event{Event: "ready"}, nil)
+	for input := json.NewDecoder(os.Stdin); ; {
+		var c command
+		if err := input.Decode(&c); err != nil {
+			log.Fatal(err)
+		}
+		switch c.Op {
+		case "acquire":
+			ctx, cancel := context.WithCancel(context.Background())
+			inboxes[c.ID], cancels[c.ID] = make(chan command, 4), cancel
+			if c.Locks != nil {
+				go a.holdSet(ctx, c, inboxes[c.ID])
+			} else {
+				go a.hold(ctx, c, inboxes[c.ID])
+			}
+		case "abandon":
+			cancels[c.ID]()
+		case "close":
+			if client, err := a.dial(); err == nil {
+				_ = client.Close(context.Background()) // the test checks that the session ends
+			}
+			return
+		default:
+			inboxes[c.ID] <- c
+		}
+	}
+}
+
+func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// dial connects on first use, as the other clients do.
+func (a *goAdapter) dial() (client *cluster.Client, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.client == nil {
+		a.client, err = cluster.DialEnv(context.Background(), &a.options)
+	}
+	return a.client, err
+}
+
+func (a *goAdapter) gate(url, lock string) (holdfast.Gate, error) {
+	if strings.HasPrefix(url, "http") {
+		return httpgate.NewRemote(httpgate.RemoteConfig{URL: url, Lock: lock})
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.gates[url] == nil {
+		db, err := sql.Open("pgx", url)
+		if err != nil {
+			return nil, err
+		}
+		gate, err := sqlgate.NewPostgres(context.Background(), db, sqlgate.Config{Lock: lock})
+		if err != nil {
+			return nil, errors.Join(err, db.Close())
+		}
+		a.gates[url] = gate
+	}
+	return a.gates[url], nil
+}
+
+func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []holdfast.Gate, error) {
+	client, err := a.dial()
+	if err != nil {
+		return nil, nil, err
+	}
+	gates := make([]holdfast.Gate, len(c.Arm))
+	for i, url := range c.Arm {
+		if gates[i], err = a.gate(url, c.Lock); err != nil {
+			return nil, nil, err
+		}
+	}
+	options := cluster.AcquireOptions{
+		Try: c.WaitMs != nil && *c.WaitMs == 0, Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed,
+		LockDelay: milliseconds(c.LockDelayMs), OncePer: milliseconds(c.OncePerMs), MaxHold: milliseconds(c.MaxHoldMs),
+	}
+	if c.Value != "" {
+		options.Value = []byte(c.Value)
+	}
+	if c.WaitMs != nil && !options.Try {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, milliseconds(*c.WaitMs))
+		defer cancel()
+	}
+	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...))
+	return g, gates, err
+}
+
+// hold serves one acquire, until its release.
+func (a *goAdapter) hold(ctx context.Context, c command, inbox <-chan command) {
+	g, gates, err := a.acquire(ctx, c)
+	if err != nil {
+		emit(event{Event: "failed", ID: c.ID}, err)
+		return
+	}
+	emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
+	context.AfterFunc(g.Context(), func() {
+		if lost := g.Cause(); lost != nil {
+			emit(event{Event: "lost", ID: c.ID}, lost)
+		}
+	})
+	contended := false
+	for c := range inbox {
+		switch c.Op {
+		case "check":
+			select {
+			case <-g.Contended():
+				contended = true
+			default:
+			}
+			err := g.Err()
+			key, _ := g.IdempotencyKey(c.Operation) // empty without an operation
+			emit(event{Event: "checked", ID: c.ID, RemainingMs: g.Deadline().Seconds() * 1000, Contended: contended, Key: key}, err)
+		case "write":
+			emit(event{Event: "written", ID: c.ID}, writeThrough(gates[0].(*sqlgate.Postgres), g, c))
+		case "release":
+			err, options := g.Err(), []holdfast.ReleaseOption(nil)
+			if c.Fail {
+				err, options = errWorkFailed, append(options, holdfast.Failed())
+			}
+			_ = g.Release(context.Background(), options...) // the test checks that the lock is freed
+			emit(event{Event: "released", ID: c.ID}, err)
+			return
+		}
+	}
+}
+
+// holdSet serves the acquire of a set, whose only other command is its release.
+func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command) {
+	var wants []holdfast.Want
+	for _, name := range c.Locks {
+		wants = append(wants, holdfast.Named(name))
+	}
+	result := event{Event: "failed", ID: c.ID}
+	client, err := a.dial()
+	if err == nil {
+		err = client.Locker().RunAll(ctx, wants, func(_ context.Context, set *holdfast.Set) error {
+			granted := event{Event: "granted", ID: c.ID}
+			for _, name := range c.Locks {
+				granted.Tokens = append(granted.Tokens, set.Token(name).String())
+			}
+			emit(granted, nil)
+			<-inbox
+			result.Event = "released"
+			return nil
+		})
+	}
+	emit(result, err)
+}
+
+func writeThrough(gate *sqlgate.Postgres, g *holdfast.Grant, c command) error {
+	if err := g.Err(); err != nil && !c.Unchecked {
+		return err
+	}
+	return gate.Do(context.Background(), g.Token(), nil, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, c.SQL)
+		return err
+	})
+}
+
+var errWorkFailed = errors.New("the work failed")
+
+// errorNames are tried in order.
+var errorNames = []struct {
+	err  error
+	name string
+}{
+	{errWorkFailed, "WorkFailed"}, {holdfast.ErrLost, "LockLost"}, {holdfast.ErrSessionLost, "SessionLost"},
+	{fence.ErrRefused, "Refused"}, {context.Canceled, "Abandoned"}, {holdfast.ErrHeldByYou, "HeldByYou"},
+	{holdfast.ErrBusy, "Busy"}, {holdfast.ErrClosed, "Closed"}, {holdfast.ErrDenied, "Denied"},
+	{holdfast.ErrInvalid, "Invalid"}, {holdfast.ErrUnavailable, "Unavailable"}, {context.DeadlineExceeded, "Busy"},
+}
+
+// emit prints an event. One write to a file is atomic among goroutines.
+func emit(e event, err error) {
+	if err != nil {
+		e.Error, e.Detail, e.Message = "Other", string(fence.KindOf(err)), err.Error()
+		if lost, ok := errors.AsType[*holdfast.Lost](err); ok {
+			e.Detail = lost.Cause.String()
+		}
+		for _, known := range errorNames {
+			if errors.Is(err, known.err) {
+				e.Error = known.name
+				break
+			}
+		}
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(e); err != nil {
+		log.Fatal(err)
+	}
+}

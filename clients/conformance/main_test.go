@@ -1,0 +1,132 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+)
+
+var check = testutil.Check
+
+func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, err) }
+
+// A language is one way to use a client.
+type language struct {
+	name    string
+	command []string     // starts the adapter
+	build   func() error // nil if there is nothing to build
+	json    bool         // the client uses the JSON API
+}
+
+// debianPython sees the packages that make deps installs, unlike a python3 from pyenv.
+const debianPython = "/usr/bin/python3"
+
+var languages = []language{
+	{name: "go", command: []string{os.Args[0]}},
+	{name: "python-sync", command: []string{debianPython, "adapters/adapter.py", "sync"}, json: true},
+	{name: "python-async", command: []string{debianPython, "adapters/adapter.py", "async"}, json: true},
+	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, build: buildNode, json: true},
+}
+
+var buildNode = sync.OnceValue(func() error {
+	if out, err := exec.Command("npm", "--prefix", "../node", "run", "build", "--", "--no-types").CombinedOutput(); err != nil {
+		return fmt.Errorf("building the Node.js client, which needs make deps: %w\n%s", err, out)
+	}
+	return nil
+})
+
+// noteSources lists the clients' source directories. The test cache records that, and so
+// does not reuse a result after they have changed.
+var noteSources = sync.OnceValue(func() (err error) {
+	for _, dir := range []string{"adapters", "../python/src", "../node/src"} {
+		err = errors.Join(err, filepath.WalkDir(dir, func(_ string, _ fs.DirEntry, err error) error { return err }))
+	}
+	return err
+})
+
+var (
+	holdfastProgram = flag.String("holdfast", "", "run this holdfast binary as the servers, instead of the current code")
+	// shared serves the scenarios that do not damage or reconfigure their cluster.
+	shared *localcluster.Cluster
+	// adapterEnv is added to the environment of every adapter.
+	adapterEnv []string
+)
+
+func TestMain(m *testing.M) {
+	if os.Getenv(adapterVariable) != "" {
+		runGoAdapter()
+		return
+	}
+	code, err := run(m)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+func run(m *testing.M) (int, error) {
+	// The scenarios mostly wait, so by default all of them run at once.
+	if err := flag.Set("test.parallel", "256"); err != nil {
+		return 0, err
+	}
+	flag.Parse()
+	dir, err := os.MkdirTemp("", "holdfast-conformance-")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(dir)
+	// Compiling Python and parsing extra certificates would take most of each start.
+	adapterEnv = []string{
+		adapterVariable + "=1", "PYTHONPATH=../python/src",
+		"PYTHONDONTWRITEBYTECODE=", "PYTHONPYCACHEPREFIX=" + dir, "NODE_EXTRA_CA_CERTS=",
+	}
+	if *holdfastProgram == "" {
+		if *holdfastProgram, err = testbin.Build(dir, testbin.HoldfastPackage); err != nil {
+			return 0, err
+		}
+	}
+	data, err := os.MkdirTemp("/dev/shm", "holdfast-conformance-") // a busy disk would delay every call
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(data)
+	if shared, err = localcluster.Start(context.Background(), clusterConfig(data)); err != nil {
+		return 0, err
+	}
+	defer shared.Close()
+	return pgtest.Main(m), nil
+}
+
+// clusterConfig sets a long election timeout, so that a busy machine causes few elections.
+func clusterConfig(dir string) localcluster.Config {
+	return localcluster.Config{
+		Size: 3, Dir: dir, Command: []string{*holdfastProgram, "serve"},
+		Flags: []string{"--election-timeout", "2s", "--heartbeat-interval", "200ms", "--log-level", "warn"},
+	}
+}
+
+// startCluster starts a cluster for one test.
+func startCluster(t *testing.T, options ...func(*localcluster.Config)) *localcluster.Cluster {
+	config := clusterConfig(testutil.MemoryDir(t))
+	for _, option := range options {
+		option(&config)
+	}
+	c := must(localcluster.Start(t.Context(), config))(t)
+	t.Cleanup(c.Close)
+	return c
+}
