@@ -14,9 +14,12 @@ CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+CLIENTS ?= python node
 MODULE_VERSION ?= v0.1.0
+# Where require-node installs Node.js if the system's is too old.
+export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-simulator race check fmt generate bench bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -24,9 +27,15 @@ help: ## list the targets
 build: ## build bin/holdfast
 	$(GO) build -ldflags '-X main.version=$(VERSION)' -o $(BIN) ./cmd/holdfast
 
-dist: ## write archives, .deb packages and checksums to dist/ (TARGETS=linux/amd64 selects platforms)
+# Debian's Python packages are for /usr/bin/python3, which may not be the python3 on PATH.
+python_packages = /usr/bin/python3=python3 $(foreach p,$1,/usr/lib/python3/dist-packages/$p=python3-$p)
+NODE_CLIENT_DEPS = internal/tools/require-node && internal/tools/require 'the Node.js client' npm=npm && internal/tools/web/install clients/node
+
+dist: ## write archives, .deb packages, the wheel and the npm tarball to dist/ (TARGETS=linux/amd64 selects platforms)
 	@$(if $(filter linux/%,$(TARGETS)),internal/tools/require 'make dist' dpkg-deb=dpkg)
-	@GO='$(GO)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)
+	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require 'make dist' $(call python_packages,pip setuptools wheel)))
+	@$(if $(filter node,$(CLIENTS)),$(NODE_CLIENT_DEPS))
+	@GO='$(GO)' CLIENTS='$(CLIENTS)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)
 
 module: ## write a copy that go get can fetch to dist/module: make module MODULE=host/path
 	@$(GO) run ./internal/release/modcopy '$(MODULE)' '$(MODULE_VERSION)' '$(DIST)/module'
@@ -42,6 +51,7 @@ test: ## run the fast tests (Go only, no root, a few minutes)
 	@echo "make test: all passed"
 
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
+VENV_NEEDS    := $(firstword $(wildcard /usr/lib/python3.*/ensurepip) /usr/lib/python3/ensurepip)=python3-venv
 ETCD_CLIENTS  := internal/compat/etcdclients/testdata
 
 patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about a minute)
@@ -53,6 +63,8 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose
 	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client /usr/lib/python3/dist-packages/etcd3=python3-etcd3 /usr/lib/python3/dist-packages/etcd3gw=python3-etcd3gw
+	@internal/tools/require 'make test-all (Python client)' $(call python_packages,h11 psycopg psycopg2 pytest pip setuptools wheel) $(VENV_NEEDS)
+	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
 
@@ -60,7 +72,7 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 # packages, which have no concurrency, for the tests that drive whole PROGRAMS, and for the
 # adaptors, whose libraries are large. make race adds it to the last two.
 SERIAL   := ^holdfast/(internal/(node/(keyspace|nodeloop)|client/watchdog)|server/(backup|core|lease|replica)|sim)(/|$$)
-PROGRAMS := ^holdfast/(bench|chaos|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab|server/internal/progresstest)(/|$$)
+PROGRAMS := ^holdfast/(bench|chaos|clients|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab|server/internal/progresstest)(/|$$)
 # SQLite is translated from C. Its pointer checks are slow and cover none of our code.
 RACE := -race '-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0'
 PACKAGES = $(GO) list -tags integration ./...
@@ -81,7 +93,7 @@ test-all: deps ## run all tests of all modules, with real servers, a browser and
 	@mkdir -p bin
 	@echo "== JavaScript tests of the lab"
 	@node --test $$(find lab/page_test -name '*.test.js')
-	@$(MAKE) --no-print-directory -k -j3 test-programs test-concurrent test-simulator test-modules test-portable
+	@$(MAKE) --no-print-directory -k -j3 test-programs test-concurrent test-simulator test-modules test-portable test-node
 	@echo "make test-all: all passed"
 
 test-programs:
@@ -97,6 +109,12 @@ test-concurrent:
 
 test-modules:
 	@for m in $(filter-out .,$(MODULES)); do echo "== $$m"; (cd $$m && $(TEST_IN) '$(LANE_A)' $(PROGRAM_FLAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' ./...) || exit 1; done
+
+# One turn covers the build and the tests, because the conformance suite also writes clients/node/dist.
+# The Python client's tests and that suite are Go tests, which test-programs runs.
+test-node: build
+	@echo "== the Node.js client"
+	@cd clients/node && HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' $(LANE_A) sh -c 'npm run --silent build && npm test'
 
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
@@ -123,7 +141,8 @@ compat: ## compare the Go API, commands, protobuf and metrics with each release
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
-	@internal/tools/require 'make check' jq=jq mypy=mypy flake8=flake8 gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
+	@internal/tools/require 'make check' jq=jq mypy=mypy flake8=flake8 gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm $(call python_packages,h11 psycopg)
+	@$(NODE_CLIENT_DEPS)
 	@$(MAKE) --no-print-directory compat
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }
 	@for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff) || exit 1; done
@@ -136,10 +155,14 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	internal/tools/web/node_modules/.bin/tsc -p $(ETCD_CLIENTS)
 	node internal/tools/web/sizes.js
 	internal/tools/web/node_modules/.bin/eslint -c internal/tools/web/eslint.config.js .
+	cd clients/node && npm run --silent typecheck && npm run --silent lint
+	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-conda
-	mypy --strict --cache-dir /dev/null examples/python
+	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-*
+	cd clients/python && mypy --strict --cache-dir /dev/null && flake8
+	MYPYPATH=clients/python/src mypy --strict --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients
+	flake8 --max-line-length 88 clients/conformance bench/clients
 	flake8 examples/python
 	mypy --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	flake8 --max-line-length 88 $(ETCD_CLIENTS)/client.py
@@ -176,6 +199,12 @@ bench-shards: build ## measure how fast shards move after a join or a crash, and
 bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
 	$(GO) run ./bench/gates
+
+bench-clients: bench-programs ## compare the Python and Node.js clients with those languages' etcd clients (1 minute)
+	@internal/tools/require 'make bench-clients' $(call python_packages,h11 etcd3)
+	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS)
+	npm --prefix clients/node run --silent build -- --no-types
+	$(GO) run ./bench/clients
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20

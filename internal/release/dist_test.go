@@ -65,6 +65,26 @@ func checkLinks(t *testing.T, dir string) {
 	}
 }
 
+// useClients installs the wheel and the npm tarball outside the checkout, and takes a lock
+// with each. The clients' own tests run the examples of their pages.
+func useClients(t *testing.T, dist, server string) {
+	const python = `
+import holdfast
+with holdfast.Client().lock("wheel") as grant:
+    print(grant.token)`
+	contains(t, sh(t, t.TempDir(), `
+		/usr/bin/python3 -m pip install --quiet --no-index --no-deps --target . "$1"/*.whl
+		test -f holdfast/py.typed
+		HOLDFAST_SERVER=$2 /usr/bin/python3 -c "$3"`, dist, server, python), ".x0.wheel")
+	const node = `
+import { Client } from "holdfast-client";
+await new Client().withLock("tarball", (grant) => console.log(grant.token));`
+	contains(t, sh(t, t.TempDir(), `
+		npm install --prefix . --offline --no-audit --no-fund "$1"/*.tgz
+		test -f node_modules/holdfast-client/dist/index.d.ts
+		HOLDFAST_SERVER=$2 node --input-type module -e "$3"`, dist, server, node), ".x0.tarball")
+}
+
 func TestDist(t *testing.T) {
 	if os.Getenv("HOLDFAST_SOAK") == "" {
 		t.Setenv("DIST_BUILD", "go build") // the release flags would recompile every dependency
@@ -73,7 +93,7 @@ func TestDist(t *testing.T) {
 	if out := sh(t, root, `make dist DIST="$1" VERSION=v1.2.3-rc1 TARGETS=linux/$2`, dir, runtime.GOARCH); strings.Contains(out, "needs:") {
 		t.Errorf("make dist asks for programs that it has:\n%s", out)
 	}
-	contains(t, sh(t, dir, "sha256sum --check SHA256SUMS"), ".tar.gz: OK", ".deb: OK")
+	contains(t, sh(t, dir, "sha256sum --check SHA256SUMS"), ".tar.gz: OK", ".deb: OK", ".whl: OK", ".tgz: OK")
 
 	t.Run("archive", func(t *testing.T) {
 		files := t.TempDir()
@@ -85,6 +105,7 @@ func TestDist(t *testing.T) {
 		}
 		checkLinks(t, files)
 		drill(t, filepath.Join(files, "holdfast"))
+		useClients(t, dir, serve(t, filepath.Join(files, "holdfast")))
 	})
 	t.Run("deb", func(t *testing.T) {
 		files := t.TempDir()
@@ -101,7 +122,7 @@ func TestDist(t *testing.T) {
 }
 
 func TestDistRefusesBadSettings(t *testing.T) {
-	for setting, want := range map[string]string{"TARGETS=linux": "unsupported target", "TARGETS=": "is empty", "VERSION=a/b": "invalid VERSION"} {
+	for setting, want := range map[string]string{"TARGETS=linux": "unsupported target", "TARGETS=": "is empty", "VERSION=a/b": "invalid VERSION", "CLIENTS=ruby": "unknown client"} {
 		contains(t, sh(t, root, `! make dist DIST="$1" "$2" 2>&1`, t.TempDir(), setting), want)
 	}
 }
