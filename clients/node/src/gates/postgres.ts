@@ -54,7 +54,9 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
   /** @param pool - A `pg.Pool`. */
   constructor(pool: PostgresPool<Connection>, options: PostgresGateOptions = {}) {
     // A pg.Client also has connect(), but it connects only once.
-    if (typeof pool?.connect !== "function" || "connectionParameters" in pool) throw invalid("the pool", pool, "a pg.Pool");
+    if (typeof pool?.connect !== "function" || "connectionParameters" in pool) {
+      throw new InvalidError("the gate's first argument is not a pool: want a pg.Pool");
+    }
     checkKeys("options", options, ["schema", "idleTimeoutMs"]);
     const { schema = "holdfast" } = options;
     if (typeof schema !== "string" || schema === "" || schema.includes("\0")) throw invalid("schema", schema, "the name of a schema");

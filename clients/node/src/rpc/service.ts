@@ -28,6 +28,8 @@ interface RetryOptions extends CallOptions {
   readonly timeoutMs: number;
   /** Gives up at once if every address is misconfigured. */
   readonly failFast?: boolean;
+  /** An attempt that outlasts `timeoutMs` was waiting in the queue, so the failures before it no longer count. */
+  readonly waits?: boolean;
 }
 
 /** The servers as one service: resends each call, unchanged, until one of them answers. */
@@ -81,21 +83,21 @@ export class Service {
         const interruption = new Cancellation();
         const unfollow = interruption.follow(cancellation);
         const server = this.#server;
-        const start = monotonicMs();
         this.#waits.set(interruption, server);
         try {
           return await this.transport.send("Acquire", request, { server, timeoutMs: this.#timing.ttlMs, cancellation: interruption });
         } catch (error) {
           cancellation.throwIfCancelled();
           if (interruption.cancelled || failedAs(error, "timeout")) continue;
-          if (!this.#leave(server, error) || monotonicMs() - start < establishedWaitMs) throw error;
+          this.#leave(server, error);
+          throw error;
         } finally {
           this.#waits.delete(interruption);
           unfollow();
         }
       }
     };
-    return this.#retry(send, { cancellation, patienceMs: this.#timing.ttlMs, timeoutMs: 0 });
+    return this.#retry(send, { cancellation, patienceMs: this.#timing.ttlMs, timeoutMs: establishedWaitMs, waits: true });
   }
 
   /** Moves calls and waits to the server that answered a keepalive. */
@@ -116,11 +118,11 @@ export class Service {
     }
   }
 
-  /** Continues at the next address if `error` calls for a retry, and reports whether it does. */
-  #leave(server: number, error: unknown): boolean {
-    if (!(error instanceof CallError && error.retryable)) return false;
-    if (this.#server === server) this.#server = (server + 1) % this.transport.addresses.length;
-    return true;
+  /** Continues at the next address if `error` calls for a retry, unless another call has moved on already. */
+  #leave(server: number, error: unknown): void {
+    if (error instanceof CallError && error.retryable && this.#server === server) {
+      this.#server = (server + 1) % this.transport.addresses.length;
+    }
   }
 
   async #retry<T>(send: () => Promise<T>, options: RetryOptions): Promise<T> {
@@ -135,8 +137,13 @@ export class Service {
         if (!(error instanceof CallError && error.retryable)) throw error;
         recent = [...recent, error].slice(-servers);
       }
+      const attemptMs = monotonicMs() - start;
+      if (options.waits && attemptMs >= options.timeoutMs) {
+        failures = failingMs = 0;
+        continue;
+      }
       // Time beyond the timeout passed with the event loop blocked, and says nothing about the service.
-      failingMs += Math.min(monotonicMs() - start, options.timeoutMs);
+      failingMs += Math.min(attemptMs, options.timeoutMs);
       const hopeless = options.failFast && recent.every((error) => error.misconfigured);
       if (failures >= servers && (hopeless || failingMs >= options.patienceMs)) throw summarize(recent);
       const pauseMs = backoffMs(failures, this.#timing.maxBackoffMs);

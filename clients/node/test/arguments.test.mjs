@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client, HttpGate, PostgresGate } from "holdfast-client";
+import pg from "pg";
+import { unusedAddress } from "./support/processes.mjs";
+
+// Nothing listens here, so a call that got past validation would fail as unavailable.
+const servers = await unusedAddress();
+const client = new Client({ servers });
+const work = () => assert.fail("the callback ran");
+
+test("wrong client options are refused with their cause", () => {
+  for (const [options, message] of [
+    ["127.0.0.1:7433", /want an object/],
+    [{ ttl: 15 }, /unknown property "ttl".*ttlMs/],
+    [{ ttlMs: 15 }, /ttlMs is 15: .*from 1000/],
+    [{ ttlMs: "15000" }, /ttlMs is '15000'/],
+    [{ maxStallMs: NaN }, /maxStallMs is NaN/],
+    [{ maxWaits: 1.5 }, /maxWaits is 1.5/],
+    [{ label: "a\nb" }, /label .*control/],
+    [{ servers: 7433 }, /servers is 7433/],
+    [{ servers: [] }, /list is empty/],
+    [{ servers: "localhost" }, /has no port/],
+    [{ servers: "https://localhost" }, /has no port/],
+    [{ servers: ":7433" }, /no valid host/],
+    [{ servers: "::1:7433" }, /no valid host/],
+    [{ servers: "localhost:70000" }, /invalid port/],
+    [{ servers: "redis://localhost:1" }, /unknown scheme "redis"/],
+    [{ servers: "http://localhost:1/v1" }, /has a path/],
+    [{ servers: "http://ann:secret@localhost:1" }, /^(?!.*secret).*credentials/],
+    [{ servers: "http://localhost:1,https://localhost:2" }, /mixes http and https/],
+    [{ servers: "localhost:1 localhost:1" }, /listed twice/],
+    [{ servers: "http://localhost:1", tls: {} }, /http URL/],
+    [{ tls: { certFile: "cert.pem" } }, /set together/],
+    [{ tls: { caFile: "/no/such/file" } }, /tls.caFile: \/no\/such\/file: ENOENT/],
+    [{ tls: { ca: "ca.pem" } }, /tls.ca: no certificate found/],
+    [{ tls: { rejectUnauthorized: false } }, /unknown property/],
+    [{ authToken: "two words" }, /^(?!.*two words)authToken: .*white space/],
+    [{ authTokenFile: "$HOLDFAST_UNSET/token" }, /HOLDFAST_UNSET is not set/],
+    [{ servers: "locks.invalid:7433", authToken: "secret" }, /unencrypted to locks.invalid:7433/],
+  ]) {
+    assert.throws(() => new Client(options), { name: "InvalidError", code: "invalid", message });
+  }
+});
+
+test("wrong lock arguments are refused with their cause", async () => {
+  for (const [call, message] of [
+    [() => client.acquire(), /lock name is undefined/],
+    [() => client.acquire(""), /lock name is ''/],
+    [() => client.acquire("é".repeat(257)), /514 bytes/],
+    [() => client.acquire("a\u200b"), /U\+200B/],
+    [() => client.acquire("a\ud800"), /U\+D800/],
+    [() => client.acquire("e\u0301"), /normal form C/],
+    [() => client.acquire("a", 5000), /options is 5000/],
+    [() => client.acquire("a", { timeout: 5 }), /unknown property "timeout".*waitMs/],
+    [() => client.acquire("a", { waitMs: -1 }), /waitMs is -1/],
+    [() => client.acquire("a", { shared: "no" }), /shared is 'no'/],
+    [() => client.acquire("a", { shared: true, limit: 2 }), /shared and limit/],
+    [() => client.acquire("a", { value: 7 }), /value is 7/],
+    [() => client.acquire("a", { value: "x".repeat(4097) }), /4097 bytes/],
+    [() => client.acquire("a", { signal: new AbortController() }), /want an AbortSignal/],
+    [() => client.acquire("a", { arm: { arm() {} } }), /array of gates/],
+    [() => client.acquire("a", { oncePerMs: 1000, retryFailed: true }), /use withLock/],
+    [() => client.withLock("a", { retryFailed: true }, work), /needs oncePerMs/],
+    [() => client.withLock("a", {}), /callback/],
+    [() => client.withLock("a", work, {}), /callback/],
+    [() => client.runOnce("a", {}, work), /periodMs is undefined/],
+    [() => client.withLocks("ab", work), /want an array of names/],
+    [() => client.withLocks([], work), /set is empty/],
+    [() => client.withLocks(["a", null], work), /entry of the lock set is null/],
+    [() => client.withLocks(Array.from({ length: 1001 }, (_, i) => `${i}`), work), /more than 1000/],
+    [() => client.withLocks(["a", { name: "a", shared: true }], work), /twice with different options/],
+    [() => client.withLocks(["a"], { oncePerMs: 1000 }, work), /use up the period/],
+    [() => client.withLocks([{ name: "a", oncePerMs: 1000 }], work), /use up the period/],
+  ]) {
+    await assert.rejects(call(), { code: "invalid", message });
+  }
+});
+
+test("wrong gate arguments are refused with their cause", async () => {
+  for (const [create, message] of [
+    [() => new HttpGate("localhost:7435"), /want http:\/\/HOST/],
+    [() => new HttpGate(`http://${servers}`, { lock: "a" }), /unknown property "lock"/],
+    [() => new PostgresGate({ password: "secret" }), /^(?!.*secret).*want a pg.Pool/],
+    [() => new PostgresGate("postgres://ann:secret@localhost/shop"), /^(?!.*secret).*want a pg.Pool/],
+    [() => new PostgresGate(new pg.Client()), /want a pg.Pool/],
+  ]) {
+    assert.throws(create, { code: "invalid", message });
+  }
+  const gate = new PostgresGate({ connect: () => assert.fail("the gate connected") });
+  await assert.rejects(gate.transaction("33", work), { code: "refused", kind: "malformed" });
+  await assert.rejects(gate.arm(`1@${"a".repeat(32)}.${"a".repeat(16)}.x0.it's`), { kind: "malformed" });
+  await assert.rejects(gate.transaction(undefined, work), { code: "invalid" });
+  await assert.rejects(gate.transaction(client.acquire("").catch(() => {}), work), { message: /Promise.*want a grant/ });
+  await assert.rejects(gate.transaction([], work), { code: "invalid" });
+  await assert.rejects(gate.transaction("33", work, { isolation: "none" }), { message: /serializable/ });
+});

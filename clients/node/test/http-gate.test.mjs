@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { generateKeyPairSync } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { HttpGate } from "holdfast-client";
+import { startHttpGate } from "./support/http-gate.mjs";
+import { temporaryDirectory, until, unusedAddress } from "./support/processes.mjs";
+import { Server } from "./support/server.mjs";
+
+const keyFile = join(temporaryDirectory(), "sequencer.pem");
+writeFileSync(keyFile, generateKeyPairSync("ed25519").privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });
+const server = await Server.start("--sequencer-key", keyFile);
+after(() => server.stop());
+
+const post = { method: "POST" };
+const echo = (request, response) => response.end(`${request.url} ${request.headers.authorization}`);
+
+test("the gate passes the holder's requests and refuses its predecessor's", async (t) => {
+  const lock = "grün & a+b";
+  const { url } = await startHttpGate(t, lock, echo);
+  const gate = new HttpGate(url, { headers: { authorization: "Bearer app" } });
+  const client = server.client(t);
+  const old = await client.withLock(lock, { arm: [gate] }, async (grant) => {
+    assert.equal(await (await gate.fetch(grant, "/invoices/7?paid", post)).text(), "/invoices/7?paid Bearer app");
+    await assert.rejects(gate.fetch(grant, `http://${server.address}/`), { code: "invalid", message: /not the gate's address/ });
+    return grant;
+  });
+  await client.withLock(lock, { arm: [gate] }, async (grant) => assert.ok((await fetch(url, { ...post, headers: grant.headers })).ok));
+  await assert.rejects(gate.fetch(old, "/", post), { code: "lock-lost" });
+  await assert.rejects(gate.fetch(old.token, "/", post), { code: "refused", kind: "stale", lock });
+  await assert.rejects(gate.arm(old.token), { kind: "stale" });
+});
+
+test("arming is retried until an older request has finished", async (t) => {
+  let pending;
+  const { url } = await startHttpGate(t, "drain", (_, response) => (pending = response), "--bound", "100ms");
+  const verdicts = [];
+  const record = (response) => (verdicts.push(response.headers.get("Fencing-Refused")), response);
+  const gate = new HttpGate(url, { fetch: (...args) => fetch(...args).then(record) });
+  const client = server.client(t);
+  const { token } = await client.withLock("drain", { arm: [gate] }, (grant) => grant);
+  const write = gate.fetch(token, "/", post);
+  await until("the request to arrive", () => pending);
+
+  const controller = new AbortController();
+  const abandoned = assert.rejects(client.acquire("drain", { arm: [gate], signal: controller.signal }), { name: "AbortError" });
+  await until("the gate to refuse", () => verdicts.includes("undrained"));
+  controller.abort();
+  await abandoned;
+
+  verdicts.length = 0;
+  const next = client.acquire("drain", { arm: [gate] });
+  await until("the gate to refuse twice", () => verdicts.length >= 2);
+  pending.end();
+  assert.ok((await write).ok);
+  await (await next).release();
+});
+
+test("a gate that requires signatures gets them", async (t) => {
+  const { url } = await startHttpGate(t, "signed", echo, "--sequencer-keys", `http://${server.address}`, "--audience", "shop");
+  const client = server.client(t);
+  await assert.rejects(client.acquire("signed", { arm: [new HttpGate(url)] }), { kind: "untrusted" });
+  const gate = new HttpGate(url, { audience: "shop" });
+  const grant = await client.acquire("signed", { arm: [gate] });
+  assert.ok((await gate.fetch(grant, "/", post)).ok);
+  await server.revoke("signed", { now: true });
+  await assert.rejects(grant.sign("shop"), { code: "lock-lost" });
+});
+
+test("a missing gate and a missing response are told apart", async (t) => {
+  const { url, upstream } = await startHttpGate(t, "faults", (request, response) => (request.url === "/cut" ? response.destroy() : response.end()));
+  const client = server.client(t);
+  await assert.rejects(client.acquire("faults", { arm: [new HttpGate(upstream)] }), { code: "invalid", message: /no gate was armed/ });
+  const absent = new HttpGate(`http://${await unusedAddress()}`);
+  await assert.rejects(client.acquire("faults", { arm: [absent] }), { code: "unavailable", message: /ECONNREFUSED/ });
+  await client.withLock("faults", { waitMs: 0 }, async (grant) => {
+    await assert.rejects(absent.fetch(grant, "/", post), { code: "unavailable" });
+    for (const base of [url, upstream]) await assert.rejects(new HttpGate(base).fetch(grant, "/cut", post), { code: "outcome-unknown" });
+  });
+});

@@ -1,0 +1,165 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, test } from "node:test";
+import { BusyError, LockLostError } from "holdfast-client";
+import { until } from "./support/processes.mjs";
+import { Server } from "./support/server.mjs";
+
+const server = await Server.start();
+after(() => server.stop());
+
+test("withLock returns the callback's result and releases", async (t) => {
+  const client = server.client(t, { label: "billing" });
+  const grant = await client.withLock("basic", { value: "grün" }, async (held) => {
+    const { holders, value } = await server.lock("basic");
+    assert.deepEqual([holders[0].label, holders[0].token], ["billing", held.token]);
+    assert.equal(Buffer.from(value, "base64").toString(), "grün");
+    assert.deepEqual(held.headers, { "Fencing-Token": held.token });
+    assert.ok(held.remainingMs() > 0 && held.remainingMs() <= 108_000);
+    assert.equal(held.signal.aborted, false);
+    held.onLost(() => assert.fail("a release is no loss"));
+    return held;
+  });
+  await server.untilFree("basic");
+  assert.equal(grant.signal.reason.reason, "released");
+  assert.throws(() => grant.check(), { code: "lock-lost", reason: "released" });
+  assert.equal(grant.remainingMs(), 0);
+  assert.equal(await grant.waitLost(), false);
+  await grant.release();
+});
+
+test("withLock releases and passes on the callback's error", async (t) => {
+  const failure = new Error("failed");
+  await assert.rejects(
+    server.client(t).withLock("failing", () => Promise.reject(failure)),
+    (error) => error === failure,
+  );
+  await server.untilFree("failing");
+});
+
+test("a busy lock names its holder, and a wait that ends leaves the queue", async (t) => {
+  const [holder, other] = [server.client(t, { label: "first" }), server.client(t)];
+  const grant = await holder.acquire("busy");
+  await assert.rejects(other.acquire("busy", { waitMs: 0 }), (error) => error.code === "busy" && error.holder.label === "first");
+  await assert.rejects(holder.acquire("busy", { waitMs: 0 }), (error) => error.code === "held-by-you" && error instanceof BusyError);
+  for (const waitMs of [1, 50, 200]) await assert.rejects(other.acquire("busy", { waitMs }), { code: "busy", lock: "busy" });
+  await server.untilWaiters("busy", 0);
+  await grant[Symbol.asyncDispose]();
+  await server.untilFree("busy");
+  await other.withLock("busy", { waitMs: 1 }, (held) => held.check());
+});
+
+test("a signal cancels the wait, and nothing else", async (t) => {
+  const client = server.client(t);
+  const controller = new AbortController();
+  const grant = await client.acquire("signal", { signal: controller.signal });
+  // The wait is longer than a timer can be.
+  const waits = Array.from({ length: 20 }, () => client.acquire("signal", { signal: controller.signal, waitMs: 2 ** 40 }));
+  await server.untilWaiters("signal", 20);
+  controller.abort("enough");
+  assert.deepEqual(await Promise.allSettled(waits), Array(20).fill({ status: "rejected", reason: "enough" }));
+  await assert.rejects(client.acquire("other", { signal: controller.signal }), (reason) => reason === "enough");
+  await grant.release();
+  await server.untilFree("signal", "other");
+});
+
+test("cancellations at any moment leave nothing held or queued", async (t) => {
+  const client = server.client(t);
+  const anchor = await client.acquire("anchor"); // Ending the session would hide a leak.
+  const attempt = (_, i) => client.withLock(`race/${i % 3}`, { signal: AbortSignal.timeout(i) }, () => {});
+  for (const result of await Promise.allSettled(Array.from({ length: 100 }, attempt))) {
+    assert.ok(result.status === "fulfilled" || result.reason.name === "TimeoutError", result.reason);
+  }
+  await server.untilFree("race/0", "race/1", "race/2");
+  await anchor.release();
+});
+
+test("tasks of one client exclude each other", async (t) => {
+  const client = server.client(t);
+  let count = 0;
+  const increment = async () => {
+    const seen = count;
+    await server.lock("counter");
+    count = seen + 1;
+  };
+  await Promise.all(Array.from({ length: 20 }, () => client.withLock("counter", increment)));
+  assert.equal(count, 20);
+});
+
+test("maxWaits limits waiting, but not taking free locks", async (t) => {
+  const client = server.client(t, { maxWaits: 2 });
+  const grants = await Promise.all(Array.from({ length: 100 }, (_, i) => client.acquire(`many/${i}`)));
+  const waits = [client.withLock("many/0", () => 1), client.withLock("many/0", () => 2)];
+  await server.untilWaiters("many/0", 2);
+  await assert.rejects(client.acquire("many/0"), { code: "limit", message: /maxWaits/ });
+  await Promise.all(grants.map((grant) => grant.release()));
+  assert.deepEqual(await Promise.all(waits), [1, 2]);
+});
+
+test("runOnce runs once per period, and again after a failure with retryFailed", async (t) => {
+  const client = server.client(t);
+  const options = { periodMs: 3_600_000, retryFailed: true };
+  const busy = new BusyError("the callback's own error", { lock: "once" });
+  await assert.rejects(client.runOnce("once", options, () => Promise.reject(busy)), busy);
+  const nested = async () => assert.equal(await client.runOnce("once", options, assert.fail), false);
+  assert.equal(await client.runOnce("once", options, nested), true);
+  assert.equal(await client.runOnce("once", options, assert.fail), false);
+  await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
+});
+
+test("a gate that fails to arm gives back the lock and the period", async (t) => {
+  const client = server.client(t);
+  const failure = new Error("no gate");
+  const arm = [{ arm: () => Promise.reject(failure) }];
+  await assert.rejects(client.runOnce("refund", { periodMs: 3_600_000, arm }, assert.fail), failure);
+  assert.equal(await client.runOnce("refund", { periodMs: 3_600_000 }, () => {}), true);
+});
+
+test("a loss is reported in every way, with the callback's error as its cause", async (t) => {
+  const failure = new Error("interrupted");
+  const work = async (grant) => {
+    const reports = [once(grant.signal, "abort"), new Promise((resolve) => grant.onLost(resolve)), grant.waitLost()];
+    await server.revoke("revoked");
+    const [, error, lost] = await Promise.all(reports);
+    assert.ok(lost && error instanceof LockLostError && error === grant.signal.reason);
+    throw failure;
+  };
+  const client = server.client(t, { ttlMs: 15_000 });
+  await assert.rejects(client.withLock("revoked", work), { code: "lock-lost", reason: "revoked", detail: "ann", cause: failure });
+  await server.untilFree("revoked");
+});
+
+test("disposal throws if the session ended before the client heard of it", async (t) => {
+  const grant = await server.client(t).acquire("expelled");
+  await server.call("ExpelSession", { sessionId: (await server.lock("expelled")).holders[0].sessionId });
+  await assert.rejects(grant[Symbol.asyncDispose](), { code: "lock-lost", reason: "session-ended" });
+});
+
+test("a waiter whose session ends queues again", async (t) => {
+  const grant = await server.client(t).acquire("requeue");
+  const waiter = server.client(t).acquire("requeue");
+  await server.untilWaiters("requeue", 1);
+  await server.call("ExpelSession", { sessionId: (await server.lock("requeue")).queue[0].sessionId });
+  await server.untilWaiters("requeue", 1);
+  await grant.release();
+  await (await waiter).release();
+});
+
+test("close frees locks, rejects waits and ends the session", async (t) => {
+  const client = server.client(t, { label: "closing" });
+  const grant = await client.acquire("close");
+  const rejected = assert.rejects(client.acquire("close"), { code: "invalid", message: /closed/ });
+  await server.untilWaiters("close", 1);
+  await client.close();
+  await rejected;
+  assert.deepEqual(await server.sessions("closing"), []);
+  await assert.rejects(grant.release(), { reason: "closed" });
+  await assert.rejects(client.acquire("close"), { code: "invalid" });
+});
+
+test("an idle session ends, and the next call opens another", async (t) => {
+  const client = server.client(t, { label: "idle", ttlMs: 12_000 });
+  await client.withLock("idle", () => {});
+  await until("the session to end", async () => (await server.sessions("idle")).length === 0);
+  await client.withLock("idle", (grant) => grant.check());
+});

@@ -1,0 +1,145 @@
+import assert from "node:assert/strict";
+import { after, beforeEach, test } from "node:test";
+import { PostgresGate } from "holdfast-client";
+import { startPostgres } from "./support/postgres.mjs";
+import { blockUntil, patienceMs, until } from "./support/processes.mjs";
+import { Server } from "./support/server.mjs";
+
+const [server, postgres] = await Promise.all([Server.start(), startPostgres()]);
+after(() => Promise.all([server.stop(), postgres.stop()]));
+const { pool } = postgres;
+await pool.query(`
+  CREATE TABLE counter (n int); INSERT INTO counter VALUES (0);
+  CREATE TABLE account (id text PRIMARY KEY, balance int); INSERT INTO account VALUES ('7', 100), ('it''s', 0);
+  CREATE TABLE note (text text)`);
+await postgres.install("--table", "counter", "--lock", "counter");
+await postgres.install("--table", "account", "--lock-template", "account/{id}");
+
+// A stall of the machine must not end a transaction.
+const gate = new PostgresGate(pool, { idleTimeoutMs: patienceMs });
+const arm = [gate];
+const increment = (tx) => tx.query("UPDATE counter SET n = n + 1");
+const note = (tx) => tx.query("INSERT INTO note VALUES ('written')");
+const value = async (sql) => (await pool.query({ text: sql, rowMode: "array" })).rows[0][0];
+const notes = () => value("SELECT count(*)::int FROM note");
+beforeEach(() => pool.query("DELETE FROM note"));
+
+/** Has another client take the lock over and arm the gate, before the holder hears of it. */
+async function supersede(t, lock) {
+  await server.revoke(lock, { now: true });
+  await server.client(t).withLock(lock, { arm }, () => {});
+}
+
+test("a transaction commits with a current token, and is refused with an old one", async (t) => {
+  const client = server.client(t);
+  const before = await value("SELECT n FROM counter");
+  const old = await client.withLock("counter", { arm }, async (grant) => {
+    assert.equal((await gate.transaction(grant, increment)).rowCount, 1);
+    const { rows } = await gate.transaction(grant, (tx) => tx.query("SHOW transaction_isolation"), { isolation: "serializable" });
+    assert.equal(rows[0].transaction_isolation, "serializable");
+    return grant;
+  });
+  await client.withLock("counter", (grant) => assert.rejects(gate.transaction(grant, increment), { kind: "unarmed" }));
+  await client.withLock("counter", { arm }, () => {});
+  await assert.rejects(gate.transaction(old, increment), { code: "lock-lost" });
+  await assert.rejects(gate.transaction(old.token, increment), { code: "refused", kind: "stale", lock: "counter" });
+  await assert.rejects(gate.arm(old.token), { kind: "stale" });
+  assert.equal(await value("SELECT n FROM counter"), before + 1);
+});
+
+test("a token that becomes stale during the transaction is refused at the commit", async (t) => {
+  const { token } = await server.client(t).acquire("counter", { arm });
+  await assert.rejects(gate.transaction(token, (tx) => note(tx).then(() => supersede(t, "counter"))), { kind: "stale" });
+  assert.equal(await notes(), 0);
+});
+
+test("a refusal that the callback catches does not look like success", async (t) => {
+  const { token } = await server.client(t).acquire("counter", { arm });
+  await supersede(t, "counter");
+  await assert.rejects(gate.transaction(token, (tx) => increment(tx).catch(() => {})), { code: "refused", kind: "aborted" });
+});
+
+test("the callback's error, its own rollback and a release all leave nothing written", async (t) => {
+  const grant = await server.client(t).acquire("counter", { arm });
+  const after = (then) => gate.transaction(grant, (tx) => note(tx).then(() => then(tx)));
+  await assert.rejects(after((tx) => tx.query("SELECT 1/0")), { code: "22012" });
+  await assert.rejects(after((tx) => tx.query("ROLLBACK")), { code: "invalid", message: /must not commit or roll back/ });
+  await assert.rejects(after(() => grant.release()), { code: "lock-lost" });
+  assert.equal(await notes(), 0);
+  assert.equal(pool.idleCount, pool.totalCount);
+});
+
+test("the idle limit rejects the transaction and does not crash the process", async (t) => {
+  const grant = await server.client(t).acquire("counter", { arm });
+  const hasty = new PostgresGate(pool, { idleTimeoutMs: 100 });
+  const ended = (tx) => new Promise((resolve) => tx.once("end", resolve));
+  await assert.rejects(hasty.transaction(grant, ended), { code: "unavailable", message: /idle for 100 ms/ });
+
+  // With a blocked loop, the client learns of the end only when it commits.
+  const exists = (pid) => {
+    try {
+      return process.kill(pid, 0);
+    } catch {
+      return false;
+    }
+  };
+  const stall = (tx) => blockUntil("the backend to exit", () => !exists(tx.processID));
+  await assert.rejects(hasty.transaction(grant, stall), { code: /^(unavailable|outcome-unknown)$/ });
+  await gate.transaction(grant, increment);
+});
+
+test("a commit that is not confirmed has an unknown outcome", async (t) => {
+  const grant = await server.client(t).acquire("counter", { arm });
+  const setStandbys = async (names) => {
+    await pool.query(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
+    await pool.query("SELECT pg_reload_conf()");
+  };
+  await setStandbys("absent");
+  t.after(() => setStandbys(""));
+  for (const interrupt of ["pg_cancel_backend", "pg_terminate_backend"]) {
+    // Commits succeed until the server has applied the setting.
+    await until(`an unknown outcome after ${interrupt}`, async () => {
+      let outcome;
+      gate.transaction(grant, increment).then(() => (outcome = "committed"), (error) => (outcome = error.code));
+      await until("the commit to end", async () => {
+        await pool.query(`SELECT ${interrupt}(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`);
+        return outcome;
+      });
+      assert.match(outcome, /^(committed|outcome-unknown)$/);
+      return outcome === "outcome-unknown";
+    });
+  }
+});
+
+test("a set's transaction writes under each lock, and checks those that it only reads", async (t) => {
+  const locks = await server.client(t).acquireAll(["account/it's", "account/7"], { arm });
+  const add = async (tx, id, amount) => {
+    await gate.carry(tx, locks.get(`account/${id}`));
+    await tx.query("UPDATE account SET balance = balance + $2 WHERE id = $1", [id, amount]);
+  };
+  await gate.transaction(locks, (tx) => add(tx, "7", -30).then(() => add(tx, "it's", 30)));
+  await assert.rejects(gate.transaction(locks, (tx) => tx.query("UPDATE account SET balance = 0")), { kind: "lock" });
+  const tokens = Array.from(locks, ({ token }) => token);
+  await supersede(t, "account/7");
+  await assert.rejects(gate.transaction(tokens, (tx) => tx.query("UPDATE account SET balance = 0 WHERE id <> '7'")), { kind: "stale" });
+  assert.deepEqual(await value("SELECT array_agg(balance ORDER BY id) FROM account"), [70, 30]);
+});
+
+test("carry adds the token to a transaction that another library manages", async (t) => {
+  const grant = await server.client(t).acquire("counter", { arm });
+  const tx = await pool.connect();
+  t.after(() => tx.release(true));
+  await tx.query("BEGIN");
+  await gate.carry((sql) => tx.query(sql), grant);
+  await increment(tx);
+  await supersede(t, "counter");
+  await assert.rejects(tx.query("COMMIT"), { code: /^ZHF(01|15)$/ });
+});
+
+test("a missing installation or a wrong lock is explained, and leaves nothing held", async (t) => {
+  const client = server.client(t);
+  const elsewhere = new PostgresGate(pool, { schema: 'no "such" schema' });
+  await assert.rejects(client.acquire("counter", { arm: [elsewhere] }), { code: "invalid", message: /holdfast gate sql install/ });
+  await assert.rejects(client.acquire("unguarded", { arm }), { code: "refused", kind: "lock" });
+  await server.untilFree("counter", "unguarded");
+});

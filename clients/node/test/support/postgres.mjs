@@ -1,0 +1,41 @@
+import { chownSync, existsSync, readdirSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import pg from "pg";
+import { run, start, temporaryDirectory } from "./processes.mjs";
+import { binary } from "./server.mjs";
+
+function findProgram(name) {
+  const debian = "/usr/lib/postgresql";
+  const versions = existsSync(debian) ? readdirSync(debian).map((version) => join(debian, version, "bin")) : [];
+  const path = [...process.env.PATH.split(delimiter), ...versions.reverse()].map((dir) => join(dir, name)).find(existsSync);
+  if (!path) throw new Error(`${name} not found (Debian: apt-get install postgresql)`);
+  return path;
+}
+
+/** Starts a real PostgreSQL server on a Unix socket. */
+export async function startPostgres() {
+  const dir = temporaryDirectory();
+  const options = { cwd: dir };
+  if (process.getuid() === 0) {
+    // PostgreSQL refuses to run as root.
+    options.uid = Number(await run("id", ["-u", "postgres"]));
+    options.gid = Number(await run("id", ["-g", "postgres"]));
+    chownSync(dir, options.uid, options.gid);
+  }
+  await run(findProgram("initdb"), ["--no-sync", "-A", "trust", "-U", "postgres", "--locale=C", "-E", "UTF8", "-D", "data"], options);
+  const args = ["-D", "data", "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "shared_buffers=16MB"];
+  const server = await start(findProgram("postgres"), args, /ready to accept connections/, { ...options, stopSignal: "SIGQUIT" });
+  const url = `postgres://postgres@localhost/postgres?host=${dir}`;
+  // The pool has no error listener, so an error event that a gate leaves unhandled fails the test.
+  const pool = new pg.Pool({ connectionString: url });
+  return {
+    url,
+    pool,
+    install: (...flags) => run(binary, ["gate", "sql", "install", "--dsn", url, ...flags]),
+    async stop() {
+      pool.on("error", () => {});
+      await pool.end();
+      await server.stop();
+    },
+  };
+}

@@ -1,0 +1,72 @@
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
+import { Client } from "holdfast-client";
+import { packageDir, start, temporaryDirectory, until } from "./processes.mjs";
+
+/** The holdfast executable. */
+export const binary = process.env.HOLDFAST_TEST_BINARY ?? build();
+
+function build() {
+  const path = join(temporaryDirectory(), "holdfast");
+  execFileSync("go", ["build", "-o", path, "./cmd/holdfast"], { cwd: join(packageDir, "../.."), stdio: "inherit" });
+  return path;
+}
+
+/** A real single-node lock service. */
+export class Server {
+  static async start(...flags) {
+    const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory(), ...flags];
+    const { match, child, stop } = await start(binary, args, /serving on (127\.0\.0\.1:\d+),/);
+    return Object.assign(new Server(), { address: match[1], child, stop });
+  }
+
+  /** Returns a client that is closed after the test. By default its lease outlasts any stall of the machine. */
+  client(t, options = {}) {
+    const client = new Client({ servers: this.address, ttlMs: 120_000, ...options });
+    t.after(() => client.close());
+    return client;
+  }
+
+  /** Runs a command of the CLI, with the event loop blocked. */
+  cli(...args) {
+    return execFileSync(binary, [...args, "--server", this.address], { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+  }
+
+  async call(method, request) {
+    const response = await fetch(`http://${this.address}/holdfast.v1.LockService/${method}`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify(request),
+    });
+    const body = await response.json();
+    if (!response.ok && body.code !== "not_found") throw new Error(`${method}: ${body.message}`);
+    return body;
+  }
+
+  async lock(name) {
+    return { holders: [], waiters: 0, ...(await this.call("GetLock", { lock: name })).lock };
+  }
+
+  async sessions(label) {
+    const { sessions = [] } = await this.call("ListSessions", {});
+    return sessions.filter((session) => session.label === label);
+  }
+
+  async revoke(name, { now = false } = {}) {
+    const [{ grant }] = (await this.lock(name)).holders;
+    await this.call("RevokeGrant", { lock: name, grant, now, by: "ann" });
+  }
+
+  untilWaiters(name, count) {
+    return until(`${count} waiters on ${name}`, async () => (await this.lock(name)).waiters === count);
+  }
+
+  async untilFree(...names) {
+    for (const name of names) {
+      await until(`${name} to be free`, async () => {
+        const { holders, waiters } = await this.lock(name);
+        return holders.length + waiters === 0;
+      });
+    }
+  }
+}
