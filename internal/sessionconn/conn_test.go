@@ -43,7 +43,7 @@ func plainMessages() (*pb.SessionRequest, *pb.SessionResponse) {
 		{Id: 2, Body: &pb.ClientFrame_Release{Release: &pb.ReleaseRequest{Session: session, Grant: 7, Failed: true}}},
 	}}
 	return req, &pb.SessionResponse{Frames: []*pb.ServerFrame{
-		{Id: 1, Body: &pb.ServerFrame_Acquire{Acquire: &pb.AcquireResponse{Grant: &pb.Grant{Number: 7, Token: "token", TokenNumber: 7, Lock: "lock"}}}},
+		{Id: 1, Body: &pb.ServerFrame_Acquire{Acquire: &pb.AcquireResponse{Grant: &pb.Grant{Number: 7, Token: "token.lock", TokenNumber: 7, Lock: "lock"}}}},
 		{Id: 2, Body: &pb.ServerFrame_Release{Release: &pb.ReleaseResponse{}}},
 	}}
 }
@@ -133,7 +133,7 @@ func TestAllocationBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if allocs > 3 {
-		t.Errorf("%v allocations per acquire and release; want 3, one per string", allocs)
+	if allocs > 2 {
+		t.Errorf("%v allocations per acquire and release; want 2, for the name and the token", allocs)
 	}
 }

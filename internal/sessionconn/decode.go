@@ -133,7 +133,8 @@ func (f *serverFrame) decode(b fields) *pb.ServerFrame {
 	body := b.bytes(6)
 	if body != nil {
 		grant, g := body.bytes(1), &f.grant
-		g.Number, g.Token, g.TokenNumber, g.Lock = grant.uint(1), grant.string(2), grant.uint(3), grant.string(4)
+		g.Number, g.Token, g.TokenNumber = grant.uint(1), grant.string(2), grant.uint(3)
+		g.Lock = grant.suffix(4, g.Token)
 		if !grant.consumed() {
 			return nil
 		}
@@ -180,6 +181,18 @@ func (f *fields) bytes(field byte) fields {
 		}
 	}
 	return nil
+}
+
+// suffix is like string, but shares the memory of s if that ends with the field's value, as
+// a token usually does with the name of its lock.
+func (f *fields) suffix(field byte, s string) string {
+	rest := *f
+	v := rest.bytes(field)
+	if end := s[max(len(s)-len(v), 0):]; end == string(v) && utf8.Valid(v) {
+		*f = rest
+		return end
+	}
+	return f.string(field)
 }
 
 func (f *fields) string(field byte) string {

@@ -42,7 +42,8 @@ var allowedImports = map[string][]string{
 
 	"internal/client":              with(leaves, "fence", "driver"),
 	"internal/client/clientconfig": with(leaves, "server/tlsfiles"),
-	"internal/client/watchdog":     {"internal/planted"},
+	"internal/client/inflight":     nil,
+	"internal/client/watchdog":     {"internal/planted", "internal/client/inflight"},
 	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client"),
 	"internal/sessionconn":         {"wire"},
 

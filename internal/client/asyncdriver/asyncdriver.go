@@ -10,10 +10,14 @@ import (
 
 // Session starts the calls of a [driver.Session] without waiting for their results.
 // Its methods do not block.
+//
+// spare is nil, or an earlier call of the session whose receiver has been told the result
+// and that was never aborted. The engine may reuse its memory, so the caller must not use
+// it again.
 type Session interface {
-	StartAcquire(req driver.AcquireRequest, r Receiver) Call
-	StartRelease(req driver.ReleaseRequest, r Receiver) Call
-	StartKeepalive(r Receiver) Call
+	StartAcquire(req driver.AcquireRequest, r Receiver, spare Call) Call
+	StartRelease(req driver.ReleaseRequest, r Receiver, spare Call) Call
+	StartKeepalive(r Receiver, spare Call) Call
 	// Beat returns the timer of the sessions whose keepalives can share a message.
 	Beat() *Beat
 }

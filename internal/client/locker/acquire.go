@@ -183,7 +183,7 @@ type Gate interface {
 
 // arm arms the gates in order. It is bounded by ctx, the grant and the length of a lease.
 func (h *Handle) arm(ctx context.Context, gates []Gate) error {
-	armCtx, cancel := context.WithCancelCause(h.ctx)
+	armCtx, cancel := context.WithCancelCause(h.context())
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
 	lease := h.s.c.cfg.TTL - h.s.c.cfg.Margin

@@ -22,42 +22,46 @@ type engineCall struct {
 	s      *session
 	action watchdog.Action
 	w      *waiter // of an acquire
+	h      *Handle // of a release
 	began  watchdog.Instant
 
 	// Guarded by s.mu. One of async and cancel is set.
-	async   asyncdriver.Call
-	cancel  context.CancelFunc
-	aborted bool // given up before its time limit
+	async    asyncdriver.Call
+	cancel   context.CancelFunc
+	aborted  bool // given up before its time limit
+	reusable bool // asynchronous and never aborted: Done is the last that the engine calls
 }
 
 // start begins a call, on a goroutine of its own unless the engine needs none. s.mu
 // is held.
-func (s *session) start(a watchdog.Action) {
+func (s *session) start(a *watchdog.Action) {
 	if s.mu.killed {
 		return
 	}
-	c := &engineCall{s: s, action: a, began: s.mu.at}
-	s.mu.calls[a.Call] = c
+	c := s.mu.spareCalls.Get()
+	spare := c.async
+	*c = engineCall{s: s, action: *a, began: s.mu.at}
+	s.mu.calls.Put(uint64(a.Call), c)
 	ctx := context.Background()
 	switch a.Send {
 	case watchdog.CallKeepalive:
 		if s.c.keepalives.Add(1); s.async != nil {
-			c.async = s.async.StartKeepalive(c)
+			c.async, c.reusable = s.async.StartKeepalive(c, spare), true
 			return
 		}
 	case watchdog.CallAcquire:
-		if c.w = s.mu.waiters[a.Request]; s.async != nil {
-			c.async = s.async.StartAcquire(c.acquireRequest(), c)
+		if c.w = s.waiter(a.Request); s.async != nil {
+			c.async, c.reusable = s.async.StartAcquire(c.acquireRequest(), c, spare), true
 			return
 		}
-		ctx = c.w.values
+		ctx, c.w.irregular = context.WithoutCancel(c.w.values), true
 	case watchdog.CallRelease:
-		if s.async != nil {
-			c.async = s.async.StartRelease(c.releaseRequest(), c)
+		if c.h = s.mu.handles[a.Slot]; s.async != nil {
+			c.async, c.reusable = s.async.StartRelease(c.releaseRequest(), c, spare), true
 			return
 		}
-		if h := s.mu.handles[a.Grant]; h.values != nil {
-			ctx = context.WithoutCancel(h.values)
+		if c.h.releaseValues != nil {
+			ctx = context.WithoutCancel(c.h.releaseValues)
 		}
 	}
 	if s.async != nil {
@@ -77,6 +81,9 @@ func (c *engineCall) limited() bool { return c.action.Send != watchdog.CallAcqui
 
 // abort ends the call; its result is still settled. s.mu is held.
 func (c *engineCall) abort() {
+	if c.reusable = false; c.w != nil {
+		c.w.irregular = true
+	}
 	c.aborted = !c.limited() || c.s.mu.at < c.began+c.s.c.cfg.CallTimeout
 	switch {
 	case c.async == nil:
@@ -89,7 +96,7 @@ func (c *engineCall) abort() {
 }
 
 func (c *engineCall) acquireRequest() driver.AcquireRequest {
-	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.markQueued}
+	return driver.AcquireRequest{ID: driver.RequestID(c.action.Request), Lock: c.w.lock, Try: c.action.Try, Extension: c.w.extension, Queued: c.w.onQueued}
 }
 
 func (c *engineCall) releaseRequest() driver.ReleaseRequest {
@@ -203,36 +210,41 @@ func revocations(in []driver.Revocation) []watchdog.Revocation {
 func (s *session) settle(c *engineCall, r watchdog.Reply, o outcome, took time.Duration) {
 	a := &c.action
 	s.mu.Lock()
-	delete(s.mu.calls, a.Call)
+	s.mu.calls.Delete(uint64(a.Call))
 	switch a.Send {
 	case watchdog.CallKeepalive:
 		s.mu.keepaliveErr = callError(o.err)
 	case watchdog.CallAcquire:
-		if w := s.mu.waiters[a.Request]; w != nil {
-			w.lastErr = callError(o.err)
+		if w := s.waiter(a.Request); w != nil {
+			w.lastErr, w.irregular = callError(o.err), w.irregular || o.err != nil
 			if o.err != nil && !c.aborted {
 				w.failure.Store(new(w.lastErr))
 			}
 		}
 	case watchdog.CallRelease:
-		if h := s.mu.handles[a.Grant]; h != nil {
-			h.recordReleaseAttempt(callError(o.err), r.Verdict)
+		if !c.h.released {
+			c.h.recordReleaseAttempt(callError(o.err), r.Verdict)
 		}
 	case watchdog.CallEnd:
 		s.mu.endErr = callError(o.err)
 	}
 	if o.late {
-		s.perform(s.mu.machine.SettleLate(s.now(), *a, c.began, r), o)
+		s.perform(s.mu.machine.SettleLate(s.now(), *a, c.began, r), &o)
 	} else {
-		s.perform(s.mu.machine.Settle(s.now(), a.Call, r), o)
+		s.perform(s.mu.machine.Settle(s.now(), a.Call, r), &o)
 	}
-	if a.Send != watchdog.CallKeepalive || s.c.cfg.OnKeepalive == nil {
+	report := a.Send == watchdog.CallKeepalive && s.c.cfg.OnKeepalive != nil
+	if c.reusable {
+		c.w, c.h = nil, nil
+		s.mu.spareCalls.Put(c)
+	}
+	if !report {
 		s.mu.Unlock()
 		return
 	}
 	info := KeepaliveInfo{Err: o.err, Took: took, Failures: s.mu.machine.Failures(), Left: s.remaining()}
 	for _, h := range s.mu.handles {
-		if h.loss == nil && !h.releaseCalled {
+		if h != nil && h.loss == nil && !h.releaseCalled {
 			info.Locks = append(info.Locks, h.lock)
 		}
 	}

@@ -2,46 +2,45 @@ package locker
 
 import (
 	"context"
-	"runtime"
+	"time"
 )
 
 // LeaseContext is the context of a grant. It checks the clock on every use, so that no
 // work starts on a lease that expired while the machine was suspended.
-type LeaseContext struct {
-	context.Context
-	h *Handle
-}
+type LeaseContext struct{ h *Handle }
 
 // Bind makes c the context of the grant. It must be called once, before the handle is
 // shared. c should be a field of the object that the user holds: when that object is
 // garbage collected, the grant is abandoned, unless the request said UntilClose.
 func (h *Handle) Bind(c *LeaseContext) {
-	*c = LeaseContext{Context: h.ctx, h: h}
+	c.h = h
 	if !h.untilClose {
-		h.cleanup = runtime.AddCleanup(c, (*Handle).markDropped, h)
+		h.watch(c)
 	}
 }
 
-func (c *LeaseContext) check() {
-	c.h.s.mu.Lock()
-	defer c.h.s.mu.Unlock()
-	c.h.s.checkExpiry()
+// context checks the clock and returns a context that ends with the grant. It is made on
+// first use, because many grants never need it.
+func (h *Handle) context() context.Context {
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	h.s.checkExpiry()
+	if h.ctx == nil {
+		if h.ctx, h.cancel = context.WithCancelCause(context.WithoutCancel(h.values)); h.endCause != nil {
+			h.cancel(h.endCause)
+		}
+	}
+	return h.ctx
 }
+
+// Deadline implements [context.Context]. A lease that is renewed has none.
+func (c *LeaseContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // Done implements [context.Context].
-func (c *LeaseContext) Done() <-chan struct{} {
-	c.check()
-	return c.Context.Done()
-}
+func (c *LeaseContext) Done() <-chan struct{} { return c.h.context().Done() }
 
 // Err implements [context.Context].
-func (c *LeaseContext) Err() error {
-	c.check()
-	return c.Context.Err()
-}
+func (c *LeaseContext) Err() error { return c.h.context().Err() }
 
 // Value implements [context.Context].
-func (c *LeaseContext) Value(key any) any {
-	c.check()
-	return c.Context.Value(key)
-}
+func (c *LeaseContext) Value(key any) any { return c.h.context().Value(key) }

@@ -3,9 +3,54 @@ package locker
 import (
 	"fmt"
 	"os"
+	"runtime"
 
 	"holdfast/internal/client/watchdog"
 )
+
+// Registering a cleanup with the runtime is a large part of the cost of a short grant. So
+// a busy session registers those of its first grants after each tick at once, and the
+// others only if they are still held at the next tick or after maxUnwatched later ones.
+const (
+	watchedAtOnce = 16
+	maxUnwatched  = 256
+)
+
+// watch has the grant abandoned if c is garbage collected.
+func (h *Handle) watch(c *LeaseContext) {
+	s := h.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h.unwatchedContext = c
+	if s.mu.watched < watchedAtOnce {
+		s.mu.watched++
+		h.addCleanup()
+	} else if s.mu.unwatched.Add(&h.unwatchedLink, h); s.mu.unwatched.Len() > maxUnwatched {
+		s.mu.unwatched.First().addCleanup()
+	}
+}
+
+// watchAll is called at each tick. s.mu is held.
+func (s *session) watchAll() {
+	s.mu.watched = 0
+	for h := range s.mu.unwatched.All() {
+		h.addCleanup()
+	}
+}
+
+// addCleanup is called with s.mu held.
+func (h *Handle) addCleanup() {
+	c := h.unwatchedContext
+	h.unwatch()
+	h.cleanup = runtime.AddCleanup(c, (*Handle).markDropped, h)
+}
+
+// unwatch is called with s.mu held.
+func (h *Handle) unwatch() {
+	h.s.mu.unwatched.Remove(&h.unwatchedLink)
+	h.unwatchedContext = nil
+	h.cleanup.Stop()
+}
 
 // markDropped is called by the runtime when the grant's context is unreachable.
 func (h *Handle) markDropped() {
@@ -18,14 +63,14 @@ func (s *session) abandonDropped() {
 	lock, held := "", 0
 	for _, h := range s.mu.handles {
 		switch {
-		case !h.dropped.Swap(false) || h.releaseCalled || h.released:
+		case h == nil || !h.dropped.Swap(false) || h.releaseCalled || h.released:
 		case h.loss != nil:
 			h.releaseCalled = true
-			s.perform(s.mu.machine.Release(s.now(), h.id, true), outcome{})
+			s.perform(s.mu.machine.Release(s.now(), h.id, true), nil)
 		default:
 			lock, held = h.lock, held+1
 			s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
-			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped), outcome{})
+			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped), nil)
 		}
 	}
 	if held > 0 {

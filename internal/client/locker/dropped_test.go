@@ -36,6 +36,35 @@ func TestDiscardedGrants(t *testing.T) {
 	}
 }
 
+// A busy session defers the cleanups of most of its grants.
+func TestDiscardedGrantsOfABusySession(t *testing.T) {
+	t.Parallel()
+	const grants = 400
+	service := memlock.New(nil)
+	defer service.Close()
+	l, err := holdfast.NewFencedLocker(service.Driver(), &holdfast.Options{TTL: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close(t.Context())
+	var kept []*holdfast.Grant
+	for i := range grants {
+		g, err := l.Acquire(t.Context(), fmt.Sprint("lock", i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if i%2 == 0 {
+			kept = append(kept, g)
+		}
+	}
+	testwait.Until(t, "the losses", func() bool { runtime.GC(); return l.Stats().Losses >= grants/2 })
+	for _, g := range kept {
+		if err := g.Err(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 type writerFunc func([]byte)
 
 func (f writerFunc) Write(p []byte) (int, error) { f(p); return len(p), nil }

@@ -4,26 +4,25 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
 	"time"
 
-	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/client/inflight"
 	"holdfast/internal/client/watchdog"
 )
 
-// A Handle is the state behind a holdfast.Grant or Hold. It must not refer to either, or
-// to its [LeaseContext], so that the garbage collector can tell when the user drops them.
+// A Handle is the state behind a holdfast.Grant or Hold. It is never reused, because the
+// user may keep those after the release. Once its cleanup is registered it must not refer
+// to them, or to its [LeaseContext], so that the garbage collector can tell when the user
+// drops them.
 type Handle struct {
 	s           *session
 	id          string
 	lock        string
 	token       fence.Token
-	ctx         context.Context // ends with the grant
-	cancel      context.CancelCauseFunc
-	cleanup     runtime.Cleanup // calls markDropped; set by Bind
+	values      context.Context // of the acquire; its cancellation does not count
 	untilClose  bool
 	hasLiveness bool
 
@@ -35,29 +34,31 @@ type Handle struct {
 	// Guarded by s.mu.
 	releaseCalled bool
 	released      bool            // the service confirmed the release
-	ended         bool            // ctx is cancelled
+	endCause      error           // not nil once the grant is lost or Release is called
+	ctx           context.Context // made on first use; ends with endCause
+	cancel        context.CancelCauseFunc
 	contended     chan struct{}   // made on first use; closed when ended
 	loss          error           // from Errors.GrantLost
 	livenessErr   error           // the failure that ended the liveness checks
-	values        context.Context // of the first Release
+	releaseValues context.Context // of the first Release
 	releaseErr    error           // of the last attempt to release
 	checkDone     chan struct{}   // closed when the latest liveness check has returned
-	answered      chan struct{}   // closed when the release is confirmed or refused; nil unless awaited
-	onLoss        func(error)     // of the set that the grant belongs to, or nil
-}
+	waits         inflight.List[releaseWait]
+	onLoss        func(error) // of the set that the grant belongs to, or nil
 
-func newHandle(s *session, w *waiter, g driver.Grant) *Handle {
-	ctx, cancel := context.WithCancelCause(w.values)
-	return &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, ctx: ctx, cancel: cancel}
+	// Also guarded by s.mu; see [Handle.watch].
+	cleanup          runtime.Cleanup // calls markDropped
+	unwatchedContext *LeaseContext   // nil once cleanup is set
+	unwatchedLink    inflight.Link[Handle]
 }
 
 func (h *Handle) wrap(op string, kind, err error) error {
 	return h.s.c.cfg.Errors.CallFailed(op, h.lock, kind, err)
 }
 
-// lose, contend, confirm and recordReleaseAttempt are called with s.mu held.
+// lose, contend and end are called with s.mu held.
 
-func (h *Handle) lose(a watchdog.Action, err error) {
+func (h *Handle) lose(a *watchdog.Action, err error) {
 	err = cmp.Or(h.livenessErr, err)
 	h.loss = h.s.c.cfg.Errors.GrantLost(h.lock, a.Cause, a.By, err)
 	h.s.c.losses.Add(1)
@@ -75,38 +76,21 @@ func (h *Handle) contend() {
 	}
 }
 
-// confirm is called once, when the service has confirmed the release.
-func (h *Handle) confirm() {
-	h.released = true
-	delete(h.s.mu.handles, h.id)
-	h.wakeReleases()
-}
-
-func (h *Handle) recordReleaseAttempt(err error, v watchdog.Verdict) {
-	h.releaseErr = err
-	if v == watchdog.Refused {
-		h.wakeReleases()
-	}
-}
-
-func (h *Handle) wakeReleases() {
-	if h.answered != nil {
-		close(h.answered)
-		h.answered = nil
-	}
-}
-
 func (h *Handle) end(cause error) {
-	h.cancel(cause)
-	if !h.ended && h.contended != nil {
+	if h.endCause != nil {
+		return
+	}
+	if h.endCause = cause; h.cancel != nil {
+		h.cancel(cause)
+	}
+	if h.contended != nil {
 		close(h.contended)
 	}
-	h.ended = true
 }
 
 func (h *Handle) contendedLocked() chan struct{} {
 	if h.contended == nil {
-		if h.contended = make(chan struct{}, 1); h.ended {
+		if h.contended = make(chan struct{}, 1); h.endCause != nil {
 			close(h.contended)
 		}
 	}
@@ -174,64 +158,6 @@ func (h *Handle) Remaining() time.Duration {
 		return 0
 	}
 	return left
-}
-
-// Release releases the grant and waits a bounded time for the confirmation. It uses only
-// the values of ctx. failed reports that the guarded work failed.
-func (h *Handle) Release(ctx context.Context, failed bool) error {
-	if h.hasLiveness {
-		defer h.awaitCheck()
-	}
-	s := h.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	h.requestRelease(ctx, failed)
-	answered := h.released || s.mu.machine.Finished() || h.awaitAnswer()
-	switch {
-	case h.released || s.mu.machine.Finished():
-		return nil
-	case answered:
-		return h.wrap("release", kindOf(h.releaseErr), h.releaseErr)
-	}
-	return h.wrap("release", ErrReleasePending, cmp.Or(h.releaseErr, errNoAnswer))
-}
-
-// awaitAnswer reports whether the release was answered in time. s.mu is held, and
-// unlocked during the wait.
-func (h *Handle) awaitAnswer() (ok bool) {
-	s := h.s
-	if h.answered == nil {
-		h.answered = make(chan struct{})
-	}
-	answered := h.answered
-	var timer *time.Timer
-	if n := len(s.mu.idleTimers) - 1; n >= 0 {
-		timer, s.mu.idleTimers = s.mu.idleTimers[n], s.mu.idleTimers[:n]
-	} else {
-		timer = time.NewTimer(maxReleaseWait)
-	}
-	s.mu.Unlock()
-	h.cleanup.Stop()
-	timer.Reset(s.c.releaseTimeout())
-	select {
-	case <-answered:
-		ok = true
-	case <-timer.C:
-	}
-	timer.Stop()
-	s.mu.Lock()
-	s.mu.idleTimers = append(s.mu.idleTimers, timer)
-	return ok
-}
-
-// requestRelease starts the release, or retries it at once. s.mu is held.
-func (h *Handle) requestRelease(ctx context.Context, failed bool) {
-	now := watchdog.Moment{At: h.s.checkExpiry(), Jitter: uint16(rand.Uint32())}
-	if !h.releaseCalled {
-		h.releaseCalled, h.values = true, ctx
-		h.end(ErrReleased)
-	}
-	h.s.perform(h.s.mu.machine.Release(now, h.id, failed), outcome{})
 }
 
 // Run calls fn with a context that ends with ctx or with lease, the grant's context. It

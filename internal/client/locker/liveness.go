@@ -18,11 +18,11 @@ type Liveness struct {
 func (h *Handle) monitorLiveness(l Liveness) {
 	ticker := time.NewTicker(l.Every)
 	defer ticker.Stop()
-	results := make(chan error, 1)
+	ctx, results := h.context(), make(chan error, 1)
 	running, failed := false, 0
 	for {
 		select {
-		case <-h.ctx.Done():
+		case <-ctx.Done():
 			return
 		case err := <-results:
 			running = false
@@ -51,7 +51,7 @@ func (h *Handle) monitorLiveness(l Liveness) {
 			ended := h.beginCheck()
 			go func() {
 				defer close(ended)
-				if h.ctx.Err() != nil {
+				if ctx.Err() != nil {
 					return // the grant ended at the same moment as the tick
 				}
 				results <- l.Check()
@@ -93,5 +93,5 @@ func (h *Handle) fail(err error) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.livenessErr = err
-	h.s.perform(h.s.mu.machine.Fail(h.s.now(), h.id, watchdog.Liveness), outcome{})
+	h.s.perform(h.s.mu.machine.Fail(h.s.now(), h.id, watchdog.Liveness), nil)
 }

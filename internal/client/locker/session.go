@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/inflight"
 	"holdfast/internal/client/watchdog"
 )
 
@@ -26,9 +27,9 @@ type session struct {
 	mu struct {
 		sync.Mutex
 		machine *watchdog.Machine
-		calls   map[watchdog.CallID]*engineCall
-		waiters map[watchdog.Request]*waiter
-		handles map[string]*Handle // by grant ID
+		calls   inflight.Table[*engineCall] // by call ID
+		waiters []*waiter                   // by lane; nil where there is none
+		handles []*Handle                   // by slot; likewise
 		killed  bool
 
 		clock   func() time.Duration
@@ -36,7 +37,15 @@ type session struct {
 		reading watchdog.Instant // the reading of clock at that time
 
 		timer
-		idleTimers []*time.Timer // stopped, for reuse by releases
+		releaseWaits
+
+		// A record is reused only if the engine answered its first attempt in the ordinary
+		// way, so that no later answer can refer to it.
+		spareCalls   inflight.Spares[engineCall]
+		spareWaiters inflight.Spares[waiter]
+
+		watched   int                   // grants whose cleanup was registered at once since the last tick
+		unwatched inflight.List[Handle] // grants whose cleanup is yet to be registered
 
 		keepaliveErr error // of the last keepalive
 		endErr       error // of the last attempt to end the session
@@ -56,9 +65,6 @@ func newSession(c *Client, ds driver.Session, sent watchdog.Instant) *session {
 	if s.mu.clock = c.cfg.Clock; c.defaultClock {
 		s.mu.clock = (&coarseClock{source: c.cfg.Clock}).read
 	}
-	s.mu.calls = make(map[watchdog.CallID]*engineCall)
-	s.mu.waiters = make(map[watchdog.Request]*waiter)
-	s.mu.handles = make(map[string]*Handle)
 	if p, ok := ds.(driver.Prompter); ok {
 		p.OnNewLeader(func() { s.input((*watchdog.Machine).Hurry) })
 	}
@@ -79,7 +85,7 @@ func (s *session) now() watchdog.Moment {
 func (s *session) input(in func(*watchdog.Machine, watchdog.Moment) []watchdog.Action) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.perform(in(s.mu.machine, s.now()), outcome{})
+	s.perform(in(s.mu.machine, s.now()), nil)
 }
 
 func (s *session) close() { s.input((*watchdog.Machine).Close) }
@@ -89,7 +95,7 @@ func (s *session) close() { s.input((*watchdog.Machine).Close) }
 func (s *session) checkExpiry() watchdog.Instant {
 	now := s.now()
 	if _, over := s.mu.machine.Over(); !over && now.At >= s.mu.machine.Deadline() {
-		s.perform(s.mu.machine.Tick(now), outcome{})
+		s.perform(s.mu.machine.Tick(now), nil)
 	}
 	return now.At
 }
@@ -104,18 +110,18 @@ func (s *session) remaining() time.Duration {
 }
 
 // perform carries out the machine's actions. s.mu is held. o is the outcome of the call
-// that caused them, if any.
-func (s *session) perform(acts []watchdog.Action, o outcome) {
-	for _, a := range acts {
-		switch a.Kind {
+// that caused them, or nil.
+func (s *session) perform(acts []watchdog.Action, o *outcome) {
+	for i := range acts {
+		switch a := &acts[i]; a.Kind {
 		case watchdog.Send:
 			s.start(a)
 		case watchdog.Abort:
-			if c := s.mu.calls[a.Call]; c != nil {
+			if c, ok := s.mu.calls.Get(uint64(a.Call)); ok {
 				c.abort()
 			}
 		case watchdog.Granted:
-			s.grant(a.Request, o.grant)
+			s.grant(a, &o.grant)
 		case watchdog.Declined:
 			s.failWaiter(a.Request, kindOf(o.err), o.err)
 		case watchdog.GaveUp:
@@ -123,24 +129,31 @@ func (s *session) perform(acts []watchdog.Action, o outcome) {
 		case watchdog.Settled:
 			s.settled(a.Request)
 		case watchdog.GrantLost:
-			s.mu.handles[a.Grant].lose(a, s.lossError(a.Cause))
+			s.mu.handles[a.Slot].lose(a, s.lossError(a.Cause))
 		case watchdog.GrantContended:
-			s.mu.handles[a.Grant].contend()
+			s.mu.handles[a.Slot].contend()
 		case watchdog.GrantReleased:
-			s.mu.handles[a.Grant].confirm()
+			s.mu.handles[a.Slot].confirm()
+			s.mu.handles[a.Slot] = nil
 		case watchdog.SessionOver:
 			s.failAllWaiters(a.Cause)
 		case watchdog.Finished:
 			close(s.finished)
-			for _, h := range s.mu.handles {
-				h.wakeReleases()
-			}
+			s.endWaits()
 			s.c.remove(s)
 		}
 	}
 	s.mu.machine.Recycle(acts)
 	s.schedule()
 	s.flushLogs()
+}
+
+// setAt stores a record at an index, and lengthens the slice if necessary.
+func setAt[T any](records *[]*T, i int, record *T) {
+	for len(*records) <= i {
+		*records = append(*records, nil)
+	}
+	(*records)[i] = record
 }
 
 // warn queues a warning for flushLogs. s.mu is held. Logging is asynchronous, because a
@@ -186,7 +199,7 @@ func (s *session) kill() error {
 		return nil
 	}
 	s.mu.killed = true
-	for _, c := range s.mu.calls {
+	for _, c := range s.mu.calls.Values() {
 		c.abort()
 	}
 	s.schedule()

@@ -47,13 +47,14 @@ func (s *session) tick() {
 
 func (s *session) tickLocked() {
 	s.mu.tickSet = false
+	s.watchAll()
 	if s.hasDropped.Swap(false) {
 		s.abandonDropped()
 	}
 	if now := s.now(); s.keepaliveDueBeforeNextBeat(now.At) {
-		s.perform(s.mu.machine.Hurry(now), outcome{})
+		s.perform(s.mu.machine.Hurry(now), nil)
 	} else {
-		s.perform(s.mu.machine.Tick(now), outcome{})
+		s.perform(s.mu.machine.Tick(now), nil)
 	}
 }
 

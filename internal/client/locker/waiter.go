@@ -17,13 +17,16 @@ type waiter struct {
 	lock         string
 	extension    driver.Extension
 	notifyQueued chan<- struct{} // may be nil
-	values       context.Context // the caller's context without its cancellation
+	values       context.Context // the caller's context; its cancellation does not count
 	begun        watchdog.Instant
 	try          bool
 	queued       atomic.Bool           // the service has reported the request as queued
 	failure      atomic.Pointer[error] // of the last failed attempt since that report
 
-	done        chan struct{} // closed with the result: either h or err is set
+	onQueued  func() // markQueued
+	irregular bool   // the engine may still use onQueued after the result, so w is not reused
+
+	done        chan struct{} // receives a value with the result: either h or err is set
 	settled     chan struct{} // made when abandoned; closed when nothing is held or queued
 	h           *Handle
 	kind        error // the sentinel for err, or nil
@@ -45,6 +48,13 @@ func (w *waiter) markQueued() {
 	}
 }
 
+func (w *waiter) wake() {
+	select {
+	case w.done <- struct{}{}:
+	default:
+	}
+}
+
 func (w *waiter) settle() {
 	if w.settled != nil {
 		close(w.settled)
@@ -53,17 +63,21 @@ func (w *waiter) settle() {
 
 // begin starts an acquire.
 func (s *session) begin(ctx context.Context, req *Request) (*waiter, error) {
-	w := &waiter{lock: req.Lock, extension: req.Extension, notifyQueued: req.Queued, values: context.WithoutCancel(ctx), try: req.Try, done: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	w := s.mu.spareWaiters.Get()
+	if w.done == nil {
+		w.done, w.onQueued = make(chan struct{}, 1), w.markQueued
+	}
+	w.lock, w.extension, w.notifyQueued, w.values, w.try = req.Lock, req.Extension, req.Queued, ctx, req.Try
 	now := s.now()
 	w.begun = now.At
 	id, acts, err := s.mu.machine.Begin(now, req.Try)
 	if err == nil {
 		w.id = id
-		s.mu.waiters[id] = w
+		setAt(&s.mu.waiters, int(id.Lane), w)
 	}
-	s.perform(acts, outcome{})
+	s.perform(acts, nil)
 	if errors.Is(err, watchdog.ErrOver) {
 		s.c.retire(s)
 		err = errSessionOver
@@ -89,7 +103,38 @@ func (s *session) await(ctx context.Context, w *waiter) (*Handle, error) {
 		w.kind, err = interrupted(ctx, s.obstacle(w, true))
 		return nil, err
 	}
-	return w.h, w.err
+	h, err := w.h, w.err
+	if h != nil {
+		s.recycle(w)
+	}
+	return h, err
+}
+
+// recycle offers a waiter for reuse after its caller has taken the grant from done.
+func (s *session) recycle(w *waiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !w.irregular {
+		*w = waiter{done: w.done, onQueued: w.onQueued}
+		s.mu.spareWaiters.Put(w)
+	}
+}
+
+// waiter returns the waiter of a request, or nil if it has none left. s.mu is held.
+func (s *session) waiter(id watchdog.Request) *waiter {
+	if w := s.mu.waiters[id.Lane]; w != nil && w.id == id {
+		return w
+	}
+	return nil
+}
+
+// takeWaiter removes and returns the waiter of a request, if it has one. s.mu is held.
+func (s *session) takeWaiter(id watchdog.Request) *waiter {
+	w := s.waiter(id)
+	if w != nil {
+		s.mu.waiters[id.Lane] = nil
+	}
+	return w
 }
 
 // obstacle returns what kept an abandoned request from being granted. responsive
@@ -111,14 +156,14 @@ func (s *session) obstacle(w *waiter, responsive bool) error {
 func (s *session) abandon(w *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.waiters[w.id] == w {
+	if w.irregular = true; s.waiter(w.id) == w {
 		w.settled = make(chan struct{})
 	}
 	if w.h != nil || w.err != nil {
 		return
 	}
 	w.err = context.Canceled // so that no result is delivered
-	s.perform(s.mu.machine.Abandon(s.now(), w.id), outcome{})
+	s.perform(s.mu.machine.Abandon(s.now(), w.id), nil)
 }
 
 // awaitSettled waits briefly for the service to confirm a cancellation, and reports
@@ -139,23 +184,20 @@ func (s *session) awaitSettled(w *waiter) bool {
 }
 
 // grant completes a waiter with a new handle. s.mu is held.
-func (s *session) grant(id watchdog.Request, g driver.Grant) {
-	w := s.mu.waiters[id]
-	delete(s.mu.waiters, id)
-	h := newHandle(s, w, g)
-	s.mu.handles[g.ID] = h
-	w.h = h
-	close(w.done)
+func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
+	w := s.takeWaiter(a.Request)
+	w.h = &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, values: w.values}
+	setAt(&s.mu.handles, a.Slot, w.h)
+	w.wake()
 	w.settle()
 }
 
 // failWaiter completes a waiter with an error. s.mu is held.
 func (s *session) failWaiter(id watchdog.Request, kind, err error) {
-	w := s.mu.waiters[id]
-	delete(s.mu.waiters, id)
+	w := s.takeWaiter(id)
 	if w != nil && w.h == nil && w.err == nil {
 		w.kind, w.err = kind, err
-		close(w.done)
+		w.wake()
 		w.settle()
 	}
 }
@@ -163,7 +205,7 @@ func (s *session) failWaiter(id watchdog.Request, kind, err error) {
 // giveUp fails a waiter because the service has not responded for a whole TTL. The waiter
 // stays registered until its request is settled. s.mu is held.
 func (s *session) giveUp(id watchdog.Request) {
-	w := s.mu.waiters[id]
+	w := s.waiter(id)
 	if w == nil || w.err != nil {
 		return
 	}
@@ -174,12 +216,11 @@ func (s *session) giveUp(id watchdog.Request) {
 	if w.err == nil {
 		w.err = errors.New("no answer")
 	}
-	close(w.done)
+	w.wake()
 }
 
 func (s *session) settled(id watchdog.Request) {
-	if w := s.mu.waiters[id]; w != nil {
-		delete(s.mu.waiters, id)
+	if w := s.takeWaiter(id); w != nil {
 		w.settle()
 	}
 }
@@ -188,7 +229,11 @@ func (s *session) settled(id watchdog.Request) {
 // grant separately. s.mu is held.
 func (s *session) failAllWaiters(cause watchdog.Cause) {
 	s.c.retire(s)
-	for id, w := range s.mu.waiters {
+	for _, w := range s.mu.waiters {
+		if w == nil {
+			continue
+		}
+		id := w.id
 		if w.err != nil || w.h != nil { // given up or abandoned before
 			s.settled(id)
 			continue

@@ -87,9 +87,11 @@ type Action struct {
 	Request Request
 	Try     bool // CallAcquire
 	Grant   string
-	Failed  bool // CallRelease: the guarded work failed
-	Cause   Cause
-	By      string
+	// Slot is a small number that stands for Grant from Granted until GrantReleased.
+	Slot   int
+	Failed bool // CallRelease: the guarded work failed
+	Cause  Cause
+	By     string
 }
 
 // call is a call in flight.
@@ -105,6 +107,6 @@ type call struct {
 func (m *Machine) send(now Moment, a Action, acts []Action) (CallID, []Action) {
 	m.lastCall++
 	a.Kind, a.Call = Send, m.lastCall
-	m.calls[a.Call] = call{id: a.Call, kind: a.Send, sent: now.At, request: a.Request, grant: a.Grant}
+	m.calls.Put(uint64(a.Call), call{id: a.Call, kind: a.Send, sent: now.At, request: a.Request, grant: a.Grant})
 	return a.Call, append(acts, a)
 }

@@ -5,7 +5,7 @@
 // starts no goroutine and draws no random number, so package locker runs it
 // on a real clock, and an explorer or a simulator on an invented one.
 //
-// It imports nothing of ours. Start reading at [Machine] and its numbered
+// Start reading at [Machine] and its numbered
 // promises, then at [Machine.Tick]; the rules it follows are B5, B6, B10, C1,
 // C2 and C3.
 package watchdog

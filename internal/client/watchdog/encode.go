@@ -1,10 +1,6 @@
 package watchdog
 
-import (
-	"encoding/binary"
-	"maps"
-	"slices"
-)
+import "encoding/binary"
 
 // AppendState appends an encoding of all that decides what the machine will
 // do, except its settings: two machines with equal settings and equal
@@ -23,10 +19,9 @@ func (m *Machine) AppendState(b []byte) []byte {
 	for i := range m.grants {
 		e.grant(&m.grants[i], m.contended(&m.grants[i]))
 	}
-	e.uint(uint64(len(m.calls)))
-	for _, id := range slices.Sorted(maps.Keys(m.calls)) {
-		c := m.calls[id]
-		e.uint(uint64(id), uint64(c.kind), uint64(c.request.Lane), c.request.N)
+	e.uint(uint64(m.calls.Len()))
+	for _, c := range m.calls.Values() {
+		e.uint(uint64(c.id), uint64(c.kind), uint64(c.request.Lane), c.request.N)
 		e.int(c.sent)
 		e.text(c.grant)
 	}

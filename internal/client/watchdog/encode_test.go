@@ -15,7 +15,7 @@ func busyMachine() *Machine {
 	m.lanes = []lane{{n: 3}, {n: 2, busy: true, request: request{id: Request{Lane: 1, N: 2}, retryAt: 5}}}
 	m.grants = []grant{{}, {known: true, id: "g", contended: 4}}
 	m.slots = map[string]int{"g": 1}
-	m.calls = map[CallID]call{7: {id: 7, kind: CallRelease, sent: 3, request: Request{1, 1}, grant: "g"}}
+	m.calls.Put(7, call{id: 7, kind: CallRelease, sent: 3, request: Request{1, 1}, grant: "g"})
 	m.told = 4
 	m.early = []Revocation{{Grant: "h", Cause: Revoked, By: "x"}}
 	return m
@@ -26,7 +26,7 @@ func busyMachine() *Machine {
 func TestEncodingHoldsTheWholeState(t *testing.T) {
 	derived := []string{"spare", // from the rest, or from where it stands
 		"set", "freeLanes", "dueRequests", "freeSlots", "dueGrants", "slots", "needing", "out", "unowned", "deferred",
-		"lanes.request.id.Lane", "lanes.request.id.N", "calls.id",
+		"lanes.request.id.Lane", "lanes.request.id.N", "calls.len", "calls.overflow", "calls.slots.id",
 	}
 	m := busyMachine()
 	before := m.AppendState(nil)
@@ -54,22 +54,6 @@ func TestEncodingHoldsTheWholeState(t *testing.T) {
 			return
 		case reflect.Slice:
 			walk(path, v.Index(v.Len()-1))
-			return
-		case reflect.Map: // of calls
-			c := m.calls[7]
-			inner := reflect.ValueOf(&c).Elem()
-			for i := range inner.NumField() {
-				f := inner.Field(i)
-				keep := c
-				at := reflect.NewAt(f.Type(), unsafe.Pointer(f.UnsafeAddr())).Elem()
-				bump(at)
-				m.calls[7] = c
-				if at := path + "." + inner.Type().Field(i).Name; bytes.Equal(before, m.AppendState(nil)) && !slices.Contains(derived, at) {
-					t.Errorf("%s is not in the encoding", at)
-				}
-				c = keep
-			}
-			m.calls[7] = c
 			return
 		}
 		bump(v)

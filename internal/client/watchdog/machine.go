@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/client/inflight"
 	"holdfast/internal/planted"
 )
 
@@ -80,7 +81,7 @@ type Machine struct {
 	unowned     int            // those of them with a release in flight; see maxUnowned
 	deferred    agenda         // slots whose release is due and waits for its turn, all at 0
 
-	calls    map[CallID]call // in flight, given-up ones too
+	calls    inflight.Table[call] // in flight, given-up ones too
 	lastCall CallID
 	spare    []Action // see Recycle
 
@@ -152,7 +153,7 @@ type pulse struct {
 func New(set Settings, sent Instant) *Machine {
 	return &Machine{
 		set: set, good: sent, pulse: pulse{next: sent + set.Interval}, // idle from its first input on
-		slots: make(map[string]int), calls: make(map[CallID]call),
+		slots: make(map[string]int),
 	}
 }
 
@@ -162,7 +163,7 @@ func (m *Machine) Clone() *Machine {
 	c.lanes, c.freeLanes, c.dueRequests = slices.Clone(m.lanes), m.freeLanes.clone(), m.dueRequests.clone()
 	c.grants, c.freeSlots, c.dueGrants = slices.Clone(m.grants), m.freeSlots.clone(), m.dueGrants.clone()
 	c.deferred = m.deferred.clone()
-	c.slots, c.calls = maps.Clone(m.slots), maps.Clone(m.calls)
+	c.slots, c.calls = maps.Clone(m.slots), m.calls.Clone()
 	c.early, c.spare = slices.Clone(m.early), nil
 	return &c
 }
@@ -313,14 +314,14 @@ func (m *Machine) Tick(now Moment) []Action {
 // also for one that was given up. Calls that are not known are ignored.
 func (m *Machine) Settle(now Moment, id CallID, r Reply) []Action {
 	acts := m.buffer()
-	if !planted.On("B10-late-answer-revives") || m.calls[id].kind != CallKeepalive || r.Verdict != Done {
+	c, known := m.calls.Get(uint64(id))
+	if !planted.On("B10-late-answer-revives") || c.kind != CallKeepalive || r.Verdict != Done {
 		acts = m.expire(now, acts)
 	}
-	c, known := m.calls[id]
 	if !known {
 		return m.turn(now, acts)
 	}
-	delete(m.calls, id)
+	m.calls.Delete(uint64(id))
 	return m.turn(now, m.settle(now, c, r, acts))
 }
 

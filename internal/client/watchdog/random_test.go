@@ -30,6 +30,7 @@ type witness struct {
 	known    map[string]bool // granted, and not confirmed as released
 	asked    map[string]bool
 	failed   map[string]bool
+	slots    map[int]string // the latest grant of each
 	over     bool
 	finished bool
 	answered bool // by a yes, or by the end of the session, just now
@@ -44,7 +45,7 @@ func newWitness(t *rapid.T) *witness {
 		t.Fatal(err)
 	}
 	return &witness{
-		t: t, m: New(s, 0), set: s,
+		t: t, m: New(s, 0), set: s, slots: map[int]string{},
 		sent: map[CallID]Action{}, sentAt: map[CallID]Instant{},
 		open: map[Request]bool{}, given: map[Request]bool{}, lastN: map[uint32]uint64{}, cancels: map[Request]bool{},
 		held: map[string]bool{}, lost: map[string]bool{}, known: map[string]bool{}, asked: map[string]bool{}, failed: map[string]bool{},
@@ -63,10 +64,14 @@ func (w *witness) see(acts []Action) {
 		if w.finished {
 			w.t.Fatalf("%s after finished", describe(a))
 		}
+		if a.Grant != "" && (a.Kind == Granted && w.known[w.slots[a.Slot]] || a.Kind != Granted && w.slots[a.Slot] != a.Grant) {
+			w.t.Fatalf("%s: slot %d is that of grant %s", describe(a), a.Slot, w.slots[a.Slot])
+		}
 		switch a.Kind {
 		case Send:
 			w.seeSend(a)
 		case Granted:
+			w.slots[a.Slot] = a.Grant
 			w.final(a)
 			w.held[a.Grant], w.known[a.Grant] = true, true
 		case Declined:

@@ -96,7 +96,7 @@ func (m *Machine) contend(by CallID, ids []string, acts []Action) []Action {
 		}
 		g := &m.grants[i]
 		if !m.contended(g) && g.contended != by && g.lost == 0 && !g.asked {
-			acts = append(acts, Action{Kind: GrantContended, Grant: g.id})
+			acts = append(acts, Action{Kind: GrantContended, Grant: g.id, Slot: i})
 		}
 		g.contended = by // nothing is due or counted by it
 	}
@@ -127,7 +127,7 @@ func (m *Machine) settleAcquire(now Moment, c call, r Reply, acts []Action) []Ac
 	case Done:
 		m.drop(i)
 		slot := m.add(r.Grant)
-		acts = append(acts, Action{Kind: Granted, Request: c.request, Grant: r.Grant})
+		acts = append(acts, Action{Kind: Granted, Request: c.request, Grant: r.Grant, Slot: slot})
 		first, _ := slices.BinarySearchFunc(m.early, r.Grant, func(rev Revocation, id string) int { return strings.Compare(rev.Grant, id) })
 		for _, rev := range m.early[first:] {
 			if rev.Grant != r.Grant {
@@ -185,7 +185,7 @@ func (m *Machine) settleRelease(now Moment, c call, r Reply, acts []Action) []Ac
 	switch {
 	case r.Verdict == Done || r.Verdict == Retry && planted.On("C3-release-not-repeated"):
 		m.forget(i)
-		return append(acts, Action{Kind: GrantReleased, Grant: c.grant})
+		return append(acts, Action{Kind: GrantReleased, Grant: c.grant, Slot: i})
 	case m.grants[i].call != c.id:
 		// a newer attempt is under way
 	case r.Verdict == Refused:
@@ -226,5 +226,5 @@ func (m *Machine) lose(at Instant, slot int, cause Cause, by string, acts []Acti
 		g.lost, g.lostAt = cause, at
 		g.lingers = cause == Revoked || cause == MaxHold
 	})
-	return append(acts, Action{Kind: GrantLost, Grant: m.grants[slot].id, Cause: cause, By: by})
+	return append(acts, Action{Kind: GrantLost, Grant: m.grants[slot].id, Slot: slot, Cause: cause, By: by})
 }

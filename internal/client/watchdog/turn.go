@@ -1,10 +1,6 @@
 package watchdog
 
-import (
-	"maps"
-	"slices"
-	"time"
-)
+import "time"
 
 // expire applies promise 2. It comes before anything else of an input.
 func (m *Machine) expire(now Moment, acts []Action) []Action {
@@ -23,8 +19,8 @@ func (m *Machine) expire(now Moment, acts []Action) []Action {
 // out, so that guarded work has the margin to stop in.
 func (m *Machine) finish(at Instant, cause Cause, acts []Action) []Action {
 	m.over, m.cause, m.overAt = true, cause, at
-	for _, id := range slices.Sorted(maps.Keys(m.calls)) {
-		acts = append(acts, Action{Kind: Abort, Call: id})
+	for _, c := range m.calls.Values() {
+		acts = append(acts, Action{Kind: Abort, Call: c.id})
 	}
 	for i, g := range m.grants {
 		if g.known && g.lost == 0 && !g.asked {
@@ -51,7 +47,7 @@ func (m *Machine) finish(at Instant, cause Cause, acts []Action) []Action {
 func (m *Machine) done(confirmed bool, acts []Action) []Action {
 	for i, g := range m.grants {
 		if g.asked && confirmed {
-			acts = append(acts, Action{Kind: GrantReleased, Grant: g.id})
+			acts = append(acts, Action{Kind: GrantReleased, Grant: g.id, Slot: i})
 		}
 		if g.known {
 			m.forget(i)
@@ -180,7 +176,7 @@ func (m *Machine) turnGrant(now Moment, slot int, acts []Action) []Action {
 		m.dueGrants.remove(slot)
 		m.deferred.set(slot, 0)
 	case g.release:
-		a := Action{Send: CallRelease, Grant: g.id, Failed: g.failed}
+		a := Action{Send: CallRelease, Grant: g.id, Slot: slot, Failed: g.failed}
 		m.changeGrant(slot, func(g *grant) {
 			g.callAt = now.At
 			g.call, acts = m.send(now, a, acts)

@@ -20,79 +20,71 @@ type Extension interface {
 
 // StartAcquire implements [asyncdriver.Session]. A place in the queue outlives the
 // stream, because each new one sends the request under the same ID.
-func (s *Session) StartAcquire(req driver.AcquireRequest, r asyncdriver.Receiver) asyncdriver.Call {
-	c, err := s.newAcquire(req)
-	c.start(r, err)
+func (s *Session) StartAcquire(req driver.AcquireRequest, r asyncdriver.Receiver, spare asyncdriver.Call) asyncdriver.Call {
+	c := s.reuseCall(spare, callAcquire)
+	c.start(r, c.setAcquire(req))
 	return c
 }
 
 // StartRelease implements [asyncdriver.Session].
-func (s *Session) StartRelease(req driver.ReleaseRequest, r asyncdriver.Receiver) asyncdriver.Call {
-	c, err := s.newRelease(req)
-	c.start(r, err)
+func (s *Session) StartRelease(req driver.ReleaseRequest, r asyncdriver.Receiver, spare asyncdriver.Call) asyncdriver.Call {
+	c := s.reuseCall(spare, callRelease)
+	c.start(r, c.setRelease(req))
 	return c
 }
 
 // Acquire implements [driver.Session].
 func (s *Session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	c, err := s.newAcquire(req)
-	out := c.wait(ctx, err)
+	c := s.newCall(callAcquire)
+	out := c.wait(ctx, c.setAcquire(req))
 	return out.grant, out.failure()
 }
 
 // Release implements [driver.Session].
 func (s *Session) Release(ctx context.Context, req driver.ReleaseRequest) error {
-	c, err := s.newRelease(req)
-	return c.wait(ctx, err).failure()
+	c := s.newCall(callRelease)
+	return c.wait(ctx, c.setRelease(req)).failure()
 }
 
-// newAcquire returns a call, and the error that it must fail with if it is invalid.
-func (s *Session) newAcquire(req driver.AcquireRequest) (*call, *driver.Error) {
-	var m struct { // one allocation
-		body    holdfastv1.ClientFrame_Acquire
-		request holdfastv1.AcquireRequest
-		id      holdfastv1.RequestID
-	}
-	m.id.Lane, m.id.N = req.ID.Lane, req.ID.N
-	m.request.Session, m.request.Request, m.request.Lock, m.request.WaitForever = s.streamRef, &m.id, req.Lock, !req.Try
-	c := s.newCall(callAcquire)
-	c.id, c.queued = req.ID, req.Queued
-	c.frame.Body, m.body.Acquire = &m.body, &m.request
+// setAcquire stores the request, and returns the error that c must fail with if it is invalid.
+func (c *call) setAcquire(req driver.AcquireRequest) *driver.Error {
+	c.id, c.lock, c.try, c.queued = req.ID, req.Lock, req.Try, req.Queued
 	switch x := req.Extension.(type) {
 	case nil:
 	case Extension:
-		x.Apply(&m.request)
+		f := new(outFrame)
+		f.fill(c)
+		x.Apply(&f.acquire)
+		c.frame = &f.frame
 	default:
-		return c, &driver.Error{
+		return &driver.Error{
 			Kind: driver.Invalid, Outcome: driver.No,
 			Msg: fmt.Sprintf("options of engine %q were given to engine %q: use this client's own Acquire", x.Engine(), EngineName),
 		}
 	}
-	return c, nil
+	return nil
 }
 
-// newRelease is like newAcquire.
-func (s *Session) newRelease(req driver.ReleaseRequest) (*call, *driver.Error) {
-	c := s.newCall(callRelease)
-	c.grantID = req.Grant
+// setRelease is like setAcquire.
+func (c *call) setRelease(req driver.ReleaseRequest) *driver.Error {
 	number, ok := wire.ParseID(req.Grant)
 	if !ok {
-		return c, &driver.Error{
+		return &driver.Error{
 			Kind: driver.Invalid, Outcome: driver.No,
 			Msg: fmt.Sprintf("grant %q: want the positive number returned by Acquire", req.Grant),
 		}
 	}
-	c.frame.Body = &holdfastv1.ClientFrame_Release{Release: &holdfastv1.ReleaseRequest{Session: s.streamRef, Grant: number, Failed: req.Failed}}
-	return c, nil
+	c.grant, c.failed = number, req.Failed
+	return nil
 }
 
 // acquired interprets the response to an acquire. It requires Mux.mu.
 func (c *call) acquired(res response) result {
-	lock := c.frame.GetAcquire().GetLock()
+	lock := c.lock
 	if res.err != nil {
 		e := *res.err
 		e.Lock = cmp.Or(e.Lock, lock)
-		if e.Kind == driver.Unavailable && c.sess.highestSent[c.id.Lane] >= c.id.N {
+		if e.Kind == driver.Unavailable && c.lane.highestSent >= c.id.N {
 			e.Outcome = driver.Unknown // an earlier call may have delivered the request
 		}
 		return result{err: &e}
@@ -112,17 +104,43 @@ func (c *call) acquired(res response) result {
 		return result{err: &driver.Error{Kind: driver.Internal, Lock: lock, Msg: "invalid grant from the service: " + err.Error(), Err: err}}
 	}
 	g.Token.Lock = lock // so that the token's text is not retained
-	c.sess.held[g.ID] = g.Token
+	c.sess.held[m.GetGrant().GetNumber()] = g.Token
 	return result{grant: g}
 }
 
 // released interprets the response to a release. It requires Mux.mu.
 func (c *call) released(res response) result {
-	out := result{grant: driver.Grant{ID: c.grantID}}
-	if unlessLost(res.err) == nil {
-		delete(c.sess.held, c.grantID)
-	} else {
-		out.err = res.err
+	if unlessLost(res.err) != nil {
+		return result{err: res.err}
 	}
-	return out
+	delete(c.sess.held, c.grant)
+	return result{}
+}
+
+// A lane is the state of the acquires with one lane number. Mux.mu guards it.
+type lane struct {
+	acquires []*call // unsettled; a locker has at most one
+	// highestSent is the highest request number that was handed to a stream. The service
+	// may have seen any request up to it.
+	highestSent uint64
+}
+
+// lane requires Mux.mu.
+func (s *Session) lane(number uint32) *lane {
+	l := s.lanes[number]
+	if l == nil {
+		l = new(lane)
+		s.lanes[number] = l
+	}
+	return l
+}
+
+// find returns the unsettled acquire with a request number, or nil.
+func (l *lane) find(n uint64) *call {
+	for _, c := range l.acquires {
+		if c.id.N == n {
+			return c
+		}
+	}
+	return nil
 }

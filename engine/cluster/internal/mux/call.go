@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"holdfast/driver"
 	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/inflight"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -33,20 +31,27 @@ const (
 // result. It needs no goroutine, and outlives streams: each new stream sends it again
 // until it is settled. A response finds it only by the frame ID in [Stream.sent].
 type call struct {
-	mux      *Mux
-	kind     callKind
-	sess     *Session               // nil if the request belongs to no Session
-	frame    holdfastv1.ClientFrame // only the body; each stream adds a frame ID
-	id       driver.RequestID       // of an acquire; N is 0 for all others
-	grantID  string                 // of a release
-	queued   func()                 // called when the server queues the acquire; may be nil
+	mux  *Mux
+	kind callKind
+	sess *Session // nil if the request belongs to no Session
+	// frame holds the request's body, which never changes. It is nil for a release and for
+	// an acquire without options, whose body is made from the next fields.
+	frame    *holdfastv1.ClientFrame
+	id       driver.RequestID // of an acquire
+	lock     string           // likewise
+	try      bool             // likewise
+	failed   bool             // of a release
+	grant    uint64           // likewise
+	queued   func()           // called when the server queues the acquire; may be nil
 	receiver asyncdriver.Receiver
 
 	// The remaining fields are guarded by Mux.mu.
 
-	seq     uint64 // order of start, which resending keeps
-	sent    int    // streams that the request was handed to; if 0, no server has seen it
-	settled bool   // answered, or abandoned by all its waiters
+	link     inflight.Link[call] // among the unsettled calls of its session, or the opens
+	lane     *lane               // of an acquire
+	sent     int                 // streams that the request was handed to; if 0, no server has seen it
+	settled  bool                // answered, or abandoned by all its waiters
+	reusable bool                // see [call.succeed]
 	// waiters are the calls that take this request's response: the call itself, and any
 	// that repeated the request while it was unsettled.
 	waiters []*call
@@ -70,7 +75,7 @@ type response struct {
 // A result is a response as the caller sees it.
 type result struct {
 	err       *driver.Error
-	grant     driver.Grant                  // acquired or released
+	grant     driver.Grant                  // of an acquire
 	keepalive *holdfastv1.KeepAliveResponse // of a keepalive
 	session   *Session                      // of an open
 }
@@ -89,23 +94,25 @@ func (c *call) start(r asyncdriver.Receiver, err *driver.Error) {
 	c.receiver = r
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if c.kind == callAcquire {
+		c.lane = c.sess.lane(c.id.Lane)
+	}
 	if err = cmp.Or(err, c.refusal()); err != nil {
 		c.finish(response{err: err})
 		return
 	}
-	if c.id.N > 0 {
-		if same := c.sess.acquires[c.id]; same != nil {
+	if c.lane != nil {
+		if same := c.lane.find(c.id.N); same != nil {
 			c.awaited, same.waiters = same, append(same.waiters, c)
 			return
 		}
-		c.sess.acquires[c.id] = c
+		c.lane.acquires = append(c.lane.acquires, c)
 	}
-	m.mu.seq++
-	c.seq, c.awaited, c.waiters = m.mu.seq, c, append(c.self[:0], c)
+	c.awaited, c.waiters = c, append(c.self[:0], c)
 	if c.kind == callOpen {
-		m.mu.opens[c] = struct{}{}
+		m.mu.opens.Add(&c.link, c)
 	} else {
-		c.sess.calls[c] = struct{}{}
+		c.sess.calls.Add(&c.link, c)
 		c.sess.register()
 	}
 	if m.mu.current != nil {
@@ -190,6 +197,14 @@ func (c *call) settle(res response) {
 	c.waiters = nil
 }
 
+// succeed settles a request with the successful response to its frame, which the stream
+// no longer waits for. If that was its only frame and c its only waiter, no further
+// response can find c, and it may be reused.
+func (c *call) succeed(res response) {
+	c.reusable = c.sent == 1 && len(c.waiters) == 1 && c.waiters[0] == c
+	c.settle(res)
+}
+
 // settleLate passes on the response to a request that is settled already.
 func (c *call) settleLate(res response) {
 	if c.late != nil {
@@ -211,12 +226,12 @@ func (c *call) retire() {
 	c.settled = true
 	switch {
 	case c.kind == callOpen:
-		delete(c.mux.mu.opens, c)
+		c.mux.mu.opens.Remove(&c.link)
 	case c.sess != nil:
-		delete(c.sess.calls, c)
+		c.sess.calls.Remove(&c.link)
 	}
-	if c.id.N > 0 {
-		delete(c.sess.acquires, c.id)
+	if l := c.lane; l != nil {
+		l.acquires = slices.DeleteFunc(l.acquires, func(other *call) bool { return other == c })
 	}
 }
 
@@ -254,18 +269,4 @@ func (c *call) interpret(res response) result {
 // notify must be called without Mux.mu.
 func (c *call) notify() {
 	c.receiver.Done(c.result.grant, wire.FromKeepAlive(c.result.keepalive), c.result.failure())
-}
-
-// size returns an upper bound on the encoded size of the call's frame.
-func (c *call) size() int {
-	const numbers = 120
-	if m := c.frame.GetAcquire(); m != nil || c.kind == callRelease {
-		return numbers + len(m.GetLock()) + len(m.GetValue())
-	}
-	return proto.Size(&c.frame)
-}
-
-// inOrder returns the calls in the order in which they were started.
-func inOrder(calls map[*call]struct{}) []*call {
-	return slices.SortedFunc(maps.Keys(calls), func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 }

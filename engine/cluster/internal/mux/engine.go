@@ -36,10 +36,10 @@ func (m *Mux) Open(ctx context.Context, req driver.OpenRequest) (*Session, *driv
 	var secret wire.Secret
 	_, _ = rand.Read(secret[:]) // never fails
 	c := &call{mux: m, kind: callOpen}
-	c.frame.Body = &holdfastv1.ClientFrame_Open{Open: &holdfastv1.OpenSessionRequest{
+	c.frame = &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Open{Open: &holdfastv1.OpenSessionRequest{
 		Secret: secret.String(), TtlMs: wire.MillisUp(req.TTL),
 		Label: req.Label, Host: req.Host, Instance: m.instance[:],
-	}}
+	}}}
 	out := c.wait(ctx, nil)
 	return out.session, out.err
 }

@@ -34,6 +34,7 @@ import (
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/internal/client/asyncdriver"
 	"holdfast/internal/client/ctxerr"
+	"holdfast/internal/client/inflight"
 	"holdfast/wire"
 )
 
@@ -73,8 +74,7 @@ type Mux struct {
 		noLeaderAt time.Time
 		silences   int           // streams left for silence since one last recovered
 		minTTL     time.Duration // no session has a shorter TTL; 0 if there is none
-		seq        uint64        // of the latest call
-		opens      map[*call]struct{}
+		opens      inflight.List[call]
 		sessions   map[uint64]*Session // those that a new stream must attach
 	}
 }
@@ -93,7 +93,6 @@ func New(c Config) *Mux {
 	m.dialer = dial.New(m.ctx, c.Config)
 	_, _ = rand.Read(m.instance[:]) // never fails
 	m.mu.changed = make(chan struct{})
-	m.mu.opens = make(map[*call]struct{})
 	m.mu.sessions = make(map[uint64]*Session)
 	return m
 }
@@ -152,11 +151,11 @@ func (m *Mux) Close() {
 	m.stop()
 	m.mu.Lock()
 	m.mu.closed = true
-	for c := range m.mu.opens {
+	for c := range m.mu.opens.All() {
 		c.settle(response{err: c.unanswered(ErrClosed)})
 	}
 	for _, s := range m.mu.sessions {
-		for c := range s.calls {
+		for c := range s.calls.All() {
 			c.settle(response{err: c.unanswered(ErrClosed)})
 		}
 	}
@@ -207,7 +206,7 @@ func (m *Mux) activate(st *Stream) bool {
 	m.mu.lastErr = nil
 	m.setCurrent(st)
 	m.updateMinTTL()
-	for _, c := range inOrder(m.mu.opens) {
+	for c := range m.mu.opens.All() {
 		st.offer(c)
 	}
 	for _, s := range m.mu.sessions {

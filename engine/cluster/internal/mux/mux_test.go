@@ -130,7 +130,7 @@ func TestKeepaliveAnswersCountOnlyForWhatWasAskedBefore(t *testing.T) {
 		Id: frame.GetId(), Body: &holdfastv1.ServerFrame_KeepAlives{KeepAlives: &holdfastv1.KeepAlivesResponse{
 			Pulses: []*holdfastv1.SessionPulse{{SessionId: s.id, Alive: &holdfastv1.KeepAliveResponse{}}},
 		}},
-	}}})
+	}}}, nil)
 	if err := <-done; err == nil {
 		t.Error("the second keepalive was answered by the first one's frame")
 	}
@@ -222,7 +222,7 @@ func TestSameRequestAskedTwiceIsOneCall(t *testing.T) {
 	testwait.Until(t, "three callers", func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return len(s.acquires[driver.RequestID{Lane: 0, N: 1}].waiters) == 3
+		return len(s.lane(0).find(1).waiters) == 3
 	})
 	cancel()
 	if err := <-gone; !isUnknown(err) {

@@ -12,9 +12,10 @@ import (
 
 // read handles responses until the stream ends, and then leaves it.
 func (st *Stream) read() {
+	var scratch []*call
 	res, err := st.bidi.Receive()
 	for ; err == nil; res, err = st.bidi.Receive() {
-		st.receive(res)
+		scratch = st.receive(res, scratch)
 		st.advanceUpgrade(len(res.Frames) == 0)
 	}
 	st.upgrade.awaitLastResponses()
@@ -22,12 +23,13 @@ func (st *Stream) read() {
 	st.mux.leave(st, e, leaderOf(e))
 }
 
-// receive handles one message, and then notifies the callers that it answers.
-func (st *Stream) receive(res *holdfastv1.SessionResponse) {
+// receive handles one message, and then notifies the callers that it answers. It
+// returns scratch, an empty slice that the reader keeps for its next message.
+func (st *Stream) receive(res *holdfastv1.SessionResponse, scratch []*call) []*call {
 	m := st.mux
 	m.mu.Lock()
 	st.quietSince = time.Now()
-	st.finished = make([]*call, 0, len(res.GetFrames()))
+	st.finished = scratch
 	for _, f := range res.GetFrames() {
 		if m.mu.current != st {
 			break // the next stream resends the requests and gets the responses
@@ -46,16 +48,19 @@ func (st *Stream) receive(res *holdfastv1.SessionResponse) {
 	for _, f := range callbacks {
 		f()
 	}
+	clear(finished)
+	return finished[:0]
 }
 
 // handleFrame handles one frame of the current stream. It and the other handlers in this
 // file require Mux.mu.
 func (st *Stream) handleFrame(f *holdfastv1.ServerFrame) {
-	p, e := st.sent[f.GetId()], wire.FromErrorInfo(f.GetError())
+	p, awaited := st.sent.Get(f.GetId())
+	e := wire.FromErrorInfo(f.GetError())
 	switch {
 	case f.GetDetached() != nil:
 		st.handleDetached(f.GetDetached())
-	case p == nil:
+	case !awaited:
 		if e != nil && f.GetId() == 0 { // about the stream as a whole
 			st.mux.leaveRefused(st, e, leaderOf(e))
 		}
@@ -63,6 +68,7 @@ func (st *Stream) handleFrame(f *holdfastv1.ServerFrame) {
 		st.report.Responded = true
 		st.gotResponse(p)
 		p.queued = true
+		st.sent.Put(f.GetId(), p)
 		st.startProbing()
 		if p.call != nil && p.call.queued != nil {
 			p.call.queued()
@@ -70,14 +76,14 @@ func (st *Stream) handleFrame(f *holdfastv1.ServerFrame) {
 	case p.keepalives != nil && e == nil:
 		st.handleKeepalives(f.GetId(), p, f.GetKeepAlives())
 	default:
-		delete(st.sent, f.GetId())
+		st.sent.Delete(f.GetId())
 		st.gotResponse(p)
 		st.handleResponse(p, f, e)
 	}
 }
 
 // handleResponse handles the last frame for a request. e is its error, or nil.
-func (st *Stream) handleResponse(p *pending, f *holdfastv1.ServerFrame, e *driver.Error) {
+func (st *Stream) handleResponse(p pending, f *holdfastv1.ServerFrame, e *driver.Error) {
 	c := p.call
 	switch {
 	case c != nil && c.settled && c.kind != callOpen:
@@ -102,9 +108,9 @@ func (st *Stream) handleResponse(p *pending, f *holdfastv1.ServerFrame, e *drive
 		st.resume(c.sess)
 	case c.kind == callOpen && c.settled:
 		// The opener has given up. End the session, or it would stay until its TTL.
-		st.push(&call{mux: st.mux, kind: callEnd, frame: holdfastv1.ClientFrame{Body: endBody(f.GetOpen().GetSessionId())}})
+		st.push(&call{mux: st.mux, kind: callEnd, frame: &holdfastv1.ClientFrame{Body: endBody(f.GetOpen().GetSessionId())}})
 	default:
-		c.settle(response{frame: f, stream: st})
+		c.succeed(response{frame: f, stream: st})
 	}
 }
 
@@ -119,10 +125,10 @@ func recorded(kind driver.Kind) bool {
 }
 
 // handleError handles an error that is the service's response to a request.
-func (st *Stream) handleError(p *pending, e *driver.Error) {
+func (st *Stream) handleError(p pending, e *driver.Error) {
 	switch m, c := st.mux, p.call; {
 	case p.keepalives != nil:
-		for _, calls := range p.keepalives {
+		for _, calls := range p.keepalives.calls {
 			for _, c := range calls {
 				c.settle(response{err: e, stream: st})
 			}
@@ -150,44 +156,6 @@ func permanent(kind driver.Kind) bool {
 		return true
 	}
 	return false
-}
-
-// handleKeepalives settles the calls of a keepalive batch, which the server may answer in
-// several frames.
-func (st *Stream) handleKeepalives(id uint64, p *pending, res *holdfastv1.KeepAlivesResponse) {
-	for _, one := range res.GetPulses() {
-		calls, asked := p.keepalives[one.GetSessionId()]
-		if !asked {
-			continue
-		}
-		s := st.mux.mu.sessions[one.GetSessionId()]
-		e := wire.FromErrorInfo(one.GetError())
-		switch {
-		case e != nil && e.Kind == driver.Unavailable:
-			st.mux.leaveRefused(st, e, leaderOf(e))
-			return
-		case e != nil && e.Kind == driver.SessionLost && s != nil:
-			s.lose(e)
-		case e == nil && one.GetAlive() == nil:
-			e = &driver.Error{Kind: driver.Internal, Msg: "invalid keepalive response: neither success nor an error"}
-		}
-		st.report.Responded, st.report.Served = true, true
-		for _, c := range calls {
-			switch {
-			case e != nil:
-				c.settle(response{err: e, stream: st})
-			case c.settled:
-				c.settleLate(response{keepalive: one.GetAlive(), stream: st})
-			default:
-				c.settle(response{keepalive: one.GetAlive(), stream: st})
-			}
-		}
-		delete(p.keepalives, one.GetSessionId())
-	}
-	if len(p.keepalives) == 0 {
-		delete(st.sent, id)
-		st.gotResponse(p)
-	}
 }
 
 var errTakeover = errors.New("another client attached to this session with its secret")

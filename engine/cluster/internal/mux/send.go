@@ -1,10 +1,8 @@
 package mux
 
 import (
-	"cmp"
 	"runtime"
 	"slices"
-	"time"
 
 	"holdfast/wire/holdfastv1"
 )
@@ -13,11 +11,6 @@ const (
 	// The limits of one message, far below the server's.
 	maxBatchBytes  = 1 << 20
 	maxBatchFrames = 8192
-	// maxKeepalives is the most sessions that one frame renews.
-	maxKeepalives = 10_000
-	// keepaliveLinger is how long a keepalive waits for others to share its batch. The
-	// wait cannot overstate a lease, which counts from before the call.
-	keepaliveLinger = 5 * time.Millisecond
 )
 
 // write sends what is queued until the stream is left. A lone frame is sent at once;
@@ -87,9 +80,9 @@ func (st *Stream) attach(s *Session) {
 	s.attaching = st
 	s.attachments++
 	c := s.newCall(callAttach)
-	c.frame.Body = &holdfastv1.ClientFrame_Attach{Attach: &holdfastv1.AttachRequest{
+	c.frame = &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Attach{Attach: &holdfastv1.AttachRequest{
 		Session: s.Ref(), Instance: st.mux.instance[:], Number: s.attachments,
-	}}
+	}}}
 	st.push(c)
 }
 
@@ -106,40 +99,9 @@ func (st *Stream) resume(s *Session) {
 		st.flush = true
 		st.keepAlive(s)
 	}
-	for _, c := range inOrder(s.calls) {
+	for c := range s.calls.All() {
 		st.offer(c)
 	}
-}
-
-// keepAlive adds s to the next keepalive batch, which is sent when every session is in
-// it, when something else is sent, or after a short wait. It requires Mux.mu.
-func (st *Stream) keepAlive(s *Session) {
-	if s.dueOn != st {
-		s.dueOn = st
-		st.due = append(st.due, s)
-	}
-	sessions := len(st.mux.mu.sessions)
-	if st.flush || len(st.due) >= sessions || len(st.queue) > 0 {
-		st.flush = true
-		st.signal()
-		return
-	}
-	wait := keepaliveLinger
-	if sessions >= 100 && st.mux.mu.minTTL >= 10*time.Second {
-		wait *= 5 // each batch costs the cluster a round of heartbeats
-	}
-	if st.linger == nil {
-		st.linger = time.AfterFunc(wait, st.flushKeepalives)
-	} else if len(st.due) == 1 {
-		st.linger.Reset(wait)
-	}
-}
-
-func (st *Stream) flushKeepalives() {
-	st.mux.mu.Lock()
-	st.flush = true
-	st.mux.mu.Unlock()
-	st.signal()
 }
 
 // take builds the next message from what is queued. It returns nil if there is nothing.
@@ -149,8 +111,8 @@ func (st *Stream) take() *holdfastv1.SessionRequest {
 	if st.mux.mu.current != st {
 		return nil // what is queued goes out on the next stream
 	}
-	req := &st.batch
-	req.Frames = req.Frames[:0]
+	st.message.reset()
+	req := &st.message.request
 	if st.flush || len(st.queue) > 0 {
 		st.takeKeepalives()
 	}
@@ -164,11 +126,10 @@ func (st *Stream) take() *holdfastv1.SessionRequest {
 			continue
 		}
 		c.sent++
-		if c.id.N > 0 {
-			c.sess.highestSent[c.id.Lane] = max(c.sess.highestSent[c.id.Lane], c.id.N)
+		if c.lane != nil {
+			c.lane.highestSent = max(c.lane.highestSent, c.id.N)
 		}
-		st.addFrame(&pending{call: c}, &c.frame)
-		size += c.size()
+		size += st.addFrame(pending{call: c}).fill(c)
 		if c.kind != callOpen && c.kind != callAttach && c.kind != callProbe {
 			st.upgrade.countCall()
 		}
@@ -184,50 +145,11 @@ func (st *Stream) take() *holdfastv1.SessionRequest {
 	return req
 }
 
-// takeKeepalives puts the keepalives that are due first in the message. It requires
-// Mux.mu.
-func (st *Stream) takeKeepalives() {
-	st.flush = false
-	due := st.due
-	st.due = nil
-	slices.SortFunc(due, func(a, b *Session) int { return cmp.Compare(a.id, b.id) })
-	for chunk := range slices.Chunk(due, maxKeepalives) {
-		p := &pending{keepalives: make(map[uint64][]*call, len(chunk))}
-		ids := make([]uint64, 0, len(chunk))
-		for _, s := range chunk {
-			s.dueOn = nil
-			if s.attached != st || s.lostErr != nil || s.ending {
-				continue
-			}
-			p.keepalives[s.id] = nil
-			for c := range s.calls {
-				if c.kind == callKeepalive {
-					c.sent++
-					p.keepalives[s.id] = append(p.keepalives[s.id], c)
-				}
-			}
-			ids = append(ids, s.id)
-		}
-		if len(ids) > 0 {
-			st.addFrame(p, &holdfastv1.ClientFrame{Body: keepalivesBody(ids)})
-		}
-	}
-}
-
-func keepalivesBody(sessions []uint64) *holdfastv1.ClientFrame_KeepAlives {
-	return &holdfastv1.ClientFrame_KeepAlives{KeepAlives: &holdfastv1.KeepAlivesRequest{SessionIds: sessions}}
-}
-
-// addFrame adds a body to the message under a new frame ID, and notes what waits for its
+// addFrame adds a frame with a new ID to the message, and notes what waits for its
 // response. It requires Mux.mu.
-func (st *Stream) addFrame(p *pending, body *holdfastv1.ClientFrame) {
+func (st *Stream) addFrame(p pending) *outFrame {
 	st.lastID++
-	st.sent[st.lastID] = p
+	st.sent.Put(st.lastID, p)
 	st.expectResponse()
-	n := len(st.batch.Frames)
-	frames := slices.Grow(st.batch.Frames, 1)[:n+1]
-	if frames[n] == nil {
-		frames[n] = new(holdfastv1.ClientFrame)
-	}
-	st.batch.Frames, frames[n].Id, frames[n].Body = frames, st.lastID, body.GetBody()
+	return st.message.add(st.lastID)
 }

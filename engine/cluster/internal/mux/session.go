@@ -7,6 +7,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/client/asyncdriver"
+	"holdfast/internal/client/inflight"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -23,14 +24,11 @@ type Session struct {
 
 	// The remaining fields are guarded by Mux.mu.
 
-	calls    map[*call]struct{}         // unsettled
-	acquires map[driver.RequestID]*call // those of them that are acquires
-	// highestSent is, by lane, the highest request number that was handed to a stream.
-	// The service may have seen any request up to it.
-	highestSent map[uint32]uint64
-	held        map[string]fence.Token // by grant ID
-	lostErr     *driver.Error          // set once: the session ended, or was taken over
-	ending      bool                   // its owner has called End
+	calls   inflight.List[call] // unsettled, in the order in which they are sent
+	lanes   map[uint32]*lane
+	held    map[uint64]fence.Token // by grant number
+	lostErr *driver.Error          // set once: the session ended, or was taken over
+	ending  bool                   // its owner has called End
 
 	attached    *Stream // whose attachment the service has confirmed
 	attaching   *Stream // that has asked for an attachment
@@ -44,8 +42,7 @@ var _ asyncdriver.Session = (*Session)(nil)
 func newSession(m *Mux, id uint64, secret string, ttl time.Duration) *Session {
 	return &Session{
 		mux: m, id: id, secret: secret, ttl: ttl, streamRef: &holdfastv1.SessionRef{Id: id}, lost: make(chan struct{}),
-		calls: make(map[*call]struct{}), acquires: make(map[driver.RequestID]*call),
-		highestSent: make(map[uint32]uint64), held: make(map[string]fence.Token),
+		lanes: make(map[uint32]*lane), held: make(map[uint64]fence.Token),
 	}
 }
 
@@ -74,7 +71,7 @@ func (s *Session) lose(err *driver.Error) {
 		close(s.lost)
 	}
 	delete(s.mux.mu.sessions, s.id)
-	for c := range s.calls {
+	for c := range s.calls.All() {
 		c.settle(response{err: s.lostErr})
 	}
 }
@@ -95,7 +92,7 @@ func (s *Session) register() {
 // forgetIfDone stops attaching a session that its owner has ended, once all its calls
 // are settled. It requires Mux.mu.
 func (s *Session) forgetIfDone() {
-	if s.ending && len(s.calls) == 0 {
+	if s.ending && s.calls.Len() == 0 {
 		delete(s.mux.mu.sessions, s.id)
 	}
 }
@@ -116,6 +113,17 @@ func (m *Mux) HolderOf(t fence.Token) *Session {
 
 func (s *Session) newCall(kind callKind) *call { return &call{mux: s.mux, kind: kind, sess: s} }
 
+// reuseCall is like newCall, but takes the memory of spare if nothing else can refer to it.
+func (s *Session) reuseCall(spare asyncdriver.Call, kind callKind) *call {
+	c, ok := spare.(*call)
+	if !ok || !c.reusable {
+		return s.newCall(kind)
+	}
+	*c = call{}
+	c.mux, c.kind, c.sess = s.mux, kind, s
+	return c
+}
+
 // do waits for c. A response that arrives after ctx has ended goes to the late receiver
 // of ctx, if it has one.
 func (s *Session) do(ctx context.Context, c *call) *result {
@@ -133,8 +141,8 @@ func (s *Session) Keepalive(ctx context.Context) (driver.Pulse, error) {
 }
 
 // StartKeepalive implements [asyncdriver.Session].
-func (s *Session) StartKeepalive(r asyncdriver.Receiver) asyncdriver.Call {
-	c := s.newCall(callKeepalive)
+func (s *Session) StartKeepalive(r asyncdriver.Receiver, spare asyncdriver.Call) asyncdriver.Call {
+	c := s.reuseCall(spare, callKeepalive)
 	c.start(r, nil)
 	return c
 }
@@ -153,9 +161,9 @@ func (s *Session) OnNewLeader(f func()) {
 // Cancel implements [driver.Session].
 func (s *Session) Cancel(ctx context.Context, id driver.RequestID) error {
 	c := s.newCall(callCancel)
-	c.frame.Body = &holdfastv1.ClientFrame_Cancel{Cancel: &holdfastv1.CancelRequest{
+	c.frame = &holdfastv1.ClientFrame{Body: &holdfastv1.ClientFrame_Cancel{Cancel: &holdfastv1.CancelRequest{
 		Session: s.streamRef, Request: &holdfastv1.RequestID{Lane: id.Lane, N: id.N},
-	}}
+	}}}
 	return unlessLost(s.do(ctx, c).err)
 }
 
@@ -166,7 +174,7 @@ func (s *Session) End(ctx context.Context) error {
 	s.ending = true
 	s.mux.mu.Unlock()
 	c := s.newCall(callEnd)
-	c.frame.Body = endBody(s.id)
+	c.frame = &holdfastv1.ClientFrame{Body: endBody(s.id)}
 	if err := unlessLost(s.do(ctx, c).err); err != nil {
 		return err
 	}

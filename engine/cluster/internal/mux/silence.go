@@ -89,7 +89,7 @@ func (st *Stream) expectResponse() {
 }
 
 // gotResponse notes that a frame was answered or queued. It requires Mux.mu.
-func (st *Stream) gotResponse(p *pending) {
+func (st *Stream) gotResponse(p pending) {
 	if !p.queued {
 		st.outstanding--
 	}
@@ -145,7 +145,7 @@ func (st *Stream) startSeeking() {
 	if st.seeking || st.Conn.Forwarded() {
 		return
 	}
-	for _, p := range st.sent {
+	for _, p := range st.sent.Values() {
 		if p.call != nil || st.waiting > 0 {
 			st.seeking = true
 			st.tasks.Go(st.seekSuccessor)
@@ -184,7 +184,7 @@ func (st *Stream) probeStall() {
 
 // pushProbe queues a keepalive for no session, which every release of the server answers.
 func (st *Stream) pushProbe() {
-	st.push(&call{mux: st.mux, kind: callProbe, frame: holdfastv1.ClientFrame{Body: keepalivesBody(nil)}})
+	st.push(&call{mux: st.mux, kind: callProbe, frame: &holdfastv1.ClientFrame{Body: keepalivesBody(nil)}})
 }
 
 // Monitor has the server probed until done is called, for a watch or unary call that
@@ -225,7 +225,7 @@ func (st *Stream) probeLoop() {
 func (st *Stream) probeIfQuiet() time.Duration {
 	st.mux.mu.Lock()
 	defer st.mux.mu.Unlock()
-	if queued := len(st.sent) - st.outstanding; queued == 0 && st.waiting == 0 {
+	if queued := st.sent.Len() - st.outstanding; queued == 0 && st.waiting == 0 {
 		st.probing = false
 		return 0
 	}

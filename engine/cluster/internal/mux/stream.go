@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/engine/cluster/internal/dial"
+	"holdfast/internal/client/inflight"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -27,7 +28,7 @@ type Stream struct {
 	began   time.Time
 	tasks   sync.WaitGroup
 	upgrade upgrade
-	batch   holdfastv1.SessionRequest // reused by the writer, with its frames
+	message message // used by the writer only
 	// directInterval is how often [Stream.seekDirect] tries the leader. A value in
 	// needDirect makes it try at once.
 	directInterval time.Duration
@@ -35,11 +36,11 @@ type Stream struct {
 
 	// The remaining fields are guarded by Mux.mu.
 
-	queue    []*call             // to be written, in this order
-	due      []*Session          // to be renewed by the next keepalive batch
-	flush    bool                // that batch must not wait for further sessions
-	linger   *time.Timer         // ends that wait; nil before the first one
-	sent     map[uint64]*pending // unanswered frames by ID
+	queue    []*call                 // to be written, in this order
+	due      []*Session              // to be renewed by the next keepalive batch
+	flush    bool                    // that batch must not wait for further sessions
+	linger   *time.Timer             // ends that wait; nil before the first one
+	sent     inflight.Table[pending] // unanswered frames by ID, which is never used twice
 	lastID   uint64
 	expected int // estimate of the answered callers that will call again at once
 
@@ -54,16 +55,14 @@ type Stream struct {
 
 // pending is what one sent frame asks for: a call's response, or a batch of keepalives.
 type pending struct {
-	call *call
-	// keepalives holds, by session, the calls that were started before the batch was
-	// sent. Only these may count on its response.
-	keepalives map[uint64][]*call
+	call       *call
+	keepalives *keepaliveBatch
 	queued     bool // the server has said that the response comes later
 }
 
 func newStream(m *Mux, c *dial.Conn) *Stream {
 	st := &Stream{
-		Conn: c, mux: m, wake: make(chan struct{}, 1), sent: make(map[uint64]*pending),
+		Conn: c, mux: m, wake: make(chan struct{}, 1),
 		needDirect: make(chan struct{}, 1), began: time.Now(),
 	}
 	st.ctx, st.cancel = context.WithCancel(m.ctx)

@@ -94,6 +94,7 @@ func (u *upgrade) awaitLastResponses() {
 
 func (st *Stream) readSecond(c net.Conn) error {
 	r := sessionconn.NewReader(c)
+	var scratch []*call
 	for first := true; ; first = false {
 		res, err := r.ReadResponse()
 		if err != nil {
@@ -102,7 +103,7 @@ func (st *Stream) readSecond(c net.Conn) error {
 		if first {
 			st.upgrade.worked.Store(true)
 		}
-		st.receive(res)
+		scratch = st.receive(res, scratch)
 	}
 }
 
