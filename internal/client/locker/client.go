@@ -16,9 +16,8 @@ import (
 // A Client opens sessions on a driver, one at a time, and sends requests in the newest.
 // It is safe for concurrent use.
 type Client struct {
-	driver       driver.Driver
-	cfg          Config
-	defaultClock bool
+	driver driver.Driver
+	cfg    Config
 
 	sessionsOpened, keepalives, failures, losses atomic.Uint64
 
@@ -63,7 +62,7 @@ func New(d driver.Driver, cfg Config) *Client {
 	}
 	c := &Client{driver: d, cfg: cfg, closeDone: make(chan struct{})}
 	if cfg.Clock == nil {
-		c.cfg.Clock, c.defaultClock = sinceBoot, true
+		c.cfg.Clock = defaultClock.read
 	}
 	c.mu.sessions = make(map[*session]struct{})
 	return c

@@ -32,9 +32,8 @@ type session struct {
 		handles []*Handle                   // by slot; likewise
 		killed  bool
 
-		clock   func() time.Duration
 		at      watchdog.Instant // the session's time, which never decreases
-		reading watchdog.Instant // the reading of clock at that time
+		reading watchdog.Instant // the reading of the clock at that time
 
 		timer
 		releaseWaits
@@ -62,9 +61,6 @@ func newSession(c *Client, ds driver.Session, sent watchdog.Instant) *session {
 	}
 	s.mu.machine = watchdog.New(c.cfg.Settings, sent)
 	s.mu.at, s.mu.reading = sent, sent
-	if s.mu.clock = c.cfg.Clock; c.defaultClock {
-		s.mu.clock = (&coarseClock{source: c.cfg.Clock}).read
-	}
 	if p, ok := ds.(driver.Prompter); ok {
 		p.OnNewLeader(func() { s.input((*watchdog.Machine).Hurry) })
 	}
@@ -75,7 +71,7 @@ func newSession(c *Client, ds driver.Session, sent watchdog.Instant) *session {
 // from the new reading, which loses at most maxTickInterval. Waiting for the clock to
 // catch up would extend the lease by the size of the step.
 func (s *session) now() watchdog.Moment {
-	read := s.mu.clock()
+	read := s.c.cfg.Clock()
 	s.mu.at += max(read-s.mu.reading, 0)
 	s.mu.reading = read
 	return watchdog.Moment{At: s.mu.at, Jitter: uint16(rand.Uint32())}
