@@ -35,7 +35,8 @@ type Options struct {
 	// before the service does as long as their clock rates differ by less than
 	// Margin/TTL.
 	Margin time.Duration
-	// KeepaliveInterval is the time between lease renewals. The default is TTL/6.
+	// KeepaliveInterval is the time between lease renewals. The default is TTL/6. A renewal
+	// may be sent up to a tenth of it early, to share a message with other sessions.
 	KeepaliveInterval time.Duration
 	// CallTimeout limits each call to the service. The default is KeepaliveInterval.
 	// KeepaliveInterval + 2 × CallTimeout ≤ TTL − Margin must hold, so that the
