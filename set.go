@@ -67,9 +67,6 @@ func (l *FencedLocker) acquireAll(ctx context.Context, wants []Want, try bool) (
 	}
 	s, err := l.c.AcquireSet(ctx, reqs, try)
 	if err != nil {
-		if e, ok := err.(*Error); ok && !try {
-			e.Op = "acquire" // a set that may wait begins with tries
-		}
 		return nil, err
 	}
 	return &Set{s: s}, nil

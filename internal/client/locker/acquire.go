@@ -83,18 +83,9 @@ const maxRestarts = 5
 func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 	op, name := req.Op(), req.Lock
 	for restarts := 0; ; {
-		if ctx.Err() != nil {
-			return nil, c.cfg.Errors.CallFailed(op, name, nil, contextError(ctx))
-		}
-		s, err := c.session(ctx)
-		switch {
-		case errors.Is(err, ErrLockerClosed):
-			return nil, c.cfg.Errors.CallFailed(op, name, ErrLockerClosed, nil)
-		case err != nil && ctx.Err() != nil:
-			kind, err := interrupted(ctx, err)
-			return nil, c.cfg.Errors.CallFailed(op, name, kind, err)
-		case err != nil:
-			return nil, c.cfg.Errors.CallFailed(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
+		s, err := c.sessionFor(ctx, op, name)
+		if err != nil {
+			return nil, err
 		}
 		w, err := s.begin(ctx, req)
 		switch {
@@ -114,6 +105,24 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 		}
 		return nil, c.cfg.Errors.CallFailed(op, name, w.kind, err)
 	}
+}
+
+// sessionFor returns the session for an acquire, or the error that the acquire fails with.
+func (c *Client) sessionFor(ctx context.Context, op, name string) (*session, error) {
+	if ctx.Err() != nil {
+		return nil, c.cfg.Errors.CallFailed(op, name, nil, contextError(ctx))
+	}
+	s, err := c.session(ctx)
+	switch {
+	case errors.Is(err, ErrLockerClosed):
+		return nil, c.cfg.Errors.CallFailed(op, name, ErrLockerClosed, nil)
+	case err != nil && ctx.Err() != nil:
+		kind, err := interrupted(ctx, err)
+		return nil, c.cfg.Errors.CallFailed(op, name, kind, err)
+	case err != nil:
+		return nil, c.cfg.Errors.CallFailed(op, name, cmp.Or(kindOf(err), ErrUnavailable), err)
+	}
+	return s, nil
 }
 
 // restartBackoff waits before every restart but the first.

@@ -1,11 +1,10 @@
 package locker
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -71,47 +70,58 @@ func (c *Client) fill(ctx context.Context, s *Set, members []Request, try bool) 
 	return nil
 }
 
-// takeFreePrefix tries the members concurrently and adds those before the first refusal
-// to s. It releases the others: keeping one while waiting for a lower name could deadlock.
+// takeFreePrefix tries the members in batches and adds those before the first refusal to
+// s. It releases the others: keeping one while waiting for a lower name could deadlock.
 func (c *Client) takeFreePrefix(ctx context.Context, s *Set, members []Request) error {
-	handles, errs := make([]*Handle, len(members)), make([]error, len(members))
-	var (
-		next    atomic.Int64
-		refused atomic.Bool
-		workers sync.WaitGroup
-	)
-	for range min(len(members), maxConcurrentTries) {
-		workers.Go(func() {
-			for !refused.Load() {
-				i := int(next.Add(1)) - 1
-				if i >= len(members) {
-					return
-				}
-				req := members[i]
-				req.Try, req.Queued = true, nil
-				if handles[i], errs[i] = c.obtain(ctx, &req); errs[i] != nil {
-					refused.Store(true)
-				}
-			}
-		})
-	}
-	workers.Wait()
-	for len(handles) > 0 && handles[0] != nil {
-		s.add(handles[0])
-		handles = handles[1:]
-	}
-	c.discard(ctx, slices.DeleteFunc(handles, func(h *Handle) bool { return h == nil }))
-	for _, err := range errs {
-		if err != nil && !worthWaiting(err) {
+	for batch := range slices.Chunk(members, maxConcurrentTries) {
+		handles, err := c.tryTogether(ctx, batch)
+		for len(handles) > 0 && handles[0] != nil && checkToken(handles[0]) == nil {
+			s.add(handles[0])
+			handles = handles[1:]
+		}
+		if err != nil || len(handles) > 0 {
+			c.discard(ctx, slices.DeleteFunc(handles, func(h *Handle) bool { return h == nil }))
 			return err
 		}
 	}
 	return nil
 }
 
-// worthWaiting reports whether a request that waits may succeed where a try failed with err.
-func worthWaiting(err error) bool {
-	return errors.Is(err, ErrBusy) || errors.Is(err, ErrHeldByYou) || errors.Is(err, ErrClosed)
+// tryTogether returns the handle of each lock that was free. Its error is the first one
+// that an ordinary acquire would not overcome.
+func (c *Client) tryTogether(ctx context.Context, reqs []Request) ([]*Handle, error) {
+	s, err := c.sessionFor(ctx, reqs[0].Op(), reqs[0].Lock)
+	if err != nil {
+		return nil, err
+	}
+	// The tries begin back to back, so that they share messages and log entries.
+	waiters := make([]*waiter, 0, len(reqs))
+	for _, req := range reqs {
+		req.Try, req.Queued = true, nil
+		w, err := s.begin(ctx, &req)
+		if err != nil {
+			break // an ordinary acquire opens another session, or reports the error
+		}
+		waiters = append(waiters, w)
+	}
+	// They are awaited concurrently, because each cancellation can take a while.
+	handles, errs := make([]*Handle, len(reqs)), make([]error, len(reqs))
+	var tries sync.WaitGroup
+	for i, w := range waiters {
+		tries.Go(func() {
+			var err error
+			if handles[i], err = s.await(ctx, w); err != nil && !worthWaiting(w) {
+				errs[i] = c.cfg.Errors.CallFailed(reqs[i].Op(), reqs[i].Lock, w.kind, err)
+			}
+		})
+	}
+	tries.Wait()
+	return handles, cmp.Or(errs...)
+}
+
+// worthWaiting reports whether an ordinary acquire may succeed where the try w failed.
+func worthWaiting(w *waiter) bool {
+	return w.restartable || w.kind == ErrBusy || w.kind == ErrHeldByYou || w.kind == ErrClosed
 }
 
 // discard releases grants that the caller never saw. Once ctx has ended it waits only

@@ -294,6 +294,35 @@ func TestSetDoesNotSpanSessions(t *testing.T) {
 	})
 }
 
+func TestSetReplacesASessionThatEndedWhileIdle(t *testing.T) {
+	bubble(t, func(b *fixture) {
+		l, _ := b.locker(b.options())
+		g := b.acquire(l, "a")
+		session := b.service.Lock("a").Holder.Session
+		if err := errors.Join(g.Release(b.ctx), b.service.Expel(session, "operator")); err != nil {
+			b.Fatal(err)
+		}
+		defer runtime.KeepAlive(b.acquireAll(l, named("a", "b", "c")...))
+		b.inUse("a", "b", "c")
+	})
+}
+
+func TestSetCancelledDuringItsTries(t *testing.T) {
+	bubble(t, func(b *fixture) {
+		l, link := b.locker(b.options())
+		link.On(func(c drivertest.Call) drivertest.Fault {
+			return drivertest.Fault{DropReply: c.Op == drivertest.OpCancel || c.Op == drivertest.OpAcquire && c.Lock != "lock/0000"}
+		})
+		ctx, cancel := context.WithCancel(b.ctx)
+		time.AfterFunc(time.Millisecond, cancel)
+		_, err := l.AcquireAll(ctx, named(numbered(20)...))
+		if b.failedAt(err, "acquire", "lock/0001", context.Canceled); b.clock() > 2*time.Second {
+			b.Errorf("returned after %v", b.clock())
+		}
+		b.inUse()
+	})
+}
+
 func TestSetReturnsSoonAfterItsDeadlineWithoutTheService(t *testing.T) {
 	bubble(t, func(b *fixture) {
 		l, link := b.locker(b.options())
