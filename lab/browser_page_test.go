@@ -96,14 +96,15 @@ func playItForMe(t *testing.T, v *venue) {
 // pauseStepSpeed holds the player's own buttons.
 func pauseStepSpeed(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{})
+	p.click("#play-options summary")
 	p.walkTo("#speed")
 	p.ok(p.tab.Press(kb.ArrowDown))
 	p.await(`Number(document.querySelector("#speed").value) === 2 && location.hash.includes("speed=2")`)
 	playing := `document.querySelector("hf-guide").hasAttribute("data-playing")`
 	p.click("#play")
 	p.await(playing)
-	p.click("#play-pause")
-	p.isShown("#play-pause", "Resume")
+	p.click("#play")
+	p.isShown("#play", "Resume")
 	before := p.attr("hf-worker[worker=A]", "data-token")
 	rows := len(p.rows())
 	// While the player stands still, only steps move the story on.
@@ -118,8 +119,8 @@ func pauseStepSpeed(t *testing.T, v *venue) {
 	if got := p.attr("hf-worker[worker=A]", "data-token"); got != "33" {
 		t.Errorf("after single steps A shows %q (before: %q)", got, before)
 	}
-	p.click("#play-pause")
-	p.isShown("#play-pause", "Pause")
+	p.click("#play")
+	p.isShown("#play", "Pause")
 	p.proved(1)
 }
 

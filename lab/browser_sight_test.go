@@ -87,7 +87,8 @@ func (p *visitor) notDone() {
 }
 
 // nothingCut looks at every word of the stage in windows of many sizes: all of
-// it lies within its card, and within the window.
+// it lies within its card, and within the window. On a laptop, the timeline
+// is in view without scrolling.
 func nothingCut(t *testing.T, v *venue) {
 	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
 	look := func(when string) {
@@ -96,6 +97,11 @@ func nothingCut(t *testing.T, v *venue) {
 			p.await(`innerWidth === ` + strconv.Itoa(size[0]))
 			if cut := p.cut(); len(cut) != 0 {
 				t.Errorf("%s, at %d × %d: %q", when, size[0], size[1], cut)
+			}
+			if size[0] == 1366 || size[0] == 1440 {
+				if end := eval[float64](p, `document.querySelector("hf-timeline").getBoundingClientRect().bottom + scrollY`); end > float64(size[1]) {
+					t.Errorf("%s, at %d × %d: the timeline ends at %.0f, below the window", when, size[0], size[1], end)
+				}
 			}
 		}
 		p.ok(p.tab.SetLook(browser.Look{Still: true}))

@@ -272,7 +272,7 @@ func (p *visitor) zombieOff(by hand) {
 	if strings.Contains(red, "seq="+rows[0].Seq+" ") {
 		p.t.Errorf("the honest first row is red: %s", red)
 	}
-	p.proved(4)
+	p.contains("what the late write proved", p.proved(4), "cannot learn of its loss", "at the resource")
 	p.hears("The ledger is corrupted")
 	by(p, "#next")
 }

@@ -27,8 +27,8 @@ var screens = []struct {
 	name string
 	look browser.Look
 }{
-	{"light-wide", browser.Look{Theme: "light", Width: 1440, Height: 1000}},
-	{"dark-wide", browser.Look{Theme: "dark", Width: 1440, Height: 1000}},
+	{"light-wide", browser.Look{Theme: "light", Width: 1366, Height: 768}},
+	{"dark-wide", browser.Look{Theme: "dark", Width: 1366, Height: 768}},
 	{"light-narrow", browser.Look{Theme: "light", Width: 390, Height: 844, Scale: 2}},
 	{"dark-narrow", browser.Look{Theme: "dark", Width: 390, Height: 844, Scale: 2}},
 }

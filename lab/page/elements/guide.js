@@ -159,11 +159,12 @@ export class Guide extends HTMLElement {
 	#showPlayer({ player, progress, scene }) {
 		const last = progress.finished && progress.step === scene.steps.length;
 		const play = this.#part('play');
-		say(play, progress.finished && !last ? 'Play the next step' : 'Play it for me');
-		put(play, 'aria-disabled', player.playing || last ? 'true' : null);
-		const pause = this.#part('play-pause');
-		say(pause, player.paused ? 'Resume' : 'Pause');
-		put(pause, 'aria-disabled', player.playing && !player.arranging ? null : 'true');
+		if (player.playing && !player.arranging) {
+			say(play, player.paused ? 'Resume playback' : 'Pause playback');
+		} else {
+			say(play, progress.finished && !last ? 'Play the next step' : 'Play it for me');
+		}
+		put(play, 'aria-disabled', player.arranging || last ? 'true' : null);
 		put(this.#part('play-step'), 'aria-disabled', player.arranging || last ? 'true' : null);
 		const speed = /** @type {HTMLSelectElement} */ (this.#part('speed'));
 		if (document.activeElement !== speed) {
@@ -257,8 +258,15 @@ export class Guide extends HTMLElement {
 			});
 		};
 		on('next', ({ tour }) => tour.next());
-		on('play', ({ tour }) => void tour.play(false));
-		on('play-pause', ({ tour: { player } }) => (player.paused ? player.resume() : player.pause()));
+		on('play', ({ tour }) => {
+			if (!tour.player.playing) {
+				void tour.play(false);
+			} else if (tour.player.paused) {
+				tour.player.resume();
+			} else {
+				tour.player.pause();
+			}
+		});
 		on('play-step', ({ tour }) => (tour.player.playing ? tour.player.step() : void tour.play(true)));
 		on('reset', ({ act }) => void act({ do: 'reset' }));
 		on('free', ({ tour }) => tour.setFree(!tour.progress.free));

@@ -53,7 +53,7 @@ const tryPatch = {
 		}
 		return factsOf(state).stop && !countRenewals.done(state) ? 'A was paused before its renewals were timed.' : wokeTooEarly(state);
 	},
-	proved: (state) => `${patches[state.setup].outcome(state)}, so the ledger is still corrupted.`,
+	proved: (state) => `${patches[state.setup].outcome(state)}, so the ledger is still corrupted. Only a check at the resource stops a late write.`,
 };
 
 /** @typedef {{ttlMs: number, rate: number, blockedMs: number}} Measurement */

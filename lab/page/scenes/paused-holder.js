@@ -52,20 +52,21 @@ const next = {
 /** @type {Step} */
 const zombie = {
 	id: 'zombie', title: 'The late write',
-	story: 'The garbage collection ends. A does not know that any time has passed.',
+	story: 'The garbage collection ends. A does not know that any time has passed, and its next instruction is the write.',
 	actions: [act.wakeA],
 	done: (state) => factsOf(state).late?.kind === 'wrote' && state.ledger.corrupted.length > 0,
 	off: (state) => comparesAlready(state) || (factsOf(state).late ? '' : aNotPaused(state) || bHasNotWritten(state)),
 	proved: (state) => {
 		const { late, woken, bWrote } = factsOf(state);
-		return `${between(woken, late)} after it woke, A replaced B’s “${bWrote?.value}” with “${late?.value}”: a lock alone cannot stop a late write.`;
+		return `${between(woken, late)} after it woke, A replaced B’s “${bWrote?.value}” with “${late?.value}”. `
+			+ 'A paused holder cannot learn of its loss before its write arrives, so every fix that works is at the resource.';
 	},
 };
 
 /** @type {Step} */
 const fenced = {
 	id: 'fenced', title: 'Fencing', fresh: true,
-	story: 'The fix is called fencing: the gate, which is part of your database, refuses any token lower than the highest it has seen.',
+	story: 'A cannot stop itself, so the database must. This is fencing: its gate refuses any token lower than the highest it has seen.',
 	actions: [
 		{
 			label: 'reset', text: 'Press “Reset”.', watch: 'You get a new service, new workers and a clean ledger.',
@@ -87,7 +88,7 @@ const fenced = {
 		? 'The gate does not compare tokens: switch it on before A wakes.' : wokeTooEarly(state)),
 	proved: (state) => {
 		const { late } = factsOf(state);
-		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write: with fencing, the same pause does no damage.`;
+		return `${late?.token} < ${late?.mark}, so the gate refused A’s late write. A knew no more than before; the resource made the difference.`;
 	},
 };
 
@@ -119,7 +120,7 @@ export const pausedHolder = {
 			const { look, stop } = factsOf(state);
 			return [
 				`A did check: ${between(look, stop)} before it was paused, it had ${span(look?.leftMs ?? 0)} left. `
-				+ 'A pause can always come right after the last check.',
+				+ 'A pause can always come right after the last check, so only the resource can stop the write.',
 				'In your own database, fencing is one column and one comparison, in the transaction that writes.',
 			];
 		},
