@@ -176,7 +176,7 @@ generate: ## regenerate the code derived from the .proto files
 	@internal/tools/require 'make generate' jq=jq protoc=protobuf-compiler
 	internal/tools/generate
 
-bench: bench-programs ## compare with etcd, ZooKeeper and Redis, then measure scale and gates (12 minutes; BENCHFLAGS=-help)
+bench: bench-programs ## compare with etcd, ZooKeeper and Redis, then measure scale and gates (BENCHFLAGS=-help)
 	@internal/tools/require 'make bench' redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java
 	bin/bench $(BENCHFLAGS)
 	@$(if $(BENCHFLAGS),,$(MAKE) --no-print-directory -j1 bench-scale bench-gates SCALEFLAGS=-short)

@@ -1,15 +1,14 @@
-// Package core is the lock service as a pure function: an entry of the log
-// goes in, results and events come out. It reads no clock, draws no random
-// number, starts no goroutine, logs nothing, and lets no map order reach an
-// output, so equal logs give equal states on every replica (invariant 8).
+// Package core is the replicated state machine of the lock service. It applies one log
+// entry at a time, and returns results and events. It uses no clock, randomness,
+// goroutines or logging, and no output depends on map order, so the same log gives the
+// same state on every replica.
 //
-// Time is only data here: the log says what the leader decided about silent
-// sessions and timed grants (package server/lease), and core does as it is
-// told. The state also owns the keyspace of the etcd API (keys.go).
+// Core never decides that time has run out. The leader decides when a session expires
+// or a timer fires (package server/lease), and writes that to the log as a command.
+// The state also contains the keyspace of the etcd API (keys.go).
 //
-// Start reading at [Command] and [State.Apply], then the numbered invariants
-// on the types in items.go and at [State.Check]. One file a concern: session,
-// lane (request identity), acquire, queue, grant, release, revoke, closing,
-// value, events; codec*.go are the bytes of entries and snapshots, view.go is
-// what others may see. testdata/transcripts shows each rule at work.
+// Start reading at [Command] and [State.Apply]. The types in items.go and
+// [State.Check] state the invariants, numbered as in docs/architecture.md. Each
+// operation has its own file, codec*.go encodes entries and snapshots, and view.go
+// provides read access. The transcripts in testdata show each rule with an example.
 package core
