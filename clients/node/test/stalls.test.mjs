@@ -60,6 +60,14 @@ describe("renewal", { concurrency: true }, () => {
       execFileSync(${JSON.stringify(binary)}, ["run", "hung", "--server", options.servers, "--", "true"]);
       await client.withLock("hung", (next) => assert.notEqual(next.token, grant.token))`));
 
+  test("a loop that is blocked while connecting does not take the service for unavailable", () =>
+    check(`
+      await new Client(options).withLock("warm-up", () => {});
+      const pending = new Client({ ...options, ttlMs: 120_000 }).withLock("connecting", () => {});
+      await new Promise(setImmediate);
+      block(6000);
+      await pending`));
+
   test("a worker that dies is replaced", () =>
     check(`
       const started = once(process, "worker");

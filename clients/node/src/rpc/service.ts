@@ -13,6 +13,8 @@ const openPatienceMs = 5000;
 const maxConcurrentCalls = 64;
 /** A wait that lasted this long had reached the queue, so its end is not a sign of an outage. */
 const establishedWaitMs = 1000;
+/** How late a timer may be without the event loop counting as blocked. */
+const timerSlackMs = 250;
 
 /** How a call is retried. */
 export interface CallOptions {
@@ -24,7 +26,7 @@ export interface CallOptions {
 interface RetryOptions extends CallOptions {
   /** How long the call may keep failing. Every address is tried in any case. */
   readonly patienceMs: number;
-  /** The longest time that one attempt counts against the patience. */
+  /** How long one attempt should take at most. */
   readonly timeoutMs: number;
   /** Gives up at once if every address is misconfigured. */
   readonly failFast?: boolean;
@@ -142,8 +144,8 @@ export class Service {
         failures = failingMs = 0;
         continue;
       }
-      // Time beyond the timeout passed with the event loop blocked, and says nothing about the service.
-      failingMs += Math.min(attemptMs, options.timeoutMs);
+      // An attempt that overran its timeout was held up in this process, and says nothing about the service.
+      if (attemptMs < options.timeoutMs + timerSlackMs) failingMs += attemptMs;
       const hopeless = options.failFast && recent.every((error) => error.misconfigured);
       if (failures >= servers && (hopeless || failingMs >= options.patienceMs)) throw summarize(recent);
       const pauseMs = backoffMs(failures, this.#timing.maxBackoffMs);

@@ -210,8 +210,12 @@ export class Session implements Renewable {
   async #sendEnd(): Promise<void> {
     const reason = this.#loss?.reason;
     if (reason === "session-ended") return;
-    // After a missed deadline, the margin is the time that the work has to stop.
-    if (reason !== "closed") await sleep(this.timing.marginMs, this.#closing, { ref: false }).catch(() => {});
+    if (reason !== "closed") {
+      // After a missed deadline, the margin is the time that the work has to stop.
+      await sleep(this.timing.marginMs, this.#closing, { ref: false }).catch(() => {});
+      // EndSession would confirm that the work has stopped, and so skip its lock-delay.
+      if ([...this.#holdings.values()].some(({ terms }) => terms.lockDelayMs)) return;
+    }
     const options = { cancellation: this.#abandoned, background: true };
     await this.service.call("EndSession", { session: this.ref }, options).catch(() => {});
   }

@@ -7,7 +7,8 @@ import { binary } from "./server.mjs";
 export async function startHttpGate(t, lock, handler, ...flags) {
   const api = createServer(handler);
   const upstream = `http://${await listen(api)}`;
-  const args = ["gate", "http", "--listen", "127.0.0.1:0", "--lock", lock, "--marks", join(temporaryDirectory(), "marks")];
+  const marks = join(temporaryDirectory({ inMemory: true }), "marks");
+  const args = ["gate", "http", "--listen", "127.0.0.1:0", "--lock", lock, "--marks", marks];
   args.push("--upstream", upstream, "--upstream-max-request", "10m", ...flags);
   const proxy = await start(binary, args, / on (127\.0\.0\.1:\d+), marks/);
   t.after(async () => {

@@ -14,7 +14,7 @@ function findProgram(name) {
 
 /** Starts a real PostgreSQL server on a Unix socket. */
 export async function startPostgres() {
-  const dir = temporaryDirectory();
+  const dir = temporaryDirectory({ inMemory: true });
   const options = { cwd: dir };
   if (process.getuid() === 0) {
     // PostgreSQL refuses to run as root.

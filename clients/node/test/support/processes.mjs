@@ -1,6 +1,6 @@
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,8 +26,10 @@ for (const name of Object.keys(process.env)) {
   if (/^(HOLDFAST_(?!TEST_)|PG|npm_)/.test(name)) delete process.env[name];
 }
 
-export function temporaryDirectory() {
-  directories.push(mkdtempSync(join(tmpdir(), "holdfast-node-")));
+/** Creates a directory that is removed at exit. A server's data belongs in memory, where a busy disk cannot delay it. */
+export function temporaryDirectory({ inMemory = false } = {}) {
+  const parent = inMemory && existsSync("/dev/shm") ? "/dev/shm" : tmpdir();
+  directories.push(mkdtempSync(join(parent, "holdfast-node-")));
   return directories.at(-1);
 }
 

@@ -15,7 +15,7 @@ function build() {
 /** A real single-node lock service. */
 export class Server {
   static async start(...flags) {
-    const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory(), ...flags];
+    const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory({ inMemory: true }), ...flags];
     const { match, child, stop } = await start(binary, args, /serving on (127\.0\.0\.1:\d+),/);
     return Object.assign(new Server(), { address: match[1], child, stop });
   }
