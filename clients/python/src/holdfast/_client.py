@@ -12,7 +12,7 @@ from ._block import Block
 from ._grant import Grant, LockSet
 from ._input import StrPath
 from ._process import ProcessState
-from ._runtime import process_identity, refuse_green_threads
+from ._runtime import await_cleanup, process_identity, refuse_green_threads
 from ._time import Duration, seconds
 from ._want import Gate, Want, check_function, merge
 from .errors import Busy, Closed, Invalid
@@ -210,11 +210,13 @@ class Client:
 
         Grants that are still held are lost, and waits raise `Invalid`.
         """
-        self._state().close().result()
+        if future := self._state().close():
+            await_cleanup(future, self._settings.patience)
 
     async def close_async(self) -> None:
         """Like `close`, without blocking the event loop."""
-        await asyncio.wrap_future(self._state().close())
+        if future := self._state().close():
+            await asyncio.wrap_future(future)
 
     def __enter__(self) -> Self:
         return self

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from . import names
 from ._lease import RELEASED, Hold, Loss
 from ._replies import SessionLost
+from ._runtime import await_cleanup
 from ._session import Session
 from ._settings import check_text
 from ._time import Duration, now, seconds
@@ -33,7 +34,8 @@ class Held:
 
     def remaining(self) -> float:
         """Return the seconds for which the lease is certain, or 0 after a loss."""
-        return 0.0 if self._ended() else self._lease.remaining()
+        left = self._lease.remaining()  # first, as a renewal may bring a revocation
+        return 0.0 if self._ended() else left
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lock is lost, and return True.
@@ -98,7 +100,7 @@ class Releasable(Held):
         with `retry_failed` be repeated.
         """
         if future := self._begin_release(failed):
-            future.result()
+            await_cleanup(future, self._session.settings.patience)
 
     async def release_async(self, *, failed: bool = False) -> None:
         """Like `release`. The release completes even if the task is cancelled."""

@@ -91,6 +91,8 @@ class Lease:
         """Return the seconds until the deadline. End the lease if it has passed."""
         if self.inherited:
             return 0.0
+        if (left := self._deadline - now()) > 0 and not self.loss:
+            return left  # a busy caller must not keep the mutex from the loop
         with self._mutex:
             left = self._deadline - now()
             if left <= 0:

@@ -25,7 +25,7 @@ class ProcessState:
         self.settings = settings
         self.identity = process_identity()
         self._transport = Transport(settings, Rotation(settings.files, contents))
-        self.runtime = Runtime(self._transport.close_idle)
+        self.runtime = Runtime(self._on_idle)
         self.closed = False
         self.waits = 0
         self._session: Session | None = None
@@ -42,15 +42,22 @@ class ProcessState:
             self._session.task.add_done_callback(self._unfinished.discard)
         return self._session
 
-    def close(self) -> concurrent.futures.Future[None]:
+    def close(self) -> concurrent.futures.Future[None] | None:
         """Refuse new requests, and end the session with all that it holds."""
         self.closed = True
+        if not self.runtime.running:
+            return None
         return self.runtime.submit(lambda: self._end(Loss("closed")))
 
     def exit(self) -> None:
         """End the session, unless daemon threads may be working under its locks."""
         if self.identity == process_identity() and self.runtime.running:
             self.runtime.submit(lambda: self._end(EXITING)).result()
+
+    def _on_idle(self) -> None:
+        # Through this method, a running loop keeps the state alive for `exit`,
+        # even if the application has discarded the client.
+        self._transport.close_idle()
 
     async def _end(self, loss: Loss) -> None:
         session = self._session

@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import contextvars
 import logging
 import os
@@ -60,12 +61,25 @@ def run_callbacks(callbacks: Iterable[Callable[[], object]]) -> None:
             except Exception:
                 logger.exception("a callback of on_lost failed")
 
-    threading.Thread(target=run, name="holdfast-callback", daemon=True).start()
+    try:
+        threading.Thread(target=run, name="holdfast-callback", daemon=True).start()
+    except RuntimeError:  # the interpreter is exiting, or is out of threads
+        run()
 
 
 def warn(message: str) -> None:
     """Log from another thread, because a log handler can block."""
     run_callbacks([lambda: logger.warning("%s", message)])
+
+
+def await_cleanup(future: concurrent.futures.Future[None], patience: float) -> None:
+    """Wait for a release or a close, which gives up by itself within `2 * patience`.
+
+    The limit is for a caller in a signal handler: the code that it interrupted
+    may hold a mutex that the loop needs.
+    """
+    with contextlib.suppress(TimeoutError):
+        future.result(2 * patience + 1)
 
 
 class Runtime:

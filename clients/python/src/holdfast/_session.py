@@ -176,8 +176,10 @@ class Session:
     async def _run(self) -> None:
         try:
             sent = await self._open()
-        except HoldfastError as error:
-            self.failure = error
+        except Exception as error:
+            self.failure = (
+                error if isinstance(error, HoldfastError) else Unavailable(repr(error))
+            )
             self.lease.end(Loss("unreachable", str(error)))
             return
         self._wake()
@@ -197,14 +199,14 @@ class Session:
             "label": settings.label,
             "host": settings.host,
         }
-        # A silent server must leave time for the others.
-        share = max(1, _OPEN_SECONDS / len(settings.addresses))
+        # A silent server must leave time for the others, and for one retry.
+        share = max(1, _OPEN_SECONDS / (len(settings.addresses) + 1))
+        timeout = min(settings.interval, share)
         failures: dict[Address, Retry] = {}
-        give_up = now() + _OPEN_SECONDS
+        budget = _OPEN_SECONDS
         pauses = backoff(settings.max_backoff)
-        while (sent := now()) < give_up and not self.lease.loss:
-            address = self.transport.address
-            timeout = min(settings.interval, share)
+        while budget > 0 and not self.lease.loss:
+            sent, address = now(), self.transport.address
             try:
                 reply = await self.transport.renew("OpenSession", request, timeout)
                 if "sessionId" not in reply:
@@ -223,7 +225,9 @@ class Session:
                 if len(lasting) == len(settings.addresses):
                     kind = Denied if any(e.denied for e in lasting) else Unavailable
                     raise kind(causes) from error
-            await asyncio.sleep(next(pauses))
+            pause = next(pauses)
+            budget -= min(now() - sent, timeout) + pause  # a stall does not count
+            await asyncio.sleep(pause)
         raise self.failure or Unavailable("no session could be opened in time")
 
     async def _keep_alive(self, sent: float) -> None:
