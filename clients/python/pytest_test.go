@@ -1,0 +1,47 @@
+//go:build integration
+
+// Package python_test runs the Python client's tests against real servers.
+package python_test
+
+import (
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+)
+
+func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
+
+// TestPytest starts the resources that the gates guard, and runs pytest with their
+// addresses. PYTEST_ADDOPTS selects tests, as in "-k fork".
+func TestPytest(t *testing.T) {
+	bucket := s3mem.New()
+	testutil.Check(t, bucket.CreateBucket("shop"))
+	s3 := httptest.NewServer(gofakes3.New(bucket, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
+	defer s3.Close()
+
+	pytest := proc.Program{
+		Args: []string{"/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider"},
+		Env: []string{
+			"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
+			"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
+			"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
+			"HOLDFAST_TEST_S3=" + s3.URL,
+		},
+	}
+	testutil.Check(t, pytest.Start())
+	err := pytest.Process().Wait()
+	if err != nil || strings.Contains(pytest.Output(), " skipped") {
+		t.Fatalf("pytest (Debian: apt-get install python3-pytest; see make deps): %v\n%s", err, pytest.Output())
+	}
+	t.Log(pytest.Output())
+}

@@ -1,0 +1,151 @@
+import concurrent.futures
+import contextlib
+import http.server
+import os
+import secrets
+import subprocess
+import threading
+
+import psycopg
+import pytest
+from support import Daemon, Server, cli, resource, until
+
+import holdfast
+
+
+@pytest.fixture(scope="session")
+def server(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("server")
+    key = directory / "signing.pem"
+    subprocess.run(
+        ["openssl", "genpkey", "-algorithm", "ed25519", "-out", key], check=True
+    )
+    with Server(directory, "--sequencer-key", key) as running:
+        yield running.ready()
+
+
+@pytest.fixture(autouse=True)
+def environment(monkeypatch, server, tmp_path):
+    """Point every client at the test's server, and at nothing else."""
+    for name in list(os.environ):
+        if name.startswith(("HOLDFAST", "AWS")) and "_TEST_" not in name:
+            monkeypatch.delenv(name)
+    for name, value in {
+        "HOLDFAST_SERVER": server.address,
+        "AWS_ACCESS_KEY_ID": "test",
+        "AWS_SECRET_ACCESS_KEY": "test",
+        "AWS_DEFAULT_REGION": "us-east-1",
+        "AWS_REGION": "us-east-1",
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "no_proxy": "*",
+    }.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def name():
+    """A lock that no other test uses."""
+    return f"größe/{secrets.token_hex(4)} 100%"
+
+
+@pytest.fixture
+def connect(pool):
+    """Make clients. By default, no keepalive is due before the test ends."""
+    clients = []
+
+    def make(*args, **options):
+        clients.append(holdfast.Client(*args, **{"ttl": 3600, **options}))
+        return clients[-1]
+
+    yield make
+    for client in clients:
+        client.close()
+
+
+@pytest.fixture
+def client(connect):
+    return connect()
+
+
+@pytest.fixture
+def other(connect):
+    return connect()
+
+
+@pytest.fixture
+def pool():
+    with concurrent.futures.ThreadPoolExecutor(8) as executor:
+        yield executor
+
+
+@pytest.fixture(scope="session")
+def tls(tmp_path_factory):
+    """The variables for a server that requires client certificates."""
+    directory = tmp_path_factory.mktemp("tls")
+    for name in ("good", "foreign"):
+        cli("cluster", "init", "n1=127.0.0.1", "--dir", directory / name)
+    node, user = directory / "good/n1", directory / "good/client"
+    flags = [
+        *("--cert", node / "server.pem"),
+        *("--key", node / "server.key"),
+        *("--ca", user / "ca.pem"),
+    ]
+    with Server(directory, *flags) as running:
+        env = {
+            "HOLDFAST_SERVER": running.address,
+            "HOLDFAST_CA": str(user / "ca.pem"),
+            "HOLDFAST_CERT": str(user / "cert.pem"),
+            "HOLDFAST_KEY": str(user / "key.pem"),
+        }
+        until(lambda: cli("lock", "list", env=env, check=False).returncode == 0)
+        yield env
+
+
+@pytest.fixture
+def database():
+    """The DSN of a new database with the tables invoice and account."""
+    name = f"test_{secrets.token_hex(4)}"
+    with psycopg.connect(resource("POSTGRES"), autocommit=True) as admin:
+        admin.execute(f"CREATE DATABASE {name}")
+    head, _, query = resource("POSTGRES").partition("?")
+    dsn = f"{head.rpartition('/')[0]}/{name}?{query}"
+    with psycopg.connect(dsn) as connection:
+        connection.execute(
+            """CREATE TABLE invoice (id int PRIMARY KEY, paid bool, note text);
+            INSERT INTO invoice VALUES (7, false, '');
+            CREATE TABLE account (id int PRIMARY KEY, balance int);
+            INSERT INTO account VALUES (7, 100), (9, 100)"""
+        )
+    return dsn
+
+
+@pytest.fixture
+def http_gate(tmp_path, server):
+    """Start holdfast gate http before an API that records the bodies it gets."""
+
+    class Api(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(204)
+            self.end_headers()
+
+        def log_message(self, *args):
+            pass
+
+    def start(lock, *flags):
+        upstream = f"http://127.0.0.1:{api.server_port}"
+        daemon = Daemon(
+            tmp_path,
+            *("gate", "http", "--upstream", upstream, "--lock", lock),
+            *("--marks", "marks", "--control", "c", "--upstream-max-request", "1m"),
+            *flags,
+        )
+        return f"http://{cleanup.enter_context(daemon).address}", bodies
+
+    bodies = []
+    with contextlib.ExitStack() as cleanup:
+        api = cleanup.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Api))
+        threading.Thread(target=api.serve_forever, args=(0.02,)).start()
+        cleanup.callback(api.shutdown)
+        yield start

@@ -1,0 +1,181 @@
+"""What all gates share. Go tests compare their verdicts and records with Go's."""
+
+import contextlib
+import secrets
+import sqlite3
+import urllib.error
+import urllib.request
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import boto3
+import psycopg
+import pytest
+import redis
+from support import PACKAGE, REPOSITORY, cli, resource
+
+import holdfast
+from holdfast import gates
+
+
+class Site(NamedTuple):
+    gate: Any
+    write: Any  # (grant, text)
+    read: Any
+    kind: str
+    flag: str
+    place: str
+
+
+def file_site(request, name):
+    gate = gates.FileGate("a.txt")
+    return Site(gate, gate.write, Path("a.txt").read_text, "file", "--path", "a.txt")
+
+
+def sqlite_site(request, name):
+    def query(sql):
+        with contextlib.closing(sqlite3.connect("a?.db")) as db:
+            return db.execute(sql).fetchone()
+
+    def write(grant, text):
+        gate.write(grant, "DELETE FROM t", ("INSERT INTO t VALUES (?)", [text]))
+
+    query("CREATE TABLE t (note)")
+    gate = gates.SQLiteGate("a?.db", name)
+    place = ("sqlite", "--path", "a?.db")
+    return Site(gate, write, lambda: query("SELECT * FROM t")[0], *place)
+
+
+def redis_site(request, name):
+    def write(grant, text):
+        gate.write(grant, ["SET", name, text])
+
+    client = redis.Redis.from_url(resource("REDIS"), decode_responses=True)
+    gate = gates.RedisGate(client, name)
+    place = ("redis", "--dsn", resource("REDIS"))
+    return Site(gate, write, lambda: client.get(name), *place)
+
+
+def s3_site(request, name):
+    key = secrets.token_hex(4)
+    gate = gates.S3Gate(boto3.client("s3", endpoint_url=resource("S3")), "shop", key)
+    place = ("s3", "--endpoint", f"{resource('S3')}/shop/{key}")
+    return Site(gate, gate.write, lambda: gate.read().decode(), *place)
+
+
+def postgres_site(request, name):
+    def write(grant, text):
+        with gate.transaction(grant) as cursor:
+            cursor.execute("UPDATE invoice SET note = %s", [text])
+
+    def read():
+        with psycopg.connect(dsn) as connection:
+            return connection.execute("SELECT note FROM invoice").fetchone()[0]
+
+    dsn = request.getfixturevalue("database")
+    cli("gate", "sql", "install", "--dsn", dsn, "--table", "invoice", "--lock", name)
+    gate = gates.PostgresGate(lambda: psycopg.connect(dsn), idle=600)
+    return Site(gate, write, read, "postgres", "--dsn", dsn)
+
+
+def http_site(request, name):
+    url, bodies = request.getfixturevalue("http_gate")(name)
+    return Site(
+        gates.HttpGate(url),
+        lambda grant, text: post(url, getattr(grant, "token", grant), text),
+        lambda: bodies[-1].decode(),
+        *("http", "--endpoint", url),
+    )
+
+
+def post(url, token, text):
+    request = urllib.request.Request(url, text.encode(), {"Fencing-Token": token})
+    try:
+        urllib.request.urlopen(request).close()
+    except urllib.error.HTTPError as response:
+        with response:
+            gates.HttpGate.check(response)
+        raise
+
+
+def open_site(make, request, name):
+    site = make(request, name)
+    cli("gate", "init", "--kind", site.kind, site.flag, site.place, "--lock", name)
+    return site
+
+
+@pytest.mark.parametrize(
+    "make", [file_site, sqlite_site, redis_site, s3_site, postgres_site, http_site]
+)
+def test_python_and_go_fence_each_other(make, request, client, other, server, name):
+    site = open_site(make, request, name)
+
+    # Like a paused process, this holder does not learn that it has lost the lock.
+    paused = client.acquire(name, arm=[site.gate])
+    site.write(paused, "first")
+    server.revoke(name, now=True)
+    arm = f"--arm={site.kind}={site.place}"
+    go_token = cli("run", name, arm, "--", "printenv", "HOLDFAST_TOKEN").stdout.strip()
+    for attempt in (lambda: site.write(paused, "late"), lambda: site.gate.arm(paused)):
+        with pytest.raises(holdfast.Refused) as caught:
+            attempt()
+        assert caught.value.kind == "stale"
+    assert site.read() == "first"
+    paused.release()
+
+    go_gate = ("gate", "arm", "--kind", site.kind, site.flag, site.place)
+    cli(*go_gate, "--token", go_token)
+    with other.lock(name, arm=[site.gate]) as successor:
+        refusal = cli(*go_gate, "--token", go_token, check=False)
+        assert refusal.returncode == 1 and "stale" in refusal.stderr
+        site.write(successor.token, "second")
+    assert site.read() == "second"
+    with pytest.raises(holdfast.LockLost):
+        site.gate.arm(successor)
+
+
+@pytest.mark.parametrize("make", [file_site, sqlite_site, redis_site, s3_site])
+def test_a_missing_gate_says_how_to_create_it(make, request, client, name):
+    with pytest.raises(holdfast.Refused, match="holdfast gate init"):
+        client.acquire(name, arm=[make(request, name).gate])
+
+
+@pytest.mark.parametrize(
+    "sql", ["COMMIT", "PRAGMA synchronous = OFF", "UPDATE holdfast_gate SET active=''"]
+)
+def test_sqlite_statements_cannot_escape(request, client, name, sql):
+    site = open_site(sqlite_site, request, name)
+    with client.lock(name, arm=[site.gate]) as grant:
+        site.write(grant, "kept")
+        with pytest.raises(holdfast.Invalid, match="not allowed"):
+            site.gate.write(grant, "UPDATE t SET note = 'lost'", sql)
+    assert site.read() == "kept"
+
+
+def test_redis_refuses_what_it_cannot_guard(request, client, name):
+    site = open_site(redis_site, request, name)
+    record = "holdfast:gate:{%s}" % name.replace("%", "%25")
+    with client.lock(name, arm=[site.gate]) as grant:
+        for command in (["FLUSHDB"], ["DEL", record], "SET a b"):
+            with pytest.raises(holdfast.Invalid):
+                site.gate.write(grant, command)
+        with pytest.raises(holdfast.OutcomeUnknown, match="1 commands took effect"):
+            site.gate.write(grant, ["SET", name, "text"], ["INCR", name])
+    assert site.read() == "text"
+
+
+def test_the_redis_script_is_that_of_the_go_gate():
+    ours = PACKAGE / "src/holdfast/gates/step.lua"
+    assert ours.read_text() == (REPOSITORY / "gate/redisgate/step.lua").read_text()
+
+
+def test_an_http_gate_that_requires_signatures(http_gate, client, server, name):
+    keys = f"http://{server.address}"
+    url, bodies = http_gate(name, "--sequencer-keys", keys, "--audience", "shop")
+    with pytest.raises(holdfast.Refused, match="untrusted"):
+        client.acquire(name, arm=[gates.HttpGate(url)])
+    with pytest.raises(holdfast.Unavailable, match="is a gate served there"):
+        client.acquire(name, arm=[gates.HttpGate(keys)])
+    with client.lock(name, arm=[gates.HttpGate(url, audience="shop")]) as grant:
+        post(url, grant.sign("shop"), "signed")
+    assert bodies == [b"signed"]

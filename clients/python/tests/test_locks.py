@@ -1,0 +1,195 @@
+"""Acquiring, releasing and losing single locks."""
+
+import gc
+import pickle
+import queue
+import threading
+import time
+from datetime import timedelta
+
+import pytest
+from support import PATIENCE, Server, until
+
+import holdfast
+
+
+def test_a_block_holds_the_lock_and_tokens_rise(client, other, server, name):
+    with client.lock(name, value="db7") as first:
+        assert server.lock(name)["holders"][0]["token"] == first.token
+        assert server.lock(name)["value"] == "ZGI3"
+        assert first.headers == {"Fencing-Token": first.token}
+        assert 0 < first.remaining() <= 0.9 * 3600
+        for wait in (0, timedelta(milliseconds=60)):
+            with pytest.raises(holdfast.Busy) as caught:
+                other.acquire(name, wait=wait)
+            assert caught.value.lock == name
+            assert not server.lock(name).get("waiters")
+    assert server.is_free(name) and first.remaining() == 0
+    with pytest.raises(holdfast.LockLost, match="released"):
+        first.check()
+    assert not first.wait_lost()
+    with other.lock(name, wait=0) as second:
+        assert int(second.token.split("@")[0]) > int(first.token.split("@")[0])
+
+
+def test_threads_of_one_client_queue_in_order(client, server, name, pool):
+    order, block = [], client.lock(name)
+
+    def take(number):
+        with block:
+            order.append(number)
+
+    with block:
+        waits = []
+        for number in range(3):
+            waits.append(pool.submit(take, number))
+            server.await_waiters(name, number + 1)
+    for wait in waits:
+        wait.result(PATIENCE)
+    assert order == [0, 1, 2]
+
+
+def test_nesting_fails_only_if_it_would_deadlock(client, name):
+    with client.lock(name), pytest.raises(holdfast.HeldByYou):
+        client.acquire(name)
+    with client.lock(name, shared=True), client.lock(name, shared=True):
+        with pytest.raises(holdfast.HeldByYou):
+            client.acquire(name)
+    with client.lock(name, limit=2), client.lock(name, limit=2):
+        with pytest.raises(holdfast.HeldByYou):
+            client.acquire(name, limit=2)
+        with pytest.raises(holdfast.Limit):
+            client.acquire(name, limit=3)
+
+
+def test_max_waits_limits_only_real_waits(connect, other, server, name, pool):
+    client = connect(max_waits=1)
+    with other.lock(name):
+        wait = pool.submit(client.acquire, name)
+        server.await_waiters(name, 1)
+        with pytest.raises(holdfast.Limit, match="max_waits"):
+            client.acquire(name)
+        client.acquire(name + " free").release()
+    wait.result(PATIENCE).release()
+
+
+def test_run_once(client, name):
+    def fail(grant):
+        raise holdfast.Busy("from the work, so it must propagate")
+
+    with pytest.raises(holdfast.Invalid, match="one argument"):
+        client.run_once(name, 3600, lambda: None)
+    with pytest.raises(holdfast.Busy):
+        client.run_once(name, 3600, fail, retry_failed=True)
+    assert client.run_once(name, 3600, lambda grant: None, retry_failed=True)
+    assert not client.run_once(name, 3600, fail)
+    with pytest.raises(holdfast.Closed) as caught:
+        client.acquire(name, once_per=3600)
+    assert 3000 < pickle.loads(pickle.dumps(caught.value)).opens_in <= 3240
+
+
+def test_a_failed_arming_releases_and_refunds(client, server, name):
+    class Broken:
+        def arm(self, grant):
+            raise OSError("no disk")
+
+    with pytest.raises(OSError, match="no disk"):
+        client.acquire(name, once_per=3600, arm=[Broken()])
+    assert server.is_free(name)
+    assert client.run_once(name, 3600, lambda grant: None)
+
+
+def test_a_revocation_is_reported_everywhere(connect, server, name):
+    calls = queue.Queue()
+    with pytest.raises(holdfast.LockLost, match="ann") as caught:
+        with connect(ttl=9).lock(name) as grant:
+            grant.on_lost(lambda error: calls.put((error, threading.current_thread())))
+            server.revoke(name)
+            assert grant.wait_lost(PATIENCE)
+    assert caught.value.cause == "revoked" and server.is_free(name)
+    assert pickle.loads(pickle.dumps(caught.value)).cause == "revoked"
+    error, thread = calls.get(timeout=PATIENCE)
+    assert error.cause == "revoked" and thread.name == "holdfast-callback"
+    grant.on_lost(calls.put)
+    assert calls.get(timeout=PATIENCE).cause == "revoked"
+
+
+def test_an_exception_in_flight_wins_over_a_loss(client, name):
+    with pytest.raises(KeyError) as caught:
+        with client.lock(name):
+            client.close()
+            raise KeyError("mine")
+    assert "the client was closed" in caught.value.__notes__[0]
+    with pytest.raises(holdfast.Invalid, match="closed"):
+        client.acquire(name)
+
+
+def test_a_waiter_whose_session_ends_queues_again(client, other, server, name, pool):
+    with other.lock(name):
+        wait = pool.submit(client.acquire, name)
+        server.await_waiters(name, 1)
+        server.expel(server.lock(name)["queue"][0]["sessionId"])
+        server.await_waiters(name, 1)
+    wait.result(PATIENCE).release()
+
+
+def test_a_frozen_server_costs_the_lock_for_good(connect, tmp_path, name):
+    with Server(tmp_path) as frozen:
+        client = connect(frozen.ready().address, ttl=3)
+        grant = until(lambda: acquire_despite_stalls(client, name))
+        frozen.pause()
+        assert grant.wait_lost(PATIENCE)
+        frozen.resume()
+        until(lambda: frozen.is_free(name))
+        with pytest.raises(holdfast.LockLost) as caught:
+            grant.check()
+        assert caught.value.cause in ("unreachable", "expired")
+        grant.release()
+
+
+def acquire_despite_stalls(client, name):
+    """A short TTL can run out on a busy machine before the test has begun."""
+    try:
+        return client.acquire(name)
+    except (holdfast.Unavailable, holdfast.LockLost):
+        return None
+
+
+def test_a_dropped_grant_warns_and_is_lost(client, server, name):
+    grant, causes = client.acquire(name), queue.Queue()
+    grant.on_lost(lambda error: causes.put(error.cause))
+    with pytest.warns(ResourceWarning, match="without a release"):
+        del grant
+        gc.collect()
+    assert causes.get(timeout=PATIENCE) == "dropped"
+    assert not server.is_free(name)
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_dropped_grant_is_released_a_ttl_later(connect, server, name):
+    start = time.monotonic()
+    until(lambda: acquire_despite_stalls(connect(ttl=2), name))
+    gc.collect()
+    until(lambda: server.is_free(name))
+    assert time.monotonic() - start >= 1.9
+
+
+def test_an_idle_client_ends_its_session_and_thread(connect, server, name):
+    before = set(threading.enumerate())
+    client = connect(ttl=6, label=name)
+    for _ in range(2):
+        until(lambda: acquire_despite_stalls(client, name)).release()
+        until(lambda: not server.sessions(name))
+        until(lambda: set(threading.enumerate()) <= before)
+
+
+def test_sign_and_idempotency_key(client, server, name):
+    with client.lock(name) as grant:
+        checked = server.call("CheckToken", token=grant.sign("shop"))
+        assert (checked["token"], checked["audience"]) == (grant.token, "shop")
+        key = grant.idempotency_key("charge 42")
+        with pytest.raises(holdfast.Invalid):
+            grant.idempotency_key(f"charge {grant.token}")
+    with client.lock(name) as successor:
+        assert successor.idempotency_key("charge 42") == key
+        assert successor.idempotency_key("charge 43") != key

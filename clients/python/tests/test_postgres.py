@@ -1,0 +1,154 @@
+"""PostgresGate on both drivers."""
+
+import contextlib
+
+import psycopg
+import psycopg2
+import pytest
+from support import cli, until
+
+import holdfast
+from holdfast.gates import PostgresGate
+
+PAY = "UPDATE invoice SET paid = true"
+
+
+@pytest.fixture(params=[psycopg, psycopg2], ids=lambda module: module.__name__)
+def driver(request):
+    return request.param
+
+
+@pytest.fixture
+def gate(driver, database, name):
+    install(database, "invoice", "--lock", name)
+    return PostgresGate(lambda: driver.connect(database), idle=600)
+
+
+@pytest.fixture
+def sql(database):
+    with psycopg.connect(database, autocommit=True) as connection:
+
+        def run(statement):
+            cursor = connection.execute(statement)
+            return cursor.description and [row[0] for row in cursor]
+
+        yield run
+
+
+def install(database, table, *flags):
+    cli("gate", "sql", "install", "--dsn", database, "--table", table, *flags)
+
+
+def overtake(server, successor, gate, name):
+    server.revoke(name, now=True)
+    successor.acquire(name, arm=[gate]).release()
+
+
+def test_failures_never_look_like_success(
+    gate, driver, database, sql, client, other, server, name
+):
+    def expect(kind):
+        return pytest.raises(holdfast.Refused, match=rf"\({kind}\)")
+
+    grant = client.acquire(name)
+    with expect("unarmed"), gate.transaction(grant) as cursor:
+        cursor.execute(PAY)
+    gate.arm(grant)
+    with pytest.raises(KeyError), gate.transaction(grant) as cursor:
+        cursor.execute(PAY)
+        raise KeyError
+    with pytest.raises(holdfast.Invalid, match="by itself"):
+        with gate.transaction(grant) as cursor:
+            cursor.execute(PAY)
+            cursor.connection.rollback()
+    with expect("aborted"), gate.transaction(grant) as cursor:
+        cursor.execute(PAY)
+        with contextlib.suppress(driver.Error):
+            cursor.execute("SELECT 1 / 0")
+
+    hasty = PostgresGate(lambda: driver.connect(database), idle=0.2)
+    with pytest.raises((holdfast.Refused, driver.Error)) as caught:
+        with hasty.transaction(grant) as cursor:
+            cursor.execute(PAY)
+            pid = cursor.connection.info.backend_pid
+            until(lambda: pid not in sql("SELECT pid FROM pg_stat_activity"))
+    assert "idle" in str(caught.value) + str(getattr(caught.value, "__notes__", ""))
+
+    with expect("stale"), gate.transaction(grant) as cursor:  # at the commit
+        cursor.execute(PAY)
+        overtake(server, other, gate, name)
+    with expect("stale"), gate.transaction(grant) as cursor:  # caught by the block
+        with contextlib.suppress(driver.Error):
+            cursor.execute(PAY)
+    assert sql("SELECT paid FROM invoice") == [False]
+    grant.release()
+
+
+def test_commits_of_unknown_outcome(gate, sql, client, name, pool):
+    def pay():
+        with gate.transaction(grant) as cursor:
+            cursor.execute(PAY)
+
+    def interrupt(function):
+        query = f"""SELECT {function}(pid) FROM pg_stat_activity
+            WHERE wait_event = 'SyncRep'"""
+        commit = pool.submit(pay)
+        until(lambda: commit.done() or sql(query))
+        return commit.exception()
+
+    def set_standbys(names):
+        sql(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
+        sql("SELECT pg_reload_conf()")
+
+    with client.lock(name, arm=[gate]) as grant:
+        set_standbys("absent")
+        try:
+            # Commits succeed until the server has loaded the setting.
+            cancelled = until(lambda: interrupt("pg_cancel_backend"))
+            unanswered = interrupt("pg_terminate_backend")
+        finally:
+            set_standbys("")
+    assert isinstance(cancelled, holdfast.OutcomeUnknown), cancelled
+    assert "standbys" in str(cancelled)
+    assert isinstance(unanswered, holdfast.OutcomeUnknown), unanswered
+    assert sql("SELECT paid FROM invoice") == [True]
+
+
+def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, server):
+    def transfer():
+        with gate.transaction(locks) as cursor:
+            gate.carry(cursor, locks["account/7"])
+            cursor.execute("UPDATE account SET balance = balance - 30 WHERE id = 7")
+
+    install(database, "account", "--lock-template", "account/{id}")
+    gate = PostgresGate(lambda: driver.connect(database), idle=600)
+    with client.lock_all(["account/9", "account/7"], arm=[gate]) as locks:
+        transfer()
+        overtake(server, other, gate, "account/9")  # guards no write of the block
+        with pytest.raises(holdfast.Refused, match="stale"):
+            transfer()
+    assert sql("SELECT balance FROM account ORDER BY id") == [70, 100]
+
+
+def test_lent_connections_and_foreign_transactions(
+    gate, driver, database, sql, client, name
+):
+    @contextlib.contextmanager
+    def lend():
+        yield connection
+
+    with contextlib.closing(driver.connect(database)) as connection:
+        connection.autocommit = True
+        pooled = PostgresGate(lend, idle=600)
+        with client.lock(name, arm=[pooled]) as grant:
+            with pooled.transaction(grant) as cursor:
+                cursor.execute(PAY)
+            assert not connection.closed and connection.autocommit
+            with pytest.raises(holdfast.Invalid, match="autocommit"):
+                gate.carry(connection.cursor(), grant)
+            with pytest.raises(holdfast.Refused), gate.refusals():
+                connection.cursor().execute(PAY)
+            elsewhere = PostgresGate(lend, schema='no "such" 100%')
+            with pytest.raises(holdfast.Invalid, match="gate sql install"):
+                elsewhere.arm(grant)
+    assert sql("SELECT paid FROM invoice") == [True]

@@ -1,0 +1,152 @@
+"""Forks, signals, stalls and exit. Each test runs a program of its own."""
+
+import signal
+
+import pytest
+from support import finish, start_python, until
+
+FORKS = """
+import gc, os, sys, threading, time
+
+client, other = holdfast.Client(ttl=3600), holdfast.Client(ttl=3600)
+name = os.environ["NAME"]
+
+def fork(inherited=None):
+    if pid := os.fork():
+        assert os.waitpid(pid, 0)[1] == 0
+        return
+    if inherited:
+        try:
+            inherited.check()
+            sys.exit("the child holds its parent's lock")
+        except holdfast.LockLost as error:
+            assert error.cause == "forked" and inherited.wait_lost()
+        inherited.release()
+    with client.lock(name + " child"):
+        gc.collect()
+    client.close()
+    sys.exit(0)  # runs finalizers and exit handlers
+
+def assert_held():
+    try:
+        other.acquire(name, wait=0)
+        sys.exit("the child freed its parent's lock")
+    except holdfast.Busy:
+        pass
+
+fork()  # before the first use
+grant = client.acquire(name)
+fork(grant)  # while holding
+assert_held()
+grant.release()
+fork()  # while idle
+
+blocker, granted = other.acquire(name), []
+waiter = threading.Thread(target=lambda: granted.append(client.acquire(name)))
+waiter.start()
+while '"waiters":1' not in "".join(os.popen('"$HOLDFAST_TEST_BINARY" lock get "$NAME" '
+                                           '-o json').read().split()):
+    time.sleep(0.01)
+fork(blocker)  # while waiting
+blocker.release()
+waiter.join()  # hangs if the child has disturbed the waiting connection
+assert_held()
+granted[0].release()
+"""
+
+
+@pytest.mark.parametrize("secure", [False, True])
+def test_forks_never_disturb_the_parent(name, tls, secure):
+    env = tls if secure else {}
+    assert finish(start_python(FORKS, NAME=name, **env)) == ("", "")
+
+
+def test_the_first_check_after_a_gil_stall_raises(name):
+    code = f"""
+    import ctypes
+    client = holdfast.Client(ttl=1)
+    while True:
+        try:
+            grant = client.acquire({name!r})
+            break
+        except (holdfast.Unavailable, holdfast.LockLost):
+            pass  # the machine is busy
+    ctypes.PyDLL(None).sleep(3)  # keeps the GIL
+    try:
+        grant.check()
+    except holdfast.LockLost as error:
+        print(error.cause)
+    """
+    assert finish(start_python(code))[0] in ("expired\n", "unreachable\n")
+
+
+def test_keyboard_interrupt_withdraws_the_wait(other, server, name):
+    code = f"""
+    import signal
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        holdfast.Client(ttl=3600).acquire({name!r})
+    except KeyboardInterrupt:
+        input()
+    """
+    with other.lock(name), start_python(code) as program:
+        server.await_waiters(name, 1)
+        program.send_signal(signal.SIGINT)
+        server.await_waiters(name, 0)
+        assert program.communicate("\n") == ("", "")
+
+
+@pytest.mark.parametrize("holding", [False, True])
+def test_exit_ends_the_session_only_if_nothing_is_held(server, name, holding):
+    code = f"""
+    grant = holdfast.Client(ttl=3600, label={name!r}).acquire({name!r})
+    if not {holding}:
+        grant.release()
+    """
+    assert finish(start_python(code)) == ("", "")
+    assert len(server.sessions(name)) == holding
+    assert server.is_free(name) != holding
+
+
+def test_threads_can_lock_after_the_main_thread_has_ended(server, name):
+    code = f"""
+    import threading
+    def work():
+        threading.main_thread().join()
+        with holdfast.Client(ttl=3600).lock({name!r}):
+            print("locked")
+    threading.Thread(target=work).start()
+    """
+    by_name = server.address.replace("127.0.0.1", "localhost")
+    assert finish(start_python(code, HOLDFAST_SERVER=by_name)) == ("locked\n", "")
+    until(lambda: server.is_free(name))
+
+
+def test_a_signal_handler_can_close_the_client(server, name):
+    code = f"""
+    import signal
+    client = holdfast.Client(ttl=3600)
+    signal.signal(signal.SIGALRM, lambda *_: client.close())
+    try:
+        with client.lock({name!r}) as grant:
+            signal.setitimer(signal.ITIMER_REAL, 0.02)
+            while True:
+                grant.check()
+    except holdfast.LockLost as error:
+        print(error.cause)
+    """
+    assert finish(start_python(code))[0] == "closed\n"
+    assert server.is_free(name)
+
+
+def test_green_threads_are_refused():
+    code = """
+    import sys, types
+    monkey = types.SimpleNamespace(is_module_patched=lambda name: name == "socket")
+    sys.modules["gevent.monkey"] = monkey
+    try:
+        holdfast.Client()
+    except holdfast.Invalid as error:
+        print(error)
+    """
+    assert "gevent has patched" in finish(start_python(code))[0]
