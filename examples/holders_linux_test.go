@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/gate/filegate"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/servertest"
@@ -24,7 +25,7 @@ func TestHolders(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./go").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for language, command := range map[string][]string{"go": {binary}, "python": {"python3", "python/holder.py"}} {
+	for language, command := range map[string][]string{"go": {binary}, "python": {"env", "PYTHONPATH=../clients/python/src", "/usr/bin/python3", "python/holder.py"}} {
 		for name, scenario := range map[string]func(*fixture){"long wait": longWait, "revocation": revocation, "partition": partition, "stale write": staleWrite} {
 			t.Run(language+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -86,7 +87,12 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, command []string) *fixture {
-	f := &fixture{T: t, command: slices.Concat(command, []string{"--steps=1000", "--file", filepath.Join(t.TempDir(), "report")})}
+	file := filepath.Join(t.TempDir(), "report")
+	f := &fixture{T: t, command: slices.Concat(command, []string{"--steps=1000", "--file", file})}
+	if slices.Contains(command, "python/holder.py") { // as holdfast gate init does
+		_, err := filegate.New(t.Context(), filegate.Config{Path: file, Lock: "report", Bound: time.Minute})
+		f.must(err)
+	}
 	f.addr = servertest.Start(t, server.Config{}).Addr()
 	var err error
 	f.client, err = cluster.Dial(t.Context(), f.addr, &cluster.Options{TTL: time.Hour})

@@ -43,14 +43,16 @@ type goGate struct {
 	damage func() error
 }
 
-// A recipeSite holds the resources of one kind that a recipe writes to.
+// A recipeSite holds the resources of one kind that a Python gate writes to.
 type recipeSite struct {
 	env []string
-	// open opens the gate of resource 0, which the recipe names, or of resource 1.
+	// open opens the gate of resource 0, which Python writes to, or of resource 1.
 	open func(resource int, g fence.Guard) goGate
-	// call is the recipe's write in terms of lock, token, content and gate.
-	call string
-	// example is part of the content after the recipe's example has run.
+	// gate is a Python expression for the gate, in terms of lock and options.
+	gate string
+	// payload is the argument of its write, in terms of content.
+	payload string
+	// example is part of what read returns after Python has written "first".
 	example string
 }
 
@@ -58,7 +60,7 @@ var noError = testutil.Check
 
 func fileSite(t *testing.T, dir string) recipeSite {
 	noError(t, os.Symlink("0.json", filepath.Join(dir, "summary.json")))
-	return recipeSite{call: `write("summary.json", token, content, **gate)`, example: `{"open": 3} -rw-r-----`, open: func(n int, c fence.Guard) goGate {
+	return recipeSite{gate: `gates.FileGate("summary.json", **options)`, payload: "content", example: "first -rw-r-----", open: func(n int, c fence.Guard) goGate {
 		path, home := fmt.Sprintf("%s/%d.json", dir, n), fmt.Sprintf("%s/.%d.json.holdfast", dir, n)
 		noError(t, errors.Join(os.RemoveAll(home), os.RemoveAll(path)))
 		if !c.Shared { // otherwise the first write creates the file
@@ -97,7 +99,7 @@ func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.Contains(r.UserAgent(), "Boto3") {
 			if r.Header.Get("If-Match") == "" || r.Header.Get("Content-Type") != "application/json" {
-				t.Errorf("the recipe's put lacks its condition or the object's type: %v", r.Header)
+				t.Errorf("Python's put lacks its condition or the object's type: %v", r.Header)
 			}
 			if puts.Add(1)%3 == 0 {
 				fake.ServeHTTP(httptest.NewRecorder(), r)
@@ -120,7 +122,7 @@ func s3Site(t *testing.T, _ string) recipeSite {
 
 func s3SiteOn(t *testing.T, client *minio.Client, env []string) recipeSite {
 	store := miniostore.New(client, "shop")
-	return recipeSite{env: env, call: `write("shop", "prices.json", token, content, **gate)`, example: `{"tea": 3}`, open: func(n int, c fence.Guard) goGate {
+	return recipeSite{env: env, gate: `gates.S3Gate(s3, "shop", "prices.json", **options)`, payload: "content", example: "first", open: func(n int, c fence.Guard) goGate {
 		key := []string{"prices.json", "twin"}[n]
 		overwrite := func() error {
 			_, err := client.PutObject(t.Context(), "shop", key, strings.NewReader("{}"), 2, minio.PutObjectOptions{ContentType: "application/json"})
@@ -142,13 +144,11 @@ func s3SiteOn(t *testing.T, client *minio.Client, env []string) recipeSite {
 	}}
 }
 
-func redisSite(t *testing.T, dir string) recipeSite {
+func redisSite(t *testing.T, _ string) recipeSite {
 	const list = "{invoices}:paid"
 	server := redistest.Start(t)
-	script, err := os.ReadFile("../../gate/redisgate/step.lua")
-	noError(t, errors.Join(err, os.WriteFile(filepath.Join(dir, "step.lua"), script, 0o600)))
-	call := `write(lock, token, *([] if content is None else [["RPUSH", "` + list + `", content]]), **gate)`
-	return recipeSite{env: []string{"REDIS_URL=redis://" + server.Addr}, call: call, example: "[7]", open: func(n int, c fence.Guard) goGate {
+	const gate, payload = `gates.RedisGate(cache, lock, **options)`, `["RPUSH", "` + list + `", content]`
+	return recipeSite{env: []string{"REDIS_URL=redis://" + server.Addr}, gate: gate, payload: payload, example: "[first]", open: func(n int, c fence.Guard) goGate {
 		client := redis.NewClient(&redis.Options{Addr: server.Addr, DB: n, ContextTimeoutEnabled: true})
 		t.Cleanup(func() { client.Close() })
 		noError(t, client.FlushDB(t.Context()).Err())
@@ -182,26 +182,30 @@ func gateRecipe(t *testing.T, name string) string {
 	return ""
 }
 
-// recipeDir returns a directory with the recipes' shared module.
-func recipeDir(t *testing.T) string {
-	dir := shortDir(t)
-	noError(t, os.WriteFile(filepath.Join(dir, "fencing.py"), []byte(gateRecipe(t, "fencing")), 0o600))
-	return dir
+// pythonPath is the variable with which Python finds the client.
+func pythonPath(t *testing.T) string {
+	dir, err := filepath.Abs("../../clients/python/src")
+	noError(t, err)
+	return "PYTHONPATH=" + dir
 }
 
 // pythonRunner executes each line of its input and prints the verdict.
 const pythonRunner = `
-import fencing, functools, json, os, sys
+import json, os, sys
+from holdfast import Refused, gates
+scope = {"gates": gates}
 if "AWS_ENDPOINT_URL" in os.environ:  # older versions of boto3 ignore it
     import boto3
-    boto3.client = functools.partial(boto3.client, endpoint_url=os.environ["AWS_ENDPOINT_URL"])
-scope = {}
+    scope["s3"] = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
+if "REDIS_URL" in os.environ:
+    import redis
+    scope["cache"] = redis.Redis.from_url(os.environ["REDIS_URL"])
 for line in sys.stdin:
     try:
         exec(json.loads(line), scope)
         print("not-refused")
-    except fencing.Refused as e:
-        print(e.args[0])
+    except Refused as e:
+        print(e.kind)
     except Exception as e:
         print(repr(e))
 `
@@ -209,7 +213,7 @@ for line in sys.stdin:
 // startPython returns a function that runs code in one interpreter.
 func startPython(t *testing.T, dir string, env []string) func(code string) fence.Kind {
 	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-uB", "-X", "utf8", "-c", pythonRunner)
-	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(env, "HOME="+dir, "HOLDFAST_TOKEN="+gateToken("invoices", 1).String())
+	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(env, "HOME="+dir, pythonPath(t))
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	noError(t, errors.Join(inErr, outErr, cmd.Start()))
@@ -217,7 +221,7 @@ func startPython(t *testing.T, dir string, env []string) func(code string) fence
 	lines := bufio.NewScanner(out)
 	return func(code string) fence.Kind {
 		if json.NewEncoder(in).Encode(code) != nil || !lines.Scan() {
-			t.Fatal("Python exited (Debian: apt-get install python3-boto3 python3-redis)")
+			t.Fatal("Python exited (Debian: apt-get install python3-h11 python3-boto3 python3-redis)")
 		}
 		return fence.Kind(lines.Text())
 	}
@@ -265,16 +269,20 @@ func (g goGate) state(t *testing.T) string {
 
 // offer returns the Python code that corresponds to goGate.offer.
 func (s recipeSite) offer(g fence.Guard, text, content string) string {
-	return fmt.Sprintf("lock, token, content, gate = %q, %q, b%q or None, dict(slots=%d, shared='%t' == 'true')\n%s", g.Lock, text, content, g.Slots, g.Shared, s.call)
+	call := "arm(token)"
+	if content != "" {
+		call = "write(token, " + s.payload + ")"
+	}
+	return fmt.Sprintf("lock, token, content, options = %q, %q, b%q, dict(slots=%d, shared='%t' == 'true')\n%s.%s", g.Lock, text, content, g.Slots, g.Shared, s.gate, call)
 }
 
-// compare offers the same tokens to the recipe and to a Go gate on a twin resource.
+// compare offers the same tokens to the Python gate and to a Go gate on a twin resource.
 func (s recipeSite) compare(t *testing.T, python func(string) fence.Kind, guard fence.Guard, armFirst bool) {
 	written, twin := s.open(0, guard), s.open(1, guard)
 	offer := func(text, content string) {
 		got, want := python(s.offer(guard, text, content)), twin.offer(t, text, content)
 		if a, b := written.state(t), twin.state(t); got != want || a != b {
-			t.Fatalf("token %q, content %q:\nrecipe: %s, %s\nGo:     %s, %s", text, content, got, a, want, b)
+			t.Fatalf("token %q, content %q:\nPython: %s, %s\nGo:     %s, %s", text, content, got, a, want, b)
 		}
 	}
 	for i, text := range recipeTokens(guard.Lock) {
@@ -287,27 +295,27 @@ func (s recipeSite) compare(t *testing.T, python func(string) fence.Kind, guard 
 	offer(gateToken(guard.Lock, 1).String(), "after the damage")
 }
 
-// TestGatesInPython runs the recipes in docs/gates as they are written.
+// TestGatesInPython checks that the Python gates give the verdicts and records of the Go gates.
 func TestGatesInPython(t *testing.T) {
 	t.Parallel()
 	for kind, newSite := range map[string]func(*testing.T, string) recipeSite{"file": fileSite, "s3": s3Site, "redis": redisSite} {
 		t.Run(kind, func(t *testing.T) {
-			dir, guard := recipeDir(t), fence.Guard{Lock: "invoices", Slots: 1}
+			dir, guard := shortDir(t), fence.Guard{Lock: "invoices", Slots: 1}
 			site := newSite(t, dir)
 			g, python := site.open(0, guard), startPython(t, dir, site.env)
-			if got := python(gateRecipe(t, kind)); got != fence.KindNone || !strings.Contains(g.read(), site.example) {
-				t.Fatalf("the example got %s and left %s", got, g.read())
+			if got := python(site.offer(guard, gateToken(guard.Lock, 1).String(), "first")); got != fence.KindNone || !strings.Contains(g.read(), site.example) {
+				t.Fatalf("the first write got %s and left %s", got, g.read())
 			}
 
 			// On one resource, each side fences the other.
 			err := g.write(gateToken(guard.Lock, 2), "late", func() {
 				if got := python(site.offer(guard, gateToken(guard.Lock, 1).String(), "late")); got != fence.KindStale {
-					t.Errorf("after Go has armed, the recipe got %s", got)
+					t.Errorf("after Go has armed, Python got %s", got)
 				}
 				python(site.offer(guard, gateToken(guard.Lock, 3).String(), ""))
 			})
 			if fence.KindOf(err) != fence.KindStale || strings.Contains(g.read(), "late") {
-				t.Errorf("after the recipe has armed, Go got %v and left %s", err, g.read())
+				t.Errorf("after Python has armed, Go got %v and left %s", err, g.read())
 			}
 
 			site.compare(t, python, guard, true)
@@ -320,14 +328,15 @@ func TestGatesInPython(t *testing.T) {
 func TestS3ReadersInPython(t *testing.T) {
 	t.Parallel()
 	client, env := recipeBucket(t)
-	s3SiteOn(t, client, env).open(0, fence.Guard{Lock: "invoices"})
+	site, guard := s3SiteOn(t, client, env), fence.Guard{Lock: "invoices", Slots: 1}
+	site.open(0, guard)
 	prefix, err := s3gate.NewPrefix(t.Context(), s3gate.Config{Store: miniostore.New(client, "shop"), Key: "reports", Lock: "reports", Bound: time.Minute})
 	noError(t, err)
 	noError(t, prefix.Do(t.Context(), gateToken("reports", 1), func(ctx context.Context, b *s3gate.Batch) error {
 		return b.Put(ctx, "2026/march.csv", []byte("a,b"))
 	}))
-	code := gateRecipe(t, "s3") + gateRecipe(t, "s3-read") + gateRecipe(t, "s3-prefix") + `assert (payload, body) == (b'{"tea": 3}', b"a,b")`
-	if got := startPython(t, recipeDir(t), env)(code); got != fence.KindNone {
+	code := site.offer(guard, gateToken(guard.Lock, 1).String(), `{"tea": 3}`) + "\n" + gateRecipe(t, "s3-read") + gateRecipe(t, "s3-prefix") + `assert (payload, body) == (b'{"tea": 3}', b"a,b")`
+	if got := startPython(t, shortDir(t), env)(code); got != fence.KindNone {
 		t.Error(got)
 	}
 }

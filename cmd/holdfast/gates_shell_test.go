@@ -19,14 +19,14 @@ import (
 // addresses are replaced.
 func TestGatesFromAShell(t *testing.T) {
 	t.Parallel()
-	dir := recipeDir(t)
+	dir := shortDir(t)
 	s := dev(t, "--sequencer-key", signingKey(t, filepath.Join(t.TempDir(), "key")))
 	noError(t, os.Symlink(binary(t), filepath.Join(dir, "holdfast")))
 	noError(t, os.WriteFile(filepath.Join(dir, "summary.py"), []byte(gateRecipe(t, "file")), 0o600))
 	shell := func(script string, succeeds bool, want string, env ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
-		cmd.Dir, cmd.Env = dir, slices.Concat(s.on(), env, []string{"PATH=" + dir + ":/usr/bin:/bin", binaryVariable + "=1", "GORACE=atexit_sleep_ms=0"})
+		cmd.Dir, cmd.Env = dir, slices.Concat(s.on(), env, []string{"PATH=" + dir + ":/usr/bin:/bin", pythonPath(t), binaryVariable + "=1", "GORACE=atexit_sleep_ms=0"})
 		out, err := cmd.CombinedOutput()
 		if (err == nil) != succeeds || !strings.Contains(string(out), want) {
 			t.Fatalf("%s\nended with %v and printed %q; want %q", script, err, out, want)
@@ -37,7 +37,7 @@ func TestGatesFromAShell(t *testing.T) {
 	old := acquire()
 	shell("python3 summary.py", false, "holdfast gate init", "HOLDFAST_TOKEN="+old)
 	shell(gateRecipe(t, "shell")+"cat summary.json", true, `{"open": 3}`)
-	shell("python3 summary.py", false, "'stale'", "HOLDFAST_TOKEN="+old)
+	shell("python3 summary.py", false, "(stale)", "HOLDFAST_TOKEN="+old)
 
 	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "paid is ", r.FormValue("paid")) }))
 	defer api.Close()

@@ -49,7 +49,7 @@ type sqlStateError string
 func (e sqlStateError) Error() string    { return string(e) }
 func (e sqlStateError) SQLState() string { return string(e) }
 
-var printedRefusal = regexp.MustCompile(`(ZHF\d\d)|Refused: (?:wrong )?(\w+)`)
+var printedRefusal = regexp.MustCompile(`(ZHF\d\d)|Refused: refused by the gate \(([\w-]+)\)`)
 
 func printedKind(err error) fence.Kind {
 	switch m := printedRefusal.FindStringSubmatch(fmt.Sprint(err)); {
@@ -62,7 +62,7 @@ func printedKind(err error) fence.Kind {
 	}
 }
 
-// A recipe is code from the guide, set up for one lock on a new database.
+// A recipe is code from the guide or the Python gate, set up for one lock on a new database.
 type recipe struct {
 	tester
 	run  func(token string) error // arms and writes
@@ -83,9 +83,14 @@ func sqliteRecipe(t *testing.T, lock string) recipe {
 	c.Lock = lock
 	g, err := sqlgate.New(t.Context(), s.admin, c)
 	s.must(err)
-	script := strings.NewReplacer("/srv/shop/shop.db", file, "invoices", lock).Replace(codeBlocks(t, "sqlite", "Python", "python")[0])
+	const script = `import sys
+from holdfast.gates import SQLiteGate
+file, lock, token = sys.argv[1:]
+gate = SQLiteGate(file, lock)
+gate.arm(token)
+gate.write(token, ("UPDATE invoice SET paid = TRUE WHERE id = ?", [7]))`
 	return recipe{s, func(token string) error {
-		return feed("import sys\ntoken = sys.argv[1]\n"+script, "python3", "-S", "-", token)
+		return feed(script, "env", "PYTHONPATH=../../clients/python/src", "/usr/bin/python3", "-", file, lock, token)
 	}, g.Show, undoPayment}
 }
 
