@@ -186,10 +186,11 @@ func shortTimeouts(s *stage) {
 		a.proxy.on("Acquire", flaky)
 		a.proxy.on("Cancel", flaky)
 	}
-	for range 5 {
+	// A client may answer the shortest waits with a try. The longest certainly queue.
+	for _, most := range []int{10, 50, 200, 2000} {
 		var waits []*request
 		for range 6 {
-			waits = append(waits, a.begin(command{WaitMs: new(1 + rand.N(50))}))
+			waits = append(waits, a.begin(command{WaitMs: new(most/2 + rand.N(most/2))}))
 		}
 		for _, r := range waits {
 			r.fails("Busy", "Unavailable")

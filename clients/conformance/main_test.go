@@ -42,6 +42,10 @@ var languages = []language{
 	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, build: buildNode, json: true},
 }
 
+// adapterEnv is added to the environment of every adapter. Compiling the Python client and
+// parsing extra certificates would otherwise take most of each start.
+var adapterEnv = []string{adapterVariable + "=1", "PYTHONPATH=../python/src", "PYTHONDONTWRITEBYTECODE=", "NODE_EXTRA_CA_CERTS="}
+
 var buildNode = sync.OnceValue(func() error {
 	if out, err := exec.Command("npm", "--prefix", "../node", "run", "build", "--", "--no-types").CombinedOutput(); err != nil {
 		return fmt.Errorf("building the Node.js client, which needs make deps: %w\n%s", err, out)
@@ -62,8 +66,6 @@ var (
 	holdfastProgram = flag.String("holdfast", "", "run this holdfast binary as the servers, instead of the current code")
 	// shared serves the scenarios that do not damage or reconfigure their cluster.
 	shared *localcluster.Cluster
-	// adapterEnv is added to the environment of every adapter.
-	adapterEnv []string
 )
 
 func TestMain(m *testing.M) {
@@ -90,11 +92,6 @@ func run(m *testing.M) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(dir)
-	// Compiling Python and parsing extra certificates would take most of each start.
-	adapterEnv = []string{
-		adapterVariable + "=1", "PYTHONPATH=../python/src",
-		"PYTHONDONTWRITEBYTECODE=", "PYTHONPYCACHEPREFIX=" + dir, "NODE_EXTRA_CA_CERTS=",
-	}
 	if *holdfastProgram == "" {
 		if *holdfastProgram, err = testbin.Build(dir, testbin.HoldfastPackage); err != nil {
 			return 0, err

@@ -127,14 +127,16 @@ func (s *stage) sessions(label string) (found []*cluster.Session) {
 	return found
 }
 
-// until polls a condition that may take many seconds. It is slower than testwait, because
+// until polls a condition that may take many seconds. Unlike testwait it backs off, because
 // a hundred scenarios wait at once.
 func (s *stage) until(what string, cond func() bool) {
 	s.Helper()
-	for deadline := time.Now().Add(patience); !cond(); <-time.After(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.Fatal("timed out waiting for ", what)
+	began := time.Now()
+	for pause := 10 * time.Millisecond; !cond(); pause = min(2*pause, 500*time.Millisecond) {
+		if time.Since(began) > patience {
+			s.Fatal("timed out waiting for", what)
 		}
+		<-time.After(pause)
 	}
 }
 
@@ -144,7 +146,7 @@ func (s *stage) await(what string, done <-chan struct{}) {
 	select {
 	case <-done:
 	case <-time.After(patience):
-		s.Fatal("timed out waiting for ", what)
+		s.Fatal("timed out waiting for", what)
 	}
 }
 
