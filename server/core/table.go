@@ -18,9 +18,11 @@ type table[K comparable, T sized] struct {
 	count int
 	total Usage
 
-	limit   int // of pending; 0 writes every change through
-	pending []change[T]
-	index   map[K]int // into pending; never iterated
+	limit    int // of pending; 0 writes every change through
+	pending  []change[T]
+	index    map[K]int // into pending; never iterated
+	absorbed int       // changes of pending items since the last flush
+	bypass   int       // how many of the next changes are written through
 }
 
 // A change is the latest version of an item.
@@ -68,7 +70,8 @@ func (t *table[K, T]) ReplaceOrInsert(item T) (old T, replaced bool) {
 			old = c.item
 		}
 		c.item, c.deleted = item, false
-	case t.limit == 0:
+		t.absorbed++
+	case !t.makeRoom():
 		old, replaced = t.tree.ReplaceOrInsert(item)
 	default:
 		old, replaced = t.tree.Get(item)
@@ -82,11 +85,15 @@ func (t *table[K, T]) ReplaceOrInsert(item T) (old T, replaced bool) {
 
 // Insert is ReplaceOrInsert for a key that the table does not have. It saves the search of the tree.
 func (t *table[K, T]) Insert(item T) {
-	if t.limit == 0 || t.change(item) != nil {
+	switch {
+	case t.change(item) != nil:
 		t.ReplaceOrInsert(item)
 		return
+	case t.makeRoom():
+		t.hold(change[T]{item: item})
+	default:
+		t.tree.ReplaceOrInsert(item)
 	}
-	t.hold(change[T]{item: item})
 	t.account(item, 1)
 }
 
@@ -101,6 +108,7 @@ func (t *table[K, T]) Delete(item T) (old T, found bool) {
 	default:
 		old, found = c.item, true
 		t.forget(c)
+		t.absorbed++
 	}
 	if found {
 		t.account(old, -1)
@@ -113,11 +121,25 @@ func (t *table[K, T]) account(item T, sign int) {
 	t.total.add(item.usage(), int64(sign))
 }
 
-// hold adds the first pending change of an item.
-func (t *table[K, T]) hold(c change[T]) {
+// makeRoom flushes a full table, and reports whether the next change should be held back.
+// An item that does not change again costs a second search of the tree, so a table that
+// has filled up with such items writes through for a while.
+func (t *table[K, T]) makeRoom() bool {
 	if len(t.pending) >= t.limit {
+		if t.absorbed < t.limit/2 {
+			t.bypass = 16 * t.limit
+		}
 		t.flush()
 	}
+	if t.bypass > 0 {
+		t.bypass--
+		return false
+	}
+	return t.limit > 0
+}
+
+// hold adds the first pending change of an item.
+func (t *table[K, T]) hold(c change[T]) {
 	if t.index == nil {
 		t.index = make(map[K]int)
 	}
@@ -156,7 +178,7 @@ func (t *table[K, T]) flush() {
 	}
 	clear(t.index)
 	clear(t.pending)
-	t.pending = t.pending[:0]
+	t.pending, t.absorbed = t.pending[:0], 0
 }
 
 // Clone returns a table that later changes of t do not touch. It writes its own through.

@@ -103,6 +103,18 @@ func TestShortGrantsReachNoTree(t *testing.T) {
 	}
 }
 
+func TestTableIsBypassedWhileItemsStay(t *testing.T) {
+	const limit = 8
+	s := testState()
+	s.setPendingLimit(limit)
+	for i := range uint64(17*limit + 1) {
+		s.grants.Insert(grantEntry{i, newGrant(Grant{}, grantRules{})})
+		if pending, bypassed := len(s.grants.pending), i >= limit && i < 17*limit; (pending == 0) != bypassed {
+			t.Fatalf("%d pending changes after %d insertions", pending, i+1)
+		}
+	}
+}
+
 // For the race detector: an ordered read of a clone writes nothing.
 func TestCloneIsReadConcurrently(t *testing.T) {
 	s := heldLocks(t, 100)
