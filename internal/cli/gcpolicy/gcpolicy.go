@@ -15,7 +15,7 @@ const (
 	// The heap may grow by the larger of these before it is collected.
 	minGrowth  = 24 << 20
 	minPercent = 50
-	// idlePercent replaces minPercent between bursts of work.
+	// idlePercent replaces minPercent while the server allocates little.
 	idlePercent = 10
 	// runtimeMinHeap is the heap that the runtime scales instead of a smaller one.
 	runtimeMinHeap = 4 << 20
@@ -26,7 +26,8 @@ const (
 var (
 	started sync.Once
 	loading atomic.Bool
-	idle    atomic.Bool
+	// reduction is how far the growth is below minPercent at present.
+	reduction atomic.Int64
 )
 
 // Start puts the policy in effect for the life of the process. Call loaded when the
@@ -57,9 +58,5 @@ func adjustAfterEachCycle() {
 }
 
 func percent(live uint64) int {
-	least := minPercent
-	if idle.Load() {
-		least = idlePercent
-	}
-	return max(least, int(100*minGrowth/max(live, runtimeMinHeap)))
+	return max(minPercent-int(reduction.Load()), int(100*minGrowth/max(live, runtimeMinHeap)))
 }

@@ -17,6 +17,9 @@ const (
 	quietBytes = 128 << 10
 	// A large heap is costly to collect, so each bytesPerInterval need another quiet interval.
 	bytesPerInterval = 64 << 20
+	// idleCycle is about the least time between collections that a smaller growth may cause.
+	// Collecting a large heap delays requests, and a light load can look quiet.
+	idleCycle = time.Minute
 )
 
 func read(metric string) uint64 {
@@ -27,25 +30,37 @@ func read(metric string) uint64 {
 
 // bursts tells bursts of work from idle time.
 type bursts struct {
-	allocated uint64 // since the burst began
-	quiet     uint64 // consecutive intervals
-	idle      bool
+	excess uint64 // allocated beyond the quiet level since the burst began
+	rate   uint64 // moving average of the bytes in a quiet interval
+	quiet  uint64 // consecutive intervals
+	idle   bool
 }
 
 // observe takes one interval's use, and reports whether to release spare memory.
 func (b *bursts) observe(cpu time.Duration, allocated, live uint64) (release bool) {
-	switch b.allocated += allocated; {
-	case allocated >= max(quietBytes, live/128):
-		b.quiet, b.idle = 0, false
+	level := max(quietBytes, live/128)
+	b.rate = (7*b.rate + min(allocated, level)) / 8
+	switch {
+	case allocated >= level:
+		b.excess, b.quiet, b.idle = b.excess+allocated-level, 0, false
 	case cpu >= quietCPU:
 		b.quiet = 0 // if idle, this is the collector
 	default:
 		if b.quiet++; b.quiet > live/bytesPerInterval {
-			release = b.allocated > max(minGrowth, live*idlePercent/100)
-			b.allocated, b.idle = 0, true
+			release = b.excess > max(minGrowth, live*idlePercent/100)
+			b.excess, b.idle = 0, true
 		}
 	}
 	return release
+}
+
+// growth returns by how many percent the heap may grow, in steps of idlePercent.
+func (b *bursts) growth(live uint64) int {
+	if !b.idle {
+		return minPercent
+	}
+	need := 100 * b.rate * uint64(idleCycle/interval) / max(live, 1)
+	return int(min(max(need/idlePercent*idlePercent, idlePercent), minPercent))
 }
 
 // releaseAfterBursts returns the heap's spare room to the system when a burst of work
@@ -56,12 +71,13 @@ func releaseAfterBursts() {
 	var lastAllocated uint64
 	for {
 		<-time.After(interval)
-		cpu, allocated := platform.CPUTime(), read("/gc/heap/allocs:bytes")
-		release := !loading.Load() && b.observe(cpu-lastCPU, allocated-lastAllocated, read(liveBytes))
+		cpu, allocated, live := platform.CPUTime(), read("/gc/heap/allocs:bytes"), read(liveBytes)
+		release := !loading.Load() && b.observe(cpu-lastCPU, allocated-lastAllocated, live)
 		lastCPU, lastAllocated = cpu, allocated
-		if wasIdle := idle.Swap(b.idle); release {
+		next := int64(minPercent - b.growth(live))
+		if last := reduction.Swap(next); release {
 			debug.FreeOSMemory()
-		} else if wasIdle != b.idle {
+		} else if last != next {
 			adjust()
 		}
 	}

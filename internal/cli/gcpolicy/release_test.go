@@ -51,3 +51,23 @@ func TestNothingIsReleasedDuringABurst(t *testing.T) {
 		}
 	}
 }
+
+// A light load passed for idle time, and a large heap was then collected every few seconds.
+func TestLightLoadIsNotCollectedOften(t *testing.T) {
+	const live = 300 << 20
+	for allocated, want := range map[uint64]int{0: idlePercent, 200 << 10: idlePercent, 400 << 10: 30, 2 << 20: minPercent} {
+		var b bursts
+		for range 100 {
+			b.observe(interval/10, allocated, live)
+		}
+		if got := b.growth(live); got != want {
+			t.Errorf("%d bytes in an interval: the heap may grow by %d%%, want %d%%", allocated, got, want)
+		}
+	}
+	var b bursts
+	for i := range 1000 {
+		if b.observe(interval/10, uint64(live/128-50<<10+i/20%2*100<<10), live) {
+			t.Fatal("a load around the quiet level forced a collection")
+		}
+	}
+}
