@@ -35,6 +35,8 @@ type link struct {
 	prompt  *lane
 	bulk    *lane
 	sending outgoingSnapshot
+	created time.Time
+	heardAt atomic.Int64 // when the member last sent something, since created; 0 if never
 	linkHealth
 }
 
@@ -44,11 +46,14 @@ func (p *Port) startLink(m Member) *link {
 	p.running.Go(func() { l.prompt.run(self, events) })
 	p.running.Go(func() { l.bulk.run(self, events) })
 	p.running.Go(func() { l.runProbes(self) })
+	if events.Down != nil {
+		p.running.Go(func() { l.watchSilence(events.Down) })
+	}
 	return l
 }
 
 func (p *Port) newLink(m Member) *link {
-	l := &link{p: p, member: m, where: newWhere(m)}
+	l := &link{p: p, member: m, where: newWhere(m), created: time.Now()}
 	l.ctx, l.cancel = context.WithCancel(p.ctx)
 	l.probeDue = make(chan struct{}, 1)
 	l.prompt = newLane(l, prompt, maxPromptBytes)

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultnet"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -41,6 +42,54 @@ func TestOnlyAMemberWhosePortIsGoneIsDown(t *testing.T) {
 	testwait.Until(t, "a new connection", connected)
 	a.Close()
 	testwait.Until(t, "the report", func() bool { return down.Load() == 1 })
+}
+
+func TestSilentMemberIsDown(t *testing.T) {
+	// watch returns the times at which member 2 reports member 1.
+	watch := func(m *mesh) <-chan time.Time {
+		n, reports := m.nodes[2], make(chan time.Time, 100)
+		events := n.Port.mu.events
+		events.Down = func(uint64) { reports <- time.Now() }
+		n.Join(n.self, events)
+		n.knows(nil)
+		n.knows(map[uint64]string{1: m.nodes[1].addr()})
+		<-time.After(time.Second)
+		return reports
+	}
+	testMesh(t, "frozen", func(t *testing.T, m *mesh) {
+		reports := watch(m)
+		for i := range 10 {
+			<-time.After(time.Second + time.Duration(i)*37*time.Millisecond)
+			m.nodes[1].Send(message(1, 2, raftpb.MsgHeartbeat, 0))
+			<-time.After(time.Millisecond)
+			m.hosts[1].Pause()
+			paused := time.Now()
+			if <-time.After(1500 * time.Millisecond); len(reports) != 1 {
+				t.Fatalf("%d reports, want 1", len(reports))
+			}
+			if after := (<-reports).Sub(paused); after < 790*time.Millisecond || after > 810*time.Millisecond {
+				t.Errorf("reported after %v, want 800ms", after)
+			}
+			m.hosts[1].Resume()
+		}
+	})
+	for name, disturb := range map[string]func(*mesh){
+		"only pings":                 func(*mesh) {},
+		"heartbeat connection fails": func(m *mesh) { m.inject(faultnet.Fault{Drop: true}, prompt, m.Conns()) },
+		"slow link":                  func(m *mesh) { m.inject(faultnet.Fault{Delay: 200 * time.Millisecond}, "", 0) },
+		"short pause": func(m *mesh) {
+			m.hosts[1].Pause()
+			time.AfterFunc(500*time.Millisecond, m.hosts[1].Resume)
+		},
+	} {
+		testMesh(t, name, func(t *testing.T, m *mesh) {
+			reports := watch(m)
+			disturb(m)
+			if <-time.After(10 * time.Second); len(reports) != 0 {
+				t.Errorf("%d reports, want none", len(reports))
+			}
+		})
+	}
 }
 
 func TestBacklogKeepsTheOrder(t *testing.T) {

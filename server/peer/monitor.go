@@ -133,20 +133,26 @@ func (w *pinger) answered(number uint64) (time.Duration, bool) {
 
 // input is the reading side of an accepted connection.
 type input struct {
-	conn  net.Conn
-	steps atomic.Uint64 // odd during a read
+	conn   net.Conn
+	steps  atomic.Uint64 // odd during a read
+	ponged atomic.Bool   // a ping was answered since the last tick of watchInput
+	heard  func()        // if set, it is called when bytes arrive
 }
 
 // Read implements [io.Reader].
 func (in *input) Read(b []byte) (int, error) {
 	in.steps.Add(1)
 	defer in.steps.Add(1)
-	return in.conn.Read(b)
+	n, err := in.conn.Read(b)
+	if n > 0 && in.heard != nil {
+		in.heard()
+	}
+	return n, err
 }
 
 // watchInput closes an accepted connection that is idle, until ctx ends. With
 // report it tells the sender while bytes arrive or are being written to disk, so
-// that the sender can tell a slow transfer from a dead one.
+// that the sender can tell a slow transfer from a dead one. A recent pong says as much.
 func (p *Port) watchInput(ctx context.Context, in *input, report bool) {
 	tick := time.NewTicker(p.beat())
 	defer tick.Stop()
@@ -161,10 +167,10 @@ func (p *Port) watchInput(ctx context.Context, in *input, report bool) {
 			last, quiet = steps, 0
 		}
 		var err error
-		switch reading := steps%2 == 1; {
+		switch reading, ponged := steps%2 == 1, in.ponged.Swap(false); {
 		case reading && quiet > p.idle(), quiet > 10*p.idle():
 			err = errSilent
-		case report && (quiet == 0 || !reading):
+		case report && !ponged && (quiet == 0 || !reading):
 			_ = in.conn.SetWriteDeadline(time.Now().Add(p.idle()))
 			_, err = in.conn.Write(appendFrame(nil, kindProgress))
 		}

@@ -54,7 +54,8 @@ type Events struct {
 	Refused func(id uint64, why *Refusal)
 	// Told tells what a member says of itself.
 	Told func(Facts)
-	// Down reports that a member's connection closed and its port does not answer.
+	// Down reports that a member's connection closed and its port does not answer,
+	// or that it has sent nothing for most of an election timeout.
 	Down func(id uint64)
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // successorInterval is how often [Dialer.Successor] polls a member.
-const successorInterval = 100 * time.Millisecond
+const successorInterval = 40 * time.Millisecond
 
 // Leads asks a server whether it is the leader. known is false if it cannot be reached,
 // or knows of no leader.
