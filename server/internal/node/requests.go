@@ -38,11 +38,13 @@ func (n *Node) Submit(cmd core.Command, sink func(nodeloop.Answer)) {
 	n.in.put(nodeloop.Request{Command: cmd, OnAnswer: sink})
 }
 
-// SubmitBatch submits commands together, so that they can share a log entry. Each
-// request must have an OnAnswer. It does not keep the slice.
+// SubmitBatch submits commands and keepalives together, so that they can share a log
+// entry or a confirmation. Each request must have its callback. It does not keep the slice.
 func (n *Node) SubmitBatch(batch []nodeloop.Request) {
+	now := n.now()
 	n.in.mu.Lock()
 	for _, r := range batch {
+		r.Arrived = now
 		n.in.putLocked(r)
 	}
 	n.in.mu.Unlock()

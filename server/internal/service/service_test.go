@@ -185,7 +185,7 @@ func TestAStreamThatEndedSpeaksForNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	st.Close(io.EOF)
-	if st.attach(2, [16]byte{1}, 0) == nil || st.attach(3, [16]byte{1}, 7) == nil || st.KeepAlive(1, nil) == nil {
+	if st.attach(2, [16]byte{1}, 0) == nil || st.attach(3, [16]byte{1}, 7) == nil || st.KeepAlive(1, 1) == nil {
 		t.Error("the closed stream accepted a request")
 	}
 	testwait.Until(t, "no attachments", func() bool { streams, sessions := s.attachments.count(); return streams+sessions == 0 })

@@ -182,12 +182,18 @@ func (c *Call) KeepAlive(ctx context.Context, id core.SessionID, secret Secret, 
 
 func (s *Service) keepAlive(id core.SessionID, done func(Lease, error)) {
 	s.node.Keepalive(id, func(l Lease) {
-		if errors.Is(l.Err, nodeloop.ErrSessionLost) {
-			s.attachments.sessionEnded(id)
-			l.Err = sessionLost(id)
-		}
+		l.Err = s.renewalError(id, l.Err)
 		done(l, l.Err)
 	})
+}
+
+// renewalError translates the node's error for a keepalive, and detaches a lost session.
+func (s *Service) renewalError(id core.SessionID, err error) error {
+	if errors.Is(err, nodeloop.ErrSessionLost) {
+		s.attachments.sessionEnded(id)
+		return sessionLost(id)
+	}
+	return err
 }
 
 // Free runs a [core.Cancel], [core.Release] or [core.End] for the session's owner.

@@ -23,16 +23,17 @@ var errStreamEnded = Refuse(driver.Unavailable, "the stream has ended: connect a
 // the call that opened it. Closing it ends no session.
 //
 // One goroutine makes the requests, and then calls Flush. A request that returns nil
-// later calls its done function once, possibly on the node loop, where it must not block.
+// is answered once, possibly on the node loop: through its done function, which must not
+// block, or else through the stream's [Responder].
 type Stream struct {
 	// ForwardTo is the leader to which the adapter must forward the stream instead
 	// of making requests; nil if this member serves it.
 	ForwardTo *NotLeaderError
 
-	call     *Call
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	detached func(id core.SessionID, reason string)
+	call      *Call
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	responder Responder
 
 	batch      []nodeloop.Request // until Flush
 	refused    []refusedFrame     // likewise
@@ -46,8 +47,8 @@ type Stream struct {
 
 // OpenStream starts a stream, which the adapter must close. A follower redirects
 // the client, unless unreached is the leader's address, which the client has
-// already tried (C5). detached is called when another process takes a session over.
-func (c *Call) OpenStream(unreached string, detached func(id core.SessionID, reason string)) (*Stream, error) {
+// already tried (C5).
+func (c *Call) OpenStream(unreached string, r Responder) (*Stream, error) {
 	a := &c.s.attachments
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -55,7 +56,7 @@ func (c *Call) OpenStream(unreached string, detached func(id core.SessionID, rea
 	if leader != nil && (c.local || unreached != leader.Addr) {
 		return nil, leader
 	}
-	st := &Stream{ForwardTo: leader, call: c, detached: detached, answered: make(chan struct{}, 1), sessions: map[core.SessionID]struct{}{}}
+	st := &Stream{ForwardTo: leader, call: c, responder: r, answered: make(chan struct{}, 1), sessions: map[core.SessionID]struct{}{}}
 	st.ctx, st.cancel = context.WithCancelCause(context.Background())
 	stop := context.AfterFunc(c.s.stopping, func() {
 		st.Close(unknownEffect(Refuse(driver.Unavailable, "the server is stopping; its sessions live on: connect again")))
@@ -87,8 +88,12 @@ func (st *Stream) Flush() {
 }
 
 func (st *Stream) submit(cmd core.Command, sink func(nodeloop.Answer)) {
+	st.add(nodeloop.Request{Command: cmd, OnAnswer: sink})
+}
+
+func (st *Stream) add(r nodeloop.Request) {
 	const maxBatch = 512
-	if st.batch = append(st.batch, nodeloop.Request{Command: cmd, OnAnswer: sink}); len(st.batch) == maxBatch {
+	if st.batch = append(st.batch, r); len(st.batch) == maxBatch {
 		st.Flush()
 	}
 }
@@ -187,17 +192,19 @@ func (st *Stream) attach(id core.SessionID, instance [16]byte, number uint64) er
 		s.metrics.takeovers.Inc()
 		s.log.Warn("a session's secret is used by two client processes; the older stream is closed",
 			"session", uint64(id), "old_peer", old.call.caller.Addr, "new_peer", st.call.caller.Addr)
-		old.detached(id, reason)
+		old.responder.Detached(id, reason)
 		old.Close(unknownEffect(Refuse(driver.Denied, "%s (session %d); connect again for the other sessions of this stream", reason, id)))
 	}
 	return err
 }
 
 // KeepAlive renews an attached session.
-func (st *Stream) KeepAlive(id core.SessionID, done func(Lease, error)) error {
-	err := st.enterFor(id, nil)
+func (st *Stream) KeepAlive(id uint64, session core.SessionID) error {
+	err := st.enterFor(session, nil)
 	if err == nil {
-		st.call.s.keepAlive(id, func(l Lease, err error) { st.leave(); done(l, err) })
+		p := st.newPending(id, nil)
+		p.session = session
+		st.add(nodeloop.Request{Session: session, OnPulse: p.onPulse})
 	}
 	return err
 }
@@ -211,35 +218,24 @@ func (st *Stream) Probe() error {
 	return nil
 }
 
-// Acquire asks for a lock, and calls queued if the request must wait. The wait has
-// no time limit here: the client cancels it.
-func (st *Stream) Acquire(r AcquireRequest, queued func(place int), done func(Grant, error)) error {
+// Acquire asks for a lock. The wait has no time limit here: the client cancels it.
+func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 	cmd, err := r.Command()
 	if err := st.enterFor(cmd.Session, cmp.Or(err, checkSessionID(cmd.Session))); err != nil {
 		return err
 	}
-	caller, request, waiting := st.call.access(), cmd.Request, false
-	st.admit(caller, lacksOnLock(caller.Identity, policy.Lock, cmd.Lock), cmd, func(a nodeloop.Answer) {
-		if !waiting {
-			st.leave()
-		}
-		if waiting = !a.Final(); waiting {
-			queued(a.Result.Place)
-		} else {
-			done(st.call.s.grant(a, request))
-		}
-	})
+	caller, p := st.call.access(), st.newPending(id, cmd)
+	st.admit(caller, lacksOnLock(caller.Identity, policy.Lock, cmd.Lock), p.cmd, p.onAnswer)
 	return nil
 }
 
 // Free is [Call.Free] for an attached session. Ending a session twice succeeds.
-func (st *Stream) Free(cmd core.Command, done func(error)) error {
-	s := st.call.s
-	id, err := checkFree(cmd)
-	if err = st.enterFor(id, cmp.Or(err, checkSessionID(id))); err == nil {
-		st.submitExempt(cmd, func(a nodeloop.Answer) { st.leave(); done(st.call.freed(cmd, s.resultError(a.Result, a.Err))) })
+func (st *Stream) Free(id uint64, cmd core.Command) error {
+	session, err := checkFree(cmd)
+	if err = st.enterFor(session, cmp.Or(err, checkSessionID(session))); err == nil {
+		st.submitExempt(cmd, st.newPending(id, cmd).onAnswer)
 	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
-		done(nil)
+		st.responder.Freed(id, cmd, nil)
 		return nil
 	}
 	return err

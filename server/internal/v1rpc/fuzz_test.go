@@ -92,12 +92,7 @@ func FuzzSessionRequest(f *testing.F) {
 		if proto.Unmarshal(data, m) != nil {
 			return
 		}
-		opened, err := s.Begin(auth.Caller{}, nil).OpenStream("", func(core.SessionID, string) {})
-		if err != nil {
-			t.Fatal(err)
-		}
-		st := &stream{opened, newOutbox()}
-		defer st.Close(nil)
+		st := openStream(t, s)
 		if err := st.handle(m.Frames); err != nil {
 			if service.Classify(err).Kind != driver.Invalid {
 				t.Errorf("refused as %v", err)
@@ -123,6 +118,16 @@ func FuzzSessionRequest(f *testing.F) {
 			}
 		}
 	})
+}
+
+func openStream(t testing.TB, s *service.Service) *stream {
+	st := &stream{out: newOutbox()}
+	var err error
+	if st.Stream, err = s.Begin(auth.Caller{}, nil).OpenStream("", st); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { st.Close(nil) })
+	return st
 }
 
 func startService(t testing.TB) (*service.Service, *node.Node) {

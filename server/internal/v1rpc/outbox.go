@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/fence"
+	"holdfast/server/internal/service"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
 )
@@ -14,6 +16,7 @@ const (
 	maxOutbox     = 16 << 20          // bytes that may wait for one client
 	maxChunk      = wire.MaxFrame / 4 // approximate size of a streamed message
 	maxKeepAlives = 2000              // responses in one frame
+	maxReused     = 512               // frames whose memory a buffer keeps
 )
 
 // outbox queues the responses of one stream. Those to keepalives go first.
@@ -21,12 +24,45 @@ type outbox struct {
 	schedule func(wake func()) // decides when the first response wakes the writer
 	wake     func()
 
-	mu               sync.Mutex
-	changed          sync.Cond
-	urgent, ordinary []*pb.ServerFrame
-	batches          map[uint64]*pb.KeepAlivesResponse // in urgent, by frame ID, with room for more
-	bytes            int
-	closed           bool
+	mu              sync.Mutex
+	changed         sync.Cond
+	urgent          []*pb.ServerFrame
+	ordinary, taken frameBuffer                       // taken is with the writer; they swap
+	batches         map[uint64]*pb.KeepAlivesResponse // in urgent, by frame ID, with room for more
+	bytes           int
+	closed          bool
+}
+
+// frameBuffer is a list of frames that reuses the memory of grants and releases.
+type frameBuffer struct {
+	frames []*pb.ServerFrame
+	slots  []*frameSlot
+	used   int // slots
+}
+
+type frameSlot struct {
+	frame   pb.ServerFrame
+	body    pb.ServerFrame_Acquire
+	acquire pb.AcquireResponse
+	grant   pb.Grant
+}
+
+// appendSlot appends a frame and returns its memory, which has old contents.
+func (b *frameBuffer) appendSlot(id uint64) (s *frameSlot) {
+	if b.used < len(b.slots) {
+		s = b.slots[b.used]
+	} else if s = new(frameSlot); len(b.slots) < maxReused {
+		b.slots = append(b.slots, s)
+	}
+	s.frame.Id, b.frames, b.used = id, append(b.frames, &s.frame), b.used+1
+	return s
+}
+
+func (b *frameBuffer) reset() {
+	clear(b.frames)
+	if b.frames, b.used = b.frames[:0], 0; cap(b.frames) > 2*maxReused {
+		b.frames = nil
+	}
 }
 
 func newOutbox() *outbox {
@@ -43,15 +79,36 @@ func (o *outbox) add(size int, fn func()) bool {
 	if o.bytes += size; o.closed || o.bytes > maxOutbox {
 		return o.closed
 	}
-	if len(o.urgent)+len(o.ordinary) == 0 {
+	if o.empty() {
 		o.schedule(o.wake)
 	}
 	fn()
 	return true
 }
 
+func (o *outbox) empty() bool { return len(o.urgent)+len(o.ordinary.frames) == 0 }
+
 func (o *outbox) put(f *pb.ServerFrame) bool {
-	return o.add(sizeBound(f), func() { o.ordinary = append(o.ordinary, f) })
+	return o.add(sizeBound(f), func() { o.ordinary.frames = append(o.ordinary.frames, f) })
+}
+
+// putGrant queues the equivalent of [acquireResponse].
+func (o *outbox) putGrant(id uint64, g service.Grant) bool {
+	t, text := g.Token, g.Token.String()
+	return o.add(frameBytes+grantBytes+len(text)+len(t.Lock), func() {
+		s := o.ordinary.appendSlot(id)
+		s.grant = pb.Grant{
+			Number: g.Number, Token: text, TokenNumber: t.Number, Lock: t.Lock, Slot: t.Slot,
+			Shared: t.Mode == fence.Shared, MaxHoldLeftMs: wire.MillisUp(g.MaxHoldLeft),
+		}
+		s.frame.Body, s.body.Acquire, s.acquire.Grant, s.acquire.Ended = &s.body, &s.acquire, &s.grant, g.Ended
+	})
+}
+
+var releasedBody = &pb.ServerFrame_Release{Release: &pb.ReleaseResponse{}}
+
+func (o *outbox) putRelease(id uint64) bool {
+	return o.add(frameBytes, func() { o.ordinary.appendSlot(id).frame.Body = releasedBody })
 }
 
 // putKeepAlive batches a response with the others that wait for the same frame.
@@ -78,17 +135,20 @@ func (o *outbox) close() {
 	o.changed.Signal()
 }
 
-// take waits for frames and returns all of them. None follow if open is false.
+// take waits for frames and returns all of them. They are valid until the next call.
+// None follow if open is false.
 func (o *outbox) take() (frames []*pb.ServerFrame, open bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.urgent)+len(o.ordinary) == 0 && !o.closed {
+	o.taken.reset()
+	for o.empty() && !o.closed {
 		o.changed.Wait()
 	}
-	frames = slices.Insert(o.ordinary, 0, o.urgent...)
-	o.urgent, o.ordinary, o.bytes = nil, make([]*pb.ServerFrame, 0, min(len(frames), 128)), 0
+	o.ordinary, o.taken = o.taken, o.ordinary
+	o.taken.frames = slices.Insert(o.taken.frames, 0, o.urgent...)
+	o.urgent, o.bytes = nil, 0
 	clear(o.batches)
-	return frames, !o.closed
+	return o.taken.frames, !o.closed
 }
 
 // writeTo sends frames until the outbox is closed and empty.
@@ -117,10 +177,12 @@ func chunkLen[M proto.Message](items []M) int {
 	return len(items)
 }
 
+// The most that a frame and a grant take when encoded, without their strings.
+const frameBytes, grantBytes = 16, 56
+
 // sizeBound returns at least the encoded size of m. It avoids reflection for the
 // most common frames.
 func sizeBound(m proto.Message) int {
-	const frameBytes, grantBytes = 16, 56 // without strings
 	f, _ := m.(*pb.ServerFrame)
 	switch b := f.GetBody().(type) {
 	case *pb.ServerFrame_Acquire:

@@ -40,7 +40,7 @@ func session(ctx context.Context, conn *sessionConn) error {
 
 func (c *call) serveStream(ctx context.Context, conn *sessionConn) (err error) {
 	st := &stream{out: newOutbox()}
-	if st.Stream, err = c.OpenStream(conn.RequestHeader().Get(wire.UnreachedHeader), st.detached); err != nil {
+	if st.Stream, err = c.OpenStream(conn.RequestHeader().Get(wire.UnreachedHeader), st); err != nil {
 		return err
 	}
 	st.out.schedule = st.AfterAnswers
@@ -82,17 +82,21 @@ func (st *stream) handle(frames []*pb.ClientFrame) error {
 	if len(frames) > wire.MaxFramesPerRequest {
 		return service.Invalid("a message has %d frames: want at most %d", len(frames), wire.MaxFramesPerRequest)
 	}
-	type keepalive struct{ frame, session uint64 }
+	type keepalive struct {
+		frame   uint64
+		session core.SessionID
+	}
 	var unattached []keepalive
 	var attaches []service.AttachRequest
 	ctx := st.Context()
+	defer st.Flush()
 	for _, f := range frames {
 		if f.Id == 0 {
 			return service.Invalid("a frame has id 0: want a number above 0, which its answer carries")
 		}
 		for _, id := range f.GetKeepAlives().GetSessionIds() {
-			if ctx.Err() == nil && st.KeepAlive(core.SessionID(id), st.renewed(f.Id, id)) != nil {
-				unattached = append(unattached, keepalive{f.Id, id})
+			if ctx.Err() == nil && st.KeepAlive(f.Id, core.SessionID(id)) != nil {
+				unattached = append(unattached, keepalive{f.Id, core.SessionID(id)})
 			}
 		}
 		if m := f.GetAttach(); m != nil {
@@ -104,11 +108,13 @@ func (st *stream) handle(frames []*pb.ClientFrame) error {
 			})
 		}
 	}
-	st.Attach(attaches)
+	st.Flush() // the keepalives must not wait for any lookup
+	if len(attaches) > 0 {
+		st.Attach(attaches)
+	}
 	for _, k := range unattached {
-		done := st.renewed(k.frame, k.session)
-		if err := st.KeepAlive(core.SessionID(k.session), done); err != nil && ctx.Err() == nil {
-			done(service.Lease{}, err)
+		if err := st.KeepAlive(k.frame, k.session); err != nil && ctx.Err() == nil {
+			st.Renewed(k.frame, k.session, service.Lease{}, err)
 		}
 	}
 	for _, f := range frames {
@@ -116,53 +122,35 @@ func (st *stream) handle(frames []*pb.ClientFrame) error {
 			st.respond(&pb.ServerFrame{Id: f.Id}, err)
 		}
 	}
-	st.Flush()
 	return context.Cause(ctx)
 }
 
 // submit handles a frame, apart from the attaches and keepalives that went before.
 func (st *stream) submit(f *pb.ClientFrame) error {
-	if m := f.GetAcquire(); m != nil {
-		return st.acquire(f.Id, m)
-	}
-	out := &pb.ServerFrame{Id: f.Id}
-	done := func(err error) { st.respond(out, err) }
 	switch b := f.Body.(type) {
+	case *pb.ClientFrame_Acquire:
+		return st.Acquire(f.Id, acquireRequest(b.Acquire))
+	case *pb.ClientFrame_Release:
+		return st.Free(f.Id, releaseCommand(b.Release))
+	case *pb.ClientFrame_Cancel:
+		return st.Free(f.Id, cancelCommand(b.Cancel))
+	case *pb.ClientFrame_End:
+		return st.Free(f.Id, core.End{ID: sessionID(b.End.Session)})
 	case *pb.ClientFrame_Attach:
 		return nil
 	case *pb.ClientFrame_KeepAlives:
 		if len(b.KeepAlives.GetSessionIds()) == 0 {
-			out.Body = &pb.ServerFrame_KeepAlives{KeepAlives: &pb.KeepAlivesResponse{}}
-			done(st.Probe())
+			st.respond(&pb.ServerFrame{Id: f.Id, Body: &pb.ServerFrame_KeepAlives{KeepAlives: &pb.KeepAlivesResponse{}}}, st.Probe())
 		}
 		return nil
 	case *pb.ClientFrame_Open:
+		id := f.Id
 		r, response := openRequest(b.Open)
 		return st.Open(r, func(o service.Opened, err error) {
-			out.Body = &pb.ServerFrame_Open{Open: response(o)}
-			done(err)
+			st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Open{Open: response(o)}}, err)
 		})
-	case *pb.ClientFrame_Cancel:
-		out.Body = &pb.ServerFrame_Cancel{Cancel: &pb.CancelResponse{}}
-		return st.Free(cancelCommand(b.Cancel), done)
-	case *pb.ClientFrame_Release:
-		out.Body = releasedBody
-		return st.Free(releaseCommand(b.Release), done)
-	case *pb.ClientFrame_End:
-		out.Body = &pb.ServerFrame_End{End: &pb.EndSessionResponse{}}
-		return st.Free(core.End{ID: sessionID(b.End.Session)}, done)
 	}
 	return service.Refuse(driver.Unsupported, "this server does not know what the frame asks for: it may be older than the client")
-}
-
-var releasedBody = &pb.ServerFrame_Release{Release: &pb.ReleaseResponse{}}
-
-func (st *stream) acquire(id uint64, m *pb.AcquireRequest) error {
-	return st.Acquire(acquireRequest(m), func(place int) {
-		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Queued{Queued: &pb.QueuedNotice{Place: uint32(place)}}}, nil)
-	}, func(g service.Grant, err error) {
-		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Acquire{Acquire: acquireResponse(g)}}, err)
-	})
 }
 
 // respond queues f, with err in place of its body if err is set. It never blocks.
@@ -171,26 +159,58 @@ func (st *stream) respond(f *pb.ServerFrame, err error) {
 		st.ObserveRefusal(err)
 		f.Body = &pb.ServerFrame_Error{Error: wire.ErrorInfo(classify(err))}
 	}
-	if !st.out.put(f) {
+	st.closeUnless(st.out.put(f))
+}
+
+// closeUnless ends the stream if a response did not fit into the outbox.
+func (st *stream) closeUnless(queued bool) {
+	if !queued {
 		st.Close(errSlowClient)
 	}
 }
 
-// renewed returns the callback that queues the response to one keepalive.
-func (st *stream) renewed(frame, session uint64) func(service.Lease, error) {
-	return func(l service.Lease, err error) {
-		p := &pb.SessionPulse{SessionId: session}
+// Queued implements [service.Responder].
+func (st *stream) Queued(id uint64, place int) {
+	st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Queued{Queued: &pb.QueuedNotice{Place: uint32(place)}}}, nil)
+}
+
+// Acquired implements [service.Responder].
+func (st *stream) Acquired(id uint64, g service.Grant, err error) {
+	if err != nil {
+		st.respond(&pb.ServerFrame{Id: id}, err)
+		return
+	}
+	st.closeUnless(st.out.putGrant(id, g))
+}
+
+// Freed implements [service.Responder].
+func (st *stream) Freed(id uint64, cmd core.Command, err error) {
+	switch cmd.(type) {
+	case core.Cancel:
+		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Cancel{Cancel: &pb.CancelResponse{}}}, err)
+	case core.End:
+		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_End{End: &pb.EndSessionResponse{}}}, err)
+	default:
 		if err != nil {
-			p.Error = wire.ErrorInfo(classify(err))
-		} else {
-			p.Alive = keepAliveResponse(l)
+			st.respond(&pb.ServerFrame{Id: id}, err)
+			return
 		}
-		if !st.out.putKeepAlive(frame, p) {
-			st.Close(errSlowClient)
-		}
+		st.closeUnless(st.out.putRelease(id))
 	}
 }
 
-func (st *stream) detached(id core.SessionID, reason string) {
-	st.respond(&pb.ServerFrame{Body: &pb.ServerFrame_Detached{Detached: &pb.DetachedNotice{SessionId: uint64(id), Reason: reason}}}, nil)
+// Renewed implements [service.Responder].
+func (st *stream) Renewed(id uint64, session core.SessionID, l service.Lease, err error) {
+	p := &pb.SessionPulse{SessionId: uint64(session)}
+	if err != nil {
+		p.Error = wire.ErrorInfo(classify(err))
+	} else {
+		p.Alive = keepAliveResponse(l)
+	}
+	st.closeUnless(st.out.putKeepAlive(id, p))
+}
+
+// Detached implements [service.Responder].
+func (st *stream) Detached(session core.SessionID, reason string) {
+	st.respond(&pb.ServerFrame{Body: &pb.ServerFrame_Detached{Detached: &pb.DetachedNotice{SessionId: uint64(session), Reason: reason}}}, nil)
 }
