@@ -27,7 +27,7 @@ type Overdue struct {
 // A step looks at a share of the sessions, but at so many at least.
 const (
 	watchShare = 100
-	watchLeast = 1000
+	watchLeast = 100
 )
 
 // Step looks at the next sessions, a hundredth of all. When it has come to the

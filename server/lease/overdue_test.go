@@ -45,8 +45,8 @@ func TestWatchFindsWhatDoesNotEnd(t *testing.T) {
 			want := n - 1
 			if c.lost == "" {
 				want = 0
-			} else if steps != 3 {
-				t.Errorf("%d steps for %d sessions, want 3", steps, n)
+			} else if steps != n/watchLeast+1 {
+				t.Errorf("%d steps for %d sessions, want %d", steps, n, n/watchLeast+1)
 			}
 			if found.Sessions != want || want > 0 && (found.Past < ttl || found.Past > 2*ttl || found.Worst == 0 || found.Worst == 7) {
 				t.Errorf("found %+v, want %d sessions", found, want)
