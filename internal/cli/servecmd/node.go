@@ -54,6 +54,7 @@ func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runni
 			return nil, exit.Usagef("--%w", err)
 		}
 	}
+	relaxTimers()
 	gcpolicy.LimitMemory(log)
 	defer gcpolicy.Start()()
 	srv, err := server.Start(ctx, cfg)

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package servecmd
+
+// relaxTimers does nothing: only Linux has a timer slack.
+func relaxTimers() {}
