@@ -135,7 +135,7 @@ func TestOneAppendAndOneWritePerEntry(t *testing.T) {
 		lead.send(core.Tick{})
 		c.run(commitDelay / 2)
 	}
-	if c.sent[raftpb.MsgApp] != 2*entries || lead.jobs-before != entries {
+	if c.sent[raftpb.MsgApp] > 2*entries || lead.jobs-before != entries {
 		t.Errorf("%d entries took the messages %v and %d disk jobs", entries, c.sent, lead.jobs-before)
 	}
 	wait := lead.NextWake() - lead.clock

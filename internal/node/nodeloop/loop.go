@@ -35,6 +35,7 @@ type Loop struct {
 	snapshot  snapshotState
 	members   membership
 	peers     peerState
+	appends   appends
 	election  earlyElection
 	progress  progress
 	fitness   fitness
@@ -81,6 +82,7 @@ func (l *Loop) Tick() {
 		l.sawLeader()
 	}
 	l.disk.flushDue = true
+	l.appends.fastest = l.appends.fastest[:0]
 	l.sizePipeline()
 	l.tickProgress()
 	l.tickFitness()
@@ -138,8 +140,8 @@ func (l *Loop) NextWake() time.Duration {
 	}
 	at := earliest(l.leases.wakeAt, earliest(l.election.retryAt, l.nextOverlap()))
 	at = earliest(at, l.proposals.gatherUntil())
-	if len(l.peers.held) > 0 {
-		at = earliest(at, l.peers.held[0].until)
+	if len(l.appends.held) > 0 {
+		at = earliest(at, l.appends.held[0].until)
 	}
 	return at
 }

@@ -49,7 +49,7 @@ type PeerStatus struct {
 type PeerEvents struct {
 	Messages    []replica.Message
 	Unreachable []uint64 // members to which a message was dropped
-	Down        []uint64 // members whose process seems to have ended
+	Down        []uint64 // members whose process seems to have ended or frozen
 	Snapshots   []SnapshotReport
 	Announced   []core.Member
 	Unreadable  uint64 // index of a snapshot that could not be read for sending, or 0
@@ -63,7 +63,6 @@ type SnapshotReport struct {
 }
 
 type peerState struct {
-	held            []heldAppend     // oldest first
 	unsent          []SnapshotReport // snapshots dropped while the node was silent
 	droppedBytes    int64            // size of the latest append if it did not fit
 	leaderSeenAt    time.Duration
@@ -119,6 +118,8 @@ func (l *Loop) step(m replica.Message) {
 			return
 		}
 		l.peers.droppedBytes = 0
+	case t == raftpb.MsgAppResp && l.leading:
+		l.noteAcknowledgement(m)
 	}
 	// A follower that cannot write falls behind although it hears the leader.
 	if m.GetFrom() == l.replica.Role().Leader && !l.disk.silent && l.peers.droppedBytes <= l.space.room() {

@@ -3,22 +3,14 @@ package nodeloop
 import (
 	"slices"
 	"time"
-
-	"go.etcd.io/raft/v3/raftpb"
-
-	"holdfast/server/replica"
 )
 
 // MaxInFlight bounds the entries that a leader has proposed and not applied.
 const MaxInFlight = 8
 
-const (
-	// minEntryGap is the least time between overlapping entries. Each costs every
-	// member a sync, so nearby members do better with one large entry at a time.
-	minEntryGap = 500 * time.Microsecond
-	// commitDelay is how long a new commit index waits for an entry to carry it.
-	commitDelay = 3 * time.Millisecond
-)
+// minEntryGap is the least time between overlapping entries. Each costs every
+// member a sync, so nearby members do better with one large entry at a time.
+const minEntryGap = 500 * time.Microsecond
 
 // sizePipeline spreads the entries in flight over the round trip to a quorum.
 func (l *Loop) sizePipeline() {
@@ -47,38 +39,4 @@ func (l *Loop) nextOverlap() time.Duration {
 		return 0
 	}
 	return q.inFlight[n-1].proposed + q.gap
-}
-
-// heldAppend is an append without entries that has not been sent yet.
-type heldAppend struct {
-	replica.Message
-	until time.Duration
-}
-
-// holdAppend delays an append that has no entries, and reports whether it did.
-// Raft sends one after each commit. Under load the next entry replaces it, which
-// halves the messages between members.
-func (l *Loop) holdAppend(m replica.Message) bool {
-	if m.GetType() != raftpb.MsgApp {
-		return false
-	}
-	p, empty := &l.peers, len(m.GetEntries()) == 0
-	switch i := slices.IndexFunc(p.held, func(h heldAppend) bool { return h.GetTo() == m.GetTo() }); {
-	case empty && i < 0:
-		p.held = append(p.held, heldAppend{m, l.now() + commitDelay})
-	case empty:
-		p.held[i].Message = m
-	case i >= 0:
-		p.held = slices.Delete(p.held, i, i+1)
-	}
-	return empty
-}
-
-// sendHeld sends the delayed appends that are due, or all of them.
-func (l *Loop) sendHeld(all bool) {
-	for p := &l.peers; len(p.held) > 0 && (all || l.now() >= p.held[0].until); p.held = slices.Delete(p.held, 0, 1) {
-		if !l.disk.silent {
-			l.cfg.Peers.Send(p.held[0].Message)
-		}
-	}
 }
