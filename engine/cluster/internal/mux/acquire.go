@@ -96,7 +96,7 @@ func (c *call) acquired(res response) result {
 			Msg: fmt.Sprintf("grant %d was revoked or released before the response arrived; acquire again", m.GetGrant().GetNumber()),
 		}}
 	}
-	g, err := wire.FromGrant(m.GetGrant())
+	g, err := c.mux.mu.grants.parse(m.GetGrant())
 	if err == nil && g.Token.Lock != lock {
 		err = fmt.Errorf("asked for lock %q, got token %s", lock, g.Token)
 	}

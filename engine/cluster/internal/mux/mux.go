@@ -76,6 +76,7 @@ type Mux struct {
 		minTTL     time.Duration // no session has a shorter TTL; 0 if there is none
 		opens      inflight.List[call]
 		sessions   map[uint64]*Session // those that a new stream must attach
+		grants     grantParser
 	}
 }
 
