@@ -1,7 +1,9 @@
 package asyncdriver
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 )
@@ -10,14 +12,27 @@ import (
 // send at the same instant.
 var phase = rand.N(time.Hour)
 
+const (
+	// checkInterval is how often a Beat looks for a suspension of the machine, which stops
+	// timers and the monotonic clock, but not the wall clock.
+	checkInterval = time.Second
+	// minSuspension is the least disagreement of the two clocks that counts as one.
+	minSuspension = time.Millisecond
+)
+
 // A Beat is a timer that sessions share. Sessions that choose the same time are woken by
-// one goroutine, and their keepalives travel in one message. It is safe for concurrent use.
+// one goroutine, and their keepalives travel in one message. Within a second after the
+// machine resumes from a suspension, it wakes all listeners early. It is safe for
+// concurrent use.
 type Beat struct {
 	created time.Time
 	base    time.Duration
+	wall    func() int64 // in nanoseconds
 
 	mu        sync.Mutex
 	listeners map[time.Duration]*[]Listener // by time
+	checking  bool                          // a call of check is scheduled
+	wallLead  time.Duration                 // of the wall clock over Now, at the last check
 }
 
 // A Listener is woken by a [Beat].
@@ -29,7 +44,10 @@ type Listener interface {
 // NewBeat returns a Beat, which needs no closing.
 func NewBeat() *Beat {
 	now := time.Now()
-	return &Beat{created: now, base: time.Duration(now.UnixNano()) + phase, listeners: make(map[time.Duration]*[]Listener)}
+	return &Beat{
+		created: now, base: time.Duration(now.UnixNano()) + phase, listeners: make(map[time.Duration]*[]Listener),
+		wall: func() int64 { return time.Now().UnixNano() }, wallLead: -phase,
+	}
 }
 
 // Now returns the time on a monotonic scale. The Beats of a process agree on it, unless
@@ -48,14 +66,38 @@ func (b *Beat) At(at time.Duration, l Listener) {
 		time.AfterFunc(at-b.Now(), func() { b.fire(at) })
 	}
 	*all = append(*all, l)
+	if !b.checking {
+		b.checking = true
+		time.AfterFunc(checkInterval, b.check)
+	}
 }
 
 func (b *Beat) fire(at time.Duration) {
 	b.mu.Lock()
-	all := *b.listeners[at]
+	all := b.listeners[at]
 	delete(b.listeners, at)
 	b.mu.Unlock()
-	for _, l := range all {
+	if all == nil {
+		return // check was first
+	}
+	for _, l := range *all {
 		l.OnBeat(at)
+	}
+}
+
+// check wakes all listeners if the machine was suspended, and repeats while there are any.
+func (b *Beat) check() {
+	b.mu.Lock()
+	var early []time.Duration
+	lead := time.Duration(b.wall()) - b.Now()
+	if (lead - b.wallLead).Abs() >= minSuspension {
+		early = slices.Collect(maps.Keys(b.listeners))
+	}
+	if b.checking, b.wallLead = len(b.listeners) > 0, lead; b.checking {
+		time.AfterFunc(checkInterval, b.check)
+	}
+	b.mu.Unlock()
+	for _, at := range early {
+		b.fire(at)
 	}
 }

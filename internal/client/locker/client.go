@@ -16,8 +16,9 @@ import (
 // A Client opens sessions on a driver, one at a time, and sends requests in the newest.
 // It is safe for concurrent use.
 type Client struct {
-	driver driver.Driver
-	cfg    Config
+	driver   driver.Driver
+	cfg      Config
+	ownClock bool // the user supplied cfg.Clock
 
 	sessionsOpened, keepalives, failures, losses atomic.Uint64
 
@@ -60,7 +61,7 @@ func New(d driver.Driver, cfg Config) *Client {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	c := &Client{driver: d, cfg: cfg, closeDone: make(chan struct{})}
+	c := &Client{driver: d, cfg: cfg, ownClock: cfg.Clock != nil, closeDone: make(chan struct{})}
 	if cfg.Clock == nil {
 		c.cfg.Clock = defaultClock.read
 	}

@@ -11,6 +11,9 @@ const (
 	// Timers stop while the machine is suspended, so one timer for the whole lease would
 	// fire too late.
 	maxTickInterval = time.Second
+	// maxBeatInterval replaces it for a session with a beat and the default clock, because
+	// the beat itself wakes the session after a suspension.
+	maxBeatInterval = 3 * time.Second
 	// beatsPerInterval divides the keepalive interval into beats. A keepalive is sent on
 	// the last beat before it is due, and its successors then fall on beats by themselves.
 	beatsPerInterval = 10
@@ -78,7 +81,11 @@ func (s *session) schedule() {
 		return
 	}
 	s.cancelTick()
-	d := min(max(wake-s.mu.at, 0), maxTickInterval)
+	longest := maxTickInterval
+	if s.beat != nil && !s.c.ownClock {
+		longest = maxBeatInterval
+	}
+	d := min(max(wake-s.mu.at, 0), longest)
 	s.mu.tickSet, s.mu.tickAt = true, s.mu.at+d
 	if s.beat != nil {
 		now := s.beat.Now()
