@@ -22,7 +22,7 @@ function check(source) {
   return runScript(`${prelude} ${source}; console.log("done");`).then((output) => assert.equal(output, "done\n"));
 }
 
-describe("renewal", { concurrency: true }, () => {
+function testBlockedLoop() {
   test("a blocked loop keeps its lock", () =>
     check(`
       await new Client(options).withLock("blocked", (grant) => {
@@ -67,6 +67,10 @@ describe("renewal", { concurrency: true }, () => {
       await new Promise(setImmediate);
       block(6000);
       await pending`));
+}
+
+describe("renewal", { concurrency: true }, () => {
+  testBlockedLoop();
 
   test("a worker that dies is replaced", () =>
     check(`
