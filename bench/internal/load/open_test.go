@@ -18,7 +18,7 @@ type pausedService struct {
 }
 
 func (s pausedService) Acquire(_ context.Context, name string) (systems.Lock, error) {
-	time.Sleep(time.Until(s.until))
+	<-time.After(time.Until(s.until))
 	if name == s.fails {
 		return nil, errors.ErrUnsupported
 	}

@@ -26,6 +26,7 @@ const (
 // A stager is the snapshot that is being written. The loop starts one at a time.
 type stager struct {
 	view replica.View
+	now  func() time.Duration
 	size int64 // of the encoded state
 
 	logged  atomic.Int64 // bytes of entries since it began
@@ -35,15 +36,15 @@ type stager struct {
 
 // pace accounts for the time of one snapshot.
 type pace struct {
-	resumed          time.Time // the end of the last rest
+	resumed          time.Duration // the end of the last rest
 	encoding, rested time.Duration
 }
 
 // Stage implements [nodeloop.Disk]. The job's snapshot has only metadata.
 func (d *disk) Stage(view replica.View) {
 	d.workers.Go(func() {
-		s, began := &d.stager, time.Now()
-		s.view, s.pace = view, pace{resumed: began}
+		s, began := &d.stager, d.now()
+		s.view, s.now, s.pace = view, d.now, pace{resumed: began}
 		s.logged.Store(0)
 		j := nodeloop.DiskJob{Op: nodeloop.OpStage, Snapshot: &raftpb.Snapshot{Metadata: view.Metadata()}}
 		j.Err = d.store.StageSnapshot(j.Snapshot)
@@ -51,7 +52,7 @@ func (d *disk) Stage(view replica.View) {
 			j.Snapshot = nil
 		} else {
 			d.met.steps.WithLabelValues(stepEncode).Observe(s.pace.encoding.Seconds())
-			d.met.steps.WithLabelValues(stepWrite).Observe((time.Since(began) - s.pace.encoding - s.pace.rested).Seconds())
+			d.met.steps.WithLabelValues(stepWrite).Observe((d.now() - began - s.pace.encoding - s.pace.rested).Seconds())
 		}
 		j.Size, s.view = s.size, replica.View{}
 		d.complete(j)
@@ -61,7 +62,7 @@ func (d *disk) Stage(view replica.View) {
 // StageSnapshot implements [replica.Storage]. It streams the stager's state into the file.
 func (s logStorage) StageSnapshot(snap *raftpb.Snapshot) (err error) {
 	s.stager.size, err = s.StreamSnapshot(snap.GetMetadata(), func(w io.Writer) error {
-		return s.stager.view.EncodeTo(&pacedWriter{stager: s.stager, file: w, returned: time.Now()})
+		return s.stager.view.EncodeTo(&pacedWriter{stager: s.stager, file: w, returned: s.stager.now()})
 	})
 	return err
 }
@@ -70,7 +71,7 @@ func (s logStorage) StageSnapshot(snap *raftpb.Snapshot) (err error) {
 type pacedWriter struct {
 	*stager
 	file     io.Writer
-	returned time.Time // from the last write
+	returned time.Duration // from the last write
 }
 
 // Write implements [io.Writer].
@@ -78,14 +79,14 @@ func (w *pacedWriter) Write(p []byte) (int, error) {
 	if w.closing.Load() {
 		return 0, nodeloop.ErrStopped
 	}
-	now, pace := time.Now(), &w.pace
-	pace.encoding += now.Sub(w.returned)
-	if worked := now.Sub(pace.resumed); worked >= workSlice && pace.rested < maxTotalRest && w.logged.Load() < hurryBytes {
-		time.Sleep(min(2*worked, maxRest))
-		pace.resumed = time.Now()
-		pace.rested += pace.resumed.Sub(now)
+	now, pace := w.now(), &w.pace
+	pace.encoding += now - w.returned
+	if worked := now - pace.resumed; worked >= workSlice && pace.rested < maxTotalRest && w.logged.Load() < hurryBytes {
+		<-time.After(min(2*worked, maxRest))
+		pace.resumed = w.now()
+		pace.rested += pace.resumed - now
 	}
 	n, err := w.file.Write(p)
-	w.returned = time.Now()
+	w.returned = w.now()
 	return n, err
 }

@@ -24,10 +24,10 @@ func TestSnapshotPacingIsBounded(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			w := &pacedWriter{stager: &stager{pace: pace{resumed: began}}, file: io.Discard, returned: began}
+			w := &pacedWriter{stager: &stager{now: func() time.Duration { return time.Since(began) }}, file: io.Discard}
 			w.logged.Store(c.logged)
 			for range c.writes {
-				time.Sleep(c.work)
+				<-time.After(c.work)
 				if _, err := w.Write(nil); err != nil {
 					t.Fatal(err)
 				}
