@@ -41,6 +41,20 @@ class Token:
     lock: str
 
 
+def _is_lock(name: str) -> bool:
+    # Other engines issue tokens for names that a Holdfast server would refuse.
+    clean = not re.search("[\0-\x1f\x7f-\x9f\ud800-\udfff]", name)
+    return clean and 1 <= len(name.encode()) <= 512
+
+
+def check_lock(name: str) -> None:
+    """Raise `Invalid` unless a token can name this lock."""
+    if not isinstance(name, str) or not _is_lock(name):
+        raise Invalid(
+            f"lock is {name!r:.80}: want 1 to 512 bytes without control characters"
+        )
+
+
 def parse(text: str) -> Token:
     """Parse the canonical form of a token, and refuse any other text."""
     if match := _FORM.fullmatch(text):
@@ -49,9 +63,8 @@ def parse(text: str) -> Token:
         if (
             int(number) < 2**63
             and int(slot) < 2**32
-            and len(lock.encode()) <= 512
+            and _is_lock(lock)
             and urllib.parse.quote(lock) == escaped
-            and not re.search("[\0-\x1f\x7f-\x9f]", lock)
         ):
             fields = (int(number), domain, incarnation, mode, int(slot), bool(expired))
             return Token(text, *fields, lock)

@@ -7,9 +7,17 @@ from typing import Any
 
 import redis
 
-from .. import names
 from ..errors import Invalid, OutcomeUnknown, Refused
-from ._fence import Holder, Policy, Token, parse_mark, raised_at, raised_by, token_of
+from ._fence import (
+    Holder,
+    Policy,
+    Token,
+    check_lock,
+    parse_mark,
+    raised_at,
+    raised_by,
+    token_of,
+)
 
 Word = str | bytes | int | float
 Command = Sequence[Word]
@@ -31,7 +39,7 @@ class RedisGate:
     ) -> None:
         if not isinstance(client, redis.Redis):
             raise Invalid(f"client is a {type(client).__name__}: want a redis.Redis")
-        names.validate(lock)
+        check_lock(lock)
         self._pool: Any = client.connection_pool
         self._lock = lock
         self._policy = Policy(slots, shared)

@@ -6,10 +6,18 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .. import names
 from .._input import StrPath
 from ..errors import Invalid, Refused
-from ._fence import Holder, Policy, Token, parse_mark, raised_at, raised_by, token_of
+from ._fence import (
+    Holder,
+    Policy,
+    Token,
+    check_lock,
+    parse_mark,
+    raised_at,
+    raised_by,
+    token_of,
+)
 
 Parameters = Sequence[Any] | Mapping[str, Any]
 Statement = str | tuple[str, Parameters]
@@ -46,7 +54,7 @@ class SQLiteGate:
     def __init__(
         self, path: StrPath, lock: str, *, slots: int = 1, shared: bool = False
     ) -> None:
-        names.validate(lock)
+        check_lock(lock)
         self._path = Path(path).absolute()
         self._lock = lock
         self._policy = Policy(slots, shared)
