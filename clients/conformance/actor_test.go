@@ -197,7 +197,7 @@ func (a *actor) beginExactly(c command) *request {
 }
 
 // hold acquires a lock. A client gives up opening its session after five seconds, which
-// a busy machine can exceed, so hold tries again unless a fault may be the cause.
+// a busy machine can exceed, so hold tries again unless a fault in an Acquire may be the cause.
 func (a *actor) hold(c command) *request {
 	a.s.Helper()
 	for tries := 1; ; tries++ {
@@ -206,7 +206,7 @@ func (a *actor) hold(c command) *request {
 		if e.Event == "granted" {
 			return r
 		}
-		if e.Error != "Unavailable" || tries == 3 || a.proxy != nil && a.proxy.hasRules() {
+		if e.Error != "Unavailable" || tries == 3 || a.proxy != nil && a.proxy.hasRules() && len(a.proxy.seen("Acquire")) > 0 {
 			a.s.Fatalf("%s could not acquire %q: %+v", a.label, r.lock, e)
 		}
 	}

@@ -31,7 +31,6 @@ type counterRun struct {
 // next value. Each is paused between the two, is paused during a write, and sees a leader
 // killed. Two writes of one value would be a lost update.
 func TestNoAcknowledgedUpdateIsLost(t *testing.T) {
-	t.Parallel()
 	run := &counterRun{row: newCounter(t, "counter"), cluster: startCluster(t), acknowledged: map[int]string{}}
 	run.unfinished.Store(int32(len(languages)))
 	together(t, run.cluster, 3*time.Second, run.work) // expiry is the subject, and any acquire may fail

@@ -36,7 +36,7 @@ func newCounter(t *testing.T, lock string) *counter {
 	c := &counter{url: server.TCP(name)}
 	c.db = testutil.OpenDB(t, "pgx", c.url)
 	must(c.db.Exec(`CREATE TABLE counter (n integer); INSERT INTO counter VALUES (0)`))(t)
-	config := sqlgate.Config{Lock: lock, Logger: quiet}
+	config := sqlgate.Config{Lock: lock, Logger: quiet, Bound: patience / 2} // also limits connecting
 	check(t, sqlgate.GuardTable(t.Context(), c.db, config, "counter"))
 	c.gate = must(sqlgate.NewPostgres(t.Context(), c.db, config))(t)
 	return c

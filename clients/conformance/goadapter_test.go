@@ -90,7 +90,7 @@ func (a *goAdapter) gate(url, lock string) (holdfast.Gate, error) {
 		if err != nil {
 			return nil, err
 		}
-		gate, err := sqlgate.NewPostgres(context.Background(), db, sqlgate.Config{Lock: lock})
+		gate, err := sqlgate.NewPostgres(context.Background(), db, sqlgate.Config{Lock: lock, Bound: 10 * time.Second})
 		if err != nil {
 			return nil, errors.Join(err, db.Close())
 		}

@@ -153,7 +153,10 @@ func lostKeepaliveReplies(s *stage) {
 		if res := c.forward(); n%2 == 0 {
 			return res
 		}
-		return swallow(c, n)
+		if n == 1 { // silently only once, since each call timeout uses up a sixth of the lease
+			return swallow(c, n)
+		}
+		return nil
 	})
 	for began := time.Now(); time.Since(began) < longTTL; {
 		a.proxy.awaitRenewal()

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/pgtest"
@@ -82,8 +83,8 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (int, error) {
-	// The scenarios mostly wait, so by default all of them run at once.
-	if err := flag.Set("test.parallel", "256"); err != nil {
+	// The scenarios mostly wait, so many run at once. More would starve each other.
+	if err := flag.Set("test.parallel", "32"); err != nil {
 		return 0, err
 	}
 	flag.Parse()
@@ -102,24 +103,24 @@ func run(m *testing.M) (int, error) {
 		return 0, err
 	}
 	defer os.RemoveAll(data)
-	if shared, err = localcluster.Start(context.Background(), clusterConfig(data)); err != nil {
+	if shared, err = localcluster.Start(context.Background(), clusterConfig(data, 5*time.Second)); err != nil {
 		return 0, err
 	}
 	defer shared.Close()
 	return pgtest.Main(m), nil
 }
 
-// clusterConfig sets a long election timeout, so that a busy machine causes few elections.
-func clusterConfig(dir string) localcluster.Config {
+// clusterConfig takes a long election timeout, so that a busy machine causes few elections.
+func clusterConfig(dir string, electionTimeout time.Duration) localcluster.Config {
 	return localcluster.Config{
 		Size: 3, Dir: dir, Command: []string{*holdfastProgram, "serve"},
-		Flags: []string{"--election-timeout", "2s", "--heartbeat-interval", "200ms", "--log-level", "warn"},
+		Flags: []string{"--election-timeout", electionTimeout.String(), "--heartbeat-interval", "200ms", "--log-level", "warn"},
 	}
 }
 
 // startCluster starts a cluster for one test.
 func startCluster(t *testing.T, options ...func(*localcluster.Config)) *localcluster.Cluster {
-	config := clusterConfig(testutil.MemoryDir(t))
+	config := clusterConfig(testutil.MemoryDir(t), 2*time.Second)
 	for _, option := range options {
 		option(&config)
 	}

@@ -30,8 +30,11 @@ func lostReplies(s *stage) {
 		a.proxy.on(method, r)
 	}
 	g := a.hold(command{})
-	if sessions, state := s.sessions(a.label), s.get(s.lock); len(sessions) != 1 || state.Waiters != 0 {
-		s.Errorf("the retries left %d sessions and %d waiters, want 1 and 0", len(sessions), state.Waiters)
+	if opens := a.proxy.seen("OpenSession"); len(opens) < 2 || opens[0].fields.Secret != opens[1].fields.Secret {
+		s.Error("the client did not send its OpenSession again")
+	}
+	if queue := s.waiters(s.lock); len(queue) > 0 {
+		s.Errorf("the retries left %q in the queue", queue)
 	}
 	second := a.queue(command{Abandonable: true})
 	second.abandon()

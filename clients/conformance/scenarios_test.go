@@ -69,7 +69,6 @@ var scenarios = []scenario{
 }
 
 func TestScenarios(t *testing.T) {
-	t.Parallel()
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()

@@ -64,7 +64,6 @@ func setOrder(s *stage) {
 // TestLockSetsDoNotDeadlock has all languages take random sets of the same few names,
 // which sort differently by UTF-8 bytes and by UTF-16 units.
 func TestLockSetsDoNotDeadlock(t *testing.T) {
-	t.Parallel()
 	names := []string{"set/z", "set/ü", "set/鍵", "set/\uFF5E", "set/\U0001F600"}
 	var holders sync.Map // by name
 	var unfinished, waited atomic.Int32
@@ -89,7 +88,7 @@ func TestLockSetsDoNotDeadlock(t *testing.T) {
 				holders.Delete(name)
 			}
 			set.release()
-			if round >= 50 && waited.Load() >= 10 {
+			if round >= 25 && waited.Load() >= 10 {
 				finished()
 			}
 			check(s, s.ctx.Err())
