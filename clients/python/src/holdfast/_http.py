@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import functools
 import ipaddress
+import re
 import socket
 import ssl
 import threading
@@ -13,6 +15,8 @@ import h11
 from ._addresses import Address
 
 _MAX_RESPONSE_BYTES = 8 << 20
+_FRAMING_HEADERS = {b"connection", b"transfer-encoding"}
+_PLAIN_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n((?:[A-Za-z-]+: [ -~]*\r\n)*)\r\n")
 
 
 class NotHttp(OSError):
@@ -35,7 +39,8 @@ class Connection(asyncio.Protocol):
     def __init__(self, address: Address) -> None:
         self.route: object = None  # tells the pool which calls may reuse it
         self._host = str(address)
-        self._parser = h11.Connection(h11.CLIENT)
+        self._idle = True
+        self._parser: h11.Connection | None = None  # of the current response
         self._response: asyncio.Future[Response] | None = None
         self._head: h11.Response | None = None
         self._body = bytearray()
@@ -44,26 +49,15 @@ class Connection(asyncio.Protocol):
     @property
     def reusable(self) -> bool:
         """Whether the connection is open and has no request in progress."""
-        return self._error is None and self._parser.our_state is h11.IDLE
+        return self._error is None and self._idle
 
     async def post(self, path: str, token: str, body: bytes) -> Response:
         """Send a JSON body. Raise `OSError` if no complete response arrives."""
         if self._error:
             raise self._error
-        headers = [
-            ("Host", self._host),
-            ("Content-Type", "application/json"),
-            ("Content-Length", str(len(body))),
-        ]
-        if token:
-            headers.append(("Authorization", f"Bearer {token}"))
-        events = (
-            h11.Request(method="POST", target=path, headers=headers),
-            h11.Data(data=body),
-            h11.EndOfMessage(),
-        )
+        self._idle, self._parser = False, None
         self._response = asyncio.get_running_loop().create_future()
-        self._transport.write(b"".join(self._parser.send(e) or b"" for e in events))
+        self._transport.write(_request_head(self._host, path, token, len(body)) + body)
         return await self._response
 
     def close(self) -> None:
@@ -83,17 +77,25 @@ class Connection(asyncio.Protocol):
         if self._response is None or self._response.done():
             self.close()
             return
+        if self._parser is None:
+            if plain := _plain_response(data):
+                self._idle = True
+                self._response.set_result(plain)
+                return
+            self._parser = _response_parser()
         self._parser.receive_data(data)
         try:
-            self._parse(self._response)
+            self._parse(self._parser, self._response)
         except h11.RemoteProtocolError as error:
             if self._head:
                 self._fail(ConnectionError(f"the response is incomplete: {error}"))
             else:
                 self._fail(NotHttp("the answer is not HTTP"))
 
-    def _parse(self, response: asyncio.Future[Response]) -> None:
-        while (event := self._parser.next_event()) is not h11.NEED_DATA:
+    def _parse(
+        self, parser: h11.Connection, response: asyncio.Future[Response]
+    ) -> None:
+        while (event := parser.next_event()) is not h11.NEED_DATA:
             if isinstance(event, h11.Response):
                 self._head = event
             elif isinstance(event, h11.Data):
@@ -104,8 +106,8 @@ class Connection(asyncio.Protocol):
             elif isinstance(event, h11.EndOfMessage) and self._head:
                 head, body = self._head, bytes(self._body)
                 self._head, self._body = None, bytearray()
-                if self._parser.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
-                    self._parser.start_next_cycle()
+                surplus, _ = parser.trailing_data
+                self._idle = parser.their_state is h11.DONE and not surplus
                 headers = dict(head.headers)
                 response.set_result(Response(head.status_code, headers, body))
                 return
@@ -118,6 +120,46 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
         if self._response and not self._response.done():
             self._response.set_exception(self._error)
+
+
+@functools.lru_cache(maxsize=256)
+def _request_head(host: str, path: str, token: str, length: int) -> bytes:
+    """Encode a request's head. A client sends the same few again and again."""
+    headers = [
+        ("Host", host),
+        ("Content-Type", "application/json"),
+        ("Content-Length", str(length)),
+    ]
+    if token:
+        headers.append(("Authorization", f"Bearer {token}"))
+    request = h11.Request(method="POST", target=path, headers=headers)
+    return h11.Connection(h11.CLIENT).send(request) or b""
+
+
+def _plain_response(data: bytes) -> Response | None:
+    """Decode the server's usual answer: a success that arrives in one piece.
+
+    Anything else is left to h11, whose state machine would otherwise take a
+    third of the client's CPU time.
+    """
+    if not (match := _PLAIN_HEAD.match(data)):
+        return None
+    fields = [line.split(b": ", 1) for line in match[1].splitlines()]
+    headers = {name.lower(): value for name, value in fields}
+    body = data.removeprefix(match[0])
+    if len(headers) < len(fields) or headers.keys() & _FRAMING_HEADERS:
+        return None
+    if headers.get(b"content-length") != b"%d" % len(body):
+        return None
+    return Response(200, headers, body)
+
+
+def _response_parser() -> h11.Connection:
+    """Return a parser that expects the response to a POST request."""
+    parser = h11.Connection(h11.CLIENT)
+    parser.send(h11.Request(method="POST", target="/", headers=[("Host", "server")]))
+    parser.send(h11.EndOfMessage())
+    return parser
 
 
 async def connect(
