@@ -79,7 +79,7 @@ func TestConsoleFlag(t *testing.T) {
 
 func TestClusterStatusWarnsOfExpiry(t *testing.T) {
 	t.Parallel()
-	cert, key, ca := tlstest.NewCA(t, "ca").Write(t.TempDir(), "node", tlstest.Certificate{NotAfter: time.Now().Add(73 * time.Hour)})
+	cert, key, ca := tlstest.NewCA(t, "ca").Write(t.TempDir(), "node", tlstest.Certificate{NotAfter: time.Now().Add(72*time.Hour + 50*time.Minute)})
 	addr := port.For(t)
 	p := start(t, nil, "serve", "--data", t.TempDir(), "--listen", addr, "--cert", cert, "--key", key)
 	eventually(t, "the server", func() bool { return strings.Contains(p.stdout.String(), "serving on") })

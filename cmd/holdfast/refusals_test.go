@@ -24,6 +24,8 @@ import (
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/server/core"
 )
 
 // twoHolders has the lock held once and again, and returns both tokens.
@@ -72,6 +74,14 @@ func TestRefusalsOfACluster(t *testing.T) {
 	fleet.leader()
 	follower := fleet.followers()[0]
 	on := []string{remote.EnvServer + "=" + follower.Client}
+	// Until a member has applied the raise of the cluster version, it only logs reports.
+	eventually(t, "the newest cluster version", func() bool {
+		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.NewestVersion()))
+	})
+	applied := testutil.Must(fleet.leader().Status(t.Context()))(t).GetAppliedIndex()
+	for _, n := range fleet.Nodes {
+		testutil.Must(n.AwaitReady(t.Context(), applied))(t)
+	}
 	watch := start(t, on, "lock", "watch", "invoices", "--after", "0")
 	following := start(t, on, "refusals", "--follow", "-o", "json")
 
