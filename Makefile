@@ -162,8 +162,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-*
 	cd clients/python && mypy --strict --cache-dir /dev/null && flake8
 	MYPYPATH=clients/python/src mypy --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients
-	flake8 --max-line-length 88 clients/conformance bench/clients
-	flake8 examples/python
+	flake8 --max-line-length 88 clients/conformance bench/clients examples/python
 	mypy --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	flake8 --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	internal/tools/generate --check
