@@ -65,6 +65,19 @@ func bothTold(t *testing.T, text string) bool {
 	return len(all) == 2 && all["shop"].Count == 3 && all["ledger"].Count == 1
 }
 
+// awaitNewestVersion waits until every member has applied the raise of the cluster
+// version. Before that, a member only logs the reports that it receives.
+func awaitNewestVersion(t *testing.T, f *fleet, env []string) {
+	t.Helper()
+	eventually(t, "the newest cluster version", func() bool {
+		return strings.Contains(run(t, 0, env, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.NewestVersion()))
+	})
+	applied := testutil.Must(f.leader().Status(t.Context()))(t).GetAppliedIndex()
+	for _, n := range f.Nodes {
+		testutil.Must(n.AwaitReady(t.Context(), applied))(t)
+	}
+}
+
 // TestRefusalsOfACluster: a zombie writes through two real gates, a proxy that knows a
 // follower alone, and a database in a process with a lock client. Both are in
 // refusals at every node, and in the stream of what happens to the lock.
@@ -74,14 +87,7 @@ func TestRefusalsOfACluster(t *testing.T) {
 	fleet.leader()
 	follower := fleet.followers()[0]
 	on := []string{remote.EnvServer + "=" + follower.Client}
-	// Until a member has applied the raise of the cluster version, it only logs reports.
-	eventually(t, "the newest cluster version", func() bool {
-		return strings.Contains(run(t, 0, on, "cluster", "status", "-o", "json").stdout.String(), fmt.Sprintf(`"cluster_version":%d`, core.NewestVersion()))
-	})
-	applied := testutil.Must(fleet.leader().Status(t.Context()))(t).GetAppliedIndex()
-	for _, n := range fleet.Nodes {
-		testutil.Must(n.AwaitReady(t.Context(), applied))(t)
-	}
+	awaitNewestVersion(t, fleet, on)
 	watch := start(t, on, "lock", "watch", "invoices", "--after", "0")
 	following := start(t, on, "refusals", "--follow", "-o", "json")
 
