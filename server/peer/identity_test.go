@@ -34,7 +34,7 @@ func TestMessageInAnotherMembersNameIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		events := Events{Receive: func(m Message) { t.Errorf("received %v", m.Raft) }}
-		if err := n.receive(&input{}, bufio.NewReader(bytes.NewReader(frame)), Hello{From: 2, Group: 1}, n.self, events); !errors.Is(err, ErrFrame) {
+		if err := n.receive(nil, bufio.NewReader(bytes.NewReader(frame)), Hello{From: 2, Group: 1}, n.self, events); !errors.Is(err, ErrFrame) {
 			t.Errorf("the connection ended with %v", err)
 		}
 	}

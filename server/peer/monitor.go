@@ -133,10 +133,9 @@ func (w *pinger) answered(number uint64) (time.Duration, bool) {
 
 // input is the reading side of an accepted connection.
 type input struct {
-	conn   net.Conn
-	steps  atomic.Uint64 // odd during a read
-	ponged atomic.Bool   // a ping was answered since the last tick of watchInput
-	heard  func()        // if set, it is called when bytes arrive
+	conn  net.Conn
+	steps atomic.Uint64 // odd during a read
+	heard func()        // if set, it is called when bytes arrive
 }
 
 // Read implements [io.Reader].
@@ -152,7 +151,8 @@ func (in *input) Read(b []byte) (int, error) {
 
 // watchInput closes an accepted connection that is idle, until ctx ends. With
 // report it tells the sender while bytes arrive or are being written to disk, so
-// that the sender can tell a slow transfer from a dead one. A recent pong says as much.
+// that the sender can tell a slow transfer from a dead one.
+// It does so even just after a pong: on a long link the next pong is a whole round trip away.
 func (p *Port) watchInput(ctx context.Context, in *input, report bool) {
 	tick := time.NewTicker(p.beat())
 	defer tick.Stop()
@@ -167,10 +167,10 @@ func (p *Port) watchInput(ctx context.Context, in *input, report bool) {
 			last, quiet = steps, 0
 		}
 		var err error
-		switch reading, ponged := steps%2 == 1, in.ponged.Swap(false); {
+		switch reading := steps%2 == 1; {
 		case reading && quiet > p.idle(), quiet > 10*p.idle():
 			err = errSilent
-		case report && !ponged && (quiet == 0 || !reading):
+		case report && (quiet == 0 || !reading):
 			_ = in.conn.SetWriteDeadline(time.Now().Add(p.idle()))
 			_, err = in.conn.Write(appendFrame(nil, kindProgress))
 		}

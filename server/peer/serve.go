@@ -126,7 +126,7 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 	p.replace(lineKey{h.From, h.Purpose}, c)
 	p.foundAt(h.From, h.Addr)
 	p.nudge(h.From)
-	if err := p.receive(in, r, h, self, events); p.ctx.Err() == nil {
+	if err := p.receive(c, r, h, self, events); p.ctx.Err() == nil {
 		p.log.Debug("peer connection closed", "member", fmt.Sprintf("%016x", h.From), "name", h.Name, "purpose", string(h.Purpose), "reason", err)
 	}
 	if h.Purpose == prompt {
@@ -205,8 +205,7 @@ func (p *Port) nudge(id uint64) {
 }
 
 // receive reads a line to its end, and says why it ended.
-func (p *Port) receive(in *input, r *bufio.Reader, h Hello, self Self, events Events) error {
-	c := in.conn
+func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) error {
 	for {
 		k, body, err := readFrame(r, MaxFrame)
 		if err != nil {
@@ -235,7 +234,6 @@ func (p *Port) receive(in *input, r *bufio.Reader, h Hello, self Self, events Ev
 			if _, err := c.Write(appendFrame(answer, kindPong, []byte{p.flags()}, body[1:])); err != nil {
 				return err
 			}
-			in.ponged.Store(true)
 		case kindFacts:
 			var f Facts
 			if err := decode(body, &f); err != nil {
