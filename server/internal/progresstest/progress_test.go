@@ -54,6 +54,8 @@ func TestLastingFaults(t *testing.T) {
 		"OnlyTheLeaderHasASlowDisk":         {phases: []phase{slowLeader}},
 		// The client's and the follower's detection of a fault come one after the other.
 		"LeaderIsSilentAndForwardingFails": {phases: []phase{onLeader(swallowedOld(clientConns), swallowedNew(peerConns))}},
+		// Pongs are a round trip apart, so only progress frames keep a long link from looking dead.
+		"NewLeadersLinksBecomeSlow": {phases: []phase{onLeader(slowDisk(851 * time.Millisecond)), onLeader(slowLink(anyConn, 526*time.Millisecond))}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
