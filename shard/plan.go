@@ -31,7 +31,7 @@ const (
 // handover removes a shard from that list and a place from its receiver, so the rest of
 // the plan stays the same.
 //
-// A spare shard is yielded only when somebody waits for it. A member that renews its
+// A spare shard is yielded only when a worker waits for it. A member that renews its
 // session but never acts therefore takes nothing from the others.
 func (a *assignment) plan(self uint64) []action {
 	count, members := len(a.shards), len(a.members)
