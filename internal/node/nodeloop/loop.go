@@ -139,7 +139,7 @@ func (l *Loop) NextWake() time.Duration {
 		return l.now()
 	}
 	at := earliest(l.leases.wakeAt, earliest(l.election.retryAt, l.nextOverlap()))
-	at = earliest(at, l.proposals.gatherUntil())
+	at = earliest(at, earliest(l.proposals.gatherUntil(), l.proposals.linger.until))
 	if len(l.appends.held) > 0 {
 		at = earliest(at, l.appends.held[0].until)
 	}

@@ -35,6 +35,7 @@ type proposals struct {
 	gap                     time.Duration // least time between them
 	spare                   []proposal    // an applied entry's buffer, for reuse
 	gather                  gather
+	linger                  linger
 	successor               uint64 // of a transfer that waits for inFlight to empty
 	opens                   int    // session opens that are queued or in flight
 	waiters                 map[waiterKey]func(Answer)
@@ -71,22 +72,35 @@ func (q *proposals) answer(p proposal, a Answer) {
 	}
 }
 
+// mayPropose reports whether there are commands for an entry, and room in the pipeline.
+func (l *Loop) mayPropose(now time.Duration) bool {
+	q := &l.proposals
+	if q.queued() == 0 || now < q.gatherUntil() {
+		return false
+	}
+	if q.gather = (gather{}); !l.leading || l.stopping || l.transferring(now) {
+		return false
+	}
+	at := l.nextOverlap()
+	return len(q.inFlight) == 0 || at != 0 && now >= at
+}
+
 // propose puts queued commands into one entry, if the pipeline has room.
 func (l *Loop) propose(now time.Duration) {
 	q := &l.proposals
-	if l.continueTransfer(now); q.queued() == 0 || now < q.gatherUntil() {
+	l.continueTransfer(now)
+	ready := l.mayPropose(now)
+	if ready && l.lingers(now) {
 		return
 	}
-	if q.gather = (gather{}); !l.leading || l.stopping || l.transferring(now) {
-		return
-	}
-	if at := l.nextOverlap(); len(q.inFlight) > 0 && (at == 0 || now < at) {
+	if q.linger.until = 0; !ready {
 		return
 	}
 	items := l.nextBatch()
 	if len(items) == 0 {
 		return
 	}
+	q.linger.noteAcquires(items, now)
 	e := entry{handle: l.nextHandle(), items: items, proposed: now}
 	cmds := make([]core.Command, len(items))
 	var fromLease, revokes []core.Command
