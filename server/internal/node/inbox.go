@@ -10,6 +10,7 @@ import (
 // inbox implements [nodeloop.Clients] for concurrent callers.
 type inbox struct {
 	scheduler
+	bursts bursts
 
 	mu     sync.Mutex
 	queue  nodeloop.Inbox
@@ -49,6 +50,7 @@ func (in *inbox) take() []nodeloop.Request {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	taken := in.queue.Take()
+	signal(in.bursts.taken)
 	if in.queue.Len() > 0 {
 		in.wake()
 	}

@@ -80,7 +80,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, start: time.Now(),
-		in:  inbox{scheduler: scheduler{signal: make(chan struct{}, 1)}, queue: nodeloop.Inbox{Limit: cfg.MaxPending}},
+		in:  inbox{scheduler: scheduler{signal: make(chan struct{}, 1)}, queue: nodeloop.Inbox{Limit: cfg.MaxPending}, bursts: newBursts()},
 		led: make(chan struct{}, 1), stopping: make(chan struct{}), done: make(chan struct{}),
 	}
 	if n.met, err = newNodeMetrics(cfg.Registerer, n.keys.gauges()...); err != nil {

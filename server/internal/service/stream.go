@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
 	"holdfast/server/core"
+	"holdfast/server/internal/node"
 )
 
 // MaxUnanswered is the number of requests that one stream may have at the node,
@@ -76,12 +77,14 @@ func (st *Stream) Context() context.Context { return st.ctx }
 func (st *Stream) Close(reason error) { st.cancel(reason) }
 
 // Flush submits the requests made so far together, so that they can share a log entry.
-func (st *Stream) Flush() {
+func (st *Stream) Flush() { st.flush((*node.Node).SubmitBatch) }
+
+func (st *Stream) flush(submit func(*node.Node, []nodeloop.Request)) {
 	if len(st.refused) > 0 {
 		st.flushRefused()
 	}
 	if len(st.batch) > 0 {
-		st.call.s.node.SubmitBatch(st.batch)
+		submit(st.call.s.node, st.batch)
 		clear(st.batch)
 		st.batch = st.batch[:0]
 	}
@@ -93,7 +96,11 @@ func (st *Stream) submit(cmd core.Command, sink func(nodeloop.Answer)) {
 
 func (st *Stream) add(r nodeloop.Request) {
 	const maxBatch = 512
-	if st.batch = append(st.batch, r); len(st.batch) == maxBatch {
+	switch st.batch = append(st.batch, r); {
+	case len(st.batch) < maxBatch:
+	case r.OnPulse != nil:
+		st.flush((*node.Node).SubmitPaced)
+	default:
 		st.Flush()
 	}
 }
@@ -127,7 +134,9 @@ func (st *Stream) enterFor(id core.SessionID, invalid error) error {
 }
 
 func (st *Stream) leave() {
-	st.unanswered.Add(-1)
+	if st.unanswered.Add(-1) < MaxUnanswered-1 {
+		return // enter is not waiting, or an earlier answer has woken it
+	}
 	select {
 	case st.answered <- struct{}{}:
 	default:
