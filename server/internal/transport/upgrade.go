@@ -16,7 +16,7 @@ func (r *Request) MayUpgrade() bool {
 
 // Adopt makes a hijacked connection take the place of the request's body and
 // response: drains observe its reads, and its writes have the write timeout.
-func (r *Request) Adopt(c net.Conn) io.ReadWriter { return adopted{c, r} }
+func (r *Request) Adopt(c net.Conn) io.ReadWriter { return &adopted{conn: c, request: r} }
 
 // HangUp is [Request.HangUp] for a hijacked connection.
 func HangUp(c net.Conn) {
@@ -27,13 +27,18 @@ func HangUp(c net.Conn) {
 type adopted struct {
 	conn    net.Conn
 	request *Request
+	renewed time.Time // when the write deadline was set
 }
 
 // Read implements [io.Reader].
-func (a adopted) Read(p []byte) (int, error) { return a.request.read(a.conn, p) }
+func (a *adopted) Read(p []byte) (int, error) { return a.request.read(a.conn, p) }
 
-// Write implements [io.Writer].
-func (a adopted) Write(p []byte) (int, error) {
-	_ = a.conn.SetWriteDeadline(time.Now().Add(a.request.tracker.cfg.WriteTimeout))
+// Write implements [io.Writer]. Moving the deadline for every message would be costly, so
+// a write may take up to a sixteenth longer than the timeout.
+func (a *adopted) Write(p []byte) (int, error) {
+	if timeout := a.request.tracker.cfg.WriteTimeout; time.Since(a.renewed) >= timeout/16 {
+		a.renewed = time.Now()
+		_ = a.conn.SetWriteDeadline(a.renewed.Add(timeout + timeout/16))
+	}
 	return a.conn.Write(p)
 }

@@ -146,8 +146,10 @@ func (o *outbox) take() (frames []*pb.ServerFrame, open bool) {
 	}
 	o.ordinary, o.taken = o.taken, o.ordinary
 	o.taken.frames = slices.Insert(o.taken.frames, 0, o.urgent...)
+	if len(o.urgent) > 0 {
+		clear(o.batches)
+	}
 	o.urgent, o.bytes = nil, 0
-	clear(o.batches)
 	return o.taken.frames, !o.closed
 }
 
