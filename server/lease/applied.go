@@ -170,7 +170,7 @@ func (m *Machine) forget(s *session) {
 	}
 	s.waits = nil
 	s.due.drop()
-	s.byTTL.drop()
+	s.dropByTTL()
 	delete(m.sessions, s.id)
 	if m.contacts != nil {
 		m.contacts.Delete(contact{id: s.id})

@@ -21,30 +21,27 @@ const retryAfter = core.Clock(time.Second)
 
 // A session is this leader's memory of one session.
 type session struct {
-	id    core.SessionID
-	ttl   time.Duration
-	lease bool // an etcd lease
+	id  core.SessionID
+	ttl time.Duration
 
-	heard      bool // by this leader
-	heardAt    Instant
+	heardAt    Instant // if heard
 	heardClock core.Clock
+	since      core.Clock // if suspected
+	notBefore  core.Clock
 
-	// In the applied state:
-	suspected bool
-	since     core.Clock
+	waits   []wait // keepalives that a clear will answer
+	covered int    // the first so many, by the clear in flight
 
-	// In flight, proposed by this leader:
-	suspecting bool
-	expiring   bool
-	clearing   bool
+	due   timer  // in silence or expiry
+	byTTL *timer // in suspectsT; nil unless suspected
 
+	// The flags are together because there is one record for each session.
+	lease       bool // an etcd lease
+	heard       bool // by this leader
+	suspected   bool // in the applied state
 	clearQueued bool
-	notBefore   core.Clock
-	waits       []wait // keepalives that a clear will answer
-	covered     int    // the first so many, by the clear in flight
-
-	due   timer // in silence or expiry
-	byTTL timer // in suspectsT
+	// In flight, proposed by this leader:
+	suspecting, expiring, clearing bool
 }
 
 // A grant is one with an end or a mark.
@@ -68,7 +65,7 @@ type closing struct {
 
 func newSession(t core.SessionTiming) *session {
 	s := &session{id: t.ID, ttl: t.TTL, lease: t.Lease, suspected: t.Suspected, since: t.Since}
-	s.due.s, s.byTTL.s = s, s
+	s.due.s = s
 	return s
 }
 
@@ -105,10 +102,11 @@ func (m *Machine) suspectAt(s *session) core.Clock {
 // place puts s into the heaps where it belongs now. While a clear is wanted or
 // anything is in flight it has no deadline: the result will place it anew.
 func (m *Machine) place(s *session) {
-	if s.suspected {
-		m.suspectsT.set(&s.byTTL, core.Clock(s.fraction(32)))
-	} else {
-		s.byTTL.drop()
+	if !s.suspected {
+		s.dropByTTL()
+	} else if s.byTTL == nil {
+		s.byTTL = &timer{s: s}
+		m.suspectsT.set(s.byTTL, core.Clock(s.fraction(32)))
 	}
 	silenced := s.clearing || s.clearQueued
 	switch {
@@ -118,6 +116,13 @@ func (m *Machine) place(s *session) {
 		m.silence.set(&s.due, m.suspectAt(s))
 	default:
 		s.due.drop()
+	}
+}
+
+func (s *session) dropByTTL() {
+	if s.byTTL != nil {
+		s.byTTL.drop()
+		s.byTTL = nil
 	}
 }
 

@@ -96,7 +96,7 @@ func (m *Machine) Clone() *Machine {
 	for id, s := range m.sessions { // heaps do not depend on the order of filling
 		n := *s
 		n.waits = slices.Clone(s.waits)
-		n.due, n.byTTL = timer{s: &n}, timer{s: &n}
+		n.due, n.byTTL = timer{s: &n}, nil
 		c.sessions[id] = &n
 		c.place(&n)
 	}
