@@ -10,7 +10,8 @@ import (
 
 // An interval is quiet if the process uses less than quietCPU and allocates less than
 // quietBytes, or a 128th of a large heap, which allows for keepalives. Allocation alone
-// would not do: it also drops while the server encodes a snapshot or collects garbage.
+// would not do: it also drops while the server collects garbage. Nor is an interval with a
+// snapshot quiet, because its copy of the state becomes garbage only at its end.
 const (
 	interval   = 250 * time.Millisecond
 	quietCPU   = interval * 2 / 5
@@ -37,13 +38,13 @@ type bursts struct {
 }
 
 // observe takes one interval's use, and reports whether to release spare memory.
-func (b *bursts) observe(cpu time.Duration, allocated, live uint64) (release bool) {
+func (b *bursts) observe(cpu time.Duration, allocated, live uint64, background bool) (release bool) {
 	level := max(quietBytes, live/128)
 	b.rate = (7*b.rate + min(allocated, level)) / 8
 	switch {
 	case allocated >= level:
 		b.excess, b.quiet, b.idle = b.excess+allocated-level, 0, false
-	case cpu >= quietCPU:
+	case cpu >= quietCPU || background:
 		b.quiet = 0 // if idle, this is the collector
 	default:
 		if b.quiet++; b.quiet > live/bytesPerInterval {
@@ -72,7 +73,7 @@ func releaseAfterBursts() {
 	for {
 		<-time.After(interval)
 		cpu, allocated, live := platform.CPUTime(), read("/gc/heap/allocs:bytes"), read(liveBytes)
-		release := !loading.Load() && b.observe(cpu-lastCPU, allocated-lastAllocated, live)
+		release := !loading.Load() && b.observe(cpu-lastCPU, allocated-lastAllocated, live, platform.BackgroundTasks.Load() > 0)
 		lastCPU, lastAllocated = cpu, allocated
 		next := int64(minPercent - b.growth(live))
 		if last := reduction.Swap(next); release {

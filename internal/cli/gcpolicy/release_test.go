@@ -33,7 +33,7 @@ func TestNothingIsReleasedDuringABurst(t *testing.T) {
 		idle      bool
 	}{
 		{"load", 20, interval, 10 << 20, 0, false},
-		{"snapshot", 20, interval, 0, 0, false},
+		{"snapshot", 20, interval / 4, 0, 0, false},
 		{"slow sync", 2, 0, 0, 0, false},
 		{"more load", 1, interval, 10 << 20, 0, false},
 		{"keepalives", 200, interval / 10, 1 << 20, 1, true},
@@ -42,7 +42,7 @@ func TestNothingIsReleasedDuringABurst(t *testing.T) {
 	} {
 		releases := 0
 		for range phase.intervals {
-			if b.observe(phase.cpu, phase.allocated, live) {
+			if b.observe(phase.cpu, phase.allocated, live, phase.name == "snapshot") {
 				releases++
 			}
 		}
@@ -58,7 +58,7 @@ func TestLightLoadIsNotCollectedOften(t *testing.T) {
 	for allocated, want := range map[uint64]int{0: idlePercent, 200 << 10: idlePercent, 400 << 10: 30, 2 << 20: minPercent} {
 		var b bursts
 		for range 100 {
-			b.observe(interval/10, allocated, live)
+			b.observe(interval/10, allocated, live, false)
 		}
 		if got := b.growth(live); got != want {
 			t.Errorf("%d bytes in an interval: the heap may grow by %d%%, want %d%%", allocated, got, want)
@@ -66,7 +66,7 @@ func TestLightLoadIsNotCollectedOften(t *testing.T) {
 	}
 	var b bursts
 	for i := range 1000 {
-		if b.observe(interval/10, uint64(live/128-50<<10+i/20%2*100<<10), live) {
+		if b.observe(interval/10, uint64(live/128-50<<10+i/20%2*100<<10), live, false) {
 			t.Fatal("a load around the quiet level forced a collection")
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/platform"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -43,6 +44,8 @@ type pace struct {
 // Stage implements [nodeloop.Disk]. The job's snapshot has only metadata.
 func (d *disk) Stage(view replica.View) {
 	d.workers.Go(func() {
+		platform.BackgroundTasks.Add(1)
+		defer platform.BackgroundTasks.Add(-1)
 		s, began := &d.stager, d.now()
 		s.view, s.now, s.pace = view, d.now, pace{resumed: began}
 		s.logged.Store(0)
