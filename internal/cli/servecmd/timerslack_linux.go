@@ -20,10 +20,19 @@ const (
 // It keeps a slack that the operator has chosen. It also does nothing on one core, where
 // all other work waits until that thread has noticed a sync.
 func relaxTimers() {
-	current, _, _ := syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_GET_TIMERSLACK, 0, 0)
-	if time.Duration(current) == defaultTimerSlack && runtime.GOMAXPROCS(0) > 1 {
+	if shouldRelaxTimers(currentTimerSlack(), runtime.GOMAXPROCS(0)) {
 		setTimerSlack(timerSlack)
 	}
+}
+
+func shouldRelaxTimers(slack time.Duration, cores int) bool {
+	return slack == defaultTimerSlack && cores > 1
+}
+
+// currentTimerSlack returns the slack of the calling thread.
+func currentTimerSlack() time.Duration {
+	ns, _, _ := syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_GET_TIMERSLACK, 0, 0)
+	return time.Duration(ns)
 }
 
 // setTimerSlack sets the slack of all threads, from which new ones inherit it. In a binary
