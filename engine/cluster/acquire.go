@@ -117,6 +117,9 @@ func (x *extension) CheckSetMember() error {
 	return nil
 }
 
+// HasLockDelay tells the locker to let the session expire if the grant is lost.
+func (x *extension) HasLockDelay() bool { return x.o.LockDelay > 0 }
+
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
 func (x *extension) Apply(m *holdfastv1.AcquireRequest) {

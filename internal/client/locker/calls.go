@@ -72,7 +72,24 @@ func (s *session) start(a *watchdog.Action) {
 	} else {
 		ctx, c.cancel = context.WithCancel(ctx)
 	}
+	if a.Send == watchdog.CallEnd && s.mustExpire() {
+		c.cancel() // so that the engine forgets the session without sending the call
+		go func() {
+			c.run(ctx)
+			s.input((*watchdog.Machine).LetExpire)
+		}()
+		return
+	}
 	go c.run(ctx)
+}
+
+// mustExpire reports whether the session was lost with a grant that has a lock-delay and
+// whose work may still run. Ending the session would confirm that the work has stopped,
+// and so skip the delay. s.mu is held.
+func (s *session) mustExpire() bool {
+	return !s.mu.closed && slices.ContainsFunc(s.mu.handles, func(h *Handle) bool {
+		return h != nil && h.hasLockDelay && !h.releaseCalled
+	})
 }
 
 // limited reports whether CallTimeout applies. The machine aborts such a call when

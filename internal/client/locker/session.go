@@ -30,6 +30,7 @@ type session struct {
 		calls   inflight.Table[*engineCall] // by call ID
 		waiters []*waiter                   // by lane; nil where there is none
 		handles []*Handle                   // by slot; likewise
+		closed  bool                        // by the owner
 		killed  bool
 
 		at      watchdog.Instant // the session's time, which never decreases
@@ -84,7 +85,12 @@ func (s *session) input(in func(*watchdog.Machine, watchdog.Moment) []watchdog.A
 	s.perform(in(s.mu.machine, s.now()), nil)
 }
 
-func (s *session) close() { s.input((*watchdog.Machine).Close) }
+func (s *session) close() {
+	s.input(func(m *watchdog.Machine, now watchdog.Moment) []watchdog.Action {
+		s.mu.closed = true
+		return m.Close(now)
+	})
+}
 
 // checkExpiry ends the session if the clock shows that its lease has expired, without
 // waiting for the timer or the service. It returns the current time. s.mu is held.

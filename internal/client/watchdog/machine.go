@@ -304,6 +304,14 @@ func (m *Machine) Close(now Moment) []Action {
 	return m.turn(now, acts)
 }
 
+// LetExpire gives up ending a session that is over, and leaves it to the service.
+func (m *Machine) LetExpire(Moment) []Action {
+	if !m.over || m.finished {
+		return nil
+	}
+	return m.done(false, m.buffer())
+}
+
 // Tick does what is due at an instant. The shell calls it at [Machine.Wake],
 // and may call it at any time.
 func (m *Machine) Tick(now Moment) []Action {
