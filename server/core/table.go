@@ -89,7 +89,7 @@ func (t *table[K, T]) Insert(item T) {
 	case t.change(item) != nil:
 		t.ReplaceOrInsert(item)
 		return
-	case t.makeRoom():
+	case t.makeRoom() || t.limit > 0: // there is no second search to bypass
 		t.hold(change[T]{item: item})
 	default:
 		t.tree.ReplaceOrInsert(item)
@@ -165,15 +165,19 @@ func (t *table[K, T]) flush() {
 		return
 	}
 	few := len(t.pending) < t.limit/16 // clearing a map costs as much as its largest size
-	for i := range t.pending {
-		c := &t.pending[i]
-		if c.deleted {
-			t.tree.Delete(c.item)
-		} else {
-			t.tree.ReplaceOrInsert(c.item)
-		}
-		if few {
-			delete(t.index, t.key(c.item))
+	// Ascending keys, such as grant numbers, would leave every node half empty. So every
+	// other item goes first, and the rest then fill those nodes.
+	for first := range 2 {
+		for i := first; i < len(t.pending); i += 2 {
+			c := &t.pending[i]
+			if c.deleted {
+				t.tree.Delete(c.item)
+			} else {
+				t.tree.ReplaceOrInsert(c.item)
+			}
+			if few {
+				delete(t.index, t.key(c.item))
+			}
 		}
 	}
 	clear(t.index)

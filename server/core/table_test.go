@@ -108,10 +108,26 @@ func TestTableIsBypassedWhileItemsStay(t *testing.T) {
 	s := testState()
 	s.setPendingLimit(limit)
 	for i := range uint64(17*limit + 1) {
-		s.grants.Insert(grantEntry{i, newGrant(Grant{}, grantRules{})})
+		s.grants.ReplaceOrInsert(grantEntry{i, newGrant(Grant{}, grantRules{})})
 		if pending, bypassed := len(s.grants.pending), i >= limit && i < 17*limit; (pending == 0) != bypassed {
 			t.Fatalf("%d pending changes after %d insertions", pending, i+1)
 		}
+	}
+}
+
+func TestAscendingGrantsFillTheirNodes(t *testing.T) {
+	g := newGrant(Grant{}, grantRules{})
+	allocations := func(limit int) float64 {
+		return testing.AllocsPerRun(1, func() {
+			s := testState()
+			s.setPendingLimit(limit)
+			for i := range uint64(50 * maxPending) {
+				s.grants.Insert(grantEntry{i, g})
+			}
+		})
+	}
+	if through, held := allocations(0), allocations(maxPending); held > 0.6*through {
+		t.Errorf("%.0f allocations with the table and %.0f without, want about half", held, through)
 	}
 }
 
