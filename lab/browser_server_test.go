@@ -3,14 +3,13 @@
 package lab_test
 
 import (
-	"bufio"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/browser"
 	"holdfast/internal/testkit/testbin"
 )
@@ -88,33 +87,18 @@ func eightTabs(t *testing.T, v *venue) {
 var saidAddress = regexp.MustCompile(`http://127\.0\.0\.1:(\d+)`)
 
 // runLab starts the lab as a process of its own and returns its address.
-func runLab(t *testing.T, binary, listen string) (*exec.Cmd, string) {
+func runLab(t *testing.T, binary, listen string) (*proc.Program, string) {
 	t.Helper()
-	cmd := exec.Command(binary, "lab", "--listen", listen)
-	out, err := cmd.StdoutPipe()
+	lab := &proc.Program{Args: []string{binary, "lab", "--listen", listen}}
+	if err := lab.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(lab.Kill)
+	address, err := lab.AwaitOutput(saidAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may be dead already
-		_ = cmd.Wait()
-	})
-	lines := bufio.NewScanner(out)
-	for lines.Scan() {
-		if m := saidAddress.FindString(lines.Text()); m != "" {
-			go func() {
-				for lines.Scan() {
-				}
-			}()
-			return cmd, m
-		}
-	}
-	t.Fatalf("the lab ended without telling its address")
-	return nil, ""
+	return lab, address
 }
 
 // killedServer kills the lab under a visitor, and starts it again.
@@ -126,8 +110,7 @@ func killedServer(t *testing.T, v *venue) {
 	p.do("A", "write")
 	p.awaitRows(1)
 	p.tab.Forgive("ERR_CONNECTION_REFUSED", "ERR_EMPTY_RESPONSE", "ERR_INCOMPLETE_CHUNKED_ENCODING", "ERR_CONNECTION_RESET", "404", "410")
-	p.ok(lab.Process.Kill())
-	_ = lab.Wait() // killed: its error says so
+	lab.Kill()
 	p.await(`document.body.dataset.connection === "lost"`)
 	p.await(`document.querySelector("#banner").checkVisibility() && document.querySelector("#banner").innerText.trim().length > 20`)
 	p.clean("the banner shown")

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 
 	"go.uber.org/goleak"
@@ -215,14 +216,12 @@ func TestKillingTheLabLeavesNothing(t *testing.T) {
 	temp := t.TempDir()
 	cmd := exec.Command(os.Args[0], asLab)
 	cmd.Env = append(os.Environ(), "TMPDIR="+temp)
-	out, err := cmd.StdoutPipe()
+	lab, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill() })
+	defer out.Close()
+	t.Cleanup(lab.Kill)
 	url, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
 		t.Fatal(err)
@@ -231,14 +230,11 @@ func TestKillingTheLabLeavesNothing(t *testing.T) {
 	p := b.newPage("")
 	p.holds(workerA)
 	p.act(doPause, workerA)
-	pids := children(t, cmd.Process.Pid)
+	pids := children(t, lab.PID())
 	if len(pids) != 3 {
 		t.Fatalf("the lab has the processes %v: want two workers and a sweeper", pids)
 	}
-	if err := cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	_ = cmd.Wait()
+	lab.Kill()
 	testwait.Until(t, "that nothing is left", func() bool {
 		left, err := os.ReadDir(temp)
 		for _, pid := range pids {

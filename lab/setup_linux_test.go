@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
@@ -24,14 +25,12 @@ func TestStoppingMidSceneLeavesNothing(t *testing.T) {
 			cmd := exec.Command(binary, "lab")
 			// The user's own settings must not reach the workers or the members.
 			cmd.Dir, cmd.Env = temp, append(os.Environ(), "TMPDIR="+temp, "HOLDFAST_ENGINE=invalid", "HOLDFAST_JOIN=invalid")
-			out, err := cmd.StdoutPipe()
-			if err == nil {
-				err = cmd.Start()
-			}
+			lab, out, err := proc.StartReading(cmd)
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { _ = cmd.Process.Kill() })
+			defer out.Close()
+			t.Cleanup(lab.Kill)
 			line, err := bufio.NewReader(out).ReadString('\n')
 			if err != nil {
 				t.Fatal(err)
@@ -46,14 +45,14 @@ func TestStoppingMidSceneLeavesNothing(t *testing.T) {
 					p.acts(`{"do":"start-server","server":"` + server + `"}`)
 				}
 			}
-			pids := children(t, cmd.Process.Pid)
+			pids := children(t, lab.PID())
 			if len(pids) != 15 {
 				t.Fatalf("%d processes: want 3 members, 5 Redis servers, 6 workers and the sweeper", len(pids))
 			}
-			if err := cmd.Process.Signal(signal); err != nil {
+			if err := lab.Signal(signal); err != nil {
 				t.Fatal(err)
 			}
-			if err := cmd.Wait(); err != nil && signal == syscall.SIGTERM {
+			if err := lab.Wait(); err != nil && signal == syscall.SIGTERM {
 				t.Errorf("the lab did not stop cleanly: %v", err)
 			}
 			testwait.Until(t, "no process or file", func() bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
@@ -156,20 +157,17 @@ func killedDrill(t *testing.T, gate, address string, left func() string) {
 	t.Helper()
 	cmd, dir := drillRun(t, "--gate", gate, "--fencing", "on", "--ttl", "2s", "-o", "json")
 	cmd.Env = append(cmd.Env, address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
-	out, err := cmd.StdoutPipe()
+	drill, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	defer out.Close()
 	for lines := bufio.NewScanner(out); lines.Scan() && !strings.Contains(lines.Text(), `"written"`); {
 	}
 	if now := left(); !strings.HasPrefix(strings.ReplaceAll(now, "-", "_"), "holdfast_drill_") {
 		t.Errorf("while a drill runs, %q is there", now)
 	}
-	_ = cmd.Process.Kill()
-	_ = cmd.Wait()
+	drill.Kill()
 	eventually(t, "the removal of all that it made", func() bool { return left() == "" && len(leftovers(t, dir)) == 0 })
 }
 

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cli/drillcmd"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/stagecmd"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/platform/proctable"
 	"holdfast/lab/stage"
 )
@@ -150,15 +151,13 @@ func TestDrillLeavesNothing(t *testing.T) {
 // processes.
 func endDrill(t *testing.T, cmd *exec.Cmd, dir string, sig syscall.Signal, at string, processes int) {
 	t.Helper()
-	out, err := cmd.StdoutPipe()
+	var errs bytes.Buffer
+	cmd.Stderr = &errs
+	drill, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var errs bytes.Buffer
-	cmd.Stderr = &errs
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	defer out.Close()
 	var pids []int
 	lines := bufio.NewScanner(out)
 	for lines.Scan() {
@@ -173,7 +172,7 @@ func endDrill(t *testing.T, cmd *exec.Cmd, dir string, sig syscall.Signal, at st
 	if len(pids) != processes {
 		t.Errorf("processes %v before %q: want %d", pids, at, processes)
 	}
-	end := func() error { return cmd.Process.Signal(sig) }
+	end := func() error { return drill.Signal(sig) }
 	if sig == syscall.SIGPIPE {
 		end = out.Close
 	}
@@ -182,7 +181,7 @@ func endDrill(t *testing.T, cmd *exec.Cmd, dir string, sig syscall.Signal, at st
 	}
 	for lines.Scan() {
 	}
-	_ = cmd.Wait()
+	_ = drill.Wait()
 	if code := cmd.ProcessState.ExitCode(); sig != syscall.SIGKILL && code != exit.Signal+int(sig) {
 		t.Errorf("exit code %d, want %d: %s", code, exit.Signal+int(sig), &errs)
 	}

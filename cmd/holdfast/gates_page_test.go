@@ -31,6 +31,7 @@ import (
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -214,10 +215,13 @@ for line in sys.stdin:
 func startPython(t *testing.T, dir string, env []string) func(code string) fence.Kind {
 	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-uB", "-X", "utf8", "-c", pythonRunner)
 	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(env, "HOME="+dir, pythonPath(t))
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	noError(t, errors.Join(inErr, outErr, cmd.Start()))
-	t.Cleanup(func() { _ = cmd.Wait() })
+	python, in, out, err := proc.StartPiped(cmd)
+	noError(t, err)
+	t.Cleanup(func() {
+		python.Kill()
+		in.Close()
+		out.Close()
+	})
 	lines := bufio.NewScanner(out)
 	return func(code string) fence.Kind {
 		if json.NewEncoder(in).Encode(code) != nil || !lines.Scan() {

@@ -38,8 +38,7 @@ func TestGettingStarted(t *testing.T) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	noError(t, cmd.Start())
-	if err := cmd.Wait(); err != nil {
+	if err := cmd.Run(); err != nil {
 		_ = cmd.Cancel() // the script did not stop its server
 		t.Errorf("script failed: %v", err)
 	}

@@ -74,7 +74,7 @@ var allowedImports = map[string][]string{
 	"internal/harness":   product,
 	"sim":                with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "internal/planted", "fence", "gate/memgate"),
 	"lab":                with(product, "internal/harness"),
-	"lab/internal/shots": {"internal/testkit/browser"},
+	"lab/internal/shots": {"internal/harness/proc", "internal/testkit/browser"},
 	"examples":           public,
 	"bench":              with(product, "internal/harness"),
 	"bench/gates":        with(product, "internal/harness", "internal/testkit"),

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/platform/proctable"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
@@ -63,13 +64,11 @@ func TestSweeperAfterKill(t *testing.T) {
 	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	cmd.ExtraFiles = []*os.File{keep} // not marked for exec there
 	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	parent, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	defer out.Close()
 	keep.Close()
 	var dir string
 	var pid int
@@ -90,10 +89,7 @@ func TestSweeperAfterKill(t *testing.T) {
 	if !there(filepath.Join(dir, "deep", "er", "file")) {
 		t.Fatal("the directory was swept while its program lived")
 	}
-	if err := cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	_ = cmd.Wait()
+	parent.Kill()
 	testwait.Until(t, "the end of the directory", func() bool { return !there(dir) })
 	testwait.Until(t, "the end of the sweeper", func() bool { return ended(pid) })
 }
@@ -231,13 +227,11 @@ func TestWorkersDieWithTheirProgram(t *testing.T) {
 	dir := t.TempDir()
 	cmd := exec.Command(self[0], self[1], dir)
 	cmd.Stderr = os.Stderr
-	out, err := cmd.StdoutPipe()
+	parent, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	defer out.Close()
 	var pid int
 	if _, err := fmt.Fscan(bufio.NewReader(out), &pid); err != nil {
 		t.Fatal(err)
@@ -245,10 +239,7 @@ func TestWorkersDieWithTheirProgram(t *testing.T) {
 	if p, _ := proctable.Get(pid); !p.Stopped() {
 		t.Error("the worker does not stand still")
 	}
-	if err := cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	_ = cmd.Wait()
+	parent.Kill()
 	testwait.Until(t, "the end of the worker", func() bool { return ended(pid) })
 	if n, err := openLedger(t, filepath.Join(dir, "ledger")).Last(t.Context()); err != nil || n != 0 {
 		t.Errorf("the worker outlived its program and wrote: the last line is %d, %v", n, err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/harness/proc"
 )
 
 // Once the guardian has sent SIGTERM, the wrapper's own schedule stands too: a
@@ -48,31 +50,30 @@ func TestRenewalAfterSIGTERMMovesNothing(t *testing.T) {
 // stopped guardian would need two more seconds to find that it does not answer.
 func TestEitherKillsAtTheDeadline(t *testing.T) {
 	const deadline = time.Hour
-	sleeper := func() *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), "sleep", "1000")
-		cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
-		if err := cmd.Start(); err != nil {
+	sleeper := func() *proc.Process {
+		p, err := proc.Start(exec.Command("sleep", "1000"))
+		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = cmd.Wait() })
-		return cmd
+		t.Cleanup(p.Kill)
+		return p
 	}
 	afterSIGTERM := schedule{killAt: deadline, set: true, termed: true}
 	guarded, wrapped, unresponsive := sleeper(), sleeper(), sleeper()
-	g := &guardian{pgid: guarded.Process.Pid, lease: afterSIGTERM}
+	g := &guardian{pgid: guarded.PID(), lease: afterSIGTERM}
 	w := &wrapper{
-		cmd: Command{Logf: t.Logf}, pgid: wrapped.Process.Pid, backup: afterSIGTERM,
-		guardPID: unresponsive.Process.Pid, gone: make(chan error, 1),
+		cmd: Command{Logf: t.Logf}, pgid: wrapped.PID(), backup: afterSIGTERM,
+		guardPID: unresponsive.PID(), gone: make(chan error, 1),
 	}
 	for name, c := range map[string]struct {
 		enforce func(instant) instant
-		command *exec.Cmd
+		command *proc.Process
 	}{"guardian": {g.enforce, guarded}, "wrapper": {w.enforceBackup, wrapped}} {
 		if next := c.enforce(deadline - 1); next != deadline {
 			t.Errorf("the %s sets its timer to %v, want %v", name, next, deadline)
 		}
 		c.enforce(deadline)
-		_ = c.command.Process.Signal(unix.SIGTERM) // has no effect after SIGKILL
+		_ = c.command.Signal(unix.SIGTERM) // has no effect after SIGKILL
 		if err := c.command.Wait(); err == nil || err.Error() != "signal: killed" {
 			t.Errorf("the %s's command ended with %v, want SIGKILL", name, err)
 		}

@@ -82,6 +82,15 @@ func StartPiped(cmd *exec.Cmd) (p *Process, stdin, stdout *os.File, err error) {
 	return p, stdin, stdout, nil
 }
 
+// StartReading is [StartPiped] with an empty standard input.
+func StartReading(cmd *exec.Cmd) (p *Process, stdout *os.File, err error) {
+	p, stdin, stdout, err := StartPiped(cmd)
+	if err == nil {
+		stdin.Close()
+	}
+	return p, stdout, err
+}
+
 // PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -120,6 +121,15 @@ func (p *Program) Await(what string, cond func() bool) error {
 		}
 	}
 	return nil
+}
+
+// AwaitOutput waits until the output has a match of pattern, and returns the first one.
+func (p *Program) AwaitOutput(pattern *regexp.Regexp) (match string, err error) {
+	err = p.Await("output that matches "+pattern.String(), func() bool {
+		match = pattern.FindString(p.Output())
+		return match != ""
+	})
+	return match, err
 }
 
 // Signal sends a signal to the running program.

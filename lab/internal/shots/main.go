@@ -4,18 +4,16 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"sync"
 	"time"
 
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/browser"
 )
 
@@ -56,12 +54,16 @@ func run(binary, out string) error {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
 	}
-	cmd, address, err := startLab(binary)
-	if err != nil {
+	lab := &proc.Program{Args: []string{binary, "lab", "--listen", "127.0.0.1:0"}}
+	if err := lab.Start(); err != nil {
 		return err
 	}
 	// The lab's processes end with it, and its files are swept, however it ends.
-	defer func() { _ = cmd.Process.Signal(os.Interrupt); _ = cmd.Wait() }()
+	defer func() { _ = lab.StopWith(os.Interrupt) }()
+	address, err := lab.AwaitOutput(page)
+	if err != nil {
+		return err
+	}
 	b, err := browser.Launch()
 	if err != nil {
 		return err
@@ -81,28 +83,6 @@ func run(binary, out string) error {
 }
 
 var page = regexp.MustCompile(`http://\S+/lab\b`)
-
-// startLab runs the lab until it has told the address of its page.
-func startLab(binary string) (*exec.Cmd, string, error) {
-	cmd := exec.Command(binary, "lab", "--listen", "127.0.0.1:0")
-	said, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, "", err
-	}
-	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		return nil, "", err
-	}
-	lines := bufio.NewScanner(said)
-	for lines.Scan() {
-		if at := page.FindString(lines.Text()); at != "" {
-			go func() { _, _ = io.Copy(io.Discard, said) }()
-			return cmd, at, nil
-		}
-		fmt.Fprintln(os.Stderr, lines.Text())
-	}
-	return nil, "", fmt.Errorf("%s lab ended before it told its address: %w", binary, cmd.Wait())
-}
 
 // cued is the button that the guide points at, as a selector, or "". To go on
 // to the next step is not part of a step.
