@@ -277,7 +277,8 @@ func TestProxyWithoutAnAnswer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			upstream := newUpstream(t, func(w http.ResponseWriter, _ *http.Request) {
+			upstream := newUpstream(t, func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body) // closing with unread input would reset the connection
 				conn, _, err := w.(http.Hijacker).Hijack()
 				if err != nil {
 					t.Error(err)
