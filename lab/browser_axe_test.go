@@ -36,7 +36,7 @@ func (p *visitor) clean(when string) {
 	for _, violation := range slices.Sorted(maps.Keys(where)) {
 		p.t.Errorf("%s, %s: %s", when, strings.Join(where[violation], ", "), violation)
 	}
-	p.ok(p.tab.SetLook(browser.Look{Still: true}))
+	p.restoreWindow()
 }
 
 // accessible runs axe-core in every state that the story has.

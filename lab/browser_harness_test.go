@@ -132,6 +132,16 @@ func (p *visitor) settled() {
 	p.await(`document.querySelector("hf-gate")?.dataset.mark === "32"`)
 }
 
+// restoreWindow returns to the default size and waits until it is drawn. A resize takes
+// effect later than the call, and a click that is aimed before then misses its button.
+func (p *visitor) restoreWindow() {
+	p.t.Helper()
+	const width, height = 1440, 900
+	p.ok(p.tab.SetLook(browser.Look{Width: width, Height: height, Still: true}))
+	p.await(`innerWidth === ` + strconv.Itoa(width) + ` && innerHeight === ` + strconv.Itoa(height))
+	eval[bool](p, `new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done(true))))`)
+}
+
 // await waits until a JavaScript expression is truthy.
 func (p *visitor) await(expression string) {
 	p.t.Helper()

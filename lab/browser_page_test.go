@@ -335,7 +335,7 @@ func noSidewaysScroll(t *testing.T, v *venue) {
 			p.await(`innerWidth === ` + strconv.Itoa(width))
 			p.fits(when + " at " + strconv.Itoa(width) + " px")
 		}
-		p.ok(p.tab.SetLook(browser.Look{Still: true}))
+		p.restoreWindow()
 	}
 	look("at the start")
 	p.overlap()

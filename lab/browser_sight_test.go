@@ -104,7 +104,7 @@ func nothingCut(t *testing.T, v *venue) {
 				}
 			}
 		}
-		p.ok(p.tab.SetLook(browser.Look{Still: true}))
+		p.restoreWindow()
 	}
 	look("at the start")
 	p.overlap()
