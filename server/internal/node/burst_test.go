@@ -12,12 +12,12 @@ import (
 func TestBurstsEnterOnePartPerTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, parts = 8, 10
-		b, began := newBursts(), time.Now()
+		in, began := &inbox{bursts: newBursts()}, time.Now()
 		var submitted atomic.Int64
 		for range streams {
 			go func() {
 				for range parts {
-					b.pace(func() { submitted.Add(1) })
+					in.bursts.pace(func() { submitted.Add(1) })
 				}
 			}()
 		}
@@ -25,7 +25,7 @@ func TestBurstsEnterOnePartPerTurn(t *testing.T) {
 			if synctest.Wait(); submitted.Load() != turn+1 {
 				t.Fatalf("%d parts were submitted after %d turns", submitted.Load(), turn)
 			}
-			signal(b.taken)
+			in.Take()
 		}
 		if took := time.Since(began); took != 0 {
 			t.Errorf("the parts waited for %v, although the loop kept up", took)
