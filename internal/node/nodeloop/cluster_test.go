@@ -3,6 +3,7 @@ package nodeloop
 import (
 	"fmt"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -21,6 +22,9 @@ type testCluster struct {
 
 // newTestCluster returns a cluster that member 1 leads in term 1.
 func newTestCluster(t *testing.T, size int) (*testCluster, *testLoop) {
+	// Raft draws its election timeouts from crypto/rand. The simulator and the progress
+	// test vary them; here every run must be the same.
+	cryptotest.SetGlobalRandom(t, 1)
 	c := &testCluster{lost: func(_, _ uint64) bool { return false }, sent: map[raftpb.MessageType]int{}}
 	for i := range size {
 		c.nodes = append(c.nodes, newTestMember(t, uint64(i+1), size))

@@ -72,6 +72,21 @@ func (c *busyCluster) pass(d time.Duration) {
 	}
 }
 
+// reelect deposes the leader and returns the next one.
+func (c *busyCluster) reelect() *testLoop {
+	old := c.leader()
+	old.replica.Step(replica.Message{Group: 1, Message: &raftpb.Message{
+		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(1)), To: &old.cfg.ID, Term: new(c.term() + 1),
+	}})
+	for range 100 {
+		if c.pass(old.cfg.Tick); c.leader() != nil {
+			return c.leader()
+		}
+	}
+	old.t.Fatal("no leader after 100 ticks")
+	return nil
+}
+
 func (c *busyCluster) reportTrips(n *testLoop) {
 	if c.trip == nil {
 		return
@@ -203,20 +218,14 @@ func TestLeaderWhoseEntriesAreLostIsReplaced(t *testing.T) {
 				c := newBusyCluster(t, size)
 				c.drops = appendsFrom(1)
 				c.blocked = func(from, _ uint64) bool { return reported && from == 1 }
-				c.pass(time.Minute / 2)
+				c.pass(20 * time.Second)
 				if limit := map[bool]time.Duration{true: time.Second, false: 4 * time.Second}[reported]; c.term() != 2 || c.longestGap > limit {
 					t.Fatalf("term %d, %v without a write", c.term(), c.longestGap)
 				}
-				for term := c.term(); term < 12; term = c.term() {
-					old := c.leader()
-					old.replica.Step(replica.Message{Group: 1, Message: &raftpb.Message{
-						Type: raftpb.MsgAppResp.Enum(), From: new(uint64(1)), To: &old.cfg.ID, Term: new(term + 1),
-					}}) // deposes it
-					if c.pass(4 * time.Second); c.nodes[0].replica.Role().Elected {
+				// These elections end within the demotion, after which the member may lead again.
+				for range 10 {
+					if c.reelect() == c.nodes[0] {
 						t.Fatalf("the faulty member won term %d", c.term())
-					}
-					for c.leader() == nil {
-						c.pass(time.Second)
 					}
 				}
 			})
