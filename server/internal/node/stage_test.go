@@ -3,11 +3,17 @@ package node
 import (
 	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/platform"
+	"holdfast/internal/testkit/testwait"
+	"holdfast/server/replica"
 )
 
 func TestSnapshotPacingIsBounded(t *testing.T) {
@@ -41,5 +47,40 @@ func TestSnapshotPacingIsBounded(t *testing.T) {
 				t.Errorf("%s: a write while the node stops: %v", name, err)
 			}
 		})
+	}
+}
+
+// observedStorage calls onStage before it stages a snapshot.
+type observedStorage struct {
+	replica.Storage
+	onStage func()
+}
+
+func (s observedStorage) StageSnapshot(snap *raftpb.Snapshot) error {
+	s.onStage()
+	return s.Storage.StageSnapshot(snap)
+}
+
+// A paced snapshot uses little CPU time. Without this mark the process would count as
+// idle and collect its garbage meanwhile, which delays grants.
+func TestSnapshotCountsAsABackgroundTask(t *testing.T) {
+	var staged, unmarked atomic.Int32
+	n := startTestNode(t, func(c *Config) {
+		c.SnapshotEntries = 3
+		c.hooks.Storage = func(s replica.Storage) replica.Storage {
+			return observedStorage{s, func() {
+				if platform.BackgroundTasks.Load() < 1 {
+					unmarked.Add(1)
+				}
+				staged.Add(1)
+			}}
+		}
+	})
+	testwait.Until(t, "a snapshot", func() bool {
+		n.open("a", time.Hour)
+		return staged.Load() > 0
+	})
+	if unmarked.Load() > 0 {
+		t.Error("a snapshot was written without the mark")
 	}
 }

@@ -19,9 +19,13 @@ import (
 	"holdfast/wire"
 )
 
-func startService(t testing.TB) (*Service, *node.Node) {
+func startService(t testing.TB, options ...func(*node.Config)) (*Service, *node.Node) {
 	log := slog.New(slog.DiscardHandler)
-	n, err := node.Start(t.Context(), node.Config{Dir: t.TempDir(), Tick: 20 * time.Millisecond, Logger: log})
+	cfg := node.Config{Dir: t.TempDir(), Tick: 20 * time.Millisecond, Logger: log}
+	for _, option := range options {
+		option(&cfg)
+	}
+	n, err := node.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
