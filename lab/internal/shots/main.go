@@ -97,6 +97,9 @@ func picture(b *browser.Browser, address string, look browser.Look, name string)
 		return err
 	}
 	defer tab.Close()
+	// Only two of the four tabs may stream. One that is told to poll while it opens its
+	// watch gets this answer, and goes on without the watch.
+	tab.Forgive("status of 503")
 	if err := tab.Go(address + "#ttl=4"); err != nil {
 		return err
 	}
