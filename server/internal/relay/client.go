@@ -115,8 +115,8 @@ func (c *Client) connect(l *clientLink, member uint64) {
 		l.end()
 		return
 	}
+	l.out <- ping // ahead of every call, because the server sends no pings until it has read one
 	l.start(conn)
-	l.ping()
 	go l.receive()
 }
 
