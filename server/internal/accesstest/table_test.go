@@ -39,7 +39,7 @@ var tablePolicy = []string{"reader read team/a", "locker lock team/a", "writer w
 type row struct{ method, allowed, body, fails, etcdPath string }
 
 func frame(body string) string {
-	return `{"frames":[{"id":1,"attach":{"session":$SESSION,"instance":<0123456789abcdef>,"number":1}}]}` + "\n" + `{"frames":[{"id":2,` + body + `}]}`
+	return `{"frames":[{"id":1,"attach":{"session":$SESSION,"instance":<0123456789abcdef>,"number":ATTACH_NUMBER}}]}` + "\n" + `{"frames":[{"id":2,` + body + `}]}`
 }
 
 var table = []row{

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -92,6 +93,7 @@ func (m *member) send(r request) (string, error) {
 	}
 	var out proto.Message
 	for body := range strings.Lines(encodeBytes(r.body)) {
+		body = strings.ReplaceAll(body, "ATTACH_NUMBER", fmt.Sprint(attachNumber.Add(1)))
 		in := connect.NewRequest(dynamicpb.NewMessage(d.Input()))
 		err := protojson.Unmarshal([]byte(body), in.Msg)
 		if err == nil && stream == nil {
@@ -112,6 +114,10 @@ func (m *member) send(r request) (string, error) {
 	}
 	return protojson.Format(out), nil
 }
+
+// attachNumber replaces ATTACH_NUMBER in requests. It must rise, as a real client's does,
+// because the server may not have noticed yet that the previous stream has ended.
+var attachNumber atomic.Uint64
 
 func authenticate(h http.Header, identity string) {
 	if identity != "" {
