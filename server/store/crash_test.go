@@ -249,7 +249,8 @@ func TestCasebookC05_EveryStepFailsOnce(t *testing.T) {
 func TestRealFailure(t *testing.T) {
 	w := newWorld(t)
 	w.append(1, 10)
-	if err := os.RemoveAll(w.s.walDir()); err != nil {
+	// Removing it would race with the log, which creates its next file in the background.
+	if err := os.Rename(w.s.walDir(), w.s.walDir()+".moved"); err != nil {
 		t.Fatal(err)
 	}
 	var err error
