@@ -14,6 +14,7 @@ import (
 
 	"holdfast/driver/drivertest"
 	"holdfast/internal/harness/faultdisk"
+	"holdfast/internal/harness/port"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
@@ -130,7 +131,7 @@ func (m *rigNode) start(ctx context.Context) (err error) {
 
 // launch is start for a goroutine of its own: it does not touch m.node.
 func (m *rigNode) launch(ctx context.Context) (*node.Node, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", port.For(m.rig.t))
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 	for i := range n {
 		log := &logBuffer{}
 		cfg := Config{
-			Listen: "127.0.0.1:0", Dir: t.TempDir(), Tick: clusterTick,
+			Listen: port.For(t), Dir: t.TempDir(), Tick: clusterTick,
 			Logger:  log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			Cluster: ClusterConfig{Name: rigName(i), PeerListen: list[i].Addr, Founders: list},
 		}

@@ -22,6 +22,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/asynclog"
+	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/wire"
@@ -85,13 +86,13 @@ func h2c(t *testing.T) *http.Client {
 // settled is the node's status when all that was answered is in it.
 func (w *world) settled() Status { return (&testNode{Node: w.node, t: w.t}).settled() }
 
-// start starts a server on a free port, with a quick tick; change may alter
+// start starts a server on a reserved port, with a quick tick; change may alter
 // its configuration.
 func start(t *testing.T, change ...func(*Config)) *world {
 	t.Helper()
 	log := &logBuffer{}
 	cfg := Config{
-		Listen: "127.0.0.1:0", Dir: t.TempDir(), Tick: quickTick,
+		Listen: port.For(t), Dir: t.TempDir(), Tick: quickTick,
 		Logger: log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 	}
 	for _, c := range change {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
+	"holdfast/internal/harness/port"
 )
 
 // A service is a real server process.
@@ -31,6 +33,10 @@ func startService(t *testing.T, args ...string) *service {
 // startSecured is startService for one whose clients need options.
 func startSecured(t *testing.T, o *cluster.Options, args ...string) *service {
 	t.Helper()
+	args = slices.Clone(args)
+	for i, arg := range args {
+		args[i] = port.Pin(t, arg)
+	}
 	p := newProgram(t, nil, args...)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	s := &service{program: p.start()}
@@ -55,7 +61,7 @@ func startSecured(t *testing.T, o *cluster.Options, args ...string) *service {
 // dev starts a service of the test's own.
 func dev(t *testing.T, flags ...string) *service {
 	t.Helper()
-	return startService(t, append([]string{"dev"}, flags...)...)
+	return startService(t, append([]string{"dev", "--listen", port.For(t)}, flags...)...)
 }
 
 // on is a command line's environment that names the service.

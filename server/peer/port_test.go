@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 )
@@ -44,7 +45,7 @@ type node struct {
 
 func newNode(t *testing.T, id uint64, change ...func(*Config, *Self)) *node {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", port.For(t))
 	if err != nil {
 		t.Fatal(err)
 	}

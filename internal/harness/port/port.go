@@ -59,3 +59,13 @@ func For(t T) string {
 	t.Cleanup(free)
 	return addrs[0]
 }
+
+// Pin returns a reserved address in place of "127.0.0.1:0", and any other unchanged. It
+// is for servers that may stop while their clients are still connecting.
+func Pin(t T, addr string) string {
+	t.Helper()
+	if addr == "127.0.0.1:0" {
+		return For(t)
+	}
+	return addr
+}

@@ -32,6 +32,15 @@ func TestPortIsKeptForItsServer(t *testing.T) {
 	}
 }
 
+func TestPinReservesOnlyAnUnspecifiedPort(t *testing.T) {
+	nobodyGets(t, int(netip.MustParseAddrPort(Pin(t, "127.0.0.1:0")).Port()))
+	for _, addr := range []string{"", "127.0.0.1:7433"} {
+		if got := Pin(t, addr); got != addr {
+			t.Errorf("Pin(%q) = %q", addr, got)
+		}
+	}
+}
+
 // nobodyGets asks the kernel for any port, out of this one only.
 func nobodyGets(t *testing.T, port int) {
 	t.Helper()

@@ -28,7 +28,7 @@ type Server struct {
 	Peers *faultproxy.Proxy
 }
 
-// Start starts a server. By default it has a temporary directory, a free loopback
+// Start starts a server. By default it has a temporary directory, a reserved loopback
 // port and no log.
 func Start(t testing.TB, cfg server.Config) *Server {
 	t.Helper()
@@ -69,7 +69,8 @@ func start(t testing.TB, servers ...*Server) {
 	var starting sync.WaitGroup
 	for i, s := range servers {
 		c := &s.Config
-		c.Listen, c.Logger = cmp.Or(c.Listen, "127.0.0.1:0"), cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+		c.Listen, c.EtcdListen = port.Pin(t, cmp.Or(c.Listen, "127.0.0.1:0")), port.Pin(t, c.EtcdListen)
+		c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 		if c.Dir == "" {
 			c.Dir = t.TempDir()
 		}

@@ -133,7 +133,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("advertised %q", got)
 	}
 	cfg = m.server.Config
-	cfg.Dir, cfg.EtcdListen = t.TempDir(), m.server.EtcdAddr()
+	cfg.Dir, cfg.Listen, cfg.EtcdListen = t.TempDir(), port.For(t), m.server.EtcdAddr()
 	if _, err := server.Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "etcd-listen") {
 		t.Errorf("start on a port in use: %v", err)
 	}
