@@ -194,6 +194,8 @@ func TestVersionWaitsForAStoppedMember(t *testing.T) {
 	t.Parallel()
 	old := core.NewestVersion() - 1
 	r := newCluster(t, 3, func(c *NodeConfig) { node.HooksOf(c).Supports = old })
+	// A new cluster starts at version 1, and stays there while any member is stopped.
+	eventually(t, "the old version", func() bool { return r.leader().node.Status().Version == old })
 	restart := func(m *rigNode, supports uint32) {
 		m.stop()
 		node.HooksOf(&m.cfg).Supports = supports
