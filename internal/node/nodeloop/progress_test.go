@@ -72,15 +72,19 @@ func (c *busyCluster) pass(d time.Duration) {
 	}
 }
 
-// reelect deposes the leader and returns the next one.
+// reelect deposes the leader and returns the winner of the next election, which may
+// be unable to commit anything.
 func (c *busyCluster) reelect() *testLoop {
 	old := c.leader()
 	old.replica.Step(replica.Message{Group: 1, Message: &raftpb.Message{
 		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(1)), To: &old.cfg.ID, Term: new(c.term() + 1),
 	}})
 	for range 100 {
-		if c.pass(old.cfg.Tick); c.leader() != nil {
-			return c.leader()
+		c.pass(old.cfg.Tick)
+		for _, n := range c.nodes {
+			if n.replica.Role().Elected {
+				return n
+			}
 		}
 	}
 	old.t.Fatal("no leader after 100 ticks")
