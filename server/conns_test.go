@@ -138,13 +138,12 @@ func TestUnusedConnectionsAreEvictedBeforeWatches(t *testing.T) {
 func TestSessionsLeaveRoomForTheLogMembersAndProbes(t *testing.T) {
 	t.Parallel()
 	lead, follower := startLimited(t)
-	first := lead.overGRPC()
-	session := first.opened("first", "holder", drawSecret())
-	for i := 1; getAndStay(t, lead.Addr(), "/healthz") == nil; i++ {
-		if i == testMaxConns {
+	sessions := map[*tongue]uint64{}
+	for stream, err := lead.tryGRPC(); err == nil; stream, err = lead.tryGRPC() {
+		if len(sessions) == testMaxConns {
 			t.Fatal("a connection beyond the limit was served")
 		}
-		lead.overGRPC().opened(fmt.Sprint(i), "holder", drawSecret())
+		sessions[stream] = stream.opened(fmt.Sprint(len(sessions)), "holder", drawSecret())
 	}
 	if n := len(lead.log.lines(`"level":"WARN"`, "refusing new ones")); n != 1 {
 		t.Errorf("%d warnings, want one", n)
@@ -152,8 +151,12 @@ func TestSessionsLeaveRoomForTheLogMembersAndProbes(t *testing.T) {
 	if err := getAndStay(t, lead.MetricsAddr(), "/readyz"); err != nil {
 		t.Errorf("a probe: %v", err)
 	}
-	first.answer(first.say(frameEnd(session)))
-	lead.until("there is room again", func() bool { return getAndStay(t, lead.Addr(), "/healthz") == nil })
-	lead.overGRPC().opened("last", "holder", drawSecret())
 	servesThrough(follower)
+	// Members connect at any time, also beyond the limit, so one free place may not be enough.
+	for stream, session := range sessions {
+		stream.answer(stream.say(frameEnd(session)))
+	}
+	var last *tongue
+	lead.until("there is room again", func() bool { last, _ = lead.tryGRPC(); return last != nil })
+	last.opened("last", "holder", drawSecret())
 }

@@ -91,37 +91,52 @@ func (w *world) overConnect() *tongue {
 
 func (w *world) overGRPC() *tongue {
 	w.t.Helper()
-	s, receive := w.grpcStream()
-	go s.hear(receive)
+	s, err := w.tryGRPC()
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	return s
+}
+
+// tryGRPC is overGRPC for a server that may refuse the connection.
+func (w *world) tryGRPC() (*tongue, error) {
+	s, receive, err := w.grpcStream()
+	if err == nil {
+		go s.hear(receive)
+	}
+	return s, err
 }
 
 // deaf opens a stream whose client reads nothing.
 func (w *world) deaf() *tongue {
 	w.t.Helper()
-	s, _ := w.grpcStream()
+	s, _, err := w.grpcStream()
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	close(s.ended)
 	return s
 }
 
-func (w *world) grpcStream() (*tongue, func() (*holdfastv1.SessionResponse, error)) {
-	w.t.Helper()
-	s := newTongue(w.t)
+func (w *world) grpcStream() (*tongue, func() (*holdfastv1.SessionResponse, error), error) {
 	cc, err := grpc.NewClient(w.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
-		w.t.Fatal(err)
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithCancel(w.t.Context())
 	c, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, holdfastv1connect.LockServiceSessionProcedure)
 	if err != nil {
-		w.t.Fatal(err)
+		cancel()
+		cc.Close()
+		return nil, nil, err
 	}
+	s := newTongue(w.t)
 	s.send, s.hangUp = func(m *holdfastv1.SessionRequest) error { return c.SendMsg(m) }, cancel
 	w.t.Cleanup(func() { cancel(); <-s.ended; cc.Close() })
 	return s, func() (*holdfastv1.SessionResponse, error) {
 		m := &holdfastv1.SessionResponse{}
 		return m, c.RecvMsg(m)
-	}
+	}, nil
 }
 
 // say sends frames in one message and returns the ID of the first.
