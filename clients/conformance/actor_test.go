@@ -31,7 +31,8 @@ import (
 //	close    close the client and exit                          (the process exits)
 //
 // A set supports only abandon and release. An adapter first prints "ready". It prints
-// "lost" when the client signals a loss.
+// "lost" when the client signals a loss. The Go adapter also prints "queued" when the client
+// learns that the acquire of a single lock is queued.
 type command struct {
 	Op string `json:"op"`
 	ID int    `json:"id"` // of the acquire that the command belongs to
@@ -94,6 +95,7 @@ type request struct {
 	tokens  []fence.Token
 	replies chan event
 	losses  chan event
+	queued  chan event
 }
 
 var labels atomic.Int64
@@ -145,6 +147,8 @@ func (a *actor) read(output io.Reader, ready chan<- event) {
 			ready <- e
 		case "lost":
 			a.request(e.ID).losses <- e
+		case "queued":
+			a.request(e.ID).queued <- e
 		default:
 			a.request(e.ID).replies <- e
 		}
@@ -188,7 +192,10 @@ func (a *actor) begin(c command) *request {
 func (a *actor) beginExactly(c command) *request {
 	a.s.Helper()
 	a.mu.Lock()
-	r := &request{actor: a, id: len(a.requests), lock: c.Lock, replies: make(chan event, 4), losses: make(chan event, 4)}
+	r := &request{
+		actor: a, id: len(a.requests), lock: c.Lock,
+		replies: make(chan event, 4), losses: make(chan event, 4), queued: make(chan event, 1),
+	}
 	a.requests = append(a.requests, r)
 	a.mu.Unlock()
 	c.Op, c.ID = "acquire", r.id

@@ -122,7 +122,16 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		ctx, cancel = context.WithTimeout(ctx, milliseconds(*c.WaitMs))
 		defer cancel()
 	}
-	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...))
+	queued, returned := make(chan struct{}, 1), make(chan struct{})
+	defer close(returned)
+	go func() {
+		select {
+		case <-queued:
+			emit(event{Event: "queued", ID: c.ID}, nil)
+		case <-returned:
+		}
+	}()
+	g, err := client.Acquire(ctx, c.Lock, options, holdfast.Arm(gates...), holdfast.Queued(queued))
 	return g, gates, err
 }
 

@@ -114,6 +114,10 @@ func endedWaiter(s *stage) {
 	first := s.rivalHolds()
 	a.anchor().release() // opens the session
 	waiter := a.queue(command{})
+	if !s.language.json {
+		// Until it knows of its place in the queue, the Go client also queues again.
+		a.receive(waiter.queued, "queued")
+	}
 	a.pause()
 	second := s.rivalQueues()
 	s.until("the paused waiter to leave the queue", func() bool { return !slices.Contains(s.waiters(s.lock), a.label) })
