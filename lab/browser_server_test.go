@@ -109,7 +109,8 @@ func killedServer(t *testing.T, v *venue) {
 	p.do("A", "acquire")
 	p.do("A", "write")
 	p.awaitRows(1)
-	p.tab.Forgive("ERR_CONNECTION_REFUSED", "ERR_EMPTY_RESPONSE", "ERR_INCOMPLETE_CHUNKED_ENCODING", "ERR_CONNECTION_RESET", "404", "410")
+	// The browser logs each failed request. Its error code depends on the moment of the kill.
+	p.tab.Forgive("Failed to load resource: net::ERR_", "status of 404", "status of 410")
 	lab.Kill()
 	p.await(`document.body.dataset.connection === "lost"`)
 	p.await(`document.querySelector("#banner").checkVisibility() && document.querySelector("#banner").innerText.trim().length > 20`)
