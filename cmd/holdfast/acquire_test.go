@@ -75,7 +75,7 @@ func TestWaitThatRanOut(t *testing.T) {
 func TestRunSpeaksOfItsOwnFlags(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	p := start(t, s.on(), "run", "a", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000")
+	p := start(t, s.on(), "run", "a", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
 	h := s.holds(t, "a")
 	busy := run(t, exit.Conflict, s.on(), "run", "a", "--no-wait", "--", "true").says(`lock "a" is held by`, "omit --no-wait or set --wait")
 	run(t, 0, s.on(), "lock", "revoke", "a", "--token", h.Grant)

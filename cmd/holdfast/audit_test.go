@@ -25,7 +25,7 @@ func TestAuditSurvivesRestarts(t *testing.T) {
 	serve := []string{"serve", "--data", filepath.Join(dir, "data"), "--log-level", "warn", "--operator-token-file", tokens, "--listen"}
 	s := startService(t, append(serve, "127.0.0.1:0")...)
 	follower := start(t, s.on(), "audit", "--follow", "-o", "json")
-	worker := start(t, s.on(), "run", "invoices", "--", "sleep", "1000")
+	worker := start(t, s.on(), "run", "invoices", "--", "sleep", "1000").runs("sleep")
 	h := s.holds(t, "invoices")
 	revoke := []string{"lock", "revoke", "invoices", "--token", h.Grant, "--now"}
 	run(t, exit.Failure, s.on(), revoke...)

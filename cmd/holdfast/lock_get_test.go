@@ -19,7 +19,7 @@ func TestCasebookC82_HolderIsShownAndCanBeFreed(t *testing.T) {
 	const name = "it's /c82 $x"
 	end := filepath.Join(t.TempDir(), "end")
 	wait := []string{"--", "bash", "-c", untilFile, "x", end}
-	holder := start(t, s.on(), append([]string{"run", name, "--label", "billing on db7", "--ttl", "5s", "--grace", "200ms"}, wait...)...)
+	holder := start(t, s.on(), append([]string{"run", name, "--label", "billing on db7", "--ttl", "5s", "--grace", "200ms"}, wait...)...).runs("bash")
 	h := s.holds(t, name)
 	var waiters []*program
 	for _, label := range []string{"second", "third"} {

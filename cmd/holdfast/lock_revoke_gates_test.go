@@ -20,7 +20,7 @@ func TestLockRevokeArms(t *testing.T) {
 	const lock = "r"
 	places := guardedPlaces(t, lock)
 	s := dev(t)
-	p := start(t, s.on(), "run", lock, "--ttl", "10s", "--grace", "300ms", "--", "bash", "-c", untilFile, "x", filepath.Join(t.TempDir(), "never"))
+	p := start(t, s.on(), "run", lock, "--ttl", "10s", "--grace", "300ms", "--", "bash", "-c", untilFile, "x", filepath.Join(t.TempDir(), "never")).runs("bash")
 	h := s.holds(t, lock)
 	old, err := fence.ParseToken(h.Token)
 	if err != nil {

@@ -22,7 +22,7 @@ func TestLockRevoke(t *testing.T) {
 	s := dev(t)
 	end := filepath.Join(t.TempDir(), "end")
 	hold := func() (*program, render.HolderJSON) {
-		p := start(t, s.on(), "run", "r", "--ttl", "10s", "--grace", "300ms", "--", "bash", "-c", "trap '' TERM; "+untilFile, "x", end)
+		p := start(t, s.on(), "run", "r", "--ttl", "10s", "--grace", "300ms", "--", "bash", "-c", "trap '' TERM; "+untilFile, "x", end).runs("bash")
 		return p, s.holds(t, "r")
 	}
 	p, h := hold()
@@ -59,7 +59,7 @@ func TestLockRevokeOfASharedHolder(t *testing.T) {
 	s := dev(t)
 	end := filepath.Join(t.TempDir(), "end")
 	reader := func() *program {
-		return start(t, s.on(), "run", "shared", "--shared", "--ttl", "10s", "--", "bash", "-c", untilFile, "x", end)
+		return start(t, s.on(), "run", "shared", "--shared", "--ttl", "10s", "--", "bash", "-c", untilFile, "x", end).runs("bash")
 	}
 	first, second := reader(), reader()
 	var l render.LockJSON

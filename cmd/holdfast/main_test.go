@@ -170,6 +170,14 @@ func (p *program) says(texts ...string) *program {
 	return p
 }
 
+// runs waits until the program has started a command with this name. The service
+// lists a holder earlier, when the holder may not yet know of its grant.
+func (p *program) runs(command string) *program {
+	p.t.Helper()
+	eventually(p.t, "the start of "+command, func() bool { return len(groupOf(p.t, p.PID(), command)) > 0 })
+	return p
+}
+
 // run runs holdfast to its end and checks the exit code.
 func run(t *testing.T, code int, env []string, args ...string) *program {
 	t.Helper()

@@ -33,7 +33,7 @@ func TestCasebookC77_NobodyEndsAnothersLease(t *testing.T) {
 	s := newSecured(t)
 	s.ca.Write(s.dir, "ops", tlstest.Certificate{CommonName: "ops"})
 	srv := s.serve("127.0.0.1:0", "--ca", s.path("ca.pem"), "--operator-cert-name", "ops")
-	victim := start(t, s.on(srv), "run", "a/x", "--", "sleep", "1000")
+	victim := start(t, s.on(srv), "run", "a/x", "--", "sleep", "1000").runs("sleep")
 	h := srv.holds(t, "a/x")
 	hc := s.http()
 	call := func(method, body string) string {
@@ -198,7 +198,7 @@ func (s *secured) hold(srv *service, o *cluster.Options, lock string, ttl time.D
 func TestCertificatesReplacedUnderLoad(t *testing.T) {
 	s := newSecured(t)
 	srv := s.serve("127.0.0.1:0", "--ca", s.path("ca.pem"))
-	worker := start(t, s.on(srv), "run", "kept", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000")
+	worker := start(t, s.on(srv), "run", "kept", "--ttl", "6s", "--grace", "200ms", "--", "sleep", "1000")
 	grant := srv.holds(t, "kept").Grant
 	var calls atomic.Int64
 	failed := make(chan error, 8)

@@ -48,7 +48,7 @@ func TestCasebookC57_ExitCodes(t *testing.T) {
 	})
 	t.Run("lost", func(t *testing.T) {
 		t.Parallel()
-		p := start(t, s.on(), "run", "c57/lost", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000")
+		p := start(t, s.on(), "run", "c57/lost", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
 		h := s.holds(t, "c57/lost")
 		run(t, 0, s.on(), "lock", "revoke", "c57/lost", "--token", h.Grant)
 		p.expect(exit.Lost).says("c57/lost", "revoked")

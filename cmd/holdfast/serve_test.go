@@ -40,7 +40,7 @@ func TestServeStopsCleanlyAndKeeps(t *testing.T) {
 func TestServeStopsWithWaiters(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	holder := start(t, s.on(), "run", "w", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000")
+	holder := start(t, s.on(), "run", "w", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
 	s.holds(t, "w")
 	waiter := start(t, s.on(), "run", "w", "--ttl", "2s", "--", "true")
 	eventually(t, "the waiter", func() bool { l, _ := s.lock(t, "w"); return l.Waiters == 1 })

@@ -10,7 +10,7 @@ import (
 func TestSessionEnd(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	p := start(t, s.on(), "run", "e", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000")
+	p := start(t, s.on(), "run", "e", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
 	h := s.holds(t, "e")
 	if out := run(t, 0, s.on(), "session", "end", h.Session).stdout.String(); !strings.Contains(out, h.Session+" ended") {
 		t.Errorf("printed %q", out)

@@ -77,7 +77,7 @@ func TestTLSCommands(t *testing.T) {
 	srv := s.serve("127.0.0.1:0", "--ca", s.path("ca.pem"))
 	plain := dev(t)
 
-	worker := start(t, s.on(srv), "run", "invoices", "--", "sleep", "1000")
+	worker := start(t, s.on(srv), "run", "invoices", "--", "sleep", "1000").runs("sleep")
 	grant := srv.holds(t, "invoices").Grant
 	for _, args := range [][]string{{"lock", "list"}, {"lock", "get", "invoices"}, {"session", "list"}} {
 		byFlags := run(t, 0, srv.on(), append(args, s.flags()...)...)
@@ -164,7 +164,7 @@ func TestOperatorCommands(t *testing.T) {
 	tokens := write("tokens", "ann:0123456789abcdef\nbob:fedcba9876543210\n")
 	mine, bare := write("mine", "ann:0123456789abcdef\n"), write("bare", "fedcba9876543210")
 	srv := startService(t, "serve", "--data", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--operator-token-file", tokens)
-	worker := start(t, srv.on(), "run", "invoices", "--", "sleep", "1000")
+	worker := start(t, srv.on(), "run", "invoices", "--", "sleep", "1000").runs("sleep")
 	h := srv.holds(t, "invoices")
 	revoke := []string{"lock", "revoke", "invoices", "--token", h.Grant, "--now"}
 	for _, args := range [][]string{revoke, {"session", "end", h.Session}} {
@@ -184,7 +184,7 @@ func TestOperatorCommands(t *testing.T) {
 	}
 	run(t, 0, append(srv.on(), "HOLDFAST_OPERATOR_TOKEN_FILE="+mine), revoke...)
 	worker.expect(exit.Lost)
-	next := start(t, srv.on(), "run", "invoices", "--", "sleep", "1000")
+	next := start(t, srv.on(), "run", "invoices", "--", "sleep", "1000").runs("sleep")
 	id := srv.holds(t, "invoices").Session
 	run(t, 0, srv.on(), "session", "end", id, "--operator-token-file", bare)
 	next.expect(exit.Lost)
