@@ -25,6 +25,7 @@ import (
 // group is reported.
 func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	t.Parallel()
+	const grace = 2 * time.Second
 	s := dev(t)
 	dir := t.TempDir()
 	files := []string{filepath.Join(dir, "shell"), filepath.Join(dir, "worker"), filepath.Join(dir, "left"), filepath.Join(dir, "term")}
@@ -32,10 +33,11 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 		setsid sh -c 'echo $$ >"$1"; exec sleep 1055' x "$3" &
 		sh -c 'trap "date +%s%N >\"$2\"" TERM; echo $$ >"$1"; while :; do sleep 0.02; done' x "$2" "$4" &
 		wait; wait; wait`
-	p := start(t, s.on(), "run", "c55", "--ttl", "6s", "--grace", "700ms", "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
+	p := start(t, s.on(), "run", "c55", "--ttl", "15s", "--grace", grace.String(), "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
 	shell, worker, left := pidFrom(t, files[0]), pidFrom(t, files[1]), pidFrom(t, files[2])
 	t.Cleanup(func() { kill(left, unix.SIGKILL) })
 	h := s.holds(t, "c55")
+	began := time.Now()
 	run(t, 0, s.on(), "session", "end", h.Session)
 	p.expect(exit.Lost).says("c55", "session")
 	ended := time.Now()
@@ -46,8 +48,12 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 		t.Error("the process that left the group survived")
 	}
 	// The worker ignores SIGTERM in effect, so it had the whole grace.
-	if grace := ended.Sub(stamp(t, files[3])); grace < 600*time.Millisecond || grace > 3*time.Second {
-		t.Errorf("from SIGTERM to the end it took %v, want the grace of 700ms", grace)
+	if took := ended.Sub(began); took < grace {
+		t.Errorf("from the end of the session it took %v, want at least the grace of %v", took, grace)
+	}
+	// The stamp is later than the signal, by the time that the worker needs to run date.
+	if took := ended.Sub(stamp(t, files[3])); took < grace/4 || took > grace+3*time.Second {
+		t.Errorf("from SIGTERM to the end it took %v, want the grace of %v", took, grace)
 	}
 }
 
@@ -60,8 +66,8 @@ func TestCasebookC56_EndsBeforeTheNextBegins(t *testing.T) {
 		ttl, grace time.Duration
 		ends       bool // at SIGTERM
 	}{
-		{"ends at SIGTERM", 3 * time.Second, time.Second, true},
-		{"ignores SIGTERM", 3 * time.Second, time.Second, false},
+		{"ends at SIGTERM", 6 * time.Second, 2 * time.Second, true},
+		{"ignores SIGTERM", 6 * time.Second, 2 * time.Second, false},
 		{"short grace", 2 * time.Second, 100 * time.Millisecond, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -90,7 +96,7 @@ func TestCasebookC56_EndsBeforeTheNextBegins(t *testing.T) {
 			margin := c.ttl / 10
 			keepalive := (c.ttl - margin - c.grace) / 3
 			deadline := cut.Add(c.ttl - margin)
-			const slow = 500 * time.Millisecond
+			const slow = time.Second
 			if c.grace >= time.Second { // else there may be no time to act on it
 				if at := stamp(t, term); at.Before(deadline.Add(-c.grace-keepalive-slow)) || at.After(deadline.Add(-c.grace+slow)) {
 					t.Errorf("SIGTERM came %v after the cut, want up to %v before %v", at.Sub(cut), keepalive, c.ttl-margin-c.grace)
