@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/port"
@@ -30,7 +31,7 @@ func TestLockQueues(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { done.Wait(); remote.Close(client) })
-		if _, err := client.Acquire(t.Context(), locks[0], cluster.AcquireOptions{}); err != nil {
+		if _, err := client.Acquire(t.Context(), locks[0], cluster.AcquireOptions{}, holdfast.UntilClose()); err != nil {
 			t.Fatal(err)
 		}
 		held.Done()

@@ -54,10 +54,10 @@ func (s *service) connect(t *testing.T) *cluster.Client {
 	return c
 }
 
-// take acquires and returns the grant.
+// take acquires and returns the grant, which stays held even if the caller drops it.
 func take(t *testing.T, c *cluster.Client, lock string) *holdfast.Grant {
 	t.Helper()
-	g, err := c.Acquire(t.Context(), lock, cluster.AcquireOptions{})
+	g, err := c.Acquire(t.Context(), lock, cluster.AcquireOptions{}, holdfast.UntilClose())
 	if err != nil {
 		t.Fatal(err)
 	}
