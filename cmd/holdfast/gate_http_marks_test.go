@@ -179,7 +179,8 @@ func (f *traffic) inOrder() {
 	}
 }
 
-// The database ends the session of whichever proxy has the marks, again and again.
+// The database ends the session of the first proxy again and again, until the second
+// one takes the marks.
 func TestGateHTTPLosesItsSessions(t *testing.T) {
 	t.Parallel()
 	b := &book{}
@@ -189,14 +190,19 @@ func TestGateHTTPLosesItsSessions(t *testing.T) {
 	flags := []string{"--upstream-max-request", "200ms", "--bound", "1m", "--standby"}
 	first := startWithDatabase(t, dsn, api.URL, flags...)
 	first.serves()
-	second := startWithDatabase(t, dsn, api.URL, flags...)
+	// The second proxy has its own role, so that its session is spared while it starts.
+	if _, err := db.Exec(`CREATE ROLE standby LOGIN SUPERUSER`); err != nil {
+		t.Fatal(err)
+	}
+	second := startWithDatabase(t, strings.Replace(dsn, "postgres:sesame@", "standby@", 1), api.URL, flags...)
 	second.says("waiting for the gate's mark store")
 
 	f := newTraffic(t, b)
 	f.urls.Store(first.url, true)
 	f.flows("the first proxy")
 	eventually(t, "the second proxy has the marks", func() bool {
-		if _, err := db.Exec(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted`); err != nil {
+		if _, err := db.Exec(`SELECT pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
+			WHERE locktype = 'advisory' AND granted AND usename = 'postgres'`); err != nil {
 			t.Fatal(err)
 		}
 		select {
