@@ -48,7 +48,7 @@ func TestServeStopsWhileFounding(t *testing.T) {
 	addr, clients := port.For(t), port.For(t)
 	p := start(t, nil, "serve", "--data", filepath.Join(t.TempDir(), "data"), "--listen", clients, "--name", "a",
 		"--initial-cluster", "a="+addr+",b="+port.For(t)+",c="+port.For(t))
-	eventually(t, "it says whom it waits for", func() bool { return len(p.stderr.String()) > 0 })
+	p.says("b does not answer")
 	run(t, exit.Unreachable, nil, "lock", "list", "--server", clients).says("not bootstrapped yet: b does not answer")
 	p.signal(unix.SIGTERM)
 	p.expect(0).says("not bootstrapped yet")
