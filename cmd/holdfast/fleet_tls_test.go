@@ -380,7 +380,9 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	l.check("its own certificate again")
 
 	run(t, 0, p.env, "cluster", "transfer", "n2")
-	end := time.Now().Add(4 * time.Second)
+	// The node must load the files before they expire. Its first poll may find the new
+	// certificate beside the old key.
+	end := time.Now().Add(4 * tlsfiles.Every)
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}, NotAfter: end})
 	p.issue(clients, "port-n3", tlstest.Certificate{NotAfter: end})
 	p.logs(n3, "a certificate expires soon")
