@@ -181,7 +181,7 @@ func TestTopServerGoneAndBack(t *testing.T) {
 	run(t, 0, s.on(), "run", "kept", "--once-per", "24h", "--", "true")
 	r := topOn(t, 120, 30, s.on())
 	r.shows("kept", "connected")
-	s.signal(unix.SIGKILL)
+	s.Kill()
 	r.shows("CONNECTION LOST", ", data is", "kept")
 	again := startService(t, "serve", "--data", data, "--listen", s.addr)
 	r.showsNot("CONNECTION LOST")
