@@ -316,11 +316,7 @@ func ignored(t *testing.T, status string) (mask uint64) {
 
 func TestExecFailures(t *testing.T) {
 	t.Parallel()
-	bad := filepath.Join(t.TempDir(), "bad")
-	if err := os.WriteFile(bad, []byte("no program\x00"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	fake(t, bad).expect(exit.NotExecutable).says("not executable", "#!")
+	fake(t, writeExecutable(t, "no program\x00")).expect(exit.NotExecutable).says("not executable", "#!")
 }
 
 // The standard output's reader sees its end when the command closes it, not
