@@ -68,7 +68,7 @@ func (r *rig) knownAt(n *rigNode) {
 // it though it never leads, and it keeps its place. Then the leader moves.
 func TestMemberThatMoved(t *testing.T) {
 	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 3, m.watch)
+	r := newCluster(t, 3, m.watch, calm)
 	s := r.open("holder", time.Hour)
 	g := r.acquire(s, 1, "l")
 	lead := r.leader()
@@ -103,7 +103,7 @@ func TestMemberThatMoved(t *testing.T) {
 // no more of that before the member has answered.
 func TestLeaderMovedWhileAMemberWasDown(t *testing.T) {
 	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 3, m.watch)
+	r := newCluster(t, 3, m.watch, calm)
 	down := r.other(r.leader())
 	down.stop()
 	moved := r.other(down)
@@ -130,7 +130,7 @@ func TestLeaderMovedWhileAMemberWasDown(t *testing.T) {
 
 // An address that is another member's is not taken, and the log says so once.
 func TestMemberThatMovedToAnothersAddress(t *testing.T) {
-	r := newCluster(t, 3)
+	r := newCluster(t, 3, calm)
 	lead := r.leader()
 	f := r.other(lead)
 	f.stop()

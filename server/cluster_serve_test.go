@@ -21,7 +21,7 @@ import (
 )
 
 // startServers starts a cluster of n servers and returns them, the leader
-// first.
+// first. The election timeout keeps that leader in place on a busy machine.
 func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 	t.Helper()
 	var list []peer.Founder
@@ -33,7 +33,7 @@ func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 	for i := range n {
 		log := &logBuffer{}
 		cfg := Config{
-			Listen: port.For(t), Dir: t.TempDir(), Tick: clusterTick,
+			Listen: port.For(t), Dir: t.TempDir(), Tick: clusterTick, ElectionTimeout: time.Second,
 			Logger:  log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			Cluster: ClusterConfig{Name: rigName(i), PeerListen: list[i].Addr, Founders: list},
 		}
@@ -195,7 +195,7 @@ func TestNotReadyUntilFounded(t *testing.T) {
 // not taken for a dead one.
 func (w *world) waits(addr, why string) {
 	w.t.Helper()
-	hc := &http.Client{Timeout: time.Second}
+	hc := &http.Client{Timeout: patience}
 	get := func(path string) (status int, text string, err error) {
 		res, err := hc.Get("http://" + addr + path)
 		if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestThreeNodes(t *testing.T) {
-	r := newCluster(t, 3)
+	r := newCluster(t, 3, calm)
 	lead := r.leader()
 	s := r.open("holder", time.Hour)
 	g := r.acquire(s, 1, "l")

@@ -11,7 +11,7 @@ import (
 // gets the same answer; who asks for another one is refused.
 func TestTransferIsAskedForTwice(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
+	r := newCluster(t, 3, calm)
 	lead := r.leader()
 	to, other := r.but(lead)[0], r.but(lead)[1]
 	id := to.node.Status().NodeID

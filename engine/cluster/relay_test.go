@@ -53,8 +53,7 @@ func (d *walledDialer) reached(addr string) bool {
 // reach the leader it goes there, and nothing is lost.
 func TestLeaderOutOfReach(t *testing.T) {
 	t.Parallel()
-	addrs := startCluster(t)
-	leader := must[*ClusterStatus](t)(newClient(t, addrs, nil).leaderStatus(t.Context())).Server
+	addrs, leader := stableCluster(t)
 	d := &walledDialer{behind: leader, lines: map[string]int{}}
 	var pulse pulses
 	o := pulse.options()
