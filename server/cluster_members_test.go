@@ -42,7 +42,9 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 	for _, other := range r.nodes {
 		m.cfg.Peers.Join = append(m.cfg.Peers.Join, other.cfg.Peers.PeerAddr)
 		there, back := drivertest.NewProxy(r.t, "127.0.0.1:1"), drivertest.NewProxy(r.t, "127.0.0.1:1")
+		r.linesMu.Lock()
 		r.lines[[2]int{i, other.i}], r.lines[[2]int{other.i, i}] = there, back
+		r.linesMu.Unlock()
 		there.Refuse()
 		back.Refuse()
 		if other.node != nil {
@@ -88,13 +90,13 @@ func (r *rig) tryAdd(m *rigNode) (err error) {
 	return err
 }
 
-// remove removes a member, which may lead.
+// remove removes a member. A leader hands over first, which may time out.
 func (r *rig) remove(m *rigNode) {
 	r.t.Helper()
 	var err error
 	eventually(r.t, "an answer to the removal", func() bool {
 		_, _, err = r.operator().RemoveMember(r.t.Context(), service.MemberRef{Name: m.cfg.Peers.Name}, "test")
-		return err == nil || service.Classify(err).Kind != driver.Unavailable
+		return err == nil || service.Classify(err).Kind != driver.Unavailable && !errors.Is(err, ErrNoTransfer)
 	})
 	if err != nil {
 		r.t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -31,6 +32,8 @@ type rig struct {
 	nodes []*rigNode
 	lines map[[2]int]*drivertest.Proxy // from, to
 	seen  func()                       // tells the load which nodes there are
+
+	linesMu sync.Mutex // members dial while the test adds lines
 }
 
 // rigNode is one member of a rig.
@@ -49,7 +52,10 @@ func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if to == m.i {
 		return new(net.Dialer).DialContext(ctx, "tcp", m.node.Port().Addr().String())
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", m.rig.lines[[2]int{m.i, to}].Addr())
+	m.rig.linesMu.Lock()
+	line := m.rig.lines[[2]int{m.i, to}]
+	m.rig.linesMu.Unlock()
+	return new(net.Dialer).DialContext(ctx, "tcp", line.Addr())
 }
 
 func rigName(i int) string { return string(rune('a' + i)) }
