@@ -223,14 +223,13 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 	r.acquire(s, 1, "l")
 	for round := range 2 {
 		slow := r.lines[[2]int{r.leader().i, away.i}]
-		slow.Restore()
+		// A start restores the lines, so the delay is set just before the loop runs.
+		node.HooksOf(&away.cfg).Started = func(*node.Node) { slow.Delay(drivertest.ToServer, 30*time.Millisecond) }
 		up := make(chan error, 1)
 		ctx, stopWaiting := context.WithCancel(t.Context())
-		slow.Delay(drivertest.ToServer, 30*time.Millisecond)
 		go func() { up <- away.start(ctx) }()
 		image := filepath.Join(t.TempDir(), "image")
 		eventually(t, "a snapshot that is on its way", func() bool {
-			slow.Delay(drivertest.ToServer, 30*time.Millisecond) // start restores the lines
 			parts, _ := filepath.Glob(filepath.Join(away.cfg.Dir, "incoming", "*.part"))
 			return len(parts) > 0
 		})
@@ -259,6 +258,7 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	node.HooksOf(&away.cfg).Started = nil
 	r.heal()
 	r.start(away)
 	r.leader()
