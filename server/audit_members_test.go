@@ -108,6 +108,10 @@ func transfersOnRecord(t *testing.T, worlds []*world, client func(w *world, toke
 		t.Fatalf("the leader is removed: %v; want to be told whom to ask", err)
 	}
 	next := leads(t, worlds)
+	next.until("the new leader has heard from both members", func() bool { // or it refuses the removal
+		v, err := next.node.Cluster(t.Context())
+		return err == nil && !slices.ContainsFunc(v.Members, func(m MemberView) bool { return m.Progress == nil || !m.Progress.Active })
+	})
 	if _, err = client(next, annsToken).RemoveMember(t.Context(), connect.NewRequest(remove)); err != nil {
 		t.Fatal(err)
 	}
