@@ -73,7 +73,7 @@ func (c *living) run(stop <-chan struct{}) {
 // within 2 × TTL and the time without a leader.
 func TestCasebookC14_LeaderFlaps(t *testing.T) {
 	t.Parallel()
-	const ttl = core.MinTTL
+	const ttl = 3 * time.Second // the first handover has half of it to finish
 	r := newCluster(t, 3)
 	b := &living{r: r, id: r.open("waiter", time.Minute), ttl: time.Minute, lost: make(chan error, 1)}
 	a := r.open("dead", ttl)

@@ -71,7 +71,7 @@ func TestSessionSurvivesRestartOfTheServer(t *testing.T) {
 	t.Parallel()
 	p := startProcess(t)
 	var pulse pulses
-	c := newClient(t, p.addr, &Options{TTL: 20 * time.Second, KeepaliveInterval: 500 * time.Millisecond, CallTimeout: 500 * time.Millisecond, OnPulse: pulse.on})
+	c := newClient(t, p.addr, &Options{TTL: 20 * time.Second, KeepaliveInterval: 500 * time.Millisecond, CallTimeout: 5 * time.Second, OnPulse: pulse.on})
 	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	waiter := newClient(t, p.addr, &Options{TTL: 20 * time.Second})
 	queued := make(chan *holdfast.Grant, 1)

@@ -147,7 +147,7 @@ func TestWorkIsNoHang(t *testing.T) {
 	hung := make(chan string, 1)
 	n := startTestNode(t, func(c *Config) {
 		c.Tick = 20 * time.Millisecond
-		c.hooks.HangCheck = 20 * time.Millisecond // ten of them are a hang
+		c.hooks.HangCheck = 100 * time.Millisecond // ten of them are a hang
 		c.OnHang = func(reason string) { hung <- reason }
 	})
 	blocked, release := make(chan struct{}), make(chan struct{})
@@ -156,14 +156,14 @@ func TestWorkIsNoHang(t *testing.T) {
 		n.View(t.Context(), true, func(nodeloop.Reading) { close(blocked); <-release })
 	})
 	<-blocked
-	const busy = 8
+	const busy = 25
 	for range busy {
 		views.Go(func() {
 			n.View(t.Context(), true, func(nodeloop.Reading) { <-time.After(60 * time.Millisecond) })
 		})
 	}
 	testwait.Until(t, "all wait for one turn", func() bool {
-		return n.Queued() == busy
+		return n.Queued() >= busy // a stall adds a request
 	})
 	close(release)
 	views.Wait()

@@ -132,7 +132,8 @@ func openStream(t testing.TB, s *service.Service) *stream {
 
 func startService(t testing.TB) (*service.Service, *node.Node) {
 	log := slog.New(slog.DiscardHandler)
-	n, err := node.Start(t.Context(), node.Config{Dir: t.TempDir(), Tick: 20 * time.Millisecond, Logger: log})
+	// After a write that takes two election timeouts, the node refuses new work.
+	n, err := node.Start(t.Context(), node.Config{Dir: t.TempDir(), Tick: 20 * time.Millisecond, ElectionTimeout: time.Minute, Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
