@@ -129,10 +129,18 @@ func TestSwitchIsObeyed(t *testing.T) {
 			}
 		})
 	}
+	// SQLite has no queue for its write lock, so the writers can keep it beyond the busy timeout.
+	turn := func(on bool) {
+		testwait.Until(t, "the write lock", func() bool {
+			err := l.SetComparing(t.Context(), on)
+			if err != nil && !strings.Contains(err.Error(), "SQLITE_BUSY") {
+				t.Fatal(err)
+			}
+			return err == nil
+		})
+	}
 	for range 15 {
-		if err := l.SetComparing(t.Context(), false); err != nil {
-			t.Fatal(err)
-		}
+		turn(false)
 		before, err := l.Last(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -141,9 +149,7 @@ func TestSwitchIsObeyed(t *testing.T) {
 			n, err := l.Last(t.Context())
 			return err == nil && n > before
 		})
-		if err := l.SetComparing(t.Context(), true); err != nil {
-			t.Fatal(err)
-		}
+		turn(true)
 		at, err := l.Last(t.Context())
 		if err != nil {
 			t.Fatal(err)
