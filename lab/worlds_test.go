@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -116,7 +117,7 @@ func TestTwoWorldsDoNotMix(t *testing.T) {
 		t.Errorf("B draws %d", a.Token)
 	}
 	one.hear()
-	if strings.Contains(fmt.Sprint(one.events), " 34") {
+	if slices.ContainsFunc(one.events, func(e seen) bool { return e.Token == 34 }) {
 		t.Errorf("one world heard of the other: %v", one.events)
 	}
 	pids := map[int]bool{}
@@ -378,6 +379,7 @@ func TestTheLog(t *testing.T) {
 	t.Parallel()
 	p := open(t, func(c *Config) { c.InProcess = true }).newPage(`{"values":{"A":"</script>"}}`)
 	p.holds(workerA)
+	p.await(0, kindServiceGranted, workerA) // the service's event can follow the worker's
 	status, header, body := p.ask("GET", p.path("/log"), "")
 	var log struct {
 		Format   string
