@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 
@@ -214,7 +215,7 @@ func TestResetWhileSomethingGoesOn(t *testing.T) {
 func TestKillingTheLabLeavesNothing(t *testing.T) {
 	t.Parallel()
 	temp := t.TempDir()
-	cmd := exec.Command(os.Args[0], asLab)
+	cmd := exec.Command(os.Args[0], asLab, port.For(t))
 	cmd.Env = append(os.Environ(), "TMPDIR="+temp)
 	lab, out, err := proc.StartReading(cmd)
 	if err != nil {
@@ -296,11 +297,18 @@ func TestStopLeavesNothing(t *testing.T) {
 	p.act(doAcquire, workerB)
 	stream, watch := p.stream(), p.watch()
 	pid := p.await(0, kindStarted, workerA).PID
-	made := make(chan int, 1)
-	go func() { // a world that is made while the lab stops is not left either
-		status, _, _ := other.tryAct(`{"do":"reset"}`)
-		made <- status
+	made := make(chan struct{})
+	go func() { // a round that is made while the lab stops is not left either
+		defer close(made)
+		// The lab may close the connection before it has answered.
+		if res, err := http.Post(b.url+other.path("/actions"), "application/json", strings.NewReader(`{"do":"reset"}`)); err == nil {
+			res.Body.Close()
+		}
 	}()
+	testwait.Until(t, "the start of the reset", func() bool {
+		begun, _ := filepath.Glob(filepath.Join(l.dir, "*", "round-2"))
+		return len(begun) > 0
+	})
 	silent, err := net.Dial("tcp", l.Addr()) // a browser connects in advance
 	if err != nil {
 		t.Fatal(err)

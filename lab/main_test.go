@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 		case asSweeper:
 			err = stage.Sweep(context.Background(), os.Args[2], os.Stdin)
 		case asLab:
-			err = serveForEver()
+			err = serveForEver(os.Args[2])
 		default:
 			os.Exit(m.Run())
 		}
@@ -60,8 +60,10 @@ func testConfig() Config {
 }
 
 // serveForEver is a process whose only end is a signal.
-func serveForEver() error {
-	l, err := Start(context.Background(), testConfig())
+func serveForEver(listen string) error {
+	cfg := testConfig()
+	cfg.Listen = listen
+	l, err := Start(context.Background(), cfg)
 	if err != nil {
 		return err
 	}
