@@ -64,6 +64,8 @@ func (p *visitor) writeJob(worker, value string) {
 	p.ok(p.tab.Press("a", chromedp.ModifierCtrl))
 	p.ok(p.tab.Type(value))
 	p.ok(p.tab.Press(kb.Tab))
+	// The link changes when the lab has recorded the value. Until then, a write could overtake it.
+	p.await(`new URLSearchParams(location.hash.slice(1)).get(` + quoted(strings.ToLower(worker)) + `) === ` + quoted(value))
 	p.await(`document.querySelector("` + field + `").value === ` + quoted(value))
 }
 
