@@ -43,8 +43,13 @@ func eightTabs(t *testing.T, v *venue) {
 	// Eight windows drawing sixty times a second at once are more than a small
 	// machine without a graphics card has to give, and than a person looks at.
 	tabs := []*visitor{v.visit(t, lab, "#ttl=10", browser.Look{Still: true})}
+	// A tab that tries to stream again may open its watch before it is told to poll.
+	refusedWatch := "status of 503 (Service Unavailable) " + lab + "/lab/v1/worlds/"
+	tabs[0].tab.Forgive(refusedWatch)
 	for range 7 {
-		tabs = append(tabs, tabs[0].beside(lab, "#ttl=10"))
+		p := tabs[0].beside(lab, "#ttl=10")
+		p.tab.Forgive(refusedWatch)
+		tabs = append(tabs, p)
 	}
 	t.Logf("%v: eight tabs are open", time.Since(begin))
 	streams := 0
