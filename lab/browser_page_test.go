@@ -29,7 +29,8 @@ func barDrains(t *testing.T, v *venue) {
 			const looks = [], from = performance.now(), bar = document.querySelector("hf-lease [data-view=`+view+`]");
 			const look = () => {
 				looks.push({Now: Number(bar.getAttribute("aria-valuenow")), Width: bar.firstElementChild.getBoundingClientRect().width / bar.getBoundingClientRect().width});
-				if (performance.now() - from < 5000) requestAnimationFrame(look); else done(looks);
+				// A busy machine draws few frames, and needs longer for enough of them.
+				if (performance.now() - from < (looks.length < 100 ? 40000 : 5000)) requestAnimationFrame(look); else done(looks);
 			};
 			look();
 		})`)
@@ -100,27 +101,28 @@ func pauseStepSpeed(t *testing.T, v *venue) {
 	p.walkTo("#speed")
 	p.ok(p.tab.Press(kb.ArrowDown))
 	p.await(`Number(document.querySelector("#speed").value) === 2 && location.hash.includes("speed=2")`)
-	playing := `document.querySelector("hf-guide").hasAttribute("data-playing")`
-	p.click("#play")
-	p.await(playing)
-	p.click("#play")
+	// Both presses are in one task, so that the player cannot move on between them.
+	eval[bool](p, `(b => (b.click(), b.click(), true))(document.querySelector("#play"))`)
+	p.await(`document.querySelector("hf-guide").hasAttribute("data-playing")`)
 	p.isShown("#play", "Resume")
-	before := p.attr("hf-worker[worker=A]", "data-token")
-	rows := len(p.rows())
-	// While the player stands still, only steps move the story on.
-	for range 6 {
-		if len(p.rows()) > rows {
-			break
-		}
-		p.await(`document.querySelector("#play-step").getAttribute("aria-disabled") !== "true"`)
-		p.click("#play-step")
-		p.await(`document.querySelector("hf-worker[worker=A]").dataset.token === "33"`)
+	// While the player is paused, only steps move the story on.
+	if got := p.attr("hf-worker[worker=A]", "data-token"); got != "" {
+		t.Errorf("before the first step A shows %q", got)
 	}
-	if got := p.attr("hf-worker[worker=A]", "data-token"); got != "33" {
-		t.Errorf("after single steps A shows %q (before: %q)", got, before)
+	p.click("#play-step")
+	p.shows("A", "33")
+	p.cued("A", "write")
+	if rows := p.rows(); len(rows) != 0 {
+		t.Errorf("one step also wrote %+v", rows)
 	}
+	// The playback ends soon after it resumes, so the page records the button's labels.
+	eval[bool](p, `(b => {
+		window.labels = [];
+		new MutationObserver(() => window.labels.push(b.textContent)).observe(b, {childList: true});
+		return true;
+	})(document.querySelector("#play"))`)
 	p.click("#play")
-	p.isShown("#play", "Pause")
+	p.await(`window.labels.includes("Pause playback")`)
 	p.proved(1)
 }
 
