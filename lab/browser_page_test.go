@@ -96,7 +96,7 @@ func playItForMe(t *testing.T, v *venue) {
 
 // pauseStepSpeed holds the player's own buttons.
 func pauseStepSpeed(t *testing.T, v *venue) {
-	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{})
+	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{})
 	p.click("#play-options summary")
 	p.walkTo("#speed")
 	p.ok(p.tab.Press(kb.ArrowDown))
@@ -130,7 +130,7 @@ func pauseStepSpeed(t *testing.T, v *venue) {
 // with how long the machine takes to open a page and its first world.
 func resetIsQuick(t *testing.T, v *venue) {
 	lab, began := startLab(t), time.Now()
-	p := v.visit(t, lab, "#ttl=2", browser.Look{})
+	p := v.visit(t, lab, "#ttl=10", browser.Look{})
 	opening := float64(time.Since(began).Milliseconds())
 	best := math.Inf(1)
 	for range 3 {
@@ -223,7 +223,7 @@ func awaitFile(t *testing.T, folder, pattern string) []byte {
 
 // logDownloads clicks the link to the event log, and reads what was saved.
 func logDownloads(t *testing.T, v *venue) {
-	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
+	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
 	p.do("A", "write")
 	p.awaitRows(1)

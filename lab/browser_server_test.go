@@ -110,7 +110,7 @@ func runLab(t *testing.T, binary, listen string) (*proc.Program, string) {
 func killedServer(t *testing.T, v *venue) {
 	binary := testbin.Holdfast(t)
 	lab, address := runLab(t, binary, port.For(t))
-	p := v.visit(t, address, "#ttl=2&a=kept", browser.Look{Still: true})
+	p := v.visit(t, address, "#ttl=10&a=kept", browser.Look{Still: true})
 	p.do("A", "acquire")
 	p.do("A", "write")
 	p.awaitRows(1)

@@ -189,7 +189,7 @@ func (p *visitor) noBlanks(when string) {
 
 // resetOnce presses reset as impatient people do.
 func resetOnce(t *testing.T, v *venue) {
-	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
+	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
 	p.shows("A", "33")
 	eval[bool](p, `(b => (b.click(), b.click(), b.click(), true))(document.querySelector("#reset"))`)
@@ -203,7 +203,7 @@ func resetOnce(t *testing.T, v *venue) {
 // ttlSetting has a visitor write another length of a lease with the keyboard,
 // and take their time over it while a worker renews its lease.
 func ttlSetting(t *testing.T, v *venue) {
-	p := v.visit(t, startLab(t), "#ttl=2", browser.Look{Still: true})
+	p := v.visit(t, startLab(t), "#ttl=10", browser.Look{Still: true})
 	p.do("A", "acquire")
 	p.shows("A", "33")
 	p.click("#settings summary")

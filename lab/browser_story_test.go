@@ -99,7 +99,7 @@ func fiveStepsByKeyboard(t *testing.T, v *venue) {
 // fiveSteps is the guided break, as a person lives it, with what they must
 // see at each step.
 func fiveSteps(t *testing.T, v *venue, by hand, look browser.Look) {
-	p := v.visit(t, startLab(t), "#ttl=2", look)
+	p := v.visit(t, startLab(t), "#ttl=5", look)
 	p.listen()
 	p.onStep(1)
 	p.happyPath(by)
@@ -198,7 +198,7 @@ func (p *visitor) pauseAndWatch(by hand) {
 	p.await(`document.querySelector("hf-worker[worker=A]").hasAttribute("data-stopped")`)
 	p.isShown("hf-worker[worker=A]", "paused")
 	p.hears("A is paused")
-	p.await(`Number(document.querySelector("hf-lease [data-view=server]").getAttribute("aria-valuenow")) < 1.9`)
+	p.await(`Number(document.querySelector("hf-lease [data-view=server]").getAttribute("aria-valuenow")) < 4.9`)
 	before := eval[string](p, frozenSigns)
 	p.await(`document.querySelector("hf-lease").hasAttribute("data-empty")`)
 	p.await(`(document.querySelector("hf-service").dataset.holder ?? "") === ""`)

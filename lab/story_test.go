@@ -14,11 +14,11 @@ import (
 // the pause; B's turn; the zombie's write without and with the comparison.
 func TestTheWholeStory(t *testing.T) {
 	t.Parallel()
-	p := open(t).newPage(`{"ttlMs":2000,"values":{"A":"<img src=x onerror=alert(1)>","B":"zwölf & 12 €"}}`)
+	p := open(t).newPage(`{"ttlMs":5000,"values":{"A":"<img src=x onerror=alert(1)>","B":"zwölf & 12 €"}}`)
 	p.hear()
 	first := p.events[0]
 	if first.Mark != 32 || first.LastToken != 32 || string(first.Lines) != "32" || len(first.Earlier) != 3 || !*first.Signals || *first.Compare ||
-		first.TTLMS != 2000 || first.Earlier[2].Line != 32 || first.Earlier[2].Token != 32 || first.Earlier[2].Worker != earlierName || first.Service == "" {
+		first.TTLMS != 5000 || first.Earlier[2].Line != 32 || first.Earlier[2].Token != 32 || first.Earlier[2].Worker != earlierName || first.Service == "" {
 		t.Errorf("the round begins with %+v", first)
 	}
 	for i, name := range cast {
@@ -36,7 +36,7 @@ func TestTheWholeStory(t *testing.T) {
 	if took > 10*time.Second {
 		t.Errorf("a reset took %v", took)
 	}
-	if e := p.events[0]; e.Kind != kindRound || e.Round != 2 || !*e.Compare || e.Values["A"] != "<img src=x onerror=alert(1)>" || e.TTLMS != 2000 || e.Mark != 32 {
+	if e := p.events[0]; e.Kind != kindRound || e.Round != 2 || !*e.Compare || e.Values["A"] != "<img src=x onerror=alert(1)>" || e.TTLMS != 5000 || e.Mark != 32 {
 		t.Errorf("after the reset: %+v", e)
 	}
 	p.disaster(true)
@@ -92,15 +92,15 @@ func (p *page) disaster(compare bool) {
 func (p *page) goodDay(compare bool) (last uint64) {
 	p.t.Helper()
 	a := p.holds(workerA)
-	if a.Token != 33 || a.Mark != 33 || a.LeftMS == nil || *a.LeftMS <= 0 || *a.LeftMS > 2000 || a.TookMS == nil {
+	if a.Token != 33 || a.Mark != 33 || a.LeftMS == nil || *a.LeftMS <= 0 || *a.LeftMS > 5000 || a.TookMS == nil {
 		p.t.Errorf("A acquired: %+v", a)
 	}
 	pulse := p.await(a.Seq, kindPulse, workerA)
-	if pulse.Token != 33 || *pulse.LeftMS <= 0 || *pulse.LeftMS > 2000 {
+	if pulse.Token != 33 || *pulse.LeftMS <= 0 || *pulse.LeftMS > 5000 {
 		p.t.Errorf("A's pulse: %+v", pulse)
 	}
 	heard := p.await(pulse.Seq, kindHeard, workerA)
-	if heard.Who != whoService || heard.Token != 33 || *heard.TTLLeftMS <= *pulse.LeftMS-500 || *heard.TTLLeftMS > 2000 {
+	if heard.Who != whoService || heard.Token != 33 || *heard.TTLLeftMS <= *pulse.LeftMS-500 || *heard.TTLLeftMS > 5000 {
 		p.t.Errorf("the service's view: %+v, after %+v", heard, pulse)
 	}
 	p.act(doWrite, workerA)
