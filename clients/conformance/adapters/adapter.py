@@ -10,6 +10,7 @@ import queue
 import signal
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -162,11 +163,17 @@ class SyncAdapter:
                 else:
                     threading.Thread(target=self.hold, args=[request]).start()
             elif command["op"] == "abandon":
-                self.abandoned = command["id"]
-                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+                self.abandon(command["id"])
             else:
                 self.inboxes[command["id"]].put(command)
         self.for_main.put(None)
+
+    def abandon(self, id: int) -> None:
+        self.abandoned = id
+        # A signal that arrives just before a thread blocks on a lock does not wake it.
+        while self.acquiring == id:
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR1)
+            time.sleep(0.005)
 
     def interrupt(self, *_: object) -> None:
         if self.acquiring is not None and self.acquiring == self.abandoned:
@@ -179,7 +186,7 @@ class SyncAdapter:
             try:
                 if on_main:
                     self.acquiring = request.id
-                    self.interrupt()  # the signal may have come already
+                    self.interrupt()  # it may be abandoned already
                 with request.lock(self.client) as held:
                     if on_main:
                         self.acquiring = None

@@ -83,16 +83,24 @@ def test_the_first_check_after_a_gil_stall_raises(name):
 def test_keyboard_interrupt_withdraws_the_wait(other, server, name):
     code = f"""
     import signal
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    def interrupt_once(*_):
+        signal.signal(signal.SIGINT, lambda *_: None)
+        raise KeyboardInterrupt
+    signal.signal(signal.SIGINT, interrupt_once)
     try:
         holdfast.Client(ttl=3600).acquire({name!r})
     except KeyboardInterrupt:
         input()
     """
+
+    def interrupt(program):
+        program.send_signal(signal.SIGINT)
+        return not server.lock(name).get("waiters")
+
     with other.lock(name), start_python(code) as program:
         server.await_waiters(name, 1)
-        program.send_signal(signal.SIGINT)
-        server.await_waiters(name, 0)
+        # A signal that arrives just before a thread blocks on a lock does not wake it.
+        until(lambda: interrupt(program))
         assert program.communicate("\n") == ("", "")
 
 
