@@ -217,6 +217,10 @@ func (p page) inspect(name string) {
 	}
 	for _, look := range looks {
 		check(p.t, p.SetLook(look))
+		// A resize takes effect later than the call, and a click before then misses its target.
+		p.await(fmt.Sprint("innerWidth === ", look.Width))
+		_, err := browser.Eval[bool](p.Tab, `new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done(true))))`)
+		check(p.t, err)
 		if found, err := p.Axe(); err != nil || len(found) > 0 {
 			p.t.Errorf("%s, %s: %.300q, %v", name, look.Theme, found[:min(len(found), 5)], err)
 		}
