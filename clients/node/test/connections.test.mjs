@@ -73,7 +73,8 @@ describe("failures", { concurrency: true }, () => {
   });
 
   test("when the service goes away, the holder loses its lock and the waiter fails", async (t) => {
-    const doomed = await Server.start();
+    // Another test's server must not take over the address.
+    const doomed = await Server.start("--listen", await unusedAddress());
     t.after(() => doomed.stop());
     const client = new Client({ servers: doomed.address, ttlMs: 6000 });
     const grant = await client.acquire("a");

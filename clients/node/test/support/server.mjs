@@ -16,7 +16,7 @@ function build() {
 export class Server {
   static async start(...flags) {
     const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory({ inMemory: true }), ...flags];
-    const { match, child, stop } = await start(binary, args, /serving on (127\.0\.0\.1:\d+),/);
+    const { match, child, stop } = await start(binary, args, /serving on (127\.0\.0\.\d:\d+),/);
     return Object.assign(new Server(), { address: match[1], child, stop });
   }
 
