@@ -31,8 +31,11 @@ func (p *visitor) inSight(css string) {
 		if (!e) return "it is not there";
 		const r = e.getBoundingClientRect(), lies = " lies from " + r.top + " to " + r.bottom + " of " + innerHeight + ", scrolled by " + scrollY;
 		if (r.width === 0 || r.top < 0 || r.bottom > innerHeight) return "outside the window:" + lies;
-		for (const [x, y] of [[.5, .5], [.5, .04], [.5, .96]]) {
-			const top = document.elementFromPoint(r.left + r.width * x, r.top + r.height * y);
+		for (const y of [.5, .04, .96]) {
+			// Otherwise, an element that ignores the pointer seems covered by what is under it.
+			e.style.pointerEvents = "auto";
+			const top = document.elementFromPoint(r.left + r.width / 2, r.top + r.height * y);
+			e.style.pointerEvents = "";
 			if (!top || !(e.contains(top) || top.contains(e))) return "covered by " + (top?.outerHTML ?? "nothing").slice(0, 80) + ":" + lies;
 		}
 		return "";
