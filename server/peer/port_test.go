@@ -275,8 +275,8 @@ func TestSilentLine(t *testing.T) {
 	if told == 0 {
 		t.Error("nobody was told that the member is not reached")
 	}
+	line.Reset() // first, so that no handshake completes on a connection that is then reset
 	line.Restore()
-	line.Reset()
 	a.reaches(2)
 	before := len(b.messages())
 	a.Send(message(1, 2, raftpb.MsgHeartbeat, 2))
@@ -308,8 +308,10 @@ func TestMemberComesBackAndIsUnfit(t *testing.T) {
 		c.Listener = l
 	})
 	a.reaches(2)
-	if v, ok := again.Supports(1); !ok || v != 1 {
-		t.Errorf("a's release applies %d, %v", v, ok)
+	// The receiver notes the version after it has answered the handshake.
+	testwait.Until(t, "the sender's version", func() bool { _, ok := again.Supports(1); return ok })
+	if v, _ := again.Supports(1); v != 1 {
+		t.Errorf("a's release applies %d", v)
 	}
 }
 
