@@ -133,6 +133,9 @@ func (s *stage) life(c client, lock string) error {
 		return err
 	}
 	s.pass(2 * s.interval())
+	for !s.Virtual && len(c.link.Calls(OpKeepalive)) == 0 && h.State() != holdfast.StateLost {
+		s.pass(10 * time.Millisecond) // after a pause of the process the release could come first
+	}
 	if h.State() == holdfast.StateLost {
 		return h.Cause()
 	}

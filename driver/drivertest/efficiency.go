@@ -137,14 +137,14 @@ func (s *stage) expiryCase() {
 	h := s.mustHold(a, s.TTL)
 	s.eventually(s.TTL, "a keepalive was answered", func() bool { return a.pulses.Load() > 0 })
 	a.link.Cut()
-	got := make(chan time.Time, 1)
+	got := make(chan struct{})
 	go func() {
 		if next, err := b.Acquire(s.ctx, s.lock); err == nil {
-			got <- time.Now()
+			close(got)
 			_ = next.Release(s.ctx)
 		}
 	}()
-	s.within(s.TTL, "loss", h.Context().Done())
+	s.lostFirst(h, got)
 	lost := time.Now()
 	if off := (lost.Sub(s.start) - a.last() - s.TTL + s.margin()).Abs(); off > s.Slack+10*time.Millisecond {
 		s.Errorf("lost %v off the end of the lease", off)
@@ -152,14 +152,7 @@ func (s *stage) expiryCase() {
 	if h.State() != holdfast.StateLost || h.Cause() == nil {
 		s.Errorf("state is %v, cause %v", h.State(), h.Cause())
 	}
-	select {
-	case at := <-got:
-		if at.Before(lost) {
-			s.Errorf("granted %v before the loss", lost.Sub(at))
-		}
-	case <-time.After(2*s.TTL + s.Slack):
-		s.Fatal("the lock of a dead holder was not granted within 2 TTLs")
-	}
+	s.within(2*s.TTL, "the lock of a dead holder is granted", got)
 }
 
 // stoppedCase: a client that was stopped, and goes on, neither gets its hold back

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -180,6 +181,7 @@ func (s *stage) busyCase() {
 // while one client after the other is cut off.
 func (s *stage) exclusionCase() {
 	var ledger Ledger
+	var cutOff atomic.Pointer[holdfast.Grant] // of the first actor, until the next section begins
 	var all sync.WaitGroup
 	actors := make([]*actor, 5)
 	for i := range actors {
@@ -196,9 +198,14 @@ func (s *stage) exclusionCase() {
 			for n := 0; n < rounds; n++ {
 				cut := i == 0 && n%cuts == 1
 				err := a.Run(s.ctx, s.lock, func(ctx context.Context, g *holdfast.Grant) error {
+					// After a pause of the process, a lost holder may not have woken up yet.
+					if old := cutOff.Swap(nil); old != nil && !s.Virtual && old.State() == holdfast.StateLost {
+						ledger.Leave(actors[0].label)
+					}
 					ledger.Enter(a.label, g.Token())
 					defer ledger.Leave(a.label)
 					if cut {
+						cutOff.Store(g)
 						a.link.Cut()
 						<-ctx.Done()
 						return nil

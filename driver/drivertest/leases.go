@@ -58,12 +58,8 @@ func (s *stage) c19() {
 	g := s.mustAcquire(a, s.lock)
 	p := s.queue(b, s.lock)
 	a.link.On(func(c Call) Fault { return Fault{DropReply: c.Op == OpKeepalive} })
-	s.within(s.TTL, "loss", g.Context().Done())
-	lost := time.Now()
+	s.lostFirst(g, p.done)
 	s.granted(p, s.TTL/3)
-	if p.at.Before(lost) {
-		s.Errorf("granted %v before the loss", lost.Sub(p.at))
-	}
 	if c := g.Cause(); c == nil || c.Cause != holdfast.CauseUnreachable {
 		s.Errorf("cause is %v, want unreachable", c)
 	}
@@ -116,7 +112,7 @@ func (s *stage) c22() {
 	a.link.Cut()
 	s.pass(s.interval() / 4)
 	want := a.last() + s.TTL - s.margin()
-	<-g.Context().Done()
+	s.lostFirst(g, p.done)
 	got := time.Since(s.start)
 	if off := (got - want).Abs(); off > s.Slack+10*time.Millisecond {
 		s.Errorf("lost at %v, want %v", got, want)
@@ -126,9 +122,6 @@ func (s *stage) c22() {
 		s.Errorf("cause is %v, want unreachable", context.Cause(g.Context()))
 	}
 	s.granted(p, 2*s.TTL)
-	if at := p.at.Sub(s.start); at < got {
-		s.Errorf("granted at %v, before the loss at %v", at, got)
-	}
 }
 
 // c23: no class of error ends the renewals.
@@ -146,9 +139,8 @@ func (s *stage) c23() {
 		a := s.lasting(name)
 		g := s.mustAcquire(a, s.lock+"."+name)
 		all.Go(func() {
-			bad := time.Now().Add(s.TTL * 6 / 10)
 			a.link.On(func(c Call) Fault {
-				if c.Op == OpKeepalive && time.Now().Before(bad) {
+				if c.Op == OpKeepalive {
 					return Fault{Refuse: class}
 				}
 				return Fault{}
@@ -157,7 +149,12 @@ func (s *stage) c23() {
 			if got := g.State(); got != holdfast.StateJeopardy {
 				s.Errorf("%s: state is %v while keepalives fail, want jeopardy", name, got)
 			}
-			s.pass(s.TTL)
+			s.pass(s.TTL / 10)
+			for !s.Virtual && a.Stats().KeepaliveFailures < 3 && g.State() != holdfast.StateLost {
+				s.pass(10 * time.Millisecond)
+			}
+			a.link.On(nil)
+			s.pass(s.TTL * 9 / 10)
 			if got := s.stateOf(g); got != holdfast.StateHeld {
 				s.Errorf("%s: state is %v after the failures, want held", name, got)
 			}
