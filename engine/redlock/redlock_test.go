@@ -158,6 +158,8 @@ func TestCasebookC67_OneServerDown(t *testing.T) {
 			w[0] = line.Addr()
 			a, b := open(t, w, long), open(t, w, long)
 			grant := majoritytest.Acquire(t, a)
+			// Acquire returns when three servers have the key, and one of those is about to fail.
+			testwait.Until(t, "all servers have the lock", func() bool { return len(keepers(servers)) == 5 })
 			if hangs {
 				line.Cut()
 			} else {
@@ -333,6 +335,10 @@ func TestServersThatAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Open does not wait long for a minority. With one silent server it needs both others.
+	silent := drivertest.NewProxy(t, w[1])
+	silent.Cut()
+	w[1] = silent.Addr()
 	twice := majoritytest.World{w[0], w[1], "localhost:" + port}
 	if _, err := locker(t, twice, long).TryAcquire(t.Context(), "invoices"); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "are the same redis") {
 		t.Errorf("one server by two names: %v, want ErrInvalid", err)
