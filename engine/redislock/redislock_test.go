@@ -235,9 +235,13 @@ func TestCasebookC26_LateRequestTakesNothing(t *testing.T) {
 	client, line, ran := firstLine(t)
 	s := open(t, client, long)
 	line.Stall(drivertest.ToServer)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	if _, err := s.Acquire(ctx, first); driver.OutcomeOf(err) != driver.Unknown {
+	before, got := line.Requests(), make(chan error, 1)
+	go func() { _, err := s.Acquire(ctx, first); got <- err }()
+	testwait.Until(t, "the request is on its way", func() bool { return line.Requests() > before })
+	cancel()
+	if err := <-got; driver.OutcomeOf(err) != driver.Unknown {
 		t.Fatalf("acquire without an answer: %v, want outcome unknown", err)
 	}
 	if err := s.Cancel(t.Context(), first.ID); err != nil {
