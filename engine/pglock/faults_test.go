@@ -377,11 +377,17 @@ func TestGrantWaitsForTheStandby(t *testing.T) {
 	if _, err := f.db.Exec(`SELECT pg_reload_conf()`); err != nil {
 		t.Fatal(err)
 	}
-	testwait.Until(t, "the server waits for a standby", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		defer cancel()
-		_, err := f.db.ExecContext(ctx, `SELECT pg_logical_emit_message(true, 'test', '')`) // writes to the log, and nothing else
-		return err != nil
+	testwait.Until(t, "the server waits for a standby", func() (waits bool) {
+		done := make(chan error, 1)
+		go func() {
+			_, err := f.db.ExecContext(t.Context(), `SELECT pg_logical_emit_message(true, 'test', '')`) // writes to the log, and nothing else
+			done <- err
+		}()
+		testwait.Until(t, "the commit ends or waits", func() bool {
+			err := f.db.QueryRow(`SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'`).Scan(&waits)
+			return err == nil && (waits || len(done) > 0)
+		})
+		return waits
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), holdfast.DefaultTTL-time.Second)
 	defer cancel()
