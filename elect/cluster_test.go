@@ -150,6 +150,12 @@ func (a *arena) enter(name string) {
 	a.inside = name
 }
 
+// awaitOffice waits until r knows that it is primary. The observer may know first.
+func (a *arena) awaitOffice(r *rival) {
+	a.Helper()
+	testwait.Until(a, "the candidate to take office", func() bool { return r.Standing().State == elect.InOffice })
+}
+
 // all waits until everybody stands.
 func (a *arena) all(rivals map[string]*rival) {
 	a.Helper()
@@ -212,6 +218,7 @@ func TestCasebookC32_RealService(t *testing.T) {
 		}
 	}, nothing, true)
 	change("step down", func(r *rival) {
+		a.awaitOffice(r)
 		if err := r.StepDown(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -276,8 +283,9 @@ func TestPreferredOnRealService(t *testing.T) {
 	a := newArena(t, ttl)
 	rivals := map[string]*rival{"a": a.rival("a", false), "b": a.rival("b", false)}
 	first := a.primary("")
+	a.awaitOffice(rivals[first.Label])
 	rivals["p"] = a.rival("p", true)
-	testwait.Until(a, "the preferred one in office", func() bool { return rivals["p"].Standing().State == elect.InOffice })
+	a.awaitOffice(rivals["p"])
 	a.all(rivals)
 	for name, r := range rivals {
 		want := uint64(0)
