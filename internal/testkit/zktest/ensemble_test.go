@@ -5,6 +5,7 @@ package zktest_test
 import (
 	"testing"
 
+	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/zktest"
 )
 
@@ -27,6 +28,8 @@ func TestEnsemble(t *testing.T) {
 	if got := first.Ask("srvr"); got != "" {
 		t.Errorf("a dead server says %q", got)
 	}
+	// A server that returns before the election has ended can win it.
+	testwait.Until(t, "another leader", func() bool { return e.Leader() != nil })
 	if err := e.Run(); err != nil {
 		t.Fatal(err)
 	}
