@@ -14,13 +14,14 @@ import (
 	"holdfast/fence/fencetest"
 )
 
-// modelBound is how long the model waits for its door.
+// modelBound is how long the model waits for its door by default.
 const modelBound = 300 * time.Millisecond
 
 // model is a resource in memory with a gate that is right, unless fault names
 // a way in which it is wrong.
 type model struct {
 	fault string
+	bound time.Duration
 	door  chan struct{}
 
 	mu      sync.Mutex
@@ -40,7 +41,7 @@ type markKey struct {
 }
 
 func newModel(fault string) *model {
-	return &model{fault: fault, door: make(chan struct{}, 1), locks: map[string]*marks{}}
+	return &model{fault: fault, bound: modelBound, door: make(chan struct{}, 1), locks: map[string]*marks{}}
 }
 
 func (m *model) is(fault string) bool { return m.fault == fault }
@@ -88,7 +89,7 @@ func (g *modelGate) enter(ctx context.Context, t fence.Token) error {
 	}
 	var late <-chan time.Time
 	if !g.is("waits for ever") {
-		timer := time.NewTimer(modelBound)
+		timer := time.NewTimer(g.bound)
 		defer timer.Stop()
 		late = timer.C
 	}

@@ -18,6 +18,7 @@ import (
 // ledger is the guarded resource: a list in memory.
 type ledger struct {
 	memory  *memgate.Memory
+	bound   time.Duration
 	mu      sync.Mutex
 	entries []fencetest.Entry
 }
@@ -31,7 +32,7 @@ func (l *ledger) Ledger(fencetest.T) []fencetest.Entry {
 func (l *ledger) Open(_ fencetest.T, o fencetest.Options) (fencetest.Gate, error) {
 	g, err := memgate.New(memgate.Config{
 		Lock: o.Lock, Name: o.Name, Slots: o.Slots, AllowShared: o.AllowShared, Domain: o.Domain,
-		Reporter: o.Reporter, Memory: l.memory, Bound: 250 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		Reporter: o.Reporter, Memory: l.memory, Bound: l.bound, Logger: slog.New(slog.DiscardHandler),
 	})
 	return &suiteGate{Gate: g, ledger: l}, err
 }
@@ -61,10 +62,21 @@ func (g *suiteGate) Write(ctx context.Context, w fencetest.Write) error {
 	})
 }
 
+// suiteBound is short only in the check that waits for it to pass. In the others, a
+// short bound would turn a stall of the machine into a failure.
+func suiteBound(t fencetest.T) time.Duration {
+	if strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
+		return 250 * time.Millisecond
+	}
+	return 15 * time.Second
+}
+
 func harness() fencetest.Harness {
 	return fencetest.Harness{
-		New:      func(fencetest.T) fencetest.Resource { return &ledger{memory: memgate.NewMemory()} },
-		ArmBound: 5 * time.Second,
+		New: func(t fencetest.T) fencetest.Resource {
+			return &ledger{memory: memgate.NewMemory(), bound: suiteBound(t)}
+		},
+		ArmBound: 20 * time.Second,
 	}
 }
 

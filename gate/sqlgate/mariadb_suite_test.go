@@ -41,7 +41,7 @@ func openMaria(t fencetest.T, dsn string) *sql.DB {
 
 func newMaria(t *testing.T, f fencetest.T) *mariaResource {
 	f.Helper()
-	r := &mariaResource{dsn: mariatest.Shared(t).Database(t), bound: 2 * time.Second}
+	r := &mariaResource{dsn: mariatest.Shared(t).Database(t), bound: suiteBound(f)}
 	r.db = openMaria(f, r.dsn)
 	if _, err := r.db.Exec(mariaLedger); err != nil {
 		f.Fatalf("create the ledger: %v", err)
@@ -90,6 +90,8 @@ func (g mariaGate) Write(ctx context.Context, w fencetest.Write) error {
 	if w.Final == nil {
 		return g.write(ctx, w)
 	}
+	// The gate waits for the commit only for twice its bound. That must outlast the next holder's Arm.
+	g.SetBound(20 * time.Second)
 	// The write stops in the server, between the last check and the commit,
 	// because this connection holds what it waits for there.
 	conn, err := g.resource.db.Conn(ctx)

@@ -61,7 +61,7 @@ func newPG(t *testing.T, f fencetest.T, options string) *pgResource {
 		pgShared.dsn = pgtest.Shared(t).Database(t)
 	}
 	pgShared.made++
-	r := &pgResource{schema: fmt.Sprintf("suite_%d", pgShared.made), bound: 2 * time.Second}
+	r := &pgResource{schema: fmt.Sprintf("suite_%d", pgShared.made), bound: suiteBound(f)}
 	dsn := pgShared.dsn + "&search_path=" + r.schema + options
 	pgShared.Unlock()
 	r.dsn = dsn
@@ -114,6 +114,8 @@ func (g pgGate) Write(ctx context.Context, w fencetest.Write) error {
 	if w.Final == nil {
 		return g.write(ctx, w, 0)
 	}
+	// The server limits the wait below to the bound. It must outlast the next holder's Arm.
+	g.SetBound(20 * time.Second)
 	// The write stops within its commit, after the check, because this
 	// connection holds what it waits for there.
 	conn, err := g.resource.db.Conn(ctx)

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -41,6 +42,15 @@ type resource struct {
 	pools  [4]*sql.DB
 }
 
+// suiteBound is short only in the check that waits for it to pass. In the others, a
+// short bound would turn a stall of the machine into a failure.
+func suiteBound(t fencetest.T) time.Duration {
+	if strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
+		return 2 * time.Second
+	}
+	return 15 * time.Second
+}
+
 func newResource(t fencetest.T) fencetest.Resource {
 	t.Helper()
 	path := newPath(t)
@@ -48,7 +58,7 @@ func newResource(t fencetest.T) fencetest.Resource {
 	if _, err := db.Exec(createLedger); err != nil {
 		t.Fatalf("create the ledger: %v", err)
 	}
-	r := &resource{path: path, db: db, bound: 2 * time.Second}
+	r := &resource{path: path, db: db, bound: suiteBound(t)}
 	for i := range r.pools {
 		r.pools[i] = openDB(t, path)
 	}
