@@ -36,12 +36,7 @@ func TestPostgresStoppedReaderIsEnded(t *testing.T) {
 		if _, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'late'`); err != nil {
 			return err
 		}
-		rows, err := tx.QueryContext(ctx, `SELECT repeat('x', 10000) FROM generate_series(1, 100000)`)
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		resume := p.stallReplies(t)
+		resume := p.stallRows(t, tx)
 		defer resume()
 		if err := s.gate.Arm(ctx, token(34)); err != nil {
 			return fmt.Errorf("arming: %w", err)
@@ -74,12 +69,7 @@ func TestGuardedTableStoppedReaderIsEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rows, err := tx.Query(`SELECT repeat('x', 10000) FROM generate_series(1, 100000)`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer rows.Close()
-	resume := p.stallReplies(t)
+	resume := p.stallRows(t, tx)
 	defer resume()
 	err = s.gate.Do(t.Context(), token(34), nil, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `UPDATE ledger SET value = 'by 34'`)

@@ -3,6 +3,7 @@
 package sqlgate_test
 
 import (
+	"database/sql"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -44,14 +45,21 @@ func (p *proxy) dropReplies(t *testing.T) {
 	})
 }
 
-// stallReplies stops reading from the server. The test fails if that holds nothing back.
-func (p *proxy) stallReplies(t *testing.T) (resume func()) {
-	p.Stall(faultproxy.ToClient)
+// stallRows runs a query with a huge result, and returns when the proxy has stopped
+// reading it from the server.
+func (p *proxy) stallRows(t *testing.T, tx *sql.Tx) (resume func()) {
+	t.Helper()
+	// The limit is set first and is small: once the client's socket is full, the proxy
+	// blocks in a write and never meets a stall.
+	p.Limit(faultproxy.ToClient, 128<<10)
+	rows, err := tx.Query(`SELECT repeat('x', 10000) FROM generate_series(1, 100000)`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	testwait.Until(t, "a stalled reply", func() bool { return p.Faults().Stalled > 0 })
 	return func() {
-		defer p.Restore()
-		if p.Faults().Stalled == 0 {
-			t.Error("no reply was stalled")
-		}
+		p.Restore()
+		rows.Close()
 	}
 }
 
