@@ -289,13 +289,13 @@ func TestDoIsBounded(t *testing.T) {
 	if err := s.gate.Arm(t.Context(), token(5)); err != nil {
 		t.Fatal(err)
 	}
-	s.gate.SetBound(100 * time.Millisecond)
 	err := s.gate.Do(t.Context(), token(5), func(context.Context, *snap) (stmts, error) {
+		s.gate.SetBound(time.Second) // for the final step only
 		return stmts{insert(token(5), "a"), sqlgate.Exec(`INSERT INTO ledger (token, value)
 			WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000000000) SELECT 'x', i FROM n WHERE i < 0`)}, nil
 	})
-	if err == nil || !strings.Contains(err.Error(), "100ms") {
-		t.Fatalf("Do got %v; want it stopped after 100ms", err)
+	if err == nil || !strings.Contains(err.Error(), "within 1s") {
+		t.Fatalf("Do got %v; want it stopped after 1s", err)
 	}
 	s.wantValues()
 	s.gate.SetBound(20 * time.Second)

@@ -178,7 +178,8 @@ func plainPair(table, first string, install func(t *testing.T, db *sql.DB, schem
 	}
 	h.Bare = func(t *testing.T, where string) (func(context.Context, fence.Token, string) error, error) {
 		db := openPG(t, where)
-		if _, err := db.ExecContext(t.Context(), `ALTER TABLE `+table+` DISABLE TRIGGER holdfast_guard`); err != nil {
+		// The writers do this at the same time, and one may wait for the other.
+		if _, err := db.ExecContext(t.Context(), `SET LOCAL lock_timeout = 0; ALTER TABLE `+table+` DISABLE TRIGGER holdfast_guard`); err != nil {
 			return nil, err
 		}
 		write, err := bare(t, where)

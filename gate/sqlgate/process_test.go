@@ -91,9 +91,9 @@ func child(path, do, text string) error {
 	}
 }
 
-func start(t *testing.T, path, do string, token fence.Token) *testchild.Process {
+func start(t *testing.T, path, do string, token fence.Token, env ...string) *testchild.Process {
 	t.Helper()
-	return testchild.Start(t, childEnv+"="+path, childDo+"="+do, childToken+"="+token.String())
+	return testchild.Start(t, append(env, childEnv+"="+path, childDo+"="+do, childToken+"="+token.String())...)
 }
 
 // shop is the parent's side: a database and a gate of its own.
@@ -182,6 +182,7 @@ func TestCasebookC01_WithoutTheGateItLands(t *testing.T) {
 func TestStoppedInTheFinalStep(t *testing.T) {
 	for _, where := range []string{sqlgate.PointLocked, sqlgate.PointUncommitted} {
 		t.Run(where, func(t *testing.T) {
+			t.Parallel()
 			s := newShop(t)
 			if err := s.gate.Arm(t.Context(), token(33)); err != nil { // else it stops while it arms
 				t.Fatal(err)
@@ -189,7 +190,7 @@ func TestStoppedInTheFinalStep(t *testing.T) {
 			a := start(t, s.path, where, token(33))
 			a.Line("armed")
 			a.WaitPaused()
-			s.gate.SetBound(200 * time.Millisecond)
+			s.gate.SetBound(time.Second) // it also limits the reads before and after the wait
 			err := s.gate.Arm(t.Context(), token(34))
 			var undrained *fence.UndrainedError
 			if !errors.As(err, &undrained) || !strings.Contains(undrained.By, "token 33") {

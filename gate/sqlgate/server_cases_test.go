@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -169,12 +170,10 @@ func commitReplyIsLost(t *testing.T, newShop func(*testing.T) serverShop) {
 		if err := g.Arm(t.Context(), token(33)); err != nil {
 			t.Fatal(err)
 		}
-		if !back {
-			g.SetBound(2 * time.Second)
-		}
 		g.SetReached(func(_ context.Context, point string) {
 			if point == s.beforeCommit {
 				if !back {
+					g.SetBound(2 * time.Second) // only now, since it also limits the transaction's idle time
 					p.Refuse()
 				}
 				p.dropReplies(t)
@@ -204,14 +203,16 @@ func stoppedProcess(t *testing.T, newShop func(*testing.T) serverShop, points ..
 				if err := s.write(33, "by 33"); err != nil {
 					t.Fatal(err)
 				}
-				a := start(t, s.dsn, where, token(33))
+				bound := "2s"
+				if kill { // the server does not end this child's transaction, so Arm cannot have waited for that
+					bound = "10m"
+				}
+				a := start(t, s.dsn, where, token(33), childBound+"="+bound)
 				a.Line("armed")
 				a.WaitPaused()
-				s.gate.SetBound(time.Second) // the child's transaction may be silent for as long
 				if err := s.gate.Arm(t.Context(), token(34)); err != nil {
 					t.Fatalf("Arm while the older holder is stopped: %v", err)
 				}
-				s.gate.SetBound(20 * time.Second)
 				if kill {
 					a.Kill()
 				}
@@ -234,6 +235,9 @@ func stoppedProcess(t *testing.T, newShop func(*testing.T) serverShop, points ..
 	}
 }
 
+// childBound is the variable that holds the bound of childOnServer's write.
+const childBound = "SQLGATE_TEST_BOUND"
+
 // childOnServer is child on PostgreSQL or MariaDB: it changes a row, so that it
 // holds a lock on it, stops where do says, and adds a line.
 func childOnServer(dsn, do, text string) error {
@@ -246,7 +250,10 @@ func childOnServer(dsn, do, text string) error {
 	if err != nil {
 		return err
 	}
-	g.SetBound(2 * time.Second)
+	bound, err := time.ParseDuration(os.Getenv(childBound))
+	if err != nil {
+		return err
+	}
 	g.SetReached(func(_ context.Context, point string) {
 		if point == do {
 			testchild.PauseSelf()
@@ -256,6 +263,7 @@ func childOnServer(dsn, do, text string) error {
 		return err
 	}
 	fmt.Println("armed")
+	g.SetBound(bound)
 	return g.Do(ctx, token, nil, func(ctx context.Context, tx anyTx) error {
 		if do == "before" {
 			testchild.PauseSelf()
