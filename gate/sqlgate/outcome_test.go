@@ -187,7 +187,9 @@ func TestPgxPoolerErrorIsNoRollback(t *testing.T) {
 	s.exec(`ALTER SYSTEM SET synchronous_standby_names = 'missing'`)
 	s.exec(`SELECT pg_reload_conf()`)
 	s.await(`SELECT current_setting('synchronous_standby_names') <> ''`)
-	s.exec(`CHECKPOINT`) // the checkpointer publishes the setting
+	// The checkpointer publishes the setting. The postmaster signals it after the
+	// backends, but before it accepts another connection.
+	shopAt(t, s.dsn).exec(`CHECKPOINT`)
 	g.SetBound(3 * time.Second)
 	done := make(chan error, 1)
 	go func() { done <- write() }()
