@@ -68,6 +68,17 @@ func execute(t *testing.T, dsn string, texts ...string) {
 const endSession = `SELECT pg_terminate_backend(pid, 60000) FROM pg_locks
 WHERE locktype = 'advisory' AND granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`
 
+// awaitUnlocked waits until the server has ended the session of closed marks. Close only
+// closes the connection.
+func awaitUnlocked(t *testing.T, dsn string) {
+	t.Helper()
+	db := openDB(t, dsn)
+	testwait.Until(t, "the server to release the lock", func() (free bool) {
+		return db.QueryRow(`SELECT count(*) = 0 FROM pg_locks
+WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&free) == nil && free
+	})
+}
+
 // telling is a logger that closes a channel with its first line.
 func telling(told chan struct{}) *slog.Logger {
 	return slog.New(slog.NewTextHandler(teller(sync.OnceFunc(func() { close(told) })), nil))
@@ -125,6 +136,7 @@ func TestPostgresMarksAreClosed(t *testing.T) {
 		if err := m.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		awaitUnlocked(t, dsn)
 	}
 	m := mustPostgres(t, dsn)
 	ctx, cancel := mustEnter(t, newDoor(t, door.Config{Marks: m, MaxRequest: time.Hour}), 7).Context(t.Context())
@@ -133,6 +145,7 @@ func TestPostgresMarksAreClosed(t *testing.T) {
 		t.Fatalf("Close with a request inside got %v", err)
 	}
 	<-ctx.Done()
+	awaitUnlocked(t, dsn)
 	d := newDoor(t, door.Config{Marks: mustPostgres(t, dsn), MaxRequest: time.Hour})
 	mustEnter(t, d, 7).Leave()
 	if err := d.Arm(t.Context(), token(8)); !errors.Is(err, fence.ErrUndrained) {
