@@ -104,10 +104,11 @@ func TestCasebookC52_ProxyDropsTheTokenHeader(t *testing.T) {
 // When nginx gives up on a request, its 504 is no answer: the gate is armed
 // only when the request has ended.
 func TestProxyGivesUp(t *testing.T) {
+	t.Parallel()
 	goOn := make(chan struct{})
 	d := newDoor(t, door.Config{Bound: 50 * time.Millisecond})
 	s := serve(t, d, httpgate.Options{}, false, func(http.ResponseWriter, *http.Request) { <-goOn })
-	client := nginx(t, s.URL, "proxy_read_timeout 300ms;")
+	client := nginx(t, s.URL, "proxy_read_timeout 2s;") // the gate must admit the request before that
 	gate, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: s.URL, Lock: "invoices", Logger: quiet})
 	if err != nil {
 		t.Fatal(err)

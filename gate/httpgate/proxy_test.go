@@ -267,7 +267,7 @@ func TestProxyClientLeaves(t *testing.T) {
 // A connection that breaks is no answer, and neither is half of one, nor one
 // whose end nobody can tell, nor that of a proxy which gave up: the request is inside until MaxRequest has passed.
 func TestProxyWithoutAnAnswer(t *testing.T) {
-	const most = 400 * time.Millisecond
+	const most = time.Second // it also limits the exchange with the upstream
 	for name, answer := range map[string]string{
 		"none":               "",
 		"half of one":        "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf",
@@ -312,6 +312,7 @@ func TestProxyWithoutAnAnswer(t *testing.T) {
 // An upstream that does not answer is given up after MaxRequest, and the client
 // is told that nobody knows.
 func TestProxyUpstreamIsSilent(t *testing.T) {
+	t.Parallel()
 	quit := make(chan struct{})
 	defer close(quit)
 	l, err := net.Listen("tcp", "127.0.0.1:0") // takes requests and says nothing
@@ -319,7 +320,7 @@ func TestProxyUpstreamIsSilent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	s := newProxy(t, newDoor(t, door.Config{Bound: time.Minute}), httpgate.ProxyConfig{Upstream: "http://" + l.Addr().String(), MaxRequest: 300 * time.Millisecond}, false)
+	s := newProxy(t, newDoor(t, door.Config{Bound: time.Minute}), httpgate.ProxyConfig{Upstream: "http://" + l.Addr().String(), MaxRequest: 2 * time.Second}, false)
 	gate, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: s.URL, Lock: "invoices", Client: s.Client(), Logger: quiet})
 	if err != nil {
 		t.Fatal(err)

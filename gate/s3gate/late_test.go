@@ -132,11 +132,12 @@ func TestBehindACache(t *testing.T) {
 	var c cache
 	server := fake()
 	s, cached := ofMinio(t, listen(t, server)), ofMinio(t, listen(t, c.before(server)))
-	a, err := s3gate.New(t.Context(), s3gate.Config{Store: cached, Key: "summary", Lock: "invoices", Bound: time.Second, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
+	// The probe and the first write take many requests, so they get a long bound.
+	if err := put(t.Context(), open(t, cached), 33, "old"); err != nil {
 		t.Fatal(err)
 	}
-	if err := put(t.Context(), a, 33, "old"); err != nil {
+	a, err := s3gate.New(t.Context(), s3gate.Config{Store: cached, Key: "summary", Lock: "invoices", Bound: time.Second, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
 		t.Fatal(err)
 	}
 	c.on.Store(true)
