@@ -72,12 +72,16 @@ type reply struct {
 }
 
 func send(ctx context.Context, method, url, body string, keys ...string) (reply, error) {
+	return sendWith(ctx, http.DefaultClient, method, url, body, keys...)
+}
+
+func sendWith(ctx context.Context, client *http.Client, method, url, body string, keys ...string) (reply, error) {
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return reply{}, err
 	}
 	r.Header[idempotency.Header] = keys
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := client.Do(r)
 	if err != nil {
 		return reply{}, err
 	}
@@ -167,7 +171,8 @@ func TestManyBeginAtOnce(t *testing.T) {
 			s := httptest.NewServer(idempotency.Once(keys, idempotency.Options{Logger: quiet})(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 			defer s.Close()
 			for n := 0; n < 10 && errs[i] == nil && answers[i].status <= http.StatusOK; n++ {
-				answers[i], errs[i] = send(t.Context(), http.MethodPost, s.URL, "", fmt.Sprint(i, n))
+				// Not the default client: closing any test server closes that client's connections.
+				answers[i], errs[i] = sendWith(t.Context(), s.Client(), http.MethodPost, s.URL, "", fmt.Sprint(i, n))
 			}
 		})
 	}
