@@ -103,7 +103,8 @@ func price(t *testing.T, db *sql.DB) (cents int) {
 
 func TestOneHostMigrates(t *testing.T) {
 	s := newService(t)
-	file := "file:" + filepath.Join(t.TempDir(), "shop.db")
+	// goose reads the version table before it takes the lock, perhaps while another host commits.
+	file := "file:" + filepath.Join(t.TempDir(), "shop.db") + "?_pragma=busy_timeout(20000)"
 	const hosts = 4
 	made, failed := make(chan int, hosts), make(chan error, hosts)
 	for range hosts {
