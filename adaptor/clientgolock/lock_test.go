@@ -68,7 +68,9 @@ func (e *election) stand(ctx context.Context, c *cluster.Client, id string, rele
 	}
 	le, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: lock, ReleaseOnCancel: release,
-		LeaseDuration: 4 * time.Second, RenewDeadline: 2 * time.Second, RetryPeriod: 200 * time.Millisecond,
+		// A leader that is cut off ends 1.8 s before its lease does. It would end too
+		// late if giving the record back took a second RenewDeadline.
+		LeaseDuration: 6 * time.Second, RenewDeadline: 3 * time.Second, RetryPeriod: 200 * time.Millisecond,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(ctx context.Context) {
 				e.say(id + " leads")
@@ -118,11 +120,13 @@ func TestLeaderDies(t *testing.T) {
 	if id := <-e.leads; id != "b" {
 		t.Fatal(id)
 	}
-	if took := time.Since(died); took < 3*time.Second {
-		t.Errorf("b led after %v, while a's lease of 4s was good", took)
+	if took := time.Since(died); took < 5*time.Second {
+		t.Errorf("b led after %v, while a's lease of 6s was good", took)
 	}
-	e.stand(ctx, dial(t, addr), "c", true)
 	leaves() // and gives the record back
+	// client-go reports the end only after that, so a waiting candidate could lead first.
+	e.ended.Wait()
+	e.stand(ctx, dial(t, addr), "c", true)
 	if id := <-e.leads; id != "c" {
 		t.Fatal(id)
 	}
