@@ -177,7 +177,7 @@ func (s *stage) deadHolderCase(c Claims) {
 			}
 			took <- time.Since(s.start) - holder.last()
 			if err == nil {
-				err = h.Release(s.ctx)
+				err = s.release(s.ctx, h)
 			}
 			if err != nil {
 				s.Error(err)
@@ -207,7 +207,7 @@ func (s *stage) waiterCase(c Claims) {
 	go func() {
 		h, err := waiter.Acquire(s.ctx, s.lock, holdfast.Queued(queued))
 		if err == nil {
-			err = h.Release(s.ctx)
+			err = s.release(s.ctx, h)
 		}
 		got <- err
 	}()
@@ -221,7 +221,7 @@ func (s *stage) waiterCase(c Claims) {
 	if looks > most {
 		s.Errorf("a waiter looks %.1f times in a TTL, and %d are claimed", looks, c.Looks)
 	}
-	if err := h.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, h); err != nil {
 		s.Error(err)
 	}
 	select {
@@ -259,13 +259,13 @@ func (s *stage) queueCase() {
 				return
 			}
 			order <- i
-			if err := h.Release(s.ctx); err != nil {
+			if err := s.release(s.ctx, h); err != nil {
 				s.Error(err)
 			}
 		}()
 		s.within(2*s.TTL, "the waiter waits", queued)
 	}
-	if err := h.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, h); err != nil {
 		s.Error(err)
 	}
 	for want := range waiters {

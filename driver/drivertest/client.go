@@ -78,6 +78,16 @@ func (s *stage) giveBack(h held) {
 	s.confirmed(h.Release(s.ctx), h)
 }
 
+// release returns the result of a release. In real time it waits for a confirmation
+// that is late.
+func (s *stage) release(ctx context.Context, h held) error {
+	err := h.Release(ctx)
+	for end := time.Now().Add(patience); s.late(err) && time.Now().Before(end); {
+		err = h.Release(ctx)
+	}
+	return err
+}
+
 // lostRepliesCase: the first answer to each call is lost in turn, and the service
 // has done what was asked. The client goes on, and leaves nothing behind.
 func (s *stage) lostRepliesCase() {

@@ -88,7 +88,7 @@ func (s *stage) holdCase() {
 	}()
 	s.pass(s.TTL)
 	for range 2 {
-		if err := h.Release(s.ctx); err != nil {
+		if err := s.release(s.ctx, h); err != nil {
 			s.Error(err)
 		}
 	}
@@ -97,7 +97,7 @@ func (s *stage) holdCase() {
 	}
 	select {
 	case err := <-got:
-		if err != nil {
+		if err != nil && !s.late(err) {
 			s.Error(err)
 		}
 	case <-time.After(s.TTL + s.Slack):
@@ -164,7 +164,7 @@ func (s *stage) stoppedCase() {
 	next := s.mustHold(b, 2*s.TTL)
 	a.link.Thaw()
 	s.pass(s.interval())
-	if err := h.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, h); err != nil {
 		s.Errorf("release of a lost hold: %v", err)
 	}
 	s.pass(s.interval())
@@ -174,10 +174,10 @@ func (s *stage) stoppedCase() {
 	if _, err := a.TryAcquire(s.ctx, s.lock); !errors.Is(err, holdfast.ErrBusy) {
 		s.Errorf("the stopped client tries again: %v, want ErrBusy", err)
 	}
-	if err := next.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, next); err != nil {
 		s.Error(err)
 	}
-	if err := s.mustHold(a, s.TTL).Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, s.mustHold(a, s.TTL)); err != nil {
 		s.Error(err)
 	}
 }
@@ -206,7 +206,7 @@ func (s *stage) twoHandlesCase() {
 	if _, err := b.TryAcquire(s.ctx, s.lock); !errors.Is(err, holdfast.ErrBusy) || s.stateOf(second) != holdfast.StateHeld {
 		s.Errorf("the old release freed the new hold, which is %v: %v", second.State(), err)
 	}
-	if err := second.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, second); err != nil {
 		s.Error(err)
 	}
 }
@@ -221,10 +221,10 @@ func (s *stage) deadWaiterCase() {
 	go func() { _, _ = dead.Acquire(ctx, s.lock, holdfast.Queued(queued)) }()
 	s.within(2*s.TTL, "another waits", queued)
 	dead.link.Cut()
-	if err := h.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, h); err != nil {
 		s.Error(err)
 	}
-	if err := s.mustHold(b, 2*s.TTL).Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, s.mustHold(b, 2*s.TTL)); err != nil {
 		s.Error(err)
 	}
 }
@@ -264,11 +264,11 @@ func (s *stage) plainC26() {
 		case (h == nil) == (err == nil), err != nil && !errors.Is(err, context.Canceled):
 			s.Errorf("%s: %v, %v, want a hold or context.Canceled", name, h, err)
 		case h != nil:
-			if err := h.Release(s.ctx); err != nil {
+			if err := s.release(s.ctx, h); err != nil {
 				s.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := s.mustHold(b, s.TTL).Release(s.ctx); err != nil {
+		if err := s.release(s.ctx, s.mustHold(b, s.TTL)); err != nil {
 			s.Errorf("%s: %v", name, err)
 		}
 	}
@@ -283,10 +283,10 @@ func (s *stage) plainC27() {
 		s.Fatal(err)
 	}
 	cancel()
-	if err := h.Release(ctx); err != nil {
+	if err := s.release(ctx, h); err != nil {
 		s.Errorf("release with a cancelled context: %v", err)
 	}
-	if err := s.mustHold(b, s.TTL).Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, s.mustHold(b, s.TTL)); err != nil {
 		s.Error(err)
 	}
 }

@@ -69,7 +69,7 @@ func (s *stage) c19() {
 func (s *stage) c20() {
 	closed := s.actor("closed")
 	g := s.mustAcquire(closed, s.lock)
-	if err := closed.Close(s.ctx); err != nil {
+	if err := closed.Close(s.ctx); err != nil && !s.late(err) {
 		s.Error(err)
 	}
 	if g.State() != holdfast.StateLost || g.Cause().Cause != holdfast.CauseClosed {
@@ -186,7 +186,7 @@ func (s *stage) c24() {
 	if n, least := a.pulses.Load()-before, int64(held/s.interval()/2); n < least {
 		s.Errorf("%d keepalives answered, want at least %d", n, least)
 	}
-	if err := g.Release(s.ctx); err != nil {
+	if err := s.release(s.ctx, g); err != nil {
 		s.Errorf("release of the lost grant: %v", err)
 	}
 	if got := s.stateOf(second); got != holdfast.StateHeld {

@@ -38,7 +38,7 @@ func (s *stage) c25() {
 		}
 		if g != nil {
 			got++
-			if err := g.Release(ctx); err != nil {
+			if err := s.release(ctx, g); err != nil {
 				s.Fatal(err)
 			}
 		}
@@ -119,7 +119,7 @@ func (s *stage) c27() {
 	}
 	p := s.queue(b, s.lock)
 	cancel()
-	if err := g.Release(ctx); err != nil {
+	if err := s.release(ctx, g); err != nil {
 		s.Errorf("release with a cancelled context: %v", err)
 	}
 	s.mustRelease(s.granted(p, time.Second))

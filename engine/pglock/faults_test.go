@@ -44,6 +44,19 @@ func acquire(t *testing.T, l *holdfast.FencedLocker) *holdfast.Grant {
 	return g
 }
 
+// release waits for the confirmation, which may take longer than one call waits for it.
+func release(t *testing.T, g *holdfast.Grant) {
+	t.Helper()
+	var err error
+	testwait.Until(t, "the release", func() bool {
+		err = g.Release(t.Context())
+		return !errors.Is(err, holdfast.ErrReleasePending)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // statements returns what executes statements, in which @ stands for name.
 func statements(t *testing.T, db *sql.DB, name string) func(texts ...string) {
 	return func(texts ...string) {
@@ -121,9 +134,7 @@ func TestCasebookC74_PoolRetiresConnections(t *testing.T) {
 	if n := db.Stats().MaxLifetimeClosed; n < 3 {
 		t.Errorf("%d connections were retired: the test tests nothing", n)
 	}
-	if err := g.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
+	release(t, g)
 }
 
 // When the clock was set back, a dead holder was heard of in the future.
@@ -160,9 +171,7 @@ func TestFailover(t *testing.T) {
 	f := newFragile(t)
 	l := locker(t, f.clients)
 	first := acquire(t, l)
-	if err := first.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	release(t, first)
 	f.StopAll(t)
 	f.start(t, f.c.RunAsStandby)
 	_, err := pglock.New(t.Context(), f.clients, nil)
@@ -211,9 +220,7 @@ func TestForgottenRelease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := acquire(t, l).Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	release(t, acquire(t, l))
 	if _, err := db.Exec(`UPDATE holdfast.holdfast_lock_request SET state = 'held' WHERE lock = 'lock'`); err != nil {
 		t.Fatal(err)
 	}
@@ -237,9 +244,7 @@ func TestTwoRestores(t *testing.T) {
 			t.Errorf("token %d after %d", n, last)
 		}
 		last = g.Token().Number
-		if err := g.Release(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		release(t, g)
 	}
 	next()
 	for range 3 { // to before the first lock
@@ -283,9 +288,7 @@ func TestRefusedLogin(t *testing.T) {
 	run(`ALTER ROLE @_waiter NOLOGIN`)
 	held(t, other, ttl/4) // it looks at its request meanwhile, or a keepalive is refused
 	run(`ALTER ROLE @_waiter LOGIN`)
-	if err := g.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	release(t, g)
 	acquire(t, third)
 	<-ended
 	if other.State() == holdfast.StateLost {
@@ -416,13 +419,9 @@ func TestRights(t *testing.T) {
 		t.Errorf("without the right to create: %v", err)
 	}
 	run(`GRANT CREATE ON DATABASE @ TO @_owner`)
-	if err := acquire(t, locker(t, as("_owner"))).Release(t.Context()); err != nil {
-		t.Error(err)
-	}
+	release(t, acquire(t, locker(t, as("_owner"))))
 	run(`GRANT USAGE ON SCHEMA holdfast TO @_user`, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO @_user`)
-	if err := acquire(t, locker(t, as("_user"))).Release(t.Context()); err != nil {
-		t.Error(err)
-	}
+	release(t, acquire(t, locker(t, as("_user"))))
 }
 
 // Somebody's transaction holds the row of a lock that many want: their calls hang,
