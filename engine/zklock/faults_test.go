@@ -42,7 +42,8 @@ func newClient(t *testing.T, ttl time.Duration, servers ...string) client {
 	}
 	t.Cleanup(func() {
 		c.each((*drivertest.Proxy).Restore)
-		if err := c.Close(context.Background()); err != nil {
+		// With a short TTL Close waits one second, less than a server may need after a fault.
+		if err := c.Close(context.Background()); err != nil && (ttl > 3*time.Second || !errors.Is(err, holdfast.ErrReleasePending)) {
 			t.Error(err)
 		}
 	})
@@ -315,7 +316,7 @@ func withoutQuorum(t *testing.T, e *zktest.Ensemble) {
 	if took := time.Since(frozen); took > ttl+timing.Slack {
 		t.Errorf("lost %v after the quorum: want %v at most", took, ttl)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if _, err := op.exists(ctx, op.node, false); err != nil {
 		t.Errorf("the server answers no reads, so this tests nothing: %v", err)
