@@ -5,7 +5,9 @@ package stage
 import (
 	"context"
 	"os"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -83,6 +85,38 @@ func TestMouth(t *testing.T) {
 	testwait.Until(t, "an exhausted pipe", m.exhausted)
 	write.Close()
 	<-done
+}
+
+// The pipe must not seem exhausted between the read of a byte and its processing.
+func TestPipeIsExhaustedOnlyAfterProcessing(t *testing.T) {
+	read, write, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer write.Close()
+	m := &mouth{File: read}
+	defer m.Close()
+	var processed atomic.Int64
+	go func() {
+		for b := make([]byte, 1); ; processed.Add(1) {
+			if _, err := m.Read(b); err != nil {
+				return
+			}
+		}
+	}()
+	for written := int64(1); written <= 1000; written++ {
+		if _, err := write.WriteString("x"); err != nil {
+			t.Fatal(err)
+		}
+		for deadline := time.Now().Add(testwait.Timeout); !m.exhausted(); runtime.Gosched() {
+			if time.Now().After(deadline) {
+				t.Fatal("the pipe is never exhausted")
+			}
+		}
+		if n := processed.Load(); n != written {
+			t.Fatalf("the pipe is exhausted, but only %d of %d bytes are processed", n, written)
+		}
+	}
 }
 
 // TestWordsForOneThatStandsStill: a pipe that is full must not block whoever

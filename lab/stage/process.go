@@ -142,11 +142,15 @@ type mouth struct {
 	asking atomic.Bool // the reader has dealt with all that it got, and wants more
 }
 
+// Read clears asking before it takes anything from the pipe. Otherwise, the pipe could
+// seem exhausted while the reader has unprocessed data.
 func (m *mouth) Read(b []byte) (int, error) {
 	m.asking.Store(true)
-	n, err := m.File.Read(b)
+	if conn, err := m.SyscallConn(); err == nil {
+		_ = conn.Read(func(uintptr) bool { return !drained(m.File) }) // the next call reports any error
+	}
 	m.asking.Store(false)
-	return n, err
+	return m.File.Read(b)
 }
 
 // exhausted reports whether nothing is in the pipe, nor with its reader.

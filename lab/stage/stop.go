@@ -3,6 +3,7 @@
 package stage
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -16,7 +17,11 @@ const Signals = true
 func drained(pipe *os.File) (empty bool) {
 	if conn, err := pipe.SyscallConn(); err == nil {
 		_ = conn.Control(func(fd uintptr) {
-			ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+			ready, err := unix.Poll(fds, 0)
+			for errors.Is(err, unix.EINTR) {
+				ready, err = unix.Poll(fds, 0)
+			}
 			empty = err == nil && ready == 0
 		})
 	}
