@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 	"holdfast/server/peer"
 )
@@ -175,10 +177,13 @@ func (s *service) counter(name string) (sum float64) {
 	return sum
 }
 
-// newClient makes a client of addr that ends with the test.
+// newClient makes a client of addr that ends with the test. Unless o sets OpenTimeout, the
+// client waits longer than by default for its first responses, because the machine may be busy.
 func newClient(t testing.TB, addr string, o *Options) *Client {
 	t.Helper()
-	c, err := Dial(context.Background(), addr, o)
+	options := *cmp.Or(o, &Options{})
+	options.OpenTimeout = cmp.Or(options.OpenTimeout, testwait.Timeout)
+	c, err := Dial(context.Background(), addr, &options)
 	if err != nil {
 		t.Fatal(err)
 	}
