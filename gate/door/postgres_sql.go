@@ -77,7 +77,10 @@ FROM pg_settings WHERE name IN ('synchronous_commit', 'idle_session_timeout', 'i
 
 	// postgresLock takes the lock of the session: one for the tables, by their
 	// OID, so that schemas do not meet.
-	postgresLock = `SELECT pg_try_advisory_lock((x'68640000'::bigint << 32) | '@.holdfast_door_run'::regclass::oid::bigint)`
+	postgresLock    = `SELECT pg_try_advisory_lock(` + postgresLockKey + `)`
+	postgresLockKey = `(x'68640000'::bigint << 32) | '@.holdfast_door_run'::regclass::oid::bigint`
+	// postgresUnlock does nothing if a pooler has replaced the session.
+	postgresUnlock = `SELECT pg_advisory_unlock(` + postgresLockKey + `) WHERE pg_backend_pid() = $1`
 
 	postgresLast = `SELECT run, running, silence_ms, run_by, seen_at FROM @.holdfast_door_run`
 	postgresTake = `INSERT INTO @.holdfast_door_run (id, run, running, silence_ms, run_by, seen_at) VALUES (1, $1, true, $2, $3, clock_timestamp())

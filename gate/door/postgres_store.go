@@ -256,8 +256,21 @@ func (s *postgresStore) close(ctx context.Context, clean bool) (err error) {
 	if err != nil {
 		err = fmt.Errorf("%w: door: failed to record a clean shutdown: the next process will wait for MaxRequest before raising a mark: %w", fence.ErrUndrained, err)
 	}
+	s.unlock(ctx)
 	s.discard()
 	return err
+}
+
+// unlock frees the lock for the next process at once. Otherwise the server frees it some
+// time after the connection is closed, so an error does not matter.
+func (s *postgresStore) unlock(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.silence/5)
+	defer cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conn != nil {
+		_, _ = s.conn.ExecContext(ctx, s.in(postgresUnlock), s.pid)
+	}
 }
 
 // discard ends the session, and so gives the lock back.

@@ -7,11 +7,15 @@ import (
 	"database/sql"
 	"errors"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"holdfast/fence"
 	"holdfast/gate/door"
@@ -67,17 +71,6 @@ func execute(t *testing.T, dsn string, texts ...string) {
 // is gone.
 const endSession = `SELECT pg_terminate_backend(pid, 60000) FROM pg_locks
 WHERE locktype = 'advisory' AND granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`
-
-// awaitUnlocked waits until the server has ended the session of closed marks. Close only
-// closes the connection.
-func awaitUnlocked(t *testing.T, dsn string) {
-	t.Helper()
-	db := openDB(t, dsn)
-	testwait.Until(t, "the server to release the lock", func() (free bool) {
-		return db.QueryRow(`SELECT count(*) = 0 FROM pg_locks
-WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`).Scan(&free) == nil && free
-	})
-}
 
 // telling is a logger that closes a channel with its first line.
 func telling(told chan struct{}) *slog.Logger {
@@ -136,7 +129,6 @@ func TestPostgresMarksAreClosed(t *testing.T) {
 		if err := m.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		awaitUnlocked(t, dsn)
 	}
 	m := mustPostgres(t, dsn)
 	ctx, cancel := mustEnter(t, newDoor(t, door.Config{Marks: m, MaxRequest: time.Hour}), 7).Context(t.Context())
@@ -145,12 +137,42 @@ func TestPostgresMarksAreClosed(t *testing.T) {
 		t.Fatalf("Close with a request inside got %v", err)
 	}
 	<-ctx.Done()
-	awaitUnlocked(t, dsn)
 	d := newDoor(t, door.Config{Marks: mustPostgres(t, dsn), MaxRequest: time.Hour})
 	mustEnter(t, d, 7).Leave()
 	if err := d.Arm(t.Context(), token(8)); !errors.Is(err, fence.ErrUndrained) {
 		t.Fatalf("Arm after an unclean end got %v; want it undrained", err)
 	}
+}
+
+// lingeringConn hides its end from the server, as a slow network does for a while.
+type lingeringConn struct{ net.Conn }
+
+func (c lingeringConn) Write(b []byte) (int, error) {
+	if string(b) == "X\x00\x00\x00\x04" { // the Terminate message
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+func (lingeringConn) Close() error { return nil }
+
+func TestPostgresMarksAreFreeWhenCloseReturns(t *testing.T) {
+	t.Parallel()
+	dsn := pgtest.Shared(t).Database(t)
+	config := testutil.Must(pgx.ParseConfig(dsn))(t)
+	config.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		t.Cleanup(func() { conn.Close() })
+		return lingeringConn{conn}, nil
+	}
+	db := stdlib.OpenDB(*config)
+	defer db.Close()
+	m := testutil.Must(door.PostgresMarks(t.Context(), db, quiet(door.PostgresOptions{})))(t)
+	testutil.Check(t, m.Close(t.Context()))
+	mustPostgres(t, dsn)
 }
 
 // A process whose session was ended cancels what is inside, lets nobody in, and
