@@ -226,9 +226,13 @@ func (d *Door) save(ctx context.Context, active fence.Domain, t fence.Token, ent
 // waiting is ctx with the door's bound.
 func (d *Door) inTurn(ctx, waiting context.Context, t fence.Token, do func() error) error {
 	select {
-	case d.room.turn <- struct{}{}:
-	case <-waiting.Done():
-		return d.undrained(ctx, t, d.room.blocked(nil))
+	case d.room.turn <- struct{}{}: // also if the process stalled for the whole bound
+	default:
+		select {
+		case d.room.turn <- struct{}{}:
+		case <-waiting.Done():
+			return d.undrained(ctx, t, d.room.blocked(nil))
+		}
 	}
 	defer func() { <-d.room.turn }()
 	if err := d.room.know(waiting); err != nil {

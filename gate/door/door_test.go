@@ -231,6 +231,24 @@ func TestFailureIsLogged(t *testing.T) {
 	}
 }
 
+// stallingContext delays whoever derives a context with a timeout from it.
+type stallingContext struct{ context.Context }
+
+func (c stallingContext) Deadline() (time.Time, bool) {
+	<-time.After(2 * time.Millisecond)
+	return c.Context.Deadline()
+}
+
+// The bound limits the wait for other requests, so it fails no call that has none to wait for.
+func TestExpiredBoundWithoutContention(t *testing.T) {
+	d := newDoor(t, door.Config{Marks: door.MemoryMarks(), Bound: time.Millisecond})
+	for n := range uint64(20) {
+		if err := d.Arm(stallingContext{t.Context()}, token(n+1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestMain is the gate's process in TestProcessIsKilled too.
 func TestMain(m *testing.M) {
 	if path := os.Getenv(childEnv); path != "" {
