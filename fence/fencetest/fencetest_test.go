@@ -9,6 +9,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
+	"holdfast/internal/testkit/testutil"
 )
 
 func harness(fault string) fencetest.Harness {
@@ -28,10 +29,7 @@ func sortMarks(ms []fence.Mark) {
 func TestRightGatePasses(t *testing.T) {
 	fencetest.Run(t, fencetest.Harness{ArmBound: 20 * time.Second, New: func(t fencetest.T) fencetest.Resource {
 		m := newModel("")
-		// Only one check waits for the bound to pass. The others must survive a stall.
-		if !strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
-			m.bound = 15 * time.Second
-		}
+		m.bound = testutil.GateBound(t, modelBound)
 		return m
 	}})
 }

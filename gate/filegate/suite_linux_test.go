@@ -34,17 +34,8 @@ type resource struct {
 // The tests sync often, and none of them cuts the power.
 var newDir = testutil.MemoryDir
 
-// suiteBound is short only in the check that waits for it to pass. In the others, a
-// short bound would turn a stall of the machine into a failure.
-func suiteBound(t fencetest.T) time.Duration {
-	if strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
-		return time.Second
-	}
-	return 15 * time.Second
-}
-
 func newResource(t fencetest.T) fencetest.Resource {
-	return &resource{dir: newDir(t), bound: suiteBound(t)}
+	return &resource{dir: newDir(t), bound: testutil.GateBound(t, time.Second)}
 }
 
 func (r *resource) path(lock string) string {

@@ -13,6 +13,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/memgate"
+	"holdfast/internal/testkit/testutil"
 )
 
 // ledger is the guarded resource: a list in memory.
@@ -62,19 +63,10 @@ func (g *suiteGate) Write(ctx context.Context, w fencetest.Write) error {
 	})
 }
 
-// suiteBound is short only in the check that waits for it to pass. In the others, a
-// short bound would turn a stall of the machine into a failure.
-func suiteBound(t fencetest.T) time.Duration {
-	if strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
-		return 250 * time.Millisecond
-	}
-	return 15 * time.Second
-}
-
 func harness() fencetest.Harness {
 	return fencetest.Harness{
 		New: func(t fencetest.T) fencetest.Resource {
-			return &ledger{memory: memgate.NewMemory(), bound: suiteBound(t)}
+			return &ledger{memory: memgate.NewMemory(), bound: testutil.GateBound(t, 250*time.Millisecond)}
 		},
 		ArmBound: 20 * time.Second,
 	}

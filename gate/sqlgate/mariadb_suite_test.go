@@ -41,7 +41,7 @@ func openMaria(t fencetest.T, dsn string) *sql.DB {
 
 func newMaria(t *testing.T, f fencetest.T) *mariaResource {
 	f.Helper()
-	r := &mariaResource{dsn: mariatest.Shared(t).Database(t), bound: suiteBound(f)}
+	r := &mariaResource{dsn: mariatest.Shared(t).Database(t), bound: testutil.GateBound(f, 2*time.Second)}
 	r.db = openMaria(f, r.dsn)
 	if _, err := r.db.Exec(mariaLedger); err != nil {
 		f.Fatalf("create the ledger: %v", err)

@@ -61,7 +61,7 @@ func newPG(t *testing.T, f fencetest.T, options string) *pgResource {
 		pgShared.dsn = pgtest.Shared(t).Database(t)
 	}
 	pgShared.made++
-	r := &pgResource{schema: fmt.Sprintf("suite_%d", pgShared.made), bound: suiteBound(f)}
+	r := &pgResource{schema: fmt.Sprintf("suite_%d", pgShared.made), bound: testutil.GateBound(f, 2*time.Second)}
 	dsn := pgShared.dsn + "&search_path=" + r.schema + options
 	pgShared.Unlock()
 	r.dsn = dsn

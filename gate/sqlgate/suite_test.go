@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -42,15 +41,6 @@ type resource struct {
 	pools  [4]*sql.DB
 }
 
-// suiteBound is short only in the check that waits for it to pass. In the others, a
-// short bound would turn a stall of the machine into a failure.
-func suiteBound(t fencetest.T) time.Duration {
-	if strings.HasSuffix(t.(*testing.T).Name(), "/StopInFinalStep") {
-		return 2 * time.Second
-	}
-	return 15 * time.Second
-}
-
 func newResource(t fencetest.T) fencetest.Resource {
 	t.Helper()
 	path := newPath(t)
@@ -58,7 +48,7 @@ func newResource(t fencetest.T) fencetest.Resource {
 	if _, err := db.Exec(createLedger); err != nil {
 		t.Fatalf("create the ledger: %v", err)
 	}
-	r := &resource{path: path, db: db, bound: suiteBound(t)}
+	r := &resource{path: path, db: db, bound: testutil.GateBound(t, 2*time.Second)}
 	for i := range r.pools {
 		r.pools[i] = openDB(t, path)
 	}

@@ -5,7 +5,9 @@ package testutil
 import (
 	"database/sql"
 	"os"
+	"strings"
 	"testing"
+	"time"
 )
 
 // A T is the part of [testing.TB] that the gates' conformance suite also provides.
@@ -45,6 +47,16 @@ func MemoryDir(t T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
+}
+
+// GateBound returns a gate's bound for the check t of the gates' conformance suite. Only
+// the check that waits for the bound to pass gets the short one. In the others, it would
+// turn a stall of the machine into a failure.
+func GateBound(t T, short time.Duration) time.Duration {
+	if strings.HasSuffix(t.(testing.TB).Name(), "/StopInFinalStep") {
+		return short
+	}
+	return 15 * time.Second
 }
 
 // OpenDB opens a database that is closed when the test ends.
