@@ -71,6 +71,7 @@ export class Player {
 			this.#must(await reset(), turn);
 			await this.#until(() => this.#hands.state().round !== round, longestMs.click, turn);
 			for (const action of actions) {
+				await this.#untilReady(action, turn);
 				if (action.target && !action.done(this.#hands.state())) {
 					this.#must(await this.#hands.act(action.target), turn);
 				}
@@ -145,11 +146,17 @@ export class Player {
 			await this.#until(action.done, longestMs.wait, turn);
 			return;
 		}
+		await this.#untilReady(action, turn);
 		await this.#point(turn);
 		if (!action.done(this.#hands.state())) {
 			this.#must(this.#hands.press(action.target), turn);
 			await this.#until(action.done, longestMs.click, turn);
 		}
+	}
+
+	/** @param {Action} action @param {number} turn */
+	#untilReady({ ready, done }, turn) {
+		return this.#until((state) => !ready || ready(state) || done(state), longestMs.wait, turn);
 	}
 
 	/** Points at the button for its time, longer while paused. @param {number} turn */

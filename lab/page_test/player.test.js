@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import test from 'node:test';
 import { initial, reduce } from '../page/model.js';
 import { Player } from '../page/player.js';
+import { consensus } from '../page/scenes/consensus.js';
 import { pausedHolder } from '../page/scenes/paused-holder.js';
 
 const log = JSON.parse(readFileSync(new URL('./fixture-five-steps.json', import.meta.url), 'utf8'));
@@ -182,4 +183,32 @@ test('the stage is set by a reset and then without delay', async () => {
 	assert.deepEqual(w.pressed, ['reset', 'acquire A', 'write A', 'pause A']);
 	assert.ok(w.slept - slept < 6000);
 	assert.equal(player.arranging, false);
+});
+
+test('it kills the leader only once the page knows who that is', async () => {
+	const kill = consensus.steps[0].actions.find((action) => action.target === 'kill-leader');
+	for (const start of [(player) => player.play([kill]), (player, reset) => player.arrange([kill], reset)]) {
+		const state = { ...initial(), live: true, round: 1 };
+		let slept = 0;
+		const press = () => {
+			if (state.servers.length === 0) {
+				return 'the cluster has no leader';
+			}
+			state.events = [{ kind: 'acquired', who: 'A', seq: 1 }, { kind: 'server-killed', leader: true, seq: 2 }];
+			return '';
+		};
+		const player = new Player({
+			state: () => state, press, act: async () => press(), changed() {},
+			async sleep(ms) {
+				if ((slept += ms) > 5000) {
+					state.servers = [{ name: 'n1', pid: 7, role: 'leader' }];
+				}
+			},
+		});
+		const reset = async () => {
+			state.round++;
+			return '';
+		};
+		assert.equal(await start(player, reset), true, player.text);
+	}
 });

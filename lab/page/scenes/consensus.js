@@ -40,6 +40,7 @@ const killLeader = {
 		{
 			label: 'the leader dies', text: 'Press “Kill the leader”.', watch: 'The three members, above the workers.',
 			sights: ['servers'], target: 'kill-leader', done: (state) => failover(state).killed !== null,
+			ready: (state) => leaderOf(state) !== undefined, // roles are polled, so A's grant can be known first
 		},
 		{
 			label: 'A renews', text: 'Wait for a new leader.', watch: 'The other two elect a leader, and A renews its lease there.',

@@ -22,6 +22,7 @@ import { redlock } from './redlock.js';
  * @property {string} watch what to look at meanwhile
  * @property {Sight[]} sights where that is, the most important one first: on a small screen the guide brings it into view
  * @property {Target} [target]
+ * @property {(state: State) => boolean} [ready] what the player waits for before it presses the target
  * @property {(state: State) => boolean} done
  * @property {boolean} [aside] not needed by the steps that follow
  * @property {boolean} [auto] the page performs it for the visitor
