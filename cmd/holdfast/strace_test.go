@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
@@ -57,7 +58,7 @@ func (p *promise) take(t *testing.T, s *service, client *cluster.Client, prefix 
 	}()
 	for i := range enough {
 		name := fmt.Sprintf("%s/%d", prefix, i)
-		g, err := client.Acquire(ctx, name, cluster.AcquireOptions{})
+		g, err := client.Acquire(ctx, name, cluster.AcquireOptions{}, holdfast.UntilClose())
 		if err != nil {
 			return // not acknowledged
 		}
