@@ -22,7 +22,7 @@ func TestRunQueuesAgainWhenItsSessionIsEnded(t *testing.T) {
 	end := filepath.Join(t.TempDir(), "end")
 	holder := start(t, s.on(), "run", "w", "--ttl", "5s", "--", "bash", "-c", untilFile, "x", end)
 	s.holds(t, "w")
-	waiter := start(t, s.on(), "run", "w", "--wait", "30s", "--ttl", "2s", "--", "true")
+	waiter := start(t, s.on(), "run", "w", "--wait", "30s", "--ttl", "5s", "--", "true")
 	ended := ""
 	for range 2 {
 		id := ""

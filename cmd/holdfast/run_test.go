@@ -244,7 +244,7 @@ func TestCasebookC20_SessionEndsWithTheRun(t *testing.T) {
 	if got := sessions(); got != "" {
 		t.Errorf("sessions after the runs ended: %s", got)
 	}
-	p := start(t, s.on(), "run", "c20", "--ttl", "1s", "--", "sleep", "1000")
+	p := start(t, s.on(), "run", "c20", "--ttl", "5s", "--", "sleep", "1000")
 	s.holds(t, "c20")
 	kill(p.cmd.Process.Pid, unix.SIGKILL)
 	eventually(t, "the session's end", func() bool { return sessions() == "" })

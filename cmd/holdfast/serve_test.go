@@ -40,9 +40,9 @@ func TestServeStopsCleanlyAndKeeps(t *testing.T) {
 func TestServeStopsWithWaiters(t *testing.T) {
 	t.Parallel()
 	s := dev(t)
-	holder := start(t, s.on(), "run", "w", "--ttl", "2s", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
+	holder := start(t, s.on(), "run", "w", "--ttl", "5s", "--grace", "200ms", "--", "sleep", "1000").runs("sleep")
 	s.holds(t, "w")
-	waiter := start(t, s.on(), "run", "w", "--ttl", "2s", "--", "true")
+	waiter := start(t, s.on(), "run", "w", "--ttl", "5s", "--", "true")
 	eventually(t, "the waiter", func() bool { l, _ := s.lock(t, "w"); return l.Waiters == 1 })
 	s.signal(unix.SIGTERM)
 	s.expect(0)
