@@ -59,14 +59,19 @@ func TestHandedWaitsForTheReader(t *testing.T) {
 	}
 }
 
-func TestMouth(t *testing.T) {
+// newPipe returns both ends of a pipe that is closed when the test ends.
+func newPipe(t *testing.T) (*mouth, *os.File) {
+	t.Helper()
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer write.Close()
-	m := &mouth{File: read}
-	defer m.Close()
+	t.Cleanup(func() { read.Close(); write.Close() })
+	return &mouth{File: read}, write
+}
+
+func TestMouth(t *testing.T) {
+	m, write := newPipe(t)
 	if _, err := write.WriteString("one"); err != nil {
 		t.Fatal(err)
 	}
@@ -89,13 +94,7 @@ func TestMouth(t *testing.T) {
 
 // The pipe must not seem exhausted between the read of a byte and its processing.
 func TestPipeIsExhaustedOnlyAfterProcessing(t *testing.T) {
-	read, write, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer write.Close()
-	m := &mouth{File: read}
-	defer m.Close()
+	m, write := newPipe(t)
 	var processed atomic.Int64
 	go func() {
 		for b := make([]byte, 1); ; processed.Add(1) {
