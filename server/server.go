@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/internal/asynclog"
+	"holdfast/internal/platform/nethook"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
@@ -58,6 +59,9 @@ type Server struct {
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if hooks, ok := node.HooksFrom(ctx); ok {
 		cfg.nodeHooks = hooks
+	}
+	if network, ok := nethook.From(ctx); ok {
+		cfg.nodeHooks.Network = network
 	}
 	s := &Server{cfg: cfg.withDefaults(), ended: make(chan struct{}), stop: make(chan context.Context, 1)}
 	defer asynclog.Flush(s.cfg.Logger)

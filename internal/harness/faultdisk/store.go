@@ -25,7 +25,11 @@ type Store struct {
 	// even a follower does not let its log grow.
 	Low, Starved atomic.Bool
 
-	hang sync.RWMutex
+	// A goroutine that waits for a mutex stops virtual time, so calls wait on changed.
+	mu      sync.Mutex
+	changed sync.Cond
+	hung    bool
+	running int
 }
 
 // Wrap puts s in front of the real store.
@@ -35,14 +39,31 @@ func (s *Store) Wrap(under replica.Storage) replica.Storage {
 }
 
 // Hang waits for the calls in progress, and blocks later ones until Resume.
-func (s *Store) Hang() { s.hang.Lock() }
+func (s *Store) Hang() {
+	s.when(func() bool { return !s.hung }, func() { s.hung = true })
+	s.when(func() bool { return s.running == 0 }, func() {})
+}
 
 // Resume ends Hang.
-func (s *Store) Resume() { s.hang.Unlock() }
+func (s *Store) Resume() { s.when(nil, func() { s.hung = false }) }
+
+// when waits until ready, if there is such a condition, and then applies change.
+func (s *Store) when(ready func() bool, change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed.L == nil {
+		s.changed.L = &s.mu
+	}
+	for ready != nil && !ready() {
+		s.changed.Wait()
+	}
+	change()
+	s.changed.Broadcast()
+}
 
 func (s *Store) call(do func() error) error {
-	s.hang.RLock()
-	defer s.hang.RUnlock()
+	s.when(func() bool { return !s.hung }, func() { s.running++ })
+	defer s.when(nil, func() { s.running-- })
 	if s.Calls.Add(1) == s.FailAt.Load() {
 		return ErrIO
 	}

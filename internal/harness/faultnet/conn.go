@@ -186,6 +186,9 @@ func (c *conn) close() {
 	}
 }
 
+// CloseWrite ends the stream to the peer, which can still answer.
+func (c *conn) CloseWrite() error { return c.update(func() { c.out.send(nil) }) }
+
 // update changes the connection and lets its blocked calls see the change.
 func (c *conn) update(change func()) error {
 	c.host.net.mu.Lock()

@@ -51,6 +51,7 @@ type Network struct {
 	faults    []*Fault
 	waiting   map[*sync.Cond]int
 	conns     int
+	reserved  uint16 // the number of ports that were chosen for listeners
 }
 
 // Inject starts a fault, which lasts until [Network.Heal].
@@ -173,9 +174,36 @@ func (h *Host) WaitWhilePaused() {
 	}
 }
 
+// firstFreePort is above the source ports of connections.
+const firstFreePort = 60000
+
+// ReserveAddr returns an address of the host that no listener gets without naming it.
+func (h *Host) ReserveAddr() string { return netip.AddrPortFrom(h.IP, h.net.reservePort()).String() }
+
+func (n *Network) reservePort() uint16 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.reserved++
+	return firstFreePort + n.reserved
+}
+
+// resolve parses an address. The only name that it knows is localhost.
+func (h *Host) resolve(op, addr string) (netip.AddrPort, error) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return netip.AddrPort{}, &net.OpError{Op: op, Net: "tcp", Err: err}
+	}
+	if host == "localhost" {
+		host = h.IP.String()
+	} else if _, err := netip.ParseAddr(host); err != nil {
+		return netip.AddrPort{}, &net.OpError{Op: op, Net: "tcp", Err: &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}}
+	}
+	return netip.ParseAddrPort(net.JoinHostPort(host, port))
+}
+
 // Dial connects to an IP address and port.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	to, err := netip.ParseAddrPort(addr)
+	to, err := h.resolve("dial", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -206,13 +234,16 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: ctx.Err()}
 }
 
-// Listen opens a port, given as IP address and port.
+// Listen opens a port, given as IP address and port. Port 0 selects a free one.
 func (h *Host) Listen(addr string) (net.Listener, error) {
-	at, err := netip.ParseAddrPort(addr)
+	at, err := h.resolve("listen", addr)
 	if err != nil {
 		return nil, err
 	}
 	n := h.net
+	if at.Port() == 0 {
+		at = netip.AddrPortFrom(at.Addr(), n.reservePort())
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.listeners[at] != nil {

@@ -90,9 +90,8 @@ func (p *Proxy) serve(client net.Conn) {
 }
 
 func (p *Proxy) dial(target string) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: 5 * time.Second}
 	for deadline := time.Now().Add(p.config.DialRetry); ; <-time.After(50 * time.Millisecond) {
-		server, err := dialer.DialContext(p.ctx, "tcp", target)
+		server, err := p.config.Dial(p.ctx, target)
 		if err == nil || p.ctx.Err() != nil || !time.Now().Before(deadline) {
 			return server, err
 		}
@@ -127,7 +126,7 @@ func (c *Conn) forward(d Direction, dst net.Conn, src io.ReadCloser) {
 			return
 		}
 		// After a half-close the other direction may continue.
-		if t, ok := dst.(*net.TCPConn); !ok || t.CloseWrite() != nil {
+		if t, ok := dst.(interface{ CloseWrite() error }); !ok || t.CloseWrite() != nil {
 			c.end(abort)
 		}
 		return

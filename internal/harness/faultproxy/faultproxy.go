@@ -30,6 +30,8 @@ type Config struct {
 	// Listener accepts the clients, and is closed by the proxy. The default is a
 	// free loopback port.
 	Listener net.Listener
+	// Dial connects to the target. The default is TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Latency is the one-way latency of the link. Unlike [Proxy.Delay], it does not
 	// limit throughput and is not counted as a fault.
 	Latency time.Duration
@@ -88,6 +90,11 @@ func Start(c Config) (*Proxy, error) {
 		var err error
 		if c.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 			return nil, err
+		}
+	}
+	if c.Dial == nil {
+		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", addr)
 		}
 	}
 	p := &Proxy{config: c, target: c.Target, changed: make(chan struct{}), conns: make(map[*Conn]struct{})}

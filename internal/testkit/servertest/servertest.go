@@ -1,5 +1,8 @@
-// Package servertest runs Holdfast servers in the test's own process. For servers that
-// must be killed or paused, see holdfast/internal/harness/localcluster.
+// Package servertest runs Holdfast servers in the test's own process. Inside [virtual.Test]
+// they use virtual time and the test's network, and that package has what their clients
+// need: [virtual.NetDialer] and [virtual.Clock] for the Go client, [virtual.Dialer] for
+// gRPC, and [virtual.HTTPClient]. For servers that must be killed or paused, see
+// holdfast/internal/harness/localcluster.
 package servertest
 
 import (
@@ -12,11 +15,16 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/faultproxy"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/peer"
+	"holdfast/server/store"
 )
+
+// Allocating log segments of the full size would take much of a short test's time.
+func init() { store.SetSegmentBytes(256 << 10) }
 
 // A Server is a running server. It is stopped when the test ends, and the test fails
 // if it ended with an error.
@@ -46,13 +54,13 @@ func StartCluster(t testing.TB, change ...func(*server.Config)) []*Server {
 	for i := range members {
 		s := &Server{}
 		c := &s.Config.Cluster
-		c.Name, c.PeerListen, c.Founders = fmt.Sprint("m", i), port.For(t), founders
+		c.Name, c.PeerListen, c.Founders = fmt.Sprint("m", i), virtual.Addr(t), founders
 		for _, f := range change {
 			f(&s.Config)
 		}
 		members[i], founders[i] = s, peer.Founder{Name: c.Name, Addr: c.PeerAdvertise}
 		if c.PeerAdvertise == "" {
-			s.Peers = faultproxy.For(t, faultproxy.Config{Target: c.PeerListen})
+			s.Peers = virtual.Proxy(t, faultproxy.Config{Target: c.PeerListen})
 			founders[i].Addr = s.Peers.Addr()
 		}
 	}
@@ -63,13 +71,13 @@ func StartCluster(t testing.TB, change ...func(*server.Config)) []*Server {
 // start starts the servers concurrently, because founders wait for each other.
 func start(t testing.TB, servers ...*Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), virtual.Network(t)), testwait.Timeout)
 	defer cancel()
 	errs := make([]error, len(servers))
 	var starting sync.WaitGroup
 	for i, s := range servers {
 		c := &s.Config
-		c.Listen, c.EtcdListen = port.Pin(t, cmp.Or(c.Listen, "127.0.0.1:0")), port.Pin(t, c.EtcdListen)
+		c.Listen, c.EtcdListen = virtual.Pin(t, cmp.Or(c.Listen, virtual.AnyPort)), virtual.Pin(t, c.EtcdListen)
 		c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 		if c.Dir == "" {
 			c.Dir = t.TempDir()
@@ -91,7 +99,7 @@ func start(t testing.TB, servers ...*Server) {
 // test's cleanups, so it outlives the clients that were created since its first start.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
+	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), virtual.Network(t)), testwait.Timeout)
 	defer cancel()
 	restarted, err := server.Start(ctx, s.Config)
 	if err != nil {

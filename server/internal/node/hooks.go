@@ -2,16 +2,17 @@ package node
 
 import (
 	"context"
-	"net"
 	"time"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/platform/nethook"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
 
 // Hooks let tests reach into a node.
 type Hooks struct {
+	nethook.Network
 	// Storage wraps the node's store.
 	Storage func(replica.Storage) replica.Storage
 	// HangCheck is the watchdog's period; 0 is a second.
@@ -31,12 +32,8 @@ type Hooks struct {
 	// Founded is called when the founders have decided, before anything of it
 	// is written; an error ends the start.
 	Founded func() error
-	// Dial replaces how other members are dialled.
-	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Now replaces the monotonic clock.
 	Now func() time.Duration
-	// Listen replaces how the server opens its ports.
-	Listen func(addr string) (net.Listener, error)
 	// BeforeTurn is called before each turn of the loop. Blocking in it pauses the loop.
 	BeforeTurn func()
 	// Started receives the node before its loop runs.

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/harness/faultnet"
+	"holdfast/internal/platform/nethook"
 	"holdfast/server"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
@@ -78,7 +79,7 @@ func (r *run) startCluster(size int) {
 	for _, m := range r.members {
 		started.Go(func() {
 			ctx := node.WithHooks(r.t.Context(), node.Hooks{
-				Listen: m.Listen, Dial: m.Dial, Storage: m.disk.Wrap, BeforeTurn: m.WaitWhilePaused,
+				Network: nethook.Network{Listen: m.Listen, Dial: m.Dial}, Storage: m.disk.Wrap, BeforeTurn: m.WaitWhilePaused,
 				Started: func(n *node.Node) { m.node = n }, Trailing: trailingEntries,
 				HangCheck: time.Hour, // in a frozen process, the watchdog is frozen too
 			})
