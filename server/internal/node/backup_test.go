@@ -14,6 +14,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/server/store"
@@ -55,66 +57,67 @@ func (g *gated) Write(p []byte) (int, error) {
 // Backups taken under load are each the state at their index, as the log says
 // it was, however slowly they are written; and nobody waits for them.
 func TestBackupUnderLoadIsTheStateAtItsIndex(t *testing.T) {
-	n := startTestNode(t, func(c *Config) {
-		c.SnapshotEntries, c.SnapshotBytes = 1<<40, 1<<50 // the log has everything
-		c.Tick = time.Second                              // a slow disk is not what this is about
-	})
-	stop := make(chan struct{})
-	var wg sync.WaitGroup
-	acted := make(chan struct{}, 1<<20)
-	for i := range 4 {
-		wg.Go(func() { n.churn(fmt.Sprintf("w%d", i), stop, func() { acted <- struct{}{} }) })
-	}
-	const backups = 12
-	files := make([]bytes.Buffer, backups)
-	slow := make(chan struct{})
-	var writers sync.WaitGroup
-	for i := range backups {
-		for range 10 {
-			<-acted // the load goes on while the backups before are written
-		}
-		image, err := n.Image(t.Context(), i%2 == 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if image.Info.Index != image.State.Index() || image.Term == 0 {
-			t.Errorf("image %+v", image.Info)
-		}
-		var w io.Writer = &files[i]
-		if i%3 == 0 {
-			w = &gated{w, slow} // stands still until all are taken
-		}
-		writers.Go(func() {
-			if _, err := backup.Write(w, image.State, backup.Info{Term: image.Term, TakenAt: time.Now()}); err != nil {
-				t.Error(err)
-			}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, func(c *Config) {
+			c.SnapshotEntries, c.SnapshotBytes = 1<<40, 1<<50 // the log has everything
 		})
-	}
-	for range 50 {
-		<-acted
-	}
-	close(slow)
-	writers.Wait()
-	close(stop)
-	wg.Wait()
-	if err := n.Stop(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	want := hashes(t, n.cfg.Dir)
-	seen := map[uint64]bool{}
-	for i := range files {
-		h, s, err := backup.Read(&files[i])
-		if err != nil {
+		stop := make(chan struct{})
+		var wg sync.WaitGroup
+		acted := make(chan struct{}, 1<<20)
+		for i := range 4 {
+			wg.Go(func() { n.churn(fmt.Sprintf("w%d", i), stop, func() { acted <- struct{}{} }) })
+		}
+		const backups = 12
+		files := make([]bytes.Buffer, backups)
+		slow := make(chan struct{})
+		var writers sync.WaitGroup
+		for i := range backups {
+			for range 10 {
+				<-acted // the load goes on while the backups before are written
+			}
+			image, err := n.Image(t.Context(), i%2 == 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if image.Info.Index != image.State.Index() || image.Term == 0 {
+				t.Errorf("image %+v", image.Info)
+			}
+			var w io.Writer = &files[i]
+			if i%3 == 0 {
+				w = &gated{w, slow} // stands still until all are taken
+			}
+			writers.Go(func() {
+				if _, err := backup.Write(w, image.State, backup.Info{Term: image.Term, TakenAt: time.Now()}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		for range 50 {
+			<-acted
+		}
+		close(slow)
+		writers.Wait()
+		close(stop)
+		wg.Wait()
+		if err := n.Stop(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		if h.StateHash != want[h.Index] || s.Index() != h.Index {
-			t.Errorf("backup %d at index %d has the hash %s, the log says %s", i, h.Index, h.StateHash, want[h.Index])
+		want := hashes(t, n.cfg.Dir)
+		seen := map[uint64]bool{}
+		for i := range files {
+			h, s, err := backup.Read(&files[i])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if h.StateHash != want[h.Index] || s.Index() != h.Index {
+				t.Errorf("backup %d at index %d has the hash %s, the log says %s", i, h.Index, h.StateHash, want[h.Index])
+			}
+			seen[h.Index] = true
 		}
-		seen[h.Index] = true
-	}
-	if len(seen) < backups/2 {
-		t.Errorf("only %d different indexes: the load did not go on", len(seen))
-	}
+		if len(seen) < backups/2 {
+			t.Errorf("only %d different indexes: the load did not go on", len(seen))
+		}
+	})
 }
 
 // hashes replays the log of a directory: the state's hash after each entry.
@@ -166,50 +169,52 @@ func (n *testNode) backup() []byte {
 // snapshots, and is backed up and restored again.
 func TestNodeOnARestoredDirectory(t *testing.T) {
 	t.Parallel()
-	n := startTestNode(t, nil)
-	s := n.open("holder", time.Minute)
-	got := make(chan nodeloop.Answer, 4)
-	n.Submit(core.Acquire{Session: s, Request: core.Request{N: 1}, Lock: "delayed", LockDelay: 2 * time.Second}, func(a nodeloop.Answer) { got <- a })
-	held := n.granted(got)
-	n.do(core.Put{Lock: "value", Value: []byte("stays")})
-	file := n.backup()
-	lost := n.granted(n.acquire(s, 1, 1, "later"))
-	old := n.Status()
-	last := lost.Number
-	for round := range 3 {
-		o := backup.Options{Dir: filepath.Join(t.TempDir(), "restored"), Today: time.Now(), Above: last, Logger: quietLog}
-		_, begun, err := backup.Restore(bytes.NewReader(file), o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := startTestNode(t, func(c *Config) { c.Dir = o.Dir; c.SnapshotEntries = 20 })
-		if st := r.Status(); st.Domain != old.Domain || st.Incarnation == old.Incarnation || st.Epoch != begun.Epoch || st.NodeID != begun.NodeID || st.Sessions != 0 || st.Revision <= old.Revision {
-			t.Fatalf("round %d: status %+v", round, st)
-		}
-		if p := r.keepalive(s); p.Err != nodeloop.ErrSessionLost {
-			t.Errorf("the session of the backup: %+v", p)
-		}
-		for i := range 2 {
-			again := r.open(fmt.Sprintf("again %d", i), time.Minute)
-			for _, lock := range []string{"later", "delayed"} {
-				a := r.acquire(again, 2, uint64(len(lock)), lock)
-				if lock == "delayed" && i == 0 && round == 0 {
-					r.waiting(a) // for its lock-delay
-				}
-				g := r.nextGrant(a)
-				if g.Number <= last || g.Number <= held.Number {
-					t.Errorf("round %d gave out %d after %d", round, g.Number, last)
-				}
-				last = g.Number
-				r.do(core.Release{Session: again, Grant: g.Number})
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		s := n.open("holder", time.Minute)
+		got := make(chan nodeloop.Answer, 4)
+		n.Submit(core.Acquire{Session: s, Request: core.Request{N: 1}, Lock: "delayed", LockDelay: 2 * time.Second}, func(a nodeloop.Answer) { got <- a })
+		held := n.granted(got)
+		n.do(core.Put{Lock: "value", Value: []byte("stays")})
+		file := n.backup()
+		lost := n.granted(n.acquire(s, 1, 1, "later"))
+		old := n.Status()
+		last := lost.Number
+		for round := range 3 {
+			o := backup.Options{Dir: filepath.Join(testutil.MemoryDir(t), "restored"), Today: time.Now(), Above: last, Logger: quietLog}
+			_, begun, err := backup.Restore(bytes.NewReader(file), o)
+			if err != nil {
+				t.Fatal(err)
 			}
-			for range 15 { // more than a snapshot holds back
-				r.do(core.Put{Lock: "value", Value: []byte("stays")})
+			r := startTestNode(t, func(c *Config) { c.Dir = o.Dir; c.SnapshotEntries = 20 })
+			if st := r.Status(); st.Domain != old.Domain || st.Incarnation == old.Incarnation || st.Epoch != begun.Epoch || st.NodeID != begun.NodeID || st.Sessions != 0 || st.Revision <= old.Revision {
+				t.Fatalf("round %d: status %+v", round, st)
 			}
-			r.restart()
+			if p := r.keepalive(s); p.Err != nodeloop.ErrSessionLost {
+				t.Errorf("the session of the backup: %+v", p)
+			}
+			for i := range 2 {
+				again := r.open(fmt.Sprintf("again %d", i), time.Minute)
+				for _, lock := range []string{"later", "delayed"} {
+					a := r.acquire(again, 2, uint64(len(lock)), lock)
+					if lock == "delayed" && i == 0 && round == 0 {
+						r.waiting(a) // for its lock-delay
+					}
+					g := r.nextGrant(a)
+					if g.Number <= last || g.Number <= held.Number {
+						t.Errorf("round %d gave out %d after %d", round, g.Number, last)
+					}
+					last = g.Number
+					r.do(core.Release{Session: again, Grant: g.Number})
+				}
+				for range 15 { // more than a snapshot holds back
+					r.do(core.Put{Lock: "value", Value: []byte("stays")})
+				}
+				r.restart()
+			}
+			file = r.backup()
 		}
-		file = r.backup()
-	}
+	})
 }
 
 // nextGrant waits for a grant that may come after a wait.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/virtual"
 )
 
 // blockedLog returns a logger whose output is a pipe without a reader.
@@ -21,11 +22,13 @@ func blockedLog(t *testing.T) *slog.Logger {
 
 func TestBlockedLogStopsNothing(t *testing.T) {
 	t.Parallel()
-	n := startTestNode(t, func(c *Config) { c.Logger = blockedLog(t) })
-	n.granted(n.acquire(n.open("a", time.Hour), 0, 1, "l"))
-	if err := n.Stop(t.Context()); err != nil {
-		t.Error(err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, func(c *Config) { c.Logger = blockedLog(t) })
+		n.granted(n.acquire(n.open("a", time.Hour), 0, 1, "l"))
+		if err := n.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestHangExitsWithABlockedLog(t *testing.T) {

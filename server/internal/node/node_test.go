@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/store"
 )
@@ -33,7 +35,7 @@ type testNode struct {
 
 func startTestNode(t *testing.T, change func(*Config)) *testNode {
 	t.Helper()
-	n := &testNode{t: t, cfg: Config{Dir: filepath.Join(t.TempDir(), "data"), Logger: quietLog, Tick: quickTick}}
+	n := &testNode{t: t, cfg: Config{Dir: filepath.Join(testutil.MemoryDir(t), "data"), Logger: quietLog, Tick: quickTick}}
 	n.cfg.OnHang = func(reason string) { t.Error(reason) }
 	if change != nil {
 		change(&n.cfg)
@@ -152,128 +154,138 @@ func (n *testNode) hash() (h [32]byte, index uint64) {
 }
 
 func TestNodeLife(t *testing.T) {
-	n := startTestNode(t, nil)
-	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
-	first := n.granted(n.acquire(a, 0, 1, "invoices"))
-	if first.Number != 1 || first.Lock != "invoices" || first.Session != a {
-		t.Errorf("grant is %+v", first)
-	}
-	wait := n.acquire(b, 0, 1, "invoices")
-	n.waiting(wait)
-	p := n.keepalive(a)
-	if p.Err != nil || p.TTL != time.Hour || len(p.Contended) != 1 || p.Contended[0] != 1 {
-		t.Errorf("pulse is %+v", p)
-	}
-	n.do(core.Release{Session: a, Grant: first.Number})
-	if second := n.granted(wait); second.Number != 2 || second.Session != b {
-		t.Errorf("second grant is %+v", second)
-	}
-	if p := n.keepalive(12345); !errors.Is(p.Err, nodeloop.ErrSessionLost) {
-		t.Errorf("pulse of nobody's session is %+v", p)
-	}
-	st := n.settled()
-	if st.Role != "leader" || st.Sessions != 2 || st.LastNumber != 2 || !st.Ready {
-		t.Errorf("status is %+v", st)
-	}
-	// An ended session's wait is answered, though the lock stays held.
-	again := n.acquire(a, 0, 2, "invoices")
-	n.waiting(again)
-	n.do(core.End{ID: a})
-	if ans := n.next(again); ans.Result.Status != core.Refused || ans.Result.Refusal.Reason != core.SessionLost {
-		t.Errorf("answer to the wait of an ended session is %+v", ans)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a, b := n.open("a", time.Hour), n.open("b", time.Hour)
+		first := n.granted(n.acquire(a, 0, 1, "invoices"))
+		if first.Number != 1 || first.Lock != "invoices" || first.Session != a {
+			t.Errorf("grant is %+v", first)
+		}
+		wait := n.acquire(b, 0, 1, "invoices")
+		n.waiting(wait)
+		p := n.keepalive(a)
+		if p.Err != nil || p.TTL != time.Hour || len(p.Contended) != 1 || p.Contended[0] != 1 {
+			t.Errorf("pulse is %+v", p)
+		}
+		n.do(core.Release{Session: a, Grant: first.Number})
+		if second := n.granted(wait); second.Number != 2 || second.Session != b {
+			t.Errorf("second grant is %+v", second)
+		}
+		if p := n.keepalive(12345); !errors.Is(p.Err, nodeloop.ErrSessionLost) {
+			t.Errorf("pulse of nobody's session is %+v", p)
+		}
+		st := n.settled()
+		if st.Role != "leader" || st.Sessions != 2 || st.LastNumber != 2 || !st.Ready {
+			t.Errorf("status is %+v", st)
+		}
+		// An ended session's wait is answered, though the lock stays held.
+		again := n.acquire(a, 0, 2, "invoices")
+		n.waiting(again)
+		n.do(core.End{ID: a})
+		if ans := n.next(again); ans.Result.Status != core.Refused || ans.Result.Refusal.Reason != core.SessionLost {
+			t.Errorf("answer to the wait of an ended session is %+v", ans)
+		}
+	})
 }
 
 func TestNodeRestart(t *testing.T) {
-	n := startTestNode(t, nil)
-	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
-	g := n.granted(n.acquire(a, 0, 1, "l"))
-	n.waiting(n.acquire(b, 0, 1, "l"))
-	before := n.settled()
-	hash, _ := n.hash()
-	n.restart()
-	after := n.settled()
-	if after.NodeID != before.NodeID || after.Domain != before.Domain || after.Incarnation != before.Incarnation || after.LastNumber != before.LastNumber || after.Sessions != 2 {
-		t.Errorf("before %+v, after %+v", before, after)
-	}
-	if h, _ := n.hash(); h == hash {
-		t.Error("the hash does not cover the index") // one entry more: the new term's
-	}
-	if r := n.do(core.Open{ID: 7, SecretHash: sha256.Sum256([]byte("a")), TTL: time.Hour}); r.Session != a {
-		t.Errorf("the session's secret opens %d: want %d", r.Session, a)
-	}
-	// The same request again is the same grant and the same place.
-	if again := n.granted(n.acquire(a, 0, 1, "l")); again.Number != g.Number {
-		t.Errorf("grant is %d: want %d", again.Number, g.Number)
-	}
-	wait := n.acquire(b, 0, 1, "l")
-	n.waiting(wait)
-	n.do(core.Release{Session: a, Grant: g.Number})
-	if next := n.granted(wait); next.Number != g.Number+1 {
-		t.Errorf("grant after the restart is %d", next.Number)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a, b := n.open("a", time.Hour), n.open("b", time.Hour)
+		g := n.granted(n.acquire(a, 0, 1, "l"))
+		n.waiting(n.acquire(b, 0, 1, "l"))
+		before := n.settled()
+		hash, _ := n.hash()
+		n.restart()
+		after := n.settled()
+		if after.NodeID != before.NodeID || after.Domain != before.Domain || after.Incarnation != before.Incarnation || after.LastNumber != before.LastNumber || after.Sessions != 2 {
+			t.Errorf("before %+v, after %+v", before, after)
+		}
+		if h, _ := n.hash(); h == hash {
+			t.Error("the hash does not cover the index") // one entry more: the new term's
+		}
+		if r := n.do(core.Open{ID: 7, SecretHash: sha256.Sum256([]byte("a")), TTL: time.Hour}); r.Session != a {
+			t.Errorf("the session's secret opens %d: want %d", r.Session, a)
+		}
+		// The same request again is the same grant and the same place.
+		if again := n.granted(n.acquire(a, 0, 1, "l")); again.Number != g.Number {
+			t.Errorf("grant is %d: want %d", again.Number, g.Number)
+		}
+		wait := n.acquire(b, 0, 1, "l")
+		n.waiting(wait)
+		n.do(core.Release{Session: a, Grant: g.Number})
+		if next := n.granted(wait); next.Number != g.Number+1 {
+			t.Errorf("grant after the restart is %d", next.Number)
+		}
+	})
 }
 
 func TestPulseTellsOfRevokes(t *testing.T) {
-	n := startTestNode(t, nil)
-	a, b := n.open("a", time.Hour), n.open("b", time.Hour)
-	first, second := n.granted(n.acquire(a, 0, 1, "l")), n.granted(n.acquire(a, 1, 1, "m"))
-	n.do(core.Revoke{Lock: "l", Grant: first.Number, Cause: core.ByOperator, By: "kim"})
-	n.do(core.Revoke{Lock: "m", Grant: second.Number, Now: true, Cause: core.ByOperator, By: "lee"})
-	want := []nodeloop.Revocation{
-		{Grant: first.Number, Lock: "l", Cause: core.ByOperator, By: "kim"},
-		{Grant: second.Number, Lock: "m", Cause: core.ByOperator, By: "lee", Gone: true},
-	}
-	for range 2 { // until they are acknowledged
-		if p := n.keepalive(a); p.Err != nil || !slices.Equal(p.Revoked, want) {
-			t.Errorf("pulse is %+v: want %+v", p, want)
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a, b := n.open("a", time.Hour), n.open("b", time.Hour)
+		first, second := n.granted(n.acquire(a, 0, 1, "l")), n.granted(n.acquire(a, 1, 1, "m"))
+		n.do(core.Revoke{Lock: "l", Grant: first.Number, Cause: core.ByOperator, By: "kim"})
+		n.do(core.Revoke{Lock: "m", Grant: second.Number, Now: true, Cause: core.ByOperator, By: "lee"})
+		want := []nodeloop.Revocation{
+			{Grant: first.Number, Lock: "l", Cause: core.ByOperator, By: "kim"},
+			{Grant: second.Number, Lock: "m", Cause: core.ByOperator, By: "lee", Gone: true},
 		}
-	}
-	if p := n.keepalive(b); p.Err != nil || len(p.Revoked) != 0 {
-		t.Errorf("another session's pulse is %+v", p)
-	}
-	for _, g := range []*core.Grant{first, second} {
-		n.do(core.Release{Session: a, Grant: g.Number})
-	}
-	if p := n.keepalive(a); p.Err != nil || len(p.Revoked) != 0 {
-		t.Errorf("pulse after the acknowledgement is %+v", p)
-	}
+		for range 2 { // until they are acknowledged
+			if p := n.keepalive(a); p.Err != nil || !slices.Equal(p.Revoked, want) {
+				t.Errorf("pulse is %+v: want %+v", p, want)
+			}
+		}
+		if p := n.keepalive(b); p.Err != nil || len(p.Revoked) != 0 {
+			t.Errorf("another session's pulse is %+v", p)
+		}
+		for _, g := range []*core.Grant{first, second} {
+			n.do(core.Release{Session: a, Grant: g.Number})
+		}
+		if p := n.keepalive(a); p.Err != nil || len(p.Revoked) != 0 {
+			t.Errorf("pulse after the acknowledgement is %+v", p)
+		}
+	})
 }
 
 // TestAFalseRetryLeavesTheWaiterAlone: the request that waits under the name is
 // not disturbed by another one.
 func TestAFalseRetryLeavesTheWaiterAlone(t *testing.T) {
-	n := startTestNode(t, nil)
-	a, b := n.open("a", time.Minute), n.open("b", time.Minute)
-	g := n.granted(n.acquire(a, 0, 1, "l"))
-	waits := n.acquire(b, 0, 1, "l")
-	n.waiting(waits)
-	if x := n.next(n.acquire(b, 0, 1, "other")); x.Err != nil || x.Result.Status != core.Refused {
-		t.Fatalf("another request under the same name: %+v", x)
-	}
-	n.do(core.Release{Session: a, Grant: g.Number})
-	if got := n.granted(waits); got.Lock != "l" {
-		t.Errorf("the waiter got %+v", got)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a, b := n.open("a", time.Minute), n.open("b", time.Minute)
+		g := n.granted(n.acquire(a, 0, 1, "l"))
+		waits := n.acquire(b, 0, 1, "l")
+		n.waiting(waits)
+		if x := n.next(n.acquire(b, 0, 1, "other")); x.Err != nil || x.Result.Status != core.Refused {
+			t.Fatalf("another request under the same name: %+v", x)
+		}
+		n.do(core.Release{Session: a, Grant: g.Number})
+		if got := n.granted(waits); got.Lock != "l" {
+			t.Errorf("the waiter got %+v", got)
+		}
+	})
 }
 
 const patience = testwait.Timeout
 
 func TestReadIsImmutable(t *testing.T) {
-	n := startTestNode(t, nil)
-	a := n.open("a", time.Hour)
-	r, err := n.Read(t.Context(), false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ago, heard := r.Heard(a)
-	left := r.TTLLeft(a)
-	if !heard || left <= 0 || left > time.Hour || n.NoQuorum() {
-		t.Fatalf("heard %v, %v left, no quorum %v", heard, left, n.NoQuorum())
-	}
-	n.keepalive(a)
-	n.do(core.End{ID: a})
-	if again, heard := r.Heard(a); !heard || again != ago || r.TTLLeft(a) != left || !r.State.HasSession(a) {
-		t.Errorf("the reading changed: heard %v ago (%v), %v left", again, heard, r.TTLLeft(a))
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a := n.open("a", time.Hour)
+		r, err := n.Read(t.Context(), false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ago, heard := r.Heard(a)
+		left := r.TTLLeft(a)
+		if !heard || left <= 0 || left > time.Hour || n.NoQuorum() {
+			t.Fatalf("heard %v, %v left, no quorum %v", heard, left, n.NoQuorum())
+		}
+		n.keepalive(a)
+		n.do(core.End{ID: a})
+		if again, heard := r.Heard(a); !heard || again != ago || r.TTLLeft(a) != left || !r.State.HasSession(a) {
+			t.Errorf("the reading changed: heard %v ago (%v), %v left", again, heard, r.TTLLeft(a))
+		}
+	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -92,82 +93,92 @@ func bigValue(i int) core.Put {
 // Only new writes used to trigger the snapshot that cuts the log, so a node that
 // refused them never recovered.
 func TestLogIsCompactedWhenSpaceIsLow(t *testing.T) {
-	v := &smallVolume{capacity: 2 << 20}
-	n := startTestNode(t, v.mount)
-	n.do(bigValue(0))
-	conflict := bigValue(0) // fills the log and not the state
-	conflict.Conditional = true
-	for range 3 * v.capacity / 2 / core.MaxValue {
-		testwait.Until(t, "the node accepts writes", func() bool { return n.admitted(conflict) })
-	}
-	n.restart()
-	if r := n.do(core.Delete{Lock: "v0"}); r.Status != core.Done {
-		t.Errorf("the value did not survive compaction: %+v", r.Refusal)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		v := &smallVolume{capacity: 2 << 20}
+		n := startTestNode(t, v.mount)
+		n.do(bigValue(0))
+		conflict := bigValue(0) // fills the log and not the state
+		conflict.Conditional = true
+		for range 3 * v.capacity / 2 / core.MaxValue {
+			testwait.Until(t, "the node accepts writes", func() bool { return n.admitted(conflict) })
+		}
+		n.restart()
+		if r := n.do(core.Delete{Lock: "v0"}); r.Status != core.Done {
+			t.Errorf("the value did not survive compaction: %+v", r.Refusal)
+		}
+	})
 }
 
 // A snapshot holds each recent value twice, so it outgrows the log.
 func TestValuesCannotFillTheVolume(t *testing.T) {
-	v := &smallVolume{capacity: 3 << 20}
-	n := startTestNode(t, func(c *Config) { v.mount(c); c.SnapshotBytes = 1 << 20 })
-	var stored []string
-	const offered = 1000
-	for i := range offered {
-		if put := bigValue(i); n.admitted(put) {
-			stored = append(stored, put.Lock)
+	virtual.Test(t, func(t *testing.T) {
+		v := &smallVolume{capacity: 3 << 20}
+		n := startTestNode(t, func(c *Config) { v.mount(c); c.SnapshotBytes = 1 << 20 })
+		var stored []string
+		const offered = 1000
+		for i := range offered {
+			if put := bigValue(i); n.admitted(put) {
+				stored = append(stored, put.Lock)
+			}
 		}
-	}
-	if len(stored) < 20 || len(stored) == offered {
-		t.Fatalf("%d of %d values were stored", len(stored), offered)
-	}
-	testwait.Until(t, "sessions still open", func() bool {
-		return n.admitted(core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Hour})
+		if len(stored) < 20 || len(stored) == offered {
+			t.Fatalf("%d of %d values were stored", len(stored), offered)
+		}
+		testwait.Until(t, "sessions still open", func() bool {
+			return n.admitted(core.Open{ID: 1, SecretHash: [32]byte{1}, TTL: time.Hour})
+		})
+		for _, name := range stored {
+			if r := n.do(core.Delete{Lock: name}); r.Status != core.Done {
+				t.Fatalf("delete %s: %+v", name, r.Refusal)
+			}
+		}
+		testwait.Until(t, "values are accepted again", func() bool { return n.admitted(bigValue(0)) })
 	})
-	for _, name := range stored {
-		if r := n.do(core.Delete{Lock: name}); r.Status != core.Done {
-			t.Fatalf("delete %s: %+v", name, r.Refusal)
-		}
-	}
-	testwait.Until(t, "values are accepted again", func() bool { return n.admitted(bigValue(0)) })
 }
 
 func TestFailedStagingIsRetried(t *testing.T) {
-	v := &smallVolume{capacity: 1 << 40}
-	v.failStage.Store(2)
-	n := startTestNode(t, func(c *Config) { v.mount(c); c.SnapshotEntries = 3 })
-	testwait.Until(t, "a snapshot is saved", func() bool { return n.admitted(core.Tick{}) && v.saved.Load() > 0 })
+	virtual.Test(t, func(t *testing.T) {
+		v := &smallVolume{capacity: 1 << 40}
+		v.failStage.Store(2)
+		n := startTestNode(t, func(c *Config) { v.mount(c); c.SnapshotEntries = 3 })
+		testwait.Until(t, "a snapshot is saved", func() bool { return n.admitted(core.Tick{}) && v.saved.Load() > 0 })
+	})
 }
 
 func TestVolumeTooSmallForANewNode(t *testing.T) {
-	v := &smallVolume{capacity: 1 << 20}
-	cfg := Config{Dir: t.TempDir(), Logger: quietLog}
-	v.mount(&cfg)
-	startAndStop := func() error {
-		n, err := Start(t.Context(), cfg)
-		if err != nil {
-			return err
+	virtual.Test(t, func(t *testing.T) {
+		v := &smallVolume{capacity: 1 << 20}
+		cfg := Config{Dir: t.TempDir(), Logger: quietLog}
+		v.mount(&cfg)
+		startAndStop := func() error {
+			n, err := Start(t.Context(), cfg)
+			if err != nil {
+				return err
+			}
+			return n.Stop(t.Context())
 		}
-		return n.Stop(t.Context())
-	}
-	if err := startAndStop(); err == nil || !strings.Contains(err.Error(), "a new node needs") {
-		t.Errorf("a new node on a small volume: %v", err)
-	}
-	for _, v.capacity = range []int64{1 << 30, 1 << 20} { // existing data opens on any volume
-		if err := startAndStop(); err != nil {
-			t.Errorf("capacity %d: %v", v.capacity, err)
+		if err := startAndStop(); err == nil || !strings.Contains(err.Error(), "a new node needs") {
+			t.Errorf("a new node on a small volume: %v", err)
 		}
-	}
+		for _, v.capacity = range []int64{1 << 30, 1 << 20} { // existing data opens on any volume
+			if err := startAndStop(); err != nil {
+				t.Errorf("capacity %d: %v", v.capacity, err)
+			}
+		}
+	})
 }
 
 func TestDataAboveTheQuotaOpens(t *testing.T) {
-	n := startTestNode(t, func(c *Config) { c.SnapshotEntries = 4 })
-	for i := range 10 {
-		n.do(bigValue(i))
-	}
-	n.cfg.MaxStateBytes = 1
-	n.restart()
-	if locks := n.settled().Locks; locks != 10 || n.admitted(bigValue(10)) {
-		t.Errorf("want 10 values and no room for more; there were %d", locks)
-	}
-	n.granted(n.acquire(n.open("a", time.Hour), 0, 1, "l"))
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, func(c *Config) { c.SnapshotEntries = 4 })
+		for i := range 10 {
+			n.do(bigValue(i))
+		}
+		n.cfg.MaxStateBytes = 1
+		n.restart()
+		if locks := n.settled().Locks; locks != 10 || n.admitted(bigValue(10)) {
+			t.Errorf("want 10 values and no room for more; there were %d", locks)
+		}
+		n.granted(n.acquire(n.open("a", time.Hour), 0, 1, "l"))
+	})
 }

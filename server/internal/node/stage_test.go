@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/platform"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/replica"
 )
 
@@ -64,23 +65,25 @@ func (s observedStorage) StageSnapshot(snap *raftpb.Snapshot) error {
 // A paced snapshot uses little CPU time. Without this mark the process would count as
 // idle and collect its garbage meanwhile, which delays grants.
 func TestSnapshotCountsAsABackgroundTask(t *testing.T) {
-	var staged, unmarked atomic.Int32
-	n := startTestNode(t, func(c *Config) {
-		c.SnapshotEntries = 3
-		c.hooks.Storage = func(s replica.Storage) replica.Storage {
-			return observedStorage{s, func() {
-				if platform.BackgroundTasks.Load() < 1 {
-					unmarked.Add(1)
-				}
-				staged.Add(1)
-			}}
+	virtual.Test(t, func(t *testing.T) {
+		var staged, unmarked atomic.Int32
+		n := startTestNode(t, func(c *Config) {
+			c.SnapshotEntries = 3
+			c.hooks.Storage = func(s replica.Storage) replica.Storage {
+				return observedStorage{s, func() {
+					if platform.BackgroundTasks.Load() < 1 {
+						unmarked.Add(1)
+					}
+					staged.Add(1)
+				}}
+			}
+		})
+		testwait.Until(t, "a snapshot", func() bool {
+			n.open("a", time.Hour)
+			return staged.Load() > 0
+		})
+		if unmarked.Load() > 0 {
+			t.Error("a snapshot was written without the mark")
 		}
 	})
-	testwait.Until(t, "a snapshot", func() bool {
-		n.open("a", time.Hour)
-		return staged.Load() > 0
-	})
-	if unmarked.Load() > 0 {
-		t.Error("a snapshot was written without the mark")
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 )
 
@@ -30,112 +31,116 @@ func (n *testNode) nextEvents(w *Watch) []core.Event {
 }
 
 func TestWatch(t *testing.T) {
-	n := startTestNode(t, nil)
-	a := n.open("a", time.Hour)
-	w, err := n.Watch(n.revision())
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	if _, _, err := w.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a quiet watch ends with %v", err)
-	}
-	g := n.granted(n.acquire(a, 0, 1, "l"))
-	if e := n.nextEvents(w); e[len(e)-1].Kind != core.EventGranted || e[len(e)-1].Lock != "l" {
-		t.Errorf("events are %+v", e)
-	}
-	n.do(core.Release{Session: a, Grant: g.Number})
-	all, err := n.Watch(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	events := n.nextEvents(all)
-	if events[0].Kind != core.EventOpened || events[len(events)-1].Kind != core.EventReleased {
-		t.Errorf("all events are %+v", events)
-	}
-	// After a restart the state still has them, and the hub does not.
-	n.restart()
-	again, err := n.Watch(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := n.nextEvents(again); !slices.EqualFunc(got, events, func(a, b core.Event) bool { return a.Revision == b.Revision && a.Kind == b.Kind }) {
-		t.Errorf("after a restart: %+v", got)
-	}
-	if err := n.Stop(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := again.Next(context.Background()); !errors.Is(err, nodeloop.ErrStopped) {
-		t.Errorf("a watch of a stopped node says %v", err)
-	}
-	if _, err := n.Watch(0); !errors.Is(err, nodeloop.ErrStopped) {
-		t.Errorf("Watch of a stopped node says %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		a := n.open("a", time.Hour)
+		w, err := n.Watch(n.revision())
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
+		defer cancel()
+		if _, _, err := w.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a quiet watch ends with %v", err)
+		}
+		g := n.granted(n.acquire(a, 0, 1, "l"))
+		if e := n.nextEvents(w); e[len(e)-1].Kind != core.EventGranted || e[len(e)-1].Lock != "l" {
+			t.Errorf("events are %+v", e)
+		}
+		n.do(core.Release{Session: a, Grant: g.Number})
+		all, err := n.Watch(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		events := n.nextEvents(all)
+		if events[0].Kind != core.EventOpened || events[len(events)-1].Kind != core.EventReleased {
+			t.Errorf("all events are %+v", events)
+		}
+		// After a restart the state still has them, and the hub does not.
+		n.restart()
+		again, err := n.Watch(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := n.nextEvents(again); !slices.EqualFunc(got, events, func(a, b core.Event) bool { return a.Revision == b.Revision && a.Kind == b.Kind }) {
+			t.Errorf("after a restart: %+v", got)
+		}
+		if err := n.Stop(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := again.Next(context.Background()); !errors.Is(err, nodeloop.ErrStopped) {
+			t.Errorf("a watch of a stopped node says %v", err)
+		}
+		if _, err := n.Watch(0); !errors.Is(err, nodeloop.ErrStopped) {
+			t.Errorf("Watch of a stopped node says %v", err)
+		}
+	})
 }
 
 // TestSlowWatcher: a watcher that sleeps costs nothing and is told to reload;
 // one that keeps up sees every revision, whole and in order.
 func TestSlowWatcher(t *testing.T) {
-	n := startTestNode(t, nil)
-	slow, err := n.Watch(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	fast, err := n.Watch(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var writers sync.WaitGroup
-	for i := range 64 {
-		writers.Go(func() {
-			for k := range 250 {
-				n.do(core.Put{Lock: fmt.Sprint("v", i), Value: fmt.Append(nil, k)})
-			}
-		})
-	}
-	done := make(chan struct{})
-	go func() { writers.Wait(); close(done) }()
-	var last core.Revision
-	count := 0
-	for running := true; running || last < n.Status().Revision; {
-		select {
-		case <-done:
-			running = false
-			if last >= n.revision() {
-				continue
-			}
-		default:
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-		events, rev, err := fast.Next(ctx)
-		cancel()
-		if errors.Is(err, context.DeadlineExceeded) {
-			continue
-		}
+	virtual.Test(t, func(t *testing.T) {
+		n := startTestNode(t, nil)
+		slow, err := n.Watch(0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, e := range events {
-			if e.Revision != last && e.Revision != last+1 {
-				t.Fatalf("revision %d follows %d", e.Revision, last)
+		fast, err := n.Watch(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var writers sync.WaitGroup
+		for i := range 64 {
+			writers.Go(func() {
+				for k := range 250 {
+					n.do(core.Put{Lock: fmt.Sprint("v", i), Value: fmt.Append(nil, k)})
+				}
+			})
+		}
+		done := make(chan struct{})
+		go func() { writers.Wait(); close(done) }()
+		var last core.Revision
+		count := 0
+		for running := true; running || last < n.Status().Revision; {
+			select {
+			case <-done:
+				running = false
+				if last >= n.revision() {
+					continue
+				}
+			default:
 			}
-			last = e.Revision
+			ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+			events, rev, err := fast.Next(ctx)
+			cancel()
+			if errors.Is(err, context.DeadlineExceeded) {
+				continue
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range events {
+				if e.Revision != last && e.Revision != last+1 {
+					t.Fatalf("revision %d follows %d", e.Revision, last)
+				}
+				last = e.Revision
+			}
+			count += len(events)
+			if rev != last {
+				t.Fatalf("told revision %d after events up to %d", rev, last)
+			}
 		}
-		count += len(events)
-		if rev != last {
-			t.Fatalf("told revision %d after events up to %d", rev, last)
+		if count < 64*250 {
+			t.Errorf("%d events of %d", count, 64*250)
 		}
-	}
-	if count < 64*250 {
-		t.Errorf("%d events of %d", count, 64*250)
-	}
-	if _, _, err := slow.Next(context.Background()); !errors.Is(err, nodeloop.ErrCompacted) {
-		t.Errorf("the slow watcher gets %v", err)
-	}
-	if _, err := n.Watch(1); !errors.Is(err, nodeloop.ErrCompacted) {
-		t.Errorf("Watch from long ago says %v", err)
-	}
+		if _, _, err := slow.Next(context.Background()); !errors.Is(err, nodeloop.ErrCompacted) {
+			t.Errorf("the slow watcher gets %v", err)
+		}
+		if _, err := n.Watch(1); !errors.Is(err, nodeloop.ErrCompacted) {
+			t.Errorf("Watch from long ago says %v", err)
+		}
+	})
 }
 
 // TestHubKeepsRevisionsWhole: events of one revision are read together, however
