@@ -10,12 +10,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testkit/virtual"
 )
 
 // A World is the test harness for one lock system. Its methods must be safe for
@@ -86,7 +86,7 @@ func run(t *testing.T, m Timing, cases []testCase, world func(testing.TB) any) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			if m.Virtual {
-				synctest.Test(t, func(t *testing.T) { c.run(newStage(t, m, world(t))) })
+				virtual.Test(t, func(t *testing.T) { c.run(newStage(t, m, world(t))) })
 				return
 			}
 			t.Parallel()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/testkit/virtual"
 )
 
 // A Way is a direction through a [Proxy].
@@ -45,7 +46,7 @@ func newProxyOn(t testing.TB, l net.Listener, target string) *Proxy {
 		}
 		return data
 	}
-	p.inner = faultproxy.For(t, faultproxy.Config{
+	p.inner = virtual.Proxy(t, faultproxy.Config{
 		Target: target, Listener: l, NewFilter: func(*faultproxy.Conn) faultproxy.Filter { return count },
 	})
 	return p
