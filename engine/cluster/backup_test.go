@@ -1,5 +1,3 @@
-//go:build integration
-
 package cluster
 
 import (
@@ -10,6 +8,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 )
 
@@ -17,17 +16,15 @@ import (
 // say, fails and says why. It does not wait for a leader for ever.
 func TestBackupWithoutALeaderEnds(t *testing.T) {
 	t.Parallel()
-	f := fakeserver.Start(t)
-	f.BackupErr = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader is elected"})
-	c, err := Dial(t.Context(), f.Addr, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close(t.Context())
-	ctx, cancel := context.WithTimeout(t.Context(), 6*defaultDeadline)
-	defer cancel()
-	err = c.Backup(ctx, io.Discard, BackupOptions{})
-	if ctx.Err() != nil || driver.KindOf(err) != driver.Unavailable || !strings.Contains(err.Error(), "no leader is elected") {
-		t.Errorf("%v, %v", err, ctx.Err())
-	}
+	virtual.Test(t, func(t *testing.T) {
+		f := fakeserver.Start(t)
+		f.BackupErr = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader is elected"})
+		c := newClient(t, f.Addr, nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 6*defaultDeadline)
+		defer cancel()
+		err := c.Backup(ctx, io.Discard, BackupOptions{})
+		if ctx.Err() != nil || driver.KindOf(err) != driver.Unavailable || !strings.Contains(err.Error(), "no leader is elected") {
+			t.Errorf("%v, %v", err, ctx.Err())
+		}
+	})
 }

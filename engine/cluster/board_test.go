@@ -11,6 +11,7 @@ import (
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 // sightings runs an observer, and hands on what it sees as lines of text.
@@ -109,48 +110,52 @@ func TestBoardObserves(t *testing.T) {
 // (A6), and one without a token is not sent.
 func TestBoardRefusesStalePuts(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	a, b := newClient(t, s.addr, nil), newClient(t, s.addr, nil)
-	old := must[*holdfast.Grant](t)(a.Locker().Acquire(t.Context(), "office", with(t, a, "old")))
-	if err := old.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	now := must[*holdfast.Grant](t)(b.Locker().Acquire(t.Context(), "office", with(t, b, "new")))
-	err := a.Board().Put(t.Context(), "office", old.Token(), []byte("late"))
-	if driver.KindOf(err) != driver.Stale || driver.OutcomeOf(err) != driver.No {
-		t.Errorf("a put with the old token: %v", err)
-	}
-	if err := a.Board().Put(t.Context(), "office", fence.Token{}, []byte("late")); driver.KindOf(err) != driver.Invalid {
-		t.Errorf("a put without a token: %v", err)
-	}
-	if _, err := a.Board().Value(make([]byte, 4097)); !errors.Is(err, holdfast.ErrInvalid) {
-		t.Errorf("a value of 4097 bytes: %v", err)
-	}
-	if l := must[*Lock](t)(a.Get(t.Context(), "office", GetOptions{})); string(l.Value) != "new" {
-		t.Errorf("the value is %q", l.Value)
-	}
-	if err := now.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		s := startService(t)
+		a, b := newClient(t, s.addr, nil), newClient(t, s.addr, nil)
+		old := must[*holdfast.Grant](t)(a.Locker().Acquire(t.Context(), "office", with(t, a, "old")))
+		if err := old.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		now := must[*holdfast.Grant](t)(b.Locker().Acquire(t.Context(), "office", with(t, b, "new")))
+		err := a.Board().Put(t.Context(), "office", old.Token(), []byte("late"))
+		if driver.KindOf(err) != driver.Stale || driver.OutcomeOf(err) != driver.No {
+			t.Errorf("a put with the old token: %v", err)
+		}
+		if err := a.Board().Put(t.Context(), "office", fence.Token{}, []byte("late")); driver.KindOf(err) != driver.Invalid {
+			t.Errorf("a put without a token: %v", err)
+		}
+		if _, err := a.Board().Value(make([]byte, 4097)); !errors.Is(err, holdfast.ErrInvalid) {
+			t.Errorf("a value of 4097 bytes: %v", err)
+		}
+		if l := must[*Lock](t)(a.Get(t.Context(), "office", GetOptions{})); string(l.Value) != "new" {
+			t.Errorf("the value is %q", l.Value)
+		}
+		if err := now.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // An observer is told what trying again cannot mend.
 func TestBoardObserveRefusals(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	c := newClient(t, s.addr, nil)
-	never := func(fence.Token, string, string, []byte) bool { t.Error("saw something"); return false }
-	if err := c.Board().Observe(t.Context(), "a\x00b", never); driver.KindOf(err) != driver.Invalid {
-		t.Errorf("observed a name that no lock can have: %v", err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := c.Board().Observe(ctx, "a", never); !errors.Is(err, context.Canceled) {
-		t.Errorf("observed without a context that lives: %v", err)
-	}
-	times := 0
-	err := c.Board().Observe(t.Context(), "a", func(fence.Token, string, string, []byte) bool { times++; return false })
-	if err != nil || times != 1 {
-		t.Errorf("one look: %v, %d times", err, times)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		s := startService(t)
+		c := newClient(t, s.addr, nil)
+		never := func(fence.Token, string, string, []byte) bool { t.Error("saw something"); return false }
+		if err := c.Board().Observe(t.Context(), "a\x00b", never); driver.KindOf(err) != driver.Invalid {
+			t.Errorf("observed a name that no lock can have: %v", err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := c.Board().Observe(ctx, "a", never); !errors.Is(err, context.Canceled) {
+			t.Errorf("observed without a context that lives: %v", err)
+		}
+		times := 0
+		err := c.Board().Observe(t.Context(), "a", func(fence.Token, string, string, []byte) bool { times++; return false })
+		if err != nil || times != 1 {
+			t.Errorf("one look: %v, %d times", err, times)
+		}
+	})
 }

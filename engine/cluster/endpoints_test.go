@@ -17,8 +17,8 @@ import (
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/fakeserver"
-	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 func TestBadAddresses(t *testing.T) {
@@ -66,85 +66,89 @@ func TestBadOptionsAreRefusedBeforeAnythingIsSent(t *testing.T) {
 	}
 }
 
+// newWebServer returns an unstarted HTTP server on the test's network.
+func newWebServer(t *testing.T, h http.Handler) *httptest.Server {
+	s := &httptest.Server{Listener: virtual.Listen(t, virtual.AnyPort), Config: &http.Server{Handler: h, ErrorLog: log.New(io.Discard, "", 0)}}
+	t.Cleanup(s.Close)
+	return s
+}
+
 func TestDialSaysWhyEachServerDidNotAnswer(t *testing.T) {
 	t.Parallel()
-	web := httptest.NewServer(http.NotFoundHandler())
-	t.Cleanup(web.Close)
-	secure := httptest.NewUnstartedServer(http.NotFoundHandler())
-	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
-	secure.StartTLS()
-	t.Cleanup(secure.Close)
-	dead := port.For(t)
-	addrs := []string{dead, web.Listener.Addr().String(), secure.Listener.Addr().String()}
-	l := startMux(t, addrs...)
-	var err error
-	testwait.Until(t, "an error that names every server", func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-		defer cancel()
-		if _, err = l.Stream(ctx, nil); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("got %v", err)
-		}
-		for _, says := range append(addrs, "connection refused", "no lock service answered") {
-			if !strings.Contains(err.Error(), says) {
-				return false
+	virtual.Test(t, func(t *testing.T) {
+		web, secure := newWebServer(t, http.NotFoundHandler()), newWebServer(t, http.NotFoundHandler())
+		web.Start()
+		secure.StartTLS()
+		dead := virtual.Addr(t)
+		addrs := []string{dead, web.Listener.Addr().String(), secure.Listener.Addr().String()}
+		l := startMux(t, addrs...)
+		var err error
+		testwait.Until(t, "an error that names every server", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			defer cancel()
+			if _, err = l.Stream(ctx, nil); driver.KindOf(err) != driver.Unavailable || !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("got %v", err)
 			}
+			for _, says := range append(addrs, "connection refused", "no lock service answered") {
+				if !strings.Contains(err.Error(), says) {
+					return false
+				}
+			}
+			return true
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		_, err = Dial(ctx, dead, testOptions(t, nil))
+		if driver.KindOf(err) != driver.Unavailable || driver.OutcomeOf(err) != driver.No || !strings.Contains(err.Error(), dead) {
+			t.Errorf("got %v", err)
 		}
-		return true
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-	defer cancel()
-	_, err = Dial(ctx, dead, nil)
-	if driver.KindOf(err) != driver.Unavailable || driver.OutcomeOf(err) != driver.No || !strings.Contains(err.Error(), dead) {
-		t.Errorf("got %v", err)
-	}
 }
 
 func TestDeadEndpointsArePassedOver(t *testing.T) {
 	t.Parallel()
-	srv := startService(t)
-	// One that accepts and never answers.
-	mute, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer mute.Close()
-	p := newCutter(t, srv.addr)
-	c := newClient(t, strings.Join([]string{port.For(t), mute.Addr().String(), p.Addr()}, ","), nil)
-	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
-	for range 2 {
-		p.Reset()
-		if _, err := c.Status(t.Context()); err != nil {
-			t.Fatal(err)
+	virtual.Test(t, func(t *testing.T) {
+		srv := startService(t)
+		// One that accepts and never answers.
+		mute := virtual.Listen(t, virtual.AnyPort)
+		p := newCutter(t, srv.addr)
+		c := newClient(t, strings.Join([]string{virtual.Addr(t), mute.Addr().String(), p.Addr()}, ","), &Options{TTL: 3 * time.Second})
+		g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
+		for range 2 {
+			p.Reset()
+			if _, err := c.Status(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if g.State() == holdfast.StateLost {
-		t.Errorf("lost over dead endpoints: %v", g.Cause())
-	}
-	if err := g.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
+		if g.State() == holdfast.StateLost {
+			t.Errorf("lost over dead endpoints: %v", g.Cause())
+		}
+		if err := g.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // The client's side of TLS, with a server of the library's; see tls_test.go for
 // our own.
 func TestTLSIsSpokenWhenAskedFor(t *testing.T) {
 	t.Parallel()
-	srv := httptest.NewUnstartedServer(fakeserver.Start(t).Handler())
-	srv.EnableHTTP2 = true
-	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
-	srv.StartTLS()
-	t.Cleanup(srv.Close)
-	_, port, err := net.SplitHostPort(srv.Listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	roots := srv.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
-	c := newClient(t, "127.0.0.1:"+port, &Options{TLS: &tls.Config{RootCAs: roots}})
-	g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
-	if err := g.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if _, err := Dial(t.Context(), "127.0.0.1:"+port, &Options{TLS: &tls.Config{}, OpenTimeout: time.Minute}); err == nil || !strings.Contains(err.Error(), "certificate") {
-		t.Errorf("an untrusted certificate: %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		srv := newWebServer(t, fakeserver.Start(t).Handler())
+		srv.EnableHTTP2 = true
+		srv.StartTLS()
+		_, port, err := net.SplitHostPort(srv.Listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		roots := srv.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
+		c := newClient(t, "127.0.0.1:"+port, &Options{TLS: &tls.Config{RootCAs: roots}})
+		g := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "x"))
+		if err := g.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if _, err := Dial(t.Context(), "127.0.0.1:"+port, testOptions(t, &Options{TLS: &tls.Config{}})); err == nil || !strings.Contains(err.Error(), "certificate") {
+			t.Errorf("an untrusted certificate: %v", err)
+		}
+	})
 }

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/tlsfiles/tlstest"
 )
@@ -36,7 +36,7 @@ func setEnv(t *testing.T, env map[string]string) {
 // still hold, acquire, read and watch.
 func dialEnv(t *testing.T, env map[string]string) (c *Client, works func(first string)) {
 	setEnv(t, env)
-	c = must[*Client](t)(DialEnv(t.Context(), &Options{TTL: time.Hour}))
+	c = must[*Client](t)(DialEnv(t.Context(), testOptions(t, nil)))
 	t.Cleanup(func() { _ = c.Close(t.Context()) })
 	held := must[*holdfast.Grant](t)(c.Locker().Acquire(t.Context(), "held"))
 	next, stop := iter.Pull2(c.Watch(t.Context(), WatchOptions{Lock: "a"}))
@@ -69,58 +69,62 @@ func rotates(t *testing.T, c *Client) bool {
 
 // The token was read once, so a client was denied for ever after a rotation.
 func TestDialEnvFollowsTheTokenFile(t *testing.T) {
-	addr, file := startService(t).addr, filepath.Join(t.TempDir(), "token")
-	ops := newClient(t, addr, &Options{AuthToken: opsToken + "\n"})
-	rotate := func(n int) {
-		token := fmt.Sprint("team-e85b02c7d94a61f3-", n)
-		tlstest.Replace(t, file, []byte("# a comment\nteam: "+token+"\n"))
-		applyPolicy(t, ops, "tokens: "+token)
-	}
-	rotate(0)
-	c, works := dialEnv(t, map[string]string{"SERVER": "http://" + addr, "AUTH_TOKEN_FILE": file})
-	for n, first := range []string{"acquire", "read"} {
-		rotate(n + 1) // without an overlap
-		works(first)
-	}
-	for _, text := range []string{"", "one\ntwo\n", "not-yet-in-the-policy"} {
-		tlstest.Replace(t, file, []byte(text))
-		if rotates(t, c) {
-			t.Errorf("the token file %q replaced a token that works", text)
+	virtual.Test(t, func(t *testing.T) {
+		addr, file := startService(t).addr, filepath.Join(t.TempDir(), "token")
+		ops := newClient(t, addr, &Options{AuthToken: opsToken + "\n"})
+		rotate := func(n int) {
+			token := fmt.Sprint("team-e85b02c7d94a61f3-", n)
+			tlstest.Replace(t, file, []byte("# a comment\nteam: "+token+"\n"))
+			applyPolicy(t, ops, "tokens: "+token)
 		}
-		works("acquire")
-	}
+		rotate(0)
+		c, works := dialEnv(t, map[string]string{"SERVER": "http://" + addr, "AUTH_TOKEN_FILE": file})
+		for n, first := range []string{"acquire", "read"} {
+			rotate(n + 1) // without an overlap
+			works(first)
+		}
+		for _, text := range []string{"", "one\ntwo\n", "not-yet-in-the-policy"} {
+			tlstest.Replace(t, file, []byte(text))
+			if rotates(t, c) {
+				t.Errorf("the token file %q replaced a token that works", text)
+			}
+			works("acquire")
+		}
+	})
 }
 
 func TestDialEnvFollowsTheCertificates(t *testing.T) {
-	ca, next := tlstest.NewCA(t, "ca"), tlstest.NewCA(t, "next")
-	serverDir, dir := t.TempDir(), t.TempDir()
-	s := startService(t, func(c *server.Config) {
-		c.TLS.Cert, c.TLS.Key, c.TLS.CA = ca.Write(serverDir, "server", tlstest.Certificate{})
+	virtual.Test(t, func(t *testing.T) {
+		ca, next := tlstest.NewCA(t, "ca"), tlstest.NewCA(t, "next")
+		serverDir, dir := t.TempDir(), t.TempDir()
+		s := startService(t, func(c *server.Config) {
+			c.TLS.Cert, c.TLS.Key, c.TLS.CA = ca.Write(serverDir, "server", tlstest.Certificate{})
+		})
+		ops := newClient(t, s.addr, &Options{AuthToken: opsToken, TLS: showing(t, ca, ca, tlstest.Certificate{})})
+		applyPolicy(t, ops, "certificates: [old, new]")
+		cert, key, root := ca.Write(dir, "team", tlstest.Certificate{CommonName: "old"})
+		c, works := dialEnv(t, map[string]string{"SERVER": s.addr, "CA": root, "CERT": cert, "KEY": key})
+
+		next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+		tlstest.Replace(t, root, append(ca.PEM(), next.PEM()...))
+		if rotates(t, c) {
+			t.Error("a certificate that the server refuses replaced one that works")
+		}
+		works("acquire")
+
+		ca.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+		testwait.Until(t, "the new certificate is in use", func() bool {
+			return strings.Contains(must[*Identity](t)(c.WhoAmI(t.Context())).Credential, "new")
+		})
+		applyPolicy(t, ops, "certificates: [new]")
+		works("acquire")
+
+		s.stop()
+		s.Config.TLS.Cert, s.Config.TLS.Key, s.Config.TLS.CA = next.Write(serverDir, "server", tlstest.Certificate{})
+		next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
+		s.start()
+		works("acquire")
 	})
-	ops := newClient(t, s.addr, &Options{AuthToken: opsToken, TLS: showing(t, ca, ca, tlstest.Certificate{})})
-	applyPolicy(t, ops, "certificates: [old, new]")
-	cert, key, root := ca.Write(dir, "team", tlstest.Certificate{CommonName: "old"})
-	c, works := dialEnv(t, map[string]string{"SERVER": s.addr, "CA": root, "CERT": cert, "KEY": key})
-
-	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
-	tlstest.Replace(t, root, append(ca.PEM(), next.PEM()...))
-	if rotates(t, c) {
-		t.Error("a certificate that the server refuses replaced one that works")
-	}
-	works("acquire")
-
-	ca.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
-	testwait.Until(t, "the new certificate is in use", func() bool {
-		return strings.Contains(must[*Identity](t)(c.WhoAmI(t.Context())).Credential, "new")
-	})
-	applyPolicy(t, ops, "certificates: [new]")
-	works("acquire")
-
-	s.stop()
-	s.Config.TLS.Cert, s.Config.TLS.Key, s.Config.TLS.CA = next.Write(serverDir, "server", tlstest.Certificate{})
-	next.Write(dir, "team", tlstest.Certificate{CommonName: "new"})
-	s.start()
-	works("acquire")
 }
 
 func TestDialEnvNamesTheBadVariable(t *testing.T) {

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -25,8 +24,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/peer"
+	"holdfast/server/store"
 )
 
 // The environment variables that make this test binary a server process.
@@ -44,11 +45,6 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(envDir); dir != "" {
 		os.Exit(serveProcess(dir, os.Getenv(envListen)))
 	}
-	// These tests wait for time to pass far more than they compute.
-	flag.Parse()
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
 	goleak.VerifyTestMain(m)
 }
 
@@ -57,6 +53,7 @@ func TestMain(m *testing.M) {
 func serveProcess(dir, listen string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	store.SetSegmentBytes(store.DefaultSegmentBytes) // servertest changes it, which would distort the benchmarks
 	cfg := server.Config{Listen: listen, Dir: dir, Logger: slog.New(slog.DiscardHandler)}
 	if name := os.Getenv(envName); name != "" {
 		list, err := server.ParseFounders(os.Getenv(envFounders))
@@ -132,8 +129,7 @@ func startTogether(t testing.TB, processes ...*process) {
 }
 
 // service is a server in this process, which can be stopped and started again on the
-// same data and address. Its data is in memory, so that short leases do not depend on how
-// busy the disk is.
+// same data and address. Its data is in memory, which is faster.
 type service struct {
 	*servertest.Server
 	t        testing.TB
@@ -143,12 +139,16 @@ type service struct {
 
 func startService(t testing.TB, change ...func(*server.Config)) *service {
 	t.Helper()
-	s := &service{t: t, addr: port.For(t), registry: prometheus.NewRegistry()}
+	s := &service{t: t, addr: virtual.Addr(t), registry: prometheus.NewRegistry()}
 	cfg := server.Config{Listen: s.addr, Dir: testutil.MemoryDir(t), Registry: s.registry}
 	for _, f := range change {
 		f(&cfg)
 	}
 	s.Server = servertest.Start(t, cfg)
+	if virtual.Active(t) { // in which a call that wrongly waits for an hour's lease would succeed
+		limit := time.AfterFunc(30*time.Minute, func() { t.Error("the test has waited for half an hour") })
+		t.Cleanup(func() { limit.Stop() })
+	}
 	return s
 }
 
@@ -177,13 +177,27 @@ func (s *service) counter(name string) (sum float64) {
 	return sum
 }
 
-// newClient makes a client of addr that ends with the test. Unless o sets OpenTimeout, the
-// client waits longer than by default for its first responses, because the machine may be busy.
+// testOptions returns a copy of o, which may be nil, with the test's network and clock as
+// defaults. In real time the default OpenTimeout is long, because the machine may be busy.
+func testOptions(t testing.TB, o *Options) *Options {
+	options := *cmp.Or(o, &Options{})
+	if !virtual.Active(t) {
+		options.OpenTimeout = cmp.Or(options.OpenTimeout, testwait.Timeout)
+		return &options
+	}
+	if options.Dialer == nil {
+		options.Dialer = virtual.NetDialer(t)
+	}
+	if options.Clock == nil {
+		options.Clock = virtual.Clock(t)
+	}
+	return &options
+}
+
+// newClient makes a client of addr that ends with the test.
 func newClient(t testing.TB, addr string, o *Options) *Client {
 	t.Helper()
-	options := *cmp.Or(o, &Options{})
-	options.OpenTimeout = cmp.Or(options.OpenTimeout, testwait.Timeout)
-	c, err := Dial(context.Background(), addr, &options)
+	c, err := Dial(context.Background(), addr, testOptions(t, o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,32 +209,18 @@ func newClient(t testing.TB, addr string, o *Options) *Client {
 	return c
 }
 
-// startCluster starts a cluster of three in this process, and returns the
-// addresses of its members.
-func startCluster(t *testing.T, change ...func(*server.Config)) string {
-	t.Helper()
-	addrs, _ := startMembers(t, change...)
-	return addrs
-}
-
-// startMembers is startCluster, and also returns the servers.
-func startMembers(t *testing.T, change ...func(*server.Config)) (string, []*servertest.Server) {
-	t.Helper()
-	defaults := func(c *server.Config) {
-		c.Dir, c.Tick = testutil.MemoryDir(t), 50*time.Millisecond
-		c.Cluster.PeerAdvertise = c.Cluster.PeerListen // no proxy
-	}
-	members := servertest.StartCluster(t, slices.Insert(change, 0, defaults)...)
+// endpoints returns the members' addresses in the form that Dial takes.
+func endpoints(members []*servertest.Server) string {
 	var addrs []string
 	for _, m := range members {
 		addrs = append(addrs, m.Addr())
 	}
-	return strings.Join(addrs, ","), members
+	return strings.Join(addrs, ",")
 }
 
 // startMux connects to the endpoints until the test ends.
-func startMux(t *testing.T, endpoints ...string) *mux.Mux {
-	m := mux.New(mux.Config{Config: dial.Config{Endpoints: endpoints}})
+func startMux(t testing.TB, endpoints ...string) *mux.Mux {
+	m := mux.New(mux.Config{Config: dial.Config{Endpoints: endpoints, Dial: virtual.NetDialer(t)}})
 	m.Start()
 	t.Cleanup(m.Close)
 	return m

@@ -61,5 +61,5 @@ func (f fragile) StopOne(t testing.TB) {
 
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	drivertest.Outages(t, timing, claims, newFragile(t))
+	drivertest.Outages(t, realTime, claims, newFragile(t))
 }

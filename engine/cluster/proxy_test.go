@@ -5,14 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/driver/drivertest"
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/testkit/virtual"
 )
 
 // cutter is the damage that these tests do to a TCP line.
-type cutter struct{ *drivertest.Proxy }
+type cutter struct{ *faultproxy.Proxy }
 
 func newCutter(t *testing.T, target string) cutter {
-	return cutter{drivertest.NewProxy(t, target)}
+	return cutter{virtual.Proxy(t, faultproxy.Config{Target: target})}
 }
 
 // refuse resets every connection, and new ones until heal.
@@ -21,10 +22,10 @@ func (p cutter) refuse() { p.Refuse(); p.Reset() }
 // stall keeps back what goes to the server, to the client, or both.
 func (p cutter) stall(toServer, toClient bool) {
 	if toServer {
-		p.Stall(drivertest.ToServer)
+		p.Stall(faultproxy.ToServer)
 	}
 	if toClient {
-		p.Stall(drivertest.ToClient)
+		p.Stall(faultproxy.ToClient)
 	}
 }
 

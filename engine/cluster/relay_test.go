@@ -1,5 +1,3 @@
-//go:build integration
-
 package cluster
 
 import (
@@ -14,23 +12,28 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 // walledDialer cannot reach one address, until the wall is gone.
 type walledDialer struct {
+	t      *testing.T
 	mu     sync.Mutex
 	behind string
 	lines  map[string]int // that were opened, by address
 }
 
-func (d *walledDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (d *walledDialer) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	if addr == d.behind {
+	behind := d.behind
+	d.mu.Unlock() // a dial takes time, which cannot pass while another one waits for the mutex
+	if addr == behind {
 		return nil, errors.New("no route to host")
 	}
-	c, err := new(net.Dialer).DialContext(ctx, network, addr)
+	c, err := virtual.Dialer(d.t)(ctx, addr)
 	if err == nil {
+		d.mu.Lock()
+		defer d.mu.Unlock()
 		d.lines[addr]++
 	}
 	return c, err
@@ -53,62 +56,64 @@ func (d *walledDialer) reached(addr string) bool {
 // reach the leader it goes there, and nothing is lost.
 func TestLeaderOutOfReach(t *testing.T) {
 	t.Parallel()
-	addrs, leader := stableCluster(t)
-	d := &walledDialer{behind: leader, lines: map[string]int{}}
-	var pulse pulses
-	o := pulse.options()
-	o.Dialer, o.directInterval = d.dial, 100*time.Millisecond
-	cut, free := newClient(t, addrs, o), newClient(t, addrs, &Options{TTL: time.Hour})
+	virtual.Test(t, func(t *testing.T) {
+		addrs, leader := startWithLeader(t)
+		d := &walledDialer{t: t, behind: leader, lines: map[string]int{}}
+		var pulse pulses
+		cut := newClient(t, addrs, &Options{TTL: 3 * time.Second, OnPulse: pulse.on, Dialer: d.dial, directInterval: 100 * time.Millisecond})
+		free := newClient(t, addrs, &Options{TTL: 3 * time.Second})
 
-	g := must[*holdfast.Grant](t)(cut.Locker().Acquire(t.Context(), "l"))
-	granted := make(chan *holdfast.Grant, 1)
-	go func() {
-		next, err := free.Locker().Acquire(t.Context(), "l")
-		if err != nil {
-			t.Error(err)
+		g := must[*holdfast.Grant](t)(cut.Locker().Acquire(t.Context(), "l"))
+		granted := make(chan *holdfast.Grant, 1)
+		go func() {
+			next, err := free.Locker().Acquire(t.Context(), "l")
+			if err != nil {
+				t.Error(err)
+			}
+			granted <- next
+		}()
+		pulse.next(t, 13) // more than two TTLs
+		if g.State() != holdfast.StateHeld || d.reached(leader) {
+			t.Errorf("%v; reached the leader: %v", g.State(), d.reached(leader))
 		}
-		granted <- next
-	}()
-	pulse.next(t, 3)
-	if g.State() != holdfast.StateHeld || d.reached(leader) {
-		t.Errorf("%v; reached the leader: %v", g.State(), d.reached(leader))
-	}
-	if err := g.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	next := <-granted
-	if next == nil {
-		t.FailNow()
-	}
-	back := make(chan *holdfast.Grant, 1)
-	go func() {
-		g, err := cut.Locker().Acquire(t.Context(), "l")
-		if err != nil {
-			t.Error(err)
+		if err := g.Release(t.Context()); err != nil {
+			t.Fatal(err)
 		}
-		back <- g
-	}()
-	d.fall()
-	testwait.Until(t, "it goes to the leader itself", func() bool { return currentStream(t, cut).Conn.Addr == leader })
-	if err := next.Release(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if g := <-back; g == nil || g.Token().Number <= next.Token().Number {
-		t.Errorf("the wait that went along got %v", g)
-	}
-	t.Run("old leader comes back", func(t *testing.T) { oldLeaderComesBack(t, addrs, leader) })
+		next := <-granted
+		if next == nil {
+			t.FailNow()
+		}
+		back := make(chan *holdfast.Grant, 1)
+		go func() {
+			g, err := cut.Locker().Acquire(t.Context(), "l")
+			if err != nil {
+				t.Error(err)
+			}
+			back <- g
+		}()
+		d.fall()
+		testwait.Until(t, "it goes to the leader itself", func() bool { return currentStream(t, cut).Conn.Addr == leader })
+		if err := next.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if g := <-back; g == nil || g.Token().Number <= next.Token().Number {
+			t.Errorf("the wait that went along got %v", g)
+		}
+	})
+	virtual.Run(t, "old leader comes back", oldLeaderComesBack)
 }
 
 // A client that met the new leader while the old one was still named, and dead,
 // stays where it is when the old one comes back: it does not lead any more.
-func oldLeaderComesBack(t *testing.T, addrs, leader string) {
+func oldLeaderComesBack(t *testing.T) {
+	addrs, leader := startWithLeader(t)
 	var old string
 	for _, a := range strings.Split(addrs, ",") {
 		if a != leader {
 			old = a
 		}
 	}
-	d := &walledDialer{behind: old, lines: map[string]int{}}
+	d := &walledDialer{t: t, behind: old, lines: map[string]int{}}
 	c := newClient(t, leader, &Options{Dialer: d.dial, directInterval: 20 * time.Millisecond})
 	failOnce(t, c, fakeserver.NotLeader(old, 0))
 	at := currentStream(t, c)

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -15,34 +16,38 @@ import (
 // again and again without a growing pause.
 func TestBackoffFromAServerThatCannotAttach(t *testing.T) {
 	t.Parallel()
-	f := fakeserver.Start(t)
-	p := newCutter(t, f.Addr)
-	openOne(t, startMux(t, p.Addr()))
-	f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
-		if fr.GetAttach() != nil {
-			return fakeserver.Refuse(&driver.Error{Kind: driver.Overloaded, Outcome: driver.No, Msg: "busy"})
-		}
-		return nil
+	virtual.Test(t, func(t *testing.T) {
+		f := fakeserver.Start(t)
+		p := newCutter(t, f.Addr)
+		openOne(t, startMux(t, p.Addr()))
+		f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+			if fr.GetAttach() != nil {
+				return fakeserver.Refuse(&driver.Error{Kind: driver.Overloaded, Outcome: driver.No, Msg: "busy"})
+			}
+			return nil
+		})
+		began := time.Now()
+		p.Reset()
+		attachesSlowDown(t, f, began)
 	})
-	began := time.Now()
-	p.Reset()
-	attachesSlowDown(t, f, began)
 }
 
 // The same of one that attaches, and then refuses what it is asked.
 func TestBackoffFromAServerThatCannotRead(t *testing.T) {
 	t.Parallel()
-	f := fakeserver.Start(t)
-	f.GetLockErr = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader"})
-	c := newClient(t, f.Addr, nil)
-	openOne(t, c.mux)
-	ctx, cancel := context.WithCancel(t.Context())
-	read := make(chan struct{})
-	began := time.Now()
-	go func() { defer close(read); _, _ = c.Get(ctx, "a", GetOptions{}) }()
-	attachesSlowDown(t, f, began)
-	cancel()
-	<-read
+	virtual.Test(t, func(t *testing.T) {
+		f := fakeserver.Start(t)
+		f.GetLockErr = wire.Error(&driver.Error{Kind: driver.Unavailable, Outcome: driver.No, Msg: "no leader"})
+		c := newClient(t, f.Addr, nil)
+		openOne(t, c.mux)
+		ctx, cancel := context.WithCancel(t.Context())
+		read := make(chan struct{})
+		began := time.Now()
+		go func() { defer close(read); _, _ = c.Get(ctx, "a", GetOptions{}) }()
+		attachesSlowDown(t, f, began)
+		cancel()
+		<-read
+	})
 }
 
 func attachesSlowDown(t *testing.T, f *fakeserver.Server, began time.Time) {

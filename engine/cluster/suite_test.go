@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/internal/testkit/virtual"
 )
 
 // world shows a server to the suites.
@@ -17,7 +19,7 @@ type world struct {
 	addr string
 }
 
-func newWorld(t *testing.T, addr string) world { return world{op: newClient(t, addr, nil), addr: addr} }
+func newWorld(t testing.TB, addr string) world { return world{op: newClient(t, addr, nil), addr: addr} }
 
 // owningDriver is an engine that closes its connection.
 type owningDriver struct {
@@ -29,8 +31,8 @@ type fenced = driver.Fenced // as a field name, Fenced would hide the method
 
 func (d owningDriver) Close() error { d.mux.Close(); return nil }
 
-func (w world) Driver(testing.TB) driver.Fenced {
-	m := mux.New(mux.Config{Config: dial.Config{Endpoints: strings.Split(w.addr, ",")}})
+func (w world) Driver(t testing.TB) driver.Fenced {
+	m := mux.New(mux.Config{Config: dial.Config{Endpoints: strings.Split(w.addr, ","), Dial: virtual.NetDialer(t)}})
 	m.Start()
 	return owningDriver{m.Engine(), m}
 }
@@ -77,25 +79,28 @@ type plainWorld struct{ world }
 
 func (w plainWorld) Driver(t testing.TB) driver.Driver { return w.world.Driver(t) }
 
-// timing leaves room for a busy machine.
-var timing = drivertest.Timing{TTL: 3 * time.Second, Slack: 3 * time.Second}
+var (
+	virtualTime = drivertest.Timing{Virtual: true, TTL: 3 * time.Second}
+	// realTime leaves room for a busy machine.
+	realTime = drivertest.Timing{TTL: 3 * time.Second, Slack: 3 * time.Second}
+)
+
+// startWorld starts a server for one case of a suite.
+func startWorld(t testing.TB) world { return newWorld(t, startService(t).addr) }
 
 func TestEfficiency(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, startService(t).addr)
-	drivertest.Efficiency(t, timing, func(testing.TB) drivertest.BasicWorld { return plainWorld{w} })
+	drivertest.Efficiency(t, virtualTime, func(t testing.TB) drivertest.BasicWorld { return plainWorld{startWorld(t)} })
 }
 
 func TestRevocable(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, startService(t).addr)
-	drivertest.Revocable(t, timing, func(testing.TB) drivertest.RevocableWorld { return w })
+	drivertest.Revocable(t, virtualTime, func(t testing.TB) drivertest.RevocableWorld { return startWorld(t) })
 }
 
 func TestFenced(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, startService(t).addr)
-	drivertest.Fenced(t, timing, func(testing.TB) drivertest.World { return w })
+	drivertest.Fenced(t, virtualTime, func(t testing.TB) drivertest.World { return startWorld(t) })
 }
 
 var claims = drivertest.Claims{
@@ -106,10 +111,15 @@ var claims = drivertest.Claims{
 
 func TestCapabilities(t *testing.T) {
 	t.Parallel()
-	addr := startService(t).addr
-	line := func(t testing.TB) (driver.Driver, []*drivertest.Proxy) {
-		p := drivertest.NewProxy(t, addr)
-		return world{addr: p.Addr()}.Driver(t), []*drivertest.Proxy{p}
+	timing := virtualTime
+	if os.Getenv("HOLDFAST_MEASURE") != "" { // the figures in the docs are measured in real time
+		timing = realTime
 	}
-	drivertest.Capabilities(t, timing, claims, func(testing.TB) drivertest.Line { return line })
+	drivertest.Capabilities(t, timing, claims, func(t testing.TB) drivertest.Line {
+		addr := startService(t).addr
+		return func(t testing.TB) (driver.Driver, []*drivertest.Proxy) {
+			p := drivertest.NewProxy(t, addr)
+			return world{addr: p.Addr()}.Driver(t), []*drivertest.Proxy{p}
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -45,16 +46,18 @@ func TestTLSErrorsSayWhatToDo(t *testing.T) {
 	ca, other := tlstest.NewCA(t, "ours"), tlstest.NewCA(t, "theirs")
 	past := time.Now().Add(-time.Hour)
 	expired := tlstest.Certificate{NotBefore: past.Add(-time.Hour), NotAfter: past}
-	plain := startProcess(t).addr
-	one := serveTLS(t, ca, tlstest.Certificate{}, false)
-	mutual := serveTLS(t, ca, tlstest.Certificate{}, true)
-	old := serveTLS(t, ca, expired, false)
-	named := serveTLS(t, ca, tlstest.Certificate{DNSNames: []string{"locks.example"}}, false)
+	serve := func(c tlstest.Certificate, mutual bool) func(*testing.T) string {
+		return func(t *testing.T) string { return serveTLS(t, ca, c, mutual) }
+	}
+	plain := func(t *testing.T) string { return startService(t).addr }
+	one, mutual := serve(tlstest.Certificate{}, false), serve(tlstest.Certificate{}, true)
+	old, named := serve(expired, false), serve(tlstest.Certificate{DNSNames: []string{"locks.example"}}, false)
 	trusting := &tls.Config{RootCAs: ca.Pool()}
 	for _, c := range []struct {
-		what, addr string
-		tls        *tls.Config
-		says       string // "": it works
+		what  string
+		serve func(*testing.T) string
+		tls   *tls.Config
+		says  string // "": it works
 	}{
 		{"server-side TLS", one, trusting, ""},
 		{"mutual TLS", mutual, showing(t, ca, ca, tlstest.Certificate{}), ""},
@@ -71,9 +74,8 @@ func TestTLSErrorsSayWhatToDo(t *testing.T) {
 		{"a client's certificate for servers", mutual, showing(t, ca, ca, tlstest.Certificate{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}), "rejected this client's certificate"},
 		{"an old version", one, &tls.Config{RootCAs: ca.Pool(), MaxVersion: tls.VersionTLS12}, "requires TLS 1.3"},
 	} {
-		t.Run(c.what, func(t *testing.T) {
-			t.Parallel()
-			client, err := Dial(t.Context(), c.addr, &Options{TLS: c.tls, OpenTimeout: 3 * time.Second})
+		virtual.Run(t, c.what, func(t *testing.T) {
+			client, err := Dial(t.Context(), c.serve(t), testOptions(t, &Options{TLS: c.tls, OpenTimeout: 3 * time.Second}))
 			if err == nil {
 				_ = client.Close(t.Context())
 			}
@@ -88,45 +90,46 @@ func TestTLSErrorsSayWhatToDo(t *testing.T) {
 // the change of its own certificate and of both CAs.
 func TestTLSNow(t *testing.T) {
 	t.Parallel()
-	first, second := tlstest.NewCA(t, "first"), tlstest.NewCA(t, "second")
-	dir := t.TempDir()
-	var f tlsfiles.Files
-	f.Cert, f.Key, f.CA = first.Write(dir, "client", tlstest.Certificate{})
-	set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client})
-	if err != nil {
-		t.Fatal(err)
-	}
-	servers := []string{serveTLS(t, first, tlstest.Certificate{}, true), serveTLS(t, second, tlstest.Certificate{}, true)}
-	var now, asked atomic.Int32
-	lines := make(chan net.Conn, 100)
-	client := newClient(t, "localhost:7433", &Options{
-		OpenTimeout: 20 * time.Second,
-		TLSNow:      func() *tls.Config { asked.Add(1); return set.Client() },
-		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			c, err := new(net.Dialer).DialContext(ctx, network, servers[now.Load()])
-			if err == nil {
-				lines <- c
-			}
-			return c, err
-		},
+	virtual.Test(t, func(t *testing.T) {
+		first, second := tlstest.NewCA(t, "first"), tlstest.NewCA(t, "second")
+		dir := t.TempDir()
+		var f tlsfiles.Files
+		f.Cert, f.Key, f.CA = first.Write(dir, "client", tlstest.Certificate{})
+		set, err := tlsfiles.Open(f, tlsfiles.Options{Role: tlsfiles.Client})
+		if err != nil {
+			t.Fatal(err)
+		}
+		servers := []string{serveTLS(t, first, tlstest.Certificate{}, true), serveTLS(t, second, tlstest.Certificate{}, true)}
+		var now, asked atomic.Int32
+		lines := make(chan net.Conn, 100)
+		client := newClient(t, "localhost:7433", &Options{
+			TLSNow: func() *tls.Config { asked.Add(1); return set.Client() },
+			Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				c, err := virtual.Dialer(t)(ctx, servers[now.Load()])
+				if err == nil {
+					lines <- c
+				}
+				return c, err
+			},
+		})
+		status := func() error {
+			_, err := client.Status(t.Context())
+			return err
+		}
+		if err := status(); err != nil {
+			t.Fatal(err)
+		}
+		cert, key := second.Issue(tlstest.Certificate{})
+		tlstest.Replace(t, f.Cert, cert)
+		tlstest.Replace(t, f.Key, key)
+		tlstest.Replace(t, f.CA, second.PEM())
+		now.Store(1)
+		_ = (<-lines).Close()
+		if err := status(); err != nil {
+			t.Errorf("after the change of everything: %v", err)
+		}
+		if asked.Load() < 2 {
+			t.Errorf("asked for settings %d times", asked.Load())
+		}
 	})
-	status := func() error {
-		_, err := client.Status(t.Context())
-		return err
-	}
-	if err := status(); err != nil {
-		t.Fatal(err)
-	}
-	cert, key := second.Issue(tlstest.Certificate{})
-	tlstest.Replace(t, f.Cert, cert)
-	tlstest.Replace(t, f.Key, key)
-	tlstest.Replace(t, f.CA, second.PEM())
-	now.Store(1)
-	_ = (<-lines).Close()
-	if err := status(); err != nil {
-		t.Errorf("after the change of everything: %v", err)
-	}
-	if asked.Load() < 2 {
-		t.Errorf("asked for settings %d times", asked.Load())
-	}
 }

@@ -82,7 +82,8 @@ var allowedImports = map[string][]string{
 
 	// Test support and checks of the repository.
 	"internal/testkit":                      with(product, "internal/harness"),
-	"driver/drivertest":                     {"", "fence", "driver", "internal/harness", "internal/testkit/dnstest"},
+	"driver/drivertest":                     {"", "fence", "driver", "internal/harness", "internal/testkit/dnstest", "internal/testkit/virtual"},
+	"engine/cluster/internal/fakeserver":    {"fence", "driver", "wire", "internal/testkit/virtual"},
 	"fence/fencetest":                       {"fence", "internal/harness"},
 	"internal/client/majority/majoritytest": with(testSupport, "internal/client/majority"),
 	"internal/release":                      {"internal/cli"},

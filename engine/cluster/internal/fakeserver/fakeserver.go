@@ -15,6 +15,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -54,14 +55,10 @@ type Message struct {
 	Frames []*holdfastv1.ClientFrame
 }
 
-// Start serves on a loopback port until the test ends.
+// Start serves on the test's network until the test ends.
 func Start(t *testing.T) *Server {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return Serve(t, ln)
+	return Serve(t, virtual.Listen(t, virtual.AnyPort))
 }
 
 // Serve serves on ln until the test ends.

@@ -13,58 +13,63 @@ import (
 	"holdfast/engine/cluster/internal/fakeserver"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/wire/holdfastv1"
 )
 
 func TestSilentServerIsLeft(t *testing.T) {
 	t.Parallel()
-	var mute atomic.Pointer[fakeserver.Server] // the server that opened the session, from then on
-	servers := []*fakeserver.Server{fakeserver.Start(t), fakeserver.Start(t)}
-	for _, f := range servers {
-		f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
-			if mute.Load() == f {
-				return fakeserver.Silent
-			}
-			if fr.GetOpen() != nil {
-				mute.Store(f)
-			}
-			return nil
-		})
-	}
-	m := startMux(t, servers[0].Addr, servers[1].Addr)
-	s, err := m.Open(t.Context(), driver.OpenRequest{TTL: time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	began := time.Now()
-	if _, err := s.Keepalive(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(began); took < minSilence || took > 3*time.Second {
-		t.Errorf("answered by the second server after %v: want after %v and soon", took, minSilence)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		var mute atomic.Pointer[fakeserver.Server] // the server that opened the session, from then on
+		servers := []*fakeserver.Server{fakeserver.Start(t), fakeserver.Start(t)}
+		for _, f := range servers {
+			f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+				if mute.Load() == f {
+					return fakeserver.Silent
+				}
+				if fr.GetOpen() != nil {
+					mute.Store(f)
+				}
+				return nil
+			})
+		}
+		m := startMux(t, servers[0].Addr, servers[1].Addr)
+		s, err := m.Open(t.Context(), driver.OpenRequest{TTL: time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := s.Keepalive(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took < minSilence || took > minSilence+100*time.Millisecond {
+			t.Errorf("answered by the second server after %v: want after %v and soon", took, minSilence)
+		}
+	})
 }
 
 func TestWaitInTheQueueIsNoSilence(t *testing.T) {
 	t.Parallel()
-	f := fakeserver.Start(t)
-	f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
-		if fr.GetAcquire() != nil {
-			return []*holdfastv1.ServerFrame{{Body: &holdfastv1.ServerFrame_Queued{Queued: &holdfastv1.QueuedNotice{Place: 3}}}}
+	virtual.Test(t, func(t *testing.T) {
+		f := fakeserver.Start(t)
+		f.SetScript(func(_ int, fr *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+			if fr.GetAcquire() != nil {
+				return []*holdfastv1.ServerFrame{{Body: &holdfastv1.ServerFrame_Queued{Queued: &holdfastv1.QueuedNotice{Place: 3}}}}
+			}
+			return nil
+		})
+		m := startMux(t, f.Addr)
+		s, _ := m.Open(t.Context(), driver.OpenRequest{TTL: 4 * time.Second})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // twice as long as it may be silent
+		defer cancel()
+		if _, err := s.Acquire(ctx, request("a", 0, 1)); !isUnknown(err) {
+			t.Fatalf("got %v", err)
 		}
-		return nil
+		if f.Streams() != 1 {
+			t.Errorf("%d streams: a waiter was taken for a silent server", f.Streams())
+		}
 	})
-	m := startMux(t, f.Addr)
-	s, _ := m.Open(t.Context(), driver.OpenRequest{TTL: 4 * time.Second})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // twice as long as it may be silent
-	defer cancel()
-	if _, err := s.Acquire(ctx, request("a", 0, 1)); !isUnknown(err) {
-		t.Fatalf("got %v", err)
-	}
-	if f.Streams() != 1 {
-		t.Errorf("%d streams: a waiter was taken for a silent server", f.Streams())
-	}
 }
 
 func TestLeaseOutlastsTwoSilentStreams(t *testing.T) {
@@ -89,31 +94,33 @@ func TestLeaseOutlastsTwoSilentStreams(t *testing.T) {
 // leader of a client's life outlasted its lease.
 func TestSuccessResetsTheSilenceLimit(t *testing.T) {
 	t.Parallel()
-	addr := servertest.Start(t, server.Config{}).Addr()
-	p := faultproxy.For(t, faultproxy.Config{Target: addr})
-	var cut atomic.Bool // the connections before it pass through the proxy
-	m := New(Config{Config: dial.Config{Endpoints: []string{p.Addr()}, Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
-		if cut.Load() {
-			to = addr
+	virtual.Test(t, func(t *testing.T) {
+		addr := servertest.Start(t, server.Config{}).Addr()
+		p := virtual.Proxy(t, faultproxy.Config{Target: addr})
+		var cut atomic.Bool // the connections before it pass through the proxy
+		m := New(Config{Config: dial.Config{Endpoints: []string{p.Addr()}, Dial: func(ctx context.Context, _, to string) (net.Conn, error) {
+			if cut.Load() {
+				to = addr
+			}
+			return virtual.Dialer(t)(ctx, to)
+		}}})
+		m.Start()
+		t.Cleanup(m.Close)
+		s, e := m.Open(t.Context(), driver.OpenRequest{TTL: time.Hour})
+		if e != nil {
+			t.Fatal(e)
 		}
-		return new(net.Dialer).DialContext(ctx, network, to)
-	}}})
-	m.Start()
-	t.Cleanup(m.Close)
-	s, e := m.Open(t.Context(), driver.OpenRequest{TTL: time.Hour})
-	if e != nil {
-		t.Fatal(e)
-	}
-	first, _ := m.Stream(t.Context(), nil)
-	cut.Store(true)
-	p.Cut()
-	g, err := s.Acquire(t.Context(), request("a", 0, 1))
-	if err := errors.Join(err, s.Release(t.Context(), driver.ReleaseRequest{Grant: g.ID})); err != nil {
-		t.Fatal(err)
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !errors.Is(first.report.Err, dial.ErrSilent) || m.mu.silences != 0 {
-		t.Errorf("the first stream ended with %v; after a success, %d silences still count", first.report.Err, m.mu.silences)
-	}
+		first, _ := m.Stream(t.Context(), nil)
+		cut.Store(true)
+		p.Cut()
+		g, err := s.Acquire(t.Context(), request("a", 0, 1))
+		if err := errors.Join(err, s.Release(t.Context(), driver.ReleaseRequest{Grant: g.ID})); err != nil {
+			t.Fatal(err)
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if !errors.Is(first.report.Err, dial.ErrSilent) || m.mu.silences != 0 {
+			t.Errorf("the first stream ended with %v; after a success, %d silences still count", first.report.Err, m.mu.silences)
+		}
+	})
 }
