@@ -11,6 +11,7 @@ import (
 	"holdfast"
 	"holdfast/fence"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/shard"
 )
 
@@ -26,7 +27,7 @@ func TestFailingWorkerLeavesItsShareToTheOthers(t *testing.T) {
 		"gate":     {opts: shard.Options{Gate: func(int) holdfast.Gate { return brokenGate{} }}},
 		"liveness": {opts: shard.Options{Acquire: []holdfast.AcquireOption{holdfast.Alive(time.Millisecond, 1, func() error { return errBroken })}}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		virtual.Run(t, name, func(t *testing.T) {
 			f := newFixture(t, 6)
 			a := f.start(testWorker{name: "a"})
 			f.start(testWorker{name: "b"})
@@ -45,109 +46,117 @@ func TestFailingWorkerLeavesItsShareToTheOthers(t *testing.T) {
 }
 
 func TestStandbyReplacesAFailingWorker(t *testing.T) {
-	f := newFixture(t, 1)
-	fail, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	f.start(testWorker{name: "a", opts: shard.Options{Rest: time.Hour}, work: func(context.Context, int, *holdfast.Grant) error {
-		<-fail.Done()
-		return nil
-	}})
-	f.awaitBalance("a")
-	b := f.start(testWorker{name: "b"})
-	testwait.Until(t, "a standby", func() bool { return b.Check() == nil })
-	cancel()
-	f.awaitBalance("b")
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		fail, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		f.start(testWorker{name: "a", opts: shard.Options{Rest: time.Hour}, work: func(context.Context, int, *holdfast.Grant) error {
+			<-fail.Done()
+			return nil
+		}})
+		f.awaitBalance("a")
+		b := f.start(testWorker{name: "b"})
+		testwait.Until(t, "a standby", func() bool { return b.Check() == nil })
+		cancel()
+		f.awaitBalance("b")
+	})
 }
 
 // Shard 0 fails on every worker, which puts all of them to rest.
 func TestRestingWorkerTakesOverOtherShards(t *testing.T) {
-	f := newFixture(t, 2)
-	w := testWorker{name: "a", opts: shard.Options{Rest: time.Hour}, work: func(ctx context.Context, index int, _ *holdfast.Grant) error {
-		if index == 1 {
-			<-ctx.Done()
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 2)
+		w := testWorker{name: "a", opts: shard.Options{Rest: time.Hour}, work: func(ctx context.Context, index int, _ *holdfast.Grant) error {
+			if index == 1 {
+				<-ctx.Done()
+			}
+			return errBroken
+		}}
+		runs := func(name string, wantStarts int) func() bool {
+			return func() bool {
+				running, starts := f.state()
+				return len(running) == 1 && running[1] == name && starts == wantStarts
+			}
 		}
-		return errBroken
-	}}
-	runs := func(name string, wantStarts int) func() bool {
-		return func() bool {
-			running, starts := f.state()
-			return len(running) == 1 && running[1] == name && starts == wantStarts
-		}
-	}
-	a := f.start(w)
-	testwait.Until(t, "a to try both shards", runs("a", 2))
-	// b is dealt shard 0, fails, and rests outside the group.
-	w.name = "b"
-	awaitProblem(t, f.start(w), "resting after a failure")
-	a.cancel(nil)
-	testwait.Until(t, "b to take over shard 1 alone", runs("b", 4))
+		a := f.start(w)
+		testwait.Until(t, "a to try both shards", runs("a", 2))
+		// b is dealt shard 0, fails, and rests outside the group.
+		w.name = "b"
+		awaitProblem(t, f.start(w), "resting after a failure")
+		a.cancel(nil)
+		testwait.Until(t, "b to take over shard 1 alone", runs("b", 4))
+	})
 }
 
 func TestRetriesSlowDown(t *testing.T) {
-	f := newFixture(t, 1)
-	const rest = 100 * time.Millisecond
-	calls := make(chan time.Time, 100)
-	f.start(testWorker{name: "a", opts: shard.Options{Rest: rest}, work: func(context.Context, int, *holdfast.Grant) error {
-		calls <- time.Now()
-		return errBroken
-	}})
-	last := receive(t, calls)
-	for want := rest; want <= 16*rest; want *= 2 {
-		next := receive(t, calls)
-		gap := next.Sub(last)
-		if gap < want {
-			t.Fatalf("a retry came after %v, want at least %v", gap, want)
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 1)
+		const rest = 100 * time.Millisecond
+		calls := make(chan time.Time, 100)
+		f.start(testWorker{name: "a", opts: shard.Options{Rest: rest}, work: func(context.Context, int, *holdfast.Grant) error {
+			calls <- time.Now()
+			return errBroken
+		}})
+		last := receive(t, calls)
+		for want := rest; want <= 16*rest; want *= 2 {
+			next := receive(t, calls)
+			gap := next.Sub(last)
+			if gap < want || gap > want+300*time.Millisecond { // a worker reads the group at most every 250 ms
+				t.Fatalf("a retry came after %v, want %v", gap, want)
+			}
+			last = next
 		}
-		if last = next; gap > shard.DefaultRest {
-			want = rest / 2 // a stall this long counts as a recovery
-		}
-	}
+	})
 }
 
 func TestRevocation(t *testing.T) {
-	f := newFixture(t, 3)
-	lost := make(chan string, 100)
-	f.ttl = 30 * time.Second
-	f.start(testWorker{name: "a", opts: shard.Options{Rest: time.Millisecond}, work: func(ctx context.Context, _ int, _ *holdfast.Grant) error {
-		<-ctx.Done()
-		if l, ok := errors.AsType[*holdfast.Lost](context.Cause(ctx)); ok && l.Cause == holdfast.CauseRevoked {
-			lost <- l.Lock
-		}
-		return nil
-	}})
-	f.awaitBalance("a")
-	for lock, stops := range map[string]int{shard.Lock(group, 3, 1): 1, group + "/members": 3} {
-		_, before := f.state()
-		f.revoke(lock)
-		for range stops {
-			if got := receive(t, lost); got != lock {
-				t.Fatalf("a function lost %q after %q was revoked", got, lock)
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 3)
+		lost := make(chan string, 100)
+		f.ttl = 30 * time.Second
+		f.start(testWorker{name: "a", opts: shard.Options{Rest: time.Millisecond}, work: func(ctx context.Context, _ int, _ *holdfast.Grant) error {
+			<-ctx.Done()
+			if l, ok := errors.AsType[*holdfast.Lost](context.Cause(ctx)); ok && l.Cause == holdfast.CauseRevoked {
+				lost <- l.Lock
+			}
+			return nil
+		}})
+		f.awaitBalance("a")
+		for lock, stops := range map[string]int{shard.Lock(group, 3, 1): 1, group + "/members": 3} {
+			_, before := f.state()
+			f.revoke(lock)
+			for range stops {
+				if got := receive(t, lost); got != lock {
+					t.Fatalf("a function lost %q after %q was revoked", got, lock)
+				}
+			}
+			testwait.Until(t, "the restarts", func() bool { _, starts := f.state(); return starts >= before+stops })
+			if restarts := f.awaitBalance("a") - before; restarts != stops {
+				t.Fatalf("revoking %q restarted %d shards, want %d", lock, restarts, stops)
 			}
 		}
-		testwait.Until(t, "the restarts", func() bool { _, starts := f.state(); return starts >= before+stops })
-		if restarts := f.awaitBalance("a") - before; restarts != stops {
-			t.Fatalf("revoking %q restarted %d shards, want %d", lock, restarts, stops)
-		}
-	}
+	})
 }
 
 func TestPanicStopsTheOtherShardsAndContinues(t *testing.T) {
-	f := newFixture(t, 4)
-	trigger, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	w := f.start(testWorker{name: "a", work: func(ctx context.Context, index int, _ *holdfast.Grant) error {
-		if index == 2 {
-			<-trigger.Done()
-			panic(errBroken)
+	virtual.Test(t, func(t *testing.T) {
+		f := newFixture(t, 4)
+		trigger, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		w := f.start(testWorker{name: "a", work: func(ctx context.Context, index int, _ *holdfast.Grant) error {
+			if index == 2 {
+				<-trigger.Done()
+				panic(errBroken)
+			}
+			<-ctx.Done()
+			return nil
+		}})
+		f.awaitBalance("a")
+		cancel()
+		receive(t, w.done)
+		if running, _ := f.state(); w.panicked != errBroken || len(running) != 0 {
+			t.Errorf("Run panicked with %v while %v were running", w.panicked, running)
 		}
-		<-ctx.Done()
-		return nil
-	}})
-	f.awaitBalance("a")
-	cancel()
-	receive(t, w.done)
-	if running, _ := f.state(); w.panicked != errBroken || len(running) != 0 {
-		t.Errorf("Run panicked with %v while %v were running", w.panicked, running)
-	}
-	f.expectNothingHeld()
+		f.expectNothingHeld()
+	})
 }

@@ -5,7 +5,6 @@ package shard_test
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -21,6 +20,7 @@ import (
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/shard"
 )
@@ -30,11 +30,6 @@ const group = "orders"
 func TestMain(m *testing.M) {
 	if os.Getenv(envResource) != "" {
 		os.Exit(workerProcess())
-	}
-	// These tests mostly wait.
-	flag.Parse()
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
 	}
 	goleak.VerifyTestMain(m)
 }
@@ -56,7 +51,6 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, count int) *fixture {
-	t.Parallel()
 	f := &fixture{T: t, count: count, ttl: time.Hour, running: map[int]string{}}
 	f.addr = servertest.Start(t, server.Config{Dir: testutil.MemoryDir(t)}).Addr()
 	f.admin = f.dial("")
@@ -64,7 +58,7 @@ func newFixture(t *testing.T, count int) *fixture {
 }
 
 func (f *fixture) dial(token string) *cluster.Client {
-	c := testutil.Must(cluster.Dial(f.Context(), f.addr, &cluster.Options{TTL: f.ttl, AuthToken: token, OpenTimeout: time.Minute}))(f)
+	c := testutil.Must(cluster.Dial(f.Context(), f.addr, &cluster.Options{TTL: f.ttl, AuthToken: token, Dialer: virtual.NetDialer(f.T), Clock: virtual.Clock(f.T)}))(f)
 	f.Cleanup(func() { _ = c.Close(context.Background()) })
 	return c
 }
