@@ -11,13 +11,13 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
-	"holdfast/driver/drivertest"
 	"holdfast/elect"
 	"holdfast/engine/cluster"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
 
@@ -28,7 +28,7 @@ const patience = time.Minute
 
 func dial(t *testing.T, addr, label string, ttl time.Duration) *cluster.Client {
 	t.Helper()
-	c, err := cluster.Dial(t.Context(), addr, &cluster.Options{TTL: ttl, Label: label, Host: "test"})
+	c, err := cluster.Dial(t.Context(), addr, &cluster.Options{TTL: ttl, Label: label, Host: "test", Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,8 +51,7 @@ type arena struct {
 
 func newArena(t *testing.T, ttl time.Duration) *arena {
 	t.Helper()
-	// A reserved port survives a restart, and short leases must not wait for the disk.
-	a := &arena{T: t, addr: port.For(t), ttl: ttl, primaries: make(chan elect.Primary, 1000)}
+	a := &arena{T: t, addr: virtual.Addr(t), ttl: ttl, primaries: make(chan elect.Primary, 1000)}
 	a.server = servertest.Start(t, server.Config{Listen: a.addr, Dir: testutil.MemoryDir(t)})
 	a.watcher = dial(t, a.addr, "watcher", ttl)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -104,13 +103,13 @@ func (a *arena) primary(not string) elect.Primary {
 type rival struct {
 	*elect.Elector
 	client *cluster.Client
-	line   *drivertest.Proxy
+	line   *faultproxy.Proxy
 }
 
 // rival makes a candidate that publishes its name, and stands.
 func (a *arena) rival(name string, prefers bool) *rival {
 	a.Helper()
-	r := &rival{line: drivertest.NewProxy(a.T, a.addr)}
+	r := &rival{line: virtual.Proxy(a.T, faultproxy.Config{Target: a.addr})}
 	r.client = dial(a.T, r.line.Addr(), name, a.ttl)
 	var err error
 	r.Elector, err = elect.New(r.client.Locker(), office, &elect.Options{
@@ -178,122 +177,128 @@ func (a *arena) all(rivals map[string]*rival) {
 // way there is; an observer sees every primary with its value, and tokens rise.
 func TestCasebookC32_RealService(t *testing.T) {
 	t.Parallel()
-	a := newArena(t, 3*time.Second)
-	rivals := map[string]*rival{}
-	for _, name := range []string{"a", "b", "c"} {
-		rivals[name] = a.rival(name, false)
-	}
-	now := a.primary("")
-	a.all(rivals)
-	change := func(how string, lose func(r *rival), heal func(r *rival), another bool) {
-		t.Helper()
-		old := rivals[now.Label]
-		lose(old)
-		not := ""
-		if another {
-			not = now.Label
+	virtual.Test(t, func(t *testing.T) {
+		a := newArena(t, 3*time.Second)
+		rivals := map[string]*rival{}
+		for _, name := range []string{"a", "b", "c"} {
+			rivals[name] = a.rival(name, false)
 		}
-		last := now.Token.Number
-		for now = a.primary(not); now.Token.Number == last; now = a.primary(not) {
-		}
-		if now.Token.Number < last {
-			t.Errorf("%s: token %d after %d", how, now.Token.Number, last)
-		}
-		if string(now.Value) != "at "+now.Label || now.Host != "test" {
-			t.Errorf("%s: %s publishes %q on %q", how, now.Label, now.Value, now.Host)
-		}
-		heal(old)
+		now := a.primary("")
 		a.all(rivals)
-	}
-	nothing := func(*rival) {}
-	change("line cut", func(r *rival) { r.line.Cut() }, func(r *rival) { r.line.Restore() }, true)
-	change("answers late, as after SIGSTOP", func(r *rival) { r.line.Stall(drivertest.ToClient) }, func(r *rival) { r.line.Restore() }, true)
-	change("revoke", func(r *rival) {
-		l, err := a.watcher.Get(t.Context(), office, cluster.GetOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := a.watcher.Revoke(t.Context(), office, l.Holders[0].Grant, cluster.RevokeOptions{By: "operator"}); err != nil {
-			t.Error(err)
-		}
-	}, nothing, true)
-	change("step down", func(r *rival) {
-		a.awaitOffice(r)
-		if err := r.StepDown(t.Context()); err != nil {
-			t.Error(err)
-		}
-	}, nothing, true)
-	change("service away for longer than the lease", func(*rival) {
-		a.server.Shutdown(a.T)
-		testwait.Until(a, "everybody to hear of it", func() bool {
-			for _, r := range rivals {
-				if r.Standing().Stands() {
-					return false
-				}
+		change := func(how string, lose func(r *rival), heal func(r *rival), another bool) {
+			t.Helper()
+			old := rivals[now.Label]
+			lose(old)
+			not := ""
+			if another {
+				not = now.Label
 			}
-			return true
-		})
-		a.server = servertest.Start(a.T, a.server.Config)
-	}, nothing, false)
+			last := now.Token.Number
+			for now = a.primary(not); now.Token.Number == last; now = a.primary(not) {
+			}
+			if now.Token.Number < last {
+				t.Errorf("%s: token %d after %d", how, now.Token.Number, last)
+			}
+			if string(now.Value) != "at "+now.Label || now.Host != "test" {
+				t.Errorf("%s: %s publishes %q on %q", how, now.Label, now.Value, now.Host)
+			}
+			heal(old)
+			a.all(rivals)
+		}
+		nothing := func(*rival) {}
+		change("line cut", func(r *rival) { r.line.Cut() }, func(r *rival) { r.line.Restore() }, true)
+		change("answers late, as after SIGSTOP", func(r *rival) { r.line.Stall(faultproxy.ToClient) }, func(r *rival) { r.line.Restore() }, true)
+		change("revoke", func(r *rival) {
+			l, err := a.watcher.Get(t.Context(), office, cluster.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := a.watcher.Revoke(t.Context(), office, l.Holders[0].Grant, cluster.RevokeOptions{By: "operator"}); err != nil {
+				t.Error(err)
+			}
+		}, nothing, true)
+		change("step down", func(r *rival) {
+			a.awaitOffice(r)
+			if err := r.StepDown(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}, nothing, true)
+		change("service away for longer than the lease", func(*rival) {
+			a.server.Shutdown(a.T)
+			testwait.Until(a, "everybody to hear of it", func() bool {
+				for _, r := range rivals {
+					if r.Standing().Stands() {
+						return false
+					}
+				}
+				return true
+			})
+			a.server.Restart(a.T)
+		}, nothing, false)
+	})
 }
 
 // A value that is changed is seen, belongs to the grant, and cannot be changed
 // under a token that is not the present one (A6).
 func TestValueBelongsToTheOffice(t *testing.T) {
 	t.Parallel()
-	a := newArena(t, ttl)
-	r := a.rival("a", false)
-	first := a.primary("")
-	if err := r.SetValue(t.Context(), []byte("moved")); err != nil {
-		t.Fatal(err)
-	}
-	if p := a.next(); string(p.Value) != "moved" || p.Token != first.Token {
-		t.Errorf("after the change: %+v", p)
-	}
-	if err := r.StepDown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if p := a.next(); !p.None() || p.Value != nil {
-		t.Errorf("after stepping down: %+v", p)
-	}
-	if err := r.SetValue(t.Context(), []byte("at rest")); err != nil {
-		t.Fatal(err)
-	}
-	second := a.next()
-	for second.None() {
-		second = a.next()
-	}
-	if string(second.Value) != "at rest" || second.Token.Number <= first.Token.Number {
-		t.Errorf("in office again: %+v", second)
-	}
-	if err := r.client.Board().Put(t.Context(), office, first.Token, []byte("late")); driver.KindOf(err) != driver.Stale {
-		t.Errorf("a put under the old token: %v", err)
-	}
-	if l, err := a.watcher.Get(t.Context(), office, cluster.GetOptions{}); err != nil || string(l.Value) != "at rest" {
-		t.Errorf("the value is %+v, %v", l, err)
-	}
-	if err := r.SetValue(t.Context(), make([]byte, 4097)); !errors.Is(err, holdfast.ErrInvalid) {
-		t.Errorf("a value of 4097 bytes: %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		a := newArena(t, ttl)
+		r := a.rival("a", false)
+		first := a.primary("")
+		if err := r.SetValue(t.Context(), []byte("moved")); err != nil {
+			t.Fatal(err)
+		}
+		if p := a.next(); string(p.Value) != "moved" || p.Token != first.Token {
+			t.Errorf("after the change: %+v", p)
+		}
+		if err := r.StepDown(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if p := a.next(); !p.None() || p.Value != nil {
+			t.Errorf("after stepping down: %+v", p)
+		}
+		if err := r.SetValue(t.Context(), []byte("at rest")); err != nil {
+			t.Fatal(err)
+		}
+		second := a.next()
+		for second.None() {
+			second = a.next()
+		}
+		if string(second.Value) != "at rest" || second.Token.Number <= first.Token.Number {
+			t.Errorf("in office again: %+v", second)
+		}
+		if err := r.client.Board().Put(t.Context(), office, first.Token, []byte("late")); driver.KindOf(err) != driver.Stale {
+			t.Errorf("a put under the old token: %v", err)
+		}
+		if l, err := a.watcher.Get(t.Context(), office, cluster.GetOptions{}); err != nil || string(l.Value) != "at rest" {
+			t.Errorf("the value is %+v, %v", l, err)
+		}
+		if err := r.SetValue(t.Context(), make([]byte, 4097)); !errors.Is(err, holdfast.ErrInvalid) {
+			t.Errorf("a value of 4097 bytes: %v", err)
+		}
+	})
 }
 
 // A preferred candidate is handed the office over the real service.
 func TestPreferredOnRealService(t *testing.T) {
 	t.Parallel()
-	a := newArena(t, ttl)
-	rivals := map[string]*rival{"a": a.rival("a", false), "b": a.rival("b", false)}
-	first := a.primary("")
-	a.awaitOffice(rivals[first.Label])
-	rivals["p"] = a.rival("p", true)
-	a.awaitOffice(rivals["p"])
-	a.all(rivals)
-	for name, r := range rivals {
-		want := uint64(0)
-		if name == first.Label || name == "p" {
-			want = 1
+	virtual.Test(t, func(t *testing.T) {
+		a := newArena(t, ttl)
+		rivals := map[string]*rival{"a": a.rival("a", false), "b": a.rival("b", false)}
+		first := a.primary("")
+		a.awaitOffice(rivals[first.Label])
+		rivals["p"] = a.rival("p", true)
+		a.awaitOffice(rivals["p"])
+		a.all(rivals)
+		for name, r := range rivals {
+			want := uint64(0)
+			if name == first.Label || name == "p" {
+				want = 1
+			}
+			if s := r.Standing(); s.Offices != want {
+				t.Errorf("%s was in office %d times, want %d", name, s.Offices, want)
+			}
 		}
-		if s := r.Standing(); s.Offices != want {
-			t.Errorf("%s was in office %d times, want %d", name, s.Offices, want)
-		}
-	}
+	})
 }

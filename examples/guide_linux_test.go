@@ -11,7 +11,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
 
@@ -22,7 +22,9 @@ func guideClient(t *testing.T) *cluster.Client {
 		t.Setenv("HOLDFAST_"+name, "")
 	}
 	t.Setenv("HOLDFAST_SERVER", servertest.Start(t, server.Config{}).Addr())
-	client, err := cluster.DialEnv(t.Context(), &cluster.Options{TTL: time.Hour, OpenTimeout: time.Minute})
+	client, err := cluster.DialEnv(t.Context(), &cluster.Options{
+		TTL: time.Hour, OpenTimeout: time.Minute, Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,23 +33,24 @@ func guideClient(t *testing.T) *cluster.Client {
 }
 
 func TestGuideSkipsABusyLock(t *testing.T) {
-	locker, runs := guideClient(t).Locker(), 0
-	job := func(ctx context.Context, _ *holdfast.Grant) error { runs++; return ctx.Err() }
-	if err := runIfFree(t.Context(), locker, time.Minute, job); err != nil || runs != 1 {
-		t.Fatalf("with a free lock: %d runs, error %v", runs, err)
-	}
-	held, err := locker.TryAcquire(t.Context(), "invoices")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer held.Release(t.Context())
-	// On a busy machine, so short a wait can end before the server has answered.
-	testwait.Until(t, "the job to be skipped", func() bool {
-		return runIfFree(t.Context(), locker, 100*time.Millisecond, job) == nil
+	virtual.Test(t, func(t *testing.T) {
+		locker, runs := guideClient(t).Locker(), 0
+		job := func(ctx context.Context, _ *holdfast.Grant) error { runs++; return ctx.Err() }
+		if err := runIfFree(t.Context(), locker, time.Minute, job); err != nil || runs != 1 {
+			t.Fatalf("with a free lock: %d runs, error %v", runs, err)
+		}
+		held, err := locker.TryAcquire(t.Context(), "invoices")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer held.Release(t.Context())
+		if err := runIfFree(t.Context(), locker, 100*time.Millisecond, job); err != nil {
+			t.Errorf("with a busy lock: %v", err)
+		}
+		if runs != 1 {
+			t.Error("the job ran although the lock was held")
+		}
 	})
-	if runs != 1 {
-		t.Error("the job ran although the lock was held")
-	}
 }
 
 func TestGuideShutdown(t *testing.T) {
@@ -72,21 +75,23 @@ func TestGuideShutdown(t *testing.T) {
 }
 
 func TestGuideSpanCoversTheWait(t *testing.T) {
-	locker := guideClient(t).Locker()
-	held, err := locker.Acquire(t.Context(), "invoices")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer held.Release(t.Context())
-	// Only the start of the span ends the wait, and the span must end with its result.
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var recorded error
-	_, err = acquireTraced(ctx, func(context.Context, string) func(error) {
-		cancel()
-		return func(err error) { recorded = err }
-	}, locker, "invoices")
-	if !errors.Is(err, context.Canceled) || !errors.Is(recorded, context.Canceled) {
-		t.Errorf("the wait returned %v and its span recorded %v, want both cancelled", err, recorded)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		locker := guideClient(t).Locker()
+		held, err := locker.Acquire(t.Context(), "invoices")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer held.Release(t.Context())
+		// Only the start of the span ends the wait, and the span must end with its result.
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var recorded error
+		_, err = acquireTraced(ctx, func(context.Context, string) func(error) {
+			cancel()
+			return func(err error) { recorded = err }
+		}, locker, "invoices")
+		if !errors.Is(err, context.Canceled) || !errors.Is(recorded, context.Canceled) {
+			t.Errorf("the wait returned %v and its span recorded %v, want both cancelled", err, recorded)
+		}
+	})
 }

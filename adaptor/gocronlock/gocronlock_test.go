@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/cluster"
 	"holdfast/engine/memlock"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
 
@@ -191,7 +192,7 @@ func hosts(t *testing.T) func() *cluster.Client {
 	srv := servertest.Start(t, server.Config{})
 	return func() *cluster.Client {
 		t.Helper()
-		c, err := cluster.Dial(t.Context(), srv.Addr(), nil)
+		c, err := cluster.Dial(t.Context(), srv.Addr(), &cluster.Options{Dialer: virtual.NetDialer(t), Clock: virtual.Clock(t)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,55 +223,59 @@ func oncePerHour(t *testing.T) holdfast.AcquireOption {
 // TestCasebookC60_ShortJobAndSkewedClocks has the tick of a second scheduler
 // come when the first one's run has ended already.
 func TestCasebookC60_ShortJobAndSkewedClocks(t *testing.T) {
-	dial, once := hosts(t), oncePerHour(t)
-	ticks := func(job string, result error, opts ...holdfast.AcquireOption) (all [2]outcome) {
-		for i := range all {
-			c := dial()
-			l := gocronlock.Fenced(c.Locker(), opts...)
-			all[i] = <-tick(t, gocron.WithDistributedLocker(l), job, l.Task(job, func(context.Context, *holdfast.Grant) error { return result }))
-			released(t, c, job)
+	virtual.Test(t, func(t *testing.T) {
+		dial, once := hosts(t), oncePerHour(t)
+		ticks := func(job string, result error, opts ...holdfast.AcquireOption) (all [2]outcome) {
+			for i := range all {
+				c := dial()
+				l := gocronlock.Fenced(c.Locker(), opts...)
+				all[i] = <-tick(t, gocron.WithDistributedLocker(l), job, l.Task(job, func(context.Context, *holdfast.Grant) error { return result }))
+				released(t, c, job)
+			}
+			return all
 		}
-		return all
-	}
-	if all := ticks("plain", nil); all != [2]outcome{} {
-		t.Errorf("a lock that lasts for the run: got %v, and the doc says that both run", all)
-	}
-	if all := ticks("once", nil, once); all[0] != (outcome{}) || !all[1].skipped || !errors.Is(all[1].err, holdfast.ErrClosed) {
-		t.Errorf("once per hour: %v", all)
-	}
-	failure := errors.New("no paper")
-	if all := ticks("failing", failure, once); all[0].err != failure || all[1].err != failure {
-		t.Errorf("once per hour, and it fails: %v", all)
-	}
+		if all := ticks("plain", nil); all != [2]outcome{} {
+			t.Errorf("a lock that lasts for the run: got %v, and the doc says that both run", all)
+		}
+		if all := ticks("once", nil, once); all[0] != (outcome{}) || !all[1].skipped || !errors.Is(all[1].err, holdfast.ErrClosed) {
+			t.Errorf("once per hour: %v", all)
+		}
+		failure := errors.New("no paper")
+		if all := ticks("failing", failure, once); all[0].err != failure || all[1].err != failure {
+			t.Errorf("once per hour, and it fails: %v", all)
+		}
+	})
 }
 
 // TestSkippedRunLeavesThePeriodOpen: a host has the lock, and gocron asks it only
 // then whether the job may run. It may not.
 func TestSkippedRunLeavesThePeriodOpen(t *testing.T) {
-	dial, once := hosts(t), oncePerHour(t)
-	work := func(context.Context, *holdfast.Grant) error { return nil }
-	for job, c := range map[string]struct {
-		task func(*gocronlock.Locker[*holdfast.Grant], string) any
-		want error
-	}{
-		"made by Task": {func(l *gocronlock.Locker[*holdfast.Grant], job string) any { return l.Task(job, work) }, nil},
-		"of its own":   {func(*gocronlock.Locker[*holdfast.Grant], string) any { return func() {} }, holdfast.ErrClosed},
-	} {
-		first := dial()
-		l := gocronlock.Fenced(first.Locker(), once)
-		asked := make(chan struct{})
-		tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job), gocron.WithEventListeners(
-			gocron.BeforeJobRunsSkipIfBeforeFuncErrors(func(uuid.UUID, string) error {
-				close(asked)
-				return errors.New("not on this host")
-			})))
-		<-asked
-		released(t, first, job)
-		l = gocronlock.Fenced(dial().Locker(), once)
-		if o := <-tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job)); !errors.Is(o.err, c.want) {
-			t.Errorf("a job %s, on the next host: %+v, want %v", job, o, c.want)
+	virtual.Test(t, func(t *testing.T) {
+		dial, once := hosts(t), oncePerHour(t)
+		work := func(context.Context, *holdfast.Grant) error { return nil }
+		for job, c := range map[string]struct {
+			task func(*gocronlock.Locker[*holdfast.Grant], string) any
+			want error
+		}{
+			"made by Task": {func(l *gocronlock.Locker[*holdfast.Grant], job string) any { return l.Task(job, work) }, nil},
+			"of its own":   {func(*gocronlock.Locker[*holdfast.Grant], string) any { return func() {} }, holdfast.ErrClosed},
+		} {
+			first := dial()
+			l := gocronlock.Fenced(first.Locker(), once)
+			asked := make(chan struct{})
+			tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job), gocron.WithEventListeners(
+				gocron.BeforeJobRunsSkipIfBeforeFuncErrors(func(uuid.UUID, string) error {
+					close(asked)
+					return errors.New("not on this host")
+				})))
+			<-asked
+			released(t, first, job)
+			l = gocronlock.Fenced(dial().Locker(), once)
+			if o := <-tick(t, gocron.WithDistributedLocker(l), job, c.task(l, job)); !errors.Is(o.err, c.want) {
+				t.Errorf("a job %s, on the next host: %+v, want %v", job, o, c.want)
+			}
 		}
-	}
+	})
 }
 
 func TestJobsRunInOffice(t *testing.T) {
