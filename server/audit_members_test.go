@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/service"
 	"holdfast/server/tlsfiles"
@@ -69,11 +70,10 @@ func TestTransferIsOnRecord(t *testing.T) {
 	writeTokens(t, tokens, "ann:"+annsToken)
 	cert, key, _ := ca.Write(dir, "port", tlstest.Certificate{})
 	for scheme, files := range map[string]tlsfiles.Files{"http": {}, "https": {Cert: cert, Key: key}} {
-		t.Run(scheme, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, scheme, func(t *testing.T) {
 			worlds := startServers(t, 3, func(c *Config) { c.OperatorTokenFile, c.TLS = tokens, files })
 			transfersOnRecord(t, worlds, func(w *world, token string) holdfastv1connect.LockServiceClient {
-				tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool()}}
+				tr := &http.Transport{DialContext: virtual.NetDialer(t), TLSClientConfig: &tls.Config{RootCAs: ca.Pool()}}
 				t.Cleanup(tr.CloseIdleConnections)
 				return holdfastv1connect.NewLockServiceClient(&http.Client{Transport: tr}, scheme+"://"+w.Addr(), connect.WithInterceptors(showing(token)))
 			})

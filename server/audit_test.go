@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -47,7 +48,7 @@ revoke by ann, this machine, on grant 1 of lock "b": refused not-held 1
 transfer by ann, this machine, on leadership to any: begun  1
 transfer by ann, this machine, on leadership to any: refused conflict 1
 `
-	t.Run("first", func(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
 		w := start(t, func(c *Config) { c.Dir = dir })
 		w.open("first", time.Minute) // a revision to count from
 		after := uint64(w.settled().Revision)
@@ -82,76 +83,85 @@ transfer by ann, this machine, on leadership to any: refused conflict 1
 		if n := len(w.log.lines(`"msg":"audit"`)); n != 6 {
 			t.Errorf("%d lines in the node's own log of six calls", n)
 		}
+		w.shutdown()
+		again := start(t, func(c *Config) { c.Dir = dir })
+		if got := again.audits(); got != want {
+			t.Errorf("after a restart:\n%s\nwant:\n%s", got, want)
+		}
 	})
-	again := start(t, func(c *Config) { c.Dir = dir })
-	if got := again.audits(); got != want {
-		t.Errorf("after a restart:\n%s\nwant:\n%s", got, want)
-	}
 }
 
 // TestDeniedCallsDoNotFillTheLog: each is in the node's own log, and now and
 // then one record says how many there were.
 func TestDeniedCallsDoNotFillTheLog(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "tokens")
-	writeTokens(t, path, "ann:"+annsToken)
-	w := start(t, func(c *Config) { c.OperatorTokenFile = path })
-	for range 50 {
-		if got := expels(t, w, http.Header{}); got != driver.Denied {
-			t.Fatal(got)
+	virtual.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "tokens")
+		writeTokens(t, path, "ann:"+annsToken)
+		w := start(t, func(c *Config) { c.OperatorTokenFile = path })
+		for range 50 {
+			if got := expels(t, w, http.Header{}); got != driver.Denied {
+				t.Fatal(got)
+			}
 		}
-	}
-	if got := w.audits(); got != "expel by ann, , on session 12345: denied denied 1\n" {
-		t.Errorf("records:\n%s", got)
-	}
-	if n := len(w.log.lines(`"msg":"audit"`, `"outcome":"denied"`)); n != 50 {
-		t.Errorf("%d lines in the node's own log", n)
-	}
+		if got := w.audits(); got != "expel by ann, , on session 12345: denied denied 1\n" {
+			t.Errorf("records:\n%s", got)
+		}
+		if n := len(w.log.lines(`"msg":"audit"`, `"outcome":"denied"`)); n != 50 {
+			t.Errorf("%d lines in the node's own log", n)
+		}
+	})
 }
 
 // TestAuditBeforeItsVersion: in a cluster with a member that does not know
 // records operators work as ever, and only the node's own log tells.
 func TestAuditBeforeItsVersion(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.nodeHooks.Supports = 1 })
-	w.open("victim", time.Minute).acquire("a")
-	if _, err := w.rpc.RevokeGrant(t.Context(), connect.NewRequest(&holdfastv1.RevokeGrantRequest{Lock: "a", Grant: 1, Now: true})); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.rpc.ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 9})); wire.FromError(err).Kind != driver.NotFound {
-		t.Fatal(err)
-	}
-	if got := w.audits(); got != "" {
-		t.Errorf("records:\n%s", got)
-	}
-	if n := len(w.log.lines(`"msg":"audit"`)); n != 2 {
-		t.Errorf("%d lines in the node's own log", n)
-	}
-	if st := w.node.Status(); st.Version != 1 {
-		t.Errorf("version %d", st.Version)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.nodeHooks.Supports = 1 })
+		w.open("victim", time.Minute).acquire("a")
+		if _, err := w.rpc.RevokeGrant(t.Context(), connect.NewRequest(&holdfastv1.RevokeGrantRequest{Lock: "a", Grant: 1, Now: true})); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := w.rpc.ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 9})); wire.FromError(err).Kind != driver.NotFound {
+			t.Fatal(err)
+		}
+		if got := w.audits(); got != "" {
+			t.Errorf("records:\n%s", got)
+		}
+		if n := len(w.log.lines(`"msg":"audit"`)); n != 2 {
+			t.Errorf("%d lines in the node's own log", n)
+		}
+		if st := w.node.Status(); st.Version != 1 {
+			t.Errorf("version %d", st.Version)
+		}
+	})
 }
 
 func TestListAuditLimits(t *testing.T) {
 	t.Parallel()
-	w := start(t)
-	_, err := w.rpc.ListAudit(t.Context(), connect.NewRequest(&holdfastv1.ListAuditRequest{Limit: core.AuditsKept + 1}))
-	if e := wire.FromError(err); e.Kind != driver.Invalid {
-		t.Errorf("limit too high: %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		_, err := w.rpc.ListAudit(t.Context(), connect.NewRequest(&holdfastv1.ListAuditRequest{Limit: core.AuditsKept + 1}))
+		if e := wire.FromError(err); e.Kind != driver.Invalid {
+			t.Errorf("limit too high: %v", err)
+		}
+	})
 }
 
 // TestCallSentOnIsNoWarning: an operator's call that a follower sends on to the
 // leader is nothing to look at.
 func TestCallSentOnIsNoWarning(t *testing.T) {
-	worlds := startServers(t, 3)
-	follower := worlds[1]
-	follower.until("it knows the leader", func() bool { return follower.node.Status().LeaderID != 0 })
-	_, err := follower.rpc.RemoveMember(t.Context(), connect.NewRequest(&holdfastv1.RemoveMemberRequest{Name: "nobody", By: "ann"}))
-	if e := wire.FromError(err); e == nil || e.Kind != driver.Unavailable {
-		t.Fatal(err)
-	}
-	if n := len(follower.log.lines(`"msg":"audit"`, `"level":"INFO"`, "remove-member")); n != 1 {
-		t.Errorf("%d such lines", n)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		follower := worlds[1]
+		follower.until("it knows the leader", func() bool { return follower.node.Status().LeaderID != 0 })
+		_, err := follower.rpc.RemoveMember(t.Context(), connect.NewRequest(&holdfastv1.RemoveMemberRequest{Name: "nobody", By: "ann"}))
+		if e := wire.FromError(err); e == nil || e.Kind != driver.Unavailable {
+			t.Fatal(err)
+		}
+		if n := len(follower.log.lines(`"msg":"audit"`, `"level":"INFO"`, "remove-member")); n != 1 {
+			t.Errorf("%d such lines", n)
+		}
+	})
 }

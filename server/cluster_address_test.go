@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/internal/node"
 )
 
@@ -67,82 +68,88 @@ func (r *rig) knownAt(n *rigNode) {
 // clients, then for members too, where nobody could find it. The others learn
 // it though it never leads, and it keeps its place. Then the leader moves.
 func TestMemberThatMoved(t *testing.T) {
-	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 3, m.watch, calm)
-	s := r.open("holder", time.Hour)
-	g := r.acquire(s, 1, "l")
-	lead := r.leader()
-	term := lead.node.Status().Term
-	f := r.other(lead)
+	virtual.Test(t, func(t *testing.T) {
+		m := &moves{left: map[string]bool{}}
+		r := newCluster(t, 3, m.watch, calm)
+		s := r.open("holder", time.Hour)
+		g := r.acquire(s, 1, "l")
+		lead := r.leader()
+		term := lead.node.Status().Term
+		f := r.other(lead)
 
-	f.stop()
-	m.move(f, rigName(f.i)+"2.test:1", f.cfg.Peers.PeerAddr)
-	r.knownAt(f)
-	f.stop()
-	m.move(f, rigName(f.i)+"3.test:1", rigName(f.i)+"3.test:2")
-	r.knownAt(f)
-	f.stop() // what it knows now it knows from the log
-	r.start(f)
-	r.knownAt(f)
-	if st := r.leader().node.Status(); st.Term != term {
-		t.Errorf("term %d, was %d: somebody had to be elected", st.Term, term)
-	}
-	r.equal()
+		f.stop()
+		m.move(f, rigName(f.i)+"2.test:1", f.cfg.Peers.PeerAddr)
+		r.knownAt(f)
+		f.stop()
+		m.move(f, rigName(f.i)+"3.test:1", rigName(f.i)+"3.test:2")
+		r.knownAt(f)
+		f.stop() // what it knows now it knows from the log
+		r.start(f)
+		r.knownAt(f)
+		if st := r.leader().node.Status(); st.Term != term {
+			t.Errorf("term %d, was %d: somebody had to be elected", st.Term, term)
+		}
+		r.equal()
 
-	lead.stop()
-	m.move(lead, rigName(lead.i)+"4.test:1", rigName(lead.i)+"4.test:2")
-	r.knownAt(lead)
-	r.equal()
-	if again := r.acquire(s, 1, "l"); again.Number != g.Number {
-		t.Errorf("the grant is %d, was %d", again.Number, g.Number)
-	}
+		lead.stop()
+		m.move(lead, rigName(lead.i)+"4.test:1", rigName(lead.i)+"4.test:2")
+		r.knownAt(lead)
+		r.equal()
+		if again := r.acquire(s, 1, "l"); again.Number != g.Number {
+			t.Errorf("the grant is %d, was %d", again.Number, g.Number)
+		}
+	})
 }
 
 // TestLeaderMovedWhileAMemberWasDown: a member comes back and finds the old address
 // of the one that leads now. The log would tell it the new one, but the leader sends
 // no more of that before the member has answered.
 func TestLeaderMovedWhileAMemberWasDown(t *testing.T) {
-	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 3, m.watch, calm)
-	down := r.other(r.leader())
-	down.stop()
-	moved := r.other(down)
-	moved.stop()
-	m.move(moved, "other.test:1", rigName(moved.i)+"2.test:2")
-	r.knownAt(moved)
-	eventually(t, "the member that moved leads", func() bool {
-		lead := r.leader()
-		if lead == moved {
-			return true
+	virtual.Test(t, func(t *testing.T) {
+		m := &moves{left: map[string]bool{}}
+		r := newCluster(t, 3, m.watch, calm)
+		down := r.other(r.leader())
+		down.stop()
+		moved := r.other(down)
+		moved.stop()
+		m.move(moved, "other.test:1", rigName(moved.i)+"2.test:2")
+		r.knownAt(moved)
+		eventually(t, "the member that moved leads", func() bool {
+			lead := r.leader()
+			if lead == moved {
+				return true
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			_, err := lead.node.TransferLeadership(ctx, moved.node.Status().NodeID)
+			return err == nil
+		})
+		r.start(down)
+		r.knownAt(moved)
+		r.equal()
+		if r.leader() != moved {
+			t.Errorf("%s leads, want %s, whose address one member did not know", rigName(r.leader().i), rigName(moved.i))
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		defer cancel()
-		_, err := lead.node.TransferLeadership(ctx, moved.node.Status().NodeID)
-		return err == nil
 	})
-	r.start(down)
-	r.knownAt(moved)
-	r.equal()
-	if r.leader() != moved {
-		t.Errorf("%s leads, want %s, whose address one member did not know", rigName(r.leader().i), rigName(moved.i))
-	}
 }
 
 // An address that is another member's is not taken, and the log says so once.
 func TestMemberThatMovedToAnothersAddress(t *testing.T) {
-	r := newCluster(t, 3, calm)
-	lead := r.leader()
-	f := r.other(lead)
-	f.stop()
-	was := f.cfg.Peers.PeerAddr
-	f.cfg.Peers.PeerAddr = lead.cfg.Peers.PeerAddr
-	r.start(f)
-	lead.says("updating member addresses failed")
-	r.equal()
-	f.stop()
-	f.cfg.Peers.PeerAddr = was
-	r.start(f)
-	r.knownAt(f)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, calm)
+		lead := r.leader()
+		f := r.other(lead)
+		f.stop()
+		was := f.cfg.Peers.PeerAddr
+		f.cfg.Peers.PeerAddr = lead.cfg.Peers.PeerAddr
+		r.start(f)
+		lead.says("updating member addresses failed")
+		r.equal()
+		f.stop()
+		f.cfg.Peers.PeerAddr = was
+		r.start(f)
+		r.knownAt(f)
+	})
 }
 
 // moveAll gives members that are down new addresses for members. Each is told
@@ -168,59 +175,63 @@ func (m *moves) moveAll(r *rig, list bool, members ...*rigNode) {
 // the log has none of them. They find each other by the list that each is started
 // with, and then the log has it right: the next start needs none.
 func TestMembersThatMovedTogether(t *testing.T) {
-	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 3, m.watch)
-	s := r.open("holder", time.Hour)
-	g := r.acquire(s, 1, "l")
-	for _, n := range r.nodes {
-		n.stop()
-	}
-	m.moveAll(r, true, r.nodes...)
-	r.start(r.nodes...)
-	r.leader()
-	for _, n := range r.nodes {
-		r.knownAt(n)
-	}
-	if again := r.acquire(s, 1, "l"); again.Number != g.Number {
-		t.Errorf("the grant is %d, was %d", again.Number, g.Number)
-	}
-	r.equal()
-	for _, n := range r.nodes {
-		n.stop()
-		n.cfg.Peers.Founders = nil
-	}
-	r.start(r.nodes...)
-	r.leader()
-	r.equal()
+	virtual.Test(t, func(t *testing.T) {
+		m := &moves{left: map[string]bool{}}
+		r := newCluster(t, 3, m.watch)
+		s := r.open("holder", time.Hour)
+		g := r.acquire(s, 1, "l")
+		for _, n := range r.nodes {
+			n.stop()
+		}
+		m.moveAll(r, true, r.nodes...)
+		r.start(r.nodes...)
+		r.leader()
+		for _, n := range r.nodes {
+			r.knownAt(n)
+		}
+		if again := r.acquire(s, 1, "l"); again.Number != g.Number {
+			t.Errorf("the grant is %d, was %d", again.Number, g.Number)
+		}
+		r.equal()
+		for _, n := range r.nodes {
+			n.stop()
+			n.cfg.Peers.Founders = nil
+		}
+		r.start(r.nodes...)
+		r.leader()
+		r.equal()
+	})
 }
 
 // TestMostMembersMoved: all but one come back at other addresses and with no list.
 // They do not find each other, but the one, and it tells each where the others
 // are; it cannot lead itself, as its log is behind.
 func TestMostMembersMoved(t *testing.T) {
-	m := &moves{left: map[string]bool{}}
-	r := newCluster(t, 5, m.watch)
-	stays := r.other(r.leader())
-	stays.stop()
-	s := r.open("holder", time.Hour)
-	g := r.acquire(s, 1, "l")
-	var moved []*rigNode
-	for _, n := range r.nodes {
-		if n != stays {
-			n.stop()
-			moved = append(moved, n)
+	virtual.Test(t, func(t *testing.T) {
+		m := &moves{left: map[string]bool{}}
+		r := newCluster(t, 5, m.watch)
+		stays := r.other(r.leader())
+		stays.stop()
+		s := r.open("holder", time.Hour)
+		g := r.acquire(s, 1, "l")
+		var moved []*rigNode
+		for _, n := range r.nodes {
+			if n != stays {
+				n.stop()
+				moved = append(moved, n)
+			}
 		}
-	}
-	m.moveAll(r, false, moved...)
-	r.start(r.nodes...)
-	if r.leader() == stays {
-		t.Error("a member leads whose log is behind")
-	}
-	for _, n := range moved {
-		r.knownAt(n)
-	}
-	r.equal()
-	if again := r.acquire(s, 1, "l"); again.Number != g.Number {
-		t.Errorf("the grant is %d, was %d", again.Number, g.Number)
-	}
+		m.moveAll(r, false, moved...)
+		r.start(r.nodes...)
+		if r.leader() == stays {
+			t.Error("a member leads whose log is behind")
+		}
+		for _, n := range moved {
+			r.knownAt(n)
+		}
+		r.equal()
+		if again := r.acquire(s, 1, "l"); again.Number != g.Number {
+			t.Errorf("the grant is %d, was %d", again.Number, g.Number)
+		}
+	})
 }

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"holdfast/driver"
-	"holdfast/driver/drivertest"
 	"holdfast/internal/harness/faultdisk"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/node"
@@ -41,12 +41,10 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 	}
 	for _, other := range r.nodes {
 		m.cfg.Peers.Join = append(m.cfg.Peers.Join, other.cfg.Peers.PeerAddr)
-		there, back := drivertest.NewProxy(r.t, "127.0.0.1:1"), drivertest.NewProxy(r.t, "127.0.0.1:1")
+		there, back := r.newLink(), r.newLink()
 		r.linesMu.Lock()
 		r.lines[[2]int{i, other.i}], r.lines[[2]int{other.i, i}] = there, back
 		r.linesMu.Unlock()
-		there.Refuse()
-		back.Refuse()
 		if other.node != nil {
 			there.Retarget(other.node.Port().Addr().String())
 			there.Restore()
@@ -57,7 +55,7 @@ func (r *rig) joiner(change ...func(*NodeConfig)) *rigNode {
 }
 
 // operator is the service of the member that leads.
-func (r *rig) operator() *service.Call { return operatorOf(r.leader().node) }
+func (r *rig) operator() *service.Call { return operatorOf(r.t, r.leader().node) }
 
 // add starts a node that joins, and adds it.
 func (r *rig) add(m *rigNode) {
@@ -220,7 +218,7 @@ func (l *load) work(w int) {
 		select {
 		case <-l.stop:
 			return
-		default:
+		case <-time.After(pace):
 		}
 		for _, node := range l.nodes() {
 			node.Keepalive(id, func(p Pulse) {
@@ -355,50 +353,53 @@ func (r *rig) same() {
 // TestMembersComeAndGoUnderLoad: members are added, removed, replaced, and
 // hand over, while clients work.
 func TestMembersComeAndGoUnderLoad(t *testing.T) {
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 200, 20 })
-	k, l := r.keep(), r.startLoad(3)
-	d := r.joiner()
-	r.add(d)
-	r.seen()
-	r.voters("abcd")
-	k.check()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 200, 20 })
+		k, l := r.keep(), r.startLoad(3)
+		d := r.joiner()
+		r.add(d)
+		r.seen()
+		r.voters("abcd")
+		k.check()
 
-	eventually(t, "transferring leadership", func() bool {
-		_, err := r.operator().TransferLeadership(t.Context(), service.MemberRef{Name: "d"}, "test")
-		if err != nil && service.Classify(err).Kind != driver.Unavailable && !errors.Is(err, ErrNoTransfer) {
-			t.Fatal(err)
-		}
-		return err == nil
+		eventually(t, "transferring leadership", func() bool {
+			_, err := r.operator().TransferLeadership(t.Context(), service.MemberRef{Name: "d"}, "test")
+			if err != nil && service.Classify(err).Kind != driver.Unavailable && !errors.Is(err, ErrNoTransfer) {
+				t.Fatal(err)
+			}
+			return err == nil
+		})
+		eventually(t, "d leads", func() bool { return r.leader() == d })
+		out := r.other(d)
+		r.remove(out)
+		out.ended()
+		r.seen()
+		k.check()
+
+		e := r.joiner() // in its place
+		r.add(e)
+		r.seen()
+		r.voters("abcde"[:out.i] + "abcde"[out.i+1:])
+		lead := r.leader()
+		r.remove(lead) // hands over first
+		lead.ended()
+		r.seen()
+		k.check()
+		l.end()
+		r.equal()
+
+		// The rest bear the loss of one.
+		r.other(r.leader()).stop()
+		r.acquire(r.open("late", time.Hour), 1, "late")
 	})
-	eventually(t, "d leads", func() bool { return r.leader() == d })
-	out := r.other(d)
-	r.remove(out)
-	out.ended()
-	r.seen()
-	k.check()
-
-	e := r.joiner() // in its place
-	r.add(e)
-	r.seen()
-	r.voters("abcde"[:out.i] + "abcde"[out.i+1:])
-	lead := r.leader()
-	r.remove(lead) // hands over first
-	lead.ended()
-	r.seen()
-	k.check()
-	l.end()
-	r.equal()
-
-	// The rest bear the loss of one.
-	r.other(r.leader()).stop()
-	r.acquire(r.open("late", time.Hour), 1, "late")
 }
 
 // cut cuts the line from one member to another, in this direction.
 func (r *rig) cut(from, to int) { r.lines[[2]int{from, to}].Cut() }
 
 // operatorOf starts an operator's call at a node that has no client port.
-func operatorOf(n *node.Node) *service.Call {
+func operatorOf(t *testing.T, n *node.Node) *service.Call {
 	s := service.New(service.Config{Node: n, Logger: slog.New(slog.DiscardHandler), Auth: &auth.Authenticator{}})
+	t.Cleanup(s.Stop)
 	return s.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
@@ -19,139 +20,149 @@ import (
 // was down learns it from the others when it comes back, whatever its own log
 // says; its ID is refused, and an empty directory gives its machine another.
 func TestCasebookC09_RemovedMemberIsKeptOut(t *testing.T) {
-	r := newCluster(t, 3, calm)
-	k := r.keep()
-	out := r.other(r.leader())
-	id := out.node.Status().NodeID
-	out.stop()
-	r.remove(out)
-	k.check()
-	term := r.leader().node.Status().Term
-	node, err := out.launch(t.Context())
-	if err == nil { // it runs until it is told
-		out.node = node
-		out.ended()
-	} else if !errors.Is(err, ErrRemoved) {
-		t.Fatal(err)
-	}
-	if got := r.leader().node.Status().Term; got != term {
-		t.Errorf("its return raised the term from %d to %d", term, got)
-	}
-	_, err = r.operator().AddMember(t.Context(), core.Member{ID: id, Name: "x", PeerAddr: "x.test:7434", ClientAddr: "x.test:7433"}, core.NewestVersion(), "test")
-	if e := service.Classify(err); e.Kind != driver.Conflict || !strings.Contains(e.Error(), "empty data directory") {
-		t.Errorf("its ID is added again: %v", err)
-	}
-	fresh := r.joiner() // the machine with an empty directory
-	r.add(fresh)
-	if got := fresh.node.Status().NodeID; got == id {
-		t.Error("the ID came back")
-	}
-	k.check()
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, calm)
+		k := r.keep()
+		out := r.other(r.leader())
+		id := out.node.Status().NodeID
+		out.stop()
+		r.remove(out)
+		k.check()
+		term := r.leader().node.Status().Term
+		node, err := out.launch(t.Context())
+		if err == nil { // it runs until it is told
+			out.node = node
+			out.ended()
+		} else if !errors.Is(err, ErrRemoved) {
+			t.Fatal(err)
+		}
+		if got := r.leader().node.Status().Term; got != term {
+			t.Errorf("its return raised the term from %d to %d", term, got)
+		}
+		_, err = r.operator().AddMember(t.Context(), core.Member{ID: id, Name: "x", PeerAddr: "x.test:7434", ClientAddr: "x.test:7433"}, core.NewestVersion(), "test")
+		if e := service.Classify(err); e.Kind != driver.Conflict || !strings.Contains(e.Error(), "empty data directory") {
+			t.Errorf("its ID is added again: %v", err)
+		}
+		fresh := r.joiner() // the machine with an empty directory
+		r.add(fresh)
+		if got := fresh.node.Status().NodeID; got == id {
+			t.Error("the ID came back")
+		}
+		k.check()
+	})
 }
 
 // TestJoinIsRefused: who cannot join says why, and what to do.
 func TestJoinIsRefused(t *testing.T) {
-	r := newCluster(t, 3)
-	says := func(what string, err error, part string) {
-		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), part) {
-			t.Errorf("%s: %v, want %q in it", what, err, part)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		says := func(what string, err error, part string) {
+			t.Helper()
+			if err == nil || !strings.Contains(err.Error(), part) {
+				t.Errorf("%s: %v, want %q in it", what, err, part)
+			}
 		}
-	}
-	add := func(name, addr string) error {
-		_, err := r.operator().AddMember(t.Context(), core.Member{Name: name, PeerAddr: addr}, 0, "test")
-		return err
-	}
-	d := r.joiner()
-	says("nobody there", add("z", "d.test:7434"), "start the new node first")
-	// One with data of its own.
-	alone := d.cfg
-	alone.Peers = PeerConfig{}
-	n, err := StartNode(t.Context(), alone)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Stop(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	_, err = d.launch(t.Context())
-	says("a node with data", err, "choose an empty directory")
-	if !errors.Is(err, ErrHasData) {
-		t.Errorf("it is %v", err)
-	}
+		add := func(name, addr string) error {
+			_, err := r.operator().AddMember(t.Context(), core.Member{Name: name, PeerAddr: addr}, 0, "test")
+			return err
+		}
+		d := r.joiner()
+		says("nobody there", add("z", "d.test:7434"), "start the new node first")
+		// One with data of its own.
+		alone := d.cfg
+		alone.Peers = PeerConfig{}
+		n, err := StartNode(t.Context(), alone)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Stop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		_, err = d.launch(t.Context())
+		says("a node with data", err, "choose an empty directory")
+		if !errors.Is(err, ErrHasData) {
+			t.Errorf("it is %v", err)
+		}
 
-	e := r.joiner()
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() {
-		_, err := e.launch(ctx)
-		ended <- err
-	}()
-	e.says("holdfast cluster add e --peer e.test:7434")
-	says("another name", add("z", "e.test:7434"), `is named "e"`)
-	for i, m := range r.nodes[:3] { // the leader is among them
-		if err := add(rigName(i), m.cfg.Peers.PeerAddr); err != nil {
-			t.Errorf("a member that is there: %v", err)
+		e := r.joiner()
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() {
+			_, err := e.launch(ctx)
+			ended <- err
+		}()
+		e.says("holdfast cluster add e --peer e.test:7434")
+		says("another name", add("z", "e.test:7434"), `is named "e"`)
+		for i, m := range r.nodes[:3] { // the leader is among them
+			if err := add(rigName(i), m.cfg.Peers.PeerAddr); err != nil {
+				t.Errorf("a member that is there: %v", err)
+			}
 		}
-	}
-	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "joining the cluster") {
-		t.Errorf("given up: %v", err)
-	}
-	// A founder is no joiner.
-	f := r.joiner(func(c *NodeConfig) { c.Peers.Founders = r.nodes[0].cfg.Peers.Founders[:0:0] })
-	f.cfg.Peers.Founders, f.cfg.Peers.Join = append(f.cfg.Peers.Founders, r.nodes[0].cfg.Peers.Founders...), nil
-	f.cfg.Peers.Founders[2].Name, f.cfg.Peers.Founders[2].Addr = f.cfg.Peers.Name, f.cfg.Peers.PeerAddr
-	_, err = f.launch(t.Context())
-	says("a founder", err, "belongs to it")
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "joining the cluster") {
+			t.Errorf("given up: %v", err)
+		}
+		// A founder is no joiner.
+		f := r.joiner(func(c *NodeConfig) { c.Peers.Founders = r.nodes[0].cfg.Peers.Founders[:0:0] })
+		f.cfg.Peers.Founders, f.cfg.Peers.Join = append(f.cfg.Peers.Founders, r.nodes[0].cfg.Peers.Founders...), nil
+		f.cfg.Peers.Founders[2].Name, f.cfg.Peers.Founders[2].Addr = f.cfg.Peers.Name, f.cfg.Peers.PeerAddr
+		_, err = f.launch(t.Context())
+		says("a founder", err, "belongs to it")
+	})
 }
 
 // TestJoinerDies: a node that is killed between its addition and its first
 // snapshot goes on where it was; it has a vote only when it has the log.
 func TestJoinerDies(t *testing.T) {
-	r := newCluster(t, 3)
-	k := r.keep()
-	d := r.joiner()
-	started := make(chan error, 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	var ran *node.Node // it may have learnt of its addition just before the end
-	go func() {
-		var err error
-		ran, err = d.launch(ctx)
-		started <- err
-	}()
-	d.says("the node is not a member yet")
-	// From now on the others do not reach it: it is added, and gets nothing.
-	if err := r.tryAdd(d); err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range r.nodes[:3] {
-		r.cut(m.i, d.i)
-	}
-	cancel()
-	err := <-started
-	lead := r.leader()
-	lead.view(func(x Reading) {
-		members, _ := x.State.Members()
-		for _, m := range members {
-			if m.Name == "d" && !m.Learner && err != nil {
-				t.Error("a node that never ran has a vote")
-			}
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		k := r.keep()
+		d := r.joiner()
+		started := make(chan error, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		var ran *node.Node // it may have learnt of its addition just before the end
+		go func() {
+			var err error
+			ran, err = d.launch(ctx)
+			started <- err
+		}()
+		d.says("the node is not a member yet")
+		// From now on the others do not reach it: it is added, and gets nothing.
+		if err := r.tryAdd(d); err != nil {
+			t.Fatal(err)
 		}
+		for _, m := range r.nodes[:3] {
+			r.cut(m.i, d.i)
+		}
+		cancel()
+		err := <-started
+		lead := r.leader()
+		lead.view(func(x Reading) {
+			members, _ := x.State.Members()
+			for _, m := range members {
+				if m.Name == "d" && !m.Learner && err != nil {
+					t.Error("a node that never ran has a vote")
+				}
+			}
+		})
+		if ran != nil {
+			_ = ran.Stop(t.Context())
+		}
+		r.heal()
+		r.start(d)
+		r.voters("abcd")
+		k.check()
 	})
-	if ran != nil {
-		_ = ran.Stop(t.Context())
-	}
-	r.heal()
-	r.start(d)
-	r.voters("abcd")
-	k.check()
 }
 
 // TestCasebookC11_RollingUpgrade: members are replaced by a newer release one
 // by one. The cluster version rises when the last of them is newer, and not
 // before; nobody halts; an older release neither joins nor comes back.
 func TestCasebookC11_RollingUpgrade(t *testing.T) {
+	virtual.Test(t, testRollingUpgrade)
+}
+
+func testRollingUpgrade(t *testing.T) {
 	newest := core.NewestVersion() + 1
 	r := newCluster(t, 3)
 	k := r.keep()

@@ -13,16 +13,15 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/driver/drivertest"
 	"holdfast/internal/harness/faultdisk"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
 )
 
-// clusterTick makes elections quick, and yet longer than what a busy machine
-// keeps a goroutine waiting.
+// clusterTick makes elections quick.
 const clusterTick = 25 * time.Millisecond
 
 // rig is a cluster in one process. Each ordered pair of members has a line of
@@ -30,7 +29,7 @@ const clusterTick = 25 * time.Millisecond
 type rig struct {
 	t     *testing.T
 	nodes []*rigNode
-	lines map[[2]int]*drivertest.Proxy // from, to
+	lines map[[2]int]*faultproxy.Proxy // from, to
 	seen  func()                       // tells the load which nodes there are
 
 	linesMu sync.Mutex // members dial while the test adds lines
@@ -50,12 +49,19 @@ type rigNode struct {
 func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	to := int(addr[0] - 'a')
 	if to == m.i {
-		return new(net.Dialer).DialContext(ctx, "tcp", m.node.Port().Addr().String())
+		return virtual.Dialer(m.rig.t)(ctx, m.node.Port().Addr().String())
 	}
 	m.rig.linesMu.Lock()
 	line := m.rig.lines[[2]int{m.i, to}]
 	m.rig.linesMu.Unlock()
-	return new(net.Dialer).DialContext(ctx, "tcp", line.Addr())
+	return virtual.Dialer(m.rig.t)(ctx, line.Addr())
+}
+
+// newLink returns a proxy that refuses connections until its member starts.
+func (r *rig) newLink() *faultproxy.Proxy {
+	link := virtual.Proxy(r.t, faultproxy.Config{Target: "127.0.0.1:1"})
+	link.Refuse()
+	return link
 }
 
 func rigName(i int) string { return string(rune('a' + i)) }
@@ -66,7 +72,7 @@ func calm(c *NodeConfig) { c.Tick = quickTick }
 // newClusterRig makes n members; none is started.
 func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 	t.Helper()
-	r := &rig{t: t, lines: map[[2]int]*drivertest.Proxy{}}
+	r := &rig{t: t, lines: map[[2]int]*faultproxy.Proxy{}}
 	var list []peer.Founder
 	for i := range n {
 		list = append(list, peer.Founder{Name: rigName(i), Addr: rigName(i) + ".test:7434"})
@@ -87,9 +93,7 @@ func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 		r.nodes = append(r.nodes, m)
 		for j := range n {
 			if j != i {
-				line := drivertest.NewProxy(t, "127.0.0.1:1")
-				line.Refuse()
-				r.lines[[2]int{i, j}] = line
+				r.lines[[2]int{i, j}] = r.newLink()
 			}
 		}
 	}
@@ -137,10 +141,7 @@ func (m *rigNode) start(ctx context.Context) (err error) {
 
 // launch is start for a goroutine of its own: it does not touch m.node.
 func (m *rigNode) launch(ctx context.Context) (*node.Node, error) {
-	l, err := net.Listen("tcp", port.For(m.rig.t))
-	if err != nil {
-		return nil, err
-	}
+	l := virtual.Listen(m.rig.t, virtual.Addr(m.rig.t))
 	for pair, line := range m.rig.lines {
 		if pair[1] == m.i {
 			line.Retarget(l.Addr().String())
@@ -254,6 +255,7 @@ func (r *rig) do(cmd core.Command) core.Result {
 		if time.Now().After(deadline) {
 			r.t.Fatalf("%T: %v", cmd, err)
 		}
+		<-time.After(pace)
 		r.leader()
 	}
 }

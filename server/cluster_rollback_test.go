@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/replica"
@@ -88,8 +89,7 @@ func TestRolledBackMemberStops(t *testing.T) {
 			r.start(others...)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		virtual.Run(t, name, func(t *testing.T) {
 			r := newCluster(t, 3)
 			m := r.other(r.leader())
 			m.stop()
@@ -109,36 +109,38 @@ func TestRolledBackMemberStops(t *testing.T) {
 // member that has the rest acknowledged their entries without comparing them.
 func TestForkedHistoryIsNoticed(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	old := r.leader()
-	copied, lagging := r.but(old)[0], r.but(old)[1]
-	lagging.stop()
-	copied.stop()
-	rollBack := copied.copyData()
-	r.start(copied)
-	r.grants("lost", 6)
-	old.stop()
-	copied.stop()
-	rollBack()
-	r.start(copied, lagging)
-	r.grants("again", 12)
-	err := old.start(t.Context())
-	eventually(t, "a member stops", func() bool {
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		old := r.leader()
+		copied, lagging := r.but(old)[0], r.but(old)[1]
+		lagging.stop()
+		copied.stop()
+		rollBack := copied.copyData()
+		r.start(copied)
+		r.grants("lost", 6)
+		old.stop()
+		copied.stop()
+		rollBack()
+		r.start(copied, lagging)
+		r.grants("again", 12)
+		err := old.start(t.Context())
+		eventually(t, "a member stops", func() bool {
+			for _, m := range r.nodes {
+				err = errors.Join(err, m.failure())
+			}
+			return err != nil
+		})
+		// The terms that the two histories have reached decide which member stops.
+		if !node.Lasting(err) || !errors.Is(err, replica.ErrDiverged) && !errors.Is(err, replica.ErrRolledBack) {
+			t.Errorf("it stopped with %v", err)
+		}
 		for _, m := range r.nodes {
-			err = errors.Join(err, m.failure())
+			if m.node != nil {
+				_ = m.node.Stop(t.Context()) // it may have stopped too
+				m.node = nil
+			}
 		}
-		return err != nil
 	})
-	// The terms that the two histories have reached decide which member stops.
-	if !node.Lasting(err) || !errors.Is(err, replica.ErrDiverged) && !errors.Is(err, replica.ErrRolledBack) {
-		t.Errorf("it stopped with %v", err)
-	}
-	for _, m := range r.nodes {
-		if m.node != nil {
-			_ = m.node.Stop(t.Context()) // it may have stopped too
-			m.node = nil
-		}
-	}
 }
 
 // alterState gives a stopped member a snapshot in which one lock has another name.
@@ -178,49 +180,53 @@ func (m *rigNode) alterState(from, to string) error {
 // Equal indexes and terms were taken as proof of equal states.
 func TestMemberWithAnotherStateStops(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, 3)
-	r.grants("lock", 3)
-	m := r.other(r.leader())
-	m.stop()
-	if err := m.alterState("lock1", "other"); err != nil {
-		t.Fatal(err)
-	}
-	m.wantStopped(replica.ErrDiverged)
-	r.grants("after", 1)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		r.grants("lock", 3)
+		m := r.other(r.leader())
+		m.stop()
+		if err := m.alterState("lock1", "other"); err != nil {
+			t.Fatal(err)
+		}
+		m.wantStopped(replica.ErrDiverged)
+		r.grants("after", 1)
+	})
 }
 
 // The leader counted the version that a member had reported before it stopped.
 func TestVersionWaitsForAStoppedMember(t *testing.T) {
 	t.Parallel()
-	old := core.NewestVersion() - 1
-	r := newCluster(t, 3, func(c *NodeConfig) { node.HooksOf(c).Supports = old })
-	// A new cluster starts at version 1, and stays there while any member is stopped.
-	eventually(t, "the old version", func() bool { return r.leader().node.Status().Version == old })
-	restart := func(m *rigNode, supports uint32) {
-		m.stop()
-		node.HooksOf(&m.cfg).Supports = supports
-		r.start(m)
-		r.equal()
-	}
-	first, undone, last := r.nodes[0], r.nodes[1], r.nodes[2]
-	restart(first, 0)
-	restart(undone, 0)
-	id := undone.node.Status().NodeID
-	eventually(t, "the upgrade is known", func() bool { v, _ := first.node.Port().Supports(id); return v > old })
-	undone.stop()
-	restart(last, 0)
-	eventually(t, "the first member leads", func() bool {
-		_, _ = r.leader().node.TransferLeadership(t.Context(), first.node.Status().NodeID)
-		return r.leader() == first
+	virtual.Test(t, func(t *testing.T) {
+		old := core.NewestVersion() - 1
+		r := newCluster(t, 3, func(c *NodeConfig) { node.HooksOf(c).Supports = old })
+		// A new cluster starts at version 1, and stays there while any member is stopped.
+		eventually(t, "the old version", func() bool { return r.leader().node.Status().Version == old })
+		restart := func(m *rigNode, supports uint32) {
+			m.stop()
+			node.HooksOf(&m.cfg).Supports = supports
+			r.start(m)
+			r.equal()
+		}
+		first, undone, last := r.nodes[0], r.nodes[1], r.nodes[2]
+		restart(first, 0)
+		restart(undone, 0)
+		id := undone.node.Status().NodeID
+		eventually(t, "the upgrade is known", func() bool { v, _ := first.node.Port().Supports(id); return v > old })
+		undone.stop()
+		restart(last, 0)
+		eventually(t, "the first member leads", func() bool {
+			_, _ = r.leader().node.TransferLeadership(t.Context(), first.node.Status().NodeID)
+			return r.leader() == first
+		})
+		for range 10 {
+			<-time.After(clusterTick)
+			r.equal()
+		}
+		restart(undone, old)
+		if got := undone.node.Status().Version; got != old {
+			t.Fatalf("the cluster version is %d, want %d", got, old)
+		}
+		restart(undone, 0)
+		eventually(t, "the new version", func() bool { return undone.node.Status().Version > old })
 	})
-	for range 10 {
-		<-time.After(clusterTick)
-		r.equal()
-	}
-	restart(undone, old)
-	if got := undone.node.Status().Version; got != old {
-		t.Fatalf("the cluster version is %d, want %d", got, old)
-	}
-	restart(undone, 0)
-	eventually(t, "the new version", func() bool { return undone.node.Status().Version > old })
 }

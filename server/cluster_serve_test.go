@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"io"
-	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,65 +12,24 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
-	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/peer"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
-	"holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
-// startServers starts a cluster of n servers and returns them, the leader
-// first. The election timeout keeps that leader in place on a busy machine.
+// startServers starts a cluster of n servers and returns them, the leader first.
 func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 	t.Helper()
-	var list []peer.Founder
+	configs, founders := make([]Config, n), make([]peer.Founder, n)
 	for i := range n {
-		list = append(list, peer.Founder{Name: rigName(i), Addr: port.For(t)})
-	}
-	worlds := make([]*world, n)
-	failed := make(chan error, n)
-	for i := range n {
-		log := &logBuffer{}
-		cfg := Config{
-			Listen: port.For(t), Dir: t.TempDir(), Tick: clusterTick, ElectionTimeout: time.Second,
-			Logger:  log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
-			Cluster: ClusterConfig{Name: rigName(i), PeerListen: list[i].Addr, Founders: list},
-		}
-		for _, c := range change {
-			c(&cfg)
-		}
-		go func() {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
-			defer cancel()
-			s, err := Start(ctx, cfg)
-			if err == nil {
-				worlds[i] = &world{Server: s, t: t, log: log}
-			}
-			failed <- err
-		}()
-	}
-	var err error
-	for range n {
-		if e := <-failed; e != nil {
-			err = e
+		founders[i] = peer.Founder{Name: rigName(i), Addr: virtual.Addr(t)}
+		configs[i] = Config{
+			Tick: clusterTick, ElectionTimeout: time.Second,
+			Cluster: ClusterConfig{Name: rigName(i), PeerListen: founders[i].Addr, Founders: founders},
 		}
 	}
-	t.Cleanup(func() {
-		for _, w := range worlds {
-			if w != nil {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
-				_ = w.Stop(ctx)
-				cancel()
-			}
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, w := range worlds {
-		w.rpc = holdfastv1connect.NewLockServiceClient(h2c(t), "http://"+w.Addr(), wire.Limits())
-		w.until("ready", func() bool { ok, _ := w.node.Ready(); return ok })
-	}
+	worlds := startAll(t, configs, change)
 	slices.SortStableFunc(worlds, func(a, b *world) int {
 		if a.node.Status().Role == "leader" {
 			return -1
@@ -84,39 +42,58 @@ func startServers(t *testing.T, n int, change ...func(*Config)) []*world {
 // A call that reaches a follower is passed on once, by every protocol; what is
 // to be decided is decided by the leader.
 func TestCallsAreRelayed(t *testing.T) {
+	for _, name := range protocols {
+		virtual.Run(t, name, func(t *testing.T) { testRelayedCalls(t, startServers(t, 3)[1], name) })
+	}
+	virtual.Run(t, "exceptions", testCallsThatAreNotRelayed)
+}
+
+// The same calls, on real sockets and in real time.
+func TestCallsAreRelayedOverTCP(t *testing.T) {
+	t.Parallel()
+	follower := startServers(t, 3, func(c *Config) { c.ElectionTimeout = 3 * time.Second })[1]
+	for _, name := range protocols {
+		t.Run(name, func(t *testing.T) { testRelayedCalls(t, follower, name) })
+	}
+}
+
+func testRelayedCalls(t *testing.T, follower *world, name string) {
+	call := follower.callers()[name]
+	c := &client{w: follower, secret: drawSecret()}
+	var opened holdfastv1.OpenSessionResponse
+	if e := call(t.Context(), "OpenSession", &holdfastv1.OpenSessionRequest{Secret: c.secret.String(), TtlMs: 60_000}, &opened); e != nil {
+		t.Fatal(e)
+	}
+	ref := &holdfastv1.SessionRef{Id: opened.GetSessionId(), Secret: c.secret.String()}
+	var got holdfastv1.AcquireResponse
+	if e := call(t.Context(), "Acquire", &holdfastv1.AcquireRequest{Session: ref, Request: &holdfastv1.RequestID{N: 1}, Lock: name}, &got); e != nil || got.GetGrant().GetNumber() == 0 {
+		t.Fatalf("%v, %v", &got, e)
+	}
+	var alive holdfastv1.KeepAliveResponse
+	if e := call(t.Context(), "KeepAlive", &holdfastv1.KeepAliveRequest{Session: ref}, &alive); e != nil || alive.GetTtlMs() != 60_000 {
+		t.Errorf("%v, %v", &alive, e)
+	}
+	var lock holdfastv1.GetLockResponse
+	if e := call(t.Context(), "GetLock", &holdfastv1.GetLockRequest{Lock: name}, &lock); e != nil || lock.GetLock().GetHolders()[0].GetGrant() != got.GetGrant().GetNumber() || lock.GetRead().GetStale() {
+		t.Errorf("%v, %v", &lock, e)
+	}
+	// An error of the leader's comes as it is.
+	again := &holdfastv1.AcquireRequest{Session: ref, Request: &holdfastv1.RequestID{N: 2}, Lock: name}
+	if e := call(t.Context(), "Acquire", again, &got); e == nil || e.Kind != driver.HeldByYou || e.Outcome != driver.No || e.Holder == nil {
+		t.Errorf("a second acquire: %+v", e)
+	}
+	wrong := drawSecret()
+	if e := call(t.Context(), "KeepAlive", &holdfastv1.KeepAliveRequest{Session: &holdfastv1.SessionRef{Id: ref.GetId(), Secret: wrong.String()}}, &alive); e == nil || e.Kind != driver.Denied {
+		t.Errorf("a wrong secret: %+v", e)
+	}
+	if _, page := follower.get("/metrics"); !strings.Contains(page, "holdfast_api_calls_relayed_total") || strings.Contains(page, "holdfast_api_calls_relayed_total 0") {
+		t.Error("relayed calls are not counted")
+	}
+}
+
+func testCallsThatAreNotRelayed(t *testing.T) {
 	worlds := startServers(t, 3)
 	lead, follower := worlds[0], worlds[1]
-	for name, call := range follower.callers() {
-		t.Run(name, func(t *testing.T) {
-			c := &client{w: follower, secret: drawSecret()}
-			var opened holdfastv1.OpenSessionResponse
-			if e := call(t.Context(), "OpenSession", &holdfastv1.OpenSessionRequest{Secret: c.secret.String(), TtlMs: 60_000}, &opened); e != nil {
-				t.Fatal(e)
-			}
-			ref := &holdfastv1.SessionRef{Id: opened.GetSessionId(), Secret: c.secret.String()}
-			var got holdfastv1.AcquireResponse
-			if e := call(t.Context(), "Acquire", &holdfastv1.AcquireRequest{Session: ref, Request: &holdfastv1.RequestID{N: 1}, Lock: name}, &got); e != nil || got.GetGrant().GetNumber() == 0 {
-				t.Fatalf("%v, %v", &got, e)
-			}
-			var alive holdfastv1.KeepAliveResponse
-			if e := call(t.Context(), "KeepAlive", &holdfastv1.KeepAliveRequest{Session: ref}, &alive); e != nil || alive.GetTtlMs() != 60_000 {
-				t.Errorf("%v, %v", &alive, e)
-			}
-			var lock holdfastv1.GetLockResponse
-			if e := call(t.Context(), "GetLock", &holdfastv1.GetLockRequest{Lock: name}, &lock); e != nil || lock.GetLock().GetHolders()[0].GetGrant() != got.GetGrant().GetNumber() || lock.GetRead().GetStale() {
-				t.Errorf("%v, %v", &lock, e)
-			}
-			// An error of the leader's comes as it is.
-			again := &holdfastv1.AcquireRequest{Session: ref, Request: &holdfastv1.RequestID{N: 2}, Lock: name}
-			if e := call(t.Context(), "Acquire", again, &got); e == nil || e.Kind != driver.HeldByYou || e.Outcome != driver.No || e.Holder == nil {
-				t.Errorf("a second acquire: %+v", e)
-			}
-			wrong := drawSecret()
-			if e := call(t.Context(), "KeepAlive", &holdfastv1.KeepAliveRequest{Session: &holdfastv1.SessionRef{Id: ref.GetId(), Secret: wrong.String()}}, &alive); e == nil || e.Kind != driver.Denied {
-				t.Errorf("a wrong secret: %+v", e)
-			}
-		})
-	}
 	// A call that was passed on before is not passed on again, and says who leads.
 	req := connect.NewRequest(&holdfastv1.ListLocksRequest{})
 	req.Header().Set("Holdfast-Relayed", "follower")
@@ -135,67 +112,68 @@ func TestCallsAreRelayed(t *testing.T) {
 	if err != nil || !stale.Msg.GetRead().GetStale() {
 		t.Errorf("a stale list: %v, %v", stale, err)
 	}
-	if _, page := follower.get("/metrics"); !strings.Contains(page, "holdfast_api_calls_relayed_total") || strings.Contains(page, "holdfast_api_calls_relayed_total 0") {
-		t.Error("relayed calls are not counted")
-	}
 }
 
 // A stream is not served by a follower: it is told who leads. When leadership
 // moves, the streams of the old leader end with the new one's address.
 func TestStreamsGoToTheLeader(t *testing.T) {
-	worlds := startServers(t, 3)
-	lead, follower := worlds[0], worlds[1]
-	address := func(err error) string {
-		if r := wire.RemoteOf(wire.FromError(err)); r != nil {
-			return r.Info.GetLeaderAddress()
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		lead, follower := worlds[0], worlds[1]
+		address := func(err error) string {
+			if r := wire.RemoteOf(wire.FromError(err)); r != nil {
+				return r.Info.GetLeaderAddress()
+			}
+			return ""
 		}
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	st := follower.rpc.Session(ctx)
-	_ = st.Send(nil)
-	if _, err := st.Receive(); address(err) != lead.Addr() {
-		t.Errorf("a stream at a follower: %v, want the address %s", err, lead.Addr())
-	}
-	st = lead.rpc.Session(ctx)
-	if err := st.Send(&holdfastv1.SessionRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	lead.until("the stream is open", func() bool { return lead.gauge("holdfast_streams") == 1 })
-	if err := lead.node.HandOver(ctx); err != nil {
-		t.Fatal(err)
-	}
-	_, err := st.Receive()
-	to := address(err)
-	if to == "" || to == lead.Addr() || !slices.ContainsFunc(worlds, func(w *world) bool { return w.Addr() == to }) {
-		t.Errorf("the stream of a leader that handed over ended with %v", err)
-	}
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		st := follower.rpc.Session(ctx)
+		_ = st.Send(nil)
+		if _, err := st.Receive(); address(err) != lead.Addr() {
+			t.Errorf("a stream at a follower: %v, want the address %s", err, lead.Addr())
+		}
+		st = lead.rpc.Session(ctx)
+		if err := st.Send(&holdfastv1.SessionRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		lead.until("the stream is open", func() bool { return lead.gauge("holdfast_streams") == 1 })
+		if err := lead.node.HandOver(ctx); err != nil {
+			t.Fatal(err)
+		}
+		_, err := st.Receive()
+		to := address(err)
+		if to == "" || to == lead.Addr() || !slices.ContainsFunc(worlds, func(w *world) bool { return w.Addr() == to }) {
+			t.Errorf("the stream of a leader that handed over ended with %v", err)
+		}
+	})
 }
 
 // The port says why it is not ready while founders are missing.
 func TestNotReadyUntilFounded(t *testing.T) {
-	list := []peer.Founder{{Name: "a", Addr: port.For(t)}, {Name: "b", Addr: port.For(t)}, {Name: "c", Addr: port.For(t)}}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	addr := port.For(t)
-	ended := make(chan error, 1)
-	go func() {
-		_, err := Start(ctx, Config{Listen: addr, Dir: t.TempDir(), Tick: clusterTick, Logger: quietLog, Cluster: ClusterConfig{Name: "a", PeerListen: list[0].Addr, Founders: list}})
-		ended <- err
-	}()
-	(&world{t: t}).waits(addr, "b does not answer")
-	cancel()
-	if err := <-ended; err == nil {
-		t.Error("it started")
-	}
+	virtual.Test(t, func(t *testing.T) {
+		list := []peer.Founder{{Name: "a", Addr: virtual.Addr(t)}, {Name: "b", Addr: virtual.Addr(t)}, {Name: "c", Addr: virtual.Addr(t)}}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		addr := virtual.Addr(t)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := startOn(ctx, t, Config{Listen: addr, Dir: t.TempDir(), Tick: clusterTick, Logger: quietLog, Cluster: ClusterConfig{Name: "a", PeerListen: list[0].Addr, Founders: list}})
+			ended <- err
+		}()
+		(&world{t: t}).waits(addr, "b does not answer")
+		cancel()
+		if err := <-ended; err == nil {
+			t.Error("it started")
+		}
+	})
 }
 
 // waits waits until a node that is not ready says why, and checks that it is
 // not taken for a dead one.
 func (w *world) waits(addr, why string) {
 	w.t.Helper()
-	hc := &http.Client{Timeout: patience}
+	hc := &http.Client{Transport: virtual.Transport(w.t), Timeout: patience}
 	get := func(path string) (status int, text string, err error) {
 		res, err := hc.Get("http://" + addr + path)
 		if err != nil {
@@ -217,19 +195,21 @@ func (w *world) waits(addr, why string) {
 // A node that waits to be added says so, and not that its cluster is to be
 // founded.
 func TestNotReadyUntilAdded(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	addr := port.For(t)
-	ended := make(chan error, 1)
-	go func() {
-		_, err := Start(ctx, Config{Listen: addr, Dir: t.TempDir(), Tick: clusterTick, Logger: quietLog, Cluster: ClusterConfig{Name: "d", PeerListen: port.For(t), Join: []string{port.For(t)}}})
-		ended <- err
-	}()
-	(&world{t: t}).waits(addr, "not ready: this node is waiting to be added to a cluster: ")
-	cancel()
-	if err := <-ended; err == nil {
-		t.Error("it started")
-	}
+	virtual.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		addr := virtual.Addr(t)
+		ended := make(chan error, 1)
+		go func() {
+			_, err := startOn(ctx, t, Config{Listen: addr, Dir: t.TempDir(), Tick: clusterTick, Logger: quietLog, Cluster: ClusterConfig{Name: "d", PeerListen: virtual.Addr(t), Join: []string{virtual.Addr(t)}}})
+			ended <- err
+		}()
+		(&world{t: t}).waits(addr, "not ready: this node is waiting to be added to a cluster: ")
+		cancel()
+		if err := <-ended; err == nil {
+			t.Error("it started")
+		}
+	})
 }
 
 func TestClusterSettings(t *testing.T) {

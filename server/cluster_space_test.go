@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/service"
@@ -33,56 +34,58 @@ func (m *rigNode) full() {
 // releases, keepalives, ends and operators' calls go on. With room again each
 // node is back by itself. What was acknowledged is kept, and no session ends.
 func TestCasebookC10_LeadersDiskIsFull(t *testing.T) {
-	r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 150, 20 })
-	k := r.keep()
-	a, b := r.open("a", 5*time.Second), r.open("b", time.Hour)
-	defer r.keepAlive(a)()
-	g := r.acquire(a, 1, "held")
-	l := r.startLoad(2)
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3, func(c *NodeConfig) { c.SnapshotEntries, node.HooksOf(c).Trailing = 150, 20 })
+		k := r.keep()
+		a, b := r.open("a", 5*time.Second), r.open("b", time.Hour)
+		defer r.keepAlive(a)()
+		g := r.acquire(a, 1, "held")
+		l := r.startLoad(2)
 
-	old := r.leader()
-	rest := r.but(old)
-	old.disk.Low.Store(true)
-	r.leaderAmong(rest...)
-	old.says("too little disk space")
-	old.full()
-	k.check() // it still follows
-	r.renewed(a, rest...)
+		old := r.leader()
+		rest := r.but(old)
+		old.disk.Low.Store(true)
+		r.leaderAmong(rest...)
+		old.says("too little disk space")
+		old.full()
+		k.check() // it still follows
+		r.renewed(a, rest...)
 
-	// A follower that has even less lets its log not grow, and takes no
-	// snapshot. The others go on, and do not make it their leader.
-	old.disk.Starved.Store(true)
-	stood := old.applied()
-	eventually(t, "it stands still", func() bool {
-		was := stood
-		stood = old.applied()
-		return stood == was && r.leaderAmong(rest...).applied() > stood+200
+		// A follower that has even less lets its log not grow, and takes no
+		// snapshot. The others go on, and do not make it their leader.
+		old.disk.Starved.Store(true)
+		stood := old.applied()
+		eventually(t, "it stands still", func() bool {
+			was := stood
+			stood = old.applied()
+			return stood == was && r.leaderAmong(rest...).applied() > stood+200
+		})
+		r.renewed(a, rest...)
+		if got := old.applied(); got != stood {
+			t.Errorf("a follower without room went on from entry %d to %d", stood, got)
+		}
+		lead := r.leaderAmong(rest...)
+		op := operatorOf(t, lead.node)
+		_, err := op.TransferLeadership(t.Context(), service.MemberRef{Name: rigName(old.i)}, "test")
+		if e := service.Classify(err); e.Kind != driver.Conflict || e.Outcome != driver.No {
+			t.Errorf("leadership to the node whose disk is full: %v", err)
+		}
+
+		old.disk.Starved.Store(false)
+		old.disk.Low.Store(false)
+		eventually(t, "it is back by itself", func() bool { ok, _ := old.node.Ready(); return ok })
+		k.check()
+
+		l.end()
+		r.allFull(a, b, g)
+		for _, m := range r.nodes {
+			m.disk.Low.Store(false)
+		}
+		r.leader()
+		r.acquire(a, 2, "held")
+		k.check()
+		r.equal()
 	})
-	r.renewed(a, rest...)
-	if got := old.applied(); got != stood {
-		t.Errorf("a follower without room went on from entry %d to %d", stood, got)
-	}
-	lead := r.leaderAmong(rest...)
-	op := operatorOf(lead.node)
-	_, err := op.TransferLeadership(t.Context(), service.MemberRef{Name: rigName(old.i)}, "test")
-	if e := service.Classify(err); e.Kind != driver.Conflict || e.Outcome != driver.No {
-		t.Errorf("leadership to the node whose disk is full: %v", err)
-	}
-
-	old.disk.Starved.Store(false)
-	old.disk.Low.Store(false)
-	eventually(t, "it is back by itself", func() bool { ok, _ := old.node.Ready(); return ok })
-	k.check()
-
-	l.end()
-	r.allFull(a, b, g)
-	for _, m := range r.nodes {
-		m.disk.Low.Store(false)
-	}
-	r.leader()
-	r.acquire(a, 2, "held")
-	k.check()
-	r.equal()
 }
 
 // keepAlive renews a session at whoever answers, until what it returns is
@@ -151,7 +154,7 @@ func (r *rig) allFull(a, b core.SessionID, g *core.Grant) {
 		})
 	}
 	eventually(r.t, "audit record was not replicated", func() bool {
-		err := operatorOf(r.leading().node).Backup(r.t.Context(), false, 0, "test", func([]byte) error { return nil })
+		err := operatorOf(r.t, r.leading().node).Backup(r.t.Context(), false, 0, "test", func([]byte) error { return nil })
 		if errors.Is(err, ErrOverloaded) && strings.Contains(err.Error(), "free space") {
 			r.t.Fatalf("audit record was not replicated: %v", err)
 		}

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -30,7 +30,7 @@ func startLimited(t *testing.T) (lead, follower *world) {
 
 // getAndStay makes a request on a new connection, which stays open until the test ends.
 func getAndStay(t *testing.T, addr, path string) error {
-	c, err := net.Dial("tcp", addr)
+	c, err := virtual.Dialer(t)(t.Context(), addr)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func getAndStay(t *testing.T, addr, path string) error {
 }
 
 func dialEtcdPort(w *world) *grpc.ClientConn {
-	c, err := grpc.NewClient(w.EtcdAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	c, err := grpc.NewClient(w.EtcdAddr(), grpc.WithContextDialer(virtual.Dialer(w.t)), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -67,96 +67,102 @@ func servesThrough(follower *world) {
 // Connections that nobody used kept their places, and all ports shared them.
 func TestLeakedConnectionsAreEvicted(t *testing.T) {
 	t.Parallel()
-	lead, follower := startLimited(t)
-	holder := lead.overGRPC()
-	session := holder.opened("holder", "holder", drawSecret())
-	for _, leak := range []struct {
-		name string
-		open func() error
-	}{
-		{"client port", func() error { return getAndStay(t, lead.Addr(), "/healthz") }},
-		{"metrics port", func() error { return getAndStay(t, lead.MetricsAddr(), "/healthz") }},
-		{"etcd port, JSON", func() error { return getAndStay(t, lead.EtcdAddr(), "/version") }},
-		{"no request", func() error {
-			c, err := net.Dial("tcp", lead.EtcdAddr())
-			t.Cleanup(func() { c.Close() })
-			return err
-		}},
-		{"etcd port, gRPC", func() error {
-			_, err := pb.NewMaintenanceClient(dialEtcdPort(lead)).Status(t.Context(), &pb.StatusRequest{})
-			return err
-		}},
-		{"event stream", func() error { return getAndStay(t, lead.Addr(), "/v1/watch") }},
-		{"etcd watch", func() error {
-			watch, err := pb.NewWatchClient(dialEtcdPort(lead)).Watch(t.Context())
-			if err == nil {
-				_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
-				_, err = watch.Recv()
+	virtual.Test(t, func(t *testing.T) {
+		lead, follower := startLimited(t)
+		holder := lead.overGRPC()
+		session := holder.opened("holder", "holder", drawSecret())
+		for _, leak := range []struct {
+			name string
+			open func() error
+		}{
+			{"client port", func() error { return getAndStay(t, lead.Addr(), "/healthz") }},
+			{"metrics port", func() error { return getAndStay(t, lead.MetricsAddr(), "/healthz") }},
+			{"etcd port, JSON", func() error { return getAndStay(t, lead.EtcdAddr(), "/version") }},
+			{"no request", func() error {
+				c, err := virtual.Dialer(t)(t.Context(), lead.EtcdAddr())
+				t.Cleanup(func() { c.Close() })
+				return err
+			}},
+			{"etcd port, gRPC", func() error {
+				_, err := pb.NewMaintenanceClient(dialEtcdPort(lead)).Status(t.Context(), &pb.StatusRequest{})
+				return err
+			}},
+			{"event stream", func() error { return getAndStay(t, lead.Addr(), "/v1/watch") }},
+			{"etcd watch", func() error {
+				watch, err := pb.NewWatchClient(dialEtcdPort(lead)).Watch(t.Context())
+				if err == nil {
+					_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
+					_, err = watch.Recv()
+				}
+				return err
+			}},
+			{"stream without a session", func() error {
+				s := lead.overGRPC()
+				s.answer(s.say(frameKeepAlive()))
+				return nil
+			}},
+		} {
+			for i := range 2 * testMaxConns {
+				if err := leak.open(); err != nil {
+					t.Fatalf("%s, connection %d: %v", leak.name, i, err)
+				}
 			}
-			return err
-		}},
-		{"stream without a session", func() error {
-			s := lead.overGRPC()
-			s.answer(s.say(frameKeepAlive()))
-			return nil
-		}},
-	} {
-		for i := range 2 * testMaxConns {
-			if err := leak.open(); err != nil {
-				t.Fatalf("%s, connection %d: %v", leak.name, i, err)
+			if f := holder.answer(holder.say(frameKeepAlive(session))); f.GetKeepAlives().GetPulses()[0].GetAlive() == nil {
+				t.Fatalf("%s: the holder got %v", leak.name, f)
 			}
 		}
-		if f := holder.answer(holder.say(frameKeepAlive(session))); f.GetKeepAlives().GetPulses()[0].GetAlive() == nil {
-			t.Fatalf("%s: the holder got %v", leak.name, f)
+		servesThrough(follower)
+		if n := len(lead.log.lines(`"level":"WARN"`, "closing idle ones")); n != 1 {
+			t.Errorf("%d warnings, want one", n)
 		}
-	}
-	servesThrough(follower)
-	if n := len(lead.log.lines(`"level":"WARN"`, "closing idle ones")); n != 1 {
-		t.Errorf("%d warnings, want one", n)
-	}
+	})
 }
 
 func TestUnusedConnectionsAreEvictedBeforeWatches(t *testing.T) {
-	w := start(t, func(c *Config) { c.transport.MaxConns = testMaxConns })
-	watch, err := w.rpc.Watch(t.Context(), connect.NewRequest(&holdfastv1.WatchRequest{}))
-	if err != nil || !watch.Receive() {
-		t.Fatal(err, watch.Err())
-	}
-	defer watch.Close()
-	for range 2 * testMaxConns {
-		if err := getAndStay(t, w.Addr(), "/healthz"); err != nil {
-			t.Fatal(err)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.transport.MaxConns = testMaxConns })
+		watch, err := w.rpc.Watch(t.Context(), connect.NewRequest(&holdfastv1.WatchRequest{}))
+		if err != nil || !watch.Receive() {
+			t.Fatal(err, watch.Err())
 		}
-	}
-	if w.open("writer", time.Minute).acquire("lock"); !watch.Receive() {
-		t.Errorf("the watch ended: %v", watch.Err())
-	}
+		defer watch.Close()
+		for range 2 * testMaxConns {
+			if err := getAndStay(t, w.Addr(), "/healthz"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if w.open("writer", time.Minute).acquire("lock"); !watch.Receive() {
+			t.Errorf("the watch ended: %v", watch.Err())
+		}
+	})
 }
 
 // As many connections as the process may have open files would leave none for the
 // log, and a log that cannot go on stops the node.
 func TestSessionsLeaveRoomForTheLogMembersAndProbes(t *testing.T) {
 	t.Parallel()
-	lead, follower := startLimited(t)
-	sessions := map[*tongue]uint64{}
-	for stream, err := lead.tryGRPC(); err == nil; stream, err = lead.tryGRPC() {
-		if len(sessions) == testMaxConns {
-			t.Fatal("a connection beyond the limit was served")
+	virtual.Test(t, func(t *testing.T) {
+		lead, follower := startLimited(t)
+		sessions := map[*tongue]uint64{}
+		for stream, err := lead.tryGRPC(); err == nil; stream, err = lead.tryGRPC() {
+			if len(sessions) == testMaxConns {
+				t.Fatal("a connection beyond the limit was served")
+			}
+			sessions[stream] = stream.opened(fmt.Sprint(len(sessions)), "holder", drawSecret())
 		}
-		sessions[stream] = stream.opened(fmt.Sprint(len(sessions)), "holder", drawSecret())
-	}
-	if n := len(lead.log.lines(`"level":"WARN"`, "refusing new ones")); n != 1 {
-		t.Errorf("%d warnings, want one", n)
-	}
-	if err := getAndStay(t, lead.MetricsAddr(), "/readyz"); err != nil {
-		t.Errorf("a probe: %v", err)
-	}
-	servesThrough(follower)
-	// Members connect at any time, also beyond the limit, so one free place may not be enough.
-	for stream, session := range sessions {
-		stream.answer(stream.say(frameEnd(session)))
-	}
-	var last *tongue
-	lead.until("there is room again", func() bool { last, _ = lead.tryGRPC(); return last != nil })
-	last.opened("last", "holder", drawSecret())
+		if n := len(lead.log.lines(`"level":"WARN"`, "refusing new ones")); n != 1 {
+			t.Errorf("%d warnings, want one", n)
+		}
+		if err := getAndStay(t, lead.MetricsAddr(), "/readyz"); err != nil {
+			t.Errorf("a probe: %v", err)
+		}
+		servesThrough(follower)
+		// Members connect at any time, also beyond the limit, so one free place may not be enough.
+		for stream, session := range sessions {
+			stream.answer(stream.say(frameEnd(session)))
+		}
+		var last *tongue
+		lead.until("there is room again", func() bool { last, _ = lead.tryGRPC(); return last != nil })
+		last.opened("last", "holder", drawSecret())
+	})
 }

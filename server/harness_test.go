@@ -18,6 +18,10 @@ func init() { store.SetSegmentBytes(256 << 10) }
 // quickTick is that of the tests: a write that takes 20 of them is a hung disk.
 const quickTick = 100 * time.Millisecond
 
+// pace is the pause between the operations of a test's load. Without one, a virtual second
+// would hold thousands of operations.
+const pace = 10 * time.Millisecond
+
 var quietLog = slog.New(slog.DiscardHandler)
 
 // testNode is a node with a client's habits.

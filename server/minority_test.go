@@ -14,6 +14,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -85,36 +86,38 @@ func needLeader(ref *holdfastv1.SessionRef, grant uint64) map[string]func(contex
 // something may have happened; afterwards nothing may. What it has it still
 // shows to who asks for no more.
 func TestMinorityAnswersEveryCall(t *testing.T) {
-	worlds := startServers(t, 3)
-	lead := worlds[0]
-	lead.recording() // or reports of refusals are not for the log yet, and need no leader
-	c := lead.open("holder", time.Minute)
-	grant := c.acquire("l").GetNumber()
-	for _, w := range worlds[1:] {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		_ = w.Stop(ctx)
-		cancel()
-	}
-	calls := needLeader(c.ref, grant)
-	ask := func(when string, fine func(e *driver.Error) bool) {
-		var all sync.WaitGroup
-		for _, name := range slices.Sorted(maps.Keys(calls)) {
-			all.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
-				defer cancel()
-				err := calls[name](ctx, lead)
-				if e := wire.FromError(err); e == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || e.Kind != driver.Unavailable || !fine(e) {
-					t.Errorf("%s, %s: %v", when, name, err)
-				}
-			})
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		lead := worlds[0]
+		lead.recording() // or reports of refusals are not for the log yet, and need no leader
+		c := lead.open("holder", time.Minute)
+		grant := c.acquire("l").GetNumber()
+		for _, w := range worlds[1:] {
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			_ = w.Stop(ctx)
+			cancel()
 		}
-		all.Wait()
-	}
-	ask("at once", func(*driver.Error) bool { return true })
-	lead.until("it does not lead", func() bool { return lead.node.Status().Role != "leader" })
-	ask("afterwards", func(e *driver.Error) bool { return e.Outcome == driver.No })
-	res, err := lead.rpc.GetLock(t.Context(), connect.NewRequest(&holdfastv1.GetLockRequest{Lock: "l", AllowStale: true}))
-	if err != nil || !res.Msg.GetRead().GetStale() || res.Msg.GetLock().GetHolders()[0].GetGrant() != grant {
-		t.Errorf("a stale reading: %v, %v", res, err)
-	}
+		calls := needLeader(c.ref, grant)
+		ask := func(when string, fine func(e *driver.Error) bool) {
+			var all sync.WaitGroup
+			for _, name := range slices.Sorted(maps.Keys(calls)) {
+				all.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					defer cancel()
+					err := calls[name](ctx, lead)
+					if e := wire.FromError(err); e == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || e.Kind != driver.Unavailable || !fine(e) {
+						t.Errorf("%s, %s: %v", when, name, err)
+					}
+				})
+			}
+			all.Wait()
+		}
+		ask("at once", func(*driver.Error) bool { return true })
+		lead.until("it does not lead", func() bool { return lead.node.Status().Role != "leader" })
+		ask("afterwards", func(e *driver.Error) bool { return e.Outcome == driver.No })
+		res, err := lead.rpc.GetLock(t.Context(), connect.NewRequest(&holdfastv1.GetLockRequest{Lock: "l", AllowStale: true}))
+		if err != nil || !res.Msg.GetRead().GetStale() || res.Msg.GetLock().GetHolders()[0].GetGrant() != grant {
+			t.Errorf("a stale reading: %v, %v", res, err)
+		}
+	})
 }

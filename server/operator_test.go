@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/internal/auth"
 	"holdfast/server/tlsfiles/tlstest"
 	"holdfast/wire"
@@ -55,84 +56,88 @@ func bearer(token string) http.Header { return http.Header{"Authorization": {"Be
 // nothing.
 func TestOperatorTokens(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "tokens")
-	writeTokens(t, path, "# who may\nann:"+annsToken+"\n\nbob : "+bobsToken+" \n")
-	w := start(t, func(c *Config) { c.OperatorTokenFile = path })
-	for _, c := range []struct {
-		header http.Header
-		want   driver.Kind
-	}{
-		{nil, driver.Denied},
-		{bearer(""), driver.Denied},
-		{bearer("x" + annsToken), driver.Denied},
-		{bearer(annsToken[1:]), driver.Denied},
-		{bearer("ann:" + annsToken), driver.Denied},
-		{http.Header{"Authorization": {annsToken}}, driver.Denied},
-		{http.Header{"Authorization": {"Basic " + annsToken}}, driver.Denied},
-		{bearer(annsToken), driver.NotFound},
-		{bearer(bobsToken), driver.NotFound},
-	} {
-		if got := expels(t, w, c.header); got != c.want {
-			t.Errorf("%v: %v, want %v", c.header, got, c.want)
+	virtual.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "tokens")
+		writeTokens(t, path, "# who may\nann:"+annsToken+"\n\nbob : "+bobsToken+" \n")
+		w := start(t, func(c *Config) { c.OperatorTokenFile = path })
+		for _, c := range []struct {
+			header http.Header
+			want   driver.Kind
+		}{
+			{nil, driver.Denied},
+			{bearer(""), driver.Denied},
+			{bearer("x" + annsToken), driver.Denied},
+			{bearer(annsToken[1:]), driver.Denied},
+			{bearer("ann:" + annsToken), driver.Denied},
+			{http.Header{"Authorization": {annsToken}}, driver.Denied},
+			{http.Header{"Authorization": {"Basic " + annsToken}}, driver.Denied},
+			{bearer(annsToken), driver.NotFound},
+			{bearer(bobsToken), driver.NotFound},
+		} {
+			if got := expels(t, w, c.header); got != c.want {
+				t.Errorf("%v: %v, want %v", c.header, got, c.want)
+			}
 		}
-	}
-	var texts []string
-	for _, h := range []http.Header{nil, bearer("wrong"), bearer(annsToken[:15])} {
-		texts = append(texts, w.expel(t.Context(), h).Error())
-	}
-	if texts[0] != texts[1] || texts[1] != texts[2] || strings.Contains(texts[0], "token") {
-		t.Errorf("the answer depends on what was offered, or speaks of tokens: %q", texts)
-	}
-	for _, step := range []struct {
-		file       string
-		anns, bobs driver.Kind
-	}{
-		{"ann:" + annsToken, driver.NotFound, driver.Denied},
-		{"ann:short", driver.NotFound, driver.Denied},
-		{"bob:" + bobsToken, driver.Denied, driver.NotFound},
-		{"# nobody\n", driver.Denied, driver.Denied},
-		{"ann:" + annsToken, driver.NotFound, driver.Denied},
-	} {
-		writeTokens(t, path, step.file)
-		if anns, bobs := expels(t, w, bearer(annsToken)), expels(t, w, bearer(bobsToken)); anns != step.anns || bobs != step.bobs {
-			t.Errorf("with %q: %v and %v, want %v and %v", step.file, anns, bobs, step.anns, step.bobs)
+		var texts []string
+		for _, h := range []http.Header{nil, bearer("wrong"), bearer(annsToken[:15])} {
+			texts = append(texts, w.expel(t.Context(), h).Error())
 		}
-	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
-	if got := expels(t, w, bearer(annsToken)); got != driver.NotFound {
-		t.Errorf("without the file: %v", got)
-	}
-	if got := expels(t, w, nil); got != driver.Denied {
-		t.Errorf("without the file, and without a token: %v", got)
-	}
-	if len(w.log.lines(annsToken)) > 0 || len(w.log.lines(bobsToken)) > 0 {
-		t.Error("a token is in the log")
-	}
-	if len(w.log.lines(`"msg":"audit"`, `"credential":"token ann"`, `"call":"expel"`)) == 0 {
-		t.Error("no record says by which token the call was made")
-	}
+		if texts[0] != texts[1] || texts[1] != texts[2] || strings.Contains(texts[0], "token") {
+			t.Errorf("the answer depends on what was offered, or speaks of tokens: %q", texts)
+		}
+		for _, step := range []struct {
+			file       string
+			anns, bobs driver.Kind
+		}{
+			{"ann:" + annsToken, driver.NotFound, driver.Denied},
+			{"ann:short", driver.NotFound, driver.Denied},
+			{"bob:" + bobsToken, driver.Denied, driver.NotFound},
+			{"# nobody\n", driver.Denied, driver.Denied},
+			{"ann:" + annsToken, driver.NotFound, driver.Denied},
+		} {
+			writeTokens(t, path, step.file)
+			if anns, bobs := expels(t, w, bearer(annsToken)), expels(t, w, bearer(bobsToken)); anns != step.anns || bobs != step.bobs {
+				t.Errorf("with %q: %v and %v, want %v and %v", step.file, anns, bobs, step.anns, step.bobs)
+			}
+		}
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+		if got := expels(t, w, bearer(annsToken)); got != driver.NotFound {
+			t.Errorf("without the file: %v", got)
+		}
+		if got := expels(t, w, nil); got != driver.Denied {
+			t.Errorf("without the file, and without a token: %v", got)
+		}
+		if len(w.log.lines(annsToken)) > 0 || len(w.log.lines(bobsToken)) > 0 {
+			t.Error("a token is in the log")
+		}
+		if len(w.log.lines(`"msg":"audit"`, `"credential":"token ann"`, `"call":"expel"`)) == 0 {
+			t.Error("no record says by which token the call was made")
+		}
+	})
 }
 
 // TestOperatorCertificates: a name of a verified certificate is a credential;
 // that somebody has a certificate of the CA is not.
 func TestOperatorCertificates(t *testing.T) {
 	t.Parallel()
-	s := startSecured(t, true, func(c *Config) { c.OperatorCertNames = []string{"ops", "root.example"} })
-	for name, want := range map[string]driver.Kind{"ops": driver.NotFound, "root": driver.NotFound, "ann": driver.Denied} {
-		_, err := s.lockService(name).ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 7}))
-		if got := wire.FromError(err).Kind; got != want {
-			t.Errorf("%s: %v, want %v", name, got, want)
+	virtual.Test(t, func(t *testing.T) {
+		s := startSecured(t, true, func(c *Config) { c.OperatorCertNames = []string{"ops", "root.example"} })
+		for name, want := range map[string]driver.Kind{"ops": driver.NotFound, "root": driver.NotFound, "ann": driver.Denied} {
+			_, err := s.lockService(name).ExpelSession(t.Context(), connect.NewRequest(&holdfastv1.ExpelSessionRequest{SessionId: 7}))
+			if got := wire.FromError(err).Kind; got != want {
+				t.Errorf("%s: %v, want %v", name, got, want)
+			}
 		}
-	}
-	if len(s.log.lines(`"credential":"certificate ops"`)) == 0 || len(s.log.lines(`"credential":"certificate root.example"`)) == 0 {
-		t.Errorf("the records do not name the certificates:\n%s", s.log)
-	}
-	_, err := Start(t.Context(), Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), OperatorCertNames: []string{"ops"}})
-	if err == nil || !strings.Contains(err.Error(), "set the client CA") {
-		t.Errorf("names, and no certificates: %v", err)
-	}
+		if len(s.log.lines(`"credential":"certificate ops"`)) == 0 || len(s.log.lines(`"credential":"certificate root.example"`)) == 0 {
+			t.Errorf("the records do not name the certificates:\n%s", s.log)
+		}
+		_, err := startOn(t.Context(), t, Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), OperatorCertNames: []string{"ops"}})
+		if err == nil || !strings.Contains(err.Error(), "set the client CA") {
+			t.Errorf("names, and no certificates: %v", err)
+		}
+	})
 }
 
 func TestTokenFileRefusals(t *testing.T) {

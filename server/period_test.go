@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/wire"
@@ -18,7 +19,9 @@ import (
 
 // dial connects the Go client, with an operator's token if one is given.
 func (w *world) dial(token string) *cluster.Client {
-	c, err := cluster.Dial(w.t.Context(), w.Addr(), &cluster.Options{TTL: time.Hour, OperatorToken: token, Logger: quietLog})
+	c, err := cluster.Dial(w.t.Context(), w.Addr(), &cluster.Options{
+		TTL: time.Hour, OperatorToken: token, Logger: quietLog, Dialer: virtual.NetDialer(w.t), Clock: virtual.Clock(w.t),
+	})
 	must(w, c, err)
 	w.t.Cleanup(func() { _ = c.Close(context.Background()) })
 	return c
@@ -26,76 +29,84 @@ func (w *world) dial(token string) *cluster.Client {
 
 func TestReopenKeepsLockDelay(t *testing.T) {
 	t.Parallel()
-	tokens := filepath.Join(t.TempDir(), "tokens")
-	writeTokens(t, tokens, "ann:"+annsToken)
-	w := start(t, func(c *Config) { c.OperatorTokenFile = tokens })
-	w.recording()
-	job, operator := w.open("job", time.Minute), w.dial(annsToken)
-	if _, e := job.ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(24 * time.Hour), LockDelayMs: wire.Millis(time.Hour)}); e != nil {
-		t.Fatal(e)
-	}
-	if _, err := w.dial("").Reopen(t.Context(), "l", cluster.ReopenOptions{}); driver.KindOf(err) != driver.Denied {
-		t.Errorf("without a credential: %v", err)
-	}
-	if err := operator.ExpelSession(t.Context(), job.ref.GetId(), "ann"); err != nil {
-		t.Fatal(err)
-	}
-	r, err := operator.Reopen(t.Context(), "l", cluster.ReopenOptions{By: "ann"})
-	if must(w, r, err).OpensIn < time.Hour/2 || r.OpensIn > time.Hour || w.lock("l").GetClosedCause() != "lock-delay" {
-		t.Errorf("%+v, then %v", r, w.lock("l"))
-	}
-	if got := w.records("reopen"); !strings.Contains(got, `("job" on "host-of-job"): done`) || !strings.Contains(got, ": denied") {
-		t.Errorf("audit:\n%s", got)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		tokens := filepath.Join(t.TempDir(), "tokens")
+		writeTokens(t, tokens, "ann:"+annsToken)
+		w := start(t, func(c *Config) { c.OperatorTokenFile = tokens })
+		w.recording()
+		job, operator := w.open("job", time.Minute), w.dial(annsToken)
+		if _, e := job.ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(24 * time.Hour), LockDelayMs: wire.Millis(time.Hour)}); e != nil {
+			t.Fatal(e)
+		}
+		if _, err := w.dial("").Reopen(t.Context(), "l", cluster.ReopenOptions{}); driver.KindOf(err) != driver.Denied {
+			t.Errorf("without a credential: %v", err)
+		}
+		if err := operator.ExpelSession(t.Context(), job.ref.GetId(), "ann"); err != nil {
+			t.Fatal(err)
+		}
+		r, err := operator.Reopen(t.Context(), "l", cluster.ReopenOptions{By: "ann"})
+		if must(w, r, err).OpensIn < time.Hour/2 || r.OpensIn > time.Hour || w.lock("l").GetClosedCause() != "lock-delay" {
+			t.Errorf("%+v, then %v", r, w.lock("l"))
+		}
+		if got := w.records("reopen"); !strings.Contains(got, `("job" on "host-of-job"): done`) || !strings.Contains(got, ": denied") {
+			t.Errorf("audit:\n%s", got)
+		}
+	})
 }
 
 func TestReopenNeedsEveryMemberUpgraded(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.nodeHooks.Supports = 3 })
-	if _, e := w.open("job", time.Minute).ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(time.Hour)}); e != nil {
-		t.Fatal(e)
-	}
-	if _, err := w.dial("").Reopen(t.Context(), "l", cluster.ReopenOptions{}); driver.KindOf(err) != driver.Unsupported || !w.lock("l").GetClosed() {
-		t.Errorf("at version 3: %v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.nodeHooks.Supports = 3 })
+		if _, e := w.open("job", time.Minute).ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(time.Hour)}); e != nil {
+			t.Fatal(e)
+		}
+		if _, err := w.dial("").Reopen(t.Context(), "l", cluster.ReopenOptions{}); driver.KindOf(err) != driver.Unsupported || !w.lock("l").GetClosed() {
+			t.Errorf("at version 3: %v", err)
+		}
+	})
 }
 
 func TestOnlyTheCloserGetsARefund(t *testing.T) {
 	t.Parallel()
-	w := start(t)
-	w.recording()
-	other, closer := w.dial(""), w.dial("")
-	shared, err := other.Acquire(t.Context(), "l", cluster.AcquireOptions{Shared: true})
-	must(w, shared, err)
-	g, err := closer.Acquire(t.Context(), "l", cluster.AcquireOptions{Shared: true, OncePer: time.Hour})
-	must(w, g, err)
-	if err := other.RefundPeriod(t.Context(), shared); driver.KindOf(err) != driver.Denied {
-		t.Errorf("another holder: %v", err)
-	}
-	for range 2 {
-		if err := closer.RefundPeriod(t.Context(), g); err != nil || w.lock("l").GetClosed() {
-			t.Errorf("the closer: %v, then %v", err, w.lock("l"))
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		w.recording()
+		other, closer := w.dial(""), w.dial("")
+		shared, err := other.Acquire(t.Context(), "l", cluster.AcquireOptions{Shared: true})
+		must(w, shared, err)
+		g, err := closer.Acquire(t.Context(), "l", cluster.AcquireOptions{Shared: true, OncePer: time.Hour})
+		must(w, g, err)
+		if err := other.RefundPeriod(t.Context(), shared); driver.KindOf(err) != driver.Denied {
+			t.Errorf("another holder: %v", err)
 		}
-	}
+		for range 2 {
+			if err := closer.RefundPeriod(t.Context(), g); err != nil || w.lock("l").GetClosed() {
+				t.Errorf("the closer: %v, then %v", err, w.lock("l"))
+			}
+		}
+	})
 }
 
 // The backup command of an older release decodes what it receives.
 func TestBackupSuitsItsClient(t *testing.T) {
 	t.Parallel()
-	w := start(t)
-	w.recording()
-	if _, e := w.open("job", time.Minute).ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(time.Hour)}); e != nil {
-		t.Fatal(e)
-	}
-	var current bytes.Buffer
-	old, e := w.backup(&holdfastv1.BackupRequest{})
-	if err := w.dial("").Backup(t.Context(), &current, cluster.BackupOptions{}); err != nil || e != nil {
-		t.Fatal(err, e)
-	}
-	for version, file := range map[uint32][]byte{3: old, core.NewestVersion(): current.Bytes()} {
-		_, s, err := backup.Read(bytes.NewReader(file))
-		if l, _ := must(w, s, err).Lock("l", 0); s.Version() != version || !l.Closed {
-			t.Errorf("version %d, want %d: %+v", s.Version(), version, l)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		w.recording()
+		if _, e := w.open("job", time.Minute).ask(&holdfastv1.AcquireRequest{Lock: "l", OncePerMs: wire.Millis(time.Hour)}); e != nil {
+			t.Fatal(e)
 		}
-	}
+		var current bytes.Buffer
+		old, e := w.backup(&holdfastv1.BackupRequest{})
+		if err := w.dial("").Backup(t.Context(), &current, cluster.BackupOptions{}); err != nil || e != nil {
+			t.Fatal(err, e)
+		}
+		for version, file := range map[uint32][]byte{3: old, core.NewestVersion(): current.Bytes()} {
+			_, s, err := backup.Read(bytes.NewReader(file))
+			if l, _ := must(w, s, err).Lock("l", 0); s.Version() != version || !l.Closed {
+				t.Errorf("version %d, want %d: %+v", s.Version(), version, l)
+			}
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
@@ -46,96 +47,102 @@ func reported(id uint64, count uint32) *holdfastv1.RefusalReport {
 // it and log it, and so do watchers. The same again, in any order, counts once.
 func TestRefusalsReachEveryMember(t *testing.T) {
 	t.Parallel()
-	worlds := startServers(t, 3)
-	leads(t, worlds).recording()
-	lead := leads(t, worlds)
-	follower := worlds[0]
-	if follower == lead {
-		follower = worlds[1]
-	}
-	var after uint64 // 0 would ask for what comes from now on
-	follower.until("it has begun", func() bool { after = uint64(follower.node.Status().Revision); return after > 0 })
-	for _, count := range []uint32{1, 5, 5, 4} {
-		if e := follower.report(reported(9, count)); e != nil {
-			t.Fatal(e)
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		leads(t, worlds).recording()
+		lead := leads(t, worlds)
+		follower := worlds[0]
+		if follower == lead {
+			follower = worlds[1]
 		}
-	}
-	want := "invoices db write stale at \"process 7 on db1\" from \"10.0.0.7\" by 127.0.0.1: 5, 4 new\n"
-	if got := follower.refusals(false); got != want {
-		t.Errorf("the follower shows\n%swant\n%s", got, want)
-	}
-	for _, w := range worlds {
-		w.until("each member has it", func() bool { return w.refusals(true) == want })
-		w.until("each member counts it", func() bool {
-			_, page := w.get("/metrics")
-			return strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"stale\"} 5\n") && strings.Contains(page, "\nholdfast_gate_refusals_ahead_total 0\n")
-		})
-		if n := len(w.log.lines("a gate refused a token", "10.0.0.7")); n != 2 {
-			t.Errorf("%d lines in a log, want one for each count that rose", n)
+		var after uint64 // 0 would ask for what comes from now on
+		follower.until("it has begun", func() bool { after = uint64(follower.node.Status().Revision); return after > 0 })
+		for _, count := range []uint32{1, 5, 5, 4} {
+			if e := follower.report(reported(9, count)); e != nil {
+				t.Fatal(e)
+			}
 		}
-		poll, err := w.rpc.Poll(t.Context(), connect.NewRequest(&holdfastv1.PollRequest{Lock: "invoices", AfterRevision: after, WaitMs: 10_000}))
-		if err != nil {
-			t.Fatal(err)
+		want := "invoices db write stale at \"process 7 on db1\" from \"10.0.0.7\" by 127.0.0.1: 5, 4 new\n"
+		if got := follower.refusals(false); got != want {
+			t.Errorf("the follower shows\n%swant\n%s", got, want)
 		}
-		events := poll.Msg.GetEvents()
-		if len(events) != 2 || events[1].GetKind() != "refused" || events[1].GetRefused().GetCount() != 5 || events[1].GetRefused().GetAhead() {
-			t.Errorf("watchers are told %v", events)
+		for _, w := range worlds {
+			w.until("each member has it", func() bool { return w.refusals(true) == want })
+			w.until("each member counts it", func() bool {
+				_, page := w.get("/metrics")
+				return strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"stale\"} 5\n") && strings.Contains(page, "\nholdfast_gate_refusals_ahead_total 0\n")
+			})
+			if n := len(w.log.lines("a gate refused a token", "10.0.0.7")); n != 2 {
+				t.Errorf("%d lines in a log, want one for each count that rose", n)
+			}
+			poll, err := w.rpc.Poll(t.Context(), connect.NewRequest(&holdfastv1.PollRequest{Lock: "invoices", AfterRevision: after, WaitMs: 10_000}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			events := poll.Msg.GetEvents()
+			if len(events) != 2 || events[1].GetKind() != "refused" || events[1].GetRefused().GetCount() != 5 || events[1].GetRefused().GetAhead() {
+				t.Errorf("watchers are told %v", events)
+			}
+			first, err := time.Parse(time.RFC3339, events[0].GetRefused().GetFirst())
+			if ago := time.Since(first); err != nil || ago < time.Minute || ago > time.Hour {
+				t.Errorf("refused first at %v, %v", first, err)
+			}
 		}
-		first, err := time.Parse(time.RFC3339, events[0].GetRefused().GetFirst())
-		if ago := time.Since(first); err != nil || ago < time.Minute || ago > time.Hour {
-			t.Errorf("refused first at %v, %v", first, err)
-		}
-	}
+	})
 }
 
 // TestRefusalsOfOlderCluster: while a member does not know them yet, the log of the
 // node that is asked has them, and its metrics.
 func TestRefusalsOfOlderCluster(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.nodeHooks.Supports = 2 })
-	if e := w.report(reported(9, 3)); e != nil {
-		t.Fatal(e)
-	}
-	if _, page := w.get("/metrics"); !strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"stale\"} 3\n") {
-		t.Error("they are not counted")
-	}
-	if len(w.log.lines("a gate refused a token", "10.0.0.7")) != 1 || w.refusals(false) != "" {
-		t.Errorf("not in the log, or in the list: %s", w.refusals(false))
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.nodeHooks.Supports = 2 })
+		if e := w.report(reported(9, 3)); e != nil {
+			t.Fatal(e)
+		}
+		if _, page := w.get("/metrics"); !strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"stale\"} 3\n") {
+			t.Error("they are not counted")
+		}
+		if len(w.log.lines("a gate refused a token", "10.0.0.7")) != 1 || w.refusals(false) != "" {
+			t.Errorf("not in the log, or in the list: %s", w.refusals(false))
+		}
+	})
 }
 
 // TestRefusalsAreBounded: who reports without end is told to wait, cannot make new
 // metrics, and pushes out nothing of others.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
-	w := start(t)
-	id, taken := uint64(0), 0
-	for range 2 * service.ReportBurst / wire.MaxRefusalReports {
-		var batch []*holdfastv1.RefusalReport
-		for range wire.MaxRefusalReports {
-			id++
-			r := reported(id, 1)
-			r.Token.Kind = fmt.Sprint("new kind ", id)
-			batch = append(batch, r)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		id, taken := uint64(0), 0
+		for range 2 * service.ReportBurst / wire.MaxRefusalReports {
+			var batch []*holdfastv1.RefusalReport
+			for range wire.MaxRefusalReports {
+				id++
+				r := reported(id, 1)
+				r.Token.Kind = fmt.Sprint("new kind ", id)
+				batch = append(batch, r)
+			}
+			switch e := w.report(batch...); {
+			case e == nil:
+				taken += len(batch)
+			case e.Kind != driver.Overloaded || e.Outcome != driver.No:
+				t.Fatal(e)
+			}
 		}
-		switch e := w.report(batch...); {
-		case e == nil:
-			taken += len(batch)
-		case e.Kind != driver.Overloaded || e.Outcome != driver.No:
-			t.Fatal(e)
+		if taken < service.ReportBurst || taken > 2*service.ReportBurst-wire.MaxRefusalReports {
+			t.Errorf("%d reports were taken at once", taken)
 		}
-	}
-	if taken < service.ReportBurst || taken > 2*service.ReportBurst-wire.MaxRefusalReports {
-		t.Errorf("%d reports were taken at once", taken)
-	}
-	w.until("one counter for all unknown kinds", func() bool {
-		_, page := w.get("/metrics")
-		return strings.Contains(page, fmt.Sprintf("\nholdfast_gate_refusals_total{kind=\"other\"} %d\n", taken)) && !strings.Contains(page, "new kind")
+		w.until("one counter for all unknown kinds", func() bool {
+			_, page := w.get("/metrics")
+			return strings.Contains(page, fmt.Sprintf("\nholdfast_gate_refusals_total{kind=\"other\"} %d\n", taken)) && !strings.Contains(page, "new kind")
+		})
+		if e := w.report(make([]*holdfastv1.RefusalReport, wire.MaxRefusalReports+1)...); e == nil || e.Kind != driver.Invalid {
+			t.Errorf("too long a report: %v", e)
+		}
+		if _, err := w.rpc.ListRefusals(t.Context(), connect.NewRequest(&holdfastv1.ListRefusalsRequest{Limit: core.RefusedKept + 1})); wire.FromError(err).Kind != driver.Invalid {
+			t.Errorf("limit too high: %v", err)
+		}
 	})
-	if e := w.report(make([]*holdfastv1.RefusalReport, wire.MaxRefusalReports+1)...); e == nil || e.Kind != driver.Invalid {
-		t.Errorf("too long a report: %v", e)
-	}
-	if _, err := w.rpc.ListRefusals(t.Context(), connect.NewRequest(&holdfastv1.ListRefusalsRequest{Limit: core.RefusedKept + 1})); wire.FromError(err).Kind != driver.Invalid {
-		t.Errorf("limit too high: %v", err)
-	}
 }

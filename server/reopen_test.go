@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -27,8 +28,7 @@ func TestARepeatedOpenExtendsTheLease(t *testing.T) {
 		}
 		w.until("it runs out without", func() bool { return w.sessions()[id] == nil })
 	}
-	t.Run("unary", func(t *testing.T) {
-		t.Parallel()
+	virtual.Run(t, "unary", func(t *testing.T) {
 		w := start(t)
 		secret := drawSecret()
 		repeat(t, w, func() uint64 {
@@ -39,8 +39,7 @@ func TestARepeatedOpenExtendsTheLease(t *testing.T) {
 			return res.Msg.GetSessionId()
 		})
 	})
-	t.Run("stream", func(t *testing.T) {
-		t.Parallel()
+	virtual.Run(t, "stream", func(t *testing.T) {
 		w := start(t)
 		s, secret := w.overConnect(), drawSecret()
 		repeat(t, w, func() uint64 {

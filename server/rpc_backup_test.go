@@ -8,6 +8,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/backup"
 	"holdfast/server/internal/auth"
 	"holdfast/wire"
@@ -34,50 +35,52 @@ func (w *world) backup(m *holdfastv1.BackupRequest) ([]byte, *driver.Error) {
 
 // The call streams a backup file, and is an operator's: it is recorded.
 func TestBackupCall(t *testing.T) {
-	w := start(t, func(c *Config) { c.Version = "v9.9.9" })
-	if status, body := w.json("Put", `{"lock":"kept","value":"c3RheXM="}`); status != 200 {
-		t.Fatalf("%d %s", status, body)
-	}
-	for _, stale := range []bool{false, true} {
-		file, e := w.backup(&holdfastv1.BackupRequest{Stale: stale, By: "ann"})
-		if e != nil {
-			t.Fatal(e)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.Version = "v9.9.9" })
+		if status, body := w.json("Put", `{"lock":"kept","value":"c3RheXM="}`); status != 200 {
+			t.Fatalf("%d %s", status, body)
 		}
-		h, s, err := backup.Read(bytes.NewReader(file))
-		if err != nil {
-			t.Fatal(err)
+		for _, stale := range []bool{false, true} {
+			file, e := w.backup(&holdfastv1.BackupRequest{Stale: stale, By: "ann"})
+			if e != nil {
+				t.Fatal(e)
+			}
+			h, s, err := backup.Read(bytes.NewReader(file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if l, ok := s.Lock("kept", 0); !ok || string(l.Value) != "stays" || h.Server != "v9.9.9" || h.Term == 0 {
+				t.Errorf("%+v, %+v", h, l)
+			}
+			if got := w.log.lines("audit", `"call":"backup"`, `"by":"ann"`, `"outcome":"done"`, h.StateHash); len(got) == 0 {
+				t.Error("no record of the call")
+			}
 		}
-		if l, ok := s.Lock("kept", 0); !ok || string(l.Value) != "stays" || h.Server != "v9.9.9" || h.Term == 0 {
-			t.Errorf("%+v, %+v", h, l)
+		if _, e := w.backup(&holdfastv1.BackupRequest{By: "a\x00b"}); e == nil || e.Kind != driver.Invalid {
+			t.Errorf("%v", e)
 		}
-		if got := w.log.lines("audit", `"call":"backup"`, `"by":"ann"`, `"outcome":"done"`, h.StateHash); len(got) == 0 {
-			t.Error("no record of the call")
-		}
-	}
-	if _, e := w.backup(&holdfastv1.BackupRequest{By: "a\x00b"}); e == nil || e.Kind != driver.Invalid {
-		t.Errorf("%v", e)
-	}
-	var running sync.WaitGroup
-	sending, resume := make(chan struct{}), make(chan struct{})
-	for range 4 {
-		running.Go(func() {
-			_ = w.service.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil).Backup(t.Context(), false, 0, "", func([]byte) error {
-				sending <- struct{}{}
-				<-resume
-				return nil
+		var running sync.WaitGroup
+		sending, resume := make(chan struct{}), make(chan struct{})
+		for range 4 {
+			running.Go(func() {
+				_ = w.service.Begin(auth.Caller{Addr: "127.0.0.1:1"}, nil).Backup(t.Context(), false, 0, "", func([]byte) error {
+					sending <- struct{}{}
+					<-resume
+					return nil
+				})
 			})
-		})
-		<-sending
-	}
-	if _, e := w.backup(&holdfastv1.BackupRequest{}); e == nil || e.Kind != driver.Overloaded {
-		t.Errorf("%v", e)
-	}
-	if got := w.log.lines("audit", `"call":"backup"`, `"outcome":"refused"`); len(got) != 2 {
-		t.Errorf("records of the refused calls: %q", got)
-	}
-	close(resume)
-	running.Wait()
-	if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil {
-		t.Error(e)
-	}
+			<-sending
+		}
+		if _, e := w.backup(&holdfastv1.BackupRequest{}); e == nil || e.Kind != driver.Overloaded {
+			t.Errorf("%v", e)
+		}
+		if got := w.log.lines("audit", `"call":"backup"`, `"outcome":"refused"`); len(got) != 2 {
+			t.Errorf("records of the refused calls: %q", got)
+		}
+		close(resume)
+		running.Wait()
+		if _, e := w.backup(&holdfastv1.BackupRequest{}); e != nil {
+			t.Error(e)
+		}
+	})
 }

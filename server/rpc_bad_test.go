@@ -11,6 +11,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/core"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -19,42 +20,44 @@ import (
 // Bad input is refused with a text that says what is allowed, and nothing else
 // changes: not the revision, not the counter, not the sessions.
 func TestBadInputSaysWhatIsAllowed(t *testing.T) {
-	w := start(t)
-	a := w.open("a", time.Minute)
-	g := a.acquire("held")
-	token, _ := fence.ParseToken(g.GetToken())
-	foreign, burnt, other := token, token, token
-	foreign.Domain[3]++
-	burnt.Mode = fence.Revocation
-	other.Lock = "other"
-	me := fmt.Sprintf(`"session":{"id":"%d","secret":"%s"}`, a.ref.GetId(), a.ref.GetSecret())
-	lane := `"request":{"lane":5,"n":"1"}`
-	before, sessions := w.settled(), len(w.sessions())
-	for _, c := range badInput(me, lane, a.ref.GetSecret(), g.GetToken(), foreign.String(), burnt.String(), other.String()) {
-		status, body := w.json(c.method, c.body)
-		if status != 400 || !strings.Contains(body, `"invalid_argument"`) || !strings.Contains(body, c.says) {
-			t.Errorf("%s %.120s: %d %.300s, want a text with %q", c.method, c.body, status, body, c.says)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a := w.open("a", time.Minute)
+		g := a.acquire("held")
+		token, _ := fence.ParseToken(g.GetToken())
+		foreign, burnt, other := token, token, token
+		foreign.Domain[3]++
+		burnt.Mode = fence.Revocation
+		other.Lock = "other"
+		me := fmt.Sprintf(`"session":{"id":"%d","secret":"%s"}`, a.ref.GetId(), a.ref.GetSecret())
+		lane := `"request":{"lane":5,"n":"1"}`
+		before, sessions := w.settled(), len(w.sessions())
+		for _, c := range badInput(me, lane, a.ref.GetSecret(), g.GetToken(), foreign.String(), burnt.String(), other.String()) {
+			status, body := w.json(c.method, c.body)
+			if status != 400 || !strings.Contains(body, `"invalid_argument"`) || !strings.Contains(body, c.says) {
+				t.Errorf("%s %.120s: %d %.300s, want a text with %q", c.method, c.body, status, body, c.says)
+			}
+			if strings.Contains(body, a.ref.GetSecret()) {
+				t.Errorf("%s: the answer has the secret: %s", c.method, body)
+			}
 		}
-		if strings.Contains(body, a.ref.GetSecret()) {
-			t.Errorf("%s: the answer has the secret: %s", c.method, body)
+		after := w.settled()
+		if after.Revision != before.Revision || after.LastNumber != before.LastNumber || after.Locks != before.Locks || len(w.sessions()) != sessions {
+			t.Errorf("something changed: before %+v, after %+v", before, after)
 		}
-	}
-	after := w.settled()
-	if after.Revision != before.Revision || after.LastNumber != before.LastNumber || after.Locks != before.Locks || len(w.sessions()) != sessions {
-		t.Errorf("something changed: before %+v, after %+v", before, after)
-	}
-	// Exactly the limits pass.
-	for _, body := range []string{
-		`{"ttlMs":1000,"label":"` + strings.Repeat("é", 128) + `","host":"` + strings.Repeat("h", 256) + `"}`, `{"ttlMs":86400000}`,
-	} {
-		if status, answer := w.json("OpenSession", body); status != 200 {
+		// Exactly the limits pass.
+		for _, body := range []string{
+			`{"ttlMs":1000,"label":"` + strings.Repeat("é", 128) + `","host":"` + strings.Repeat("h", 256) + `"}`, `{"ttlMs":86400000}`,
+		} {
+			if status, answer := w.json("OpenSession", body); status != 200 {
+				t.Errorf("at the limit: %d %s", status, answer)
+			}
+		}
+		longest := `"lock":"` + strings.Repeat("é", 256) + `"`
+		if status, answer := w.json("Acquire", `{`+me+`,`+lane+`,`+longest+`,"lockDelayMs":"34560000000","maxHoldMs":"34560000000","oncePerMs":"34560000000","retryFailed":true,"value":"`+strings.Repeat("AAAA", 1365)+`"}`); status != 200 {
 			t.Errorf("at the limit: %d %s", status, answer)
 		}
-	}
-	longest := `"lock":"` + strings.Repeat("é", 256) + `"`
-	if status, answer := w.json("Acquire", `{`+me+`,`+lane+`,`+longest+`,"lockDelayMs":"34560000000","maxHoldMs":"34560000000","oncePerMs":"34560000000","retryFailed":true,"value":"`+strings.Repeat("AAAA", 1365)+`"}`); status != 200 {
-		t.Errorf("at the limit: %d %s", status, answer)
-	}
+	})
 }
 
 // badCall is a call that must be refused, and a part of the text that says why.
@@ -161,58 +164,62 @@ func badSessionsAndAcquires(me, lane, secret string) []badCall {
 
 // A page of a list ends before a frame is full, and goes on where it ended.
 func TestListsEndTheirPagesInTime(t *testing.T) {
-	w := start(t)
-	call := w.callers()["connect"]
-	value := make([]byte, core.MaxValue)
-	var want []string
-	for i := range 40 {
-		name := fmt.Sprintf("%03d/%s", i, strings.Repeat("n", 500))
-		want = append(want, name)
-		ok(t, call, "Put", &holdfastv1.PutRequest{Lock: name, Value: value}, &holdfastv1.PutResponse{})
-	}
-	for _, size := range []uint32{0, 7, 39, 40, 41} {
-		var got []string
-		req := &holdfastv1.ListLocksRequest{PageSize: size}
-		for {
-			res := ok(t, call, "ListLocks", req, &holdfastv1.ListLocksResponse{})
-			if proto.Size(res) > wire.MaxFrame || (size > 0 && len(res.GetLocks()) > int(size)) {
-				t.Fatalf("a page of %d bytes, %d locks", proto.Size(res), len(res.GetLocks()))
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		call := w.callers()["connect"]
+		value := make([]byte, core.MaxValue)
+		var want []string
+		for i := range 40 {
+			name := fmt.Sprintf("%03d/%s", i, strings.Repeat("n", 500))
+			want = append(want, name)
+			ok(t, call, "Put", &holdfastv1.PutRequest{Lock: name, Value: value}, &holdfastv1.PutResponse{})
+		}
+		for _, size := range []uint32{0, 7, 39, 40, 41} {
+			var got []string
+			req := &holdfastv1.ListLocksRequest{PageSize: size}
+			for {
+				res := ok(t, call, "ListLocks", req, &holdfastv1.ListLocksResponse{})
+				if proto.Size(res) > wire.MaxFrame || (size > 0 && len(res.GetLocks()) > int(size)) {
+					t.Fatalf("a page of %d bytes, %d locks", proto.Size(res), len(res.GetLocks()))
+				}
+				for _, l := range res.GetLocks() {
+					got = append(got, l.GetName())
+				}
+				if req.PageToken = res.GetNextPageToken(); req.PageToken == "" {
+					break
+				}
 			}
-			for _, l := range res.GetLocks() {
-				got = append(got, l.GetName())
+			if !slices.Equal(got, want) {
+				t.Errorf("pages of %d: %d locks", size, len(got))
+			}
+		}
+		for i := range 5 {
+			w.open(fmt.Sprint(i), time.Minute)
+		}
+		req, seen := &holdfastv1.ListSessionsRequest{PageSize: 2}, map[uint64]bool{}
+		for {
+			res := ok(t, call, "ListSessions", req, &holdfastv1.ListSessionsResponse{})
+			for _, s := range res.GetSessions() {
+				seen[s.GetId()] = true
 			}
 			if req.PageToken = res.GetNextPageToken(); req.PageToken == "" {
 				break
 			}
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("pages of %d: %d locks", size, len(got))
+		if len(seen) != 5 {
+			t.Errorf("%d sessions in pages of 2", len(seen))
 		}
-	}
-	for i := range 5 {
-		w.open(fmt.Sprint(i), time.Minute)
-	}
-	req, seen := &holdfastv1.ListSessionsRequest{PageSize: 2}, map[uint64]bool{}
-	for {
-		res := ok(t, call, "ListSessions", req, &holdfastv1.ListSessionsResponse{})
-		for _, s := range res.GetSessions() {
-			seen[s.GetId()] = true
-		}
-		if req.PageToken = res.GetNextPageToken(); req.PageToken == "" {
-			break
-		}
-	}
-	if len(seen) != 5 {
-		t.Errorf("%d sessions in pages of 2", len(seen))
-	}
+	})
 }
 
 func TestTooManySessionsAreRetryablyBusy(t *testing.T) {
-	w := start(t, func(c *Config) { c.MaxSessions = 2 })
-	w.open("a", time.Minute)
-	w.open("b", time.Minute)
-	e := refusedAs(t, w.callers()["grpc-go"], "OpenSession", &holdfastv1.OpenSessionRequest{}, driver.Overloaded)
-	if !strings.Contains(e.Error(), "2") {
-		t.Errorf("%v does not say how many are allowed", e)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.MaxSessions = 2 })
+		w.open("a", time.Minute)
+		w.open("b", time.Minute)
+		e := refusedAs(t, w.callers()["grpc-go"], "OpenSession", &holdfastv1.OpenSessionRequest{}, driver.Overloaded)
+		if !strings.Contains(e.Error(), "2") {
+			t.Errorf("%v does not say how many are allowed", e)
+		}
+	})
 }

@@ -6,11 +6,13 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,9 +24,10 @@ import (
 
 	"holdfast/driver"
 	"holdfast/internal/asynclog"
-	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -71,6 +74,7 @@ type world struct {
 	*Server
 	t   *testing.T
 	log *logBuffer
+	web *http.Client
 	rpc holdfastv1connect.LockServiceClient
 }
 
@@ -78,7 +82,7 @@ type world struct {
 func h2c(t *testing.T) *http.Client {
 	p := new(http.Protocols)
 	p.SetUnencryptedHTTP2(true)
-	tr := &http.Transport{Protocols: p}
+	tr := &http.Transport{DialContext: virtual.NetDialer(t), Protocols: p}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr}
 }
@@ -86,39 +90,64 @@ func h2c(t *testing.T) *http.Client {
 // settled is the node's status when all that was answered is in it.
 func (w *world) settled() Status { return (&testNode{Node: w.node, t: w.t}).settled() }
 
+// startOn starts a server on the test's network.
+func startOn(ctx context.Context, t *testing.T, cfg Config) (*Server, error) {
+	return Start(nethook.With(ctx, virtual.Network(t)), cfg)
+}
+
 // start starts a server on a reserved port, with a quick tick; change may alter
 // its configuration.
 func start(t *testing.T, change ...func(*Config)) *world {
 	t.Helper()
-	log := &logBuffer{}
-	cfg := Config{
-		Listen: port.For(t), Dir: t.TempDir(), Tick: quickTick,
-		Logger: log.async(slog.New(slog.NewJSONHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
-	}
-	for _, c := range change {
-		c(&cfg)
-	}
+	return startAll(t, []Config{{Tick: quickTick}}, change)[0]
+}
+
+// startAll starts servers concurrently, because founders wait for each other, and waits
+// until all are ready.
+func startAll(t *testing.T, configs []Config, change []func(*Config)) []*world {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	s, err := Start(ctx, cfg)
-	if err != nil {
+	worlds, errs := make([]*world, len(configs)), make([]error, len(configs))
+	var starting sync.WaitGroup
+	for i, cfg := range configs {
+		w := &world{t: t, log: &logBuffer{}}
+		worlds[i], cfg.Listen, cfg.Dir = w, virtual.Addr(t), t.TempDir()
+		cfg.Logger = w.log.async(slog.New(slog.NewJSONHandler(w.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		for _, c := range change {
+			c(&cfg)
+		}
+		starting.Go(func() { w.Server, errs[i] = startOn(ctx, t, cfg) })
+	}
+	starting.Wait()
+	for _, w := range worlds {
+		if w.Server != nil {
+			t.Cleanup(w.shutdown)
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
-	w := &world{Server: s, t: t, log: log}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
-		if err := s.Stop(ctx); err != nil {
-			t.Errorf("stop: %v", err)
-		}
-		if t.Failed() {
-			t.Logf("the server's log:\n%s", log)
-		}
-	})
-	// After the server's: connections are closed before it stops.
-	w.rpc = holdfastv1connect.NewLockServiceClient(h2c(t), "http://"+s.Addr(), wire.Limits())
-	w.until("ready", func() bool { ok, _ := s.node.Ready(); return ok })
-	return w
+	// The clients' cleanups are registered last, so they run before the servers stop.
+	for _, w := range worlds {
+		w.web = virtual.HTTPClient(t)
+		w.rpc = holdfastv1connect.NewLockServiceClient(h2c(t), "http://"+w.Addr(), wire.Limits())
+		w.until("ready", func() bool { ok, _ := w.node.Ready(); return ok })
+	}
+	return worlds
+}
+
+// shutdown stops the server. Only a member of a cluster may have ended with an error,
+// because tests remove members.
+func (w *world) shutdown() {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := w.Stop(ctx); err != nil && len(w.cfg.Cluster.Founders) == 0 {
+		w.t.Errorf("stop: %v", err)
+	}
+	if w.t.Failed() {
+		w.t.Logf("the log of %s:\n%s", w.Addr(), w.log)
+	}
 }
 
 // until polls for something that should happen soon.
@@ -145,7 +174,7 @@ func (w *world) url(path string) string { return "http://" + w.Addr() + path }
 // get fetches a page.
 func (w *world) get(path string) (int, string) {
 	w.t.Helper()
-	res, err := http.Get(w.url(path))
+	res, err := w.web.Get(w.url(path))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -160,7 +189,7 @@ func (w *world) get(path string) (int, string) {
 // json sends a body to a method as curl would, and returns status and answer.
 func (w *world) json(method, body string) (int, string) {
 	w.t.Helper()
-	res, err := http.Post(w.url("/holdfast.v1.LockService/"+method), "application/json", strings.NewReader(body))
+	res, err := w.web.Post(w.url("/holdfast.v1.LockService/"+method), "application/json", strings.NewReader(body))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -177,7 +206,7 @@ type caller func(ctx context.Context, method string, in, out proto.Message) *dri
 
 // callers are all protocols that the port speaks.
 func (w *world) callers() map[string]caller {
-	cc, err := grpc.NewClient(w.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	cc, err := grpc.NewClient(w.Addr(), grpc.WithContextDialer(virtual.Dialer(w.t)), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -258,7 +287,7 @@ func (w *world) jsonCall(ctx context.Context, method string, in, out proto.Messa
 		return wire.FromError(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	res, err := http.DefaultClient.Do(req)
+	res, err := w.web.Do(req)
 	if err != nil {
 		return wire.FromError(err)
 	}
@@ -293,14 +322,15 @@ func jsonError(data []byte) *driver.Error {
 	return wire.FromErrorInfo(info)
 }
 
-// each runs a test over every protocol, on one server.
+// protocols are the keys of [world.callers].
+var protocols = []string{"json over HTTP/1.1", "grpc-go", "connect", "grpc-web"}
+
+// each runs a test over every protocol, each on its own server in virtual time.
 func each(t *testing.T, test func(t *testing.T, w *world, call caller)) {
-	w := start(t)
-	for name, call := range w.callers() {
-		t.Run(name, func(t *testing.T) {
-			in := *w
-			in.t = t
-			test(t, &in, call)
+	for _, name := range protocols {
+		virtual.Run(t, name, func(t *testing.T) {
+			w := start(t)
+			test(t, w, w.callers()[name])
 		})
 	}
 }

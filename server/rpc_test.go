@@ -10,6 +10,7 @@ import (
 
 	"holdfast/driver"
 	"holdfast/fence"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -170,30 +171,32 @@ func TestOperatorsAndReadsOverEveryProtocol(t *testing.T) {
 
 // A report of a token that was never minted here is the sign of a fork (A4).
 func TestReportOfATokenNeverMintedRaisesTheAlarm(t *testing.T) {
-	w := start(t)
-	a := w.open("a", time.Minute)
-	g := a.acquire("x")
-	token, _ := fence.ParseToken(g.GetToken())
-	report := func(seen fence.Token) {
-		t.Helper()
-		ok(t, w.callers()["connect"], "ReportRefusal", &holdfastv1.ReportRefusalRequest{Gate: "db", Offered: g.GetToken(), Seen: seen.String()}, &holdfastv1.ReportRefusalResponse{})
-	}
-	alarms := func() int { return len(w.log.lines(`"level":"ERROR"`, "ALARM")) }
-	report(token)
-	foreign := token
-	foreign.Domain[0]++
-	foreign.Number += 1000
-	report(foreign)
-	w.until("both reports are told", func() bool { return len(w.log.lines("a gate refused a token")) == 2 })
-	if alarms() != 0 {
-		t.Fatal("alarm for a token that is not ahead, or of another domain")
-	}
-	token.Number++
-	report(token)
-	w.until("an alarm for a token that was never minted", func() bool { return alarms() == 1 })
-	if _, page := w.get("/metrics"); !strings.Contains(page, "\nholdfast_gate_refusals_ahead_total 1\n") || !strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"other\"} 3\n") {
-		t.Error("the metrics do not count the reports")
-	}
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a := w.open("a", time.Minute)
+		g := a.acquire("x")
+		token, _ := fence.ParseToken(g.GetToken())
+		report := func(seen fence.Token) {
+			t.Helper()
+			ok(t, w.callers()["connect"], "ReportRefusal", &holdfastv1.ReportRefusalRequest{Gate: "db", Offered: g.GetToken(), Seen: seen.String()}, &holdfastv1.ReportRefusalResponse{})
+		}
+		alarms := func() int { return len(w.log.lines(`"level":"ERROR"`, "ALARM")) }
+		report(token)
+		foreign := token
+		foreign.Domain[0]++
+		foreign.Number += 1000
+		report(foreign)
+		w.until("both reports are told", func() bool { return len(w.log.lines("a gate refused a token")) == 2 })
+		if alarms() != 0 {
+			t.Fatal("alarm for a token that is not ahead, or of another domain")
+		}
+		token.Number++
+		report(token)
+		w.until("an alarm for a token that was never minted", func() bool { return alarms() == 1 })
+		if _, page := w.get("/metrics"); !strings.Contains(page, "\nholdfast_gate_refusals_ahead_total 1\n") || !strings.Contains(page, "\nholdfast_gate_refusals_total{kind=\"other\"} 3\n") {
+			t.Error("the metrics do not count the reports")
+		}
+	})
 }
 
 func TestSecretsAreAskedForAndNeverLogged(t *testing.T) {

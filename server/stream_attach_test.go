@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -159,36 +160,38 @@ func TestCasebookC80_TwoProcessesWithTheSameIdentity(t *testing.T) {
 // A client that does not read its answers is cut off, whatever it does with
 // the rest of its time; its sessions live on.
 func TestASlowReaderIsClosed(t *testing.T) {
-	w := start(t, func(c *Config) { c.transport.WriteTimeout = time.Second })
-	lock := strings.Repeat("l", 512) // so that each answer is long
-	w.open("holder", time.Minute).acquire(lock)
-	c := w.open("c", time.Minute)
-	s := w.deaf()
-	s.say(frameAttach(c.ref, "c", 1))
-	w.until("attached", func() bool { return w.gauge("holdfast_sessions_attached") == 1 })
-	n := uint64(0)
-	ended := func() bool { return w.gauge("holdfast_streams") == 0 }
-	for !ended() && n < 100_000 {
-		frames := make([]*holdfastv1.ClientFrame, 500)
-		for i := range frames {
-			n++
-			frames[i] = frameAcquire(c.ref.GetId(), 0, n, lock, false)
-			frames[i].Id = n + 1
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.transport.WriteTimeout = time.Second })
+		lock := strings.Repeat("l", 512) // so that each answer is long
+		w.open("holder", time.Minute).acquire(lock)
+		c := w.open("c", time.Minute)
+		s := w.deaf()
+		s.say(frameAttach(c.ref, "c", 1))
+		w.until("attached", func() bool { return w.gauge("holdfast_sessions_attached") == 1 })
+		n := uint64(0)
+		ended := func() bool { return w.gauge("holdfast_streams") == 0 }
+		for !ended() && n < 100_000 {
+			frames := make([]*holdfastv1.ClientFrame, 500)
+			for i := range frames {
+				n++
+				frames[i] = frameAcquire(c.ref.GetId(), 0, n, lock, false)
+				frames[i].Id = n + 1
+			}
+			if s.send(&holdfastv1.SessionRequest{Frames: frames}) != nil {
+				break
+			}
 		}
-		if s.send(&holdfastv1.SessionRequest{Frames: frames}) != nil {
-			break
+		w.until("the stream of the slow reader is closed", ended)
+		if n < 1000 {
+			t.Errorf("closed after %d frames: is that the queue's bound?", n)
 		}
-	}
-	w.until("the stream of the slow reader is closed", ended)
-	if n < 1000 {
-		t.Errorf("closed after %d frames: is that the queue's bound?", n)
-	}
-	if _, e := c.keepAlive(); e != nil {
-		t.Errorf("its session must live on: %v", e)
-	}
-	w.until("the end of the stream is counted as overloaded", func() bool {
-		_, page := w.get("/metrics")
-		return strings.Contains(page, `holdfast_api_calls_total{method="Session",result="overloaded"} 1`)
+		if _, e := c.keepAlive(); e != nil {
+			t.Errorf("its session must live on: %v", e)
+		}
+		w.until("the end of the stream is counted as overloaded", func() bool {
+			_, page := w.get("/metrics")
+			return strings.Contains(page, `holdfast_api_calls_total{method="Session",result="overloaded"} 1`)
+		})
 	})
 }
 
@@ -196,33 +199,35 @@ func TestASlowReaderIsClosed(t *testing.T) {
 // secret is checked in between, on the loop; a drain that ended there would
 // let the session expire although its keepalive had arrived.
 func TestDrainWaitsForKeepalivesOfDetachedSessions(t *testing.T) {
-	w := start(t)
-	a := w.open("a", time.Minute)
-	blocked, release := make(chan struct{}), make(chan struct{})
-	go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
-	<-blocked // the loop
-	answered := make(chan *driver.Error, 1)
-	go func() {
-		_, err := a.keepAlive()
-		answered <- err
-	}()
-	w.until("its secret is being checked", func() bool {
-		return w.node.Queued() == 1
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a := w.open("a", time.Minute)
+		blocked, release := make(chan struct{}), make(chan struct{})
+		go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+		<-blocked // the loop
+		answered := make(chan *driver.Error, 1)
+		go func() {
+			_, err := a.keepAlive()
+			answered <- err
+		}()
+		w.until("its secret is being checked", func() bool {
+			return w.node.Queued() == 1
+		})
+		done := make(chan struct{})
+		w.tracker.Drain(func() { close(done) })
+		select {
+		case <-done:
+			t.Error("drained before the node had the keepalive")
+		case <-time.After(50 * time.Millisecond):
+		}
+		close(release)
+		if err := <-answered; err != nil {
+			t.Error(err)
+		}
+		select {
+		case <-done:
+		case <-time.After(patience):
+			t.Error("never drained")
+		}
 	})
-	done := make(chan struct{})
-	w.tracker.Drain(func() { close(done) })
-	select {
-	case <-done:
-		t.Error("drained before the node had the keepalive")
-	case <-time.After(50 * time.Millisecond):
-	}
-	close(release)
-	if err := <-answered; err != nil {
-		t.Error(err)
-	}
-	select {
-	case <-done:
-	case <-time.After(patience):
-		t.Error("never drained")
-	}
 }

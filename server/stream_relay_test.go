@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -85,73 +86,79 @@ func (s *sessionStream) lockBy(lock string) (grant uint64) {
 // that is the follower itself.
 func TestStreamsArePassedOn(t *testing.T) {
 	t.Parallel()
-	worlds := startServers(t, 3)
-	lead, follower := worlds[0], worlds[1]
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		lead, follower := worlds[0], worlds[1]
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
 
-	for what, unreached := range map[string]string{"no address": "", "another one's": worlds[2].Addr()} {
-		if _, err := streamBy(ctx, t, follower.rpc, unreached).Receive(); sentAway(err) != lead.Addr() {
-			t.Errorf("%s: %v", what, err)
+		for what, unreached := range map[string]string{"no address": "", "another one's": worlds[2].Addr()} {
+			if _, err := streamBy(ctx, t, follower.rpc, unreached).Receive(); sentAway(err) != lead.Addr() {
+				t.Errorf("%s: %v", what, err)
+			}
 		}
-	}
-	again := follower.rpc.Session(ctx)
-	again.RequestHeader().Set(wire.UnreachedHeader, lead.Addr())
-	again.RequestHeader().Set("Holdfast-Relayed", "follower")
-	_ = again.Send(nil)
-	if _, err := again.Receive(); sentAway(err) != lead.Addr() {
-		t.Errorf("passed on twice: %v", err)
-	}
+		again := follower.rpc.Session(ctx)
+		again.RequestHeader().Set(wire.UnreachedHeader, lead.Addr())
+		again.RequestHeader().Set("Holdfast-Relayed", "follower")
+		_ = again.Send(nil)
+		if _, err := again.Receive(); sentAway(err) != lead.Addr() {
+			t.Errorf("passed on twice: %v", err)
+		}
 
-	s, beside := streamBy(ctx, t, follower.rpc, lead.Addr()), streamBy(ctx, t, worlds[2].rpc, lead.Addr())
-	grant := s.lockBy("l")
-	if h := lead.lock("l").GetHolders(); len(h) != 1 || h[0].GetGrant() != grant {
-		t.Errorf("at the leader: %v", h)
-	}
-	beside.lockBy("m")
-	if err := lead.node.HandOver(ctx); err != nil {
-		t.Fatal(err)
-	}
-	for _, st := range []*sessionStream{s, beside} {
-		_, err := st.Receive()
-		to := sentAway(err)
-		if to == "" || to == lead.Addr() || !slices.ContainsFunc(worlds, func(w *world) bool { return w.Addr() == to }) || driver.OutcomeOf(wire.FromError(err)) != driver.Unknown {
-			t.Errorf("a stream to a leader that handed over ended with %v", err)
+		s, beside := streamBy(ctx, t, follower.rpc, lead.Addr()), streamBy(ctx, t, worlds[2].rpc, lead.Addr())
+		grant := s.lockBy("l")
+		if h := lead.lock("l").GetHolders(); len(h) != 1 || h[0].GetGrant() != grant {
+			t.Errorf("at the leader: %v", h)
 		}
-	}
+		beside.lockBy("m")
+		if err := lead.node.HandOver(ctx); err != nil {
+			t.Fatal(err)
+		}
+		for _, st := range []*sessionStream{s, beside} {
+			_, err := st.Receive()
+			to := sentAway(err)
+			if to == "" || to == lead.Addr() || !slices.ContainsFunc(worlds, func(w *world) bool { return w.Addr() == to }) || driver.OutcomeOf(wire.FromError(err)) != driver.Unknown {
+				t.Errorf("a stream to a leader that handed over ended with %v", err)
+			}
+		}
+	})
 }
 
 // The same where everybody speaks TLS. An end by the client ends the stream at
 // the leader, too.
 func TestStreamsArePassedOnUnderTLS(t *testing.T) {
 	t.Parallel()
-	r := startRelaying(t)
-	p := new(http.Protocols)
-	p.SetHTTP2(true)
-	tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: r.clients.Pool()}, Protocols: p}
-	t.Cleanup(tr.CloseIdleConnections)
-	c := holdfastv1connect.NewLockServiceClient(&http.Client{Transport: tr}, "https://"+r.follower.Addr())
-	s := streamBy(t.Context(), t, c, r.lead.Addr())
-	s.lockBy("l")
-	if n := r.lead.gauge("holdfast_streams"); n != 1 {
-		t.Errorf("%d streams at the leader", n)
-	}
-	if err := s.CloseRequest(); err != nil {
-		t.Fatal(err)
-	}
-	if m, err := s.Receive(); err == nil {
-		t.Errorf("%v after the end", m)
-	}
-	r.lead.until("the stream has ended", func() bool { return r.lead.gauge("holdfast_streams") == 0 })
+	virtual.Test(t, func(t *testing.T) {
+		r := startRelaying(t)
+		p := new(http.Protocols)
+		p.SetHTTP2(true)
+		tr := &http.Transport{DialContext: virtual.NetDialer(t), TLSClientConfig: &tls.Config{RootCAs: r.clients.Pool()}, Protocols: p}
+		t.Cleanup(tr.CloseIdleConnections)
+		c := holdfastv1connect.NewLockServiceClient(&http.Client{Transport: tr}, "https://"+r.follower.Addr())
+		s := streamBy(t.Context(), t, c, r.lead.Addr())
+		s.lockBy("l")
+		if n := r.lead.gauge("holdfast_streams"); n != 1 {
+			t.Errorf("%d streams at the leader", n)
+		}
+		if err := s.CloseRequest(); err != nil {
+			t.Fatal(err)
+		}
+		if m, err := s.Receive(); err == nil {
+			t.Errorf("%v after the end", m)
+		}
+		r.lead.until("the stream has ended", func() bool { return r.lead.gauge("holdfast_streams") == 0 })
+	})
 }
 
 // A stream to a leader that nobody can reach is told who leads, as ever.
 func TestStreamToADeadLeader(t *testing.T) {
 	t.Parallel()
-	worlds := startServers(t, 3)
-	lead, follower := worlds[0], worlds[1]
-	follower.node.Port().SetMembers(nil, nil) // no lines go out
-	if _, err := streamBy(t.Context(), t, follower.rpc, lead.Addr()).Receive(); sentAway(err) != lead.Addr() || driver.OutcomeOf(wire.FromError(err)) != driver.No {
-		t.Errorf("%v", err)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		worlds := startServers(t, 3)
+		lead, follower := worlds[0], worlds[1]
+		follower.node.Port().SetMembers(nil, nil) // no lines go out
+		if _, err := streamBy(t.Context(), t, follower.rpc, lead.Addr()).Receive(); sentAway(err) != lead.Addr() || driver.OutcomeOf(wire.FromError(err)) != driver.No {
+			t.Errorf("%v", err)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 	"holdfast/wire/holdfastv1/holdfastv1connect"
@@ -63,8 +64,8 @@ func (w *world) overConnect() *tongue {
 	var mu sync.Mutex
 	var lines []net.Conn
 	hc := h2c(w.t)
-	hc.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := new(net.Dialer).DialContext(ctx, network, addr)
+	hc.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
+		c, err := virtual.Dialer(w.t)(ctx, addr)
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
@@ -119,7 +120,7 @@ func (w *world) deaf() *tongue {
 }
 
 func (w *world) grpcStream() (*tongue, func() (*holdfastv1.SessionResponse, error), error) {
-	cc, err := grpc.NewClient(w.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	cc, err := grpc.NewClient(w.Addr(), grpc.WithContextDialer(virtual.Dialer(w.t)), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -253,13 +254,8 @@ func (s *tongue) opened(process, label string, secret wire.Secret) uint64 {
 
 // tongues runs a test over both transports that can carry a stream.
 func tongues(t *testing.T, test func(t *testing.T, w *world, open func(*world) *tongue)) {
-	w := start(t)
 	for name, open := range map[string]func(*world) *tongue{"connect": (*world).overConnect, "grpc-go": (*world).overGRPC} {
-		t.Run(name, func(t *testing.T) {
-			in := *w
-			in.t = t
-			test(t, &in, open)
-		})
+		virtual.Run(t, name, func(t *testing.T) { test(t, start(t), open) })
 	}
 }
 
@@ -396,91 +392,97 @@ func TestBadFramesAreAnsweredAndBreakNothing(t *testing.T) {
 }
 
 func TestMalformedAndOverlongMessagesEndTheStream(t *testing.T) {
-	w := start(t)
-	s := w.overGRPC()
-	s.opened("p1", "a", drawSecret())
-	big := frameOpen(&holdfastv1.OpenSessionRequest{Label: strings.Repeat("a", 5<<20), Instance: instance("p")})
-	s.say(big)
-	if e := s.over(); e == nil || e.Kind != driver.Limit || e.Outcome != driver.No {
-		t.Errorf("5 MiB: %v", e)
-	}
-	s = w.overConnect()
-	many := make([]*holdfastv1.ClientFrame, wire.MaxFramesPerRequest+1)
-	for i := range many {
-		many[i] = &holdfastv1.ClientFrame{}
-	}
-	s.say(many...)
-	if e := s.over(); e == nil || e.Kind != driver.Invalid || !strings.Contains(e.Error(), "20000") {
-		t.Errorf("too many frames: %v", e)
-	}
-	// Bytes that are no message, and an envelope that lies about its length.
-	for name, body := range map[string]string{
-		"garbage":          "\x00\x00\x00\x00\x03\xff\xff\xff",
-		"lying envelope":   "\x00\xff\xff\xff\xff\x01",
-		"cut in the midst": "\x00\x00\x00\x00\x10\x0a",
-		"not gzip":         "\x01\x00\x00\x00\x03abc",
-	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, w.url(holdfastv1connect.LockServiceSessionProcedure), strings.NewReader(body))
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		s := w.overGRPC()
+		s.opened("p1", "a", drawSecret())
+		big := frameOpen(&holdfastv1.OpenSessionRequest{Label: strings.Repeat("a", 5<<20), Instance: instance("p")})
+		s.say(big)
+		if e := s.over(); e == nil || e.Kind != driver.Limit || e.Outcome != driver.No {
+			t.Errorf("5 MiB: %v", e)
+		}
+		s = w.overConnect()
+		many := make([]*holdfastv1.ClientFrame, wire.MaxFramesPerRequest+1)
+		for i := range many {
+			many[i] = &holdfastv1.ClientFrame{}
+		}
+		s.say(many...)
+		if e := s.over(); e == nil || e.Kind != driver.Invalid || !strings.Contains(e.Error(), "20000") {
+			t.Errorf("too many frames: %v", e)
+		}
+		// Bytes that are no message, and an envelope that lies about its length.
+		for name, body := range map[string]string{
+			"garbage":          "\x00\x00\x00\x00\x03\xff\xff\xff",
+			"lying envelope":   "\x00\xff\xff\xff\xff\x01",
+			"cut in the midst": "\x00\x00\x00\x00\x10\x0a",
+			"not gzip":         "\x01\x00\x00\x00\x03abc",
+		} {
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, w.url(holdfastv1connect.LockServiceSessionProcedure), strings.NewReader(body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Header.Set("Content-Type", "application/connect+proto")
+			res, err := h2c(t).Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, err := io.ReadAll(res.Body)
+			res.Body.Close()
+			if err != nil || !strings.Contains(string(out), `"error"`) {
+				t.Errorf("%s: %q, %v", name, out, err)
+			}
+		}
+		if ok, why := w.node.Ready(); !ok {
+			t.Errorf("not ready any more: %s", why)
+		}
+	})
+}
+
+func TestUnknownFieldsOfAJSONStreamAreRefused(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		body := `{"frames":[{"id":1,"opne":{}}]}`
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, w.url(holdfastv1connect.LockServiceSessionProcedure),
+			strings.NewReader(fmt.Sprintf("\x00\x00\x00\x00%c%s", len(body), body)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Header.Set("Content-Type", "application/connect+proto")
+		req.Header.Set("Content-Type", "application/connect+json")
 		res, err := h2c(t).Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, err := io.ReadAll(res.Body)
-		res.Body.Close()
-		if err != nil || !strings.Contains(string(out), `"error"`) {
-			t.Errorf("%s: %q, %v", name, out, err)
+		defer res.Body.Close()
+		if out, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(out), "opne") {
+			t.Errorf("%q, %v", out, err)
 		}
-	}
-	if ok, why := w.node.Ready(); !ok {
-		t.Errorf("not ready any more: %s", why)
-	}
-}
-
-func TestUnknownFieldsOfAJSONStreamAreRefused(t *testing.T) {
-	w := start(t)
-	body := `{"frames":[{"id":1,"opne":{}}]}`
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, w.url(holdfastv1connect.LockServiceSessionProcedure),
-		strings.NewReader(fmt.Sprintf("\x00\x00\x00\x00%c%s", len(body), body)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Header.Set("Content-Type", "application/connect+json")
-	res, err := h2c(t).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if out, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(out), "opne") {
-		t.Errorf("%q, %v", out, err)
-	}
+	})
 }
 
 // Answers that are there together leave together: one write for a batch.
 func TestABatchIsAnsweredInFewMessages(t *testing.T) {
-	w := start(t)
-	s := w.overConnect()
-	a := s.opened("p1", "a", drawSecret())
-	const count = 2000
-	frames := make([]*holdfastv1.ClientFrame, count)
-	for i := range frames {
-		frames[i] = frameAcquire(a, uint32(i), 1, fmt.Sprintf("batch/%d", i), true)
-	}
-	first := s.say(frames...)
-	seen := map[uint64]bool{}
-	for i := range uint64(count) {
-		g := s.answer(first + i).GetAcquire().GetGrant()
-		if g == nil || seen[g.GetNumber()] {
-			t.Fatalf("frame %d: grant %v", i, g)
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		s := w.overConnect()
+		a := s.opened("p1", "a", drawSecret())
+		const count = 2000
+		frames := make([]*holdfastv1.ClientFrame, count)
+		for i := range frames {
+			frames[i] = frameAcquire(a, uint32(i), 1, fmt.Sprintf("batch/%d", i), true)
 		}
-		seen[g.GetNumber()] = true
-	}
-	s.hangUp()
-	<-s.ended
-	if s.batches > count/10 {
-		t.Errorf("%d answers came in %d messages", count, s.batches)
-	}
+		first := s.say(frames...)
+		seen := map[uint64]bool{}
+		for i := range uint64(count) {
+			g := s.answer(first + i).GetAcquire().GetGrant()
+			if g == nil || seen[g.GetNumber()] {
+				t.Fatalf("frame %d: grant %v", i, g)
+			}
+			seen[g.GetNumber()] = true
+		}
+		s.hangUp()
+		<-s.ended
+		if s.batches > count/10 {
+			t.Errorf("%d answers came in %d messages", count, s.batches)
+		}
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 	"holdfast/wire"
@@ -51,7 +52,7 @@ func (s *secured) client(name string, http2 bool) *http.Client {
 	p := new(http.Protocols)
 	p.SetHTTP2(http2)
 	p.SetHTTP1(!http2)
-	tr := &http.Transport{Protocols: p, TLSClientConfig: s.dialing(name)}
+	tr := &http.Transport{DialContext: virtual.NetDialer(s.t), Protocols: p, TLSClientConfig: s.dialing(name)}
 	s.t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, Timeout: patience}
 }
@@ -156,49 +157,53 @@ func TestTLSLetsOthersIn(t *testing.T) {
 // the new certificate, and a broken pair changes nothing and is counted.
 func TestTLSCertificateReplaced(t *testing.T) {
 	t.Parallel()
-	s := startSecured(t, false)
-	stands := s.lockService("")
-	call := func() error {
-		_, err := stands.GetStatus(t.Context(), connect.NewRequest(&holdfastv1.GetStatusRequest{}))
-		return err
-	}
-	if err := call(); err != nil {
-		t.Fatal(err)
-	}
-	shown := func() string {
-		c, err := tls.Dial("tcp", s.Addr(), s.dialing(""))
-		if err != nil {
+	virtual.Test(t, func(t *testing.T) {
+		s := startSecured(t, false)
+		stands := s.lockService("")
+		call := func() error {
+			_, err := stands.GetStatus(t.Context(), connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+			return err
+		}
+		if err := call(); err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
-		return c.ConnectionState().PeerCertificates[0].Subject.CommonName
-	}
-	metric := func(line string) bool {
-		res, err := s.client("", true).Get("https://" + s.Addr() + "/metrics")
-		if err != nil {
-			t.Fatal(err)
+		shown := func() string {
+			config := s.dialing("")
+			config.ServerName = "127.0.0.1"
+			c := tls.Client(virtual.Dial(t, s.Addr()), config)
+			if err := c.Handshake(); err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			return c.ConnectionState().PeerCertificates[0].Subject.CommonName
 		}
-		defer res.Body.Close()
-		body, _ := io.ReadAll(res.Body)
-		return strings.Contains(string(body), line)
-	}
-	end := time.Now().Add(40 * 24 * time.Hour).Truncate(time.Second)
-	cert, key := s.ca.Issue(tlstest.Certificate{CommonName: "second", NotAfter: end})
-	tlstest.Replace(t, s.files.Cert, cert)
-	s.until("the broken pair to be seen", func() bool {
-		return metric(`holdfast_certificate_renewals_total{result="refused",use="server"} 1`)
+		metric := func(line string) bool {
+			res, err := s.client("", true).Get("https://" + s.Addr() + "/metrics")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer res.Body.Close()
+			body, _ := io.ReadAll(res.Body)
+			return strings.Contains(string(body), line)
+		}
+		end := time.Now().Add(40 * 24 * time.Hour).Truncate(time.Second)
+		cert, key := s.ca.Issue(tlstest.Certificate{CommonName: "second", NotAfter: end})
+		tlstest.Replace(t, s.files.Cert, cert)
+		s.until("the broken pair to be seen", func() bool {
+			return metric(`holdfast_certificate_renewals_total{result="refused",use="server"} 1`)
+		})
+		if got := shown(); got != "first" {
+			t.Errorf("while the key is the old one, %q is shown", got)
+		}
+		tlstest.Replace(t, s.files.Key, key)
+		s.until("the new certificate", func() bool { return shown() == "second" })
+		if err := call(); err != nil {
+			t.Errorf("a connection that stood: %v", err)
+		}
+		if line := fmt.Sprintf(`holdfast_certificate_expiry_timestamp_seconds{file="cert",use="server"} %v`, float64(end.Unix())); !metric(line) {
+			t.Errorf("no metric %s", line)
+		}
 	})
-	if got := shown(); got != "first" {
-		t.Errorf("while the key is the old one, %q is shown", got)
-	}
-	tlstest.Replace(t, s.files.Key, key)
-	s.until("the new certificate", func() bool { return shown() == "second" })
-	if err := call(); err != nil {
-		t.Errorf("a connection that stood: %v", err)
-	}
-	if line := fmt.Sprintf(`holdfast_certificate_expiry_timestamp_seconds{file="cert",use="server"} %v`, float64(end.Unix())); !metric(line) {
-		t.Errorf("no metric %s", line)
-	}
 }
 
 // TestTLSAndStalls: a drain sees through TLS: what had reached this machine is

@@ -2,7 +2,6 @@ package accesstest
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,10 +12,10 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 // credential is what a client presents. Each has a certificate, since the port requires one.
@@ -60,7 +59,7 @@ type jsonClient struct {
 }
 
 func (c *jsonClient) use(cred credential) {
-	transport := &http.Transport{TLSClientConfig: clientTLS(c.m.t, cred.certificate())}
+	transport := &http.Transport{DialContext: virtual.NetDialer(c.m.t), TLSClientConfig: clientTLS(c.m.t, cred.certificate())}
 	c.m.t.Cleanup(transport.CloseIdleConnections)
 	if c.http, c.bearer = (&http.Client{Transport: transport, Timeout: time.Minute}), cred.token(); cred.kind == "password" {
 		c.bearer = field(must(c.etcd("auth/authenticate", `{"name":%q,"password":%q}`, cred.user, secretOf(cred.name)))(c.m.t), "token")
@@ -156,13 +155,11 @@ func startEtcdGRPC(m *member, prefix string, cred credential) *etcdGRPCHolder {
 }
 
 func (h *etcdGRPCHolder) use(cred credential) {
-	cfg := clientv3.Config{Endpoints: []string{"https://" + h.m.EtcdAddr()}, TLS: clientTLS(h.m.t, cred.certificate()), Token: cred.token(), Logger: zap.NewNop()}
+	cfg := clientv3.Config{Endpoints: []string{"https://" + h.m.EtcdAddr()}, TLS: clientTLS(h.m.t, cred.certificate()), Token: cred.token()}
 	if cred.kind == "password" {
 		cfg.Username, cfg.Password = cred.user, secretOf(cred.name)
 	}
-	client := must(clientv3.New(cfg))(h.m.t)
-	h.m.t.Cleanup(func() { _ = client.Close() })
-	h.client, h.keepalives = client, nil
+	h.client, h.keepalives = dialEtcd(h.m.t, cfg), nil
 }
 
 func (h *etcdGRPCHolder) renew() (err error) {
@@ -225,9 +222,7 @@ func startNative(m, leader *member, prefix string, cred credential) *nativeHolde
 }
 
 func dialTLS(t *testing.T, m *member, cred credential, ttl time.Duration) *cluster.Client {
-	c := must(cluster.Dial(t.Context(), m.Addr(), &cluster.Options{AuthToken: cred.token(), TLS: clientTLS(t, cred.certificate()), TTL: ttl, OpenTimeout: time.Minute}))(t)
-	t.Cleanup(func() { _ = c.Close(context.Background()) })
-	return c
+	return dialNative(t, m.Addr(), cluster.Options{AuthToken: cred.token(), TLS: clientTLS(t, cred.certificate()), TTL: ttl, OpenTimeout: time.Minute})
 }
 
 func (h *nativeHolder) renew() error {

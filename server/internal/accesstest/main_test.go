@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -11,17 +12,16 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
-	"holdfast/server/store"
 )
-
-func init() { store.SetSegmentBytes(256 << 10) }
 
 var check = testutil.Check
 
@@ -67,7 +67,15 @@ func policyOf(identities ...string) string {
 
 type member struct {
 	*servertest.Server
-	t *testing.T
+	t   *testing.T
+	h2c *http.Client // HTTP/2 without TLS
+}
+
+func newMember(t *testing.T, s *servertest.Server) *member {
+	tr := virtual.Transport(t)
+	tr.Protocols = new(http.Protocols)
+	tr.Protocols.SetUnencryptedHTTP2(true)
+	return &member{s, t, &http.Client{Transport: tr}}
 }
 
 func config(t *testing.T) server.Config {
@@ -75,7 +83,7 @@ func config(t *testing.T) server.Config {
 }
 
 func start(t *testing.T, cfg server.Config) *member {
-	m := &member{servertest.Start(t, cfg), t}
+	m := newMember(t, servertest.Start(t, cfg))
 	m.awaitReady()
 	return m
 }
@@ -90,7 +98,7 @@ func startCluster(t *testing.T, change ...func(*server.Config)) []*member {
 	defaults := func(c *server.Config) { c.EtcdListen, c.Pprof, c.ElectionTimeout = "127.0.0.1:0", true, 2*time.Second }
 	var members []*member
 	for i, s := range servertest.StartCluster(t, slices.Insert(change, 0, defaults)...) {
-		members = append(members, &member{s, t})
+		members = append(members, newMember(t, s))
 		members[i].awaitReady()
 	}
 	testwait.Until(t, "a leader", func() bool {
@@ -106,15 +114,11 @@ func (m *member) apply(identities ...string) {
 }
 
 func (m *member) native(name string) *cluster.Client {
-	c := must(cluster.Dial(m.t.Context(), m.Addr(), &cluster.Options{AuthToken: secretOf(name), Label: name, TTL: time.Hour, OpenTimeout: time.Minute}))(m.t)
-	m.t.Cleanup(func() { _ = c.Close(context.Background()) })
-	return c
+	return dialNative(m.t, m.Addr(), cluster.Options{AuthToken: secretOf(name), Label: name, TTL: time.Hour, OpenTimeout: time.Minute})
 }
 
 func (m *member) etcd(name string) *clientv3.Client {
-	c := must(clientv3.New(clientv3.Config{Endpoints: []string{m.EtcdAddr()}, Username: name, Password: secretOf(name), Logger: zap.NewNop()}))(m.t)
-	m.t.Cleanup(func() { _ = c.Close() })
-	return c
+	return dialEtcd(m.t, clientv3.Config{Endpoints: []string{m.EtcdAddr()}, Username: name, Password: secretOf(name)})
 }
 
 // open opens a session and returns its reference as JSON.
@@ -125,3 +129,19 @@ func (m *member) open(name, label string) string {
 }
 
 const acquireJSON = `{"session":%s,"request":{"lane":%d,"n":1},"lock":%q}`
+
+// dialEtcd returns an etcd client on the test's network, which is closed when the test ends.
+func dialEtcd(t *testing.T, cfg clientv3.Config) *clientv3.Client {
+	cfg.Logger, cfg.DialOptions = zap.NewNop(), []grpc.DialOption{grpc.WithContextDialer(virtual.Dialer(t))}
+	c := must(clientv3.New(cfg))(t)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// dialNative returns a Go client on the test's network, which is closed when the test ends.
+func dialNative(t *testing.T, addr string, o cluster.Options) *cluster.Client {
+	o.Dialer, o.Clock = virtual.NetDialer(t), virtual.Clock(t)
+	c := must(cluster.Dial(t.Context(), addr, &o))(t)
+	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	return c
+}

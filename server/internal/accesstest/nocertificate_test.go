@@ -12,11 +12,11 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -52,7 +52,7 @@ func (c *optionalCluster) open(conf *tls.Config, identity, addr, path, body stri
 		req.Method = http.MethodPost
 		req.Header.Set("Content-Type", "application/json")
 	}
-	return (&http.Client{Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}, Timeout: time.Minute}).Do(req)
+	return (&http.Client{Transport: &http.Transport{DialContext: virtual.NetDialer(c.t), TLSClientConfig: conf, DisableKeepAlives: true}, Timeout: time.Minute}).Do(req)
 }
 
 // ask returns the status code and the body, or the error.
@@ -103,55 +103,57 @@ func (c *optionalCluster) wantNothingServed() {
 }
 
 func (c *optionalCluster) etcd(s *servertest.Server, name string) *clientv3.Client {
-	client := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: c.bare, Username: name, Password: secretOf(name), Logger: zap.NewNop()}))(c.t)
-	c.t.Cleanup(func() { _ = client.Close() })
-	return client
+	return dialEtcd(c.t, clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: c.bare, Username: name, Password: secretOf(name)})
 }
 
 func TestCallersWithoutCertificateNeedAPolicy(t *testing.T) {
 	t.Parallel()
-	c := startOptionalCluster(t)
-	c.wantNothingServed()
+	virtual.Test(t, func(t *testing.T) {
+		c := startOptionalCluster(t)
+		c.wantNothingServed()
 
-	const password = "k7Qw2xVb9ZpL"
-	const open = `roles: {all: [{allow: [lock, write], locks: ["*"], keys: ["*"]}], admin: [{allow: [operate], locks: ["*"]}]}
+		const password = "k7Qw2xVb9ZpL"
+		const open = `roles: {all: [{allow: [lock, write], locks: ["*"], keys: ["*"]}], admin: [{allow: [operate], locks: ["*"]}]}
 identities:
   admin: {roles: [admin], certificates: [admin]}
   anonymous: {roles: [all]}
   team: {roles: [all], tokens: [%[1]s], password: %[2]q}`
-	c.setPolicy(fmt.Sprintf(`{"policy":%q}`, fmt.Sprintf(open, secretOf("team"), cheapHash(password))))
-	var streams []*http.Response
-	for i, s := range c.members { // two of them forward
-		// The rights of anonymous are only for those whom the CA has vouched for.
-		for identity, want := range map[string]string{"team": "200", "": "403", "unknown": "403"} {
-			testwait.Until(t, "an answer of "+want+" for "+identity, func() bool {
-				return strings.HasPrefix(c.ask(c.bare, identity, s.Addr(), "/holdfast.v1.LockService/OpenSession", `{"ttlMs":3600000}`), want)
-			})
+		c.setPolicy(fmt.Sprintf(`{"policy":%q}`, fmt.Sprintf(open, secretOf("team"), cheapHash(password))))
+		var streams []*http.Response
+		for i, s := range c.members { // two of them forward
+			// The rights of anonymous are only for those whom the CA has vouched for.
+			for identity, want := range map[string]string{"team": "200", "": "403", "unknown": "403"} {
+				testwait.Until(t, "an answer of "+want+" for "+identity, func() bool {
+					return strings.HasPrefix(c.ask(c.bare, identity, s.Addr(), "/holdfast.v1.LockService/OpenSession", `{"ttlMs":3600000}`), want)
+				})
+			}
+			wantError(t, "user name is empty", errOf(c.etcd(s, "").Put(t.Context(), "key", "")))
+			byPassword := dialEtcd(t, clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: c.bare, Username: "team", Password: password})
+			must(byPassword.Put(t.Context(), "key", ""))(t)
+			check(t, byPassword.Close())
+			byToken := dialNative(t, s.Addr(), cluster.Options{TLS: c.bare, AuthToken: secretOf("team"), TTL: time.Hour})
+			must(byToken.Locker().Acquire(t.Context(), fmt.Sprint("lock", i)))(t)
+			check(t, byToken.Close(context.Background()))
+
+			lease := field(c.ask(c.bare, "team", s.EtcdAddr(), "/v3/lease/grant", `{"TTL":3600}`), "ID")
+			streams = append(streams, c.keepAliveStream(s, lease), must(c.open(c.bare, "team", s.EtcdAddr(), "/v3/watch", `{"create_request":{"key":<key>}}`))(t))
+
+			config := c.bare.Clone()
+			config.ServerName = "127.0.0.1"
+			conn := tls.Client(virtual.Dial(t, s.PeerAddr()), config)
+			wantError(t, "certificate required", errOf(conn.Read(make([]byte, 1))))
+			_ = conn.Close()
 		}
-		wantError(t, "user name is empty", errOf(c.etcd(s, "").Put(t.Context(), "key", "")))
-		byPassword := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: c.bare, Username: "team", Password: password, Logger: zap.NewNop()}))(t)
-		must(byPassword.Put(t.Context(), "key", ""))(t)
-		check(t, byPassword.Close())
-		byToken := must(cluster.Dial(t.Context(), s.Addr(), &cluster.Options{TLS: c.bare, AuthToken: secretOf("team"), TTL: time.Hour}))(t)
-		must(byToken.Locker().Acquire(t.Context(), fmt.Sprint("lock", i)))(t)
-		check(t, byToken.Close(context.Background()))
 
-		lease := field(c.ask(c.bare, "team", s.EtcdAddr(), "/v3/lease/grant", `{"TTL":3600}`), "ID")
-		streams = append(streams, c.keepAliveStream(s, lease), must(c.open(c.bare, "team", s.EtcdAddr(), "/v3/watch", `{"create_request":{"key":<key>}}`))(t))
-
-		conn := must(tls.Dial("tcp", s.PeerAddr(), c.bare))(t)
-		wantError(t, "certificate required", errOf(conn.Read(make([]byte, 1))))
-		_ = conn.Close()
-	}
-
-	c.setPolicy(`{"remove":true}`)
-	for _, res := range streams {
-		if _, err := io.Copy(io.Discard, res.Body); res.StatusCode != http.StatusOK || strings.Contains(fmt.Sprint(err), "Timeout") {
-			t.Errorf("%s: %s, %v; want a stream that ends with the policy", res.Request.URL, res.Status, err)
+		c.setPolicy(`{"remove":true}`)
+		for _, res := range streams {
+			if _, err := io.Copy(io.Discard, res.Body); res.StatusCode != http.StatusOK || strings.Contains(fmt.Sprint(err), "Timeout") {
+				t.Errorf("%s: %s, %v; want a stream that ends with the policy", res.Request.URL, res.Status, err)
+			}
+			_ = res.Body.Close()
 		}
-		_ = res.Body.Close()
-	}
-	c.wantNothingServed()
+		c.wantNothingServed()
+	})
 }
 
 // keepAliveStream renews a lease once, and leaves the stream open.
@@ -160,5 +162,5 @@ func (c *optionalCluster) keepAliveStream(s *servertest.Server, lease string) *h
 	c.t.Cleanup(func() { _ = end.Close() })
 	req := must(http.NewRequestWithContext(c.t.Context(), http.MethodPost, "https://"+s.EtcdAddr()+"/v3/lease/keepalive", io.MultiReader(strings.NewReader(`{"ID":"`+lease+`"}`+"\n"), more)))(c.t)
 	authenticate(req.Header, "team")
-	return must((&http.Client{Transport: &http.Transport{TLSClientConfig: c.bare}, Timeout: time.Minute}).Do(req))(c.t)
+	return must((&http.Client{Transport: &http.Transport{DialContext: virtual.NetDialer(c.t), TLSClientConfig: c.bare}, Timeout: time.Minute}).Do(req))(c.t)
 }

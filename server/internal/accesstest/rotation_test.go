@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 // scene is one client, and the policy around it, during one kind of change. Its identities
@@ -198,52 +199,58 @@ func (s *scene) resistRival(m *member, st step) {
 // Two anonymous clients get identities with the same role at the same time.
 func TestNewIdentitiesGetOnlyTheirOwnLeases(t *testing.T) {
 	t.Parallel()
-	m := startCluster(t, withTLS(t))[0]
-	scenes := []*scene{{prefix: "t.1", kind: "certificate"}, {prefix: "t.2", kind: "certificate"}}
-	m.applyStep(nil, step{open: true})
-	first, second := startEtcdJSON(m, "t.1", scenes[0].credential("1")), startEtcdJSON(m, "t.2", scenes[1].credential("1"))
-	m.applyStep(scenes, step{open: true, policy: "a:in:1"})
-	anonymous := &jsonClient{m: m}
-	anonymous.use(credential{})
-	for _, other := range []*jsonClient{&second.jsonClient, anonymous} {
-		wantError(t, "permission denied", other.renewLease(first.lease))
-		wantError(t, "permission denied", errOf(other.etcd("lease/revoke", `{"ID":%q}`, first.lease)))
-	}
-	check(t, first.renew())
+	virtual.Test(t, func(t *testing.T) {
+		m := startCluster(t, withTLS(t))[0]
+		scenes := []*scene{{prefix: "t.1", kind: "certificate"}, {prefix: "t.2", kind: "certificate"}}
+		m.applyStep(nil, step{open: true})
+		first, second := startEtcdJSON(m, "t.1", scenes[0].credential("1")), startEtcdJSON(m, "t.2", scenes[1].credential("1"))
+		m.applyStep(scenes, step{open: true, policy: "a:in:1"})
+		anonymous := &jsonClient{m: m}
+		anonymous.use(credential{})
+		for _, other := range []*jsonClient{&second.jsonClient, anonymous} {
+			wantError(t, "permission denied", other.renewLease(first.lease))
+			wantError(t, "permission denied", errOf(other.etcd("lease/revoke", `{"ID":%q}`, first.lease)))
+		}
+		check(t, first.renew())
+	})
 }
 
 func TestUsageFollowsARename(t *testing.T) {
 	t.Parallel()
-	m, ctx := start(t, config(t)), t.Context()
-	file := policyOf("a lock,write a sessions: 1, stored-bytes: 1000")
-	m.do("admin", "ApplyPolicy", `{"policy":%q}`, file)
-	m.open("a", "")
-	must(m.etcd("a").Put(ctx, "a/1", strings.Repeat("x", 600)))(t)
-
-	renamed := strings.Replace(file, "  a: {roles", "  renamed: {roles", 1)
-	for _, file := range []string{renamed, renamed + "  a: {roles: a, tokens: " + secretOf("new") + ", quotas: {sessions: 1, stored-bytes: 1000}}\n"} {
+	virtual.Test(t, func(t *testing.T) {
+		m, ctx := start(t, config(t)), t.Context()
+		file := policyOf("a lock,write a sessions: 1, stored-bytes: 1000")
 		m.do("admin", "ApplyPolicy", `{"policy":%q}`, file)
-		wantError(t, "sessions quota", errOf(m.try("a", "OpenSession", `{}`)))
-		wantError(t, "stored-bytes quota", errOf(m.etcd("a").Put(ctx, "a/2", strings.Repeat("x", 600))))
-	}
-	m.open("new", "")
-	m.do("new", "etcd.Put", `{"key":<a/2>,"value":<%s>}`, strings.Repeat("x", 600))
+		m.open("a", "")
+		must(m.etcd("a").Put(ctx, "a/1", strings.Repeat("x", 600)))(t)
+
+		renamed := strings.Replace(file, "  a: {roles", "  renamed: {roles", 1)
+		for _, file := range []string{renamed, renamed + "  a: {roles: a, tokens: " + secretOf("new") + ", quotas: {sessions: 1, stored-bytes: 1000}}\n"} {
+			m.do("admin", "ApplyPolicy", `{"policy":%q}`, file)
+			wantError(t, "sessions quota", errOf(m.try("a", "OpenSession", `{}`)))
+			wantError(t, "stored-bytes quota", errOf(m.etcd("a").Put(ctx, "a/2", strings.Repeat("x", 600))))
+		}
+		m.open("new", "")
+		m.do("new", "etcd.Put", `{"key":<a/2>,"value":<%s>}`, strings.Repeat("x", 600))
+	})
 }
 
 // Keepalives on a stream are not checked one by one, so the stream itself must end.
 func TestRemovedIdentityLosesItsStream(t *testing.T) {
 	t.Parallel()
-	m, ctx := start(t, config(t)), t.Context()
-	m.apply("a lock a")
-	const open = `{"ttlMs":3600000,"secret":"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"}`
-	m.do("a", "OpenSession", open)
-	grant := must(m.native("a").Locker().Acquire(ctx, "a"))(t)
-	m.apply()
-	m.do("a", "OpenSession", open)
-	check(t, grant.Err())
+	virtual.Test(t, func(t *testing.T) {
+		m, ctx := start(t, config(t)), t.Context()
+		m.apply("a lock a")
+		const open = `{"ttlMs":3600000,"secret":"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"}`
+		m.do("a", "OpenSession", open)
+		grant := must(m.native("a").Locker().Acquire(ctx, "a"))(t)
+		m.apply()
+		m.do("a", "OpenSession", open)
+		check(t, grant.Err())
 
-	m.do("admin", "ApplyPolicy", `{"policy":%q}`, "renewal-grace: 1s\n"+policyOf())
-	testwait.Until(t, "the end of the stream", func() bool { return !strings.Contains(m.do("admin", "ListSessions", `{}`), "attached") })
-	wantError(t, "renewal-grace has ended", errOf(m.try("a", "OpenSession", open)))
-	m.do("admin", "GetLock", `{"lock":"a"}`) // the holder may rely on the rest of its TTL
+		m.do("admin", "ApplyPolicy", `{"policy":%q}`, "renewal-grace: 1s\n"+policyOf())
+		testwait.Until(t, "the end of the stream", func() bool { return !strings.Contains(m.do("admin", "ListSessions", `{}`), "attached") })
+		wantError(t, "renewal-grace has ended", errOf(m.try("a", "OpenSession", open)))
+		m.do("admin", "GetLock", `{"lock":"a"}`) // the holder may rely on the rest of its TTL
+	})
 }

@@ -17,6 +17,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
 
@@ -142,35 +143,37 @@ var (
 
 func TestEveryCallByEveryRole(t *testing.T) {
 	t.Parallel()
-	key := filepath.Join(t.TempDir(), "key")
-	der := must(x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))))(t)
-	check(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
-	members := startCluster(t, func(c *server.Config) { c.SequencerKeys = []string{key} })
-	leader := members[0]
-	leader.apply(tablePolicy...)
-	members[1].do("admin", "etcd.Put", `{"key":<team/a/elected/1>}`)
-	for method := range methods() {
-		if !slices.ContainsFunc(table, func(r row) bool { return r.method == method }) {
-			if _, err := leader.try("admin", method, `{}`); connect.CodeOf(err) != connect.CodeUnimplemented {
-				t.Errorf("%s is served (%v): give it a rule in package service, and a row here", method, err)
-			}
-		}
-	}
-	var rows sync.WaitGroup
-	running := make(chan struct{}, 8)
-	for _, r := range table {
-		running <- struct{}{}
-		rows.Go(func() {
-			defer func() { <-running }()
-			for _, protocol := range r.protocols() {
-				for identity := range strings.SplitSeq(everyone, ",") {
-					r.run(leader, leader, protocol, identity)
-					r.run(leader, members[1], protocol, identity)
+	virtual.Test(t, func(t *testing.T) {
+		key := filepath.Join(t.TempDir(), "key")
+		der := must(x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))))(t)
+		check(t, os.WriteFile(key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
+		members := startCluster(t, func(c *server.Config) { c.SequencerKeys = []string{key} })
+		leader := members[0]
+		leader.apply(tablePolicy...)
+		members[1].do("admin", "etcd.Put", `{"key":<team/a/elected/1>}`)
+		for method := range methods() {
+			if !slices.ContainsFunc(table, func(r row) bool { return r.method == method }) {
+				if _, err := leader.try("admin", method, `{}`); connect.CodeOf(err) != connect.CodeUnimplemented {
+					t.Errorf("%s is served (%v): give it a rule in package service, and a row here", method, err)
 				}
 			}
-		})
-	}
-	rows.Wait()
+		}
+		var rows sync.WaitGroup
+		running := make(chan struct{}, 8)
+		for _, r := range table {
+			running <- struct{}{}
+			rows.Go(func() {
+				defer func() { <-running }()
+				for _, protocol := range r.protocols() {
+					for identity := range strings.SplitSeq(everyone, ",") {
+						r.run(leader, leader, protocol, identity)
+						r.run(leader, members[1], protocol, identity)
+					}
+				}
+			})
+		}
+		rows.Wait()
+	})
 }
 
 func (r row) protocols() []string {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/internal/pki"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 )
@@ -45,11 +46,18 @@ func clientTLS(t *testing.T, name string) *tls.Config {
 	return c
 }
 
-// via returns a client like plain that reaches the member, and the start of its URLs.
-func (m *member) via(plain *http.Client) (_ *http.Client, scheme string) {
-	if m.Config.TLS.IsZero() {
-		return plain, "http://"
+// via returns a client that reaches the member over HTTP/1.1 or HTTP/2, and the start
+// of its URLs.
+func (m *member) via(http2 bool) (_ *http.Client, scheme string) {
+	if http2 && m.Config.TLS.IsZero() {
+		return m.h2c, "http://"
 	}
-	config := clientTLS(m.t, "unknown")
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: plain == http2, DisableKeepAlives: true}}, "https://"
+	tr := virtual.Transport(m.t)
+	tr.Protocols, tr.DisableKeepAlives, scheme = new(http.Protocols), true, "http://"
+	if !m.Config.TLS.IsZero() {
+		tr.TLSClientConfig, scheme = clientTLS(m.t, "unknown"), "https://"
+	}
+	tr.Protocols.SetHTTP1(!http2)
+	tr.Protocols.SetHTTP2(http2)
+	return &http.Client{Transport: tr, Timeout: time.Minute}, scheme
 }

@@ -40,12 +40,6 @@ var methods = sync.OnceValue(func() map[string]protoreflect.MethodDescriptor {
 })
 
 var (
-	http1 = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
-	http2 = func() *http.Client {
-		t := &http.Transport{Protocols: new(http.Protocols)}
-		t.Protocols.SetUnencryptedHTTP2(true)
-		return &http.Client{Transport: t}
-	}()
 	protocols = map[string]connect.ClientOption{
 		"connect": connect.WithClientOptions(), "json": connect.WithProtoJSON(), "grpc": connect.WithGRPC(), "grpc-web": connect.WithGRPCWeb(),
 	}
@@ -78,7 +72,7 @@ func (m *member) send(r request) (string, error) {
 	if strings.HasPrefix(r.method, "etcd.") {
 		addr = m.EtcdAddr()
 	}
-	transport, scheme := m.via(http2)
+	transport, scheme := m.via(true)
 	client := connect.NewClient[dynamicpb.Message, dynamicpb.Message](transport, fmt.Sprintf("%s%s/%s/%s", scheme, addr, d.Parent().FullName(), d.Name()), protocols[r.protocol],
 		connect.WithResponseInitializer(func(_ connect.Spec, m any) error {
 			*m.(*dynamicpb.Message) = *dynamicpb.NewMessage(d.Output())
@@ -136,7 +130,7 @@ func (m *member) do(identity, method, format string, args ...any) string {
 
 // http makes a GET, or a POST with a body, and returns the first line of the response.
 func (m *member) http(identity, addr, path, body string) (string, error) {
-	client, scheme := m.via(http1)
+	client, scheme := m.via(false)
 	req := must(http.NewRequestWithContext(m.t.Context(), http.MethodGet, scheme+addr+path, strings.NewReader(encodeBytes(body))))(m.t)
 	if authenticate(req.Header, identity); body != "" {
 		req.Method = http.MethodPost

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,6 +15,7 @@ import (
 
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 )
 
 func TestCalls(t *testing.T) {
@@ -58,46 +60,51 @@ func testMembers(t *testing.T, m *member) {
 
 func TestWriteWithALostResponseIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	members := startCluster(t)
-	leader, follower, result := members[0], members[1], make(chan error, 1)
-	must(follower.Put(t.Context(), "connect", ""))(t)
-	leader.server.Peers.Stall(faultproxy.ToClient)
-	go func() { result <- errOf(follower.Put(t.Context(), "once", "")) }()
-	leader.awaitKeys(t, "once", 1)
-	testwait.Until(t, "a stalled response", func() bool { return leader.server.Peers.Faults().Stalled > 0 })
-	leader.server.Peers.Reset()
-	leader.server.Peers.Restore()
-	if err := <-result; !errors.Is(err, rpctypes.ErrTimeout) {
-		t.Errorf("got %v, want an unknown outcome", err)
-	}
-	if got := must(follower.Get(t.Context(), "once"))(t).Kvs[0]; got.Version != 1 {
-		t.Errorf("the key was written %d times", got.Version)
-	}
+	virtual.Test(t, func(t *testing.T) {
+		members := startCluster(t)
+		leader, follower, result := members[0], members[1], make(chan error, 1)
+		must(follower.Put(t.Context(), "connect", ""))(t)
+		leader.server.Peers.Stall(faultproxy.ToClient)
+		go func() { result <- errOf(follower.Put(t.Context(), "once", "")) }()
+		leader.awaitKeys(t, "once", 1)
+		testwait.Until(t, "a stalled response", func() bool { return leader.server.Peers.Faults().Stalled > 0 })
+		leader.server.Peers.Reset()
+		leader.server.Peers.Restore()
+		if err := <-result; !errors.Is(err, rpctypes.ErrTimeout) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+		if got := must(follower.Get(t.Context(), "once"))(t).Kvs[0]; got.Version != 1 {
+			t.Errorf("the key was written %d times", got.Version)
+		}
+	})
 }
 
 func TestWritesWaitForTheNextLeader(t *testing.T) {
 	t.Parallel()
-	members := startCluster(t)
-	var writes, limit atomic.Int64
-	limit.Store(1 << 20)
-	var workers sync.WaitGroup
-	for i := range 8 {
-		workers.Go(func() {
-			lost := false
-			for n := writes.Add(1); n < limit.Load(); n = writes.Add(1) {
-				res, err := members[1+i%2].Put(t.Context(), fmt.Sprint(n), "", clientv3.WithPrevKV())
-				if errors.Is(err, rpctypes.ErrTimeout) && !lost { // it was in flight when the leader stepped down
-					lost = true
-					t.Logf("write %d has an unknown outcome", n)
-				} else if err != nil || res.PrevKv != nil {
-					t.Errorf("write %d: %v, %v", n, res, err)
+	virtual.Test(t, func(t *testing.T) {
+		members := startCluster(t)
+		var writes, limit atomic.Int64
+		limit.Store(1 << 20)
+		var workers sync.WaitGroup
+		for i := range 8 {
+			workers.Go(func() {
+				lost := false
+				for n := writes.Add(1); n < limit.Load(); n = writes.Add(1) {
+					res, err := members[1+i%2].Put(t.Context(), fmt.Sprint(n), "", clientv3.WithPrevKV())
+					if errors.Is(err, rpctypes.ErrTimeout) && !lost { // it was in flight when the leader stepped down
+						lost = true
+						t.Logf("write %d has an unknown outcome", n)
+					} else if err != nil || res.PrevKv != nil {
+						t.Errorf("write %d: %v, %v", n, res, err)
+					}
+					<-time.After(time.Duration(i) * time.Millisecond)
 				}
-			}
-		})
-	}
-	testwait.Until(t, "writes", func() bool { return writes.Load() > 50 })
-	err := members[0].server.Stop(t.Context())
-	limit.Store(writes.Load() + 50)
-	workers.Wait()
-	check(t, err)
+			})
+		}
+		testwait.Until(t, "writes", func() bool { return writes.Load() > 50 })
+		err := members[0].server.Stop(t.Context())
+		limit.Store(writes.Load() + 50)
+		workers.Wait()
+		check(t, err)
+	})
 }

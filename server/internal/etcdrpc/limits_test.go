@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -20,8 +19,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"holdfast/internal/harness/port"
+	"holdfast/internal/platform/nethook"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
@@ -88,55 +88,59 @@ func testRefusals(t *testing.T, m *member) {
 // The response exceeds the memory budget for ranges, so the next one needs its room.
 func TestClientThatDoesNotReadIsEvicted(t *testing.T) {
 	t.Parallel()
-	m, ctx := start(t), t.Context()
-	for i := range 12 {
-		must(m.Put(ctx, fmt.Sprint("k", i), strings.Repeat("x", 500_000)))(t)
-	}
-	conn := must(grpc.NewClient(m.server.EtcdAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(1<<16)))(t)
-	defer conn.Close()
-	stalled := must(conn.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName, grpc.MaxCallRecvMsgSize(1<<30)))(t)
-	check(t, stalled.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
-	must(stalled.Header())(t)
+	virtual.Test(t, func(t *testing.T) {
+		m, ctx := start(t), t.Context()
+		for i := range 12 {
+			must(m.Put(ctx, fmt.Sprint("k", i), strings.Repeat("x", 500_000)))(t)
+		}
+		conn := must(grpc.NewClient(m.server.EtcdAddr(), grpc.WithContextDialer(virtual.Dialer(t)), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(1<<16)))(t)
+		defer conn.Close()
+		stalled := must(conn.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName, grpc.MaxCallRecvMsgSize(1<<30)))(t)
+		check(t, stalled.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+		must(stalled.Header())(t)
 
-	must(m.KeepAliveOnce(ctx, clientv3.LeaseID(m.lease(t))))(t)
-	if got := must(m.Get(ctx, "k", clientv3.WithPrefix()))(t); len(got.Kvs) != 12 {
-		t.Errorf("got %d keys", len(got.Kvs))
-	}
-	if err := stalled.RecvMsg(&pb.RangeResponse{}); status.Code(err) != codes.Unavailable {
-		t.Errorf("the stalled call ended with %v", err)
-	}
+		must(m.KeepAliveOnce(ctx, clientv3.LeaseID(m.lease(t))))(t)
+		if got := must(m.Get(ctx, "k", clientv3.WithPrefix()))(t); len(got.Kvs) != 12 {
+			t.Errorf("got %d keys", len(got.Kvs))
+		}
+		if err := stalled.RecvMsg(&pb.RangeResponse{}); status.Code(err) != codes.Unavailable {
+			t.Errorf("the stalled call ended with %v", err)
+		}
+	})
 }
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	for want, cfg := range map[string]server.Config{
-		"requires etcd-listen":         {EtcdAdvertise: "a:1"},
-		"want host:port":               {EtcdListen: "2379"},
-		"has no TLS":                   {EtcdListen: ":2379"},
-		"0.0.0.0:2 is reachable":       {EtcdListen: "127.0.0.1:1,0.0.0.0:2"},
-		"wildcard 0.0.0.0:2":           {EtcdListen: "127.0.0.1:1,0.0.0.0:2", Insecure: true},
-		"is the list":                  {EtcdListen: "127.0.0.1:1", EtcdAdvertise: "a:1,b:1"},
-		"set etcd-advertise":           {EtcdListen: "0.0.0.0:2379", Insecure: true},
-		"etcd-advertise is":            {EtcdListen: "127.0.0.1:0", EtcdAdvertise: "0.0.0.0:1"},
-		"requires TLS between members": {EtcdListen: "127.0.0.1:0", TLS: tlsfiles.Files{Cert: "c"}, Cluster: server.ClusterConfig{PeerListen: "127.0.0.1:0"}},
-	} {
-		if err := cfg.CheckEtcd(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+	virtual.Test(t, func(t *testing.T) {
+		for want, cfg := range map[string]server.Config{
+			"requires etcd-listen":         {EtcdAdvertise: "a:1"},
+			"want host:port":               {EtcdListen: "2379"},
+			"has no TLS":                   {EtcdListen: ":2379"},
+			"0.0.0.0:2 is reachable":       {EtcdListen: "127.0.0.1:1,0.0.0.0:2"},
+			"wildcard 0.0.0.0:2":           {EtcdListen: "127.0.0.1:1,0.0.0.0:2", Insecure: true},
+			"is the list":                  {EtcdListen: "127.0.0.1:1", EtcdAdvertise: "a:1,b:1"},
+			"set etcd-advertise":           {EtcdListen: "0.0.0.0:2379", Insecure: true},
+			"etcd-advertise is":            {EtcdListen: "127.0.0.1:0", EtcdAdvertise: "0.0.0.0:1"},
+			"requires TLS between members": {EtcdListen: "127.0.0.1:0", TLS: tlsfiles.Files{Cert: "c"}, Cluster: server.ClusterConfig{PeerListen: "127.0.0.1:0"}},
+		} {
+			if err := cfg.CheckEtcd(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
 		}
-	}
-	cfg := config(t)
-	second := port.For(t)
-	cfg.EtcdListen, cfg.EtcdAdvertise = cfg.EtcdListen+","+second, "locks.example:2379"
-	m := connect(t, servertest.Start(t, cfg))
-	must(m.Status(t.Context(), second))(t)
-	if got := must(m.MemberList(t.Context()))(t).Members[0].ClientURLs; !slices.Equal(got, []string{"http://locks.example:2379"}) {
-		t.Errorf("advertised %q", got)
-	}
-	cfg = m.server.Config
-	cfg.Dir, cfg.Listen, cfg.EtcdListen = t.TempDir(), port.For(t), m.server.EtcdAddr()
-	if _, err := server.Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "etcd-listen") {
-		t.Errorf("start on a port in use: %v", err)
-	}
+		cfg := config(t)
+		second := virtual.Addr(t)
+		cfg.EtcdListen, cfg.EtcdAdvertise = cfg.EtcdListen+","+second, "locks.example:2379"
+		m := connect(t, servertest.Start(t, cfg))
+		must(m.Status(t.Context(), second))(t)
+		if got := must(m.MemberList(t.Context()))(t).Members[0].ClientURLs; !slices.Equal(got, []string{"http://locks.example:2379"}) {
+			t.Errorf("advertised %q", got)
+		}
+		cfg = m.server.Config
+		cfg.Dir, cfg.Listen, cfg.EtcdListen = t.TempDir(), virtual.Addr(t), m.server.EtcdAddr()
+		if _, err := server.Start(nethook.With(t.Context(), virtual.Network(t)), cfg); err == nil || !strings.Contains(err.Error(), "etcd-listen") {
+			t.Errorf("start on a port in use: %v", err)
+		}
+	})
 }
 
 func TestClientVersions(t *testing.T) {
@@ -145,8 +149,7 @@ func TestClientVersions(t *testing.T) {
 	cfg.TLS.Cert, cfg.TLS.Key, _ = authority.Write(t.TempDir(), "server", tlstest.Certificate{CommonName: "server", IPs: []net.IP{{127, 0, 0, 1}}})
 	s := servertest.Start(t, cfg)
 	tls12 := &tls.Config{RootCAs: authority.Pool(), MaxVersion: tls.VersionTLS12}
-	client := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: tls12, RejectOldCluster: true, Logger: zap.NewNop()}))(t)
-	defer client.Close()
+	client := dialEtcd(t, clientv3.Config{Endpoints: []string{s.EtcdAddr()}, TLS: tls12, RejectOldCluster: true})
 	must(client.Put(t.Context(), "k", "v"))(t)
 
 	cbc, tls11 := tls12.Clone(), tls12.Clone()

@@ -7,11 +7,13 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 )
 
@@ -39,8 +41,7 @@ func config(t *testing.T) server.Config {
 }
 
 func connect(t *testing.T, s *servertest.Server) *member {
-	client := must(clientv3.New(clientv3.Config{Endpoints: []string{s.EtcdAddr()}, Logger: zap.NewNop()}))(t)
-	t.Cleanup(func() { _ = client.Close() })
+	client := dialEtcd(t, clientv3.Config{Endpoints: []string{s.EtcdAddr()}})
 	return &member{Client: client, server: s}
 }
 
@@ -72,4 +73,12 @@ func (m *member) revision(t *testing.T) int64 {
 func (m *member) awaitKeys(t *testing.T, prefix string, n int64) {
 	t.Helper()
 	testwait.Until(t, "keys under "+prefix, func() bool { return must(m.Get(t.Context(), prefix, clientv3.WithPrefix()))(t).Count == n })
+}
+
+// dialEtcd returns an etcd client on the test's network, which is closed when the test ends.
+func dialEtcd(t *testing.T, cfg clientv3.Config) *clientv3.Client {
+	cfg.Logger, cfg.DialOptions = zap.NewNop(), []grpc.DialOption{grpc.WithContextDialer(virtual.Dialer(t))}
+	c := must(clientv3.New(cfg))(t)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
 }

@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/virtual"
 )
 
 func TestWithoutAQuorum(t *testing.T) {
@@ -29,7 +31,7 @@ func TestWithoutAQuorum(t *testing.T) {
 	}
 	patroni := must(http.NewRequestWithContext(t.Context(), "POST", "http://"+m.server.EtcdAddr()+"/v3/lease/keepalive", strings.NewReader(`{"ID":1}`)))(t)
 	patroni.Header.Set("User-Agent", "Patroni/3.0.2 Python/3.11.2 Linux")
-	if res, err := http.DefaultClient.Do(patroni); err == nil {
+	if res, err := virtual.HTTPClient(t).Do(patroni); err == nil {
 		t.Errorf("Patroni got %s, after which it does not try another member", res.Status)
 		check(t, res.Body.Close())
 	}
