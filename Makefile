@@ -9,7 +9,7 @@ MODULES := . internal/tools $(ADAPTORS)
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
-PROGRESS_SEEDS ?= 40
+PROGRESS_SEEDS ?= 37
 CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
@@ -19,7 +19,7 @@ MODULE_VERSION ?= v0.1.0
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-programs test-concurrent test-modules test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -46,9 +46,15 @@ drill: build ## show a paused lock holder corrupting data, and fencing preventin
 lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
-test: ## run the fast tests (Go only, no root, a few minutes)
-	$(GO) test -timeout 60m ./...
+test: test-runner ## run the fast tests (Go only, no root, a few minutes)
+	@bin/testrun fast
 	@echo "make test: all passed"
+
+test-virtual: test-runner ## run only the tests that use virtual time
+	@bin/testrun virtual
+
+test-runner:
+	@$(GO) build -C internal/tools -o ../../bin/testrun ./testrun
 
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
 VENV_NEEDS    := $(firstword $(wildcard /usr/lib/python3.*/ensurepip) /usr/lib/python3/ensurepip)=python3-venv
@@ -68,74 +74,44 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
 
-# The race detector makes a test about five times slower. test-all leaves it out for the SERIAL
-# packages, which have no concurrency, for the tests that drive whole PROGRAMS, and for the
-# adaptors, whose libraries are large. make race adds it to the last two.
-SERIAL   := ^holdfast/(internal/(node/(keyspace|nodeloop)|client/watchdog)|server/(backup|core|lease|replica)|sim)(/|$$)
-PROGRAMS := ^holdfast/(bench|chaos|clients|cmd|deploy|examples|internal/(cli/remote|compat|foreign|release)|lab|server/internal/progresstest)(/|$$)
-# SQLite is translated from C. Its pointer checks are slow and cover none of our code.
-RACE := -race '-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0'
-PACKAGES = $(GO) list -tags integration ./...
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
-# Too many packages at once would starve each other's leases. So they take turns in two lanes,
-# and the LOADS take both; the time that go test prints includes the wait. Compilers and the
-# simulator run beside them at a low priority. internal/tidy and TestSurface run in make check.
-LOADS  := ^holdfast/(bench|chaos|cmd)(/|$$)
-LANE_A := $(CURDIR)/internal/tools/turn $(CURDIR)/bin/lane-a.lock
-LANE_B := $(CURDIR)/internal/tools/turn $(CURDIR)/bin/lane-b.lock
-TEST_IN = nice $(INTEGRATION) -skip '^TestSurface' -p 3 -exec
 
 # By default the race detector delays every exit by a second, and tests start hundreds
 # of processes.
 export GORACE = atexit_sleep_ms=10
 
-test-all: deps ## run all tests of all modules, with real servers, a browser and the race detector
-	@mkdir -p bin
-	@echo "== JavaScript tests of the lab"
-	@node --test $$(find lab/page_test -name '*.test.js')
-	@$(MAKE) --no-print-directory -k -j3 test-programs test-concurrent test-simulator test-modules test-portable test-node
-	@echo "make test-all: all passed"
+test-all: ## run make test and make test-integration
+	@$(MAKE) --no-print-directory -j1 test test-integration
 
-test-programs:
-	@echo "== whole programs"
-	@all=$$($(PACKAGES) | grep -E '$(LOADS)') && $(TEST_IN) '$(LANE_A) $(LANE_B)' $(PROGRAM_FLAGS) $$all
-	@all=$$($(PACKAGES) | grep -E '$(PROGRAMS)' | grep -vE '$(LOADS)') && $(TEST_IN) '$(LANE_A)' $(PROGRAM_FLAGS) $$all
+# internal/tools/testrun has the phases. It calls deps, check and the targets below.
+test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
+	@bin/testrun $(TESTRUN_FLAGS) integration
+	@echo "make test-integration: all passed"
 
-test-concurrent:
-	@echo "== building etcd for the tests (several minutes the first time)"
-	@nice $(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
-	@echo "== the server, clients, engines and gates, with the race detector"
-	@all=$$($(PACKAGES) | grep -vE '$(PROGRAMS)|$(SERIAL)|^holdfast/internal/tidy$$') && $(TEST_IN) '$(LANE_B)' $(RACE) $$all
+compile-test-programs: build
+	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
+	$(GO) list -export -test -deps -tags integration,portable ./cmd/holdfast >/dev/null
 
-test-modules:
-	@for m in $(filter-out .,$(MODULES)); do echo "== $$m"; (cd $$m && $(TEST_IN) '$(LANE_A)' $(PROGRAM_FLAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' ./...) || exit 1; done
+test-page:
+	node --test $$(find lab/page_test -name '*.test.js')
 
-# One turn covers the build and the tests, because the conformance suite also writes clients/node/dist.
-# The Python client's tests and that suite are Go tests, which test-programs runs.
-test-node: build
-	@echo "== the Node.js client"
-	@cd clients/node && HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' $(LANE_A) sh -c 'npm run --silent build && npm test'
+test-node: build ## test the TypeScript client
+	cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' && npm run --silent build && npm test
 
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
 
-test-portable:
-	@echo "== the process supervision used on macOS, run on Linux"
-	@mkdir -p bin
-	@$(TEST_IN) '$(LANE_A) $(LANE_B)' -tags integration,portable -run '$(PORTABLE)' ./cmd/holdfast
+test-portable: ## test the process supervision that macOS uses, on Linux
+	$(INTEGRATION) -tags integration,portable -count 1 -run '$(PORTABLE)' ./cmd/holdfast
 
-test-simulator:
-	@echo "== the state machines, the simulator, and the explorer at full depth"
-	@all=$$($(PACKAGES) | grep -E '$(SERIAL)') && nice $(INTEGRATION) $$all
-	@echo "== the simulator: $(SIMWORLDS) fixed seeds"
-	@nice $(GO) run ./cmd/holdfast sim --seeds $(SIMWORLDS)
-	@echo "== the progress test: $(PROGRESS_SEEDS) fixed seeds"
-	@nice $(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -seeds $(PROGRESS_SEEDS)
-	@echo "== the simulator's checkers, against injected bugs"
-	@nice $(GO) test -vet=off -timeout 60m -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
+# make test runs the first three seeds of the progress test.
+test-simulator: build
+	$(BIN) sim --seeds $(SIMWORLDS)
+	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 4 -seeds $(PROGRESS_SEEDS)
+	$(GO) test -vet=off -timeout 60m -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
-	@$(MAKE) --no-print-directory test-all PROGRAM_FLAGS=-race
+	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
 
 compat: ## compare the Go API, commands, protobuf and metrics with each release
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat

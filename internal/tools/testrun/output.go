@@ -1,0 +1,61 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"time"
+)
+
+// event is one line of the output of go test -json.
+type event struct {
+	Action, Test, Output string
+	Elapsed              float64 // in seconds
+}
+
+// result summarizes the output of a command.
+type result struct {
+	text            string   // everything except the output of tests that passed
+	tests           []timing // top-level tests
+	failed, skipped []string
+	cached          bool
+}
+
+// parseOutput reads the events of go test -json. Any other line is kept as text.
+func parseOutput(output []byte) (res result) {
+	var events []event
+	passed := map[string]bool{}
+	longestSubtest := map[string]float64{}
+	for line := range bytes.Lines(output) {
+		var e event
+		if json.Unmarshal(line, &e) != nil || e.Action == "" {
+			e = event{Output: string(line)}
+		}
+		events = append(events, e)
+		top, _, isSubtest := strings.Cut(e.Test, "/")
+		switch {
+		case e.Test == "":
+			res.cached = res.cached || e.Action == "output" && strings.Contains(e.Output, "\t(cached)")
+		case e.Action == "skip":
+			res.skipped = append(res.skipped, e.Test)
+		case e.Action == "pass" || e.Action == "fail":
+			passed[e.Test] = e.Action == "pass"
+			// The time of a test leaves out its parallel subtests.
+			if longestSubtest[top] = max(longestSubtest[top], e.Elapsed); isSubtest {
+				continue
+			}
+			res.tests = append(res.tests, timing{top, time.Duration(longestSubtest[top] * float64(time.Second))})
+			if e.Action == "fail" {
+				res.failed = append(res.failed, top)
+			}
+		}
+	}
+	var text strings.Builder
+	for _, e := range events {
+		if !passed[e.Test] && !strings.HasPrefix(e.Output, "=== ") {
+			text.WriteString(e.Output)
+		}
+	}
+	res.text = text.String()
+	return res
+}

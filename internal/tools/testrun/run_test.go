@@ -1,0 +1,95 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// sampleModule writes a module with one test of each outcome, and returns its package.
+func sampleModule(t *testing.T) (build, testPackage) {
+	t.Helper()
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"go.mod": "module holdfast\ngo 1.26\n",
+		"a_test.go": `package a
+			import ("testing"; "testing/synctest")
+			func inBubble(t *testing.T) { synctest.Test(t, func(t *testing.T) { t.Log("noise") }) }
+			func TestPasses(t *testing.T) { inBubble(t) }
+			func TestSkips(t *testing.T) { t.SkipNow() }
+			func TestFails(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("the cause") }) }`,
+		"b_test.go": "//go:build integration\n\n" + `package a
+			import ("os/exec"; "testing")
+			func TestCrashes(t *testing.T) { panic(exec.ErrNotFound) }`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	packages, err := listPackages(dir, "")
+	if err != nil || len(packages) != 1 {
+		t.Fatal(packages, err)
+	}
+	return build{dir: dir}, packages[0]
+}
+
+func TestReport(t *testing.T) {
+	b, pkg := sampleModule(t)
+	tagged := build{b.dir, []string{"-tags=integration"}}
+	later := phase{name: "later phase", jobs: []job{{{"next", []string{"true"}}}}}
+	for name, c := range map[string]struct {
+		first        phase
+		ok           bool
+		want, absent []string
+	}{
+		"success": {
+			phase{jobs: []job{{b.compile([]testPackage{pkg}), b.test(pkg, "-skip=Fails")}}}, true,
+			[]string{"s  holdfast TestPasses", "SKIP             holdfast TestSkips", "s  later phase"}, []string{"noise", "Failed"},
+		},
+		"failed test": {
+			phase{jobs: []job{{b.test(pkg)}}}, false,
+			[]string{"the cause", "Failed:\n  holdfast TestFails", "s  next"}, []string{"noise"},
+		},
+		"crash": {
+			phase{jobs: []job{{tagged.test(pkg, "-run=Crashes")}}}, false, []string{"panic: executable file not found"}, nil,
+		},
+		"failed build": {
+			phase{required: true, jobs: []job{{b.compile([]testPackage{{path: "holdfast/missing"}})}}}, false,
+			[]string{"holdfast/missing"}, []string{"later phase"},
+		},
+		"missing program": {
+			phase{jobs: []job{{{"lint", []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var out strings.Builder
+			ok := run(&out, []phase{c.first, later})
+			printed := func(text string) bool { return strings.Contains(out.String(), text) }
+			if ok != c.ok || slices.ContainsFunc(c.absent, printed) || slices.ContainsFunc(c.want, func(text string) bool { return !printed(text) }) {
+				t.Errorf("got %v; want %v, with %q and without %q:\n%s", ok, c.ok, c.want, c.absent, &out)
+			}
+		})
+	}
+}
+
+func TestOnlyTestsThatRunProgramsBypassTheCache(t *testing.T) {
+	b, plain := sampleModule(t)
+	tagged, err := listPackages(b.dir, "integration")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if slices.Contains(b.test(plain).args, "-count=1") || !slices.Contains(b.test(tagged[0]).args, "-count=1") {
+		t.Errorf("the commands are %q and %q", b.test(plain).args, b.test(tagged[0]).args)
+	}
+	if want := []string{"TestPasses", "TestSkips", "TestFails", "TestCrashes"}; !slices.Equal(tagged[0].tests, want) {
+		t.Errorf("the tests are %q", tagged[0].tests)
+	}
+}
+
+func TestVirtualTestsAreFoundThroughHelpers(t *testing.T) {
+	if _, pkg := sampleModule(t); !slices.Equal(pkg.virtual, []string{"TestPasses"}) {
+		t.Errorf("got %q", pkg.virtual)
+	}
+}

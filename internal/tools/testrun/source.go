@@ -1,0 +1,72 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// findTests returns the top-level tests in a package's files, and those of them that enter
+// virtual time, directly or through a function in these files.
+func findTests(dir string, files []string) (tests, virtual []string, err error) {
+	calls := map[string][]string{}
+	for _, file := range files {
+		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file), nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, d := range f.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok {
+				calls[fn.Name.Name] = append(calls[fn.Name.Name], callees(fn)...)
+				if fn.Recv == nil && isTest(fn.Name.Name) {
+					tests = append(tests, fn.Name.Name)
+				}
+			}
+		}
+	}
+	for _, name := range tests {
+		if entersVirtualTime(name, calls, map[string]bool{}) {
+			virtual = append(virtual, name)
+		}
+	}
+	return tests, virtual, nil
+}
+
+func isTest(name string) bool {
+	return name != "TestMain" && slices.ContainsFunc([]string{"Test", "Example", "Fuzz"}, func(p string) bool { return strings.HasPrefix(name, p) })
+}
+
+// callees returns the names that fn calls. A call of x.f gives both "x.f" and "f".
+func callees(fn *ast.FuncDecl) (names []string) {
+	ast.Inspect(fn, func(n ast.Node) bool {
+		call, ok := n.(*ast.CallExpr)
+		if !ok {
+			return true
+		}
+		switch f := call.Fun.(type) {
+		case *ast.Ident:
+			names = append(names, f.Name)
+		case *ast.SelectorExpr:
+			names = append(names, f.Sel.Name)
+			if x, ok := f.X.(*ast.Ident); ok {
+				names = append(names, x.Name+"."+f.Sel.Name)
+			}
+		}
+		return true
+	})
+	return names
+}
+
+func entersVirtualTime(name string, calls map[string][]string, seen map[string]bool) bool {
+	if name == "virtual.Test" || name == "virtual.Run" || name == "synctest.Test" {
+		return true
+	}
+	if seen[name] {
+		return false
+	}
+	seen[name] = true
+	return slices.ContainsFunc(calls[name], func(callee string) bool { return entersVirtualTime(callee, calls, seen) })
+}
