@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -171,11 +172,12 @@ func (s *stage) deadHolderCase(c Claims) {
 		go func() {
 			s.pass(s.interval() + time.Duration(i)*s.interval()/3) // a keepalive is due now, or soon
 			holder.cut()
+			loss := watchLoss(dead.Context(), dead)
 			h, err := waiter.Acquire(s.ctx, lock)
-			if dead.State() != holdfast.StateLost {
-				s.Errorf("the lock was given on while its holder believed to have it for %v more", dead.Deadline())
-			}
-			took <- time.Since(s.start) - holder.last()
+			freeAfter := time.Since(s.start) - holder.last()
+			s.checkEnded(loss)
+			runtime.KeepAlive(dead) // or it would be released as a dropped hold
+			took <- freeAfter
 			if err == nil {
 				err = s.release(s.ctx, h)
 			}

@@ -3,10 +3,12 @@ package drivertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
 	"holdfast"
+	"holdfast/driver"
 	"holdfast/fence"
 )
 
@@ -82,10 +84,54 @@ func (s *stage) giveBack(h held) {
 // that is late.
 func (s *stage) release(ctx context.Context, h held) error {
 	err := h.Release(ctx)
-	for end := time.Now().Add(patience); s.late(err) && time.Now().Before(end); {
-		err = h.Release(ctx)
+	if s.late(err) {
+		return s.awaitRelease(ctx, h)
 	}
 	return err
+}
+
+// awaitRelease waits until the client has completed a pending release in the background.
+// Calling Release again would itself send a retry, so that is done only for a lost
+// grant, whose state does not show the confirmation.
+func (s *stage) awaitRelease(ctx context.Context, h held) error {
+	for end := time.Now().Add(patience); time.Now().Before(end); s.pass(10 * time.Millisecond) {
+		if h.State() == holdfast.StateReleasing {
+			continue
+		}
+		if err := h.Release(ctx); !errors.Is(err, holdfast.ErrReleasePending) {
+			return err
+		}
+	}
+	return fmt.Errorf("the release of %q is still pending after %v", h.Lock(), patience)
+}
+
+// retriedReleaseCase: the client repeats a release that was refused or lost, without a
+// second call of Release. Another grant keeps the session alive, so nothing else can
+// free the lock.
+func (s *stage) retriedReleaseCase() {
+	o := s.options(s.lock + ".a")
+	o.TTL = 10 * s.TTL // expiry is not the subject
+	a, b := s.client("a", o), s.client("b", s.options(s.lock+".b"))
+	other := s.take(a, s.lock+".other")
+	for _, fault := range []Fault{{Refuse: &driver.Error{Kind: driver.Unavailable, Outcome: driver.No}}, {DropRequest: true}} {
+		h := s.take(a, s.lock)
+		a.link.On(func(c Call) Fault {
+			if c.Op == OpRelease {
+				return fault
+			}
+			return Fault{}
+		})
+		if err := h.Release(s.ctx); !errors.Is(err, holdfast.ErrReleasePending) {
+			s.Fatalf("release that fails: %v, want ErrReleasePending", err)
+		}
+		a.link.On(nil)
+		s.eventually(2*s.TTL, "the release is repeated and confirmed", func() bool { return h.State() == holdfast.StateReleased })
+		s.giveBack(s.take(b, s.lock))
+	}
+	if got := s.stateOf(other); got != holdfast.StateHeld {
+		s.Errorf("another grant of the session is %v", got)
+	}
+	s.giveBack(other)
 }
 
 // lostRepliesCase: the first answer to each call is lost in turn, and the service

@@ -27,6 +27,7 @@ func Efficiency(t *testing.T, m Timing, newWorld func(testing.TB) BasicWorld) {
 		{"CasebookC25_NothingOutlivesRelease", (*stage).plainC25},
 		{"CasebookC26_CancelAtEveryStep", (*stage).plainC26},
 		{"CasebookC27_ReleaseIgnoresCancelledContext", (*stage).plainC27},
+		{"CasebookC28_FailedReleaseIsRetried", (*stage).retriedReleaseCase},
 	}
 	run(t, m, cases, func(t testing.TB) any { return newWorld(t) })
 }
@@ -137,14 +138,14 @@ func (s *stage) expiryCase() {
 	h := s.mustHold(a, s.TTL)
 	s.eventually(s.TTL, "a keepalive was answered", func() bool { return a.pulses.Load() > 0 })
 	a.link.Cut()
-	got := make(chan struct{})
+	loss, got := watchLoss(h.Context(), h), make(chan struct{})
 	go func() {
 		if next, err := b.Acquire(s.ctx, s.lock); err == nil {
 			close(got)
 			_ = next.Release(s.ctx)
 		}
 	}()
-	s.lostFirst(h, got)
+	s.lostFirst(loss, got)
 	lost := time.Now()
 	if off := (lost.Sub(s.start) - a.last() - s.TTL + s.margin()).Abs(); off > s.Slack+10*time.Millisecond {
 		s.Errorf("lost %v off the end of the lease", off)

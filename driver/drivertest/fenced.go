@@ -45,6 +45,7 @@ func fencedCases() []testCase {
 		{"CasebookC26_CancelAtEveryStep", (*stage).c26},
 		{"CasebookC27_ReleaseIgnoresCancelledContext", (*stage).c27},
 		{"CasebookC28_FailedReleaseIsPending", (*stage).c28},
+		{"CasebookC28_FailedReleaseIsRetried", (*stage).retriedReleaseCase},
 		{"CasebookC29_OldReleaseSparesNewGrant", (*stage).c29},
 		{"CasebookC30_LostKeepaliveReplies", (*stage).c30},
 		{"CasebookC31_LateReplyRevivesNothing", (*stage).c31},
@@ -181,7 +182,7 @@ func (s *stage) busyCase() {
 // while one client after the other is cut off.
 func (s *stage) exclusionCase() {
 	var ledger Ledger
-	var cutOff atomic.Pointer[holdfast.Grant] // of the first actor, until the next section begins
+	var cutOff atomic.Pointer[lossWatch] // of the first actor, until the next section begins
 	var all sync.WaitGroup
 	actors := make([]*actor, 5)
 	for i := range actors {
@@ -198,16 +199,20 @@ func (s *stage) exclusionCase() {
 			for n := 0; n < rounds; n++ {
 				cut := i == 0 && n%cuts == 1
 				err := a.Run(s.ctx, s.lock, func(ctx context.Context, g *holdfast.Grant) error {
-					// After a pause of the process, a lost holder may not have woken up yet.
-					if old := cutOff.Swap(nil); old != nil && !s.Virtual && old.State() == holdfast.StateLost {
-						ledger.Leave(actors[0].label)
+					if old := cutOff.Swap(nil); old != nil {
+						s.checkEnded(old)
+						ledger.Leave(actors[0].label) // after a pause of the process, it may not have woken up yet
 					}
 					ledger.Enter(a.label, g.Token())
 					defer ledger.Leave(a.label)
 					if cut {
-						cutOff.Store(g)
 						a.link.Cut()
-						<-ctx.Done()
+						cutOff.Store(watchLoss(ctx, g))
+						select {
+						case <-ctx.Done():
+						case <-time.After(patience):
+							s.Errorf("%s was cut off, and its context did not end", a.label)
+						}
 						return nil
 					}
 					<-time.After(time.Duration(rng.Int64N(int64(s.TTL / 100))))

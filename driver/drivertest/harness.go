@@ -296,22 +296,6 @@ func (s *stage) late(err error) bool {
 	return !s.Virtual && errors.Is(err, holdfast.ErrReleasePending)
 }
 
-// lostFirst waits for the loss of h, and fails the test if granted is closed before
-// it. A process that was paused may see the grant before the holder's timer has run,
-// so in real time the holder's own reading of the clock decides.
-func (s *stage) lostFirst(h held, granted <-chan struct{}) {
-	s.Helper()
-	select {
-	case <-h.Context().Done():
-	case <-granted:
-		if s.Virtual && h.Context().Err() == nil || h.State() != holdfast.StateLost {
-			s.Error("the waiter's acquire ended before the holder lost the lock")
-		}
-	case <-time.After(s.TTL + s.Slack):
-		s.Fatalf("not within %v: loss", s.TTL)
-	}
-}
-
 // pass lets time pass, and a little more, so that what is due at that very
 // instant has happened.
 func (s *stage) pass(d time.Duration) { <-time.After(d + time.Microsecond) }

@@ -58,7 +58,7 @@ func (s *stage) c19() {
 	g := s.mustAcquire(a, s.lock)
 	p := s.queue(b, s.lock)
 	a.link.On(func(c Call) Fault { return Fault{DropReply: c.Op == OpKeepalive} })
-	s.lostFirst(g, p.done)
+	s.lostFirst(watchLoss(g.Context(), g), p.done)
 	s.granted(p, s.TTL/3)
 	if c := g.Cause(); c == nil || c.Cause != holdfast.CauseUnreachable {
 		s.Errorf("cause is %v, want unreachable", c)
@@ -110,9 +110,10 @@ func (s *stage) c22() {
 	p := s.queue(b, s.lock)
 	s.eventually(s.TTL, "two keepalives were answered", func() bool { return a.pulses.Load() >= 2 })
 	a.link.Cut()
+	loss := watchLoss(g.Context(), g)
 	s.pass(s.interval() / 4)
 	want := a.last() + s.TTL - s.margin()
-	s.lostFirst(g, p.done)
+	s.lostFirst(loss, p.done)
 	got := time.Since(s.start)
 	if off := (got - want).Abs(); off > s.Slack+10*time.Millisecond {
 		s.Errorf("lost at %v, want %v", got, want)

@@ -217,13 +217,12 @@ func (s *stage) c29() {
 	s.mustRelease(second)
 }
 
-// confirmed has a release made again until the service has answered: a busy machine
-// may need longer than a release waits.
+// confirmed fails the test unless a release that returned err is confirmed, at once or
+// in the background: a busy machine may need longer than a release waits.
 func (s *stage) confirmed(err error, h held) {
 	s.Helper()
-	end := time.Now().Add(patience)
-	for errors.Is(err, holdfast.ErrReleasePending) && time.Now().Before(end) {
-		err = h.Release(s.ctx)
+	if errors.Is(err, holdfast.ErrReleasePending) {
+		err = s.awaitRelease(s.ctx, h)
 	}
 	if err != nil {
 		s.Errorf("the release is not confirmed: %v", err)
