@@ -22,7 +22,7 @@ import (
 )
 
 // C55: all of the group is ended, also what the shell started; what left the
-// group is reported.
+// group is reported. TestGracePeriodIsExact in package supervise checks the instants.
 func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	t.Parallel()
 	const grace = 2 * time.Second
@@ -33,13 +33,19 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 		setsid sh -c 'echo $$ >"$1"; exec sleep 1055' x "$3" &
 		sh -c 'trap "date +%s%N >\"$2\"" TERM; echo $$ >"$1"; while :; do sleep 0.02; done' x "$2" "$4" &
 		wait; wait; wait`
-	p := start(t, s.on(), "run", "c55", "--ttl", "15s", "--grace", grace.String(), "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
+	proxy := faultproxy.For(t, faultproxy.Config{Target: s.addr})
+	p := start(t, []string{remote.EnvServer + "=" + proxy.Addr()}, "run", "c55", "--ttl", "15s", "--grace", grace.String(), "--", "sh", "-c", script, "x", files[0], files[1], files[2], files[3])
 	shell, worker, left := pidFrom(t, files[0]), pidFrom(t, files[1]), pidFrom(t, files[2])
 	t.Cleanup(func() { kill(left, unix.SIGKILL) })
 	h := s.holds(t, "c55")
-	began := time.Now()
+	// The wrapper learns of the loss from its next keepalive. The proxy holds that back, so
+	// the grace period begins just after began, and no delay can make it seem shorter.
+	proxy.Cut()
 	run(t, 0, s.on(), "session", "end", h.Session)
-	p.expect(exit.Lost).says("c55", "session")
+	eventually(t, "a stalled keepalive", func() bool { return proxy.Faults().Stalled > 0 })
+	began := time.Now()
+	proxy.Restore()
+	p.expect(exit.Lost).says("c55", "session", "SIGKILL in "+grace.String())
 	ended := time.Now()
 	if alive(shell) || alive(worker) {
 		t.Error("processes of the group are alive after the wrapper ended")
@@ -49,7 +55,7 @@ func TestCasebookC55_WholeGroupEnds(t *testing.T) {
 	}
 	// The worker ignores SIGTERM in effect, so it had the whole grace.
 	if took := ended.Sub(began); took < grace {
-		t.Errorf("from the end of the session it took %v, want at least the grace of %v", took, grace)
+		t.Errorf("from the news of the loss it took %v, want at least the grace of %v", took, grace)
 	}
 	// The stamp is later than the signal, by the time that the worker needs to run date.
 	if took := ended.Sub(stamp(t, files[3])); took < grace/4 || took > grace+3*time.Second {
@@ -180,7 +186,8 @@ func TestCasebookC57_Unreachable(t *testing.T) {
 //
 // A period counts from the end of the previous one's first run, which is later than its
 // grant however slowly the process started. The test is not parallel, because the second
-// host must start before the lock opens again.
+// host must start before the lock opens again. TestCasebookC60_OverlappingHosts checks the
+// exact length of the closing.
 func TestCasebookC60_OncePerPeriod(t *testing.T) {
 	const period, periods = 4 * time.Second, 3
 	s := dev(t)
@@ -203,6 +210,45 @@ func TestCasebookC60_OncePerPeriod(t *testing.T) {
 	}
 	if got, want := readFile(filepath.Join(dir, "once")), "host 0 period 0\nhost 0 period 1\nhost 0 period 2\n"; got != want {
 		t.Errorf("--once-per: the runs are %q, want %q", got, want)
+	}
+}
+
+// C60: of hosts that start together, one runs the job, and the others are refused while
+// it is still running. The lock is closed for nine tenths of the period from the grant.
+// The period is so long that no delay of the test matters.
+func TestCasebookC60_OverlappingHosts(t *testing.T) {
+	t.Parallel()
+	const period, hosts = 1000 * time.Hour, 4
+	s := dev(t)
+	dir := t.TempDir()
+	end, log := filepath.Join(dir, "end"), filepath.Join(dir, "log")
+	began := time.Now()
+	var jobs []*program
+	for host := range hosts {
+		script := fmt.Sprintf(`echo %d >>"$2"; %s`, host, untilFile)
+		jobs = append(jobs, start(t, s.on(), "run", "once", "--once-per", period.String(), "--", "bash", "-c", script, "x", end, log))
+	}
+	eventually(t, "one run", func() bool { return strings.HasSuffix(readFile(log), "\n") })
+	winner := int(readFile(log)[0] - '0')
+	for host, job := range jobs {
+		if host != winner {
+			job.expect(exit.Conflict).says("is closed", "it opens in")
+		}
+	}
+	checkClosed := func(when string, most time.Duration) time.Duration {
+		l, _ := s.lock(t, "once")
+		left, least := time.Duration(l.OpensInMS)*time.Millisecond, period/10*9-time.Since(began)-time.Second
+		if l.ClosedCause != "once-per" || left < least || left > most {
+			t.Errorf("%s: closed by %q for %v, want once-per for %v to %v", when, l.ClosedCause, left, least, most)
+		}
+		return left
+	}
+	left := checkClosed("during the run", period/10*9)
+	create(t, end)
+	jobs[winner].expect(0)
+	checkClosed("after the run", left)
+	if got, want := readFile(log), fmt.Sprintln(winner); got != want {
+		t.Errorf("the hosts that ran are %q, want %q", got, want)
 	}
 }
 
