@@ -27,13 +27,17 @@ help: ## list the targets
 build: ## build bin/holdfast
 	$(GO) build -ldflags '-X main.version=$(VERSION)' -o $(BIN) ./cmd/holdfast
 
-# Debian's Python packages are for /usr/bin/python3, which may not be the python3 on PATH.
-python_packages = /usr/bin/python3=python3 $(foreach p,$1,/usr/lib/python3/dist-packages/$p=python3-$p)
+VENV := $(CURDIR)/clients/python/.venv/bin
+
+.PHONY: venv
+venv: ## create or refresh clients/python/.venv, which has Python's tests and tools
+	@internal/tools/require-venv
+
 NODE_CLIENT_DEPS = internal/tools/require-node && internal/tools/require 'the Node.js client' npm=npm && internal/tools/web/install clients/node
 
 dist: ## write archives, .deb packages, the wheel and the npm tarball to dist/ (TARGETS=linux/amd64 selects platforms)
 	@$(if $(filter linux/%,$(TARGETS)),internal/tools/require 'make dist' dpkg-deb=dpkg)
-	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require 'make dist' $(call python_packages,pip setuptools wheel)))
+	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require-venv))
 	@$(if $(filter node,$(CLIENTS)),$(NODE_CLIENT_DEPS))
 	@GO='$(GO)' CLIENTS='$(CLIENTS)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)
 
@@ -57,7 +61,6 @@ test-runner:
 	@$(GO) build -C internal/tools -o ../../bin/testrun ./testrun
 
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
-VENV_NEEDS    := $(firstword $(wildcard /usr/lib/python3.*/ensurepip) /usr/lib/python3/ensurepip)=python3-venv
 ETCD_CLIENTS  := internal/compat/etcdclients/testdata
 
 patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about a minute)
@@ -65,11 +68,11 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 	@$(INTEGRATION) -count 1 -v -run '^TestPatroni$$' ./internal/compat/etcdclients | grep --line-buffered -v '^=== '
 
 deps: ## check for the programs that test-all needs; as root on Debian, install them
-	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl python3=python3 jq=jq mypy=mypy flake8=flake8 openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer /usr/lib/python3/dist-packages/redis=python3-redis /usr/lib/python3/dist-packages/boto3=python3-boto3
+	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose
-	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client /usr/lib/python3/dist-packages/etcd3=python3-etcd3 /usr/lib/python3/dist-packages/etcd3gw=python3-etcd3gw
-	@internal/tools/require 'make test-all (Python client)' $(call python_packages,h11 psycopg psycopg2 pytest pip setuptools wheel) $(VENV_NEEDS)
+	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client
+	@internal/tools/require-venv
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
@@ -117,7 +120,8 @@ compat: ## compare the Go API, commands, protobuf and metrics with each release
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
-	@internal/tools/require 'make check' jq=jq mypy=mypy flake8=flake8 gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm $(call python_packages,h11 psycopg)
+	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
+	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS)
 	@$(MAKE) --no-print-directory compat
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }
@@ -136,11 +140,11 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-*
-	cd clients/python && mypy --strict --cache-dir /dev/null && flake8
-	MYPYPATH=clients/python/src mypy --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients
-	flake8 --max-line-length 88 clients/conformance bench/clients examples/python
-	mypy --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
-	flake8 --max-line-length 88 $(ETCD_CLIENTS)/client.py
+	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8'
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients
+	'$(VENV)/flake8' --max-line-length 88 clients/conformance bench/clients examples/python
+	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
+	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	internal/tools/generate --check
 	$(GO) mod verify
 
@@ -176,7 +180,7 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 	$(GO) run ./bench/gates
 
 bench-clients: bench-programs ## compare the Python and Node.js clients with those languages' etcd clients (1 minute)
-	@internal/tools/require 'make bench-clients' $(call python_packages,h11 etcd3)
+	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS)
 	npm --prefix clients/node run --silent build -- --no-types
 	$(GO) run ./bench/clients

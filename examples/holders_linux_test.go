@@ -15,7 +15,9 @@ import (
 	"holdfast/gate/filegate"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server"
 )
@@ -25,7 +27,8 @@ func TestHolders(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "./go").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for language, command := range map[string][]string{"go": {binary}, "python": {"env", "PYTHONPATH=../clients/python/src", "/usr/bin/python3", "python/holder.py"}} {
+	python := testutil.Must(venv.Python())(t)
+	for language, command := range map[string][]string{"go": {binary}, "python": {"env", "PYTHONPATH=../clients/python/src", python, "python/holder.py"}} {
 		for name, scenario := range map[string]func(*fixture){"long wait": longWait, "revocation": revocation, "partition": partition, "stale write": staleWrite} {
 			t.Run(language+"/"+name, func(t *testing.T) {
 				t.Parallel()

@@ -25,6 +25,7 @@ import (
 	"holdfast/bench/internal/systems"
 	"holdfast/bench/internal/testbed"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/harness/venv"
 )
 
 var (
@@ -49,8 +50,8 @@ type client struct {
 
 func (c *client) median() float64 { return slices.Sorted(slices.Values(c.rates))[len(c.rates)/2] }
 
-func allClients() []*client {
-	python := func(mode string) []string { return []string{"/usr/bin/python3", "bench/clients/worker.py", mode} }
+func allClients(interpreter string) []*client {
+	python := func(mode string) []string { return []string{interpreter, "bench/clients/worker.py", mode} }
 	node := func(mode string) []string { return []string{"node", "bench/clients/worker.mjs", mode} }
 	pythonEtcd := &client{name: "Python, `etcd3` on etcd", command: python("etcd")}
 	nodeEtcd := &client{name: "Node.js, `etcd3` on etcd", command: node("etcd")}
@@ -78,6 +79,10 @@ func main() {
 }
 
 func run(ctx context.Context, out io.Writer) error {
+	python, err := venv.Python()
+	if err != nil {
+		return err
+	}
 	var leaders []string
 	for _, server := range []localcluster.Server{systems.Holdfast{Binary: *holdfastProgram}, systems.Etcd{Binary: *etcdProgram}} {
 		c, err := testbed.Start(ctx, server, testbed.Config{Size: 3}, "")
@@ -91,7 +96,7 @@ func run(ctx context.Context, out io.Writer) error {
 		}
 		leaders = append(leaders, leader.Client)
 	}
-	clients := allClients()
+	clients := allClients(python)
 	for _, c := range clients {
 		if c.addr = leaders[0]; c.baseline == nil {
 			c.addr = leaders[1]

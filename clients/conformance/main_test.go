@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -29,18 +30,19 @@ func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, er
 type language struct {
 	name    string
 	command []string     // starts the adapter
-	build   func() error // nil if there is nothing to build
+	prepare func() error // builds or finds what the command needs; may be nil
 	json    bool         // the client uses the JSON API
 }
 
-// debianPython sees the packages that make deps installs, unlike a python3 from pyenv.
-const debianPython = "/usr/bin/python3"
+var python, errPython = venv.Python()
+
+func findPython() error { return errPython }
 
 var languages = []language{
 	{name: "go", command: []string{os.Args[0]}},
-	{name: "python-sync", command: []string{debianPython, "adapters/adapter.py", "sync"}, json: true},
-	{name: "python-async", command: []string{debianPython, "adapters/adapter.py", "async"}, json: true},
-	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, build: buildNode, json: true},
+	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true},
+	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true},
+	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true},
 }
 
 // adapterEnv is added to the environment of every adapter. Compiling the Python client and

@@ -53,8 +53,8 @@ var (
 
 func newStage(t *testing.T, l language) *stage {
 	check(t, noteSources())
-	if l.build != nil {
-		check(t, l.build())
+	if l.prepare != nil {
+		check(t, l.prepare())
 	}
 	starting <- struct{}{}
 	started := sync.OnceFunc(func() { <-starting })

@@ -4,6 +4,9 @@
 package python_test
 
 import (
+	"flag"
+	"fmt"
+	"io"
 	"net/http/httptest"
 	"os"
 	"strings"
@@ -13,35 +16,42 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 )
 
+var serve = flag.Bool("serve", false, "do not run pytest, but print the variables for it and wait for the end of the input")
+
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 
 // TestPytest starts the resources that the gates guard, and runs pytest with their
-// addresses. PYTEST_ADDOPTS selects tests, as in "-k fork".
+// addresses. PYTEST_ADDOPTS selects tests, as in "-k fork". When pytest is run directly,
+// it starts this test with -serve.
 func TestPytest(t *testing.T) {
 	bucket := s3mem.New()
 	testutil.Check(t, bucket.CreateBucket("shop"))
 	s3 := httptest.NewServer(gofakes3.New(bucket, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
 	defer s3.Close()
 
-	pytest := proc.Program{
-		Args: []string{"/usr/bin/python3", "-m", "pytest", "-q", "-p", "no:cacheprovider"},
-		Env: []string{
-			"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
-			"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
-			"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
-			"HOLDFAST_TEST_S3=" + s3.URL,
-		},
+	env := []string{
+		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
+		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
+		"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
+		"HOLDFAST_TEST_S3=" + s3.URL,
 	}
+	if *serve {
+		fmt.Printf("%s\nready\n", strings.Join(env, "\n"))
+		testutil.Must(io.Copy(io.Discard, os.Stdin))(t)
+		return
+	}
+	pytest := proc.Program{Args: []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}, Env: env}
 	testutil.Check(t, pytest.Start())
 	err := pytest.Process().Wait()
 	if err != nil || strings.Contains(pytest.Output(), " skipped") {
-		t.Fatalf("pytest (Debian: apt-get install python3-pytest; see make deps): %v\n%s", err, pytest.Output())
+		t.Fatalf("pytest: %v\n%s", err, pytest.Output())
 	}
 	t.Log(pytest.Output())
 }

@@ -32,6 +32,7 @@ import (
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -113,7 +114,8 @@ func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
 	t.Cleanup(server.Close)
 	client, err := minio.New(server.Listener.Addr().String(), &minio.Options{Region: "us-east-1"})
 	noError(t, err)
-	return client, []string{"AWS_ENDPOINT_URL=" + server.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true"}
+	return client, []string{"AWS_ENDPOINT_URL=" + server.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_RESPONSE_CHECKSUM_VALIDATION=when_required"} // unlike S3, gofakes3 keeps the old checksum after a put that has none
 }
 
 func s3Site(t *testing.T, _ string) recipeSite {
@@ -213,7 +215,7 @@ for line in sys.stdin:
 
 // startPython returns a function that runs code in one interpreter.
 func startPython(t *testing.T, dir string, env []string) func(code string) fence.Kind {
-	cmd := exec.CommandContext(t.Context(), "/usr/bin/python3", "-uB", "-X", "utf8", "-c", pythonRunner)
+	cmd := exec.CommandContext(t.Context(), testutil.Must(venv.Python())(t), "-uB", "-X", "utf8", "-c", pythonRunner)
 	cmd.Dir, cmd.Stderr, cmd.Env = dir, os.Stderr, append(env, "HOME="+dir, pythonPath(t))
 	python, in, out, err := proc.StartPiped(cmd)
 	noError(t, err)
@@ -225,7 +227,7 @@ func startPython(t *testing.T, dir string, env []string) func(code string) fence
 	lines := bufio.NewScanner(out)
 	return func(code string) fence.Kind {
 		if json.NewEncoder(in).Encode(code) != nil || !lines.Scan() {
-			t.Fatal("Python exited (Debian: apt-get install python3-h11 python3-boto3 python3-redis)")
+			t.Fatal("Python exited")
 		}
 		return fence.Kind(lines.Text())
 	}

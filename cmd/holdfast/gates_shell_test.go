@@ -13,6 +13,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/testutil"
 )
 
 // TestGatesFromAShell runs the shell examples of docs/gates.md. Only the
@@ -23,10 +26,11 @@ func TestGatesFromAShell(t *testing.T) {
 	s := dev(t, "--sequencer-key", signingKey(t, filepath.Join(t.TempDir(), "key")))
 	noError(t, os.Symlink(binary(t), filepath.Join(dir, "holdfast")))
 	noError(t, os.WriteFile(filepath.Join(dir, "summary.py"), []byte(gateRecipe(t, "file")), 0o600))
+	path := "PATH=" + dir + ":" + filepath.Dir(testutil.Must(venv.Python())(t)) + ":/usr/bin:/bin"
 	shell := func(script string, succeeds bool, want string, env ...string) string {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
-		cmd.Dir, cmd.Env = dir, slices.Concat(s.on(), env, []string{"PATH=" + dir + ":/usr/bin:/bin", pythonPath(t), binaryVariable + "=1", "GORACE=atexit_sleep_ms=0"})
+		cmd.Dir, cmd.Env = dir, slices.Concat(s.on(), env, []string{path, pythonPath(t), binaryVariable + "=1", "GORACE=atexit_sleep_ms=0"})
 		out, err := cmd.CombinedOutput()
 		if (err == nil) != succeeds || !strings.Contains(string(out), want) {
 			t.Fatalf("%s\nended with %v and printed %q; want %q", script, err, out, want)

@@ -16,6 +16,7 @@ import (
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 )
@@ -83,6 +84,8 @@ func sqliteRecipe(t *testing.T, lock string) recipe {
 	c.Lock = lock
 	g, err := sqlgate.New(t.Context(), s.admin, c)
 	s.must(err)
+	python, err := venv.Python()
+	s.must(err)
 	const script = `import sys
 from holdfast.gates import SQLiteGate
 file, lock, token = sys.argv[1:]
@@ -90,7 +93,7 @@ gate = SQLiteGate(file, lock)
 gate.arm(token)
 gate.write(token, ("UPDATE invoice SET paid = TRUE WHERE id = ?", [7]))`
 	return recipe{s, func(token string) error {
-		return feed(script, "env", "PYTHONPATH=../../clients/python/src", "/usr/bin/python3", "-", file, lock, token)
+		return feed(script, "env", "PYTHONPATH=../../clients/python/src", python, "-", file, lock, token)
 	}, g.Show, undoPayment}
 }
 

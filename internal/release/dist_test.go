@@ -11,6 +11,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/testutil"
 )
 
 const root = "../.."
@@ -73,9 +76,9 @@ import holdfast
 with holdfast.Client().lock("wheel") as grant:
     print(grant.token)`
 	contains(t, sh(t, t.TempDir(), `
-		/usr/bin/python3 -m pip install --quiet --no-index --no-deps --target . "$1"/*.whl
+		"$4" -m pip install --quiet --no-index --no-deps --target . "$1"/*.whl
 		test -f holdfast/py.typed
-		HOLDFAST_SERVER=$2 /usr/bin/python3 -c "$3"`, dist, server, python), ".x0.wheel")
+		HOLDFAST_SERVER=$2 "$4" -c "$3"`, dist, server, python, testutil.Must(venv.Python())(t)), ".x0.wheel")
 	const node = `
 import { Client } from "holdfast-client";
 await new Client().withLock("tarball", (grant) => console.log(grant.token));`

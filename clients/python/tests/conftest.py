@@ -5,16 +5,45 @@ import os
 import secrets
 import subprocess
 import threading
+from collections.abc import Iterator
 
 import psycopg
 import pytest
-from support import Daemon, Server, cli, resource, until
+from support import PACKAGE, Daemon, Server, cli, resource, until
 
 import holdfast
 
 
+@pytest.fixture(scope="session", autouse=True)
+def resources(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Have the Go test build holdfast and start the databases, unless it runs us."""
+    if "HOLDFAST_TEST_BINARY" in os.environ:
+        yield
+        return
+    program = tmp_path_factory.mktemp("go") / "resources"
+    build = ["go", "test", "-tags", "integration", "-vet=off", "-c", "-o", str(program)]
+    subprocess.run(build, cwd=PACKAGE, check=True)
+    # The program stops its servers when its input is closed.
+    with subprocess.Popen(
+        [program, "-test.run=^TestPytest$", "-serve"],
+        cwd=PACKAGE,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,  # Ctrl-C must not keep it from cleaning up
+    ) as process:
+        assert process.stdout
+        lines: list[str] = []
+        while (line := process.stdout.readline()) != "ready\n":
+            assert line, "the test servers did not start:\n" + "\n".join(lines)
+            lines.append(line.rstrip("\n"))
+        os.environ.update(line.split("=", 1) for line in lines)
+        yield
+        process.communicate()
+
+
 @pytest.fixture(scope="session")
-def server(tmp_path_factory):
+def server(resources, tmp_path_factory):
     directory = tmp_path_factory.mktemp("server")
     key = directory / "signing.pem"
     subprocess.run(
@@ -37,6 +66,8 @@ def environment(monkeypatch, server, tmp_path):
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
+        # Unlike S3, gofakes3 keeps the old checksum after a put that has none.
+        "AWS_RESPONSE_CHECKSUM_VALIDATION": "when_required",
         "no_proxy": "*",
     }.items():
         monkeypatch.setenv(name, value)

@@ -19,9 +19,7 @@ PATIENCE = 120  # seconds; reached only by tests that fail
 
 def resource(name):
     """Return the address or path of something that the Go test provides."""
-    value = os.environ.get(f"HOLDFAST_TEST_{name}")
-    assert value, "run these tests with: go test -tags integration ./clients/python"
-    return value
+    return os.environ[f"HOLDFAST_TEST_{name}"]
 
 
 def until(condition):

@@ -164,6 +164,38 @@ def test_redis_refuses_what_it_cannot_guard(request, client, name):
     assert site.read() == "text"
 
 
+def test_redis_py_before_5_3(request: Any, client: holdfast.Client, name: str) -> None:
+    class OldPool(redis.ConnectionPool):
+        def get_connection(self, command_name: str) -> Any:
+            return super().get_connection()
+
+    site = open_site(redis_site, request, name)
+    old = redis.Redis(connection_pool=OldPool.from_url(resource("REDIS")))
+    with client.lock(name) as grant:
+        gates.RedisGate(old, name).write(grant, ["SET", name, "text"])
+    assert site.read() == "text"
+
+
+def test_boto3_without_if_match(
+    request: Any, client: holdfast.Client, name: str
+) -> None:
+    def note(request: Any, **_: object) -> None:
+        conditions.append(request.headers.get("If-Match"))
+
+    site = open_site(s3_site, request, name)
+    key = site.place.rpartition("/")[2]
+    old = boto3.Session().client("s3", endpoint_url=resource("S3"))
+    put = old.meta.service_model.operation_model("PutObject")
+    put.input_shape.members.pop("IfMatch", None)
+    conditions: list[bytes | None] = []
+    old.meta.events.register("before-send.s3.PutObject", note)
+    etag = old.head_object(Bucket="shop", Key=key)["ETag"]
+    with client.lock(name) as grant:
+        gates.S3Gate(old, "shop", key).write(grant, "text")
+    assert conditions == [etag.encode()]
+    assert site.read() == "text"
+
+
 def test_the_redis_script_is_that_of_the_go_gate():
     ours = PACKAGE / "src/holdfast/gates/step.lua"
     assert ours.read_text() == (REPOSITORY / "gate/redisgate/step.lua").read_text()

@@ -7,6 +7,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 import psycopg
@@ -15,7 +16,7 @@ from support import PACKAGE, PATIENCE, REPOSITORY, cli, resource
 
 PAGE = (REPOSITORY / "docs/python.md").read_text()
 EXAMPLES = re.findall(r"```python\n(.*?)```", PAGE, re.S)
-# The tests have no package index, so h11 and the drivers are the system's.
+# The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
 
 
@@ -26,7 +27,9 @@ def run(*args):
 
 
 def install(source):
-    run(sys.executable, "-m", "venv", "--without-pip", "--system-site-packages", "env")
+    run(sys.executable, "-m", "venv", "--without-pip", "env")
+    (packages,) = Path("env").glob("lib/*/site-packages")
+    (packages / "tests.pth").write_text(sysconfig.get_path("purelib"))
     run("env/bin/python", "-m", "pip", "install", *OFFLINE, source)
     where = run("env/bin/python", "-Ic", "import holdfast; print(holdfast.__file__)")
     installed = Path(where.strip()).parent

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -20,11 +21,12 @@ import (
 type scenario func(t *testing.T, c *cluster, endpoint string) (afterKill func(*testing.T))
 
 func TestClientsAcrossALeaderKill(t *testing.T) {
+	python := must(venv.Python())(t)
 	scenarios := map[string]scenario{
 		"etcdctl": etcdctlScenario, "Go Mutex": mutexScenario, "Go Election": electionScenario, "Go STM": stmScenario,
 		"npm etcd3":      scriptScenario("node", "node", "testdata/client.js"),
-		"Python etcd3":   scriptScenario("etcd3", "/usr/bin/python3", "testdata/client.py", "etcd3"),
-		"Python etcd3gw": scriptScenario("etcd3gw", "/usr/bin/python3", "testdata/client.py", "etcd3gw"),
+		"Python etcd3":   scriptScenario("etcd3", python, "testdata/client.py", "etcd3"),
+		"Python etcd3gw": scriptScenario("etcd3gw", python, "testdata/client.py", "etcd3gw"),
 	}
 	for name, mutualTLS := range map[string]bool{"plain": false, "mutual TLS": true} {
 		t.Run(name, func(t *testing.T) {

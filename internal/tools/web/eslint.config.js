@@ -5,6 +5,7 @@ export default [
   {
     ignores: [
       "bin/",
+      "clients/python/.venv/",
       "clients/node/", // has its own configuration
       "lab/page/{app,clock,feed,kept,link,model,player,progress,service,tools,tour,types,words}.js",
       "lab/page/elements/{clock,dom,gate,guide,lease,ledger,selection,service,ticket,timeline,timeline_shapes,timeline_words,view,worker}.js",

@@ -1,4 +1,4 @@
-"""Hold a lock with one of Debian's etcd clients until the key LIBRARY/go is written.
+"""Hold a lock with one of Python's etcd clients until the key LIBRARY/go is written.
 
 Usage: client.py etcd3|etcd3gw HOST:PORT [CA CERT KEY]
 """
@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 import etcd3  # type: ignore
-import etcd3gw  # type: ignore
+import etcd3gw
 
 
 def use_grpc(options: dict[str, Any]) -> None:
