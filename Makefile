@@ -116,7 +116,8 @@ test-simulator: build
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
 
-compat: ## compare the Go API, commands, protobuf and metrics with each release
+compat: venv ## compare the Go, Python and TypeScript APIs, commands, protobuf and metrics with each release
+	@$(NODE_CLIENT_DEPS)
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
@@ -139,10 +140,10 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck deploy/helm/restart internal/release/dist internal/release/debian/* internal/tools/require-*
+	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/tools/require-*
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8'
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients
-	'$(VENV)/flake8' --max-line-length 88 clients/conformance bench/clients examples/python
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients internal/compat/clients
+	'$(VENV)/flake8' --max-line-length 88 clients/conformance bench/clients examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	internal/tools/generate --check

@@ -109,30 +109,23 @@ func testFixtureMariaDB(t *testing.T, r release) {
 	checkMark(t, open(dsn))
 }
 
-func TestFixtureRedis(t *testing.T) { eachRelease(t, testFixtureRedis) }
-
-func testFixtureRedis(t *testing.T, r release) {
+// fixtureRedis is fixture for the keys of a Redis server. It returns a client of a new
+// server with them.
+func (r release) fixtureRedis(t *testing.T, name string, write func(*redis.Client)) *redis.Client {
 	ctx := t.Context()
 	start := func() *redis.Client {
 		c := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr, ContextTimeoutEnabled: true})
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	open := func(c *redis.Client) (gate, *holdfast.EfficiencyLocker) {
-		l := must(redislock.New(c, nil))(t)
-		t.Cleanup(func() { _ = l.Close(context.Background()) })
-		return must(redisgate.New(ctx, c, redisgate.Config{Lock: lockName, Bound: time.Minute, Logger: quiet}))(t), l
-	}
 	type entry struct {
 		Dump    []byte
 		Expires bool
 	}
 	keys := map[string]entry{}
-	check(t, json.Unmarshal(r.fixture(t, "redis.json", func() []byte {
+	check(t, json.Unmarshal(r.fixture(t, name+".json", func() []byte {
 		c := start()
-		g, l := open(c)
-		check(t, g.Arm(ctx, token(mark)))
-		defer must(l.Acquire(ctx, lockName))(t).Release(ctx)
+		write(c)
 		for _, key := range must(c.Keys(ctx, "*").Result())(t) {
 			keys[key] = entry{must(c.Dump(ctx, key).Bytes())(t), c.TTL(ctx, key).Val() > 0}
 		}
@@ -147,7 +140,24 @@ func testFixtureRedis(t *testing.T, r release) {
 		}
 		check(t, c.Restore(ctx, key, ttl, string(e.Dump)).Err())
 	}
-	g, l := open(c)
+	return c
+}
+
+func TestFixtureRedis(t *testing.T) { eachRelease(t, testFixtureRedis) }
+
+func testFixtureRedis(t *testing.T, r release) {
+	ctx := t.Context()
+	open := func(c *redis.Client) (gate, *holdfast.EfficiencyLocker) {
+		l := must(redislock.New(c, nil))(t)
+		t.Cleanup(func() { _ = l.Close(context.Background()) })
+		return must(redisgate.New(ctx, c, redisgate.Config{Lock: lockName, Bound: time.Minute, Logger: quiet}))(t), l
+	}
+	g, l := open(r.fixtureRedis(t, "redis", func(c *redis.Client) {
+		g, l := open(c)
+		check(t, g.Arm(ctx, token(mark)))
+		held := must(l.Acquire(ctx, lockName))(t)
+		t.Cleanup(func() { _ = held.Release(context.Background()) })
+	}))
 	checkMark(t, g)
 	if _, err := l.TryAcquire(ctx, lockName); !errors.Is(err, holdfast.ErrBusy) {
 		t.Errorf("acquire of a held lock: %v", err)

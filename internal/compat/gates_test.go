@@ -90,32 +90,22 @@ func testFixtureEmbeddedGates(t *testing.T, r release) {
 	}
 }
 
-func TestFixtureS3(t *testing.T) { eachRelease(t, testFixtureS3) }
+// startS3 returns an empty bucket named "bucket", and the address of its server.
+func startS3(t *testing.T) (store s3gate.Store, addr string) {
+	backend := s3mem.New()
+	check(t, backend.CreateBucket("bucket"))
+	s := httptest.NewServer(gofakes3.New(backend).Server())
+	t.Cleanup(s.Close)
+	addr = s.Listener.Addr().String()
+	return miniostore.New(must(minio.New(addr, &minio.Options{Region: "us-east-1"}))(t), "bucket"), addr
+}
 
-func testFixtureS3(t *testing.T, r release) {
-	ctx := t.Context()
-	newStore := func() s3gate.Store {
-		backend := s3mem.New()
-		check(t, backend.CreateBucket("bucket"))
-		s := httptest.NewServer(gofakes3.New(backend).Server())
-		t.Cleanup(s.Close)
-		return miniostore.New(must(minio.New(s.Listener.Addr().String(), &minio.Options{Region: "us-east-1"}))(t), "bucket")
-	}
-	open := func(s s3gate.Store) (*s3gate.Gate, *s3gate.Prefix) {
-		c := s3gate.Config{Store: s, Key: "object", Lock: lockName, Bound: time.Minute, Logger: quiet}
-		object := must(s3gate.New(ctx, c))(t)
-		c.Key = "manifest"
-		return object, must(s3gate.NewPrefix(ctx, c))(t)
-	}
-	objects := map[string]string{}
-	check(t, json.Unmarshal(r.fixture(t, "gate-s3.json", func() []byte {
-		store := newStore()
-		object, prefix := open(store)
-		check(t, object.Do(ctx, token(mark), func(_ context.Context, u *s3gate.Update) error {
-			_, err := io.WriteString(u, "payload")
-			return err
-		}))
-		check(t, prefix.Do(ctx, token(mark), func(ctx context.Context, b *s3gate.Batch) error { return b.Put(ctx, "part", []byte("content")) }))
+// fixtureS3 is fixture for the objects of a bucket. It returns a new bucket with them.
+func (r release) fixtureS3(t *testing.T, name string, write func(store s3gate.Store, addr string)) (store s3gate.Store, addr string) {
+	ctx, objects := t.Context(), map[string]string{}
+	check(t, json.Unmarshal(r.fixture(t, name+".json", func() []byte {
+		store, addr := startS3(t)
+		write(store, addr)
 		for key, err := range store.List(ctx, "") {
 			check(t, err)
 			body, _, err := store.Get(ctx, key)
@@ -124,11 +114,31 @@ func testFixtureS3(t *testing.T, r release) {
 		}
 		return must(json.MarshalIndent(objects, "", "\t"))(t)
 	}), &objects))
-
-	store := newStore()
+	store, addr = startS3(t)
 	for key, body := range objects {
 		check(t, store.Put(ctx, key, []byte(body), ""))
 	}
+	return store, addr
+}
+
+func TestFixtureS3(t *testing.T) { eachRelease(t, testFixtureS3) }
+
+func testFixtureS3(t *testing.T, r release) {
+	ctx := t.Context()
+	open := func(s s3gate.Store) (*s3gate.Gate, *s3gate.Prefix) {
+		c := s3gate.Config{Store: s, Key: "object", Lock: lockName, Bound: time.Minute, Logger: quiet}
+		object := must(s3gate.New(ctx, c))(t)
+		c.Key = "manifest"
+		return object, must(s3gate.NewPrefix(ctx, c))(t)
+	}
+	store, _ := r.fixtureS3(t, "gate-s3", func(store s3gate.Store, _ string) {
+		object, prefix := open(store)
+		check(t, object.Do(ctx, token(mark), func(_ context.Context, u *s3gate.Update) error {
+			_, err := io.WriteString(u, "payload")
+			return err
+		}))
+		check(t, prefix.Do(ctx, token(mark), func(ctx context.Context, b *s3gate.Batch) error { return b.Put(ctx, "part", []byte("content")) }))
+	})
 	object, prefix := open(store)
 	checkMark(t, object)
 	checkMark(t, prefix)

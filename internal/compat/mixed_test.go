@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -31,9 +32,7 @@ func TestBesideTheReleases(t *testing.T) {
 	current := testbin.Holdfast(t)
 	binaries := map[release]string{}
 	for _, r := range releases {
-		tree := t.TempDir()
-		run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
-		binaries[r] = build(t, tree)
+		binaries[r] = r.binary(t)
 	}
 	t.Run("rolling upgrade", func(t *testing.T) {
 		eachRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, binaries[r], current) })
@@ -101,11 +100,27 @@ func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Clust
 	return c
 }
 
-// build builds the holdfast command of a release's source tree, unoptimized to save time.
-func build(t *testing.T, tree string) string {
-	binary := filepath.Join(t.TempDir(), "holdfast")
-	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-o", binary, "./cmd/holdfast")
+// binary returns the release's holdfast command, built unoptimized to save time. It is kept
+// in bin/releases, because Go's cache does not recognize source in a new temporary directory.
+func (r release) binary(t *testing.T) string {
+	binary := must(filepath.Abs(filepath.Join(root, "bin", "releases", string(r), "holdfast")))(t)
+	if _, err := os.Stat(binary); err == nil {
+		return binary
+	}
+	tree, partial := t.TempDir(), fmt.Sprint(binary, ".", os.Getpid())
+	run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
+	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-o", partial, "./cmd/holdfast")
+	check(t, os.Rename(partial, binary))
 	return binary
+}
+
+// TestReleasesBuild lets a run compile the releases before it starts any test in real time.
+func TestReleasesBuild(t *testing.T) {
+	eachRelease(t, func(t *testing.T, r release) {
+		if out := string(run(t, nil, r.binary(t), "--help")); !strings.Contains(out, "serve") {
+			t.Errorf("the help lacks the serve command:\n%s", out)
+		}
+	})
 }
 
 // contend has four clients take one lock in a loop. progress waits for 200 more grants.

@@ -24,12 +24,14 @@ import (
 
 const root = "../.."
 
-// A surface is a list of facts that programs may rely on.
+// A surface is a list of facts that programs may rely on. Each starts with its subject.
+// A fact of the form "SUBJECT requires X" is a demand on programs instead: it may go,
+// but a subject that was released must not get a new one.
 type surface []string
 
 func (s *surface) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
 
-// verify reports every fact of any release that s lacks.
+// verify reports how s breaks the programs of any release.
 func (s surface) verify(t *testing.T, name string) {
 	eachRelease(t, func(t *testing.T, r release) { s.verifyRelease(t, r, name) })
 }
@@ -37,11 +39,65 @@ func (s surface) verify(t *testing.T, name string) {
 func (s surface) verifyRelease(t *testing.T, r release, name string) {
 	slices.Sort(s)
 	released := r.fixture(t, "surface-"+name+".txt", func() []byte { return []byte(strings.Join(s, "\n") + "\n") })
-	for fact := range strings.SplitSeq(strings.TrimSpace(string(released)), "\n") {
-		if _, found := slices.BinarySearch(s, fact); !found {
-			t.Errorf("removed or changed since the release: %s", fact)
+	for _, problem := range s.breaks(parseSurface(released)) {
+		t.Error(problem)
+	}
+}
+
+func parseSurface(text []byte) surface { return strings.Split(strings.TrimSpace(string(text)), "\n") }
+
+// breaks lists the differences from a released surface that can break a program.
+func (s surface) breaks(released surface) (problems []string) {
+	current, subjects := slices.Sorted(slices.Values(s)), map[string]bool{}
+	for _, fact := range released {
+		subject, demand := splitFact(fact)
+		subjects[subject] = true
+		if _, found := slices.BinarySearch(current, fact); !found && !demand {
+			problems = append(problems, "removed or changed since the release: "+fact)
 		}
 	}
+	for _, fact := range current {
+		if subject, demand := splitFact(fact); demand && subjects[subject] && !slices.Contains(released, fact) {
+			problems = append(problems, "not required by the release: "+fact)
+		}
+	}
+	return problems
+}
+
+func splitFact(fact string) (subject string, demand bool) {
+	subject, rest, _ := strings.Cut(fact, " ")
+	return subject, strings.HasPrefix(rest, "requires ")
+}
+
+func TestSurfaceComparison(t *testing.T) {
+	released := surface{"f requires a", "f takes a", "f takes b"}
+	for name, c := range map[string]struct {
+		current  surface
+		problems int
+	}{
+		"unchanged":                    {released, 0},
+		"new optional argument":        {surface{"f requires a", "f takes a", "f takes b", "f takes c"}, 0},
+		"new function":                 {surface{"f requires a", "f takes a", "f takes b", "g requires a", "g takes a"}, 0},
+		"argument becomes optional":    {surface{"f takes a", "f takes b"}, 0},
+		"argument becomes required":    {surface{"f requires a", "f requires b", "f takes a", "f takes b"}, 1},
+		"new required argument":        {surface{"f requires a", "f requires c", "f takes a", "f takes b", "f takes c"}, 1},
+		"optional argument is renamed": {surface{"f requires a", "f takes a", "f takes c"}, 1},
+		"function is removed":          {nil, 2},
+	} {
+		if got := c.current.breaks(released); len(got) != c.problems {
+			t.Errorf("%s: got %q, want %d problems", name, got, c.problems)
+		}
+	}
+}
+
+func TestSurfacePython(t *testing.T) {
+	s := parseSurface(runPython(t, "clients/surface.py"))
+	withClients.andLater(t, func(t *testing.T, r release) { s.verifyRelease(t, r, "python") })
+}
+
+func TestSurfaceTypeScript(t *testing.T) {
+	s := parseSurface(run(t, nil, "node", "clients/surface.mjs"))
+	withClients.andLater(t, func(t *testing.T, r release) { s.verifyRelease(t, r, "typescript") })
 }
 
 var (
