@@ -90,9 +90,10 @@ func lostIsNotRenewed(s *stage) {
 
 // missedDeadlineKeepsLockDelay: the block still runs after the client has given up. Ending
 // the session would confirm that the work has stopped, and so skip the lock-delay.
+// That holds although the session also has a lock without a delay.
 func missedDeadlineKeepsLockDelay(s *stage) {
 	a := s.start(shortTTL)
-	g := a.hold(command{LockDelayMs: hourMs})
+	g, other := a.hold(command{LockDelayMs: hourMs}), a.anchor()
 	a.proxy.on("KeepAlive", func(c *call, _ int) *response {
 		c.forward()
 		return nil
@@ -103,6 +104,7 @@ func missedDeadlineKeepsLockDelay(s *stage) {
 		s.Errorf("the lock has no lock-delay: %+v", state)
 	}
 	g.releaseLost()
+	other.releaseLost()
 }
 
 // lossOnTime: a holder that is cut off signals the loss by itself, and its lease is over

@@ -31,6 +31,20 @@ func revokeWaitsForHolder(s *stage) {
 	other.release()
 }
 
+// revokedWorkHasFailed: a block that ends normally after a loss is not reported as a
+// success, so with retry-failed it does not use up the period.
+func revokedWorkHasFailed(s *stage) {
+	a := s.start(longTTL)
+	once := command{OncePerMs: hourMs, RetryFailed: true}
+	g := a.hold(once)
+	s.revoke(false)
+	g.lost("revoked")
+	g.releaseLost()
+	s.awaitFree()
+	once.WaitMs = new(0)
+	a.hold(once).release()
+}
+
 // revokeOfDeafHolder: a block that ignores the loss keeps others out for one TTL.
 func revokeOfDeafHolder(s *stage) {
 	a := s.start(longTTL)

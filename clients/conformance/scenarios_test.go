@@ -52,6 +52,7 @@ var scenarios = []scenario{
 	{name: "C31_LateReplyRevivesNothing", run: lateReply, jsonOnly: true},
 
 	{name: "RevokeWaitsForHolder", run: revokeWaitsForHolder},
+	{name: "RevokedWorkHasFailed", run: revokedWorkHasFailed, jsonOnly: true}, // in Go, only the caller reports a failure
 	{name: "RevokeOfDeafHolder", run: revokeOfDeafHolder},
 	{name: "RevokeAtOnce", run: revokeAtOnce},
 	{name: "RevokeOvertakesGrant", run: revokeOvertakesGrant, jsonOnly: true},

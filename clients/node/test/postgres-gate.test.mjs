@@ -111,6 +111,30 @@ test("a commit that is not confirmed has an unknown outcome", async (t) => {
   }
 });
 
+test("arming that the standbys have not confirmed has an unknown outcome", async (t) => {
+  const grant = await server.client(t).acquire("counter");
+  // The test above shows that PostgreSQL sends this warning when its wait is cancelled.
+  const warning = { severity: "WARNING", code: "01000", routine: "SyncRepWaitForLSN" };
+  const connect = async () => {
+    const connection = await pool.connect();
+    const query = connection.query.bind(connection);
+    t.mock.method(connection, "query", (sql) => query(sql).finally(() => connection.emit("notice", warning)), { times: 1 });
+    return connection;
+  };
+  await assert.rejects(new PostgresGate({ connect }).arm(grant), { code: "outcome-unknown", lock: "counter" });
+});
+
+test("nothing is committed if any of several locks has ended during the work", async (t) => {
+  const client = server.client(t);
+  for (const ended of [0, 1]) {
+    const grants = [await client.acquire("account/1", { arm }), await client.acquire("account/2", { arm })];
+    const work = (tx) => note(tx).then(() => grants[ended].release());
+    await assert.rejects(gate.transaction(grants, work), { code: "lock-lost", lock: grants[ended].lock });
+    assert.equal(await notes(), 0);
+    await grants[1 - ended].release();
+  }
+});
+
 test("a set's transaction writes under each lock, and checks those that it only reads", async (t) => {
   const locks = await server.client(t).acquireAll(["account/it's", "account/7"], { arm });
   const add = async (tx, id, amount) => {

@@ -1,5 +1,6 @@
 """Acquiring, releasing and losing single locks."""
 
+import contextlib
 import gc
 import pickle
 import queue
@@ -97,6 +98,20 @@ def test_a_failed_arming_releases_and_refunds(client, server, name):
         client.acquire(name, once_per=3600, arm=[Broken()])
     assert server.is_free(name)
     assert client.run_once(name, 3600, lambda grant: None)
+
+
+def test_a_lock_that_is_lost_while_arming_starts_no_work(
+    client: holdfast.Client, server: Server, name: str
+) -> None:
+    class Overtaken:
+        def arm(self, grant: holdfast.Member) -> None:
+            server.revoke(name, now=True)
+            with contextlib.suppress(holdfast.LockLost):
+                grant.sign()  # tells the client, without a wait for a keepalive
+
+    with pytest.raises(holdfast.LockLost, match="revoked"):
+        with client.lock(name, arm=[Overtaken()]):
+            pytest.fail("the block started")
 
 
 def test_a_revocation_is_reported_everywhere(connect, server, name):

@@ -1,6 +1,7 @@
 """PostgresGate on both drivers."""
 
 import contextlib
+from typing import Any
 
 import psycopg
 import psycopg2
@@ -112,6 +113,25 @@ def test_commits_of_unknown_outcome(gate, sql, client, name, pool):
     assert "standbys" in str(cancelled)
     assert isinstance(unanswered, holdfast.OutcomeUnknown), unanswered
     assert sql("SELECT paid FROM invoice") == [True]
+
+
+def test_only_some_errors_prove_that_a_commit_failed(
+    gate: PostgresGate, driver: Any, sql: Any, client: holdfast.Client, name: str
+) -> None:
+    """A server that shuts down or runs out of space may report that after a commit."""
+    sql(
+        """CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN RAISE EXCEPTION USING ERRCODE = NEW.note; END';
+        CREATE CONSTRAINT TRIGGER fail AFTER UPDATE ON invoice
+            INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()"""
+    )
+    uncertain = ["08006", "40003", "53100", "57P01", "58030", "XX000"]
+    with client.lock(name, arm=[gate]) as grant:
+        for state in [*uncertain, "23505", "40001"]:
+            expected = holdfast.OutcomeUnknown if state in uncertain else driver.Error
+            with pytest.raises(expected, match=state):
+                with gate.transaction(grant) as cursor:
+                    cursor.execute("UPDATE invoice SET note = %s", [state])
 
 
 def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, server):
