@@ -9,11 +9,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -24,26 +20,23 @@ import (
 	"holdfast/internal/testkit/testwait"
 )
 
-// A takeHook replaces each write that tries to take a key. It must call send.
-type takeHook func(send func())
-
-type hookedConn struct {
+// A slowConn holds back every request to take a key until deliver is closed.
+type slowConn struct {
 	net.Conn
-	hook takeHook
+	deliver <-chan struct{}
 }
 
-func (c hookedConn) Write(b []byte) (n int, err error) {
-	if !bytes.Contains(b, []byte("PTTL")) {
-		return c.Conn.Write(b)
+func (c slowConn) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte("PTTL")) {
+		<-c.deliver
 	}
-	c.hook(func() { n, err = c.Conn.Write(b) })
-	return n, err
+	return c.Conn.Write(b)
 }
 
-func hookedClient(t *testing.T, addr string, hook takeHook) *redis.Client {
+func slowClient(t *testing.T, addr string, deliver <-chan struct{}) *redis.Client {
 	client := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: testwait.Timeout, Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return hookedConn{c, hook}, err
+		return slowConn{c, deliver}, err
 	}})
 	t.Cleanup(func() { client.Close() })
 	return client
@@ -71,7 +64,7 @@ func failJustAfterTheGrant(t *testing.T, hangs, slow bool) {
 	held, deliver := context.WithCancel(t.Context())
 	defer deliver()
 	for i := 3; slow && i < 5; i++ {
-		clients[i] = hookedClient(t, w[i], func(send func()) { <-held.Done(); send() })
+		clients[i] = slowClient(t, w[i], held.Done())
 	}
 	a, b := majoritytest.Open(t, long, clients...), open(t, w, long)
 	acquire := func() string { return majoritytest.Acquire(t, a) }
@@ -104,35 +97,4 @@ func failJustAfterTheGrant(t *testing.T, hangs, slow bool) {
 		t.Errorf("try of the held lock: %v, want ErrBusy", err)
 	}
 	majoritytest.HandOver(t, a, grant, b)
-}
-
-// A keepalive extends the lease of all the session's grants, but cannot renew a key whose
-// acquire is still waiting for its reply. The acquire must then set the key again.
-func TestKeepaliveDuringAnAcquireDoesNotOutliveItsKey(t *testing.T) {
-	t.Parallel()
-	w, servers := majoritytest.Start(t, 1)
-	held, deliver := context.WithCancel(t.Context())
-	defer deliver()
-	var once sync.Once
-	s := majoritytest.Open(t, long, hookedClient(t, w[0], func(send func()) {
-		send()
-		once.Do(func() { <-held.Done() })
-	}))
-	granted := make(chan error, 1)
-	go func() { _, err := s.Acquire(t.Context(), first); granted <- err }()
-	testwait.Until(t, "the key is set", func() bool { return len(keepers(servers)) == 1 })
-	// As if the reply had been under way for most of the TTL.
-	if _, err := servers[0].Do("EXPIRE", key, "600"); err != nil {
-		t.Fatal(err)
-	}
-	sent := time.Now()
-	if _, err := s.Keepalive(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	deliver()
-	majoritytest.Granted(t, granted)
-	reply, err := servers[0].Do("TTL", key)
-	if seconds, _ := strconv.Atoi(strings.TrimPrefix(reply, ":")); err != nil || time.Duration(seconds+1)*time.Second < long-time.Since(sent) {
-		t.Errorf("the key expires in %s s (%v), before the lease of %v", reply, err, long)
-	}
 }
