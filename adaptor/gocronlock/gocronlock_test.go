@@ -37,6 +37,10 @@ func tick(t *testing.T, o gocron.SchedulerOption, job string, work any, opts ...
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		if virtual.Active(t) {
+			// Shutdown spins until the job has released its lock, which stops virtual time.
+			<-time.After(time.Second)
+		}
 		if err := s.Shutdown(); err != nil {
 			t.Error(err)
 		}
