@@ -30,21 +30,17 @@ import (
 
 func TestBesideTheReleases(t *testing.T) {
 	current := testbin.Holdfast(t)
-	binaries := map[release]string{}
-	for _, r := range releases {
-		binaries[r] = r.binary(t)
-	}
 	t.Run("rolling upgrade", func(t *testing.T) {
-		eachRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, binaries[r], current) })
+		eachRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, r.binary(t), current) })
 	})
-	t.Run("upgrade to the etcd API", func(t *testing.T) { upgradeToEtcdAPI(t, binaries[releases[0]], current) })
+	t.Run("upgrade to the etcd API", func(t *testing.T) { upgradeToEtcdAPI(t, releases[0].binary(t), current) })
 	t.Run("upgrade with keys and a policy", func(t *testing.T) {
-		withKeys.andLater(t, func(t *testing.T, r release) { upgradeWithKeys(t, binaries[r], current) })
+		withKeys.andLater(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
 	})
 	for name, start := range engines {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
-			eachRelease(t, func(t *testing.T, r release) { shareEngine(t, url, binaries[r], current) })
+			eachRelease(t, func(t *testing.T, r release) { shareEngine(t, url, r.binary(t), current) })
 		})
 	}
 }
