@@ -9,7 +9,7 @@ MODULES := . internal/tools $(ADAPTORS)
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
-PROGRESS_SEEDS ?= 37
+PROGRESS_SEEDS ?= 39
 CHAOSTIME ?= 3m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
@@ -93,6 +93,7 @@ test-integration: test-runner ## run make check and all other tests, with real s
 
 compile-test-programs: build
 	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
+	$(INTEGRATION) -count 1 -run '^TestReleasesBuild$$' ./internal/compat
 	$(GO) list -export -test -deps -tags integration,portable ./cmd/holdfast >/dev/null
 
 test-page:
@@ -107,10 +108,10 @@ PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFai
 test-portable: ## test the process supervision that macOS uses, on Linux
 	$(INTEGRATION) -tags integration,portable -count 1 -run '$(PORTABLE)' ./cmd/holdfast
 
-# make test runs the first three seeds of the progress test.
+# make test runs the first seed of the progress test.
 test-simulator: build
 	$(BIN) sim --seeds $(SIMWORLDS)
-	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 4 -seeds $(PROGRESS_SEEDS)
+	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
 	$(GO) test -vet=off -timeout 60m -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)

@@ -240,7 +240,7 @@ func TestKilledWhileASnapshotComes(t *testing.T) {
 			up := make(chan error, 1)
 			ctx, stopWaiting := context.WithCancel(t.Context())
 			go func() { up <- away.start(ctx) }()
-			image := filepath.Join(t.TempDir(), "image")
+			image := filepath.Join(virtual.Dir(t), "image")
 			eventually(t, "a snapshot that is on its way", func() bool {
 				parts, _ := filepath.Glob(filepath.Join(away.cfg.Dir, "incoming", "*.part"))
 				return len(parts) > 0

@@ -80,7 +80,7 @@ func newClusterRig(t *testing.T, n int, change ...func(*NodeConfig)) *rig {
 	for i := range n {
 		m := &rigNode{rig: r, i: i, disk: &faultdisk.Store{}, log: &logBuffer{}}
 		m.cfg = NodeConfig{
-			Dir: filepath.Join(t.TempDir(), "data"), Tick: clusterTick,
+			Dir: filepath.Join(virtual.Dir(t), "data"), Tick: clusterTick,
 			Logger: m.log.async(slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))),
 			OnHang: func(reason string) { t.Errorf("%s: %s", rigName(i), reason) },
 			Peers:  PeerConfig{Name: rigName(i), ClientAddr: rigName(i) + ".test:7433", PeerAddr: list[i].Addr, Founders: list},

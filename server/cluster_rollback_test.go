@@ -19,7 +19,7 @@ import (
 
 // copyData copies a stopped member's directory, and returns what puts the copy back.
 func (m *rigNode) copyData() (rollBack func()) {
-	t, copied := m.rig.t, filepath.Join(m.rig.t.TempDir(), "copy")
+	t, copied := m.rig.t, filepath.Join(virtual.Dir(m.rig.t), "copy")
 	if err := os.CopyFS(copied, os.DirFS(m.cfg.Dir)); err != nil {
 		t.Fatal(err)
 	}

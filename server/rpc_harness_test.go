@@ -112,7 +112,7 @@ func startAll(t *testing.T, configs []Config, change []func(*Config)) []*world {
 	var starting sync.WaitGroup
 	for i, cfg := range configs {
 		w := &world{t: t, log: &logBuffer{}}
-		worlds[i], cfg.Listen, cfg.Dir = w, virtual.Addr(t), t.TempDir()
+		worlds[i], cfg.Listen, cfg.Dir = w, virtual.Addr(t), virtual.Dir(t)
 		cfg.Logger = w.log.async(slog.New(slog.NewJSONHandler(w.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 		for _, c := range change {
 			c(&cfg)

@@ -44,9 +44,9 @@ func TestOtherSeedOtherWorld(t *testing.T) {
 	}
 }
 
-// A batch of seeds has activity and no violation.
+// A batch of seeds has activity and no violation. make test-all runs many more.
 func TestWorlds(t *testing.T) {
-	const worlds = 20
+	const worlds = 6
 	var sum Counts
 	for seed := range uint64(worlds) {
 		r := runSeed(t, Draw(seed), nil)

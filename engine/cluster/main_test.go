@@ -27,7 +27,6 @@ import (
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/peer"
-	"holdfast/server/store"
 )
 
 // The environment variables that make this test binary a server process.
@@ -53,7 +52,6 @@ func TestMain(m *testing.M) {
 func serveProcess(dir, listen string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	store.SetSegmentBytes(store.DefaultSegmentBytes) // servertest changes it, which would distort the benchmarks
 	cfg := server.Config{Listen: listen, Dir: dir, Logger: slog.New(slog.DiscardHandler)}
 	if name := os.Getenv(envName); name != "" {
 		list, err := server.ParseFounders(os.Getenv(envFounders))

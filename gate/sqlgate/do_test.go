@@ -285,6 +285,7 @@ func (c fullConn) QueryContext(ctx context.Context, text string, args []driver.N
 
 // Statements that do not end are stopped, and hold nobody up for longer.
 func TestDoIsBounded(t *testing.T) {
+	t.Parallel()
 	s := newShop(t)
 	if err := s.gate.Arm(t.Context(), token(5)); err != nil {
 		t.Fatal(err)

@@ -2,9 +2,14 @@
 
 package sqlgate_test
 
-import "testing"
+import (
+	"testing"
+
+	"holdfast/internal/testkit/testutil"
+)
 
 func TestMain(m *testing.M) {
 	runIfChild(child)
+	testutil.RunMoreInParallel()
 	m.Run()
 }

@@ -25,6 +25,7 @@ func config() sqlgate.Config {
 
 // A database that cannot fence is refused at construction, saying why.
 func TestNewProbesTheDatabase(t *testing.T) {
+	t.Parallel()
 	file := func() string { return "file:" + newPath(t) }
 	wal := func() string { return file() + "?_pragma=journal_mode(WAL)" }
 	made := func() string { // a database with a gate in it
@@ -66,6 +67,7 @@ func TestNewProbesTheDatabase(t *testing.T) {
 }
 
 func TestNewRefusesBadConfig(t *testing.T) {
+	t.Parallel()
 	db := openDB(t, newPath(t))
 	for name, change := range map[string]func(*sqlgate.Config){
 		"no lock":       func(c *sqlgate.Config) { c.Lock = "" },

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"holdfast/internal/testkit/testutil"
+	"holdfast/server/store"
 )
 
 // killedVariable makes the test binary restore a file into a directory and
@@ -20,6 +23,8 @@ import (
 const killedVariable = "HOLDFAST_TEST_RESTORE_DIES_AT"
 
 func TestMain(m *testing.M) {
+	testutil.CollectLess()
+	store.SetSegmentBytes(256 << 10) // allocating full segments would take half of the time
 	if at, err := strconv.Atoi(os.Getenv(killedVariable)); err == nil {
 		f, err := os.Open(os.Args[1])
 		if err == nil {

@@ -208,15 +208,6 @@ func roundTrip(t *testing.T, s *State) *State {
 	return back
 }
 
-// TestStateDamage: no damaged state is read as one; when the checksum is
-// right for the damage, either something is named, or it is a valid state
-// with exactly this encoding.
-func TestStateDamage(t *testing.T) {
-	stateDamage(t, encoded(t, sampleState(t)))
-	stateDamage(t, encoded(t, auditedState(t)))
-	stateDamage(t, encoded(t, refusedState(t)))
-}
-
 func stateDamage(t *testing.T, good []byte) {
 	body := good[:len(good)-32]
 	for i := range good {

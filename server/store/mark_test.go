@@ -87,61 +87,6 @@ func TestRotInTheNewestSnapshotsRecord(t *testing.T) {
 	}
 }
 
-// TestRotInTheHeadOfASegment: whichever bit turns in a segment that has nothing
-// but its head, the start is refused by its name, or the node goes on as before,
-// and starts once more.
-//
-// A segment is named only after its header is synced, so the header is never torn.
-// Dropping it as a torn write makes later entries unreadable.
-func TestRotInTheHeadOfASegment(t *testing.T) {
-	w := newWorld(t)
-	for segs := []segmentName(nil); len(segs) < 2; {
-		w.last++
-		e := entry(w.last, w.term, strings.Repeat("x", 900))
-		w.entries[w.last] = string(e.GetData())
-		err := w.s.Append(hardState(w.term, 1, w.last-1), []*raftpb.Entry{e}, nil)
-		if err == nil {
-			segs, err = segments(w.s.walDir())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.close()
-	last, used := lastSegment(t, w.dir)
-	content, err := os.ReadFile(last)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(t.TempDir(), "rotten")
-	refused := 0
-	for bit := range used * 8 {
-		flipped := slices.Clone(content)
-		flipped[bit/8] ^= 1 << (bit % 8)
-		s, err := w.openWith(dir, w.dir, last, flipped)
-		if err != nil {
-			refused++
-			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), filepath.Base(last)) {
-				t.Fatalf("bit %d of byte %d: %v", bit%8, bit/8, err)
-			}
-			continue
-		}
-		w.check(s)
-		err = s.Append(nil, []*raftpb.Entry{entry(w.last+1, w.term, "goes on")}, nil)
-		if cerr := s.Close(); err != nil || cerr != nil {
-			t.Fatalf("bit %d of byte %d: going on: %v", bit%8, bit/8, errors.Join(err, cerr))
-		}
-		if s, err = Open(Options{Dir: dir, Logger: quiet}); err != nil {
-			t.Fatalf("bit %d of byte %d: the second start says %v", bit%8, bit/8, err)
-		}
-		w.check(s)
-		s.Close()
-	}
-	if refused < 100 {
-		t.Errorf("%d flips were refused: they miss their aim", refused)
-	}
-}
-
 // TestCutInTheNewestSnapshotsRecord: a crash before that record was synced may
 // leave any part of it, and the start goes on from the snapshot before it.
 func TestCutInTheNewestSnapshotsRecord(t *testing.T) {

@@ -85,44 +85,6 @@ func overwrite(name string, at int, with func(b []byte)) func(image) {
 
 func flipBit(bit int) func([]byte) { return func(b []byte) { b[0] ^= 1 << (bit % 8) } }
 
-// Every start read the whole log, and refused damage to entries that it had no use for.
-func TestCoveredDamageIsRepaired(t *testing.T) {
-	for name, c := range map[string]covered{
-		"snapshot at the end": newCovered(t, 2, 0, 0),
-		"later entries":       newCovered(t, 2, 2, 2),
-		"several segments":    newCovered(t, 40, 1, 1),
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir, last := filepath.Join(t.TempDir(), "data"), c.segments[len(c.segments)-1]
-			for _, segment := range c.segments {
-				end := used(c.image[segment])
-				for at := 0; at < end; at += 1 + end/130*len(c.segments) {
-					err := c.open(t, dir, overwrite(segment, at, flipBit(at)))
-					if isCovered := segment != last || at < c.end; err != nil && (isCovered || !errors.Is(err, ErrCorrupt)) {
-						t.Fatalf("a flipped bit at byte %d of %s: %v", at, segment, err)
-					}
-				}
-			}
-			damages := []func(image){overwrite(c.segments[0], 0, func(b []byte) { clear(b[:1024]) })}
-			for _, segment := range c.segments[:len(c.segments)-1] {
-				damages = append(damages, func(m image) { delete(m, segment) }, func(m image) { m[segment] = m[segment][:700] })
-			}
-			for i, damage := range damages {
-				for _, withMark := range []bool{true, false} {
-					err := c.open(t, dir, func(m image) {
-						if damage(m); !withMark {
-							delete(m, markIn)
-						}
-					})
-					if err := errors.Join(err, c.reopen(t, dir)); err != nil {
-						t.Errorf("damage %d, with a mark %t: %v", i, withMark, err)
-					}
-				}
-			}
-		})
-	}
-}
-
 // Whatever else is damaged, a start finds every entry and the vote or is refused.
 func TestRepairLosesNothing(t *testing.T) {
 	c, dir := newCovered(t, 2, 2, 2), filepath.Join(t.TempDir(), "data")

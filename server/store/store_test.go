@@ -12,12 +12,15 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/goleak"
+
+	"holdfast/internal/testkit/testutil"
 )
 
 const testSegment = 16 << 10
 
 func TestMain(m *testing.M) {
 	SetSegmentBytes(testSegment)
+	testutil.CollectLess()
 	// Memory, if there is some to write to: the tests play lost writes
 	// themselves, and a real disk would only make them slow.
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() && os.Getenv("TMPDIR") == "" {

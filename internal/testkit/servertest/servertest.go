@@ -24,7 +24,7 @@ import (
 )
 
 // Allocating log segments of the full size would take much of a short test's time.
-func init() { store.SetSegmentBytes(256 << 10) }
+var useSmallSegments = sync.OnceFunc(func() { store.SetSegmentBytes(256 << 10) })
 
 // A Server is a running server. It is stopped when the test ends, and the test fails
 // if it ended with an error.
@@ -73,6 +73,7 @@ func start(t testing.TB, servers ...*Server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(nethook.With(t.Context(), virtual.Network(t)), testwait.Timeout)
 	defer cancel()
+	useSmallSegments()
 	errs := make([]error, len(servers))
 	var starting sync.WaitGroup
 	for i, s := range servers {
@@ -80,7 +81,7 @@ func start(t testing.TB, servers ...*Server) {
 		c.Listen, c.EtcdListen = virtual.Pin(t, cmp.Or(c.Listen, virtual.AnyPort)), virtual.Pin(t, c.EtcdListen)
 		c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 		if c.Dir == "" {
-			c.Dir = t.TempDir()
+			c.Dir = virtual.Dir(t)
 		}
 		starting.Go(func() { s.Server, errs[i] = server.Start(ctx, *c) })
 	}

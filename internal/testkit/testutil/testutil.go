@@ -4,8 +4,13 @@ package testutil
 
 import (
 	"database/sql"
+	"flag"
 	"os"
+	"runtime"
+	"runtime/debug"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -47,6 +52,18 @@ func MemoryDir(t T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	return dir
+}
+
+// CollectLess trades memory for time, in a process whose tests allocate much and keep little.
+var CollectLess = sync.OnceFunc(func() { debug.SetGCPercent(800) })
+
+// RunMoreInParallel raises the default of -parallel, for a package whose tests mostly wait.
+// Call it from TestMain.
+func RunMoreInParallel() {
+	flag.Parse()
+	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
+		_ = parallel.Value.Set(strconv.Itoa(max(5, runtime.GOMAXPROCS(0))))
+	}
 }
 
 // GateBound returns a gate's bound for the check t of the gates' conformance suite. Only

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/faultnet"
+	"holdfast/internal/testkit/testutil"
 )
 
 // hosts maps the name of each running virtual test to its *faultnet.Host. A name also
@@ -27,6 +28,7 @@ var hosts sync.Map
 // t.Parallel, and all of its goroutines must end with it.
 func Test(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
+	testutil.CollectLess()
 	hosts.Store(t.Name(), new(faultnet.Network).NewHost("localhost", netip.AddrFrom4([4]byte{127, 0, 0, 1})))
 	defer hosts.Delete(t.Name())
 	today := time.Now().Round(0)

@@ -165,7 +165,7 @@ func (p *plan) addMainModule(raceAll bool) error {
 		if pkg.path == module+"/internal/tidy" { // in make check
 			continue
 		}
-		skip := []string{"TestSurface.*"} // in make check
+		skip := []string{"TestSurface.*", "TestReleasesBuild"} // make runs these in the first phase
 		b, list := race, &racePackages
 		if stateMachines.has(pkg.path) || programs.has(pkg.path) && !raceAll {
 			done := testsOf(fast, pkg.path)

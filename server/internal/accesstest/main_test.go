@@ -67,19 +67,17 @@ func policyOf(identities ...string) string {
 
 type member struct {
 	*servertest.Server
-	t   *testing.T
-	h2c *http.Client // HTTP/2 without TLS
+	t            *testing.T
+	http1, http2 *http.Client
 }
 
 func newMember(t *testing.T, s *servertest.Server) *member {
-	tr := virtual.Transport(t)
-	tr.Protocols = new(http.Protocols)
-	tr.Protocols.SetUnencryptedHTTP2(true)
-	return &member{s, t, &http.Client{Transport: tr}}
+	secure := !s.Config.TLS.IsZero()
+	return &member{s, t, newHTTPClient(t, secure, false), newHTTPClient(t, secure, true)}
 }
 
 func config(t *testing.T) server.Config {
-	return server.Config{Dir: t.TempDir(), EtcdListen: "127.0.0.1:0", Pprof: true}
+	return server.Config{Dir: virtual.Dir(t), EtcdListen: "127.0.0.1:0", Pprof: true}
 }
 
 func start(t *testing.T, cfg server.Config) *member {

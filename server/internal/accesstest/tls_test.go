@@ -49,15 +49,23 @@ func clientTLS(t *testing.T, name string) *tls.Config {
 // via returns a client that reaches the member over HTTP/1.1 or HTTP/2, and the start
 // of its URLs.
 func (m *member) via(http2 bool) (_ *http.Client, scheme string) {
-	if http2 && m.Config.TLS.IsZero() {
-		return m.h2c, "http://"
+	if scheme = "https://"; m.Config.TLS.IsZero() {
+		scheme = "http://"
 	}
-	tr := virtual.Transport(m.t)
-	tr.Protocols, tr.DisableKeepAlives, scheme = new(http.Protocols), true, "http://"
-	if !m.Config.TLS.IsZero() {
-		tr.TLSClientConfig, scheme = clientTLS(m.t, "unknown"), "https://"
+	if http2 {
+		return m.http2, scheme
+	}
+	return m.http1, scheme
+}
+
+func newHTTPClient(t *testing.T, secure, http2 bool) *http.Client {
+	tr := virtual.Transport(t)
+	if tr.Protocols = new(http.Protocols); secure {
+		tr.TLSClientConfig = clientTLS(t, "unknown")
 	}
 	tr.Protocols.SetHTTP1(!http2)
-	tr.Protocols.SetHTTP2(http2)
-	return &http.Client{Transport: tr, Timeout: time.Minute}, scheme
+	tr.Protocols.SetHTTP2(http2 && secure)
+	tr.Protocols.SetUnencryptedHTTP2(http2 && !secure)
+	tr.DisableKeepAlives = !http2 // a test may restart the member
+	return &http.Client{Transport: tr, Timeout: time.Minute}
 }

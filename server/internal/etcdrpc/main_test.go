@@ -37,7 +37,7 @@ type member struct {
 }
 
 func config(t *testing.T) server.Config {
-	return server.Config{Dir: t.TempDir(), EtcdListen: "127.0.0.1:0"}
+	return server.Config{Dir: virtual.Dir(t), EtcdListen: "127.0.0.1:0"}
 }
 
 func connect(t *testing.T, s *servertest.Server) *member {

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/harness/faultnet"
 	"holdfast/internal/platform/nethook"
+	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
 	"holdfast/server/internal/node"
 	"holdfast/server/peer"
@@ -74,7 +75,7 @@ func (r *run) startCluster(size int) {
 		r.members = append(r.members, m)
 		founders = append(founders, peer.Founder{Name: m.Name, Addr: m.addr(peerPort)})
 	}
-	dir := r.t.TempDir()
+	dir := virtual.Dir(r.t)
 	var started sync.WaitGroup
 	for _, m := range r.members {
 		started.Go(func() {

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"runtime/debug"
 	"testing"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 )
 
 var (
-	seeds    = flag.Int("seeds", 3, "number of seeds to run")
+	seeds    = flag.Int("seeds", 1, "number of seeds to run")
 	from     = flag.Int("from", 1, "first seed")
 	printLog = flag.Bool("log", false, "print the members' and clients' log of a failed run")
 )
@@ -22,7 +21,6 @@ const rerunCommand = "go test ./server/internal/progresstest -count 20 -failfast
 
 func TestMain(m *testing.M) {
 	store.SetSegmentBytes(256 << 10) // allocating full segments would take a quarter of the time
-	debug.SetGCPercent(400)
 	m.Run()
 }
 

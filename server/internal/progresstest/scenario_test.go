@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"holdfast/internal/testkit/virtual"
 )
 
 const (
@@ -69,7 +70,7 @@ func (s scenario) String() string {
 
 // play runs the scenario in virtual time, and returns the faults that affected nothing.
 func (s scenario) play(t *testing.T, rerun string) (missed []string) {
-	synctest.Test(t, func(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		r := &run{t: t, ctx: ctx, began: time.Now()}

@@ -1,0 +1,14 @@
+//go:build !integration
+
+package httpgate_test
+
+import (
+	"testing"
+
+	"holdfast/internal/testkit/testutil"
+)
+
+func TestMain(m *testing.M) {
+	testutil.RunMoreInParallel()
+	m.Run()
+}

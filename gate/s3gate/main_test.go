@@ -1,0 +1,12 @@
+package s3gate_test
+
+import (
+	"testing"
+
+	"holdfast/internal/testkit/testutil"
+)
+
+func TestMain(m *testing.M) {
+	testutil.RunMoreInParallel()
+	m.Run()
+}

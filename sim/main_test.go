@@ -1,0 +1,12 @@
+package sim
+
+import (
+	"testing"
+
+	"holdfast/internal/testkit/testutil"
+)
+
+func TestMain(m *testing.M) {
+	testutil.CollectLess()
+	m.Run()
+}
