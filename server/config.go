@@ -102,7 +102,7 @@ func (c Config) withDefaults() Config {
 		c.Listen = DefaultListen
 	}
 	c.Logger = asynclog.Wrap(cmp.Or(c.Logger, slog.Default()))
-	c.transport.Logger = c.Logger
+	c.transport.Logger, c.transport.MaxConns = c.Logger, cmp.Or(c.transport.MaxConns, c.nodeHooks.MaxConns)
 	if c.Registry == nil {
 		c.Registry = prometheus.NewRegistry()
 		c.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -55,7 +55,7 @@ var allowedImports = map[string][]string{
 	"gate/connectgate": {"fence", "gate/door"},
 
 	// The server.
-	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn"),
+	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
 	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/planted"},
 	"server/lease":    {"server/core", "internal/planted"},

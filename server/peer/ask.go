@@ -64,6 +64,10 @@ type Answer struct {
 	Removed []uint64 `json:"removed,omitempty"`
 	// Supports is the newest cluster version that it can apply.
 	Supports uint32 `json:"supports,omitempty"`
+	// Process is drawn at each start. It tells a node from a copy of its data directory.
+	Process uint64 `json:"process,string,omitempty"`
+	// Idle is set by a member that is still starting, or has no leader.
+	Idle bool `json:"idle,omitempty"`
 	// Agreed says whether it agrees to the question's plan, and Why why not.
 	Agreed bool   `json:"agreed,omitempty"`
 	Why    string `json:"why,omitempty"`

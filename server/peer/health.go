@@ -18,6 +18,8 @@ type Health struct {
 	DiskLatency time.Duration `json:"disk_latency,omitempty"`
 	// Demoted is set if it recently gave up leadership for being slow.
 	Demoted bool `json:"demoted,omitempty"`
+	// Paused is set if its process was recently kept from running for much of the time.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // report precedes each pong on a heartbeat connection. Older releases send none.
@@ -29,7 +31,7 @@ type report struct {
 	ForwardingDoubted bool `json:"forwarding_doubted,omitempty"`
 	ForwardingBlocked bool `json:"forwarding_blocked,omitempty"`
 	// ProbeWanted asks the receiver to test forwarding to the sender, because
-	// another member doubts it. The sender thus learns which end is at fault.
+	// another member doubts it or cannot connect. The sender thus learns which end is at fault.
 	ProbeWanted bool `json:"probe_wanted,omitempty"`
 }
 
@@ -44,7 +46,7 @@ type Status struct {
 	Trip  time.Duration
 	Trips map[uint64]time.Duration
 	// Blocked is set if this member could not lead it: entries do not get there, or
-	// its forwarded calls do not get here.
+	// its responses or forwarded calls do not get here.
 	Blocked bool
 	// ForwardingBlocked is set if this member cannot forward calls to it.
 	ForwardingBlocked bool
@@ -60,14 +62,16 @@ type linkHealth struct {
 	reportsProgress atomic.Bool  // see Welcome.Progress
 	report          atomic.Pointer[report]
 	doubtedAt       atomic.Int64  // responsive when forwarding first failed, plus one; or 0
+	incomingAt      atomic.Int64  // responsive when the member last sent something on a connection of its own
 	probeDue        chan struct{} // capacity 1
-	logged          [2]atomic.Bool
+	logged          [3]atomic.Bool
 }
 
 // SetHealth sets what the other members are told about this one.
 func (p *Port) SetHealth(h Health) {
 	p.diskLatency.Store(int64(h.DiskLatency))
 	p.demoted.Store(h.Demoted)
+	p.paused.Store(h.Paused)
 }
 
 // Status returns what is known about a member.
@@ -84,7 +88,7 @@ func (l *link) status() Status {
 	if l.silent.Load() || !l.prompt.isUp() {
 		return Status{}
 	}
-	s := Status{Connected: true, Trip: time.Duration(l.lastTrip.Load()), Blocked: l.entriesBlocked(), ForwardingBlocked: l.forwardingBlocked()}
+	s := Status{Connected: true, Trip: time.Duration(l.lastTrip.Load()), Blocked: l.entriesBlocked() || l.incomingBlocked(), ForwardingBlocked: l.forwardingBlocked()}
 	if r := l.report.Load(); r != nil {
 		s.Health, s.Reaches, s.Trips, s.Blocked = r.Health, r.Reaches, r.Trips, s.Blocked || r.ForwardingBlocked
 	}
@@ -93,7 +97,7 @@ func (l *link) status() Status {
 
 // reportFor returns this member's report to another.
 func (p *Port) reportFor(id uint64) report {
-	r := report{Health: Health{time.Duration(p.diskLatency.Load()), p.demoted.Load()}, Reaches: []uint64{}, Trips: map[uint64]time.Duration{}}
+	r := report{Health: Health{time.Duration(p.diskLatency.Load()), p.demoted.Load(), p.paused.Load()}, Reaches: []uint64{}, Trips: map[uint64]time.Duration{}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for other, l := range p.mu.links {
@@ -102,7 +106,7 @@ func (p *Port) reportFor(id uint64) report {
 		}
 		if theirs := l.report.Load(); other == id {
 			r.ForwardingDoubted, r.ForwardingBlocked = l.doubtedAt.Load() != 0, l.forwardingBlocked()
-		} else if theirs != nil && theirs.ForwardingDoubted {
+		} else if theirs != nil && (theirs.ForwardingDoubted || l.incomingBlocked()) {
 			r.ProbeWanted = true
 		}
 	}
@@ -126,6 +130,11 @@ func (l *link) responsiveSince(then int64) time.Duration {
 // was time to replace it.
 func (l *link) entriesBlocked() bool {
 	return l.responsiveSince(l.bulk.heardAt.Load()) >= 2*l.patience()
+}
+
+// incomingBlocked reports whether the member answers pings but cannot connect to this one.
+func (l *link) incomingBlocked() bool {
+	return l.responsiveSince(l.incomingAt.Load()) >= 2*l.patience()
 }
 
 func (l *link) forwardingBlocked() bool {
@@ -152,7 +161,7 @@ func (l *link) pingAnswered(trip time.Duration) {
 	for i, c := range [...]struct {
 		kind    string
 		blocked bool
-	}{{"entries", l.entriesBlocked()}, {"forwarding", l.forwardingBlocked()}} {
+	}{{"entries", l.entriesBlocked()}, {"forwarding", l.forwardingBlocked()}, {"incoming", l.incomingBlocked()}} {
 		if l.logged[i].Swap(c.blocked) == c.blocked {
 			continue
 		}

@@ -43,6 +43,9 @@ type link struct {
 // startLink starts the lines to a member. Port.mu is held.
 func (p *Port) startLink(m Member) *link {
 	l, events, self := p.newLink(m), p.mu.events, p.mu.self
+	if greeted := p.mu.greeted[m.ID]; greeted != nil {
+		l.where.also(greeted.Addr)
+	}
 	p.running.Go(func() { l.prompt.run(self, events) })
 	p.running.Go(func() { l.bulk.run(self, events) })
 	p.running.Go(func() { l.runProbes(self) })
@@ -257,7 +260,7 @@ func (l *link) dialAt(ctx context.Context, addr string, h Hello) (c net.Conn, r 
 		case err == nil:
 			l.where.found(addr)
 		case h.Purpose == bulk || !l.prompt.isUp(): // an open connection can outlive its address
-			l.where.failed(addr, err)
+			l.notAt(addr, err)
 		}
 	}()
 	if c, err = l.p.connect(ctx, addr, l.member.Name, h.Purpose); err != nil {

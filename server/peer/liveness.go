@@ -36,6 +36,7 @@ func (p *Port) heard(id uint64) {
 	defer p.mu.Unlock()
 	if l := p.mu.links[id]; l != nil {
 		l.heardAt.Store(int64(max(time.Since(l.created), 1)))
+		l.incomingAt.Store(l.responsive.Load())
 	}
 }
 

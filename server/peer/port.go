@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +31,9 @@ type Config struct {
 	LoadSnapshot func(term, index uint64) ([]byte, error)
 	// Dial opens a connection to another member; default TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// WrongServer, if set, is told when another node than the intended one answers at an
+	// address, so that Dial can prefer another IP address of that name.
+	WrongServer func(addr string)
 	// ListenTLS and DialTLS give the configuration for the next connection;
 	// nil means that it is plain.
 	ListenTLS, DialTLS func() *tls.Config
@@ -81,6 +83,7 @@ type Port struct {
 	noRoom      atomic.Bool
 	refusesData atomic.Bool
 	demoted     atomic.Bool
+	paused      atomic.Bool
 	diskLatency atomic.Int64
 	room        atomic.Int64 // largest snapshot that is accepted
 	relay       atomic.Pointer[func(net.Conn)]
@@ -95,7 +98,9 @@ type Port struct {
 		closed  bool
 		self    Self
 		events  Events
+		members []Member
 		removed []uint64
+		greeted map[uint64]*Member // those with an open heartbeat connection to this port
 		links   map[uint64]*link
 		conns   map[net.Conn]struct{}
 		taken   map[lineKey]net.Conn // lines that others dialled
@@ -134,6 +139,7 @@ func New(cfg Config) *Port {
 	p := &Port{cfg: cfg, log: cfg.Logger, taking: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.mu.links = map[uint64]*link{}
+	p.mu.greeted = map[uint64]*Member{}
 	p.mu.conns = map[net.Conn]struct{}{}
 	p.mu.taken = map[lineKey]net.Conn{}
 	p.mu.flags = map[uint64]byte{}
@@ -151,50 +157,6 @@ func (p *Port) Join(self Self, events Events) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.self, p.mu.events, p.mu.joined = self, events, true
-}
-
-// SetMembers says who the other members are (the own ID may be among them),
-// and which IDs were removed. Lines follow.
-func (p *Port) SetMembers(members []Member, removed []uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.closed || !p.mu.joined {
-		return
-	}
-	p.mu.removed = slices.Clone(removed)
-	p.mu.names = map[uint64]string{}
-	for _, m := range members {
-		if m.ID != p.mu.self.ID {
-			p.mu.names[m.ID] = m.Name
-		}
-	}
-	wanted := map[uint64]Member{}
-	for _, m := range members {
-		if m.ID != p.mu.self.ID && m.Addr != "" {
-			wanted[m.ID] = m
-		}
-	}
-	for id, l := range p.mu.links {
-		if m, ok := wanted[id]; !ok || m != l.member {
-			l.cancel()
-			delete(p.mu.links, id)
-		}
-	}
-	for id, m := range wanted {
-		if p.mu.links[id] == nil {
-			p.mu.links[id] = p.startLink(m)
-		}
-	}
-	for key, c := range p.mu.taken {
-		if slices.Contains(removed, key.from) {
-			_ = c.Close()
-		}
-	}
-	for c, from := range p.mu.relays {
-		if slices.Contains(removed, from) {
-			_ = c.Close()
-		}
-	}
 }
 
 // Send sends a message to the member that it is for, or drops it. A snapshot's

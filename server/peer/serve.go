@@ -124,8 +124,10 @@ func (p *Port) greet(in *input, r *bufio.Reader, body []byte) {
 		return
 	}
 	p.replace(lineKey{h.From, h.Purpose}, c)
-	p.foundAt(h.From, h.Addr)
-	p.nudge(h.From)
+	if h.Purpose == prompt {
+		defer p.greeted(h)()
+	}
+	p.foundAt(h.From, h.Addr, true)
 	if err := p.receive(c, r, h, self, events); p.ctx.Err() == nil {
 		p.log.Debug("peer connection closed", "member", fmt.Sprintf("%016x", h.From), "name", h.Name, "purpose", string(h.Purpose), "reason", err)
 	}
@@ -194,16 +196,6 @@ func (p *Port) learn(id uint64, supports uint32) {
 	p.mu.knows[id] = supports
 }
 
-// nudge makes the lines to a member try again at once: it is there.
-func (p *Port) nudge(id uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if l := p.mu.links[id]; l != nil {
-		l.prompt.nudge()
-		l.bulk.nudge()
-	}
-}
-
 // receive reads a line to its end, and says why it ended.
 func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events Events) error {
 	for {
@@ -249,7 +241,7 @@ func (p *Port) receive(c net.Conn, r *bufio.Reader, h Hello, self Self, events E
 			if err := decode(body, &f); err != nil {
 				return err
 			}
-			p.foundAt(f.ID, f.PeerAddr)
+			p.foundAt(f.ID, f.PeerAddr, false)
 		case kindDataReport:
 			if err := self.receiveDataReport(h.From, body); err != nil {
 				return err

@@ -119,7 +119,7 @@ func (m *Machine) allowed(header core.Header, c Change) (*raftpb.ConfChangeV2, e
 	case Readdress:
 		var old core.Member
 		if old, err = m.member(c.Member.ID); err == nil {
-			err = m.fits(c.Member)
+			err = m.fits(c.Member, true)
 		}
 		if list.Members[0].Learner = old.Learner; old.Learner {
 			kind = raftpb.ConfChangeAddLearnerNode
@@ -150,11 +150,12 @@ func (m *Machine) mayAdd(n core.Member) error {
 			return fmt.Errorf("%w: %s is being added: wait until it is a voter, or remove it first", ErrLagging, Called(old))
 		}
 	}
-	return m.fits(n)
+	return m.fits(n, false)
 }
 
-// fits checks ID, name and addresses of a member against those of others.
-func (m *Machine) fits(n core.Member) error {
+// fits checks ID, name and addresses of a member against those of others. A member that
+// has moved may take an address that another is still listed at.
+func (m *Machine) fits(n core.Member, moved bool) error {
 	if n.ID == 0 || n.ID>>63 != 0 {
 		return fmt.Errorf("%w: ID %d: want 1 … 2^63−1", ErrBadMember, n.ID)
 	}
@@ -173,7 +174,7 @@ func (m *Machine) fits(n core.Member) error {
 		case old.ID == n.ID:
 		case old.Name == n.Name:
 			return fmt.Errorf("%w: the name %s is used by member %016x: choose another, or remove that member first", ErrMemberExists, n.Name, old.ID)
-		case old.PeerAddr == n.PeerAddr:
+		case old.PeerAddr == n.PeerAddr && !moved:
 			return fmt.Errorf("%w: the peer address %s is used by %s: choose another, or remove that member first", ErrMemberExists, n.PeerAddr, Called(old))
 		}
 	}

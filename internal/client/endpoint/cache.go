@@ -31,6 +31,8 @@ type Cache struct {
 	// Limit, if not 0, is the number of names at which the cache starts again empty. Set
 	// it if servers can supply names.
 	Limit int
+	// KeepDeleted keeps the addresses of a name that the resolver no longer knows.
+	KeepDeleted bool
 
 	mu    sync.Mutex
 	names map[string]*name // by endpoint
@@ -87,7 +89,7 @@ func (c *Cache) lookup(n *name, host, port string) {
 	close(c.running[n])
 	delete(c.running, n)
 	if n.err = err; err != nil {
-		if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
+		if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound && !c.KeepDeleted {
 			n.order = nil
 		}
 		return
@@ -140,6 +142,15 @@ func (c *Cache) Demote(addr string) {
 		if i := slices.Index(n.order, addr); i >= 0 {
 			n.order = append(slices.Delete(n.order, i, i+1), addr)
 		}
+	}
+}
+
+// Rotate moves the first address of an endpoint behind the others.
+func (c *Cache) Rotate(endpoint string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := c.names[endpoint]; n != nil && len(n.order) > 1 {
+		n.order = append(n.order[1:], n.order[0])
 	}
 }
 

@@ -31,8 +31,9 @@ func IsName(endpoint string) bool {
 
 // Resolve returns the addresses ("ip:port") of an endpoint, or the endpoint itself
 // if it has no name. It always asks the resolver, but returns the previous answer
-// if the resolver is slow. The lookup outlives ctx, so a name that resolves more
-// slowly than one call may take is known to a later call.
+// if the resolver is slow, or fails without saying that the name is gone. The lookup
+// outlives ctx, so a name that resolves more slowly than one call may take is known
+// to a later call.
 func Resolve(ctx context.Context, endpoint string) ([]string, error) {
 	n, done := configured.refresh(endpoint)
 	if n == nil {
@@ -42,7 +43,7 @@ func Resolve(ctx context.Context, endpoint string) ([]string, error) {
 		select {
 		case <-done:
 			now := configured.read(n)
-			if now.err != nil {
+			if len(now.order) == 0 {
 				return nil, now.err
 			}
 			return now.answer, nil

@@ -82,8 +82,9 @@ type conn struct {
 func newConn(from, to *Host, addr netip.AddrPort) (dialer, acceptor *conn) {
 	n := from.net
 	n.conns++
+	listener := to
 	newPipe := func(from, to *Host) *pipe {
-		return &pipe{flow: Flow{From: from, To: to, Port: addr.Port(), Conn: n.conns}, readable: sync.NewCond(&n.mu), writable: sync.NewCond(&n.mu)}
+		return &pipe{flow: Flow{From: from, To: to, Listener: listener, Port: addr.Port(), Conn: n.conns}, readable: sync.NewCond(&n.mu), writable: sync.NewCond(&n.mu)}
 	}
 	source := netip.AddrPortFrom(from.IP, uint16(20000+n.conns%40000))
 	dialer = &conn{host: from, local: source, remote: addr, dialed: true, out: newPipe(from, to)}

@@ -19,6 +19,8 @@ const Latency = 200 * time.Microsecond
 // A Flow is one direction of a connection, at the time of a write.
 type Flow struct {
 	From, To *Host
+	// Listener is the one of them that was dialed.
+	Listener *Host
 	// Port is the port that was dialed, and Conn numbers the connections from 1.
 	Port uint16
 	Conn int

@@ -22,6 +22,7 @@ type fitness struct {
 	demotedUntil time.Duration
 	demotion     time.Duration // length of the latest one
 	distant      time.Duration // for how long its round trips to a majority have been slow
+	lostTime     time.Duration // by which ticks were late, less a tenth of the time since
 }
 
 // otherVoters iterates over the voters except this node.
@@ -48,6 +49,31 @@ func (l *Loop) unfit() bool {
 }
 
 func (l *Loop) demoted() bool { return l.now() < l.fitness.demotedUntil }
+
+// pausedLimit is the lost time from which a member counts as often paused.
+const pausedLimit = 500 * time.Millisecond
+
+func (l *Loop) measurePauses() {
+	if last := l.progress.tickAt; last != 0 {
+		gap := l.now() - last
+		l.fitness.lostTime = min(max(l.fitness.lostTime+max(gap-l.cfg.Tick, 0)-gap/10, 0), 2*pausedLimit)
+	}
+}
+
+func (l *Loop) paused() bool { return l.fitness.lostTime >= pausedLimit }
+
+// yieldAfterPauses replaces a leader whose process is paused most of the time, unless the
+// others suffer too, as under a shared CPU limit.
+func (l *Loop) yieldAfterPauses() {
+	if !l.replica.Role().Elected || l.transferring(l.now()) {
+		return
+	}
+	to := l.replacement(func(_ PeerStatus, _ uint64, p PeerStatus) bool { return !p.Paused && !p.Demoted })
+	if l.replacement(nil) == 0 { // every majority needs this node
+		to = l.bestVoter(func(_ uint64, p PeerStatus) bool { return !p.Paused && !p.Demoted })
+	}
+	l.demoteFor(to, "this process was paused for most of the last ten seconds", false)
+}
 
 // tickFitness replaces a leader that cannot serve, or is much slower than the others.
 func (l *Loop) tickFitness() {

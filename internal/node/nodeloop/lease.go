@@ -41,7 +41,7 @@ func (l *Loop) turnLease(now time.Duration) {
 	l.leases.wakeAt = eff.Wake
 	l.answerKeepalives(eff.Answers)
 	if eff.Transfer && !planted.On("B9-keeps-its-office") {
-		l.HandOver("this process was paused for most of the last ten seconds")
+		l.yieldAfterPauses()
 	}
 	if eff.Drain {
 		l.leases.lastDrain++

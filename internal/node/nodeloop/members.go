@@ -22,6 +22,7 @@ type membership struct {
 
 	misaddressedTicks int
 	addressErrors     map[uint64]string // last one logged, by member
+	announced         map[uint64]string // the latest peer address that each member announced
 }
 
 // Member returns the member with an ID, or the zero value.
@@ -151,7 +152,7 @@ func (l *Loop) updateAddresses(m core.Member) {
 	if len(l.members.changes) > 0 {
 		return
 	}
-	l.ChangeMembers(replica.Change{Kind: replica.Readdress, Member: m}, func(err error) {
+	done := func(err error) {
 		attrs := []any{"member", replica.Called(m), "clients", m.ClientAddr, "members", m.PeerAddr}
 		if err == nil {
 			delete(l.members.addressErrors, m.ID)
@@ -160,5 +161,25 @@ func (l *Loop) updateAddresses(m core.Member) {
 			l.members.addressErrors[m.ID] = err.Error()
 			l.log.Warn("updating member addresses failed; retrying", append(attrs, "reason", err)...)
 		}
-	})
+	}
+	if other, taken := l.occupant(m); taken {
+		done(fmt.Errorf("%w: %s still uses the peer address %s", replica.ErrMemberExists, replica.Called(other), m.PeerAddr))
+		return
+	}
+	l.ChangeMembers(replica.Change{Kind: replica.Readdress, Member: m}, done)
+}
+
+// occupant returns the member that really is at the peer address that m wants. One that is
+// merely listed there does not count, or two members could never exchange addresses.
+func (l *Loop) occupant(m core.Member) (core.Member, bool) {
+	for _, other := range l.members.list {
+		if other.ID == m.ID || other.PeerAddr != m.PeerAddr || l.Member(m.ID).PeerAddr == m.PeerAddr {
+			continue
+		}
+		if other.ID == l.cfg.ID && l.cfg.Self.PeerAddr == m.PeerAddr ||
+			l.cfg.Peers.Peer(other.ID).Connected && cmp.Or(l.members.announced[other.ID], other.PeerAddr) == m.PeerAddr {
+			return other, true
+		}
+	}
+	return core.Member{}, false
 }

@@ -34,12 +34,13 @@ type PeerStatus struct {
 	Connected   bool          // it answers pings; otherwise the fields below are zero
 	DiskLatency time.Duration // see [Health]
 	Demoted     bool
+	Paused      bool
 	Reaches     []uint64 // the members that it could lead; nil if it does not say
 	// Trip is the latest ping time from this node, and Trips are its own, by member.
 	Trip  time.Duration
 	Trips map[uint64]time.Duration
 	// Blocked is set if this node could not lead it: entries do not get there, or
-	// its forwarded requests do not get here.
+	// its responses or forwarded requests do not get here.
 	Blocked bool
 	// ForwardingBlocked is set if this node cannot forward requests to it.
 	ForwardingBlocked bool
@@ -94,6 +95,9 @@ func (l *Loop) receive() {
 		}
 	}
 	for _, m := range in.Announced {
+		if l.Member(m.ID).ID != 0 {
+			l.members.announced[m.ID] = m.PeerAddr
+		}
 		if want, differs := l.withAddresses(m); differs && m.ID != l.cfg.ID && l.leading && !l.stopping {
 			l.updateAddresses(want)
 		}

@@ -59,6 +59,7 @@ type Health struct {
 
 	DiskLatency time.Duration // of the recent writes, or the age of the running one
 	Demoted     bool          // it gave up leadership for being slow, and avoids it for a time
+	Paused      bool          // its process was recently kept from running for much of the time
 	CaughtUp    bool          // it has applied what was committed when it started or came back
 	Stalled     bool          // it has a leader or is one, but applies no entries
 	Lagging     bool          // it is stalled, far behind, or unable to forward requests
@@ -70,7 +71,7 @@ func (l *Loop) Health() Health {
 		Unfit: l.unfit(), SlowDisk: l.disk.slow > 0, Silent: l.disk.silent,
 		LowSpace: l.space.level >= spaceLow, RefusesData: l.space.level >= spaceNoData, Room: l.space.room(),
 		NoQuorum: l.noQuorum(), TransferAt: l.members.transferAt, Overdue: l.leases.overdue,
-		DiskLatency: l.diskLatency(), Demoted: l.demoted(),
+		DiskLatency: l.diskLatency(), Demoted: l.demoted(), Paused: l.paused(),
 		CaughtUp: l.caughtUp(), Stalled: l.progress.stalled, Lagging: l.progress.problem != "",
 	}
 }

@@ -13,6 +13,8 @@ type Network struct {
 	Listen func(addr string) (net.Listener, error)
 	// Dial connects to another member.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// LookupHost resolves the names of other members. If only Dial is set, it gets the names.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 }
 
 type key struct{}

@@ -60,7 +60,8 @@ type Config struct {
 	// Peers is for a node that is one of several.
 	Peers PeerConfig
 
-	hooks Hooks // for tests of this package
+	hooks  Hooks // for tests of this package
+	dialer *peerDialer
 }
 
 // withDefaults fills in the documented defaults and refuses what is out of

@@ -38,6 +38,9 @@ type identity struct {
 	removed []uint64
 	// supports is the newest cluster version that the node can apply.
 	supports uint32
+	process  uint64
+	// onMembers, if set, is called on a goroutine of its own after each change of members.
+	onMembers func()
 }
 
 func factsOf(m core.Member) peer.Facts {
@@ -55,6 +58,9 @@ func (i *identity) setMembers(members []core.Member, removed []uint64) {
 		}
 	}
 	i.removed = slices.Clone(removed)
+	if i.onMembers != nil {
+		go i.onMembers()
+	}
 }
 
 // belongs says that the node is a member now.
@@ -71,7 +77,7 @@ func (i *identity) belongs(meta store.Meta, plan *peer.Plan) {
 func (i *identity) answer(q peer.Question) peer.Answer {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	a := peer.Answer{State: i.state, Facts: i.facts, List: i.list, Incarnation: i.cluster, Members: i.members, Plan: i.plan, Removed: i.removed, Supports: i.supports}
+	a := peer.Answer{State: i.state, Facts: i.facts, List: i.list, Incarnation: i.cluster, Members: i.members, Plan: i.plan, Removed: i.removed, Supports: i.supports, Process: i.process}
 	if q.Plan == nil {
 		return a
 	}
@@ -136,19 +142,19 @@ type heard struct {
 	err     error
 }
 
-// ask puts a question to all other founders at once.
-func (f *founding) ask(ctx context.Context, q peer.Question) []heard {
-	ctx, cancel := context.WithTimeout(ctx, max(2*f.cfg.ElectionTimeout, 2*time.Second))
+// askFounders puts a question to all other founders at once.
+func askFounders(ctx context.Context, cfg Config, q peer.Question) []heard {
+	ctx, cancel := context.WithTimeout(ctx, max(2*cfg.ElectionTimeout, 2*time.Second))
 	defer cancel()
 	var all []heard
-	for _, x := range f.cfg.Peers.Founders {
-		if x.Name != f.cfg.Peers.Name {
+	for _, x := range cfg.Peers.Founders {
+		if x.Name != cfg.Peers.Name {
 			all = append(all, heard{founder: x})
 		}
 	}
 	var asked sync.WaitGroup
 	for i := range all {
-		asked.Go(func() { all[i].answer, all[i].err = peer.Ask(ctx, f.dial, all[i].founder.Addr, q) })
+		asked.Go(func() { all[i].answer, all[i].err = peer.Ask(ctx, cfg.dialing(), all[i].founder.Addr, q) })
 	}
 	asked.Wait()
 	return all
@@ -157,7 +163,7 @@ func (f *founding) ask(ctx context.Context, q peer.Question) []heard {
 // round asks everybody once. It returns the plan that this node must write, or
 // what it waits for, or why it cannot go on.
 func (f *founding) round(ctx context.Context) (plan *peer.Plan, waits string, err error) {
-	all := f.ask(ctx, peer.Question{})
+	all := askFounders(ctx, f.cfg, peer.Question{})
 	for _, h := range all {
 		if h.err == nil && h.answer.State == peer.IsMember {
 			return f.follow(h)
@@ -216,7 +222,7 @@ func (f *founding) propose(ctx context.Context, all []heard) (*peer.Plan, string
 	if own := f.me.answer(peer.Question{Plan: f.plan}); !own.Agreed {
 		return nil, "this node rejects the bootstrap plan: " + own.Why, nil
 	}
-	for _, h := range f.ask(ctx, peer.Question{Plan: f.plan}) {
+	for _, h := range askFounders(ctx, f.cfg, peer.Question{Plan: f.plan}) {
 		if h.err != nil {
 			return nil, fmt.Sprintf("%s does not answer at %s: %v", h.founder.Name, h.founder.Addr, h.err), nil
 		}

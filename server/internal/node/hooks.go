@@ -36,6 +36,8 @@ type Hooks struct {
 	Now func() time.Duration
 	// BeforeTurn is called before each turn of the loop. Blocking in it pauses the loop.
 	BeforeTurn func()
+	// MaxConns replaces the limit on the server's connections.
+	MaxConns int
 	// Started receives the node before its loop runs.
 	Started func(*Node)
 }

@@ -44,7 +44,7 @@ func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err
 	defer cancel()
 	var reasons []string
 	for _, addr := range j.cfg.Peers.Join {
-		a, err := peer.Ask(ctx, j.dial, addr, peer.Question{})
+		a, err := peer.Ask(ctx, j.cfg.dialing(), addr, peer.Question{})
 		switch {
 		case err != nil:
 			reasons = append(reasons, fmt.Sprintf("%s does not answer: %v", addr, err))
@@ -119,14 +119,10 @@ func (n *Node) LookUp(ctx context.Context, addr string) (peer.Answer, error) {
 	if n.port == nil {
 		return peer.Answer{}, fmt.Errorf("%w: this node has no peer port: start it with --name, --peer-listen and its advertised addresses", replica.ErrBadMember)
 	}
-	dial := n.cfg.Peers.dialing()
-	if n.cfg.hooks.Dial != nil {
-		dial.Dial = n.cfg.hooks.Dial
-	}
 	// Whoever asked is to hear what is wrong, before its own time is up.
 	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
-	a, err := peer.Ask(ctx, dial, addr, peer.Question{})
+	a, err := peer.Ask(ctx, n.cfg.dialing(), addr, peer.Question{})
 	if err != nil {
 		return a, fmt.Errorf("%w: no new node answers at %s: start the new node first, with --join: %w", replica.ErrBadMember, addr, err)
 	}

@@ -2,6 +2,8 @@ package node
 
 import (
 	"errors"
+	"io/fs"
+	"syscall"
 
 	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
@@ -24,10 +26,18 @@ var lasting = []error{
 	replica.ErrRolledBack, replica.ErrDiverged, integrity.ErrStopped,
 }
 
+// unusableDirectory lists the causes of [store.ErrUnusable] that need an operator.
+var unusableDirectory = []error{fs.ErrPermission, syscall.EROFS, syscall.ENOTDIR, syscall.EISDIR, syscall.ELOOP, syscall.ENAMETOOLONG}
+
 // Lasting reports whether a server that did not start, or ended, with err would
 // do so at each start, until a person changes its settings, its data, its
 // release or its cluster. Whoever starts servers anew should not start it.
 func Lasting(err error) bool {
+	for _, cause := range unusableDirectory {
+		if errors.Is(err, store.ErrUnusable) && errors.Is(err, cause) {
+			return true
+		}
+	}
 	for _, reason := range lasting {
 		if errors.Is(err, reason) {
 			return true

@@ -17,6 +17,24 @@ func (n *Node) Cluster(ctx context.Context) (nodeloop.ClusterView, error) {
 	return call(ctx, n, true, func(l *nodeloop.Loop, done func(nodeloop.ClusterView, error)) { done(l.Cluster(), nil) })
 }
 
+// OnMembers sets the function that is called, on a goroutine of its own, after each change
+// of the member list.
+func (n *Node) OnMembers(fn func()) {
+	n.identity.mu.Lock()
+	defer n.identity.mu.Unlock()
+	n.identity.onMembers = fn
+}
+
+// ClientAddresses returns the addresses that the members advertise to clients.
+func (n *Node) ClientAddresses() (addrs []string) {
+	n.identity.mu.Lock()
+	defer n.identity.mu.Unlock()
+	for _, m := range n.identity.members {
+		addrs = append(addrs, m.ClientAddr)
+	}
+	return addrs
+}
+
 // ChangeMembers changes the membership by one step; this node must lead. Its
 // errors are those of [replica.Machine.ProposeChange] and of [Node.Do].
 func (n *Node) ChangeMembers(ctx context.Context, c replica.Change) error {

@@ -16,7 +16,6 @@ type newcomer struct {
 	cfg   Config
 	log   *slog.Logger
 	me    *identity
-	dial  peer.Config
 	task  string                     // for the error, if ctx ends it
 	news  string                     // for the log, as long as it waits
 	state string                     // likewise, for whoever asks the port
@@ -26,11 +25,7 @@ type newcomer struct {
 }
 
 func newNewcomer(cfg Config, me *identity) newcomer {
-	n := newcomer{cfg: cfg, log: cfg.Logger, me: me, dial: cfg.Peers.dialing()}
-	if cfg.hooks.Dial != nil {
-		n.dial.Dial = cfg.hooks.Dial
-	}
-	return n
+	return newcomer{cfg: cfg, log: cfg.Logger, me: me}
 }
 
 // until asks round after round. A round without a plan and without an error

@@ -40,20 +40,19 @@ func openPort(cfg Config, answer func(peer.Question) peer.Answer, load func(term
 	if cfg.Peers.Listener == nil {
 		return nil
 	}
-	c := cfg.Peers.dialing()
+	c := cfg.dialing()
 	c.Listener, c.Answer, c.LoadSnapshot = cfg.Peers.Listener, answer, load
 	c.Dir = filepath.Join(cfg.Dir, "incoming")
 	c.Election, c.Logger = cfg.ElectionTimeout, cfg.Logger
 	c.ListenTLS = cfg.Peers.ListenTLS
-	if cfg.hooks.Dial != nil {
-		c.Dial = cfg.hooks.Dial
-	}
 	return peer.New(c)
 }
 
-// dialing is what is needed to dial other members.
-func (c PeerConfig) dialing() peer.Config {
-	return peer.Config{DialTLS: c.DialTLS, Verify: c.Verify}
+// answer tells another node who listens here.
+func (n *Node) answer(q peer.Question) peer.Answer {
+	a, status := n.identity.answer(q), n.status.Load()
+	a.Idle = status == nil || status.LeaderID == 0
+	return a
 }
 
 // listed is the address for members that the list of founders has for a name;

@@ -90,6 +90,7 @@ func (n *Node) shutDown() {
 	if err := n.disk.close(); err != nil && n.err == nil {
 		n.err = fmt.Errorf("%w: %w", nodeloop.ErrPoisoned, err)
 	}
+	n.cfg.dialer.stop()
 	n.met.unregister()
 	asynclog.Flush(n.log)
 	close(n.done)
@@ -112,7 +113,7 @@ func (n *Node) publish() {
 	n.met.overdue.Set(float64(h.Overdue))
 	if n.port != nil {
 		n.port.SetUnfit(h.Unfit)
-		n.port.SetHealth(peer.Health{DiskLatency: h.DiskLatency, Demoted: h.Demoted})
+		n.port.SetHealth(peer.Health{DiskLatency: h.DiskLatency, Demoted: h.Demoted, Paused: h.Paused})
 		n.port.SetNoRoom(h.Room <= 0)
 		n.port.SetSpace(h.Room, h.RefusesData)
 	}

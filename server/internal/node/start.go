@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,7 +87,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if n.met, err = newNodeMetrics(cfg.Registerer, n.keys.gauges()...); err != nil {
 		return nil, err
 	}
+	n.cfg.dialer = newPeerDialer(cfg.hooks.Network)
 	if err := n.open(ctx); err != nil {
+		n.cfg.dialer.stop()
 		n.met.unregister()
 		asynclog.Flush(n.log)
 		return nil, err
@@ -97,6 +100,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.checker.Start()
 	go n.run()
 	go n.detectHang()
+	if len(cfg.Peers.Founders) > 1 {
+		go n.watchForSplit(n.cfg.dialer.names.Context)
+	}
 	select {
 	case <-n.led:
 	case <-n.done:
@@ -137,7 +143,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	p := n.cfg.Peers
 	me := &n.identity
 	me.facts = peer.Facts{ID: s.Meta().NodeID, Name: p.Name, ClientAddr: p.ClientAddr, PeerAddr: p.PeerAddr}
-	me.list, me.state = p.Founders, peer.IsNew
+	me.list, me.state, me.process = p.Founders, peer.IsNew, rand.Uint64()|1
 	me.supports = cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())
 	if err := checkJoin(n.cfg, s.Meta()); err != nil {
 		return err
@@ -151,7 +157,7 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 		n.disk.store = wrap(n.disk.store)
 	}
 	peers := &transport{n: n, store: s}
-	n.port = openPort(n.cfg, me.answer, peers.loadSnapshot)
+	n.port = openPort(n.cfg, n.answer, peers.loadSnapshot)
 	if !s.Meta().Member {
 		if err := n.setUp(ctx, s); err != nil {
 			return fmt.Errorf("setting up %s: %w", n.cfg.Dir, err)
@@ -165,6 +171,11 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 		return err
 	}
 	members, _ := m.State().Members()
+	if n.maySplit(len(members)) {
+		if err := n.otherService(ctx, false); err != nil {
+			return err
+		}
+	}
 	if err := checkMember(n.cfg, s.Meta().NodeID, members); err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func (s *Server) Peer(id uint64) nodeloop.PeerStatus {
 	status := s.peers[id]
 	if o := s.w.ServerByID(id); o != nil && o != s && o.Up && o.Paused == 0 && s.w.Linked(s, o) {
 		h := o.Loop.Health()
-		status.Connected, status.DiskLatency, status.Demoted = true, h.DiskLatency, h.Demoted
+		status.Connected, status.DiskLatency, status.Demoted, status.Paused = true, h.DiskLatency, h.Demoted, h.Paused
 	}
 	return status
 }
