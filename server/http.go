@@ -119,7 +119,9 @@ func checkOrigin(loopback bool, allowed []string, next http.Handler) http.Handle
 		plain(w, http.StatusForbidden, fmt.Sprintf("cross-origin request from %q refused", r.Header.Get("Origin")))
 	}))
 	return origins.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if loopback && !LocalHost(r.Host, allowed...) {
+		// Browsers always name a host. HAProxy's plain health check does not.
+		probe := r.Host == "" && (r.URL.Path == "/readyz" || r.URL.Path == "/healthz")
+		if loopback && !probe && !LocalHost(r.Host, allowed...) {
 			reason := fmt.Sprintf("host %q is not allowed: add it to the server's --allowed-hosts, or connect by IP address or localhost", service.Clip(hostName(r.Host)))
 			if !v1rpc.Deny(w, r, reason) {
 				plain(w, http.StatusForbidden, reason)

@@ -81,14 +81,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 
 func (s *Server) start(ctx context.Context) error {
 	cfg := s.cfg
-	if err := cfg.Cluster.Check(cfg.Listen, cfg.Insecure, !cfg.Cluster.TLS.IsZero()); err != nil {
-		return err
-	}
-	loopback, err := checkListen(ctx, cfg)
+	loopback, err := s.prepare(ctx)
 	if err != nil {
-		return err
-	}
-	if err := s.loadCredentials(); err != nil {
 		return err
 	}
 	if s.listener, err = cfg.listen(ctx, cfg.Listen); err != nil {

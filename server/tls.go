@@ -33,21 +33,27 @@ func openTLS(cfg Config, role tlsfiles.Role, files tlsfiles.Files, suits func(*x
 		Namespace: "holdfast", Name: "certificate_renewals_total", ConstLabels: prometheus.Labels{"use": string(role)},
 		Help: "Reloads of certificates, keys and CAs, by result: used, or refused (the previous files stay in use and the cause is logged).",
 	}, []string{"result"})
+	failing := prometheus.NewGauge(prometheus.GaugeOpts{
+		Namespace: "holdfast", Name: "certificate_reload_failing", ConstLabels: prometheus.Labels{"use": string(role)},
+		Help: "1 while changed certificate, key or CA files are refused. The next start would fail with them.",
+	})
 	used, refused := reads.WithLabelValues("used"), reads.WithLabelValues("refused")
 	set, err := tlsfiles.Open(files, tlsfiles.Options{
 		Role: role, Logger: cfg.Logger, Every: cfg.certificatesEvery, Suits: suits, ClientCertOptional: cfg.ClientCertsOptional,
 		Changed: func(err error) {
 			if err != nil {
 				refused.Inc()
+				failing.Set(1)
 				return
 			}
 			used.Inc()
+			failing.Set(0)
 		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
-	p := &portTLS{set: set, to: cfg.Registry, metrics: append(validityMetrics(set, role, "cert"), reads)}
+	p := &portTLS{set: set, to: cfg.Registry, metrics: append(validityMetrics(set, role, "cert"), reads, failing)}
 	if files.CA != "" {
 		p.metrics = append(p.metrics, validityMetrics(set, role, "ca")...)
 	}

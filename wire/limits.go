@@ -14,6 +14,13 @@ const DefaultPort = 7433
 // redirecting it.
 const UnreachedHeader = "Holdfast-Unreached"
 
+// IncarnationHeader carries the incarnation of the service that a call is meant for, as
+// GetStatus returns it. A server of another service refuses the call as unavailable.
+const IncarnationHeader = "Holdfast-Incarnation"
+
+// MembersHeader, with any value, asks for a MembersNotice on a stream.
+const MembersHeader = "Holdfast-Members"
+
 // MaxFrame is the maximum size of a message, in bytes.
 const MaxFrame = 4 << 20
 

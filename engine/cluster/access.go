@@ -66,17 +66,33 @@ func (c *Client) Can(ctx context.Context, right, name string, o CanOptions) (boo
 // Policy returns the access policy as YAML with hashed secrets, or "" if there is
 // none. It is an operator call.
 func (c *Client) Policy(ctx context.Context) (string, error) {
+	file, _, err := c.PolicyWithRevision(ctx)
+	return file, err
+}
+
+// PolicyWithRevision is [Client.Policy], and also returns the number of policy changes so far.
+func (c *Client) PolicyWithRevision(ctx context.Context) (file string, revision uint64, err error) {
 	res, err := accessCall(ctx, c.mux, always, clients.GetPolicy, &holdfastv1.GetPolicyRequest{})
-	return res.GetPolicy(), err
+	return res.GetPolicy(), res.GetRevision(), err
 }
 
 // ApplyPolicy replaces the access policy with a YAML file, and returns the number of
 // policy changes so far. It is an audited operator call; by names the operator.
 func (c *Client) ApplyPolicy(ctx context.Context, file, by string) (revision uint64, err error) {
+	return c.applyPolicy(ctx, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by})
+}
+
+// ApplyPolicyIf is [Client.ApplyPolicy], but fails with [holdfast.ErrConflict] unless the
+// policy is still at ifRevision. A leader of release 0.3 or older ignores the condition.
+func (c *Client) ApplyPolicyIf(ctx context.Context, file, by string, ifRevision uint64) (revision uint64, err error) {
+	return c.applyPolicy(ctx, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by, IfRevision: &ifRevision})
+}
+
+func (c *Client) applyPolicy(ctx context.Context, req *holdfastv1.ApplyPolicyRequest) (revision uint64, err error) {
 	if d := c.mux.Dialer(); d.TLS() == nil && slices.ContainsFunc(d.Endpoints, func(addr string) bool { return !dial.IsLoopback(addr) }) {
 		return 0, invalid("", "refusing to send the policy to another machine in the clear: use TLS (--ca FILE, or Options.TLS), or connect over loopback")
 	}
-	res, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, &holdfastv1.ApplyPolicyRequest{Policy: file, By: by})
+	res, err := accessCall(ctx, c.mux, ifNot, clients.ApplyPolicy, req)
 	return res.GetRevision(), err
 }
 

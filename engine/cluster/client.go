@@ -29,8 +29,8 @@ type Client struct {
 }
 
 // Dial connects to the service. endpoints is a comma-separated list of "host:port"
-// addresses. Any member suffices: the client fails over between them and follows
-// redirects to the leader. A nil o selects the defaults.
+// addresses. Any member suffices: the client learns the other members, fails over between
+// them and follows redirects to the leader. A nil o selects the defaults.
 //
 // Dial returns once a server responds. It fails when ctx is done or OpenTimeout
 // elapses, or immediately if the TLS settings match no server. That error gives the

@@ -46,6 +46,16 @@ type Certificate struct {
 	ValidFor time.Duration // 0 if it has expired
 }
 
+// ClientCertificate describes, of the certificates that an identity has from one issuer,
+// the one that expires first.
+type ClientCertificate struct {
+	Identity string // the certificate's name, if no policy gives it an identity
+	Issuer   string
+	Host     string        // the address from which it was used
+	ValidFor time.Duration // 0 if it has expired
+	Lifetime time.Duration // its whole validity period
+}
+
 // Queues returns the queues and possible deadlocks.
 func (c *Client) Queues(ctx context.Context) (*QueueReport, error) {
 	res, err := newerCall(ctx, c.mux, always, clients.Diagnose, &holdfastv1.DiagnoseRequest{}, "has no queue diagnostics")
@@ -74,6 +84,13 @@ func waiterOf(w *holdfastv1.Waiter) Waiter {
 		SessionID: w.GetSessionId(), Identity: w.GetIdentity(), Label: w.GetLabel(), Host: w.GetHost(), Shared: w.GetShared(),
 		Place: int(w.GetPlace()), Waited: wire.FromMillis(w.GetWaitedMs()),
 	}
+}
+
+func clientCertificatesOf(list []*holdfastv1.ClientCertificate) (out []ClientCertificate) {
+	for _, c := range list {
+		out = append(out, ClientCertificate{c.GetIdentity(), c.GetIssuer(), c.GetHost(), wire.FromMillis(c.GetValidForMs()), wire.FromMillis(c.GetLifetimeMs())})
+	}
+	return out
 }
 
 func certificatesOf(list []*holdfastv1.Certificate) (out []Certificate) {

@@ -15,10 +15,11 @@ import (
 // DialEnv is [Dial] with the address and credentials that the holdfast command reads
 // from the environment:
 //
-//	HOLDFAST_SERVER              host:port,…; the default is 127.0.0.1:7433
+//	HOLDFAST_SERVER              host[:port],…; the default is 127.0.0.1:7433
 //	HOLDFAST_CA                  the servers' CA file, or "system"; turns TLS on
 //	HOLDFAST_CERT, HOLDFAST_KEY  the files of a client certificate
 //	HOLDFAST_AUTH_TOKEN_FILE     the file of a bearer token
+//	HOLDFAST_SERVICE_DOMAIN      see [Options].ServiceDomain
 //
 // HOLDFAST_OPERATOR_TOKEN_FILE is used if there is no other token. A token or TLS
 // settings in o take precedence over their variables.
@@ -41,13 +42,14 @@ func DialEnv(ctx context.Context, o *Options) (*Client, error) {
 // readEnv fills in the credentials that o lacks, and returns the endpoints.
 func (o *Options) readEnv() (endpoints string, err error) {
 	list := cmp.Or(input.Getenv("HOLDFAST_SERVER"), clientconfig.DefaultServer)
-	addrs, transport, err := input.Addresses(list)
+	addrs, transport, err := clientconfig.Servers(list)
 	if endpoints = strings.Join(addrs, ","); err == nil {
 		_, err = dial.ParseEndpoints(endpoints)
 	}
 	if err != nil {
 		return "", fmt.Errorf("HOLDFAST_SERVER: %w", err)
 	}
+	o.ServiceDomain = cmp.Or(o.ServiceDomain, strings.ToLower(input.Getenv("HOLDFAST_SERVICE_DOMAIN")))
 	path := func(name string) string {
 		raw, _ := input.LookupEnv(name)
 		if input.Clean(raw) == "" {

@@ -51,6 +51,9 @@ type ClusterStatus struct {
 	HashIndex uint64
 	// Certificates lists the TLS files of the responding server.
 	Certificates []Certificate
+	// ClientCertificates lists what clients have presented to that server within a day. It
+	// is empty unless the caller may read all locks.
+	ClientCertificates []ClientCertificate
 }
 
 // ClusterStatusOptions are the settings of [Client.ClusterStatus].
@@ -106,6 +109,7 @@ func statusOf(server string, r *holdfastv1.ClusterStatusResponse) *ClusterStatus
 		ClusterVersion: r.GetClusterVersion(), Supports: r.GetSupports(), Version: r.GetVersion(),
 		Ready: r.GetReady(), NotReady: r.GetNotReadyReason(), Members: membersOf(r.GetMembers()), Removed: r.GetRemovedIds(),
 		StateHash: r.GetStateHash(), HashIndex: r.GetHashIndex(), Certificates: certificatesOf(r.GetCertificates()),
+		ClientCertificates: clientCertificatesOf(r.GetClientCertificates()),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/fence"
 )
 
 // Options configures a client. Zero fields select the defaults. The lease settings
@@ -61,6 +63,10 @@ type Options struct {
 	// OperatorToken, if set, is sent in place of AuthToken, to authorize operator calls
 	// such as [Client.Revoke].
 	OperatorToken string
+	// ServiceDomain, if set, is the domain of the only service that the client may use, as
+	// in [ClusterStatus] and in tokens. Otherwise the client stays with the service that
+	// answers first. Either way it skips the servers of other services.
+	ServiceDomain string
 	// Dialer opens connections; nil means a [net.Dialer]. It is for tests and
 	// for tunnels.
 	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
@@ -101,18 +107,33 @@ func (o *Options) newMux(endpoints string) (*mux.Mux, error) {
 	if err == nil {
 		err = dial.CheckToken(o.token(), o.TLS != nil || o.TLSNow != nil, list)
 	}
+	if _, malformed := fence.ParseDomain(o.ServiceDomain); err == nil && o.ServiceDomain != "" && malformed != nil {
+		err = fmt.Errorf("the service domain is %.64q: want 32 lower-case hexadecimal digits, as 'holdfast cluster status' shows them", o.ServiceDomain)
+	}
 	if err != nil {
 		return nil, invalid("", "%v", err)
 	}
+	o.warnOfExpiry()
 	own := *o // the caller may reuse o
 	c := mux.Config{
-		Config: dial.Config{Endpoints: list, Dial: o.dialer(), TLS: own.tls, Token: own.token},
+		Config: dial.Config{Endpoints: list, Dial: o.dialer(), TLS: own.tls, Token: own.token, Domain: o.ServiceDomain},
 		Logger: o.Logger, Rotates: o.AuthTokenNow != nil || o.TLSNow != nil, DirectInterval: o.directInterval,
 	}
 	if o.Resolver != nil || o.Dialer == nil {
 		c.LookupHost = cmp.Or(o.Resolver, net.DefaultResolver).LookupHost
 	}
 	return mux.New(c), nil
+}
+
+// warnOfExpiry logs a fixed client certificate that is in the last week of its life, or in
+// the last fifth of a short one. A source of changing certificates has its own warnings.
+func (o *Options) warnOfExpiry() {
+	if o.TLSNow != nil || o.TLS == nil || len(o.TLS.Certificates) == 0 {
+		return
+	}
+	if c := o.TLS.Certificates[0].Leaf; c != nil && time.Until(c.NotAfter) < min(7*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/5) {
+		o.logger().Warn("the client certificate expires soon", "certificate", c.Subject.String(), "expires", c.NotAfter.UTC().Format(time.RFC3339))
+	}
 }
 
 // tls returns the current TLS settings, or nil.

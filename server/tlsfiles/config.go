@@ -48,9 +48,10 @@ func (s *Set) accepting() *tls.Config {
 
 // Client reloads changed files and returns the configuration for one connection to a
 // server, whose name is verified. If the changed files are invalid, it logs the error
-// and uses the previous ones.
+// and uses the previous ones. It also logs a warning before a certificate expires.
 func (s *Set) Client() *tls.Config {
 	_ = s.Refresh()
+	s.warn()
 	return s.dialing()
 }
 

@@ -97,8 +97,8 @@ func (s *Set) speak(d dated, left time.Duration) {
 		path = s.files.CA
 	}
 	level, text := slog.LevelWarn, "a certificate expires soon: replace the file; it is reloaded without a restart"
-	if s.o.Role == Client {
-		level = slog.LevelInfo // whoever runs a command is not who renews
+	if s.o.Role == Client && left > 7*day {
+		level = slog.LevelInfo // every run of a command would repeat it for a month
 	}
 	if left <= 0 {
 		level, text = slog.LevelError, "a certificate has EXPIRED and will be refused: replace the file; it is reloaded without a restart"

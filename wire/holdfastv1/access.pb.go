@@ -421,10 +421,12 @@ func (x *GetPolicyResponse) GetRevision() uint64 {
 }
 
 type ApplyPolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`  // YAML
-	Remove        bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"` // turn access control off; policy must be empty
-	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`          // the operator's name, for the audit
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`  // YAML
+	Remove bool                   `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"` // turn access control off; policy must be empty
+	By     string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`          // the operator's name, for the audit
+	// If set, fail as a conflict unless this is still the revision that GetPolicy returns.
+	IfRevision    *uint64 `protobuf:"varint,4,opt,name=if_revision,json=ifRevision,proto3,oneof" json:"if_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +480,13 @@ func (x *ApplyPolicyRequest) GetBy() string {
 		return x.By
 	}
 	return ""
+}
+
+func (x *ApplyPolicyRequest) GetIfRevision() uint64 {
+	if x != nil && x.IfRevision != nil {
+		return *x.IfRevision
+	}
+	return 0
 }
 
 type ApplyPolicyResponse struct {
@@ -559,11 +568,14 @@ const file_holdfast_v1_access_proto_rawDesc = "" +
 	"\x10GetPolicyRequest\"G\n" +
 	"\x11GetPolicyResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"T\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x8a\x01\n" +
 	"\x12ApplyPolicyRequest\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x16\n" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\x12\x0e\n" +
-	"\x02by\x18\x03 \x01(\tR\x02by\"1\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12$\n" +
+	"\vif_revision\x18\x04 \x01(\x04H\x00R\n" +
+	"ifRevision\x88\x01\x01B\x0e\n" +
+	"\f_if_revision\"1\n" +
 	"\x13ApplyPolicyResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision2\xaa\x02\n" +
 	"\rAccessService\x12A\n" +
@@ -619,6 +631,7 @@ func file_holdfast_v1_access_proto_init() {
 		return
 	}
 	file_holdfast_v1_access_proto_msgTypes[2].OneofWrappers = []any{}
+	file_holdfast_v1_access_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -4682,8 +4682,11 @@ type ClusterStatusResponse struct {
 	StateHash      string                 `protobuf:"bytes,15,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`            // only if it was asked for
 	HashIndex      uint64                 `protobuf:"varint,16,opt,name=hash_index,json=hashIndex,proto3" json:"hash_index,omitempty"`
 	Certificates   []*Certificate         `protobuf:"bytes,17,rep,name=certificates,proto3" json:"certificates,omitempty"` // of the responding node
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The certificates that clients have used at the responding node within a day. Empty
+	// unless the caller may read all locks.
+	ClientCertificates []*ClientCertificate `protobuf:"bytes,18,rep,name=client_certificates,json=clientCertificates,proto3" json:"client_certificates,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -4831,6 +4834,13 @@ func (x *ClusterStatusResponse) GetHashIndex() uint64 {
 func (x *ClusterStatusResponse) GetCertificates() []*Certificate {
 	if x != nil {
 		return x.Certificates
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetClientCertificates() []*ClientCertificate {
+	if x != nil {
+		return x.ClientCertificates
 	}
 	return nil
 }
@@ -5746,6 +5756,7 @@ type ServerFrame struct {
 	//	*ServerFrame_End
 	//	*ServerFrame_Queued
 	//	*ServerFrame_Detached
+	//	*ServerFrame_Members
 	Body          isServerFrame_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5885,6 +5896,15 @@ func (x *ServerFrame) GetDetached() *DetachedNotice {
 	return nil
 }
 
+func (x *ServerFrame) GetMembers() *MembersNotice {
+	if x != nil {
+		if x, ok := x.Body.(*ServerFrame_Members); ok {
+			return x.Members
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Body interface {
 	isServerFrame_Body()
 }
@@ -5929,6 +5949,10 @@ type ServerFrame_Detached struct {
 	Detached *DetachedNotice `protobuf:"bytes,11,opt,name=detached,proto3,oneof"` // another stream took the session over
 }
 
+type ServerFrame_Members struct {
+	Members *MembersNotice `protobuf:"bytes,12,opt,name=members,proto3,oneof"` // only if the stream has the header Holdfast-Members
+}
+
 func (*ServerFrame_Error) isServerFrame_Body() {}
 
 func (*ServerFrame_Open) isServerFrame_Body() {}
@@ -5948,6 +5972,8 @@ func (*ServerFrame_End) isServerFrame_Body() {}
 func (*ServerFrame_Queued) isServerFrame_Body() {}
 
 func (*ServerFrame_Detached) isServerFrame_Body() {}
+
+func (*ServerFrame_Members) isServerFrame_Body() {}
 
 type QueuedNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5993,6 +6019,52 @@ func (x *QueuedNotice) GetPlace() uint32 {
 	return 0
 }
 
+// MembersNotice lists the addresses that the members advertise to clients. A cluster
+// sends it at the start of a stream and after each change.
+type MembersNotice struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addresses     []string               `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembersNotice) Reset() {
+	*x = MembersNotice{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembersNotice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembersNotice) ProtoMessage() {}
+
+func (x *MembersNotice) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembersNotice.ProtoReflect.Descriptor instead.
+func (*MembersNotice) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *MembersNotice) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 type DetachedNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -6003,7 +6075,7 @@ type DetachedNotice struct {
 
 func (x *DetachedNotice) Reset() {
 	*x = DetachedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6015,7 +6087,7 @@ func (x *DetachedNotice) String() string {
 func (*DetachedNotice) ProtoMessage() {}
 
 func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6028,7 +6100,7 @@ func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedNotice.ProtoReflect.Descriptor instead.
 func (*DetachedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DetachedNotice) GetSessionId() uint64 {
@@ -6066,7 +6138,7 @@ type ErrorInfo struct {
 
 func (x *ErrorInfo) Reset() {
 	*x = ErrorInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6150,7 @@ func (x *ErrorInfo) String() string {
 func (*ErrorInfo) ProtoMessage() {}
 
 func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6163,7 @@ func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorInfo.ProtoReflect.Descriptor instead.
 func (*ErrorInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ErrorInfo) GetKind() string {
@@ -6176,7 +6248,7 @@ type Closer struct {
 
 func (x *Closer) Reset() {
 	*x = Closer{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6188,7 +6260,7 @@ func (x *Closer) String() string {
 func (*Closer) ProtoMessage() {}
 
 func (x *Closer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6201,7 +6273,7 @@ func (x *Closer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closer.ProtoReflect.Descriptor instead.
 func (*Closer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Closer) GetSessionId() uint64 {
@@ -6241,7 +6313,7 @@ type ReopenLockRequest struct {
 
 func (x *ReopenLockRequest) Reset() {
 	*x = ReopenLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6325,7 @@ func (x *ReopenLockRequest) String() string {
 func (*ReopenLockRequest) ProtoMessage() {}
 
 func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6338,7 @@ func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockRequest.ProtoReflect.Descriptor instead.
 func (*ReopenLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReopenLockRequest) GetLock() string {
@@ -6307,7 +6379,7 @@ type ReopenLockResponse struct {
 
 func (x *ReopenLockResponse) Reset() {
 	*x = ReopenLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6319,7 +6391,7 @@ func (x *ReopenLockResponse) String() string {
 func (*ReopenLockResponse) ProtoMessage() {}
 
 func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6332,7 +6404,7 @@ func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockResponse.ProtoReflect.Descriptor instead.
 func (*ReopenLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReopenLockResponse) GetRevision() uint64 {
@@ -6359,7 +6431,7 @@ type RefundPeriodRequest struct {
 
 func (x *RefundPeriodRequest) Reset() {
 	*x = RefundPeriodRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6371,7 +6443,7 @@ func (x *RefundPeriodRequest) String() string {
 func (*RefundPeriodRequest) ProtoMessage() {}
 
 func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6384,7 +6456,7 @@ func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodRequest.ProtoReflect.Descriptor instead.
 func (*RefundPeriodRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RefundPeriodRequest) GetSession() *SessionRef {
@@ -6409,7 +6481,7 @@ type RefundPeriodResponse struct {
 
 func (x *RefundPeriodResponse) Reset() {
 	*x = RefundPeriodResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6493,7 @@ func (x *RefundPeriodResponse) String() string {
 func (*RefundPeriodResponse) ProtoMessage() {}
 
 func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6506,7 @@ func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodResponse.ProtoReflect.Descriptor instead.
 func (*RefundPeriodResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
 }
 
 // Certificate describes the earliest expiry in one TLS file.
@@ -6449,7 +6521,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6461,7 +6533,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6474,7 +6546,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Certificate) GetUse() string {
@@ -6494,6 +6566,84 @@ func (x *Certificate) GetFile() string {
 func (x *Certificate) GetValidForMs() uint64 {
 	if x != nil {
 		return x.ValidForMs
+	}
+	return 0
+}
+
+// ClientCertificate describes, of the certificates that an identity has from one issuer,
+// the one that expires first.
+type ClientCertificate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"` // the certificate's name, if no policy gives it an identity
+	Issuer        string                 `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`                                  // the address from which it was used
+	ValidForMs    uint64                 `protobuf:"varint,4,opt,name=valid_for_ms,json=validForMs,proto3" json:"valid_for_ms,omitempty"` // 0 if it has expired
+	LifetimeMs    uint64                 `protobuf:"varint,5,opt,name=lifetime_ms,json=lifetimeMs,proto3" json:"lifetime_ms,omitempty"`   // its whole validity period
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientCertificate) Reset() {
+	*x = ClientCertificate{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientCertificate) ProtoMessage() {}
+
+func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientCertificate.ProtoReflect.Descriptor instead.
+func (*ClientCertificate) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *ClientCertificate) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *ClientCertificate) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *ClientCertificate) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ClientCertificate) GetValidForMs() uint64 {
+	if x != nil {
+		return x.ValidForMs
+	}
+	return 0
+}
+
+func (x *ClientCertificate) GetLifetimeMs() uint64 {
+	if x != nil {
+		return x.LifetimeMs
 	}
 	return 0
 }
@@ -6894,7 +7044,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x14ClusterStatusRequest\x12\x1b\n" +
 	"\twith_hash\x18\x01 \x01(\bR\bwithHash\x12\x1d\n" +
 	"\n" +
-	"hash_index\x18\x02 \x01(\x04R\thashIndex\"\xce\x04\n" +
+	"hash_index\x18\x02 \x01(\x04R\thashIndex\"\x9f\x05\n" +
 	"\x15ClusterStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\x12\x12\n" +
@@ -6916,7 +7066,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"state_hash\x18\x0f \x01(\tR\tstateHash\x12\x1d\n" +
 	"\n" +
 	"hash_index\x18\x10 \x01(\x04R\thashIndex\x12<\n" +
-	"\fcertificates\x18\x11 \x03(\v2\x18.holdfast.v1.CertificateR\fcertificates\"\xac\x01\n" +
+	"\fcertificates\x18\x11 \x03(\v2\x18.holdfast.v1.CertificateR\fcertificates\x12O\n" +
+	"\x13client_certificates\x18\x12 \x03(\v2\x1e.holdfast.v1.ClientCertificateR\x12clientCertificates\"\xac\x01\n" +
 	"\x10AddMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -6973,7 +7124,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05alive\x18\x02 \x01(\v2\x1e.holdfast.v1.KeepAliveResponseR\x05alive\x12,\n" +
 	"\x05error\x18\x03 \x01(\v2\x16.holdfast.v1.ErrorInfoR\x05error\"C\n" +
 	"\x0fSessionResponse\x120\n" +
-	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ServerFrameR\x06frames\"\xd8\x04\n" +
+	"\x06frames\x18\x01 \x03(\v2\x18.holdfast.v1.ServerFrameR\x06frames\"\x90\x05\n" +
 	"\vServerFrame\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.holdfast.v1.ErrorInfoH\x00R\x05error\x126\n" +
@@ -6987,10 +7138,13 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x03end\x18\t \x01(\v2\x1f.holdfast.v1.EndSessionResponseH\x00R\x03end\x123\n" +
 	"\x06queued\x18\n" +
 	" \x01(\v2\x19.holdfast.v1.QueuedNoticeH\x00R\x06queued\x129\n" +
-	"\bdetached\x18\v \x01(\v2\x1b.holdfast.v1.DetachedNoticeH\x00R\bdetachedB\x06\n" +
+	"\bdetached\x18\v \x01(\v2\x1b.holdfast.v1.DetachedNoticeH\x00R\bdetached\x126\n" +
+	"\amembers\x18\f \x01(\v2\x1a.holdfast.v1.MembersNoticeH\x00R\amembersB\x06\n" +
 	"\x04body\"$\n" +
 	"\fQueuedNotice\x12\x14\n" +
-	"\x05place\x18\x01 \x01(\rR\x05place\"G\n" +
+	"\x05place\x18\x01 \x01(\rR\x05place\"-\n" +
+	"\rMembersNotice\x12\x1c\n" +
+	"\taddresses\x18\x01 \x03(\tR\taddresses\"G\n" +
 	"\x0eDetachedNotice\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x16\n" +
@@ -7029,7 +7183,15 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12 \n" +
 	"\fvalid_for_ms\x18\x03 \x01(\x04R\n" +
-	"validForMs2\xcc\x11\n" +
+	"validForMs\"\x9e\x01\n" +
+	"\x11ClientCertificate\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x16\n" +
+	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12 \n" +
+	"\fvalid_for_ms\x18\x04 \x01(\x04R\n" +
+	"validForMs\x12\x1f\n" +
+	"\vlifetime_ms\x18\x05 \x01(\x04R\n" +
+	"lifetimeMs2\xcc\x11\n" +
 	"\vLockService\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12J\n" +
 	"\tKeepAlive\x12\x1d.holdfast.v1.KeepAliveRequest\x1a\x1e.holdfast.v1.KeepAliveResponse\x12M\n" +
@@ -7080,7 +7242,7 @@ func file_holdfast_v1_holdfast_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_holdfast_proto_rawDescData
 }
 
-var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionRef)(nil),                 // 0: holdfast.v1.SessionRef
 	(*RequestID)(nil),                  // 1: holdfast.v1.RequestID
@@ -7164,14 +7326,16 @@ var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionResponse)(nil),            // 79: holdfast.v1.SessionResponse
 	(*ServerFrame)(nil),                // 80: holdfast.v1.ServerFrame
 	(*QueuedNotice)(nil),               // 81: holdfast.v1.QueuedNotice
-	(*DetachedNotice)(nil),             // 82: holdfast.v1.DetachedNotice
-	(*ErrorInfo)(nil),                  // 83: holdfast.v1.ErrorInfo
-	(*Closer)(nil),                     // 84: holdfast.v1.Closer
-	(*ReopenLockRequest)(nil),          // 85: holdfast.v1.ReopenLockRequest
-	(*ReopenLockResponse)(nil),         // 86: holdfast.v1.ReopenLockResponse
-	(*RefundPeriodRequest)(nil),        // 87: holdfast.v1.RefundPeriodRequest
-	(*RefundPeriodResponse)(nil),       // 88: holdfast.v1.RefundPeriodResponse
-	(*Certificate)(nil),                // 89: holdfast.v1.Certificate
+	(*MembersNotice)(nil),              // 82: holdfast.v1.MembersNotice
+	(*DetachedNotice)(nil),             // 83: holdfast.v1.DetachedNotice
+	(*ErrorInfo)(nil),                  // 84: holdfast.v1.ErrorInfo
+	(*Closer)(nil),                     // 85: holdfast.v1.Closer
+	(*ReopenLockRequest)(nil),          // 86: holdfast.v1.ReopenLockRequest
+	(*ReopenLockResponse)(nil),         // 87: holdfast.v1.ReopenLockResponse
+	(*RefundPeriodRequest)(nil),        // 88: holdfast.v1.RefundPeriodRequest
+	(*RefundPeriodResponse)(nil),       // 89: holdfast.v1.RefundPeriodResponse
+	(*Certificate)(nil),                // 90: holdfast.v1.Certificate
+	(*ClientCertificate)(nil),          // 91: holdfast.v1.ClientCertificate
 }
 var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
@@ -7193,7 +7357,7 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	26, // 16: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
 	28, // 17: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
 	29, // 18: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	84, // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	85, // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
 	27, // 20: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
 	26, // 21: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
 	34, // 22: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
@@ -7211,101 +7375,103 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	26, // 34: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
 	50, // 35: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
 	63, // 36: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	89, // 37: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
-	63, // 38: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	63, // 39: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	73, // 40: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,  // 41: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	74, // 42: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	76, // 43: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,  // 44: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	12, // 45: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	14, // 46: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,  // 47: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	0,  // 48: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	78, // 49: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,  // 50: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	83, // 51: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	80, // 52: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	83, // 53: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,  // 54: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	75, // 55: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	77, // 56: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10, // 57: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	13, // 58: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	15, // 59: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,  // 60: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	81, // 61: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	82, // 62: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	28, // 63: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	0,  // 64: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
-	2,  // 65: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,  // 66: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,  // 67: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,  // 68: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	12, // 69: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	14, // 70: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	16, // 71: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	18, // 72: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	20, // 73: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	22, // 74: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	24, // 75: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	30, // 76: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	32, // 77: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	35, // 78: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	37, // 79: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	41, // 80: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	44, // 81: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	46, // 82: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	52, // 83: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	48, // 84: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
-	54, // 85: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	57, // 86: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	64, // 87: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	66, // 88: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	68, // 89: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	70, // 90: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	59, // 91: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	61, // 92: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	72, // 93: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	85, // 94: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
-	87, // 95: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
-	3,  // 96: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,  // 97: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,  // 98: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10, // 99: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	13, // 100: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	15, // 101: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	17, // 102: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	19, // 103: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	21, // 104: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	23, // 105: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	25, // 106: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	31, // 107: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	33, // 108: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	36, // 109: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	38, // 110: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	42, // 111: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	45, // 112: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	47, // 113: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	53, // 114: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	49, // 115: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
-	55, // 116: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	58, // 117: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	65, // 118: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	67, // 119: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	69, // 120: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	71, // 121: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	60, // 122: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	62, // 123: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	79, // 124: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	86, // 125: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
-	88, // 126: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
-	96, // [96:127] is the sub-list for method output_type
-	65, // [65:96] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	90, // 37: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
+	91, // 38: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
+	63, // 39: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	63, // 40: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	73, // 41: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,  // 42: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	74, // 43: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	76, // 44: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,  // 45: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	12, // 46: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	14, // 47: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,  // 48: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	0,  // 49: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	78, // 50: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,  // 51: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	84, // 52: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	80, // 53: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	84, // 54: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,  // 55: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	75, // 56: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	77, // 57: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10, // 58: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	13, // 59: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	15, // 60: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,  // 61: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	81, // 62: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	83, // 63: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	82, // 64: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
+	28, // 65: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	0,  // 66: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,  // 67: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,  // 68: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,  // 69: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,  // 70: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	12, // 71: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	14, // 72: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	16, // 73: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	18, // 74: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	20, // 75: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	22, // 76: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	24, // 77: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	30, // 78: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	32, // 79: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	35, // 80: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	37, // 81: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	41, // 82: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	44, // 83: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	46, // 84: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	52, // 85: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	48, // 86: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
+	54, // 87: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	57, // 88: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	64, // 89: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	66, // 90: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	68, // 91: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	70, // 92: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	59, // 93: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	61, // 94: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	72, // 95: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	86, // 96: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	88, // 97: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,  // 98: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,  // 99: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,  // 100: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10, // 101: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	13, // 102: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	15, // 103: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	17, // 104: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	19, // 105: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	21, // 106: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	23, // 107: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	25, // 108: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	31, // 109: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	33, // 110: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	36, // 111: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	38, // 112: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	42, // 113: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	45, // 114: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	47, // 115: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	53, // 116: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	49, // 117: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
+	55, // 118: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	58, // 119: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	65, // 120: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	67, // 121: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	69, // 122: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	71, // 123: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	60, // 124: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	62, // 125: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	79, // 126: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	87, // 127: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	89, // 128: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	98, // [98:129] is the sub-list for method output_type
+	67, // [67:98] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }
@@ -7342,15 +7508,16 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ServerFrame_End)(nil),
 		(*ServerFrame_Queued)(nil),
 		(*ServerFrame_Detached)(nil),
+		(*ServerFrame_Members)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[85].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_holdfast_proto_rawDesc), len(file_holdfast_v1_holdfast_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   90,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -7,7 +7,10 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/netip"
 	"os"
+	"strings"
 
 	"holdfast/internal/input"
 	"holdfast/server/tlsfiles"
@@ -15,6 +18,22 @@ import (
 
 // DefaultServer is the address of a server without configuration.
 const DefaultServer = "127.0.0.1:7433"
+
+// Servers is [input.Addresses] for a list of servers, in which a host without a port has
+// the default one.
+func Servers(list string) (addrs []string, transport input.Transport, err error) {
+	addrs, transport, err = input.Addresses(list)
+	_, port, _ := net.SplitHostPort(DefaultServer)
+	for i, addr := range addrs {
+		host := strings.TrimSuffix(strings.TrimPrefix(addr, "["), "]")
+		_, notIP := netip.ParseAddr(host)
+		// Digits alone are a port without a host.
+		if notIP == nil || !strings.ContainsAny(addr, ":[]") && strings.Trim(addr, "0123456789.") != "" {
+			addrs[i] = net.JoinHostPort(host, port)
+		}
+	}
+	return addrs, transport, err
+}
 
 // Names are what error messages call the TLS settings: flags or variables.
 type Names struct{ CA, Cert, Key string }

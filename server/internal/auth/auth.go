@@ -75,9 +75,10 @@ type Config struct {
 
 // Authenticator checks credentials. The zero value has none configured.
 type Authenticator struct {
-	cfg        Config
-	tokens     atomic.Pointer[[]token]
-	generation atomic.Uint64
+	cfg          Config
+	tokens       atomic.Pointer[[]token]
+	generation   atomic.Uint64
+	certificates certificates
 
 	mu      sync.Mutex        // serializes reloads
 	sum     [sha256.Size]byte // of the token file in use

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -194,6 +195,9 @@ func (s *jsonStream) send(m proto.Message, progress func()) error {
 	}
 	if err := json.Compact(&out, text); err != nil { // protojson varies its spacing
 		return err
+	}
+	if renewed, ok := m.(*pb.LeaseKeepAliveResponse); ok {
+		s.request.Renewed(time.Duration(renewed.TTL) * time.Second)
 	}
 	s.request.BeforeWrite = progress
 	if s.start(http.StatusOK); s.streaming {

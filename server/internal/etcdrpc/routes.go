@@ -126,6 +126,7 @@ func (a *API) begin(conn *transport.ConnInfo, s stream) *call {
 // run serves a call, counts it, and returns its error as a gRPC status.
 func (c *call) run(ctx context.Context, r *route) (err error) {
 	began, client := time.Now(), ctx
+	defer c.api.Auth.Track(c.Caller())()
 	defer func() {
 		if what := recover(); what != nil {
 			c.api.Logger.Error("a call panicked", "call", r.method, "panic", fmt.Sprint(what), "stack", string(debug.Stack()))

@@ -27,13 +27,14 @@ type identityMetrics struct{ s *Service }
 
 // Describe implements [prometheus.Collector].
 func (identityMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{usageDesc, limitDesc, refusedDesc, omittedDesc} {
+	for _, d := range []*prometheus.Desc{usageDesc, limitDesc, refusedDesc, omittedDesc, clientExpiryDesc, clientLifetimeDesc} {
 		ch <- d
 	}
 }
 
 // Collect implements [prometheus.Collector].
 func (m identityMetrics) Collect(ch chan<- prometheus.Metric) {
+	m.s.collectClientCertificates(ch)
 	if m.s.node.Policy().Policy == nil || m.s.node.Hung() {
 		return
 	}

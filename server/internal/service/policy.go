@@ -14,7 +14,7 @@ import (
 )
 
 // ApplyPolicy replaces the policy with a YAML file, or removes it, for an operator.
-func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, by string) (revision uint64, err error) {
+func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, ifRevision *uint64, by string) (revision uint64, err error) {
 	op := &operation{call: "apply-policy", by: by, on: "the access policy"}
 	if remove {
 		op.call = "remove-policy"
@@ -32,21 +32,25 @@ func (c *Call) ApplyPolicy(ctx context.Context, file string, remove bool, by str
 			}
 			op.on += fmt.Sprintf(" (identities: %d, roles: %d, hash %.8x)", len(p.Document.Identities), len(p.Document.Roles), sha256.Sum256([]byte(p.Stored)))
 		}
-		revision, err = c.replacePolicy(ctx, op, p)
+		revision, err = c.replacePolicy(ctx, op, p, ifRevision)
 		return err
 	})
 	return revision, err
 }
 
 // replacePolicy makes p, which may be nil, the successor of the current policy.
-func (c *Call) replacePolicy(ctx context.Context, op *operation, p *policy.Policy) (revision uint64, err error) {
+func (c *Call) replacePolicy(ctx context.Context, op *operation, p *policy.Policy, ifRevision *uint64) (revision uint64, err error) {
 	c.s.rotation.applying.Lock()
 	defer c.s.rotation.applying.Unlock()
 	state, now, err := c.s.snapshot(ctx, false)
 	if err != nil {
 		return 0, err
 	}
-	if previous, _ := state.Policy(); p != nil && state.Version() >= core.RotationVersion {
+	previous, current := state.Policy()
+	if ifRevision != nil && *ifRevision != current {
+		return 0, Refuse(driver.Conflict, "the access policy is at revision %d, not %d: nothing was changed", current, *ifRevision)
+	}
+	if p != nil && state.Version() >= core.RotationVersion {
 		var added int64
 		if state.Keys().LeaseCount() > 0 {
 			added = max(int64(now.Clock), 1)

@@ -70,6 +70,7 @@ func New(cfg Config) *Service {
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.metrics = newMetrics(s)
 	s.node.OnLeader(s.leaderChanged)
+	s.node.OnMembers(s.membersChanged)
 	s.startKeys()
 	go s.followOperatorTokens()
 	go s.closeLapsedStreams()

@@ -42,8 +42,10 @@ type Stream struct {
 	answered   chan struct{}
 
 	// Guarded by attachments.mu.
-	sessions map[core.SessionID]struct{}
-	ended    []core.SessionID
+	sessions  map[core.SessionID]struct{}
+	ended     []core.SessionID
+	onMembers func([]string) // see FollowMembers
+	members   []string       // as last sent
 }
 
 // OpenStream starts a stream, which the adapter must close. A follower redirects

@@ -19,6 +19,8 @@ type usage struct {
 	busy     int                   // calls that protect the connection
 	passive  map[*Call]func() bool // calls that do not while their function returns true
 	lastUsed time.Time             // when it was accepted, or a call ended or became passive
+	// protectedUntil keeps the connection of a client that renews a session between its calls.
+	protectedUntil time.Time
 }
 
 // A Call protects its connection from eviction until it ends or becomes passive.
@@ -31,8 +33,21 @@ func (u *usage) begin() Call {
 	return Call{u}
 }
 
-// Passive marks a lasting call that holds no session and that its client can resume, such
-// as a watch. If idle is not nil, the call is passive only while that returns true.
+// maxProtection bounds [Call.Renewed]. With a longer TTL there is ample time to reconnect.
+const maxProtection = time.Minute
+
+// Renewed protects the connection for the TTL of a session that the call has renewed.
+func (c *Call) Renewed(ttl time.Duration) {
+	u, until := c.usage, time.Now().Add(min(ttl, maxProtection))
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if until.After(u.protectedUntil) {
+		u.protectedUntil = until
+	}
+}
+
+// Passive marks a lasting call that renews no session and that its client can resume, such
+// as a watch or a wait. If idle is not nil, the call is passive only while that returns true.
 func (c *Call) Passive(idle func() bool) {
 	u := c.usage
 	u.mu.Lock()
@@ -97,7 +112,7 @@ func (c *conn) candidate() (_ candidate, ok bool) {
 	u := &c.usage
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.busy > 0 {
+	if u.busy > 0 || time.Now().Before(u.protectedUntil) {
 		return candidate{}, false
 	}
 	for _, idle := range u.passive {

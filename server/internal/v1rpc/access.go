@@ -41,7 +41,7 @@ func getPolicy(ctx context.Context, c *call, _ *pb.GetPolicyRequest) (*pb.GetPol
 }
 
 func applyPolicy(ctx context.Context, c *call, m *pb.ApplyPolicyRequest) (*pb.ApplyPolicyResponse, error) {
-	revision, err := c.ApplyPolicy(ctx, m.Policy, m.Remove, m.By)
+	revision, err := c.ApplyPolicy(ctx, m.Policy, m.Remove, m.IfRevision, m.By)
 	return &pb.ApplyPolicyResponse{Revision: revision}, err
 }
 

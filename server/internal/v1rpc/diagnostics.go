@@ -60,3 +60,7 @@ func endedMessage(now service.Moment, g *core.EndedGrant) *pb.EndedGrant {
 func certificateMessage(now time.Time, c *service.Certificate) *pb.Certificate {
 	return &pb.Certificate{Use: c.Use, File: c.File, ValidForMs: wire.Millis(max(c.NotAfter.Sub(now), 0))}
 }
+
+func clientCertificateMessage(now time.Time, c *service.ClientCertificate) *pb.ClientCertificate {
+	return &pb.ClientCertificate{Identity: c.Identity, Issuer: c.Issuer, Host: c.Host, ValidForMs: wire.Millis(c.NotAfter.Sub(now)), LifetimeMs: wire.Millis(c.Lifetime)}
+}

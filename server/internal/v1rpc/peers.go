@@ -138,6 +138,7 @@ func (c *call) forwardStream(st *service.Stream, client *sessionConn) {
 	defer t.CloseIdleConnections()
 	leader := peerClient[pb.SessionRequest, pb.SessionResponse](t, st.ForwardTo.Leader, rpc.LockServiceSessionProcedure).CallBidiStream(st.Context())
 	maps.Copy(leader.RequestHeader(), callerHeaders(c.Caller()))
+	leader.RequestHeader().Set(wire.MembersHeader, client.RequestHeader().Get(wire.MembersHeader))
 	_ = leader.Send(nil) // Receive reports the errors of Send
 	var upstream sync.WaitGroup
 	defer upstream.Wait()

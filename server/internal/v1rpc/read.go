@@ -86,6 +86,6 @@ func clusterStatus(ctx context.Context, c *call, m *pb.ClusterStatusRequest) (_ 
 		NodeId: v.NodeID, LeaderId: v.Leader, Term: v.Term, AppliedIndex: v.Applied, CommitIndex: v.Commit,
 		Domain: fence.Domain(v.Domain).String(), Incarnation: v.Incarnation, ClusterVersion: v.Version, Supports: v.Supports, Version: c.api.Service.Version(),
 		Ready: ready, NotReadyReason: reason, Members: memberMessages(v), RemovedIds: v.Removed, StateHash: hash, HashIndex: index,
-		Certificates: messages(time.Now(), c.Certificates(), certificateMessage),
+		Certificates: messages(time.Now(), c.Certificates(), certificateMessage), ClientCertificates: messages(time.Now(), c.ClientCertificates(), clientCertificateMessage),
 	}, err
 }

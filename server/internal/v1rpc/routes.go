@@ -22,6 +22,7 @@ import (
 	"holdfast/server/internal/service"
 	"holdfast/server/internal/transport"
 	"holdfast/wire"
+	pb "holdfast/wire/holdfastv1"
 	rpc "holdfast/wire/holdfastv1/holdfastv1connect"
 )
 
@@ -74,6 +75,9 @@ func routes() []route {
 }
 
 const forwardable, local = true, false
+
+// waitBeforeEviction is how long an acquire is safe from eviction, in case it need not wait.
+const waitBeforeEviction = 100 * time.Millisecond
 
 type route struct {
 	procedure   string
@@ -128,9 +132,14 @@ func callOf(ctx context.Context) *call { return ctx.Value(callKey{}).(*call) }
 
 func (a *API) withCall(identify func(*http.Request) auth.Caller, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := a.Service.CheckIncarnation(r.Header.Get(wire.IncarnationHeader)); err != nil {
+			writeError(w, r, err)
+			return
+		}
 		request := transport.RequestOf(r.Context())
 		c := &call{a.Service.Begin(identify(r), request.Abort), a, request}
 		defer c.End()
+		defer a.Auth.Track(c.Caller())()
 		request.BeforeWrite = c.Encoded
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callKey{}, c)))
 	})
@@ -163,6 +172,10 @@ func unary[Req, Res any](procedure string, forward bool, fn func(context.Context
 		if c.request.Received(); procedure != rpc.LockServiceKeepAliveProcedure {
 			c.request.Submitted()
 		}
+		if m, ok := any(req.Msg).(*pb.AcquireRequest); ok && (m.WaitForever || m.WaitMs > 0) {
+			// At the connection limit, waiters make room for holders. They keep their places.
+			c.request.Passive(func() bool { return time.Since(began) > waitBeforeEviction })
+		}
 		var res *Res
 		err := c.Admit(ctx, path.Base(procedure))
 		if err == nil {
@@ -176,6 +189,9 @@ func unary[Req, Res any](procedure string, forward bool, fn func(context.Context
 		}
 		if err := c.finish(procedure, err, time.Since(began)); err != nil {
 			return nil, err
+		}
+		if m, ok := any(res).(*pb.KeepAliveResponse); ok {
+			c.request.Renewed(wire.FromMillis(m.TtlMs))
 		}
 		return connect.NewResponse(res), nil
 	}, handlerOptions)}

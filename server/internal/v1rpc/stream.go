@@ -58,6 +58,9 @@ func (c *call) serveStream(ctx context.Context, conn *sessionConn) (err error) {
 		return context.Cause(st.Context())
 	}
 	c.request.Passive(st.Idle)
+	if conn.RequestHeader().Get(wire.MembersHeader) != "" {
+		st.FollowMembers(st.sendMembers)
+	}
 	// After an upgrade no read of the request would notice its end.
 	defer context.AfterFunc(ctx, func() { st.Close(connect.NewError(connect.CodeCanceled, ctx.Err())) })()
 	messages := c.offerUpgrade(conn)
@@ -208,6 +211,10 @@ func (st *stream) Renewed(id uint64, session core.SessionID, l service.Lease, er
 		p.Alive = keepAliveResponse(l)
 	}
 	st.closeUnless(st.out.putKeepAlive(id, p))
+}
+
+func (st *stream) sendMembers(addrs []string) {
+	st.respond(&pb.ServerFrame{Body: &pb.ServerFrame_Members{Members: &pb.MembersNotice{Addresses: addrs}}}, nil)
 }
 
 // Detached implements [service.Responder].

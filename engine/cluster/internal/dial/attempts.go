@@ -14,6 +14,9 @@ const (
 	// A turn is how long an attempt is awaited before the next one starts too.
 	minTurn = 300 * time.Millisecond
 	maxTurn = 2 * time.Second
+	// memberTurn is the turn of an address that the client has only from the members.
+	// Behind NAT or a proxy it may never answer.
+	memberTurn = 100 * time.Millisecond
 )
 
 // attemptTurn returns a turn that leaves time for other candidates within the shortest
@@ -97,6 +100,10 @@ func (a *attempts) dial(endpoint, addr string) error {
 	if err != nil {
 		return err
 	}
+	if err := a.dialer.service.check(endpoint, c.status); err != nil {
+		c.Close()
+		return err
+	}
 	c.resolved = addr
 	if !a.winner.CompareAndSwap(nil, c) {
 		c.Close()
@@ -112,10 +119,10 @@ func (a *attempts) finish() *Conn {
 	return a.winner.Load()
 }
 
-// allTLSMismatches reports whether every failure needs a change of configuration.
-func allTLSMismatches(failures []error) bool {
+// allMisconfigured reports whether every failure needs a change of configuration.
+func allMisconfigured(failures []error) bool {
 	for _, err := range failures {
-		if !IsTLSMismatch(err) {
+		if !IsMisconfigured(err) {
 			return false
 		}
 	}

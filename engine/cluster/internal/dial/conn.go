@@ -120,12 +120,21 @@ func newConn(ctx context.Context, addr string, raw net.Conn, creds Credentials) 
 	c := &Conn{Addr: addr, Identity: creds.Identity(), raw: raw, http: h}
 	c.RPC = newClients(&http.Client{Transport: h}, scheme+"://"+addr,
 		connect.WithInterceptors(tokenInterceptors(addr, creds)...),
+		connect.WithInterceptors(setHeader(c.nameService)),
 		connect.WithReadMaxBytes(wire.MaxFrame),
 		connect.WithSendMaxBytes(wire.MaxFrame),
 		// Frames are small and many: compressing them costs more than it saves.
 		connect.WithAcceptCompression("gzip", nil, nil),
 	)
 	return c, nil
+}
+
+// nameService ties a call to the service that answered first. Behind a proxy, the calls
+// of one connection can reach different servers.
+func (c *Conn) nameService(h http.Header) {
+	if incarnation := c.status.GetIncarnation(); incarnation != "" {
+		h.Set(wire.IncarnationHeader, incarnation)
+	}
 }
 
 func (c *Conn) getStatus(ctx context.Context) (*holdfastv1.GetStatusResponse, error) {

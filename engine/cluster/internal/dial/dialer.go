@@ -32,12 +32,17 @@ type Config struct {
 	TLS func() *tls.Config
 	// Token returns the current bearer token, or "".
 	Token func() string
+	// Domain, if set, is the only service to connect to.
+	Domain string
+	// Adopted, if set, is called when the client moves to a service that has replaced its own.
+	Adopted func(domain, incarnation string)
 }
 
 // A Dialer opens the connections of one client. It is safe for concurrent use.
 type Dialer struct {
 	Config
-	names endpoint.Cache
+	names   endpoint.Cache
+	service service
 }
 
 // New returns a dialer whose name lookups end with ctx.
@@ -52,7 +57,7 @@ func New(ctx context.Context, c Config) *Dialer {
 		c.Token = func() string { return "" }
 	}
 	// The cache also holds the names of past leaders.
-	return &Dialer{Config: c, names: endpoint.Cache{Context: ctx, LookupHost: c.LookupHost, Limit: 4 * maxEndpoints}}
+	return &Dialer{Config: c, names: endpoint.Cache{Context: ctx, LookupHost: c.LookupHost, Limit: 4 * maxEndpoints}, service: service{pinned: c.Domain}}
 }
 
 // Wait waits for the running name lookups.

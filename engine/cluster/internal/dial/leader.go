@@ -30,8 +30,11 @@ func (d *Dialer) Leads(ctx context.Context, endpoint string) (leads, known bool)
 // newer leader has replaced the server of c. It returns the first member that says so,
 // which leads or redirects, or "" if none does.
 func (d *Dialer) Successor(ctx context.Context, c *Conn, stalled func() bool) string {
-	for _, i := range rand.Perm(len(d.Endpoints)) {
-		if other := d.Endpoints[i]; other != c.Addr && stalled() && d.knowsSuccessor(ctx, other, c, stalled) {
+	servers := d.servers()
+	configured := servers[:len(d.Endpoints)]
+	rand.Shuffle(len(configured), func(i, j int) { configured[i], configured[j] = configured[j], configured[i] })
+	for _, other := range servers {
+		if other != c.Addr && stalled() && d.knowsSuccessor(ctx, other, c, stalled) {
 			return other
 		}
 	}

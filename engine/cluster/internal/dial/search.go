@@ -1,6 +1,7 @@
 package dial
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -29,7 +30,8 @@ const (
 type Search struct {
 	dialer  *Dialer
 	backoff Backoff
-	next    int    // index of the endpoint to begin with
+	next    int    // index of the server to begin with
+	forward string // the leader's address, if the next server must forward to it
 	leader  string // the address to try first, or ""
 	hops    int    // redirects followed since the last wait
 	// absent holds the servers that could not be reached, and until when the others
@@ -41,7 +43,8 @@ type Search struct {
 	// its data, and a follower can forward the stream.
 	silent []string
 	// declined counts the followers that have refused to forward.
-	declined int
+	declined  int
+	redirects redirects
 }
 
 // NewSearch starts to resolve the endpoints and returns a search that begins at a random
@@ -54,26 +57,42 @@ func (d *Dialer) NewSearch(minTTL func() time.Duration) *Search {
 // Connect tries the servers, round after round, and returns the first connection to a
 // lock service, or nil if ctx ends first. After each server that fails, it passes the
 // round's errors so far to failed. misconfigured is true at the end of a round in which
-// the TLS settings ruled out every server.
+// the client's settings ruled out every server.
 func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
-	leader := s.leader
+	leader, began := s.leader, time.Now()
 	a := s.dialer.newAttempts(ctx)
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
-		leader = ""
-		s.wait(a.ctx, false)
+		if leader = ""; !s.adoptReplacement(time.Since(began)) {
+			s.wait(a.ctx, false)
+		}
 	}
 	c := a.finish()
 	if c == nil {
 		return nil
 	}
 	delete(s.absent, c.Addr)
-	if i := slices.Index(s.dialer.Endpoints, c.Addr); i >= 0 {
+	s.dialer.service.connected(c.status)
+	if i := slices.Index(s.dialer.servers(), c.Addr); i >= 0 {
 		s.next = i // tried first when this connection breaks
 	}
 	if c.Addr != leader {
-		c.Unreached = leader
+		c.Unreached = cmp.Or(leader, s.forward)
 	}
 	return c
+}
+
+// adoptReplacement reports whether the client has moved to another service, after its own
+// was missing for so long. It waits for a cluster until the shortest lease is lost anyway.
+func (s *Search) adoptReplacement(missing time.Duration) bool {
+	d := s.dialer
+	if len(d.servers()) > 1 && missing < max(s.backoff.MinTTL(), minAdoptionDelay) {
+		return false
+	}
+	other := d.service.adoptReplacement(d.Endpoints)
+	if other != nil && d.Adopted != nil {
+		d.Adopted(other.GetDomain(), other.GetIncarnation())
+	}
+	return other != nil
 }
 
 // round tries each candidate once.
@@ -82,7 +101,10 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 	turn := attemptTurn(len(candidates), s.backoff.MinTTL())
 	var failures []error
 	for i, endpoint := range candidates {
-		began := time.Now()
+		began, turn := time.Now(), turn
+		if endpoint != leader && !slices.Contains(s.dialer.Endpoints, endpoint) {
+			turn = memberTurn
+		}
 		if a.ctx.Err() == nil {
 			failures = append(failures, a.try(endpoint, turn)...)
 		}
@@ -90,11 +112,11 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 			return
 		}
 		s.missed(endpoint, time.Since(began))
-		failed(errors.Join(failures...), i == len(candidates)-1 && allTLSMismatches(failures))
+		failed(errors.Join(failures...), i == len(candidates)-1 && allMisconfigured(failures))
 	}
 }
 
-// candidates returns the leader, if known, and then every endpoint from next on, except
+// candidates returns the leader, if known, and then every server from next on, except
 // that absent servers come last.
 func (s *Search) candidates(leader string) []string {
 	var present, absent []string
@@ -108,9 +130,9 @@ func (s *Search) candidates(leader string) []string {
 	if leader != "" {
 		add(leader)
 	}
-	endpoints := s.dialer.Endpoints
-	for i := range endpoints {
-		if e := endpoints[(s.next+i)%len(endpoints)]; e != leader {
+	servers := s.dialer.servers()
+	for i := range servers {
+		if e := servers[(s.next+i)%len(servers)]; e != leader {
 			add(e)
 		}
 	}
@@ -160,12 +182,14 @@ func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
 		s.next++ // the server is reachable, but of no use now
 		s.dialer.names.Demote(c.resolved)
 	}
-	s.leader = r.Leader
+	servers := len(s.dialer.servers())
+	s.leader, s.forward = s.redirects.judge(c, r, servers)
+	follow := s.leader
 	s.updateSilent(c, r)
-	if r.Leader != "" && r.Leader != c.Addr && !s.isAbsent(r.Leader) {
+	if follow != "" && !s.isAbsent(follow) {
 		// A redirect is followed at once, but servers that point at each other must
 		// not be asked in a tight loop.
-		if s.hops++; s.hops <= len(s.dialer.Endpoints)+1 {
+		if s.hops++; s.hops <= servers+1 {
 			return
 		}
 	}

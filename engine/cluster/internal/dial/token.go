@@ -1,10 +1,10 @@
 package dial
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"strings"
 
@@ -43,33 +43,6 @@ func tokenInterceptors(addr string, creds Credentials) []connect.Interceptor {
 	if creds.Token == "" || creds.TLS == nil && !IsLoopback(addr) {
 		return nil
 	}
-	return []connect.Interceptor{bearer(creds.Token)}
-}
-
-// bearer is a token in the header of every call.
-type bearer string
-
-const authorization = "Authorization"
-
-// WrapUnary implements [connect.Interceptor].
-func (b bearer) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		req.Header().Set(authorization, "Bearer "+string(b))
-		return next(ctx, req)
-	}
-}
-
-// WrapStreamingClient implements [connect.Interceptor].
-func (b bearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
-	return func(ctx context.Context, spec connect.Spec) connect.StreamingClientConn {
-		c := next(ctx, spec)
-		c.RequestHeader().Set(authorization, "Bearer "+string(b))
-		return c
-	}
-}
-
-// WrapStreamingHandler implements [connect.Interceptor]; there is no handler
-// here.
-func (b bearer) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
-	return next
+	value := "Bearer " + creds.Token
+	return []connect.Interceptor{setHeader(func(h http.Header) { h.Set("Authorization", value) })}
 }

@@ -62,7 +62,7 @@ type Mux struct {
 	ctx             context.Context // ends with Close
 	stop            context.CancelFunc
 	loops           sync.WaitGroup
-	onMisconfigured func(error) // called when the TLS settings rule out every server; may be nil
+	onMisconfigured func(error) // called when the settings rule out every server; may be nil
 
 	mu struct {
 		sync.Mutex
@@ -91,6 +91,9 @@ func New(c Config) *Mux {
 	}
 	m.rotation.enabled = c.Rotates
 	m.ctx, m.stop = context.WithCancel(context.Background())
+	c.Adopted = func(domain, incarnation string) {
+		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
+	}
 	m.dialer = dial.New(m.ctx, c.Config)
 	_, _ = rand.Read(m.instance[:]) // never fails
 	m.mu.changed = make(chan struct{})
@@ -107,7 +110,7 @@ func (m *Mux) Start() {
 }
 
 // Connect calls Start and waits for the first connection. It fails when ctx ends or
-// timeout elapses, or as soon as the TLS settings have ruled out every server.
+// timeout elapses, or as soon as the client's settings have ruled out every server.
 func (m *Mux) Connect(ctx context.Context, timeout time.Duration) error {
 	search, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -117,7 +120,7 @@ func (m *Mux) Connect(ctx context.Context, timeout time.Duration) error {
 	if err == nil {
 		return nil
 	}
-	if cause := context.Cause(search); dial.IsTLSMismatch(cause) {
+	if cause := context.Cause(search); dial.IsMisconfigured(cause) {
 		err = cause
 	}
 	if ctx.Err() == nil {

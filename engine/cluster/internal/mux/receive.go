@@ -60,6 +60,8 @@ func (st *Stream) handleFrame(f *holdfastv1.ServerFrame) {
 	switch {
 	case f.GetDetached() != nil:
 		st.handleDetached(f.GetDetached())
+	case f.GetMembers() != nil:
+		st.mux.dialer.SetMembers(f.GetMembers().GetAddresses())
 	case !awaited:
 		if e != nil && f.GetId() == 0 { // about the stream as a whole
 			st.mux.leaveRefused(st, e, leaderOf(e))

@@ -78,6 +78,7 @@ func (st *Stream) run() dial.Report {
 	closed := make(chan struct{})
 	stopClosing := context.AfterFunc(st.ctx, func() { defer close(closed); st.closeConn() })
 	st.bidi = st.Conn.RPC.Session(st.ctx)
+	st.bidi.RequestHeader().Set(wire.MembersHeader, "1")
 	if st.Conn.Unreached != "" {
 		st.bidi.RequestHeader().Set(wire.UnreachedHeader, st.Conn.Unreached)
 		st.tasks.Go(st.seekDirect)
