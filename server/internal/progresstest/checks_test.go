@@ -146,9 +146,9 @@ func (d *deliveries) ended() {
 
 // checkReadiness fails the run if m says that it is ready although it has applied
 // nothing for a long time. The workers write all the time.
-func (r *run) checkReadiness(m *member, probe *http.Client) {
+func (r *run) checkReadiness(ctx context.Context, m *member, probe *http.Client) {
 	applied, since := uint64(0), time.Now()
-	r.monitor(r.ctx, func() bool {
+	r.monitor(ctx, func() bool {
 		began := time.Now()
 		m.WaitWhilePaused()
 		if now := m.node.Status().Applied; now != applied || time.Now().After(began) {

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"holdfast/fence"
 	"holdfast/internal/harness/faultdisk"
 	"holdfast/internal/harness/faultnet"
 	"holdfast/internal/platform/nethook"
@@ -38,8 +38,11 @@ type run struct {
 	t       *testing.T
 	began   time.Time
 	net     faultnet.Network
-	members []*member
-	hosts   int // of clients
+	members []*member // those that run
+	hosts   int       // of clients
+	servers int       // the number of their addresses
+	named   bool      // members know each other by name
+	dns     nameService
 
 	ctx    context.Context // ends the workload and the monitor
 	tasks  sync.WaitGroup
@@ -48,17 +51,20 @@ type run struct {
 	mu       sync.Mutex
 	log      strings.Builder
 	failures []string
+	service  *fence.Token  // the latest token that was granted
 	slack    time.Duration // what the current faults add to every time limit
 }
 
 type member struct {
 	*faultnet.Host
+	ip     netip.Addr // where it listens; it can move
+	dir    string
 	disk   faultdisk.Disk
 	server *server.Server
 	node   *node.Node
 }
 
-func (m *member) addr(port uint16) string { return netip.AddrPortFrom(m.IP, port).String() }
+func (m *member) addr(port uint16) string { return netip.AddrPortFrom(m.ip, port).String() }
 
 func addrs(members []*member, port uint16) (list []string) {
 	for _, m := range members {
@@ -67,38 +73,66 @@ func addrs(members []*member, port uint16) (list []string) {
 	return list
 }
 
+func (r *run) newIP() netip.Addr {
+	r.servers++
+	return netip.AddrFrom4([4]byte{127, 0, 1, byte(r.servers)})
+}
+
+func (r *run) newMember() *member {
+	m := &member{ip: r.newIP(), dir: virtual.Dir(r.t)}
+	m.Host = r.net.NewHost(fmt.Sprint("m", r.servers), m.ip)
+	m.disk.SetLatency(healthySync)
+	return m
+}
+
 func (r *run) startCluster(size int) {
 	var founders []peer.Founder
-	for i := range size {
-		m := &member{Host: r.net.NewHost(fmt.Sprintf("m%d", i+1), netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)}))}
-		m.disk.SetLatency(healthySync)
+	for range size {
+		m := r.newMember()
 		r.members = append(r.members, m)
-		founders = append(founders, peer.Founder{Name: m.Name, Addr: m.addr(peerPort)})
+		founders = append(founders, peer.Founder{Name: m.Name, Addr: r.peerAddr(m)})
 	}
-	dir := virtual.Dir(r.t)
+	r.launchAll(r.members, server.ClusterConfig{Founders: founders})
+}
+
+// launchAll starts members at once, and ends the run if one fails.
+func (r *run) launchAll(members []*member, c server.ClusterConfig) {
 	var started sync.WaitGroup
-	for _, m := range r.members {
-		started.Go(func() {
-			ctx := node.WithHooks(r.t.Context(), node.Hooks{
-				Network: nethook.Network{Listen: m.Listen, Dial: m.Dial}, Storage: m.disk.Wrap, BeforeTurn: m.WaitWhilePaused,
-				Started: func(n *node.Node) { m.node = n }, Trailing: trailingEntries,
-				HangCheck: time.Hour, // in a frozen process, the watchdog is frozen too
-			})
-			var err error
-			m.server, err = server.Start(ctx, server.Config{
-				Dir: filepath.Join(dir, m.Name), Listen: m.addr(clientPort), EtcdListen: m.addr(etcdPort),
-				Cluster:         server.ClusterConfig{Name: m.Name, PeerListen: m.addr(peerPort), Founders: founders},
-				SnapshotEntries: snapshotEntries, Logger: r.logger(m.Name), Registry: prometheus.NewRegistry(),
-			})
-			if err != nil {
-				r.t.Errorf("starting %s: %v", m.Name, err)
-			}
-		})
+	for _, m := range members {
+		started.Go(func() { r.launch(m, c) })
 	}
 	started.Wait()
 	if r.t.Failed() {
 		r.t.FailNow()
 	}
+}
+
+// launch starts a member's server. It sets the name and the peer addresses in c.
+func (r *run) launch(m *member, c server.ClusterConfig) {
+	r.dns.publish(m)
+	ctx := node.WithHooks(r.t.Context(), node.Hooks{
+		Network: nethook.Network{Listen: m.Listen, Dial: r.dns.dialer(m.Host), LookupHost: r.dns.lookup},
+		Storage: m.disk.Wrap, BeforeTurn: m.WaitWhilePaused,
+		Started: func(n *node.Node) { m.node = n }, Trailing: trailingEntries, MaxConns: connectionLimit,
+		HangCheck: time.Hour, // in a frozen process, the watchdog is frozen too
+	})
+	c.Name, c.PeerListen, c.PeerAdvertise = m.Name, m.addr(peerPort), r.peerAddr(m)
+	var err error
+	m.server, err = server.Start(ctx, server.Config{
+		Dir: m.dir, Listen: m.addr(clientPort), EtcdListen: m.addr(etcdPort), Cluster: c,
+		SnapshotEntries: snapshotEntries, Logger: r.logger(m.Name), Registry: prometheus.NewRegistry(),
+	})
+	if err != nil {
+		r.t.Errorf("starting %s: %v", m.Name, err)
+	}
+}
+
+// peerAddr returns the address by which the other members know m.
+func (r *run) peerAddr(m *member) string {
+	if r.named {
+		return fmt.Sprint(m.Name, nameSuffix, ":", peerPort)
+	}
+	return m.addr(peerPort)
 }
 
 func (r *run) stopCluster() {

@@ -68,6 +68,7 @@ func (r *run) hold(c *cluster.Client, name string) (watch func()) {
 		r.failf("%s cannot acquire its lock: %v", name, err)
 		return func() {}
 	}
+	r.checkService(g)
 	return func() {
 		select {
 		case <-g.Context().Done():
@@ -75,6 +76,17 @@ func (r *run) hold(c *cluster.Client, name string) (watch func()) {
 		case <-r.ctx.Done():
 		}
 		_ = g.Release(r.ctx)
+	}
+}
+
+// checkService fails the run if grants come from two services.
+func (r *run) checkService(g *holdfast.Grant) {
+	r.mu.Lock()
+	previous := r.service
+	r.service = new(g.Token())
+	r.mu.Unlock()
+	if got := g.Token().Domain; previous != nil && got != previous.Domain {
+		r.failf("unsafe: clients got grants from two services, %v and %v", previous.Domain, got)
 	}
 }
 
@@ -122,6 +134,7 @@ func (r *run) startWorker(name string, contended *contendedLock, watched *delive
 			g, err := c.Acquire(r.ctx, "work/"+name, cluster.AcquireOptions{Value: make([]byte, largeValue)})
 			if err == nil {
 				own.progress()
+				r.checkService(g)
 				r.rounds.Add(1)
 				watched.expect(int64(g.Token().Number))
 				_ = g.Release(r.ctx)

@@ -34,7 +34,11 @@ func TestLastingFaults(t *testing.T) {
 	catchingUp.length = 80 * time.Second
 	slowLeader := onLeader(slowDisk(800 * time.Millisecond))
 	slowLeader.handsOver = true
+	throttled := phase{everywhere: new(repeated(frozen(), 250*time.Millisecond, 150*time.Millisecond)), keepsLeader: true}
+	throttled.everywhere.latency = 250 * time.Millisecond
 	for name, s := range map[string]scenario{
+		// No member is a better leader if a CPU limit stops all of them in the same way.
+		"AllMembersAreThrottled": {phases: []phase{throttled}},
 		// One client's TTL must not set the disk timeout of all members.
 		"SlowDisksBesideAShortSession": {shortSession: true, phases: []phase{{everywhere: new(slowDisk(700 * time.Millisecond))}}},
 		// Success must reset the client's patience with a silent server.
@@ -65,6 +69,38 @@ func TestLastingFaults(t *testing.T) {
 	}
 }
 
+// TestChanges has one scenario for each way in which a change of members, addresses or
+// names can stop the service or cost a healthy client its lock.
+func TestChanges(t *testing.T) {
+	for name, s := range map[string]scenario{
+		// A client must remember which service it belongs to.
+		"AnotherServiceAtAnOldAddress": {changes: []change{foreignServer(0)}},
+		// A stale member list must not block its own repair.
+		"MemberMissesAnAddition": {changes: []change{missedAddition()}},
+		// No member can be told its new address while another one is listed there.
+		"AddressesAreSwapped": {changes: []change{exchange(1, 2)}},
+		// No member is where the others look for it.
+		"AddressesAreRotated": {changes: []change{exchange(0, 1, 2)}},
+		// A redirect leads back to the server that sent it.
+		"AllAdvertiseOneAddress": {changes: []change{sameAdvertisedAddress()}},
+		// Clients must learn of members that they were not configured with.
+		"AllMembersAreReplaced": {changes: []change{replaceAll()}},
+		// A follower that cannot dial the leader is of no use to it.
+		"LeaderTakesNoConnections": {changes: []change{closedListener()}},
+		// The idle connections of JSON holders were the only ones that could be evicted.
+		"ConnectionsRunOut": {changes: []change{connectionFlood(0)}},
+		// Forwarding opens new connections after a change of leader.
+		"NamesFail":    {names: true, changes: []change{nameOutage(0)}},
+		"NamesAreSlow": {names: true, changes: []change{nameOutage(5 * time.Second)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s.members = 3
+			s.play(t, rerunCommand+"-run TestChanges/"+name)
+		})
+	}
+}
+
 func TestSeeds(t *testing.T) {
 	for seed := *from; seed < *from+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -84,6 +120,9 @@ func (c chooser) millis(from, to int) time.Duration {
 
 func randomScenario(seed int) scenario {
 	c := chooser{rand.New(rand.NewPCG(uint64(seed), 0))}
+	if seed%3 == 0 {
+		return c.changes()
+	}
 	s := scenario{members: oneOf(c, 3, 3, 3, 5), shortSession: c.IntN(3) == 0}
 	for range oneOf(c, 1, 1, 1, 1, 1, 2) {
 		p := phase{victims: map[int][]fault{}}
@@ -102,6 +141,24 @@ func randomScenario(seed int) scenario {
 			}
 		}
 		s.phases = append(s.phases, p)
+	}
+	return s
+}
+
+// changes returns a scenario in which the cluster changes.
+func (c chooser) changes() scenario {
+	s := scenario{members: 3, names: c.IntN(3) == 0}
+	for range 1 + c.IntN(3) {
+		rank := c.IntN(s.members)
+		choices := []change{
+			restart(rank, c.IntN(2) == 0), move(rank), replace(rank, c.IntN(2) == 0), missedAddition(),
+			exchange(c.Perm(s.members)[:2+c.IntN(2)]...), foreignServer(rank), closedListener(), sameAdvertisedAddress(),
+			replaceAll(), connectionFlood(rank),
+		}
+		if s.names {
+			choices = append(choices, nameOutage(0), nameOutage(c.millis(100, 8000)))
+		}
+		s.changes = append(s.changes, oneOf(c, choices...))
 	}
 	return s
 }

@@ -28,6 +28,9 @@ type scenario struct {
 	commands     int  // holders that need what holdfast run needs
 	stateBytes   int
 	phases       []phase
+	// changes follow the phases. With names, members know each other by those.
+	changes []change
+	names   bool
 }
 
 // A phase has faults that stay, on a minority. The other members are the healthy core.
@@ -39,6 +42,8 @@ type phase struct {
 	everywhere *fault
 	// handsOver requires that the leader loses its role.
 	handsOver bool
+	// keepsLeader requires that there is no election.
+	keepsLeader bool
 }
 
 // mild reports whether the victims can keep up. Two faults may add up to too much, and a
@@ -65,6 +70,9 @@ func (s scenario) String() string {
 			}
 		}
 	}
+	for i, c := range s.changes {
+		fmt.Fprintf(&b, "\nchange %d (names: %v): %s", i+1, s.names, c.name)
+	}
 	return b.String()
 }
 
@@ -73,13 +81,12 @@ func (s scenario) play(t *testing.T, rerun string) (missed []string) {
 	virtual.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		r := &run{t: t, ctx: ctx, began: time.Now()}
+		r := &run{t: t, ctx: ctx, began: time.Now(), named: s.names}
 		r.startCluster(s.members)
 		probe := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: dialer(r.newClientHost("probe")), DisableKeepAlives: true}}
-		r.startWorkload(s, probe)
-		for _, p := range s.phases {
-			missed = append(missed, r.playPhase(p, probe)...)
-		}
+		r.startWorkload(s)
+		missed = r.playPhases(s.phases, probe)
+		r.playChanges(s.changes, probe)
 		stop()
 		r.tasks.Wait()
 		r.checkEqualStates()
@@ -101,7 +108,7 @@ func (r *run) failed() []string {
 	return slices.Clone(r.failures)
 }
 
-func (r *run) startWorkload(s scenario, probe *http.Client) {
+func (r *run) startWorkload(s scenario) {
 	r.fillKeyspace(s.stateBytes)
 	watched, contended := r.expectDeliveries(r.ctx, "the lock watch"), new(contendedLock)
 	r.startLockWatch(watched)
@@ -116,9 +123,18 @@ func (r *run) startWorkload(s scenario, probe *http.Client) {
 	if s.shortSession {
 		r.startShortSession()
 	}
+}
+
+func (r *run) playPhases(phases []phase, probe *http.Client) (missed []string) {
+	ctx, stop := context.WithCancel(r.ctx)
+	defer stop()
 	for _, m := range r.members {
-		r.checkReadiness(m, probe)
+		r.checkReadiness(ctx, m, probe)
 	}
+	for _, p := range phases {
+		missed = append(missed, r.playPhase(p, probe)...)
+	}
+	return missed
 }
 
 // ranked returns the members with the leader first.
@@ -143,6 +159,7 @@ func (r *run) playPhase(p phase, probe *http.Client) (missed []string) {
 	r.startEtcdClients(ctx, core)
 	pass(ctx, calm)
 
+	_, first := r.leader()
 	heal := r.inject(p, ranked)
 	length := max(p.length, phaseLength)
 	pass(ctx, length-noticeLimit)
@@ -156,6 +173,9 @@ func (r *run) playPhase(p phase, probe *http.Client) (missed []string) {
 	leader, term := r.leader()
 	if term != settled {
 		r.failf("leadership did not settle: term %d followed term %d", term, settled)
+	}
+	if p.keepsLeader && term != first {
+		r.failf("leadership moved: term %d followed term %d", term, first)
 	}
 	if p.handsOver && leader == ranked[0] {
 		r.failf("%s still leads", leader.Name)
