@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -44,6 +45,9 @@ func Execute(args []string, stdout, stderr io.Writer) int {
 		return simcmd.WorkerMain(args[1:])
 	}
 	root := NewRoot()
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		flags.InstallCompletion(root, completeArg)
+	}
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -79,6 +83,17 @@ Some commands have more; see their --help.`
 	flags.Install(root)
 	disableUnsupported(root, runtime.GOOS)
 	return root
+}
+
+// completeArg returns the completion of a command's first argument, or nil.
+func completeArg(cmd *cobra.Command, placeholder string) cobra.CompletionFunc {
+	switch {
+	case placeholder == "NAME|ID":
+		return remote.CompleteMembers
+	case (placeholder == "NAME" || placeholder == "PREFIX") && !strings.HasPrefix(cmd.CommandPath(), "holdfast cluster"):
+		return remote.CompleteLocks
+	}
+	return nil
 }
 
 // addGroup adds commands under one heading of the help.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"runtime"
 	"time"
 
@@ -15,11 +16,17 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/node/policy/policyfile"
 )
+
+type applyOptions struct {
+	check, dryRun, conditional bool
+	ifRevision                 int
+}
 
 func applyCmd() *cobra.Command {
 	cmd := &cobra.Command{
@@ -30,6 +37,10 @@ then on, whatever the policy does not allow is denied, also on the server's own
 machine. Secrets are hashed before they are sent. An invalid file, or one without
 an operator, changes nothing. To rotate a credential, list the new one beside the
 old one, switch the clients, and then remove the old one.
+
+It prints what changes, and warns if an identity with live sessions loses
+something. --dry-run does only that, and prints the current revision. Pass that
+to --if-revision, so that an outdated file cannot undo someone else's change.
 
   roles:
     admin:
@@ -48,9 +59,14 @@ old one, switch the clients, and then remove the old one.
 ` + exit.HelpFor(""),
 		Args: flags.ExactArgs("FILE"),
 	}
-	var check bool
-	flags.AddBool(cmd.Flags(), &check, "check", "only validate the file, without a server")
+	var o applyOptions
+	flags.AddBool(cmd.Flags(), &o.check, "check", "only validate the file, without a server")
+	flags.AddBool(cmd.Flags(), &o.dryRun, "dry-run", "print what would change, and change nothing")
+	cmd.Flags().Var(flags.Int(&o.ifRevision, 0, math.MaxInt32), "if-revision", "change nothing unless the policy is at this `revision`; it is 0 before the first policy")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.conditional = flags.Changed(cmd, "if-revision"); o.check && (o.dryRun || o.conditional) {
+			return exit.Usagef("--check uses no server, so it excludes --dry-run and --if-revision")
+		}
 		text, err := readPolicy(cmd, args[0])
 		if err != nil {
 			return exit.WithCode(exit.Usage, err)
@@ -60,7 +76,7 @@ old one, switch the clients, and then remove the old one.
 			err = draft.Outline.CheckOperators(true)
 		}
 		if err == nil {
-			err = checkOrApply(cmd, draft, check)
+			err = checkOrApply(cmd, draft, o)
 		} else {
 			err = policyfile.Error{Err: err}
 		}
@@ -86,9 +102,9 @@ func readPolicy(cmd *cobra.Command, path string) (string, error) {
 	return input.Text(data)
 }
 
-func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, checkOnly bool) error {
+func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, o applyOptions) error {
 	warnings, objection := draft.Check(nil)
-	if checkOnly {
+	if o.check {
 		if objection != nil {
 			return objection
 		}
@@ -101,13 +117,16 @@ func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, checkOnly bool) e
 		return cmp.Or(objection, err)
 	}
 	defer remote.Close(client)
-	current, err := client.Policy(cmd.Context())
-	if driver.KindOf(err) == driver.Denied {
+	current, revision, err := client.PolicyWithRevision(cmd.Context())
+	if driver.KindOf(err) == driver.Denied && !o.dryRun {
 		// Let the server refuse a request without secrets, so that the attempt is audited.
 		_, err = client.ApplyPolicy(cmd.Context(), "", remote.OperatorName())
 	}
 	if err != nil {
 		return cmp.Or(objection, err)
+	}
+	if o.conditional && uint64(o.ifRevision) != revision {
+		return fmt.Errorf("the access policy is at revision %d, not %d: nothing was changed; compare your file with --dry-run", revision, o.ifRevision)
 	}
 	previous, _ := policyfile.Parse(current, nil) // nil if there is none
 	if warnings, err = draft.Check(previous); err != nil {
@@ -118,7 +137,31 @@ func checkOrApply(cmd *cobra.Command, draft *policyfile.Draft, checkOnly bool) e
 	if err != nil {
 		return err
 	}
-	return apply(cmd, client, p)
+	if err := printDiff(cmd, client, diffPolicies(previous, p)); err != nil {
+		return err
+	}
+	if o.dryRun {
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "nothing was changed; the policy is at revision %d\n", revision)
+		return err
+	}
+	return apply(cmd, client, p, o)
+}
+
+func printDiff(cmd *cobra.Command, client *cluster.Client, diff *policyDiff) error {
+	for _, line := range diff.lines {
+		if _, err := fmt.Fprintln(cmd.OutOrStdout(), output.Printable(line)); err != nil {
+			return err
+		}
+	}
+	if len(diff.losses) == 0 {
+		return nil
+	}
+	if report, err := client.Usage(cmd.Context()); err != nil {
+		warn(cmd, []string{"cannot check for live sessions: " + err.Error()})
+	} else {
+		warn(cmd, diff.warnings(report.Identities))
+	}
+	return nil
 }
 
 func warn(cmd *cobra.Command, warnings []string) {
@@ -144,12 +187,17 @@ func hashProgress(cmd *cobra.Command) func(done, total int) {
 	}
 }
 
-func apply(cmd *cobra.Command, client *cluster.Client, p *policy.Policy) error {
+func apply(cmd *cobra.Command, client *cluster.Client, p *policy.Policy, o applyOptions) error {
 	hashed, err := policyfile.Format(p)
 	if err != nil {
 		return err
 	}
-	revision, err := client.ApplyPolicy(cmd.Context(), hashed, remote.OperatorName())
+	var revision uint64
+	if o.conditional {
+		revision, err = client.ApplyPolicyIf(cmd.Context(), hashed, remote.OperatorName(), uint64(o.ifRevision))
+	} else {
+		revision, err = client.ApplyPolicy(cmd.Context(), hashed, remote.OperatorName())
+	}
 	if err != nil {
 		return err
 	}

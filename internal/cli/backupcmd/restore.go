@@ -199,8 +199,10 @@ func (b *beginning) print(w io.Writer, done string, j RestoredJSON, begun backup
   ended        %d sessions, with %d grants and %d waits
   kept         %d locks that have a value or are closed (%d closed)
   etcd keys    %d kept, %d deleted with their leases
-start it with:
-  holdfast serve --data %s
+start it with this member's config file, or with the flags that it had before:
+  holdfast serve --config FILE --data %s
+restore no other member; start each of those with an empty directory and --join,
+and add it with 'holdfast cluster add'
 `, done, output.Printable(j.From), output.Printable(j.Data), j.Domain, domain, j.Epoch, tokens, j.Lowest, j.LastNumber, j.Incarnation, j.NodeID,
 		begun.Ended.Sessions, begun.Ended.Grants, begun.Ended.Waits, begun.Left.Locks, begun.Left.Closed, begun.Left.Keys, begun.Ended.Keys, output.ShellQuote(j.Data))
 	if err == nil && j.Next != "" {

@@ -8,7 +8,8 @@ import (
 )
 
 const checkHelp = `The exit code is 0 whenever a member answers. With --check, it is 69 if the
-cluster has no working leader, and 1 if any member is not ready.
+cluster has no working leader, and 1 if any member is not ready or the addresses
+belong to more than one service.
 
 `
 

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/output"
@@ -22,13 +23,17 @@ func clusterStatusCmd() *cobra.Command {
 		Short: "Show the leader, and each member's reachability and progress",
 		Long: `Lists the members, with their replication progress as seen by the leader and the
 status that each reports itself. --hash also checks that all members have the
-same state at the same log entry. It warns of certificates that expire within
-30 days.
+same state at the same log entry. It warns of certificates that expire soon, and
+of addresses in --server that belong to another service.
+
+--clients lists the certificates that clients have used within the last day, by
+identity and issuer. That needs the right to read every lock.
 
 ` + checkHelp + exit.HelpFor(""),
 		Args: flags.ExactArgs(),
 	}
-	var hash, check bool
+	var hash, check, clients bool
+	flags.AddBool(cmd.Flags(), &clients, "clients", "also list the clients' certificates")
 	flags.AddBool(cmd.Flags(), &check, "check", "fail unless the cluster has a leader and all members are ready")
 	flags.AddBool(cmd.Flags(), &hash, "hash", "compare hashes of the members' states; each member must read its whole state")
 	format := flags.AddOutput(cmd)
@@ -40,8 +45,15 @@ same state at the same log entry. It warns of certificates that expire within
 		if *format == flags.FormatJSON {
 			err = output.JSON(cmd.OutOrStdout(), s.json())
 		} else {
-			err = s.print(cmd)
+			if err = s.print(cmd); err == nil && clients {
+				err = s.printClients(cmd.OutOrStdout())
+			}
 			s.warnOfExpiry(cmd.ErrOrStderr())
+		}
+		if split := s.checkOneService(); split != nil && (check || hash) {
+			return split
+		} else if split != nil {
+			diag.Printer(cmd)("warning: %v", split)
 		}
 		if err == nil {
 			err = s.differ
@@ -58,8 +70,9 @@ same state at the same log entry. It warns of certificates that expire within
 type survey struct {
 	seen    *cluster.ClusterStatus // by the leader, if it was reached
 	members []memberStatus
-	hashAt  uint64 // the entry whose states were compared; 0: none
-	differ  error  // the states are not equal
+	hashAt  uint64   // the entry whose states were compared; 0: none
+	differ  error    // the states are not equal
+	foreign []string // configured addresses of other services
 }
 
 type memberStatus struct {
@@ -77,7 +90,7 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 	defer remote.Close(client)
 	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
 	defer cancel()
-	s := &survey{}
+	s, configured := &survey{}, askConfigured(ctx, cmd)
 	if s.seen, err = client.ClusterStatus(ctx, cluster.ClusterStatusOptions{}); err != nil {
 		return nil, err
 	}
@@ -102,6 +115,7 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 		}
 	}
 	asked.Wait()
+	s.findForeign(configured())
 	if hash {
 		s.compare(cmd)
 	}
@@ -128,7 +142,7 @@ func (s *survey) print(cmd *cobra.Command) error {
 	if m, ok := render.FindMember(s.seen, s.seen.LeaderID); ok {
 		leader = render.MemberName(m) + " leads in term " + output.Number(s.seen.Term)
 	}
-	if _, err := fmt.Fprintf(out, "%s; cluster version %d\n", leader, s.seen.ClusterVersion); err != nil {
+	if _, err := fmt.Fprintf(out, "%s; cluster version %d; domain %s\n", leader, s.seen.ClusterVersion, output.Printable(s.seen.Domain)); err != nil {
 		return err
 	}
 	head := []string{"NAME", "ID", "ROLE", "STATE", "LOG", "BEHIND", "RELEASE", "CLIENTS", "PEERS"}
@@ -155,22 +169,28 @@ func (s *survey) print(cmd *cobra.Command) error {
 
 // A ClusterJSON is what cluster status -o json prints.
 type ClusterJSON struct {
-	LeaderID       string              `json:"leader_id,omitempty"`
-	Term           string              `json:"term"`
-	CommitIndex    string              `json:"commit_index"`
-	ClusterVersion uint32              `json:"cluster_version"`
-	Domain         string              `json:"domain"`
-	Members        []render.MemberJSON `json:"members"`
-	RemovedIDs     []string            `json:"removed_ids"`
-	HashIndex      string              `json:"hash_index,omitempty"`
-	HashesEqual    *bool               `json:"hashes_equal,omitempty"`
-	Certificates   []CertificateJSON   `json:"certificates,omitempty"`
+	LeaderID       string                  `json:"leader_id,omitempty"`
+	Term           string                  `json:"term"`
+	CommitIndex    string                  `json:"commit_index"`
+	ClusterVersion uint32                  `json:"cluster_version"`
+	Domain         string                  `json:"domain"`
+	Members        []render.MemberJSON     `json:"members"`
+	RemovedIDs     []string                `json:"removed_ids"`
+	HashIndex      string                  `json:"hash_index,omitempty"`
+	HashesEqual    *bool                   `json:"hashes_equal,omitempty"`
+	Certificates   []CertificateJSON       `json:"certificates,omitempty"`
+	Clients        []ClientCertificateJSON `json:"client_certificates,omitempty"`
+	OtherServices  []string                `json:"other_services,omitempty"`
 }
 
 func (s *survey) json() ClusterJSON {
 	out := ClusterJSON{
 		Term: output.Number(s.seen.Term), CommitIndex: output.Number(s.seen.Commit), ClusterVersion: s.seen.ClusterVersion, Domain: s.seen.Domain,
 		Members: []render.MemberJSON{}, RemovedIDs: []string{}, HashIndex: output.OptionalNumber(s.hashAt), Certificates: s.certificates(),
+		OtherServices: s.foreign,
+	}
+	for _, c := range s.clientCertificates() {
+		out.Clients = append(out.Clients, ClientCertificateJSON{c.Identity, c.Issuer, c.Host, output.Millis(c.ValidFor)})
 	}
 	if s.seen.LeaderID != 0 {
 		out.LeaderID = output.MemberID(s.seen.LeaderID)

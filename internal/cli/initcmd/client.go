@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -46,7 +45,7 @@ func (r *request) issueClient(kind clientKind) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	files, pair, err := clientFiles(r.clients, r.path(name), template, servers, r.life)
+	files, pair, err := clientFiles(r.clients, template, servers, r.life)
 	if err != nil {
 		return "", err
 	}
@@ -105,17 +104,13 @@ func (r *request) servers(members []memberConfig) (string, error) {
 }
 
 // clientFiles returns the contents of a client's directory.
-func clientFiles(ca *authority, dir string, template x509.Certificate, servers string, life lifetime) (directory, *pki.Pair, error) {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return nil, nil, err
-	}
+func clientFiles(ca *authority, template x509.Certificate, servers string, life lifetime) (directory, *pki.Pair, error) {
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	pair, err := ca.issue(template, life)
 	if err != nil {
 		return nil, nil, err
 	}
-	return directory{"ca.pem": ca.addTo(nil), "env": envFile(dir, servers), clientCert: pair.CertPEM, clientKey: pair.KeyPEM}, pair, nil
+	return directory{"ca.pem": ca.addTo(nil), "env": envFile(servers), clientCert: pair.CertPEM, clientKey: pair.KeyPEM}, pair, nil
 }
 
 func encodeForBrowser(ca *authority, pair *pki.Pair, password string) ([]byte, error) {

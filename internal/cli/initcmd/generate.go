@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -55,7 +54,7 @@ func (p *plan) generate() (tree, error) {
 	}
 	for _, name := range []string{clientDir, operatorDir} {
 		template := x509.Certificate{Subject: pkix.Name{CommonName: namePrefix + name}}
-		if out[name], _, err = clientFiles(clients, filepath.Join(p.dir, name), template, strings.Join(servers, ","), life); err != nil {
+		if out[name], _, err = clientFiles(clients, template, strings.Join(servers, ","), life); err != nil {
 			return nil, err
 		}
 	}
@@ -149,14 +148,23 @@ func (p *plan) config(m member) []byte {
 	return append(text, p.optionalPorts[m]...)
 }
 
-const envTemplate = `# Source this file in a shell. If you move its directory, update the next line.
-holdfast_credentials=%s
+// envTemplate finds its own directory, so that it can be copied. bash and zsh name the file
+// that they are reading. dash and BusyBox only have it open, at a descriptor from 10 up.
+const envTemplate = `# Source this file in a shell. It uses the files beside it, wherever they are copied.
 export HOLDFAST_SERVER=%s
+holdfast_credentials=
+if [ -n "${BASH_VERSION-}${ZSH_VERSION-}" ]; then
+	holdfast_credentials=$(CDPATH='' cd -- "$(dirname -- "${BASH_SOURCE:-$0}")" >/dev/null && pwd)
+elif read -r holdfast_pid holdfast_file </proc/self/stat; then
+	for holdfast_file in /proc/"$holdfast_pid"/fd/??; do
+		holdfast_file=$(readlink "$holdfast_file") || continue
+		[ ! -f "${holdfast_file%%/*}/cert.pem" ] || holdfast_credentials=${holdfast_file%%/*}
+	done
+fi
+: "${holdfast_credentials:?cannot find the directory of this file; source it from bash}"
 export HOLDFAST_CA="$holdfast_credentials/ca.pem"
 export HOLDFAST_CERT="$holdfast_credentials/cert.pem"
 export HOLDFAST_KEY="$holdfast_credentials/key.pem"
 `
 
-func envFile(dir, servers string) []byte {
-	return fmt.Appendf(nil, envTemplate, output.ShellQuote(dir), output.ShellQuote(servers))
-}
+func envFile(servers string) []byte { return fmt.Appendf(nil, envTemplate, output.ShellQuote(servers)) }

@@ -37,7 +37,9 @@ func (r *request) beginRotation() (string, error) {
 1. Copy every subdirectory to where it is used, in any order. Clients that have
    only a token or password need the new ca.pem.
 2. Reissue any certificate that has no subdirectory here.
-3. Run 'holdfast cluster cert rotate-ca --finish'.`, u.apply()
+3. Check that 'holdfast cluster status --clients' shows only the new issuer,
+   ` + r.clients.signer.Cert.Subject.String() + `.
+4. Run 'holdfast cluster cert rotate-ca --finish'.`, u.apply()
 }
 
 // finishRotation removes the old authorities from all CA files.

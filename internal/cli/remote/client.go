@@ -50,6 +50,7 @@ func dial(cmd *cobra.Command, open func(ctx context.Context, network, address st
 	}
 	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
 		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
+		ServiceDomain: ServiceDomain(cmd),
 	})
 	if err != nil {
 		return nil, Unreachable(servers, err)
@@ -97,7 +98,7 @@ func ServerStatus(cmd *cobra.Command, ctx context.Context, address string, o clu
 	if address == "" {
 		return nil, errors.New("its client address is unknown")
 	}
-	secure, err := TLSConfig(cmd, diag.Printer(cmd))
+	secure, err := TLSConfig(cmd, func(string, ...any) {}) // Dial has printed the warnings
 	if err != nil {
 		return nil, err
 	}

@@ -18,9 +18,18 @@ const (
 	maxServers    = 64
 )
 
+// DomainFlag is the name of the flag that pins a command to one service.
+const DomainFlag = "service-domain"
+
+// ServiceDomain returns the domain that the command is pinned to, or "".
+func ServiceDomain(cmd *cobra.Command) string {
+	return strings.ToLower(flags.ValueOrEnv(cmd, DomainFlag))
+}
+
 // AddServerFlags adds --server and the TLS flags to cmd and its subcommands.
 func AddServerFlags(cmd *cobra.Command) {
-	cmd.PersistentFlags().String("server", "", "`host:port,…` of the lock service (default $"+EnvServer+", else "+DefaultServer+")")
+	cmd.PersistentFlags().String("server", "", "`host:port,…` of the lock service; the port defaults to 7433 (default $"+EnvServer+", else "+DefaultServer+")")
+	cmd.PersistentFlags().String(DomainFlag, "", "use only the service with this `domain`, which 'holdfast cluster status' shows (default $"+flags.EnvName(DomainFlag)+")")
 	cmd.PersistentFlags().String(AuthTokenFlag, "", "`file` that contains your bearer token for the access policy (default $"+flags.EnvName(AuthTokenFlag)+")")
 	AddTLSFlags(cmd)
 }
@@ -39,7 +48,7 @@ func parseServers(cmd *cobra.Command) (string, input.Transport, error) {
 			return DefaultServer, input.Unspecified, nil
 		}
 	}
-	addrs, transport, err := input.Addresses(list)
+	addrs, transport, err := clientconfig.Servers(list)
 	if len(addrs) > maxServers {
 		return "", "", exit.Usagef("%s names %d servers: want 1 to %d", from, len(addrs), maxServers)
 	}

@@ -28,6 +28,8 @@ func Unreachable(servers string, err error) error {
 	case noLeader.MatchString(text):
 		text = fmt.Sprintf("the lock service at %s answers, but has no leader: %s; a majority of its members must be running and connected; see 'holdfast cluster status'",
 			servers, noLeader.FindStringSubmatch(text)[1])
+	case otherService.MatchString(text):
+		text = fmt.Sprintf("no server of the expected lock service is reachable at %s: %s", servers, text)
 	case hostRefusal.MatchString(text):
 		text = hostRefusal.FindString(text)
 	case strings.Contains(text, "403 Forbidden"):
@@ -41,8 +43,9 @@ func Unreachable(servers string, err error) error {
 }
 
 var (
-	noLeader = regexp.MustCompile(`the cluster has no leader \(.*?\): (.*)`)
-	hostPort = regexp.MustCompile(`\S+:\d+`)
+	noLeader     = regexp.MustCompile(`the cluster has no leader \(.*?\): (.*)`)
+	otherService = regexp.MustCompile(`belongs to another lock service`)
+	hostPort     = regexp.MustCompile(`\S+:\d+`)
 	// tlsCause matches the client library's explanation of a TLS mismatch, without the
 	// address before it and the transport's error after it.
 	tlsCause = regexp.MustCompile(`(?:^|: )([^:]* (?:TLS|certificate).*?)(?:: (?:tls: |remote error: |connected, ).*)?$`)

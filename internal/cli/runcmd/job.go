@@ -30,6 +30,7 @@ import (
 
 // A job is a command to run under a lock: what run and elect have in common.
 type job struct {
+	domain       string // of the only service to use, or ""
 	name         string
 	argv         []string
 	path         string // of the executable
@@ -126,7 +127,7 @@ func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if j.authToken, err = remote.BearerToken(cmd, stderr.Printf); err != nil {
 		return j, err
 	}
-	j.shareSession = f.shareSession
+	j.shareSession, j.domain = f.shareSession, remote.ServiceDomain(cmd)
 	if cmd.Flags().Changed("value") {
 		j.value = []byte(f.value)
 	}
@@ -142,7 +143,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 // connect dials the Holdfast service.
 func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
 	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
-		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken,
+		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken, ServiceDomain: j.domain,
 		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout,
 		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
 	})

@@ -28,7 +28,7 @@ func layerConfig(fs *pflag.FlagSet, lookup input.Lookup) error {
 	fs.VisitAll(func(f *pflag.Flag) {
 		v, _ := lookup(flags.EnvName(f.Name))
 		// A blank path or list is an error: ignoring it could start an empty service.
-		if f.Changed || f.Name == "help" || v == "" || input.Clean(v) == "" && !flags.IsPath(f) && !flags.IsList(f) {
+		if f.Changed || f.Name == "help" || f.Name == "check" || v == "" || input.Clean(v) == "" && !flags.IsPath(f) && !flags.IsList(f) {
 			return
 		}
 		f.Changed = true
@@ -99,7 +99,7 @@ var serviceLink = regexp.MustCompile(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|P
 // warnOfUnknownEnv reports HOLDFAST_* variables that are probably misspelled. They
 // do not stop the server, because other programs may have set them.
 func warnOfUnknownEnv(log *slog.Logger, fs *pflag.FlagSet, environ []string) {
-	known := append([]string{remote.EnvServer, flags.EnvEngine, flags.EnvSession, flags.EnvName(remote.AuthTokenFlag)}, flags.EnvGrant...)
+	known := append([]string{remote.EnvServer, flags.EnvEngine, flags.EnvSession, flags.EnvName(remote.AuthTokenFlag), flags.EnvName(remote.DomainFlag)}, flags.EnvGrant...)
 	fs.VisitAll(func(f *pflag.Flag) { known = append(known, flags.EnvName(f.Name)) })
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")

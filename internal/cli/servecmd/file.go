@@ -60,7 +60,7 @@ func flagForKey(fs *pflag.FlagSet, key string) (found *pflag.Flag, err error) {
 	folded, advice := input.Fold(key), "the keys are the flag names in 'holdfast serve --help'"
 	fs.VisitAll(func(f *pflag.Flag) {
 		switch {
-		case f.Name == "config" || f.Name == "help":
+		case f.Name == "config" || f.Name == "help" || f.Name == "check":
 		case input.Fold(f.Name) == folded:
 			found = f
 		case input.Similar(folded, f.Name):

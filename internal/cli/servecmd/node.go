@@ -8,7 +8,10 @@ import (
 	"net"
 	"os"
 
+	"github.com/spf13/cobra"
+
 	"holdfast/internal/cli/buildinfo"
+	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gcpolicy"
 	"holdfast/server"
@@ -33,14 +36,14 @@ func endCode(err error) int {
 	return exit.Failure
 }
 
-// startServer starts a server with the settings.
-func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runningServer, error) {
+// serverConfig turns the settings into a server's configuration.
+func serverConfig(ctx context.Context, s *serveSettings, log *slog.Logger) (server.Config, error) {
 	if info, err := os.Stat(s.data); err == nil && !info.IsDir() {
-		return nil, exit.Usagef("--data %s is not a directory", s.data)
+		return server.Config{}, exit.Usagef("--data %s is not a directory", s.data)
 	}
 	hosts, err := parseAllowedHosts(s.allowedHosts)
 	if err != nil {
-		return nil, err
+		return server.Config{}, err
 	}
 	cfg := server.Config{
 		MetricsListen: s.metricsListen, AllowedHosts: hosts, EtcdListen: s.etcdListen, EtcdAdvertise: s.etcdAdvertise,
@@ -51,8 +54,36 @@ func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runni
 	}
 	if err := cfg.CheckEtcd(ctx); err != nil {
 		if _, lookup := errors.AsType[*net.DNSError](err); !lookup { // which may succeed at the next start
-			return nil, exit.Usagef("--%w", err)
+			return server.Config{}, exit.Usagef("--%w", err)
 		}
+	}
+	return cfg, nil
+}
+
+// checkSettings implements serve --check.
+func checkSettings(cmd *cobra.Command, s *serveSettings) error {
+	if err := s.check(); err != nil {
+		return err
+	}
+	log := slog.New(diag.Handler{Printf: diag.Printer(cmd)})
+	warnOfUnknownEnv(log, cmd.Flags(), os.Environ())
+	cfg, err := serverConfig(cmd.Context(), s, log)
+	if err != nil {
+		return err
+	}
+	if err := cfg.Check(cmd.Context()); err != nil {
+		return exit.WithCode(endCode(err), err)
+	}
+	s.warnOfMistakes(log)
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), "the settings are valid")
+	return err
+}
+
+// startServer starts a server with the settings.
+func startServer(ctx context.Context, s *serveSettings, log *slog.Logger) (runningServer, error) {
+	cfg, err := serverConfig(ctx, s, log)
+	if err != nil {
+		return nil, err
 	}
 	relaxTimers()
 	gcpolicy.LimitMemory(log)

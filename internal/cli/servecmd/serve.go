@@ -72,6 +72,7 @@ func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 func NewServe() *cobra.Command {
 	s := &serveSettings{snapshotEvery: defaultSnapshotEvery}
 	var config string
+	var check bool
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the lock service",
@@ -104,6 +105,7 @@ SIGHUP is ignored: certificate and token files are reloaded when they change.
 	}
 	cmd.Flags().StringVar(&s.data, "data", defaultData, "`directory` of the node's data; created if missing")
 	cmd.Flags().StringVar(&config, "config", "", "YAML `file` with settings")
+	flags.AddBool(cmd.Flags(), &check, "check", "only validate the settings, certificates and keys; open no port and leave the data alone")
 	flags.AddBool(cmd.Flags(), &s.console, "console", "serve the web console at /console; see docs/console.md")
 	cmd.Flags().Var(flags.Int(&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery), "snapshot-every", "write a snapshot after this many log `entries`, or after 64 MiB of log")
 	s.register(cmd.Flags(), remote.DefaultServer)
@@ -112,6 +114,9 @@ SIGHUP is ignored: certificate and token files are reloaded when they change.
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := layerConfig(cmd.Flags(), input.LookupEnv); err != nil {
 			return err
+		}
+		if check {
+			return checkSettings(cmd, s)
 		}
 		return serve(cmd, s, func(w io.Writer, log *slog.Logger, address string) error {
 			_, err := fmt.Fprintf(w, "holdfast: serving on %s, data in %s\n%s", address, output.Printable(s.data), s.consoleLine(address))
@@ -215,6 +220,7 @@ const serveExitTable = `Exit codes:
   1        failed to start, or failed while running; see stderr
   64       invalid flags, environment or config file
   70       the node hung and ended itself; restart it, and report it with the log
-  78       permanent failure that a restart will not fix; see stderr. The data is
-           damaged, rolled back, from a newer release or from another node; the
-           node was removed; or it tried to bootstrap a cluster that already exists`
+  78       permanent failure that a restart will not fix; see stderr. A key,
+           certificate or data directory cannot be used; the data is damaged,
+           rolled back, from a newer release or from another node; the node was
+           removed; or it would start a second service beside an existing one`

@@ -14,6 +14,8 @@ export async function loadOverview({ allowStale, signal, who }) {
   const { cluster, queues = [], deadlocks = [] } = report;
   const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
   const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
+  /** @param {boolean} live @param {boolean} answering */
+  const members = (live, answering) => memberCard(cluster, reports, live ? "live" : answering ? "local" : "old");
   return {
     title: "Overview",
     poll: { afterRevision: report.read.revision },
@@ -26,6 +28,7 @@ export async function loadOverview({ allowStale, signal, who }) {
         ...counts(report, who)),
       report.totals && !report.totals.wholeCluster && h("small", { "data-key": "scope" }, "These counts cover your own sessions, and the locks that you may read."),
       ...nodes.flatMap(warnings).sort().map((text) => h("p", { class: "notice warn" }, text)),
+      (degraded || !live) && members(live, answering),
       ...fullQuotas(who),
       report.incomplete && h("p", { class: "notice warn" }, "There are too many queues or holders to examine them all. The counts are lower bounds."),
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
@@ -34,7 +37,7 @@ export async function loadOverview({ allowStale, signal, who }) {
       who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
         queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
         "No client is waiting for a lock.")),
-      memberCard(cluster, reports, live ? "live" : answering ? "local" : "old"),
+      live && !degraded && members(live, answering),
     ],
   };
 }
