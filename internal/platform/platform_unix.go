@@ -18,6 +18,10 @@ const ErrConnRefused = unix.ECONNREFUSED
 // the file is already locked.
 func TryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
+// Unlock ends a lock at once. Closing the file does not, while a child process that is just
+// starting still has a copy of the descriptor.
+func Unlock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
+
 // FreeSpace returns the bytes available to this user on the file system of path.
 func FreeSpace(path string) (uint64, error) {
 	var st unix.Statfs_t

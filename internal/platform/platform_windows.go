@@ -16,6 +16,9 @@ const ErrConnRefused = windows.WSAECONNREFUSED
 // TryLock is not supported on Windows.
 func TryLock(*os.File) error { return errors.ErrUnsupported }
 
+// Unlock is not supported on Windows.
+func Unlock(*os.File) error { return errors.ErrUnsupported }
+
 // FreeSpace is not supported on Windows.
 func FreeSpace(string) (uint64, error) { return 0, errors.ErrUnsupported }
 

@@ -283,7 +283,8 @@ func (s *Store) closeFiles() {
 		s.mark = nil
 	}
 	if s.lock != nil {
-		s.lock.Close() // gives the lock back
+		_ = platform.Unlock(s.lock) // closing the file releases it too, but maybe later
+		s.lock.Close()
 		s.lock = nil
 	}
 }
