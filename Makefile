@@ -11,6 +11,7 @@ SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
 PROGRESS_SEEDS ?= 39
 CHAOSTIME ?= 3m
+STEADYTIME ?= 90m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -19,7 +20,7 @@ MODULE_VERSION ?= v0.1.0
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -68,9 +69,9 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 	@$(INTEGRATION) -count 1 -v -run '^TestPatroni$$' ./internal/compat/etcdclients | grep --line-buffered -v '^=== '
 
 deps: ## check for the programs that test-all needs; as root on Debian, install them
-	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx pgbouncer=pgbouncer
+	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
-	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose
+	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client
 	@internal/tools/require-venv
 	$(NODE_CLIENT_DEPS)
@@ -201,6 +202,9 @@ chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); so
 	bin/chaos -no-gate -servers 3 -for 30s
 	@echo "== gates on: the checkers must find no violation"
 	bin/chaos -for $(CHAOSTIME)
+
+steady: build ## hold one lock for STEADYTIME (90m) under light load and faults, and check that no resource grows
+	$(GO) run ./chaos/steady -holdfast $(BIN) -for $(STEADYTIME)
 
 sim-planted: ## disable each protocol rule in turn and check that the simulator notices (SEED sets the first seed)
 	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted,integration -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim/internal/bugs -v | grep -v '^=== '

@@ -253,10 +253,20 @@ func TestHelmImageAndEnvironment(t *testing.T) {
 	}
 }
 
+// YAML makes a floating-point number of it, which was printed as 2.0261226e+07.
+func TestHelmTagThatIsADate(t *testing.T) {
+	values := write(t, t.TempDir()+"/values.yaml", "image: {tag: 20261226}")
+	if text := run(t, "helm", "template", chart, "-f", values); !strings.Contains(text, `"holdfast:20261226"`) {
+		t.Error(text)
+	}
+}
+
 func TestHelmChartRefusesBadValues(t *testing.T) {
 	for args, want := range map[string]string{
 		"--set replicas=2": "1, 3, 5 or 7", "--set replicas=0": "replicas", "--set tls.enabled=no": "boolean",
 		"--set tls.enable=false": "enable", "--name-template a.b": "release name",
+		"--set replicaCount=5": "replicaCount", "--set image.tags=v1": "tags", "--set storage.storageClass=fast": "storageClass",
+		"--set-json image.tag=1.10": "in quotes", "--set-json image.tag=2.0": "in quotes",
 	} {
 		out, err := exec.Command("helm", append([]string{"template", chart}, strings.Fields(args)...)...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), want) {

@@ -28,6 +28,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No scraped member is the leader, so no lock is granted or expires. Restore a majority of the members."
+      - alert: HoldfastSeveralLeaders
+        expr: sum by (job, namespace) (holdfast_is_leader) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The members have formed separate services, which grant the same locks. Run holdfast cluster status with all addresses."
       - alert: HoldfastMemberNotReady
         expr: holdfast_ready == 0
         for: 5m
@@ -99,6 +105,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The {{ $labels.use }} {{ $labels.file }} of {{ $labels.instance }} expires soon. Renew it with holdfast cluster cert; no restart is needed."
+      - alert: HoldfastClientCertificateExpiring
+        expr: >
+          min by (job, namespace, identity) (
+            holdfast_client_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            unless holdfast_client_certificate_expiry_timestamp_seconds - time() > holdfast_client_certificate_lifetime_seconds / 5
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of the client {{ $labels.identity }} expires soon. Run holdfast cluster status --clients to find its host."
+      - alert: HoldfastCertificateReloadFailing
+        expr: holdfast_certificate_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses its changed {{ $labels.use }} certificate files, and still uses the old ones. Its log gives the cause."
       - alert: HoldfastQueueStalled
         expr: max by (job, namespace) (holdfast_oldest_waiter_seconds{kind="plain"}) > 900
         for: 1m

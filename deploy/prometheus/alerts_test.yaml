@@ -279,3 +279,32 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="HoldfastPeerConnectionBlocked"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_is_leader{job="holdfast",instance="a"}', values: 1x60}
+      - {series: 'holdfast_is_leader{job="holdfast",instance="b"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastSeveralLeaders"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_client_certificate_expiry_timestamp_seconds{job="holdfast",instance="a",identity="billing"}', values: 607500x60}
+      - {series: 'holdfast_client_certificate_lifetime_seconds{job="holdfast",instance="a",identity="billing"}', values: 31536000x60}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastClientCertificateExpiring"}', value: 1}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_certificate_reload_failing{job="holdfast",instance="a",use="server"}', values: 0x30 1x30}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastCertificateReloadFailing"}', value: 1}

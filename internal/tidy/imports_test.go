@@ -106,6 +106,7 @@ var allowedInTests = map[string][]string{
 	"adaptor":           {"server", "gate"},
 	"clients":           {"engine/cluster", "gate", "server", "wire"},
 	"cmd/holdfast":      allowedImports["internal/cli"],
+	"deploy":            {"engine/cluster", "server/tlsfiles"},
 	"driver/drivertest": {"engine/memlock"},
 	"elect":             {"engine", "server"},
 	"engine/cluster":    {"server", "gate"},

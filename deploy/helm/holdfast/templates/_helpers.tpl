@@ -8,9 +8,21 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Release.Name }}-members.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* The image's tag. YAML reads 1.10 as 1.1 and 2.0 as 2, so only a long whole number can be trusted. */}}
+{{- define "holdfast.tag" -}}
+{{- $tag := default .Chart.AppVersion .Values.image.tag -}}
+{{- if not (kindIs "float64" $tag) -}}
+  {{- $tag -}}
+{{- else if and (eq $tag (floor $tag)) (ge $tag 100.0) (lt $tag 1e15) -}}
+  {{- int64 $tag -}}
+{{- else -}}
+  {{- fail (printf "image.tag was read as the number %v: put it in quotes" $tag) -}}
+{{- end -}}
+{{- end }}
+
 {{/* What all containers of a pod have in common. */}}
 {{- define "holdfast.container" -}}
-{{- $tag := toString (default .Chart.AppVersion .Values.image.tag) -}}
+{{- $tag := include "holdfast.tag" . -}}
 image: "{{ .Values.image.repository }}:{{ $tag }}"
 imagePullPolicy: {{ default (ternary "Always" "IfNotPresent" (eq $tag "latest")) .Values.image.pullPolicy }}
 securityContext:
