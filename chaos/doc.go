@@ -17,6 +17,7 @@
 //     the cluster, and the means of breaking them.
 //   - faults.go, faults_load.go, faults_net.go, faults_state.go: each fault, and how
 //     it is undone. rounds.go applies them in turn.
+//   - faults_members.go: replacing members, and changing their addresses.
 //   - faults_lasting.go, witness.go, progress.go: the lasting faults, the healthy
 //     clients that must be served meanwhile, and the checks of their progress.
 //   - worker.go, task.go, locks.go, ledger.go: a client process, which is this

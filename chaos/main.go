@@ -67,7 +67,7 @@ func chaos() error {
 		out: os.Stdout, unlock: 10 * time.Second,
 	}
 	fmt.Printf("chaos: %v, seed %d\n", *lasts, *seed)
-	for _, f := range slices.Concat(faults, lastingFaults) {
+	for _, f := range slices.Concat(faults, lastingFaults, memberFaults) {
 		if *only != "" && slices.ContainsFunc(strings.Split(*only, ","), func(text string) bool { return strings.Contains(f.kind, text) }) {
 			s.only = append(s.only, f.kind)
 		}

@@ -26,7 +26,8 @@ type strike struct {
 	served   time.Duration // from its end until every task had a grant again
 }
 
-// lastingEvery is how many rounds there are to one with a lasting fault.
+// lastingEvery is how many rounds there are to one with a lasting fault, and to one that
+// changes the members.
 const lastingEvery = 4
 
 // rounds break things until the time is over: one fault at a time, and in one
@@ -35,12 +36,14 @@ const lastingEvery = 4
 // must be served again.
 func (r *run) rounds(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.seed, uint64(r.settings.servers)))
-	all, lasting := r.selected(faults), r.selected(lastingFaults)
+	all, lasting, changes := r.selected(faults), r.selected(lastingFaults), r.selected(memberFaults)
 	rng.Shuffle(len(lasting), func(i, j int) { lasting[i], lasting[j] = lasting[j], lasting[i] })
 	end := now() + int64(r.lasts)
-	for round := 1; now() < end && ctx.Err() == nil && !r.broken() && len(all)+len(lasting) > 0; round++ {
+	for round := 1; now() < end && ctx.Err() == nil && !r.broken() && len(all)+len(lasting)+len(changes) > 0; round++ {
 		var chosen []fault
 		switch {
+		case len(changes) > 0 && (round%lastingEvery == 2 || len(all)+len(lasting) == 0):
+			chosen, changes = []fault{changes[0]}, append(changes[1:], changes[0])
 		case len(lasting) > 0 && (round%lastingEvery == 0 || len(all) == 0):
 			chosen, lasting = []fault{lasting[0]}, append(lasting[1:], lasting[0])
 		case rng.IntN(4) == 0:

@@ -52,6 +52,7 @@ type run struct {
 	clients []*client
 	watcher *watcher
 	began   int64
+	moves   int // of servers to new addresses
 
 	mu      sync.Mutex
 	history *history
