@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,14 +43,15 @@ type rigNode struct {
 	cfg  NodeConfig
 	disk *faultdisk.Store
 	log  *logBuffer
-	node *node.Node // nil: down
+	node *node.Node             // nil: down
+	addr atomic.Pointer[string] // of its peer port
 }
 
 // dial goes by the line to a member, or straight to the node itself.
 func (m *rigNode) dial(ctx context.Context, addr string) (net.Conn, error) {
 	to := int(addr[0] - 'a')
 	if to == m.i {
-		return virtual.Dialer(m.rig.t)(ctx, m.node.Port().Addr().String())
+		return virtual.Dialer(m.rig.t)(ctx, *m.addr.Load())
 	}
 	m.rig.linesMu.Lock()
 	line := m.rig.lines[[2]int{m.i, to}]
@@ -150,6 +152,7 @@ func (m *rigNode) launch(ctx context.Context) (*node.Node, error) {
 	}
 	cfg := m.cfg
 	cfg.Peers.Listener = l
+	m.addr.Store(new(l.Addr().String()))
 	n, err := node.Start(ctx, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", rigName(m.i), err)

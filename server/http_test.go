@@ -129,6 +129,11 @@ func TestHealthReadinessAndMetrics(t *testing.T) {
 				t.Errorf("%s: %d %.100s", path, status, body)
 			}
 		}
+		for path, want := range map[string]string{"/readyz": " 200 ", "/metrics": " 403 "} {
+			if line := w.firstLine("GET " + path + " HTTP/1.0\r\n\r\n"); !strings.Contains(line, want) {
+				t.Errorf("%s without a Host header, as HAProxy sends it: %s", path, line)
+			}
+		}
 		if status, _ := w.ask("GET", "/healthz", "", func(r *http.Request) { r.Host = "lock.example:7433" }); status != 200 {
 			t.Errorf("an allowed host: %d", status)
 		}

@@ -156,7 +156,7 @@ func TestStreamToADeadLeader(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		worlds := startServers(t, 3)
 		lead, follower := worlds[0], worlds[1]
-		follower.node.Port().SetMembers(nil, nil) // no lines go out
+		follower.node.Port().Close()
 		if _, err := streamBy(t.Context(), t, follower.rpc, lead.Addr()).Receive(); sentAway(err) != lead.Addr() || driver.OutcomeOf(wire.FromError(err)) != driver.No {
 			t.Errorf("%v", err)
 		}

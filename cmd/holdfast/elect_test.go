@@ -333,7 +333,7 @@ func TestElectUsage(t *testing.T) {
 		{[]string{"a", "--show", "--prefer"}, exit.Usage, "cannot be combined with --prefer"},
 		{[]string{"a", "--show", "--value", "x"}, exit.Usage, "cannot be combined with --value"},
 		{[]string{"a", "--", "no-such-command"}, exit.NotFound, "nothing was acquired"},
-		{[]string{"a", "--server", "x", "--", "true"}, exit.Usage, "want host:port"},
+		{[]string{"a", "--server", "7433", "--", "true"}, exit.Usage, "want host:port"},
 	} {
 		code, stdout, stderr := execute(append([]string{"elect"}, c.args...)...)
 		if code != c.code || !strings.Contains(stderr, c.want) || stdout != "" {

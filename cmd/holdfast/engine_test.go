@@ -198,7 +198,7 @@ func TestEngineUsage(t *testing.T) {
 			t.Errorf("%s: code %d, stderr %q; want %q", args, code, stderr, want)
 		}
 	}
-	if code, _, stderr := execute("run", "a", "--server", "x", "--", "true"); code != exit.Usage || !strings.Contains(stderr, "--server") {
+	if code, _, stderr := execute("run", "a", "--server", "7433", "--", "true"); code != exit.Usage || !strings.Contains(stderr, "--server") {
 		t.Errorf("--server does not count more than %s: code %d, stderr %q", flags.EnvEngine, code, stderr)
 	}
 	t.Setenv(remote.EnvServer, "127.0.0.1:1")

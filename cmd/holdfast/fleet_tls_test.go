@@ -373,7 +373,7 @@ func TestMemberWithAWrongCertificate(t *testing.T) {
 	l.check("the one that was kept, and lines that are made anew")
 	p.kill(n3)
 	p.begin(n3)
-	p.exits(n3, exit.Failure, "subjectAltName = DNS:n3")
+	p.exits(n3, exit.Permanent, "subjectAltName = DNS:n3")
 	p.issue(members, "n3", tlstest.Certificate{DNSNames: []string{"n3"}})
 	p.begin(n3)
 	p.ready(3)

@@ -77,7 +77,7 @@ func TestPeerTLSRefusals(t *testing.T) {
 		{exit.Usage, "must be set together", append(all[:4:4], "--name", "a", "--peer-listen", "127.0.0.1:0")},
 		{exit.Usage, "no peer port", all},
 		{exit.Usage, "set peer-cert, peer-key and peer-ca", []string{"--name", "a", "--peer-listen", "0.0.0.0:0", "--peer-advertise", "a.example:7434"}},
-		{exit.Failure, "subjectAltName = DNS:b", append(all[:6:6], "--name", "b", "--peer-listen", "127.0.0.1:0")},
+		{exit.Permanent, "subjectAltName = DNS:b", append(all[:6:6], "--name", "b", "--peer-listen", "127.0.0.1:0")},
 	} {
 		run(t, c.code, nil, append([]string{"serve", "--data", dir + "/data", "--listen", "127.0.0.1:0"}, c.flags...)...).says(c.says)
 	}

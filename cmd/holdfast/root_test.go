@@ -34,7 +34,7 @@ func TestUsageErrors(t *testing.T) {
 		{"version x", "got 1 argument, want no arguments"},
 		{"lock list a b", "want exactly: [PREFIX]"},
 		{"lock get a -o xml", "want one of: text, json"},
-		{"lock get a --server nowhere", "want host:port"},
+		{"lock get a --server nowhere:x:1", "want host:port"},
 		{"lock revoke a", "--token N is missing"},
 		{"lock revoke a --token 0", "want the number of a grant"},
 		{"lock revoke a --token x", "want the number of a grant"},

@@ -94,7 +94,7 @@ func TestRunUsage(t *testing.T) {
 		{[]string{"a", "--label", strings.Repeat("l", 257), "--", "true"}, exit.Usage, "limit is 256"},
 		{[]string{"a", "--label", "x\ny", "--", "true"}, exit.Usage, "control characters"},
 		{[]string{"a", "--frob", "--", "true"}, exit.Usage, "unknown flag"},
-		{[]string{"a", "--server", "x", "--", "true"}, exit.Usage, "want host:port"},
+		{[]string{"a", "--server", "7433", "--", "true"}, exit.Usage, "want host:port"},
 	} {
 		code, stdout, stderr := execute(append([]string{"run"}, c.args...)...)
 		if code != c.code || !strings.Contains(stderr, c.want) || stdout != "" {

@@ -169,7 +169,7 @@ func TestTopRefusals(t *testing.T) {
 		{"top --sort size", "want one of: name, waiters, age"},
 		{"top --interval 1ms", "want 500ms to 1h0m0s"},
 		{"top --prefix \x01", "lock name"},
-		{"top --server nowhere", "want host:port"},
+		{"top --server nowhere:x:1", "want host:port"},
 	} {
 		code, _, stderr := execute(strings.Split(c.args, " ")...)
 		if code != exit.Usage || !strings.Contains(stderr, c.want) {

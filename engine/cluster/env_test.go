@@ -130,7 +130,7 @@ func TestDialEnvFollowsTheCertificates(t *testing.T) {
 func TestDialEnvNamesTheBadVariable(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	for want, env := range map[string]map[string]string{
-		"HOLDFAST_SERVER: ":              {"SERVER": "no-port"},
+		"HOLDFAST_SERVER: ":              {"SERVER": "7433"},
 		"HOLDFAST_AUTH_TOKEN_FILE: ":     {"AUTH_TOKEN_FILE": missing},
 		"HOLDFAST_OPERATOR_TOKEN_FILE: ": {"OPERATOR_TOKEN_FILE": "$HOLDFAST_UNSET/token"},
 		"require HOLDFAST_CA":            {"CERT": missing, "KEY": missing},

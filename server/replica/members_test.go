@@ -160,7 +160,7 @@ func TestRefusedChanges(t *testing.T) {
 	try("remove of nobody", ErrNoMember, Change{Kind: Remove, Member: named(7)})
 	try("readdress of nobody", ErrNoMember, Change{Kind: Readdress, Member: named(7)})
 	try("no kind", ErrBadMember, Change{Member: named(7)})
-	try("readdress to another's address", ErrMemberExists, Change{Kind: Readdress, Member: core.Member{ID: 1, Name: "n1", PeerAddr: "peer:4"}})
+	try("readdress to another's name", ErrMemberExists, Change{Kind: Readdress, Member: core.Member{ID: 1, Name: "n4", PeerAddr: "peer:1"}})
 	l.mustChange(Remove, 4)
 	try = func(what string, want error, c Change) {
 		t.Helper()

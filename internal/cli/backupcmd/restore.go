@@ -200,7 +200,7 @@ func (b *beginning) print(w io.Writer, done string, j RestoredJSON, begun backup
   kept         %d locks that have a value or are closed (%d closed)
   etcd keys    %d kept, %d deleted with their leases
 start it with this member's config file, or with the flags that it had before:
-  holdfast serve --config FILE --data %s
+  holdfast serve --data %s --config FILE
 restore no other member; start each of those with an empty directory and --join,
 and add it with 'holdfast cluster add'
 `, done, output.Printable(j.From), output.Printable(j.Data), j.Domain, domain, j.Epoch, tokens, j.Lowest, j.LastNumber, j.Incarnation, j.NodeID,

@@ -131,7 +131,7 @@ func TestIssueAndRenew(t *testing.T) {
 			t.Errorf("the PKCS #12 file does not hold the certificate: %v", err)
 		}
 	}
-	if env := issued["billing/env"]; !strings.Contains(env, "x:7433,y:7433,z:7433") || !strings.Contains(env, "my cluster/billing'") {
+	if env := issued["billing/env"]; !strings.Contains(env, "x:7433,y:7433,z:7433") || strings.Contains(env, "my cluster") {
 		t.Errorf("env is:\n%s", env)
 	}
 	for name, want := range map[string]fs.FileMode{"billing/key.pem": 0o640, "alice/key.pem": 0o600, "bob/browser.p12": 0o600, "d/peer.key": 0o600} {

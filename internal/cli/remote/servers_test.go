@@ -18,13 +18,14 @@ func TestServerList(t *testing.T) {
 		{nil, "", "127.0.0.1:7433"},
 		{nil, "db1:7433, db2:7433", "db1:7433,db2:7433"},
 		{[]string{"--server", "[::1]:1"}, "db1:7433", "[::1]:1"},
-		{nil, "db1", `HOLDFAST_SERVER "db1"`},
+		{nil, "db1", "db1:7433"},
+		{nil, "7433", `HOLDFAST_SERVER "7433"`},
 		{[]string{"--server", ""}, "", "want host:port"},
 		{[]string{"--server", "a:1,,b:2"}, "", "a:1,b:2"},
 		{[]string{"--server", "a:0"}, "", "want 1 to 65535"},
 		{[]string{"--server", ":7433"}, "", "has no host"},
 		{[]string{"--server", "http://a:1"}, "", "a:1"},
-		{[]string{"--server", "a\nb:1"}, "", "want host:port"},
+		{[]string{"--server", "a/b:1"}, "", "want host:port"},
 		{[]string{"--server", strings.Repeat("a:1,", maxServers) + "b:2"}, "", "names 65 servers: want 1 to 64"},
 	} {
 		t.Setenv(EnvServer, c.env)

@@ -133,6 +133,18 @@ func sameAdvertisedAddress() change {
 	}}
 }
 
+func samePeerAddress() change {
+	return change{"a follower advertises the other follower's peer address", func(o operator) {
+		ranked := o.ranked()
+		o.stop(false, ranked[1])
+		o.start(server.ClusterConfig{PeerAdvertise: o.peerAddr(ranked[2])}, ranked[1])
+		pass(o.ctx, ttl)
+		o.await("the wrong address was accepted", func() error { return o.checkListed(ranked[1]) })
+		o.stop(false, ranked[1])
+		o.start(unchanged, ranked[1])
+	}}
+}
+
 func closedListener() change {
 	return change{"the leader takes no new connections, and a follower restarts", func(o operator) {
 		ranked := o.ranked()

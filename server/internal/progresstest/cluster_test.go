@@ -1,6 +1,7 @@
 package progresstest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -116,7 +117,7 @@ func (r *run) launch(m *member, c server.ClusterConfig) {
 		Started: func(n *node.Node) { m.node = n }, Trailing: trailingEntries, MaxConns: connectionLimit,
 		HangCheck: time.Hour, // in a frozen process, the watchdog is frozen too
 	})
-	c.Name, c.PeerListen, c.PeerAdvertise = m.Name, m.addr(peerPort), r.peerAddr(m)
+	c.Name, c.PeerListen, c.PeerAdvertise = m.Name, m.addr(peerPort), cmp.Or(c.PeerAdvertise, r.peerAddr(m))
 	var err error
 	m.server, err = server.Start(ctx, server.Config{
 		Dir: m.dir, Listen: m.addr(clientPort), EtcdListen: m.addr(etcdPort), Cluster: c,

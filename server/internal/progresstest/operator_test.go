@@ -58,19 +58,27 @@ func (o operator) awaitHealth() {
 			if status.Applied < target || !ready(o.probe, m) {
 				return fmt.Errorf("%s has applied entry %d of %d: %s", m.Name, status.Applied, target, status.Reason)
 			}
-			reading, err := m.node.Read(o.ctx, true)
-			if err != nil {
+			if err := o.checkListed(m); err != nil {
 				return err
-			}
-			list, _ := reading.State.Members()
-			for _, listed := range list {
-				if listed.Name == m.Name && (listed.Learner || listed.PeerAddr != o.peerAddr(m) || listed.ClientAddr != m.addr(clientPort)) {
-					return fmt.Errorf("%s is listed as %+v", m.Name, listed)
-				}
 			}
 		}
 		return nil
 	})
+}
+
+// checkListed returns an error unless m has itself in its list as a voter at its addresses.
+func (o operator) checkListed(m *member) error {
+	reading, err := m.node.Read(o.ctx, true)
+	if err != nil {
+		return err
+	}
+	list, _ := reading.State.Members()
+	for _, listed := range list {
+		if listed.Name == m.Name && (listed.Learner || listed.PeerAddr != o.peerAddr(m) || listed.ClientAddr != m.addr(clientPort)) {
+			return fmt.Errorf("%s is listed as %+v", m.Name, listed)
+		}
+	}
+	return nil
 }
 
 // call repeats a call, each time with a new client of the running members, until it succeeds.

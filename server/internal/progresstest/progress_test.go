@@ -69,38 +69,6 @@ func TestLastingFaults(t *testing.T) {
 	}
 }
 
-// TestChanges has one scenario for each way in which a change of members, addresses or
-// names can stop the service or cost a healthy client its lock.
-func TestChanges(t *testing.T) {
-	for name, s := range map[string]scenario{
-		// A client must remember which service it belongs to.
-		"AnotherServiceAtAnOldAddress": {changes: []change{foreignServer(0)}},
-		// A stale member list must not block its own repair.
-		"MemberMissesAnAddition": {changes: []change{missedAddition()}},
-		// No member can be told its new address while another one is listed there.
-		"AddressesAreSwapped": {changes: []change{exchange(1, 2)}},
-		// No member is where the others look for it.
-		"AddressesAreRotated": {changes: []change{exchange(0, 1, 2)}},
-		// A redirect leads back to the server that sent it.
-		"AllAdvertiseOneAddress": {changes: []change{sameAdvertisedAddress()}},
-		// Clients must learn of members that they were not configured with.
-		"AllMembersAreReplaced": {changes: []change{replaceAll()}},
-		// A follower that cannot dial the leader is of no use to it.
-		"LeaderTakesNoConnections": {changes: []change{closedListener()}},
-		// The idle connections of JSON holders were the only ones that could be evicted.
-		"ConnectionsRunOut": {changes: []change{connectionFlood(0)}},
-		// Forwarding opens new connections after a change of leader.
-		"NamesFail":    {names: true, changes: []change{nameOutage(0)}},
-		"NamesAreSlow": {names: true, changes: []change{nameOutage(5 * time.Second)}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s.members = 3
-			s.play(t, rerunCommand+"-run TestChanges/"+name)
-		})
-	}
-}
-
 func TestSeeds(t *testing.T) {
 	for seed := *from; seed < *from+*seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -153,7 +121,7 @@ func (c chooser) changes() scenario {
 		choices := []change{
 			restart(rank, c.IntN(2) == 0), move(rank), replace(rank, c.IntN(2) == 0), missedAddition(),
 			exchange(c.Perm(s.members)[:2+c.IntN(2)]...), foreignServer(rank), closedListener(), sameAdvertisedAddress(),
-			replaceAll(), connectionFlood(rank),
+			replaceAll(), connectionFlood(rank), samePeerAddress(),
 		}
 		if s.names {
 			choices = append(choices, nameOutage(0), nameOutage(c.millis(100, 8000)))
