@@ -243,3 +243,15 @@ func groupOf(t *testing.T, pid int, name string) []proctable.Process {
 	}
 	return found
 }
+
+func writeExecutable(t *testing.T, content string) string {
+	t.Helper()
+	// A process forked meanwhile would hold the file open, and exec would fail with ETXTBSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	path := filepath.Join(t.TempDir(), "job")
+	if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}

@@ -1,10 +1,11 @@
+//go:build integration
+
 package main
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"holdfast/internal/cli/exit"
@@ -30,18 +31,6 @@ func TestNestedRun(t *testing.T) {
 	nested(0, "run a --shared -- holdfast run a --shared")
 	nested(0, "run a --limit 2 -- holdfast run a --limit 2")
 	nested(0, "run a -- holdfast run a --server "+dev(t).addr)
-}
-
-func writeExecutable(t *testing.T, content string) string {
-	t.Helper()
-	// A process forked meanwhile would hold the file open, and exec would fail with ETXTBSY.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	path := filepath.Join(t.TempDir(), "job")
-	if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 func TestElectExitsIfItsCommandCannotStart(t *testing.T) {
