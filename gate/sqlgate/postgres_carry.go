@@ -1,6 +1,7 @@
 package sqlgate
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -18,6 +19,9 @@ import (
 // Arm the gate with t before the transaction. A stale token gives a [*fence.StaleError],
 // from Carry or from Do. After an error from Carry, the transaction cannot commit.
 //
+// In Do, both rules also hold after a rollback to a savepoint. In any other transaction
+// that rollback undoes Carry, so call it outside of savepoints.
+//
 // If t is not armed, or tx is not a transaction of Do, Carry calls the SQL function
 // holdfast_carry, which needs an installed guard. [RefusalKind] classifies the error of
 // a commit that Do does not make.
@@ -33,7 +37,8 @@ func (g *Postgres) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 }
 
 // CarryThrough is like Carry for the transaction that [Postgres.Through] runs with s. query
-// must run its statements in that transaction.
+// must run its statements in that transaction, and [Script.Recheck] must be called before
+// its commit.
 func (g *Postgres) CarryThrough(ctx context.Context, s Script, t fence.Token, query RowQuery) error {
 	err := g.carry(ctx, s.carried, t, query)
 	if err != nil {
@@ -41,6 +46,9 @@ func (g *Postgres) CarryThrough(ctx context.Context, s Script, t fence.Token, qu
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
 		defer cancel()
 		_ = query(bounded, g.sql.abort, nil, new(string))
+		if s.carried != nil {
+			s.carried.fail(err)
+		}
 	}
 	g.tell(ctx, fence.ToWrite, t, err)
 	return err
@@ -53,24 +61,48 @@ func (g *Postgres) carry(ctx context.Context, carried *carriedTokens, t fence.To
 		return fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
 	verdict, r, err := g.judgeBy(ctx, query, t, fence.ToWrite)
+	c := carriedToken{gate: g, token: t}
 	switch {
 	case err != nil:
 		return err
 	case verdict == fence.Accept && carried != nil:
 		// Unlike holdfast_carry, this follows the gate's Slots and AllowShared.
-		err = query(ctx, g.sql.carry, []any{g.guard.Lock, t.Domain.String(), int64(t.Slot), r.seen.String(), t.String()}, new(string))
+		c.text, c.args = g.sql.carry, []any{g.guard.Lock, t.Domain.String(), int64(t.Slot), r.seen.String(), t.String()}
 	case r.guarded:
-		err = query(ctx, g.sql.carryByGuard, []any{t.String(), milliseconds(g.bound / 2)}, new(string))
+		c.text, c.args = g.sql.carryByGuard, []any{t.String(), milliseconds(g.bound / 2)}
 	case carried != nil:
 		err = errors.New("the gate is not armed with it: arm it before the transaction")
 	default:
 		err = errors.New("the transaction is not one of Do, and the schema has no guard that could check the token")
 	}
+	if err == nil {
+		err = query(ctx, c.text, c.args, new(string))
+	}
 	if err != nil {
 		return fmt.Errorf("gate %s: cannot carry token %d: %w", g.guard.Gate, t.Number, err)
 	}
 	if carried != nil {
-		carried.add(g, t)
+		carried.add(c)
+	}
+	return nil
+}
+
+// Recheck queues the check of every carried token again, because a rollback to a savepoint
+// may have discarded it, and fails if a Carry has failed. The function given to
+// [Postgres.Through] calls it in the transaction, after the user's function has succeeded,
+// and treats its error as that function's. It sends nothing if no token was carried.
+func (s Script) Recheck(ctx context.Context, query RowQuery) error {
+	if s.carried == nil {
+		return nil
+	}
+	if err := s.carried.failure(); err != nil {
+		return fmt.Errorf("%w: Carry failed, and the function did not return that error: %w", ErrTransaction, err)
+	}
+	for _, c := range s.carried.list() {
+		if err := query(ctx, c.text, c.args, new(string)); err != nil {
+			s.carried.recheckFailed = true
+			return err
+		}
 	}
 	return nil
 }
@@ -83,17 +115,34 @@ var transactions sync.Map
 type carriedTokens struct {
 	mu     sync.Mutex
 	tokens []carriedToken
+	failed error // of the first Carry that failed
+
+	recheckFailed bool // used only by the goroutine of Through
 }
 
 type carriedToken struct {
 	gate  *Postgres
 	token fence.Token
+	text  string // the statement that queues its check
+	args  []any
 }
 
-func (c *carriedTokens) add(g *Postgres, t fence.Token) {
+func (c *carriedTokens) add(t carriedToken) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tokens = append(c.tokens, carriedToken{g, t})
+	c.tokens = append(c.tokens, t)
+}
+
+func (c *carriedTokens) fail(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failed = cmp.Or(c.failed, err)
+}
+
+func (c *carriedTokens) failure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
 }
 
 func (c *carriedTokens) list() []carriedToken {
@@ -102,12 +151,15 @@ func (c *carriedTokens) list() []carriedToken {
 	return c.tokens
 }
 
-// track returns fn, with its transaction known to Carry while it runs.
-func (c *carriedTokens) track(fn func(context.Context, *sql.Tx) error) func(context.Context, *sql.Tx) error {
+// track returns fn, with its transaction known to Carry while it runs, followed by Recheck.
+func (s Script) track(fn func(context.Context, *sql.Tx) error) func(context.Context, *sql.Tx) error {
 	return func(ctx context.Context, tx *sql.Tx) error {
-		transactions.Store(tx, c)
+		transactions.Store(tx, s.carried)
 		defer transactions.Delete(tx)
-		return fn(ctx, tx)
+		if err := fn(ctx, tx); err != nil {
+			return err
+		}
+		return s.Recheck(ctx, rowQuery(tx))
 	}
 }
 

@@ -214,3 +214,32 @@ func TestCarryInTheCallersTransaction(t *testing.T) {
 	}
 	b.wantBalances("0 1")
 }
+
+// Carry queues its check in the transaction, so a rollback to a savepoint discarded the
+// check, and also the failed statement with which a refusal prevents the commit.
+func TestCarryOutlastsASavepoint(t *testing.T) {
+	for _, api := range []string{"sql", "sql on pgx", "pgx"} {
+		t.Run(api, func(t *testing.T) {
+			b := newTwoAccounts(t, api)
+			from := b.armed("account/1", 5)
+			nested := func(carried fence.Token, afterwards func()) error {
+				return b.do(from, carried.Lock, func(tx transfer) error {
+					b.must(tx.exec(`SAVEPOINT s`))
+					_ = tx.carry(carried)
+					if tx.exec(`INSERT INTO account VALUES (NULL, 0)`) == nil {
+						t.Error("the INSERT succeeded")
+					}
+					b.must(tx.exec(`ROLLBACK TO s`))
+					afterwards()
+					return tx.exec(debit)
+				})
+			}
+			b.must(nested(b.armed("rates", 5), func() {}))
+			b.wantStale(nested(tokenOf("rates", 5), func() { b.armed("rates", 6) }), tokenOf("rates", 5))
+			b.wantStale(nested(tokenOf("rates", 5), func() {}), tokenOf("rates", 5))
+			unarmed := tokenOf("account/2", 5) // carried by the SQL function
+			b.wantStale(nested(unarmed, func() { b.armed("account/2", 6) }), unarmed)
+			b.wantBalances("-1 0")
+		})
+	}
+}

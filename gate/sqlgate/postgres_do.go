@@ -44,7 +44,7 @@ func (g *Postgres) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, f
 	}
 	return g.Through(ctx, t, func(ctx context.Context, s Script) (end Ending) {
 		err := g.withConn(ctx, t, func(conn *sql.Conn) error {
-			if end = g.transact(ctx, conn, s, opts, s.carried.track(fn)); end.Lost {
+			if end = g.transact(ctx, conn, s, opts, s.track(fn)); end.Lost {
 				return &brokenConn{end.Err}
 			}
 			if end.Err == nil {

@@ -103,6 +103,9 @@ func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.
 		_, err = g.outcome(ctx, Ending{Number: number}, query)
 	}
 	end := run(ctx, s)
+	if s.carried.recheckFailed && end.At == Working {
+		end.At = Leaving // the statement was the gate's
+	}
 	if end.Err != nil {
 		return g.explainCarried(ctx, s.carried.list(), end, g.explain(ctx, t, end))
 	}

@@ -149,6 +149,29 @@ test("a set's transaction writes under each lock, and checks those that it only 
   assert.deepEqual(await value("SELECT array_agg(balance ORDER BY id) FROM account"), [70, 30]);
 });
 
+// The rollback discarded the check that carry had queued.
+test("a carried token outlasts a savepoint", async (t) => {
+  const client = server.client(t);
+  const grant = await client.acquire("counter", { arm });
+  for (const executor of [(tx) => tx, (tx) => (sql) => tx.query(sql)]) {
+    const nested = (carried, afterwards) =>
+      gate.transaction(grant, async (tx) => {
+        await tx.query("SAVEPOINT s");
+        await gate.carry(executor(tx), carried).catch(() => {});
+        await tx.query("ROLLBACK TO s");
+        await afterwards?.();
+        await note(tx);
+      });
+    const account = await client.acquire("account/8", { arm });
+    await nested(account);
+    await assert.rejects(nested(account.token, () => supersede(t, "account/8")), { kind: "stale" });
+    await account.release();
+    await assert.rejects(nested(account), { kind: "aborted", message: /carry failed/ });
+  }
+  assert.equal(await notes(), 2);
+  await grant.release();
+});
+
 test("carry adds the token to a transaction that another library manages", async (t) => {
   const grant = await server.client(t).acquire("counter", { arm });
   const tx = await pool.connect();

@@ -150,6 +150,33 @@ def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, serve
     assert sql("SELECT balance FROM account ORDER BY id") == [70, 100]
 
 
+def test_a_carried_token_outlasts_a_savepoint(
+    gate, driver, database, sql, client, other, server, name
+):
+    """The rollback discarded the check that `carry` had queued."""
+
+    def pay(carried, afterwards):
+        with gate.transaction(grant) as cursor:
+            cursor.execute("SAVEPOINT s")
+            with contextlib.suppress(holdfast.HoldfastError):
+                second.carry(cursor.connection.cursor(), carried)
+            cursor.execute("ROLLBACK TO s")
+            afterwards()
+            cursor.execute("UPDATE invoice SET paid = NOT paid")
+
+    install(database, "account", "--lock-template", "account/{id}")
+    second = PostgresGate(lambda: driver.connect(database), idle=600)
+    with client.lock(name, arm=[gate]) as grant:
+        account = client.acquire("account/8", arm=[gate])
+        pay(account, lambda: None)
+        with pytest.raises(holdfast.Refused, match="stale"):
+            pay(account.token, lambda: overtake(server, other, gate, "account/8"))
+        account.release()
+        with pytest.raises(holdfast.Refused, match="carry failed"):
+            pay(account, lambda: None)
+    assert sql("SELECT paid FROM invoice") == [True]
+
+
 def test_lent_connections_and_foreign_transactions(
     gate, driver, database, sql, client, name
 ):

@@ -83,9 +83,7 @@ func (g *Gate) Carry(ctx context.Context, tx *Tx, t fence.Token) error {
 	if tx == nil {
 		return errors.New("pgxgate: Carry called with a nil transaction")
 	}
-	return g.CarryThrough(ctx, tx.script, t, func(ctx context.Context, text string, args []any, dest ...any) error {
-		return tx.QueryRow(ctx, text, args...).Scan(dest...)
-	})
+	return g.CarryThrough(ctx, tx.script, t, tx.scan)
 }
 
 // acquire waits for a connection at most for the gate's bound.
@@ -108,5 +106,9 @@ func attempt(ctx context.Context, tx *Tx, fn func(context.Context, *Tx) error) (
 		tx.rollback(ctx)
 		end.Lost = tx.conn.IsClosed()
 	}()
-	return tx.finish(ctx, fn(ctx, tx))
+	err := fn(ctx, tx)
+	if err == nil {
+		err = tx.script.Recheck(ctx, tx.scan)
+	}
+	return tx.finish(ctx, err)
 }

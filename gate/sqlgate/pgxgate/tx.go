@@ -115,6 +115,11 @@ func (tx *Tx) QueryRow(ctx context.Context, text string, args ...any) pgx.Row {
 	return row{r}
 }
 
+// scan is the transaction's [sqlgate.RowQuery].
+func (tx *Tx) scan(ctx context.Context, text string, args []any, dest ...any) error {
+	return tx.QueryRow(ctx, text, args...).Scan(dest...)
+}
+
 // SendBatch sends several statements at once.
 func (tx *Tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	if !tx.begin(ctx) {

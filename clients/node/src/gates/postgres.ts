@@ -1,6 +1,7 @@
 import { HoldfastError, InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf } from "../errors.js";
 import { checkDuration, checkFunction, checkKeys, invalid } from "../validate.js";
 import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
+import { Carried } from "./postgres-carried.js";
 import { Checkout, type PostgresConnection, type PostgresPool, sqlState } from "./postgres-connection.js";
 
 /** The options of a {@link PostgresGate}. */
@@ -37,6 +38,7 @@ const refusalKinds = new Map([
   ["ZHF22", "template"],
 ]);
 const isolationLevels = ["read committed", "repeatable read", "serializable"];
+const abortedState = "25P02";
 const idleTimeoutState = "25P03";
 /** A conflict or lock timeout. When arming, it means that an older commit has not finished. */
 const conflictStates = /^(40001|40P01|55P03)$/;
@@ -103,12 +105,13 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     const lock = soleLock(all);
     const checkout = await Checkout.from(this.#pool);
     try {
-      let result: T;
+      let result: T, carried: Carried;
       try {
         await checkout.connection.query(`${begin}; ${carry}`).catch((error: unknown) => Promise.reject(this.#explainOwn(error)));
-        result = await work(checkout.connection);
+        [result, carried] = await Carried.during(checkout.connection, () => work(checkout.connection));
         all.forEach(tokenOf); // Commit nothing under a lock that is known to be lost.
         if (checkout.failure !== undefined) throw checkout.failure as Error;
+        await carryAgain(checkout.connection, carried, lock);
       } catch (error) {
         await checkout.rollBack();
         throw this.#explain(error, checkout, lock);
@@ -122,16 +125,22 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
 
   /**
    * Adds tokens to an open transaction, such as an ORM's. Its commit checks them all, and
-   * the statements that follow write under the last one.
+   * the statements that follow write under the last one. Except in a callback of
+   * {@link transaction}, a rollback to an earlier savepoint undoes the call, so make it
+   * outside of savepoints.
    */
   async carry(tx: SqlExecutor, fenced: Fenced | Iterable<Fenced>): Promise<void> {
     if (typeof tx !== "function" && typeof tx?.query !== "function") throw invalid("the transaction", tx, "a function, or an object with query()");
     const all = listOf(fenced);
-    const statement = this.#carryStatement(all);
+    const run = typeof tx === "function" ? tx : (sql: string) => tx.query(sql);
+    const carried = Carried.of(tx) ?? (Carried.any ? await Carried.behind(run) : undefined);
     try {
-      await (typeof tx === "function" ? tx(statement) : tx.query(statement));
+      const statement = this.#carryStatement(all);
+      carried?.statements.push(statement);
+      await run(statement);
     } catch (error) {
-      throw refusalOf(error, soleLock(all)) ?? this.#explainOwn(error);
+      if (carried) carried.failure ??= error;
+      throw error instanceof HoldfastError ? error : (refusalOf(error, soleLock(all)) ?? this.#explainOwn(error));
     }
   }
 
@@ -179,6 +188,19 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
   #explainOwn(cause: unknown): unknown {
     if (!notInstalledStates.test(sqlState(cause) ?? "")) return cause;
     return new InvalidError(`the database has no gate in schema ${this.#schema}: run "holdfast gate sql install", or set schema`, { cause });
+  }
+}
+
+/** Queues the checks of the carried tokens again, in case a rollback to a savepoint has discarded them. */
+async function carryAgain(connection: PostgresConnection, { statements, failure }: Carried, lock: string | undefined): Promise<void> {
+  if (failure !== undefined) {
+    throw new RefusedError("aborted", `carry failed, and the callback caught its error: ${messageOf(failure)}`, { lock, cause: failure });
+  }
+  if (statements.length === 0) return;
+  try {
+    await connection.query(statements.join("; "));
+  } catch (error) {
+    if (sqlState(error) !== abortedState) throw error; // The commit reports an aborted transaction.
   }
 }
 

@@ -4,6 +4,7 @@ import contextlib
 import inspect
 import threading
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from typing import Any
 
 from .._grant import LockSet, Member
@@ -40,6 +41,18 @@ _ARM_SECONDS = 10.0
 _BEFORE_COMMIT = """SELECT set_config('client_min_messages', 'warning', true)
     WHERE current_setting('holdfast.token', true) <> ''"""
 _HAS_STANDBYS = "SELECT 1 WHERE current_setting('synchronous_standby_names') <> ''"
+
+
+@dataclass
+class _Carried:
+    """What `carry` added to a transaction, which a savepoint's rollback may undo."""
+
+    tokens: list[tuple["PostgresGate", str]] = field(default_factory=list)
+    failure: Exception | None = None
+
+
+# The running blocks of every gate's `transaction`, by the ID of their connection.
+_transactions: dict[int, _Carried] = {}
 
 
 class PostgresGate:
@@ -98,27 +111,39 @@ class PostgresGate:
         with self._connection(autocommit=False) as connection:
             with _refusals(), connection.cursor() as cursor:
                 self.carry(cursor, grant)
+                carried = _transactions[id(connection)] = _Carried()
                 try:
                     yield cursor
                 except Exception as error:
                     if connection.closed:
                         error.add_note(self._idle_advice())
                     raise
+                finally:
+                    _transactions.pop(id(connection), None)
                 if isinstance(grant, (Member, LockSet)):
                     grant.check()
                 self._check_intact(connection)
+                self._carry_again(connection, carried)
                 _commit(connection)
 
     def carry(self, cursor: Any, grant: Holder | LockSet) -> None:
         """Make the cursor's open transaction carry the token, or all of a set's.
 
         Statements write under the token carried last, and COMMIT checks all.
+        Except in a block of `transaction`, a rollback to an earlier savepoint
+        undoes the call, so make it outside of savepoints.
         """
         if not hasattr(cursor, "fetchone") or not hasattr(cursor, "connection"):
             raise Invalid(f"cursor is a {type(cursor).__name__}: want a DB-API cursor")
         check_function("cursor.execute", cursor.execute)
-        for text in _tokens(grant):
-            self._call(cursor, self._carry_sql, text, self._idle)
+        carried = _transactions.get(id(cursor.connection), _Carried())
+        try:
+            for text in _tokens(grant):
+                self._call(cursor, self._carry_sql, text, self._idle)
+                carried.tokens.append((self, text))
+        except Exception as error:
+            carried.failure = carried.failure or error
+            raise
         if cursor.connection.info.transaction_status != _IN_TRANSACTION:
             raise Invalid("the cursor is in autocommit mode: begin a transaction first")
 
@@ -138,6 +163,15 @@ class PostgresGate:
                     "run holdfast gate sql install"
                 ) from error
             raise
+
+    @staticmethod
+    def _carry_again(connection: Any, carried: _Carried) -> None:
+        if carried.failure:
+            cause = f"carry failed, and the block caught its error: {carried.failure}"
+            raise Refused("aborted", cause) from carried.failure
+        with connection.cursor() as cursor:
+            for gate, text in carried.tokens:
+                gate._call(cursor, gate._carry_sql, text, gate._idle)
 
     def _check_intact(self, connection: Any) -> None:
         """Raise unless COMMIT would commit the transaction that has the token.
