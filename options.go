@@ -191,7 +191,7 @@ func Arm(gates ...Gate) AcquireOption {
 // is making progress. A call fails if it returns an error or is still running when
 // the next is due. After the given number of consecutive failures, the grant is lost
 // with [CauseLiveness]: its context is cancelled, and the lock is released when the
-// lease would have expired, as if the holder had crashed.
+// lease would have expired and any lock-delay has passed, as if the holder had crashed.
 //
 // Calls to fn never overlap. They may continue until Release returns; Release waits
 // up to a second for a call in progress.

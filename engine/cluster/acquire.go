@@ -117,8 +117,9 @@ func (x *extension) CheckSetMember() error {
 	return nil
 }
 
-// HasLockDelay tells the locker to let the session expire if the grant is lost.
-func (x *extension) HasLockDelay() bool { return x.o.LockDelay > 0 }
+// LockDelay tells the locker how long to keep others out if it gives up the grant without
+// its owner.
+func (x *extension) LockDelay() time.Duration { return x.o.LockDelay }
 
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.

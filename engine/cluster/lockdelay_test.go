@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast"
@@ -42,4 +45,59 @@ func TestMissedDeadlineKeepsLockDelay(t *testing.T) {
 		testutil.Check(t, delayed.Release(ctx))
 		testutil.Check(t, plain.Release(ctx))
 	})
+}
+
+// While another lock kept the session alive, the client released a grant without an owner
+// after one TTL. The service took that for the owner's confirmation that the work had
+// stopped, and had succeeded.
+func TestReleaseWithoutTheOwnerConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const ttl, delay = 5 * time.Second, 20 * time.Second
+		addr, ctx := startService(t).addr, t.Context()
+		c, next := newClient(t, addr, &Options{TTL: ttl}), newClient(t, addr, &Options{TTL: time.Hour})
+		take := func(name string, o AcquireOptions, opts ...holdfast.AcquireOption) *holdfast.Grant {
+			return must[*holdfast.Grant](t)(c.Acquire(ctx, name, o, opts...))
+		}
+		hung := holdfast.Alive(time.Millisecond, 1, func() error { return errors.New("hung") })
+		take("other", AcquireOptions{}, holdfast.UntilClose())
+		defer runtime.KeepAlive(take("hung", AcquireOptions{LockDelay: delay}, hung))
+		defer runtime.KeepAlive(take("job", AcquireOptions{OncePer: time.Hour, RetryFailed: true}, hung))
+		stopped := take("stopped", AcquireOptions{LockDelay: delay}, hung)
+		<-take("hung and dropped", AcquireOptions{LockDelay: delay}, hung).Context().Done()
+		take("dropped", AcquireOptions{LockDelay: delay})
+		testutil.Check(t, stopped.Release(ctx))
+		collectGarbage()
+
+		wantFree := func(want bool, names ...string) {
+			t.Helper()
+			for _, name := range names {
+				g, err := next.Acquire(ctx, name, AcquireOptions{Try: true})
+				if err == nil {
+					testutil.Check(t, g.Release(ctx))
+				}
+				if (err == nil) != want {
+					t.Errorf("%q: want free %t, got %v", name, want, err)
+				}
+			}
+		}
+		wantFree(true, "stopped")
+		<-time.After(2 * ttl)
+		wantFree(true, "job")
+		wantFree(false, "hung", "hung and dropped", "dropped")
+		<-time.After(delay)
+		wantFree(true, "hung", "hung and dropped", "dropped")
+	})
+}
+
+// collectGarbage runs the cleanups of unreachable grants while virtual time stands still.
+func collectGarbage() {
+	synctest.Wait()
+	for range 3 {
+		var done atomic.Bool
+		runtime.AddCleanup(new([64]byte), func(done *atomic.Bool) { done.Store(true) }, &done)
+		for !done.Load() {
+			runtime.GC()
+		}
+	}
 }

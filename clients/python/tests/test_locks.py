@@ -162,10 +162,10 @@ def test_a_frozen_server_costs_the_lock_for_good(connect, tmp_path, name):
         grant.release()
 
 
-def acquire_despite_stalls(client, name):
+def acquire_despite_stalls(client, name, **options):
     """A short TTL can run out on a busy machine before the test has begun."""
     try:
-        return client.acquire(name)
+        return client.acquire(name, **options)
     except (holdfast.Unavailable, holdfast.LockLost):
         return None
 
@@ -187,6 +187,16 @@ def test_a_dropped_grant_is_released_a_ttl_later(connect, server, name):
     gc.collect()
     until(lambda: server.is_free(name))
     assert time.monotonic() - start >= 1.9
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_dropped_grant_keeps_its_lock_delay(connect, server, name):
+    """Its release after one TTL counted as the owner's confirmation."""
+    client, start = connect(ttl=2), time.monotonic()
+    until(lambda: acquire_despite_stalls(client, name, lock_delay=3))
+    gc.collect()
+    connect().acquire(name, wait=PATIENCE).release()
+    assert time.monotonic() - start >= 4.9
 
 
 def test_an_idle_client_ends_its_session_and_thread(connect, server, name):

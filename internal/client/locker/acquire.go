@@ -25,7 +25,7 @@ type Request struct {
 }
 
 // delayExtension is the [driver.Extension] of an engine that has lock-delays.
-type delayExtension interface{ HasLockDelay() bool }
+type delayExtension interface{ LockDelay() time.Duration }
 
 // Op returns the name of the operation, for errors.
 func (r *Request) Op() string {

@@ -88,7 +88,7 @@ func (s *session) start(a *watchdog.Action) {
 // and so skip the delay. s.mu is held.
 func (s *session) mustExpire() bool {
 	return !s.mu.closed && slices.ContainsFunc(s.mu.handles, func(h *Handle) bool {
-		return h != nil && h.hasLockDelay && !h.releaseCalled
+		return h != nil && h.lockDelay > 0 && !h.releaseCalled
 	})
 }
 

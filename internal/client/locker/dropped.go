@@ -64,13 +64,15 @@ func (s *session) abandonDropped() {
 	for _, h := range s.mu.handles {
 		switch {
 		case h == nil || !h.dropped.Swap(false) || h.releaseCalled || h.released:
-		case h.loss != nil:
+		case h.loss != nil && h.lockDelay == 0:
 			h.releaseCalled = true
 			s.perform(s.mu.machine.Release(s.now(), h.id, true), nil)
 		default:
-			lock, held = h.lock, held+1
-			s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
-			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped), nil)
+			if h.loss == nil {
+				lock, held = h.lock, held+1
+				s.warn("grant dropped without a release", "lock", h.lock, "grant", h.id)
+			}
+			s.perform(s.mu.machine.Fail(s.now(), h.id, watchdog.Dropped, h.lockDelay), nil)
 		}
 	}
 	if held > 0 {

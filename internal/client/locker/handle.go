@@ -18,14 +18,14 @@ import (
 // to them, or to its [LeaseContext], so that the garbage collector can tell when the user
 // drops them.
 type Handle struct {
-	s            *session
-	id           string
-	lock         string
-	token        fence.Token
-	values       context.Context // of the acquire; its cancellation does not count
-	untilClose   bool
-	hasLiveness  bool
-	hasLockDelay bool
+	s           *session
+	id          string
+	lock        string
+	token       fence.Token
+	values      context.Context // of the acquire; its cancellation does not count
+	untilClose  bool
+	hasLiveness bool
+	lockDelay   time.Duration
 
 	// dropped is set when the LeaseContext is garbage collected. The session's next tick
 	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a

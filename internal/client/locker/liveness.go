@@ -93,5 +93,5 @@ func (h *Handle) fail(err error) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
 	h.livenessErr = err
-	h.s.perform(h.s.mu.machine.Fail(h.s.now(), h.id, watchdog.Liveness), nil)
+	h.s.perform(h.s.mu.machine.Fail(h.s.now(), h.id, watchdog.Liveness, h.lockDelay), nil)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"holdfast"
 	"holdfast/driver"
@@ -15,10 +16,10 @@ import (
 )
 
 // lockDelay stands for the options of an engine that has lock-delays.
-type lockDelay bool
+type lockDelay time.Duration
 
-func (lockDelay) Engine() string       { return "test" }
-func (d lockDelay) HasLockDelay() bool { return bool(d) }
+func (lockDelay) Engine() string             { return "test" }
+func (d lockDelay) LockDelay() time.Duration { return time.Duration(d) }
 
 // delayEngine accepts lockDelay, and counts the requests to end a session that it sends.
 type delayEngine struct {
@@ -59,8 +60,10 @@ var grantKinds = []string{"plain", "no delay", "delay", "delay, releasing", "del
 func (b *fixture) holdKinds(l *holdfast.FencedLocker, link *drivertest.Link, kinds []string) (grants []*holdfast.Grant) {
 	for i, kind := range kinds {
 		var opts []holdfast.AcquireOption
-		if kind != "plain" {
-			opts = append(opts, holdfast.WithExtension(lockDelay(strings.HasPrefix(kind, "delay"))))
+		if strings.HasPrefix(kind, "delay") {
+			opts = append(opts, holdfast.WithExtension(lockDelay(time.Minute)))
+		} else if kind != "plain" {
+			opts = append(opts, holdfast.WithExtension(lockDelay(0)))
 		}
 		grants = append(grants, b.acquire(l, fmt.Sprint("lock", i), opts...))
 	}
@@ -116,7 +119,7 @@ func TestLostSetKeepsTheLockDelayOfOneMember(t *testing.T) {
 			engine := &delayEngine{Driver: b.service.Driver()}
 			l, link := b.lockerOn(engine, b.options())
 			wants := named("a", "b", "c")
-			wants[delayed[0]-'a'] = holdfast.Named(delayed, holdfast.WithExtension(lockDelay(true)))
+			wants[delayed[0]-'a'] = holdfast.Named(delayed, holdfast.WithExtension(lockDelay(time.Minute)))
 			s := b.acquireAll(l, wants...)
 			delayKeepalives(link)
 			if pass(3 * ttl); s.Err() == nil || engine.ends.Load() != 0 {

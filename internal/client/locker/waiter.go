@@ -188,7 +188,7 @@ func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 	w := s.takeWaiter(a.Request)
 	w.h = &Handle{s: s, id: g.ID, lock: w.lock, token: g.Token, values: w.values}
 	if x, ok := w.extension.(delayExtension); ok {
-		w.h.hasLockDelay = x.HasLockDelay()
+		w.h.lockDelay = x.LockDelay()
 	}
 	setAt(&s.mu.handles, a.Slot, w.h)
 	w.wake()

@@ -276,13 +276,25 @@ func (m *Machine) Release(now Moment, id string, failed bool) []Action {
 
 // Fail says that a grant has no living owner, as far as the client can tell
 // (cause Liveness or Dropped). It is lost at once, no longer a reason for
-// keepalives, and released when its lease of now would have run out.
-func (m *Machine) Fail(now Moment, id string, cause Cause) []Action {
+// keepalives, and released as failed when its lease of now would have run out.
+//
+// The service takes any release as confirmation that the work has stopped, and
+// skips the lock-delay. The release therefore also waits for lockDelay. If the
+// session expires first, the service applies the delay itself.
+func (m *Machine) Fail(now Moment, id string, cause Cause, lockDelay time.Duration) []Action {
 	acts := m.expire(now, m.buffer())
-	if i, known := m.slots[id]; known && !m.over && m.grants[i].lost == 0 && !m.grants[i].asked {
-		acts = m.lose(now.At, i, cause, "", acts)
-		m.changeGrant(i, func(g *grant) { g.release, g.retryAt = true, m.good+m.set.TTL })
+	i, known := m.slots[id]
+	if !known || m.over || m.grants[i].asked || m.grants[i].release {
+		return m.turn(now, acts)
 	}
+	if m.grants[i].lost == 0 {
+		acts = m.lose(now.At, i, cause, "", acts)
+	} else if cause != Dropped {
+		return m.turn(now, acts) // its owner may still release it
+	}
+	m.changeGrant(i, func(g *grant) {
+		g.release, g.failed, g.lingers, g.retryAt = true, true, false, m.good+m.set.TTL+lockDelay
+	})
 	return m.turn(now, acts)
 }
 

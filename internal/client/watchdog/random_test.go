@@ -241,7 +241,7 @@ func (w *witness) end(t *rapid.T) {
 		if w.held[id] && w.now < w.deadline() {
 			w.failed[id] = true
 		}
-		w.see(w.m.Fail(w.moment(), id, Liveness))
+		w.see(w.m.Fail(w.moment(), id, Liveness, 0))
 		return
 	}
 	if w.known[id] {

@@ -95,7 +95,7 @@ func (r *rig) command(t *testing.T, d *datadriven.TestData) string {
 		if text(t, d, "cause") == "dropped" {
 			cause = Dropped
 		}
-		return r.after(r.m.Fail(now, text(t, d, "grant"), cause))
+		return r.after(r.m.Fail(now, text(t, d, "grant"), cause, 0))
 	case "hurry":
 		return r.after(r.m.Hurry(now))
 	case "close":

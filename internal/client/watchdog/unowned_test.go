@@ -23,7 +23,7 @@ func TestUnownedReleasesTakeTurns(t *testing.T) {
 		}
 	}
 	for i := range dropped {
-		perform(m.Fail(now, fmt.Sprint("g", i), Dropped))
+		perform(m.Fail(now, fmt.Sprint("g", i), Dropped, 0))
 	}
 	for len(flying) == 0 {
 		now.At, _ = m.Wake()

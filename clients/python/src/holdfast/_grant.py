@@ -228,9 +228,13 @@ async def _release(session: Session, holds: list[Hold], failed: bool) -> None:
 
 
 def _drop(session: Session, holds: list[Hold]) -> None:
-    """Release after one TTL, which gives work that still runs time to end."""
+    """Release after one TTL, which gives work that still runs time to end.
+
+    The service skips the lock-delay after a release, so that passes here too.
+    """
     session.lease.lose(holds, Loss("dropped"))
+    delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
     asyncio.get_running_loop().call_later(
-        session.settings.ttl,
+        session.settings.ttl + delay,
         lambda: session.runtime.spawn(_release(session, holds, failed=True)),
     )
