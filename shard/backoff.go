@@ -11,6 +11,9 @@ const (
 	readInterval = 250 * time.Millisecond
 	maxRetry     = 2 * time.Second
 	maxRest      = 5 * time.Minute
+	// maxHandover is how long a worker waits for a shard before it asks for another. It is
+	// far above a usual graceful stop, which must not move any further shard.
+	maxHandover = time.Minute
 )
 
 // A rest is a pause after a failure. It doubles while failures keep following it.

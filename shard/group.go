@@ -147,8 +147,7 @@ func (g *Group) Check() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for index := range g.count {
-		since, found := g.stopping[index]
-		if waited := time.Since(since); found && waited > min(g.client.TTL(), maxStopTime) {
+		if waited, overdue := g.stopTime(index); overdue {
 			return g.wrap(fmt.Errorf("the function of shard %d was cancelled %v ago and has not returned", index, waited.Round(time.Second)))
 		}
 	}
@@ -156,6 +155,22 @@ func (g *Group) Check() error {
 		return g.wrap(g.problem)
 	}
 	return nil
+}
+
+// stopTime returns how long ago a shard's function was cancelled, and whether it should
+// have returned by now. g.mu is held.
+func (g *Group) stopTime(index int) (waited time.Duration, overdue bool) {
+	since, found := g.stopping[index]
+	waited = time.Since(since)
+	return waited, found && waited > min(g.client.TTL(), maxStopTime)
+}
+
+// hung reports whether a shard's function keeps running although it was cancelled.
+func (g *Group) hung(index int) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, overdue := g.stopTime(index)
+	return overdue
 }
 
 // setProblem sets the result of Check, and reports whether its text changed.

@@ -17,6 +17,8 @@ type view struct {
 	sessions  map[uint64]uint64 // the members' sessions, by the grant numbers of their permits
 	owners    []Owner
 	abandonAt []time.Time // when each free shard counts as abandoned; zero if it is held
+	heldSince []time.Time // when each shard's present grant was first seen
+	wantedAt  []time.Time // since when that grant has been contended; zero if it is not
 	readAt    time.Time
 }
 
@@ -146,7 +148,26 @@ func (o *observer) read(ctx context.Context, last *view) (*view, error) {
 			v.abandonAt[index] = v.readAt.Add(o.client.TTL() / 3)
 		}
 	}
+	v.trackGrants(last)
 	return v, nil
+}
+
+// trackGrants derives how long each grant has been held and contended. A grant stays stuck
+// when its waiter gives up.
+func (v *view) trackGrants(last *view) {
+	v.heldSince, v.wantedAt = make([]time.Time, len(v.shards)), make([]time.Time, len(v.shards))
+	for index := range v.shards {
+		shard, wantedAt := &v.shards[index], v.readAt
+		v.heldSince[index] = v.readAt
+		if last != nil && last.owners[index].Token == v.owners[index].Token {
+			v.heldSince[index], shard.stuck = last.heldSince[index], last.shards[index].stuck
+			wantedAt = cmp.Or(last.wantedAt[index], wantedAt)
+		}
+		if shard.contended {
+			v.wantedAt[index] = wantedAt
+			shard.stuck = shard.stuck || v.readAt.Sub(wantedAt) > maxHandover
+		}
+	}
 }
 
 func (v *view) addMembers(permits []cluster.Holder) {

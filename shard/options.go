@@ -25,12 +25,16 @@ type Options struct {
 	// Gate, if set, returns the gate of a shard, which is armed before the shard's
 	// function is called. It may be called concurrently.
 	Gate func(index int) holdfast.Gate
-	// Acquire holds options for the acquire of every shard, such as [holdfast.Alive].
-	// Engine-specific options are not allowed.
+	// Acquire holds options for the acquire of every shard. Engine-specific options are
+	// not allowed.
 	Acquire []holdfast.AcquireOption
-	// Rest is how long the worker holds back after a shard has failed on it. Meanwhile
-	// it requests neither that shard nor any that another worker is running. The time
-	// doubles with each repeated failure, up to five minutes. The default is 5 s.
+	// AcquireFor, if set, returns further options for one shard, such as a
+	// [holdfast.Alive] that checks only that shard's progress. It is called for each
+	// acquire, and may be called concurrently.
+	AcquireFor func(index int) []holdfast.AcquireOption
+	// Rest is how long the worker does not request a shard that has failed on it. A
+	// worker with no other shard leaves the group for that time. The time doubles with
+	// each repeated failure, up to five minutes. The default is 5 s.
 	Rest time.Duration
 	// Logger receives moves and failures. If nil, nothing is logged.
 	Logger *slog.Logger

@@ -11,6 +11,7 @@ type assignment struct {
 type shardState struct {
 	holder    uint64 // a session, or 0 if the shard is free
 	contended bool   // another worker is queued for it
+	stuck     bool   // its holder did not hand it over within maxHandover
 }
 
 // An action is what one worker should do about one shard.
@@ -32,7 +33,8 @@ const (
 // the plan stays the same.
 //
 // A spare shard is yielded only when a worker waits for it. A member that renews its
-// session but never acts therefore takes nothing from the others.
+// session but never acts therefore takes nothing from the others. Stuck shards count
+// against their holder's quota first, so that it gives up others in their place.
 func (a *assignment) plan(self uint64) []action {
 	count, members := len(a.shards), len(a.members)
 	room := make(map[uint64]int, members) // how many more shards each member may hold
@@ -40,14 +42,22 @@ func (a *assignment) plan(self uint64) []action {
 		room[member] = (count - rank + members - 1) / members
 	}
 
+	kept := make([]bool, count) // never for free shards and those of non-members
+	for _, stuck := range []bool{true, false} {
+		for index, shard := range a.shards {
+			if shard.stuck == stuck && room[shard.holder] > 0 {
+				kept[index] = true
+				room[shard.holder]--
+			}
+		}
+	}
+
 	actions := make([]action, count)
 	var available []int
 	for index, shard := range a.shards {
-		spare := room[shard.holder] == 0 // also for free shards and those of non-members
+		spare := !kept[index]
 		if spare {
 			available = append(available, index)
-		} else {
-			room[shard.holder]--
 		}
 		switch {
 		case shard.holder != self:

@@ -22,7 +22,7 @@ type model struct {
 func (m *model) read() *assignment {
 	a := &assignment{members: slices.Clone(m.members)}
 	for index, holder := range m.holders {
-		a.shards = append(a.shards, shardState{holder, len(m.queues[index]) > 0})
+		a.shards = append(a.shards, shardState{holder: holder, contended: len(m.queues[index]) > 0})
 	}
 	return a
 }

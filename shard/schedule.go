@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"holdfast"
 )
 
 // follow applies the plan of each new view. It returns when ctx is done, or when the
-// worker is resting and has no shard left. The tasks run under functions.
+// worker has no shard left after a failure. The tasks run under functions.
 func (w *worker) follow(ctx, functions context.Context, permit *holdfast.Grant) {
 	// The view that shows the new permit may have arrived already.
 	notify(w.updated)
@@ -33,8 +34,10 @@ func (w *worker) follow(ctx, functions context.Context, permit *holdfast.Grant) 
 				continue
 			}
 			now := time.Now()
+			w.resting = w.resting && w.rest.active(now)
 			w.apply(functions, v, self, now)
-			if len(w.tasks) == 0 && w.rest.active(now) {
+			if w.idle() && w.rest.active(now) {
+				w.resting = true
 				return
 			}
 		}
@@ -45,10 +48,12 @@ func (w *worker) follow(ctx, functions context.Context, permit *holdfast.Grant) 
 // regardless of the plan, which covers for a member that never requests its share.
 func (w *worker) apply(ctx context.Context, v *view, self uint64, now time.Time) {
 	var abandoned []int
-	for index, action := range v.plan(self) {
+	a := w.withoutRetries(v, self, now)
+	for index, action := range a.plan(self) {
 		t := w.tasks[index]
 		free := v.shards[index].holder == 0
-		allowed := !w.shardRests[index].active(now) && (free || !w.rest.active(now))
+		onTrial := !free && a.shards[index].holder == 0
+		allowed := !w.shardRests[index].active(now) && !onTrial && (free || !w.resting)
 		wanted := action == request && allowed
 		switch {
 		case t == nil && wanted:
@@ -56,6 +61,8 @@ func (w *worker) apply(ctx context.Context, v *view, self uint64, now time.Time)
 		case t == nil && allowed && v.abandoned(index, now):
 			abandoned = append(abandoned, index)
 		case t == nil:
+		case wanted && w.hung(index):
+			w.recordFailure(index, errHung)
 		case action == yield:
 			t.cancel(ErrMoved)
 		case action != keep && !wanted && !t.try:
@@ -68,21 +75,54 @@ func (w *worker) apply(ctx context.Context, v *view, self uint64, now time.Time)
 	}
 }
 
+// withoutRetries returns the assignment of v, in which a shard that failed here counts as
+// free while another worker tries it. Otherwise each try would put that worker above its
+// quota, and this one would take a healthy shard from it. The failure is forgotten once
+// the shard has run for as long as its last rest.
+func (w *worker) withoutRetries(v *view, self uint64, now time.Time) *assignment {
+	a := &assignment{members: v.members, shards: slices.Clone(v.shards)}
+	for index, shard := range v.shards {
+		r := &w.shardRests[index]
+		switch {
+		case r.length == 0 || shard.holder == 0 || shard.holder == self:
+		case !r.active(now) && now.Sub(v.heldSince[index]) > max(r.length, DefaultRest):
+			*r = rest{}
+		default:
+			a.shards[index] = shardState{}
+		}
+	}
+	return a
+}
+
+// idle reports whether the worker neither runs nor waits for a shard, apart from hung ones.
+func (w *worker) idle() bool {
+	for index := range w.tasks {
+		if !w.hung(index) {
+			return false
+		}
+	}
+	return true
+}
+
 // reap removes a finished task, and starts the rests if it failed.
 func (w *worker) reap(t *task) {
 	delete(w.tasks, t.index)
-	if t.failure == nil {
-		return
+	switch {
+	case t.failure == nil:
+	case !t.started.Load() && !errors.Is(t.failure, holdfast.ErrArm) && isPermanent(t.failure):
+		w.fail(fmt.Errorf("shard %d: %w", t.index, t.failure))
+	default:
+		w.recordFailure(t.index, t.failure)
 	}
-	w.lastError = fmt.Errorf("shard %d: %w", t.index, t.failure)
-	if !t.started.Load() && !errors.Is(t.failure, holdfast.ErrArm) && isPermanent(t.failure) {
-		w.fail(w.lastError)
-		return
-	}
+}
+
+// recordFailure logs the failure of a shard and starts the rests.
+func (w *worker) recordFailure(index int, failure error) {
+	w.lastError = fmt.Errorf("shard %d: %w", index, failure)
 	now := time.Now()
-	for _, r := range []*rest{&w.rest, &w.shardRests[t.index]} {
+	for _, r := range []*rest{&w.rest, &w.shardRests[index]} {
 		r.start(now, w.opts.Rest)
 		time.AfterFunc(r.until.Sub(now), w.refresh)
 	}
-	w.opts.Logger.Warn("shard failed", "shard", t.index, "error", t.failure, "rest", w.shardRests[t.index].length)
+	w.opts.Logger.Warn("shard failed", "shard", index, "error", failure, "rest", w.shardRests[index].length)
 }

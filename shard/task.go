@@ -13,7 +13,10 @@ import (
 	"holdfast/engine/cluster"
 )
 
-var errReturned = errors.New("the function returned before it was cancelled")
+var (
+	errReturned = errors.New("the function returned before it was cancelled")
+	errHung     = errors.New("the function was cancelled and has not returned")
+)
 
 // A task is the goroutine that acquires one shard, runs its function and releases it.
 type task struct {
@@ -56,6 +59,9 @@ func (w *worker) start(ctx context.Context, index int, try bool) {
 
 func (w *worker) acquire(ctx context.Context, t *task) (*holdfast.Grant, error) {
 	opts := slices.Clip(w.opts.Acquire)
+	if w.opts.AcquireFor != nil {
+		opts = append(opts, w.opts.AcquireFor(t.index)...)
+	}
 	if w.opts.Gate != nil {
 		opts = append(opts, holdfast.Arm(w.opts.Gate(t.index)))
 	}

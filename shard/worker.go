@@ -26,7 +26,8 @@ type worker struct {
 
 	tasks      map[int]*task
 	finished   chan *task
-	rest       rest   // from taking shards that other workers run
+	rest       rest   // after any failure; it applies only if no shard is left
+	resting    bool   // no shard was left, so it takes none that another worker runs
 	shardRests []rest // from each shard that failed
 	lastError  error  // of the last shard that failed
 }
@@ -44,6 +45,7 @@ func (w *worker) run(ctx context.Context) error {
 	defer background.Wait()
 	ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
+	defer w.awaitTasks()
 	background.Go(func() { w.watch(ctx) })
 	background.Go(func() { w.fail(w.poll(ctx)) })
 
@@ -143,7 +145,8 @@ func (w *worker) serve(ctx context.Context, permit *holdfast.Grant) {
 
 // leave cancels the waits, releases the permit, and then stops and releases the shards.
 // In that order the other members queue for the shards while they are still running. A
-// worker that has lost its permit stops them at once.
+// worker that has lost its permit stops them at once. It does not wait for the functions,
+// because one that hangs would keep the worker from joining again.
 func (w *worker) leave(ctx context.Context, permit *holdfast.Grant, lost bool, stopFunctions func()) {
 	for _, t := range w.tasks {
 		t.cancelWait()
@@ -155,6 +158,9 @@ func (w *worker) leave(ctx context.Context, permit *holdfast.Grant, lost bool, s
 	_ = permit.Release(ctx) // an unconfirmed release continues in the background
 	timer.Stop()
 	stopFunctions()
+}
+
+func (w *worker) awaitTasks() {
 	for len(w.tasks) > 0 {
 		w.reap(<-w.finished)
 	}
