@@ -155,7 +155,8 @@ func (e *engine) install(ctx context.Context, db *sql.DB) error {
 	}
 	defer tx.Rollback() // ErrTxDone after a commit
 	var there bool
-	if _, err := tx.ExecContext(ctx, `SELECT pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
+	// Without the idle limit, a paused client would keep the lock from all others.
+	if _, err := tx.ExecContext(ctx, `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
 		return err
 	}
 	if err := tx.QueryRowContext(ctx, `SELECT `+installed, pgx.QueryExecModeExec, e.schema).Scan(&there); err != nil || there {

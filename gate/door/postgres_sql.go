@@ -60,8 +60,9 @@ const (
 	postgresReady = `SELECT count(*) FROM pg_trigger AS t JOIN pg_class AS c ON c.oid = t.tgrelid JOIN pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = $1 AND c.relname IN ('holdfast_door_run', 'holdfast_door', 'holdfast_door_mark') AND t.tgname LIKE 'holdfast\_door\_keep%' AND t.tgenabled IN ('A', 'O')`
 	postgresTriggers = 6
-	// postgresCreating keeps processes that create the tables apart.
-	postgresCreating = `SELECT pg_advisory_xact_lock(x'6864000000000001'::bigint)`
+	// postgresCreating keeps processes that create the tables apart. Its idle limit is
+	// below patience, so that a paused one does not fail the others.
+	postgresCreating = `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(x'6864000000000001'::bigint)`
 
 	// postgresSession has the session last as long as the process: no limit of
 	// its own ends it, not even while the process is stopped, and if the machine

@@ -6,6 +6,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
@@ -19,6 +20,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/door"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"
@@ -376,4 +378,19 @@ func TestPostgresMarksAfterRestore(t *testing.T) {
 	if err := d.Arm(t.Context(), token(4)); fence.KindOf(err) != fence.KindStale {
 		t.Errorf("a token below the restored mark got %v", err)
 	}
+}
+
+// The transaction that creates the tables holds an advisory lock, and had no idle limit.
+func TestPostgresPausedCreationBlocksNoSuccessor(t *testing.T) {
+	t.Parallel()
+	server := pgtest.Shared(t)
+	dsn := server.Database(t)
+	addr, paused := faultproxy.PauseAt(t, fmt.Sprint("127.0.0.1:", server.Port()), "commit\x00")
+	db := openDB(t, "postgres://postgres@"+addr+"/"+testutil.Must(pgx.ParseConfig(dsn))(t).Database)
+	go func() { _, _ = door.PostgresMarks(t.Context(), db, quiet(door.PostgresOptions{})) }()
+	testwait.Until(t, "the pause", paused)
+	testwait.Until(t, "a successor", func() bool {
+		_, err := postgresMarks(t, dsn, door.PostgresOptions{})
+		return err == nil
+	})
 }

@@ -134,8 +134,12 @@ func (g *MariaDB) ensure(ctx context.Context, conn *sql.Conn) error {
 		return fmt.Errorf("%w: the holdfast_gate tables have columns %q, want %q: they were altered or created by another version", fence.ErrRecord, have, mariaColumns)
 	}
 	for _, lock := range []string{"''", g.sql.lock} {
-		// Only if it is not there: another may hold the row.
-		err := exec(ctx, conn, fmt.Sprintf(`BEGIN NOT ATOMIC IF NOT EXISTS (SELECT 1 FROM %sholdfast_gate WHERE lock_name = %s) THEN %s; END IF; END`, g.sql.at, lock, g.sql.addLock(lock)))
+		// Another gate may hold the row. Unlike a subquery of IF, this read does not wait for it.
+		var found int
+		err := conn.QueryRowContext(ctx, `SELECT COUNT(*) FROM `+g.sql.at+`holdfast_gate WHERE lock_name = `+lock).Scan(&found)
+		if err == nil && found == 0 {
+			err = exec(ctx, conn, g.sql.addLock(lock))
+		}
 		if err != nil {
 			return cannot("the database cannot be written: %w", err)
 		}
@@ -190,7 +194,7 @@ func (g *MariaDB) probe(ctx context.Context, writer, other *sql.Conn) (err error
 		return cannot("multi-statement queries could contain an unchecked COMMIT: remove multiStatements=true from the DSN")
 	}
 	defer func() {
-		if failed := exec(context.WithoutCancel(ctx), writer, `ROLLBACK`); failed != nil {
+		if failed := exec(context.WithoutCancel(ctx), writer, endProbe); failed != nil {
 			err = errors.Join(err, &brokenConn{failed})
 		}
 	}()
@@ -199,7 +203,7 @@ func (g *MariaDB) probe(ctx context.Context, writer, other *sql.Conn) (err error
 		return session, err
 	}
 	var first int
-	if err := exec(ctx, writer, `START TRANSACTION`); err != nil {
+	if err := exec(ctx, writer, fmt.Sprintf(beginProbe, seconds(g.bound/2))); err != nil {
 		return err
 	}
 	err = retry(ctx, mariaBusy, false, func() (err error) { first, err = try(writer); return err })
@@ -209,12 +213,31 @@ func (g *MariaDB) probe(ctx context.Context, writer, other *sql.Conn) (err error
 		}
 		return err
 	}
+	_, blocked := try(other)
+	// This comes last, so that a session that the idle limit has ended is not taken for a missing lock.
 	var second int
-	if err := writer.QueryRowContext(ctx, `SELECT CONNECTION_ID()`).Scan(&second); err != nil || first != second {
-		return cannot("the statements of one transaction reach different sessions (%w): bypass any proxy that splits reads from writes", orNone(err))
+	if err := writer.QueryRowContext(ctx, `SELECT CONNECTION_ID()`).Scan(&second); err != nil {
+		return fmt.Errorf("the probe was interrupted; try again: %w", err)
 	}
-	if _, err := try(other); !mariaBusy(err) {
-		return cannot("a row that one connection has locked is free for another (%w): do both reach the same server?", orNone(err))
+	if first != second {
+		return cannot("the statements of one transaction reach different sessions: bypass any proxy that splits reads from writes")
+	}
+	if !mariaBusy(blocked) {
+		return cannot("a row that one connection has locked is free for another (%w): do both reach the same server?", orNone(blocked))
 	}
 	return nil
 }
+
+// The probe locks a row that all gates of the database share, so the server must end its
+// transaction if the client is paused. A transaction that only locks may count as read-only.
+const (
+	beginProbe = `BEGIN NOT ATOMIC
+	SET @holdfast_idle = @@idle_write_transaction_timeout, @holdfast_idle_read = @@idle_readonly_transaction_timeout;
+	SET SESSION idle_write_transaction_timeout = %[1]d, idle_readonly_transaction_timeout = %[1]d;
+	START TRANSACTION;
+END`
+	endProbe = `BEGIN NOT ATOMIC
+	ROLLBACK;
+	SET SESSION idle_write_transaction_timeout = @holdfast_idle, idle_readonly_transaction_timeout = @holdfast_idle_read;
+END`
+)

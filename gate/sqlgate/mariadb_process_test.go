@@ -4,16 +4,20 @@ package sqlgate_test
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"path"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/testwait"
 )
 
 func TestCasebookC01_StoppedProcessOnMariaDB(t *testing.T) {
@@ -119,4 +123,54 @@ func TestNewMariaDBRace(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// The probe locks a row that all gates of a database share, and had no idle limit. A
+// second gate then waited for that row in a statement whose timeout named no cause.
+func TestMariaDBPausedProbeBlocksNoSuccessor(t *testing.T) {
+	t.Parallel()
+	for _, bound := range []time.Duration{2 * time.Second, time.Hour} {
+		s, server := newMariaShop(t), mariatest.Shared(t)
+		addr, paused := faultproxy.PauseAt(t, loopback(server.Port()), "ROLLBACK")
+		db := openMaria(t, strings.Replace(server.TCP(path.Base(s.dsn)), loopback(server.Port()), addr, 1))
+		open := func(db *sql.DB, bound time.Duration) error {
+			c := mariaConfig()
+			c.Bound = bound
+			_, err := sqlgate.NewMariaDB(t.Context(), db, c)
+			return err
+		}
+		go func() {
+			for !paused() && t.Context().Err() == nil { // a busy machine may exceed the bound
+				_ = open(db, bound)
+			}
+		}()
+		testwait.Until(t, "the pause", paused)
+		testwait.Until(t, fmt.Sprint("the answer to a successor of a gate with bound ", bound), func() bool {
+			err := open(s.pools[1], time.Second)
+			if bound == time.Hour {
+				return errors.Is(err, fence.ErrUndrained) && strings.Contains(err.Error(), "still opening a gate")
+			}
+			return err == nil
+		})
+	}
+}
+
+// The probe's idle limit must not stay on a pooled connection.
+func TestMariaDBProbeRestoresTheSession(t *testing.T) {
+	s := newMariaShop(t)
+	db := openMaria(t, s.dsn+"?idle_write_transaction_timeout=60")
+	db.SetMaxOpenConns(2)
+	s.another(db)
+	for range 2 {
+		conn, err := db.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		var limits string
+		err = conn.QueryRowContext(t.Context(), `SELECT CONCAT_WS(' ', @@idle_write_transaction_timeout, @@idle_readonly_transaction_timeout)`).Scan(&limits)
+		if err != nil || limits != "60 0" {
+			t.Errorf("the idle limits are %q, %v; want 60 0", limits, err)
+		}
+	}
 }

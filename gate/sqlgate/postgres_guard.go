@@ -107,7 +107,7 @@ func UnguardTableSQL(schema, table string) (string, error) {
 }
 
 func transaction(text string) string {
-	return "BEGIN;\n" + patient + text + "COMMIT;\n"
+	return "BEGIN;\n" + patient + "SET LOCAL idle_in_transaction_session_timeout = '10s';\n" + text + "COMMIT;\n"
 }
 
 // patient limits how long a migration that waits for the table holds up its

@@ -132,6 +132,9 @@ func (g *Postgres) probeLocks(ctx context.Context, writer, other *sql.Conn) (pro
 			return err
 		}
 		return g.inTx(ctx, other, func(tx *sql.Tx) error {
+			if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+				return err
+			}
 			var free int
 			if err := tx.QueryRowContext(ctx, g.sql.probeTry).Scan(&free); err != nil {
 				return cannot("a second connection of the pool cannot read the gate's tables: do all connections reach the same primary? %w", err)
@@ -160,8 +163,7 @@ func (g *Postgres) prove(ctx context.Context, writer, other *sql.Conn, version s
 		return err
 	}
 	defer old.Rollback()
-	var was string
-	if err := old.QueryRowContext(ctx, `SELECT pg_current_snapshot()::text`).Scan(&was); err != nil {
+	if _, err := old.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil { // this takes the snapshot
 		return err
 	}
 	set := func(to string) error {
@@ -181,6 +183,9 @@ func (g *Postgres) prove(ctx context.Context, writer, other *sql.Conn, version s
 		return cannot("a transaction at REPEATABLE READ may lock a row that changed after its snapshot was taken (%w)", orNone(err))
 	}
 	err = g.inTx(ctx, writer, func(tx *sql.Tx) error {
+		if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+			return err
+		}
 		_, err := tx.ExecContext(ctx, g.sql.probeStep)
 		return err
 	})
