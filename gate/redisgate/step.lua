@@ -9,6 +9,7 @@
 -- It runs once: either its outcome is still known, or the version has changed,
 -- and never comes back.
 local record, outcomes = KEYS[1], KEYS[2]
+local longest = 7999 -- the most values that Lua's unpack returns
 local at = 0
 local function take()
 	at = at + 1
@@ -27,6 +28,14 @@ if not outcome then
 		return redis.error_reply('NOPERM the gate needs the right to HSET ' .. outcomes)
 	end
 	local changes = tonumber(take())
+	local first = at + 2 * changes + 1
+	while first <= #ARGV do
+		local words = tonumber(ARGV[first])
+		if words > longest then
+			return redis.error_reply('TOOLONG a command has ' .. words .. ' words, and a script can pass at most ' .. longest)
+		end
+		first = first + words + 1
+	end
 	if changes > 0 or redis.call('HLEN', outcomes) >= 100 then
 		version = step
 		redis.call('HSET', record, 'version', version)

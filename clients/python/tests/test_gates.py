@@ -164,6 +164,18 @@ def test_redis_refuses_what_it_cannot_guard(request, client, name):
     assert site.read() == "text"
 
 
+def test_redis_refuses_a_long_command_before_it_writes(request, client, name):
+    """The script failed to unpack the command after the earlier ones had run."""
+    gate, key = open_site(redis_site, request, name).gate, name + " list"
+    reader = redis.Redis.from_url(resource("REDIS"))
+    with contextlib.closing(reader), client.lock(name, arm=[gate]) as grant:
+        gate.write(grant, ["RPUSH", key, *range(7997)])
+        for count in (7998, 9000):
+            with pytest.raises(holdfast.Invalid, match="nothing was written"):
+                gate.write(grant, ["DEL", key], ["RPUSH", key, *range(count)])
+            assert reader.llen(key) == 7997
+
+
 def test_redis_py_before_5_3(request: Any, client: holdfast.Client, name: str) -> None:
     class OldPool(redis.ConnectionPool):
         def get_connection(self, command_name: str) -> Any:

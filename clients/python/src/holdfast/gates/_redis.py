@@ -121,6 +121,11 @@ def _run_script(connection: Any, keys: list[Word], arguments: list[Word]) -> boo
         reply = _ask(connection, "EVAL", _SCRIPT, len(keys), *keys, *arguments)
     except (redis.ConnectionError, redis.TimeoutError) as error:
         raise OutcomeUnknown(f"Redis did not answer the write: {error}") from error
+    except redis.ResponseError as error:
+        if not str(error).startswith("TOOLONG "):
+            raise
+        cause = str(error).removeprefix("TOOLONG ")
+        raise Invalid(f"nothing was written: {cause}: split it") from error
     if failure := _text(reply[1]):
         count, cause = failure.split(" ", 1)
         raise OutcomeUnknown(f"{count} commands took effect, then one failed: {cause}")
