@@ -121,6 +121,9 @@ func (x *extension) CheckSetMember() error {
 // its owner.
 func (x *extension) LockDelay() time.Duration { return x.o.LockDelay }
 
+// HasValue tells the locker not to try the lock ahead of its turn in a set.
+func (x *extension) HasValue() bool { return x.o.Value != nil }
+
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
 func (x *extension) Apply(m *holdfastv1.AcquireRequest) {

@@ -150,3 +150,33 @@ func TestParentLockWaitsForItsChildren(t *testing.T) {
 		testutil.Check(t, <-done)
 	})
 }
+
+// A set tried all its members at once. The grant of a later one replaced the lock's
+// stored value with its own, which its release then removed.
+func TestSetLeavesTheValueOfAMemberThatItDidNotReach(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c, ctx := newClient(t, startService(t).addr, nil), t.Context()
+		busy := must[*holdfast.Grant](t)(c.Acquire(ctx, "a", AcquireOptions{}))
+		if _, err := c.Put(ctx, "b", []byte("stored"), PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		wantValue := func(want string) {
+			t.Helper()
+			if l, err := c.Get(ctx, "b", GetOptions{}); err != nil || string(l.Value) != want {
+				t.Errorf("got %+v, %v; want the value %q", l, err, want)
+			}
+		}
+		wants := []holdfast.Want{holdfast.Named("a"), member(t, "b", AcquireOptions{Value: []byte("published")})}
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if _, err := c.Locker().AcquireAll(soon, wants); !errors.Is(err, holdfast.ErrBusy) {
+			t.Fatalf("got %v, want ErrBusy", err)
+		}
+		wantValue("stored")
+		testutil.Check(t, busy.Release(ctx))
+		set := must[*holdfast.Set](t)(c.Locker().AcquireAll(ctx, wants))
+		wantValue("published")
+		testutil.Check(t, set.Release(ctx))
+	})
+}

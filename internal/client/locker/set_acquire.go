@@ -72,27 +72,47 @@ func (c *Client) fill(ctx context.Context, s *Set, members []Request, try bool) 
 
 // takeFreePrefix tries the members in batches and adds those before the first refusal to
 // s. It releases the others: keeping one while waiting for a lower name could deadlock.
+//
+// It stops before a member with a value, whose grant would replace the lock's stored value
+// even if the set never reaches that member.
 func (c *Client) takeFreePrefix(ctx context.Context, s *Set, members []Request) error {
+	if i := slices.IndexFunc(members, hasValue); i >= 0 {
+		members = members[:i]
+	}
 	for batch := range slices.Chunk(members, maxConcurrentTries) {
-		handles, err := c.tryTogether(ctx, batch)
+		handles, busy, err := c.tryTogether(ctx, batch)
 		for len(handles) > 0 && handles[0] != nil && checkToken(handles[0]) == nil {
 			s.add(handles[0])
 			handles = handles[1:]
 		}
 		if err != nil || len(handles) > 0 {
 			c.discard(ctx, slices.DeleteFunc(handles, func(h *Handle) bool { return h == nil }))
+			if err == nil && ctx.Err() != nil {
+				obstacle, next := errNoAnswer, &members[len(s.handles)]
+				if busy {
+					obstacle = ErrBusy
+				}
+				kind, cause := interrupted(ctx, obstacle)
+				return c.cfg.Errors.CallFailed(next.Op(), next.Lock, kind, cause)
+			}
 			return err
 		}
 	}
 	return nil
 }
 
-// tryTogether returns the handle of each lock that was free. Its error is the first one
-// that an ordinary acquire would not overcome.
-func (c *Client) tryTogether(ctx context.Context, reqs []Request) ([]*Handle, error) {
+// hasValue reports whether the request publishes a value with its grant.
+func hasValue(r Request) bool {
+	x, ok := r.Extension.(interface{ HasValue() bool })
+	return ok && x.HasValue()
+}
+
+// tryTogether returns the handle of each lock that was free, and whether any was not. Its
+// error is the first one that an ordinary acquire would not overcome.
+func (c *Client) tryTogether(ctx context.Context, reqs []Request) (handles []*Handle, busy bool, err error) {
 	s, err := c.sessionFor(ctx, reqs[0].Op(), reqs[0].Lock)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	// The tries begin back to back, so that they share messages and log entries.
 	waiters := make([]*waiter, 0, len(reqs))
@@ -106,6 +126,7 @@ func (c *Client) tryTogether(ctx context.Context, reqs []Request) ([]*Handle, er
 	}
 	// They are awaited concurrently, because each cancellation can take a while.
 	handles, errs := make([]*Handle, len(reqs)), make([]error, len(reqs))
+	refused := make([]bool, len(reqs))
 	var tries sync.WaitGroup
 	for i, w := range waiters {
 		tries.Go(func() {
@@ -113,10 +134,11 @@ func (c *Client) tryTogether(ctx context.Context, reqs []Request) ([]*Handle, er
 			if handles[i], err = s.await(ctx, w); err != nil && !worthWaiting(w) {
 				errs[i] = c.cfg.Errors.CallFailed(reqs[i].Op(), reqs[i].Lock, w.kind, err)
 			}
+			refused[i] = err != nil && !w.restartable
 		})
 	}
 	tries.Wait()
-	return handles, cmp.Or(errs...)
+	return handles, slices.Contains(refused, true), cmp.Or(errs...)
 }
 
 // worthWaiting reports whether an ordinary acquire may succeed where the try w failed.

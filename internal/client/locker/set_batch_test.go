@@ -1,12 +1,17 @@
 package locker_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"holdfast"
+	"holdfast/driver/drivertest"
 )
 
 // A set is first tried in batches of 128. Wherever a busy lock falls in its batch, the
@@ -68,4 +73,21 @@ func (b *fixture) waitForBusyMembers(names []string, busy []int) {
 		b.Error(err)
 	}
 	b.inUse()
+}
+
+// The deadline passed before the wait for the busy lock began, so the error had no kind.
+func TestSetWhoseDeadlinePassesWhileItReleasesItsTries(t *testing.T) {
+	bubble(t, func(b *fixture) {
+		l, link := b.locker(b.options())
+		other, _ := b.locker(b.options())
+		defer runtime.KeepAlive(b.acquire(other, "a"))
+		link.On(func(c drivertest.Call) drivertest.Fault {
+			return drivertest.Fault{DropRequest: c.Op == drivertest.OpRelease}
+		})
+		ctx, cancel := context.WithTimeout(b.ctx, time.Second/2)
+		defer cancel()
+		if _, err := l.AcquireAll(ctx, named("a", "b")); !errors.Is(err, holdfast.ErrBusy) || !errors.Is(err, context.DeadlineExceeded) {
+			b.Errorf("got %v, want ErrBusy and the deadline", err)
+		}
+	})
 }
