@@ -1,6 +1,7 @@
 package service
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -11,6 +12,15 @@ import (
 
 // maxEnded is the number of ended sessions that a stream remembers.
 const maxEnded = 1024
+
+// errUnattached is in the chain of a denial that concerns the attachment, not the access policy.
+var errUnattached = errors.New("the session is not attached to this stream")
+
+func refuseUnattached(format string, args ...any) error {
+	e := Refuse(driver.Denied, format, args...)
+	e.Err = errUnattached
+	return e
+}
 
 // attachments holds the open streams, and maps each session to at most one (B12).
 type attachments struct {
@@ -36,7 +46,7 @@ func (a *attachments) attach(id core.SessionID, next attachment) (displaced *Str
 	if old, ok := a.sessions[id]; ok {
 		sameProcess, moves := old.instance == next.instance, old.stream != next.stream
 		if sameProcess && (next.number < old.number || next.number == old.number && next.number > 0 && moves) {
-			return nil, Refuse(driver.Denied, "session %d has a stream with attach number %d: want a higher number than %d", id, old.number, old.number)
+			return nil, refuseUnattached("session %d has a stream with attach number %d: want a higher number than %d", id, old.number, old.number)
 		}
 		if !sameProcess && moves {
 			displaced = old.stream
@@ -59,7 +69,7 @@ func (a *attachments) check(st *Stream, id core.SessionID) error {
 	case slices.Contains(st.ended, id):
 		return sessionLost(id)
 	}
-	return Refuse(driver.Denied, "this stream is not attached to session %d: send an attach frame with its secret first", id)
+	return refuseUnattached("this stream is not attached to session %d: send an attach frame with its secret first", id)
 }
 
 func (a *attachments) has(id core.SessionID) bool {

@@ -54,7 +54,7 @@ func reasonOf(err error) (refusalReason, bool) {
 		return refusalReason(q), true
 	}
 	if e, ok := errors.AsType[*driver.Error](err); ok {
-		return reasonDenied, e.Kind == driver.Denied && e.Outcome == driver.No
+		return reasonDenied, e.Kind == driver.Denied && e.Outcome == driver.No && !errors.Is(err, errUnattached)
 	}
 	for target, reason := range keyRefusals {
 		if errors.Is(err, target) {

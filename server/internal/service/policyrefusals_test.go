@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/driver"
 	"holdfast/internal/node/policy"
+	"holdfast/server/core"
 )
 
 func TestRefusalLogIsLimited(t *testing.T) {
@@ -35,5 +37,25 @@ func TestIdentityMetricsAreBounded(t *testing.T) {
 	}
 	if shown, omitted := forMetrics(all); len(shown) != maxMetricIdentities || omitted != maxMetricIdentities || shown[0].Used == nil {
 		t.Errorf("%d shown and %d omitted, want %d active identities each", len(shown), omitted, maxMetricIdentities)
+	}
+}
+
+// Every error of kind Denied was counted as the policy's, although a client that
+// reconnects can send a stale attach, or a frame on its old stream, under any policy.
+func TestStaleAttachmentIsNoPolicyRefusal(t *testing.T) {
+	a := attachments{sessions: map[core.SessionID]attachment{}}
+	stream := func() *Stream { return &Stream{ctx: t.Context(), sessions: map[core.SessionID]struct{}{}} }
+	old := stream()
+	if _, err := a.attach(1, attachment{stream: stream(), number: 2}); err != nil {
+		t.Fatal(err)
+	}
+	_, stale := a.attach(1, attachment{stream: old, number: 1})
+	for _, err := range []error{stale, a.check(old, 1)} {
+		if _, counted := reasonOf(err); counted || driver.KindOf(err) != driver.Denied {
+			t.Errorf("%v: counted %t, want an uncounted denial", err, counted)
+		}
+	}
+	if _, counted := reasonOf(Refuse(driver.Denied, "permission denied")); !counted {
+		t.Error("a denial by the policy is not counted")
 	}
 }
