@@ -15,6 +15,14 @@ import (
 	"holdfast/internal/harness/port"
 )
 
+// pauses stand for the time in which a reader types the command after one that runs in the
+// background. Each is a condition to wait for.
+var pauses = map[string]string{
+	"holdfast serve": `holdfast lock list`,
+	"echo first":     `holdfast lock get invoices -o json | grep '"token"'`,
+	"echo second":    `holdfast lock get invoices -o json | tr -d ' ' | grep '"waiters":1'`,
+}
+
 // TestGettingStarted runs the sh blocks of docs/getting-started.md in one shell
 // and compares the output with its text blocks. Only the port is replaced.
 func TestGettingStarted(t *testing.T) {
@@ -23,17 +31,25 @@ func TestGettingStarted(t *testing.T) {
 	noError(t, err)
 	blocks := map[string]string{}
 	for _, m := range regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+		if strings.HasPrefix(m[2], "holdfast lock get") {
+			m[2] = "{ " + m[2] + "} >lock.txt\n" // it has times and a host name
+		}
 		blocks[m[1]] += m[2]
+		for command, condition := range pauses {
+			if strings.Contains(m[2], command) {
+				blocks["sh"] += "until { " + condition + "; } >/dev/null 2>&1; do sleep 0.1; done\n"
+			}
+		}
 	}
 	bin := t.TempDir()
 	noError(t, os.Symlink(binary(t), filepath.Join(bin, "holdfast")))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
-	script := strings.ReplaceAll(blocks["sh"], "127.0.0.1:7433", port.For(t))
-	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
+	addr := port.For(t)
+	cmd := exec.CommandContext(ctx, "bash", "-ec", blocks["sh"])
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "no_proxy=*")
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "HOLDFAST_LISTEN="+addr, "HOLDFAST_SERVER="+addr)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	var stdout, stderr strings.Builder
@@ -44,5 +60,8 @@ func TestGettingStarted(t *testing.T) {
 	}
 	if stdout.String() != blocks["text"] || !strings.Contains(stderr.String(), "stale") {
 		t.Errorf("stdout:\n%s\nwant:\n%s\nstderr, which should report a stale token:\n%s", &stdout, blocks["text"], &stderr)
+	}
+	if shown, err := os.ReadFile(filepath.Join(cmd.Dir, "lock.txt")); !strings.Contains(string(shown), "waiting") {
+		t.Errorf("lock get showed no waiter: %s, %v", shown, err)
 	}
 }

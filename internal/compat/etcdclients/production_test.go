@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,7 +19,8 @@ import (
 )
 
 // A page runs the code blocks of docs/production.md in one shell. Only the network is
-// replaced, by a random one on loopback.
+// replaced, by a random one on loopback. The rotations for which the page refers to other
+// pages are added from testdata/rotation.md.
 type page struct {
 	shell    *proc.Program
 	net, dir string // the first three bytes of the addresses; the cluster's directory
@@ -29,6 +32,8 @@ var headingOrBlock = regexp.MustCompile("(?m)^#+ (.*)$|(?s:^```sh\n(.*?)^```$)")
 
 func openPage(t *testing.T) *page {
 	root, text := t.TempDir(), string(must(os.ReadFile("../../../docs/production.md"))(t))
+	const rotate = "## Rotate credentials\n"
+	text = strings.Replace(text, rotate, string(must(os.ReadFile("testdata/rotation.md"))(t))+rotate, 1)
 	p := &page{net: fmt.Sprintf("127.%d.%d", 1+rand.N(254), rand.N(256)), dir: filepath.Join(root, "holdfast-cluster"), program: filepath.Join(root, "holdfast")}
 	check(t, os.Symlink(must(os.Executable())(t), p.program))
 	script, heading := "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n", ""
@@ -94,12 +99,14 @@ func (p *page) holdfast(credential string, args ...string) *proc.Program {
 }
 
 // TestProductionPage runs the page while four kinds of client hold locks. They start
-// once the teams exist, are never restarted, and are checked after every block.
+// once the teams exist, are never restarted, and are checked after every block before the
+// restore.
 func TestProductionPage(t *testing.T) {
 	t.Parallel()
 	p, began := openPage(t), time.Now()
 	var clients *holders
-	for i, heading := range p.headings {
+	restore := slices.Index(p.headings, "Restore a backup")
+	for i, heading := range p.headings[:restore] {
 		if heading == "Open the console" {
 			check(t, os.CopyFS(p.file("../first"), os.DirFS(p.file("operator"))))
 			check(t, os.WriteFile(p.file("../first.token"), []byte(p.read(t, "web.token")), 0o600))
@@ -131,6 +138,29 @@ func TestProductionPage(t *testing.T) {
 		}
 	}
 	p.runCronJob(t)
+	p.runRestore(t, restore)
+}
+
+// runRestore runs the blocks from first on, which must bring back three members, the
+// policy and higher tokens.
+func (p *page) runRestore(t *testing.T, first int) {
+	nextToken := func() uint64 {
+		out := outputOf(t, p.holdfast("web.token", "run", "web/token", "--", "sh", "-c", "echo token=$HOLDFAST_TOKEN_NUMBER"))
+		return must(strconv.ParseUint(regexp.MustCompile(`token=(\d+)`).FindStringSubmatch(out)[1], 10, 64))(t)
+	}
+	lost := nextToken() // issued after the last backup
+	for i := first; i < len(p.headings); i++ {
+		p.run(t, i)
+	}
+	if token := nextToken(); token <= lost || !strings.Contains(p.shell.Output(), "billing works again") {
+		t.Errorf("after the restore, token %d follows %d, or the billing team has no access", token, lost)
+	}
+	status := outputOf(t, p.holdfast("operator", "cluster", "status"))
+	for _, member := range []string{"n1", "n2", "n4"} {
+		if !strings.Contains(status, member) {
+			t.Errorf("the restored cluster lacks %s:\n%s", member, status)
+		}
+	}
 }
 
 // runCronJob runs the crontab's command as cron would, with nothing but its PATH.
