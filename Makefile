@@ -2,7 +2,8 @@
 
 GO      ?= go
 BIN     := bin/holdfast
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' internal/cli/buildinfo/buildinfo.go)
+VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
 MODULES := . internal/tools $(ADAPTORS)
 # client-go has 716 packages. To save time they are not linted, and are compiled without optimization.
@@ -16,7 +17,7 @@ ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 CLIENTS ?= python node
-MODULE_VERSION ?= v0.1.0
+MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 

@@ -130,7 +130,7 @@ func TestPublishedCopy(t *testing.T) {
 	host, proxy := offline(t)
 	name, dist, app := host+"/team/locks", t.TempDir(), t.TempDir()
 	sh(t, dist, "mkdir -p module/.git module/stale")
-	contains(t, sh(t, root, `make module MODULE="$1" DIST="$2"`, name, dist), "adaptor/gocronlock/v0.1.0")
+	contains(t, sh(t, root, `make module MODULE="$1" MODULE_VERSION=v0.1.0 DIST="$2"`, name, dist), "adaptor/gocronlock/v0.1.0")
 	sh(t, dist, "test -d module/.git; test ! -e module/stale")
 	for _, dir := range []string{".", "adaptor/gocronlock"} {
 		publish(t, proxy, path.Join(name, dir), filepath.Join(dist, "module", dir))

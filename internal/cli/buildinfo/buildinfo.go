@@ -4,12 +4,20 @@ package buildinfo
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 )
 
-// Version is the release name, set by package main.
+// Release is the number of this tree. The Makefile reads it, and the packages and the Helm
+// chart carry the same.
+const Release = "v0.4.0"
+
+// Version is the name of a build that the Makefile made, set by package main.
 var Version string
+
+// untagged matches the version that Go gives a commit without a tag, and captures its hash.
+var untagged = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
 // Info is what version prints.
 type Info struct {
@@ -27,8 +35,10 @@ func Read() Info {
 	if ok && v.Version == "" {
 		v.Version = cmp.Or(info.Main.Replace, &info.Main).Version // an install by git URL uses a replace
 	}
-	if v.Version == "" || v.Version == "(devel)" {
-		v.Version = "development"
+	if m := untagged.FindStringSubmatch(v.Version); m != nil {
+		v.Version, v.Revision = Release, m[1]
+	} else if v.Version == "" || v.Version == "(devel)" {
+		v.Version = Release
 	}
 	if !ok {
 		return v
