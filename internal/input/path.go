@@ -16,7 +16,9 @@ type Lookup func(name string) (string, bool)
 
 // Path cleans a path and expands ~, $NAME and ${NAME}. A path that exists exactly as
 // written is returned unchanged, however odd its name, unless it is an empty
-// directory and the expanded path exists too.
+// directory and the expanded path exists too. A new path is refused if it has a control
+// character or unexpanded syntax such as $(NAME), or if it differs from an existing
+// path only by a stray quote, separator or comment.
 func Path(s string, lookup Lookup) (string, error) {
 	if s == "" {
 		return "", nil

@@ -1,6 +1,11 @@
 // Package gcpolicy paces the garbage collector of a server process. Go's default lets
 // the heap double, which collects a small state far too often and wastes memory
 // beside a large one. Setting GOGC turns the policy off; a memory limit still applies.
+//
+// The heap may grow by 50% between collections under load and while the state loads, and
+// by as little as 10% when the server is quiet, if that still leaves about a minute between
+// collections. It may always grow by 24 MiB. After a burst of load, spare memory is
+// returned to the system.
 package gcpolicy
 
 import (

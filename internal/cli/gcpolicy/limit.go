@@ -15,7 +15,8 @@ import (
 const programBytes = 32 << 20
 
 // LimitMemory makes the collector keep the process within its cgroup's memory limit for
-// as long as the live heap allows. It does nothing if GOMEMLIMIT is set.
+// as long as the live heap allows. Its threshold is a tenth, or programBytes if that is
+// more, below that limit. It does nothing if GOMEMLIMIT is set, even to "off".
 func LimitMemory(log *slog.Logger) { limitMemory(log, memlimit.FromCgroup) }
 
 func limitMemory(log *slog.Logger, cgroupLimit func() (uint64, error)) {
