@@ -84,7 +84,7 @@ func Error(e *driver.Error) *connect.Error {
 }
 
 // ErrorInfo is e's form on the wire. If a [Remote] is in e's chain, its
-// revision, leader and term are kept.
+// revision, leader, term and run are kept.
 func ErrorInfo(e *driver.Error) *holdfastv1.ErrorInfo {
 	bare := *e
 	bare.Holder = nil // the message is without it: the reader adds it again
@@ -98,6 +98,7 @@ func ErrorInfo(e *driver.Error) *holdfastv1.ErrorInfo {
 	}
 	if r := RemoteOf(e.Err); r != nil {
 		info.Revision, info.LeaderAddress, info.Term = r.Info.GetRevision(), r.Info.GetLeaderAddress(), r.Info.GetTerm()
+		info.Run = r.Info.GetRun()
 	}
 	if h := e.Holder; h != nil {
 		id, _ := ParseID(h.Session)

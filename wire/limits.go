@@ -45,6 +45,20 @@ const (
 	TokenUntrusted = "untrusted"
 )
 
+// JobsVersion is the cluster version that once_for and JobService need.
+const JobsVersion = 7
+
+// MaxRunKey is the maximum length of a once_for key, in bytes.
+const MaxRunKey = 128
+
+// The outcomes of a Run.
+const (
+	RunRunning   = "running"
+	RunSucceeded = "succeeded"
+	RunFailed    = "failed"
+	RunLost      = "lost"
+)
+
 // MaxPollWait is the longest wait of one Poll.
 const MaxPollWait = time.Minute
 

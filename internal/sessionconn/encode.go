@@ -57,7 +57,11 @@ func appendAcquire(b []byte, m *pb.AcquireRequest) []byte {
 	b = appendUint(b, 9, m.LockDelayMs)
 	b = appendUint(b, 10, m.OncePerMs)
 	b = appendBool(b, 11, m.RetryFailed)
-	return appendUint(b, 12, m.MaxHoldMs)
+	b = appendUint(b, 12, m.MaxHoldMs)
+	if m.OnceFor != nil {
+		b = protowire.AppendString(append(b, bytesTag(13)), *m.OnceFor)
+	}
+	return appendUint(b, 14, m.RememberMs)
 }
 
 func appendSession(b []byte, m *pb.SessionRef) []byte {
@@ -79,6 +83,7 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 		b = appendUint(b, 5, uint64(g.Slot))
 		b = appendBool(b, 6, g.Shared)
 		b = appendUint(b, 7, g.MaxHoldLeftMs)
+		b = appendString(b, 8, g.OnceFor)
 		b = appendBool(endMessage(b, grant), 2, f.GetAcquire().Ended)
 		return endMessage(b, response), nil
 	}

@@ -545,15 +545,31 @@ type AcquireRequest struct {
 	// the queue and fails as busy. On a stream, any wait acts as wait_forever. A
 	// request stays queued if its caller disconnects: resend it with the same ID,
 	// cancel it, or end the session.
-	WaitMs        uint64 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	WaitForever   bool   `protobuf:"varint,5,opt,name=wait_forever,json=waitForever,proto3" json:"wait_forever,omitempty"`   // wait until granted or cancelled
-	Shared        bool   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`                                // hold the lock together with other shared holders
-	Limit         uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                  // permits; 0 and 1 are a plain lock
-	Value         []byte `protobuf:"bytes,8,opt,name=value,proto3,oneof" json:"value,omitempty"`                             // at most 4096 bytes, published with the grant
-	LockDelayMs   uint64 `protobuf:"varint,9,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // keep the lock closed this long if the grant ends unconfirmed, as by expiry
-	OncePerMs     uint64 `protobuf:"varint,10,opt,name=once_per_ms,json=oncePerMs,proto3" json:"once_per_ms,omitempty"`      // run once per period: the grant closes the lock for 90% of it
-	RetryFailed   bool   `protobuf:"varint,11,opt,name=retry_failed,json=retryFailed,proto3" json:"retry_failed,omitempty"`  // with once_per_ms: a failed run may run again
-	MaxHoldMs     uint64 `protobuf:"varint,12,opt,name=max_hold_ms,json=maxHoldMs,proto3" json:"max_hold_ms,omitempty"`      // revoke the grant after this long
+	WaitMs      uint64 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitForever bool   `protobuf:"varint,5,opt,name=wait_forever,json=waitForever,proto3" json:"wait_forever,omitempty"`   // wait until granted or cancelled
+	Shared      bool   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`                                // hold the lock together with other shared holders
+	Limit       uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                  // permits; 0 and 1 are a plain lock
+	Value       []byte `protobuf:"bytes,8,opt,name=value,proto3,oneof" json:"value,omitempty"`                             // at most 4096 bytes, published with the grant
+	LockDelayMs uint64 `protobuf:"varint,9,opt,name=lock_delay_ms,json=lockDelayMs,proto3" json:"lock_delay_ms,omitempty"` // keep the lock closed this long if the grant ends unconfirmed, as by expiry
+	OncePerMs   uint64 `protobuf:"varint,10,opt,name=once_per_ms,json=oncePerMs,proto3" json:"once_per_ms,omitempty"`      // run once per period: the grant closes the lock for 90% of it
+	RetryFailed bool   `protobuf:"varint,11,opt,name=retry_failed,json=retryFailed,proto3" json:"retry_failed,omitempty"`  // with once_per_ms or once_for: a failed or lost run may run again
+	MaxHoldMs   uint64 `protobuf:"varint,12,opt,name=max_hold_ms,json=maxHoldMs,proto3" json:"max_hold_ms,omitempty"`      // revoke the grant after this long
+	// Run once for this key, such as a date: 1–128 bytes, with the characters of a lock
+	// name. It excludes once_per_ms, shared and limit, and needs cluster version 7.
+	//
+	// A key that the lock remembers is refused as closed, with the run in ErrorInfo. With
+	// retry_failed only a key that has succeeded is refused, and a running one is waited
+	// for like any holder. The grant starts a run, and Release records its outcome.
+	// Cancel and RefundPeriod leave the key unused.
+	//
+	// A server of an older release ignores this field. A client must therefore check that
+	// GetStatus reports a cluster_version of at least 7 before it sends the field, and
+	// must release, without working, a Grant that does not repeat the key.
+	OnceFor *string `protobuf:"bytes,13,opt,name=once_for,json=onceFor,proto3,oneof" json:"once_for,omitempty"`
+	// With once_for: how long the run is remembered after its end, from 1000 ms to 400
+	// days; 0 is the default, 45 days. A lock remembers at most 64 ended runs. A key that
+	// has been forgotten runs again.
+	RememberMs    uint64 `protobuf:"varint,14,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -672,6 +688,20 @@ func (x *AcquireRequest) GetMaxHoldMs() uint64 {
 	return 0
 }
 
+func (x *AcquireRequest) GetOnceFor() string {
+	if x != nil && x.OnceFor != nil {
+		return *x.OnceFor
+	}
+	return ""
+}
+
+func (x *AcquireRequest) GetRememberMs() uint64 {
+	if x != nil {
+		return x.RememberMs
+	}
+	return 0
+}
+
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Grant *Grant                 `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -736,6 +766,7 @@ type Grant struct {
 	Slot          uint32                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
 	Shared        bool                   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`
 	MaxHoldLeftMs uint64                 `protobuf:"varint,7,opt,name=max_hold_left_ms,json=maxHoldLeftMs,proto3" json:"max_hold_left_ms,omitempty"` // 0: no maximum hold
+	OnceFor       string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`                        // the request's key, as proof that the service has honoured it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -819,6 +850,150 @@ func (x *Grant) GetMaxHoldLeftMs() uint64 {
 	return 0
 }
 
+func (x *Grant) GetOnceFor() string {
+	if x != nil {
+		return x.OnceFor
+	}
+	return ""
+}
+
+// Run is the latest attempt at one once_for key of a lock.
+type Run struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// "running"; "succeeded" or "failed", as its release said; or "lost" if the grant was
+	// revoked, or its session ended or expired, so that the work may or may not be done.
+	Outcome      string `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Attempts     uint32 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"` // remembered runs of this key, including this one
+	Grant        uint64 `protobuf:"varint,4,opt,name=grant,proto3" json:"grant,omitempty"`
+	SessionId    uint64 `protobuf:"varint,5,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Label        string `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
+	Host         string `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
+	Started      string `protobuf:"bytes,8,opt,name=started,proto3" json:"started,omitempty"`                                   // time of day at the leader, RFC 3339 in UTC
+	Ended        string `protobuf:"bytes,9,opt,name=ended,proto3" json:"ended,omitempty"`                                       // empty while it is running
+	StartedAgoMs uint64 `protobuf:"varint,10,opt,name=started_ago_ms,json=startedAgoMs,proto3" json:"started_ago_ms,omitempty"` // ages include any time for which the service was down
+	EndedAgoMs   uint64 `protobuf:"varint,11,opt,name=ended_ago_ms,json=endedAgoMs,proto3" json:"ended_ago_ms,omitempty"`       // 0 while it is running
+	// The rest of its remember_ms; 0 while it is running. The last success outlasts this
+	// for as long as the lock remembers another run.
+	ForgetInMs    uint64 `protobuf:"varint,12,opt,name=forget_in_ms,json=forgetInMs,proto3" json:"forget_in_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Run) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Run) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *Run) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Run) GetGrant() uint64 {
+	if x != nil {
+		return x.Grant
+	}
+	return 0
+}
+
+func (x *Run) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
+}
+
+func (x *Run) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *Run) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Run) GetStarted() string {
+	if x != nil {
+		return x.Started
+	}
+	return ""
+}
+
+func (x *Run) GetEnded() string {
+	if x != nil {
+		return x.Ended
+	}
+	return ""
+}
+
+func (x *Run) GetStartedAgoMs() uint64 {
+	if x != nil {
+		return x.StartedAgoMs
+	}
+	return 0
+}
+
+func (x *Run) GetEndedAgoMs() uint64 {
+	if x != nil {
+		return x.EndedAgoMs
+	}
+	return 0
+}
+
+func (x *Run) GetForgetInMs() uint64 {
+	if x != nil {
+		return x.ForgetInMs
+	}
+	return 0
+}
+
 type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -829,7 +1004,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[12]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +1016,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[12]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +1029,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CancelRequest) GetSession() *SessionRef {
@@ -879,7 +1054,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +1066,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[13]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,21 +1079,23 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{14}
 }
 
 type ReleaseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	Grant         uint64                 `protobuf:"varint,2,opt,name=grant,proto3" json:"grant,omitempty"`
-	Failed        bool                   `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"` // the guarded work failed (once-per with retry_failed)
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Grant   uint64                 `protobuf:"varint,2,opt,name=grant,proto3" json:"grant,omitempty"`
+	// The guarded work failed or did not finish. Without it, the release of a grant with
+	// once_for, or with once_per_ms and retry_failed, records a success.
+	Failed        bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1107,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[14]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1120,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReleaseRequest) GetSession() *SessionRef {
@@ -975,7 +1152,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1164,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[15]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1177,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{16}
 }
 
 type PutRequest struct {
@@ -1019,7 +1196,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1208,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[16]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1221,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PutRequest) GetSession() *SessionRef {
@@ -1105,7 +1282,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1294,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[17]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1307,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PutResponse) GetRevision() uint64 {
@@ -1153,7 +1330,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1342,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[18]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1355,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteRequest) GetSession() *SessionRef {
@@ -1225,7 +1402,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1414,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[19]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1427,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteResponse) GetRevision() uint64 {
@@ -1273,7 +1450,7 @@ type SignTokenRequest struct {
 
 func (x *SignTokenRequest) Reset() {
 	*x = SignTokenRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1462,7 @@ func (x *SignTokenRequest) String() string {
 func (*SignTokenRequest) ProtoMessage() {}
 
 func (x *SignTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[20]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1475,7 @@ func (x *SignTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTokenRequest.ProtoReflect.Descriptor instead.
 func (*SignTokenRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SignTokenRequest) GetSession() *SessionRef {
@@ -1333,7 +1510,7 @@ type SignTokenResponse struct {
 
 func (x *SignTokenResponse) Reset() {
 	*x = SignTokenResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1522,7 @@ func (x *SignTokenResponse) String() string {
 func (*SignTokenResponse) ProtoMessage() {}
 
 func (x *SignTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[21]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1535,7 @@ func (x *SignTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTokenResponse.ProtoReflect.Descriptor instead.
 func (*SignTokenResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SignTokenResponse) GetSequencer() string {
@@ -1384,7 +1561,7 @@ type CheckTokenRequest struct {
 
 func (x *CheckTokenRequest) Reset() {
 	*x = CheckTokenRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1573,7 @@ func (x *CheckTokenRequest) String() string {
 func (*CheckTokenRequest) ProtoMessage() {}
 
 func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[22]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1586,7 @@ func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
 func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CheckTokenRequest) GetToken() string {
@@ -1436,7 +1613,7 @@ type CheckTokenResponse struct {
 
 func (x *CheckTokenResponse) Reset() {
 	*x = CheckTokenResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1625,7 @@ func (x *CheckTokenResponse) String() string {
 func (*CheckTokenResponse) ProtoMessage() {}
 
 func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[23]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1638,7 @@ func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
 func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckTokenResponse) GetState() string {
@@ -1517,7 +1694,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1706,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[24]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1719,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetLockRequest) GetLock() string {
@@ -1576,7 +1753,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1765,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[25]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1778,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -1631,7 +1808,7 @@ type ReadInfo struct {
 
 func (x *ReadInfo) Reset() {
 	*x = ReadInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1820,7 @@ func (x *ReadInfo) String() string {
 func (*ReadInfo) ProtoMessage() {}
 
 func (x *ReadInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[26]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1833,7 @@ func (x *ReadInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadInfo.ProtoReflect.Descriptor instead.
 func (*ReadInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReadInfo) GetStale() bool {
@@ -1705,15 +1882,20 @@ type Lock struct {
 	ValueGrant     uint64                 `protobuf:"varint,14,opt,name=value_grant,json=valueGrant,proto3" json:"value_grant,omitempty"`    // the grant that the value belongs to
 	// A shared holder was revoked. New requests wait until all current holders have
 	// left, because their token is below the revocation token.
-	Sealed        bool    `protobuf:"varint,15,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	ClosedBy      *Closer `protobuf:"bytes,16,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"` // the session that started the once-per period, if known
+	Sealed   bool    `protobuf:"varint,15,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	ClosedBy *Closer `protobuf:"bytes,16,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"` // the session that started the once-per period, if known
+	// The remembered runs, one for each key, newest first; in lists only the newest. A lock
+	// that has runs is found and listed even if it is otherwise free.
+	Runs          []*Run `protobuf:"bytes,17,rep,name=runs,proto3" json:"runs,omitempty"`
+	RunCount      uint32 `protobuf:"varint,18,opt,name=run_count,json=runCount,proto3" json:"run_count,omitempty"`         // total number of runs, including unlisted ones
+	LastSuccess   *Run   `protobuf:"bytes,19,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"` // the newest run that succeeded, if one is remembered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1907,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[27]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1920,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Lock) GetName() string {
@@ -1853,6 +2035,27 @@ func (x *Lock) GetClosedBy() *Closer {
 	return nil
 }
 
+func (x *Lock) GetRuns() []*Run {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *Lock) GetRunCount() uint32 {
+	if x != nil {
+		return x.RunCount
+	}
+	return 0
+}
+
+func (x *Lock) GetLastSuccess() *Run {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
 type Holder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Grant         uint64                 `protobuf:"varint,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -1876,7 +2079,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2091,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[28]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2104,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Holder) GetGrant() uint64 {
@@ -2024,7 +2227,7 @@ type Waiter struct {
 
 func (x *Waiter) Reset() {
 	*x = Waiter{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2239,7 @@ func (x *Waiter) String() string {
 func (*Waiter) ProtoMessage() {}
 
 func (x *Waiter) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[29]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2252,7 @@ func (x *Waiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Waiter.ProtoReflect.Descriptor instead.
 func (*Waiter) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Waiter) GetSessionId() uint64 {
@@ -2113,7 +2316,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2328,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[30]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2341,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListLocksRequest) GetPrefix() string {
@@ -2180,7 +2383,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2395,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[31]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2408,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -2242,7 +2445,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2457,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[32]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2470,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -2316,7 +2519,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2531,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[33]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2544,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionInfo {
@@ -2390,7 +2593,7 @@ type SessionInfo struct {
 
 func (x *SessionInfo) Reset() {
 	*x = SessionInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2605,7 @@ func (x *SessionInfo) String() string {
 func (*SessionInfo) ProtoMessage() {}
 
 func (x *SessionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[34]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2618,7 @@ func (x *SessionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionInfo.ProtoReflect.Descriptor instead.
 func (*SessionInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SessionInfo) GetId() uint64 {
@@ -2535,7 +2738,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2547,7 +2750,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[35]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2560,7 +2763,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WatchRequest) GetLock() string {
@@ -2599,7 +2802,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2814,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[36]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2827,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2661,7 +2864,7 @@ type PollRequest struct {
 
 func (x *PollRequest) Reset() {
 	*x = PollRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +2876,7 @@ func (x *PollRequest) String() string {
 func (*PollRequest) ProtoMessage() {}
 
 func (x *PollRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[37]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +2889,7 @@ func (x *PollRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
 func (*PollRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PollRequest) GetLock() string {
@@ -2727,7 +2930,7 @@ type PollResponse struct {
 
 func (x *PollResponse) Reset() {
 	*x = PollResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2942,7 @@ func (x *PollResponse) String() string {
 func (*PollResponse) ProtoMessage() {}
 
 func (x *PollResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[38]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2955,7 @@ func (x *PollResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
 func (*PollResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PollResponse) GetEvents() []*Event {
@@ -2770,33 +2973,37 @@ func (x *PollResponse) GetRevision() uint64 {
 }
 
 type Event struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // queued, left, granted, released, revoked, closed, reopened, put, deleted, …
-	Cause         string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	Lock          string                 `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
-	SessionId     uint64                 `protobuf:"varint,5,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	Label         string                 `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
-	Host          string                 `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
-	Grant         uint64                 `protobuf:"varint,8,opt,name=grant,proto3" json:"grant,omitempty"`
-	TokenNumber   uint64                 `protobuf:"varint,9,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"`
-	Token         string                 `protobuf:"bytes,10,opt,name=token,proto3" json:"token,omitempty"`
-	Slot          uint32                 `protobuf:"varint,11,opt,name=slot,proto3" json:"slot,omitempty"`
-	Shared        bool                   `protobuf:"varint,12,opt,name=shared,proto3" json:"shared,omitempty"`
-	Value         []byte                 `protobuf:"bytes,13,opt,name=value,proto3,oneof" json:"value,omitempty"`
-	ClockMs       uint64                 `protobuf:"varint,14,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"` // the log's clock
-	By            string                 `protobuf:"bytes,15,opt,name=by,proto3" json:"by,omitempty"`
-	Burnt         uint64                 `protobuf:"varint,16,opt,name=burnt,proto3" json:"burnt,omitempty"`                            // revoked: the number of the revocation token
-	OpensAtMs     uint64                 `protobuf:"varint,17,opt,name=opens_at_ms,json=opensAtMs,proto3" json:"opens_at_ms,omitempty"` // closed: when it opens, on the log's clock
-	Audit         *AuditCall             `protobuf:"bytes,18,opt,name=audit,proto3" json:"audit,omitempty"`                             // audit: the operator's call
-	Refused       *RefusedToken          `protobuf:"bytes,19,opt,name=refused,proto3" json:"refused,omitempty"`                         // refused: the token that a gate has refused
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Revision    uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Kind        string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // queued, left, granted, released, revoked, closed, reopened, put, deleted, forgotten, …
+	Cause       string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	Lock        string                 `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
+	SessionId   uint64                 `protobuf:"varint,5,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Label       string                 `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
+	Host        string                 `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`
+	Grant       uint64                 `protobuf:"varint,8,opt,name=grant,proto3" json:"grant,omitempty"`
+	TokenNumber uint64                 `protobuf:"varint,9,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"`
+	Token       string                 `protobuf:"bytes,10,opt,name=token,proto3" json:"token,omitempty"`
+	Slot        uint32                 `protobuf:"varint,11,opt,name=slot,proto3" json:"slot,omitempty"`
+	Shared      bool                   `protobuf:"varint,12,opt,name=shared,proto3" json:"shared,omitempty"`
+	Value       []byte                 `protobuf:"bytes,13,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	ClockMs     uint64                 `protobuf:"varint,14,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"` // the log's clock
+	By          string                 `protobuf:"bytes,15,opt,name=by,proto3" json:"by,omitempty"`
+	Burnt       uint64                 `protobuf:"varint,16,opt,name=burnt,proto3" json:"burnt,omitempty"`                            // revoked: the number of the revocation token
+	OpensAtMs   uint64                 `protobuf:"varint,17,opt,name=opens_at_ms,json=opensAtMs,proto3" json:"opens_at_ms,omitempty"` // closed: when it opens, on the log's clock
+	Audit       *AuditCall             `protobuf:"bytes,18,opt,name=audit,proto3" json:"audit,omitempty"`                             // audit: the operator's call
+	Refused     *RefusedToken          `protobuf:"bytes,19,opt,name=refused,proto3" json:"refused,omitempty"`                         // refused: the token that a gate has refused
+	// granted, released: the key of the grant's run. forgotten: the key of a run that was
+	// cleared (cause operator), refunded (cancelled) or too old (expired).
+	OnceFor       string `protobuf:"bytes,20,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`
+	Failed        bool   `protobuf:"varint,21,opt,name=failed,proto3" json:"failed,omitempty"` // released: the holder reported a failure; set from cluster version 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +3015,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[39]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +3028,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Event) GetRevision() uint64 {
@@ -2957,6 +3164,20 @@ func (x *Event) GetRefused() *RefusedToken {
 	return nil
 }
 
+func (x *Event) GetOnceFor() string {
+	if x != nil {
+		return x.OnceFor
+	}
+	return ""
+}
+
+func (x *Event) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 // AuditCall describes an operator call and its outcome.
 type AuditCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2977,7 +3198,7 @@ type AuditCall struct {
 
 func (x *AuditCall) Reset() {
 	*x = AuditCall{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3210,7 @@ func (x *AuditCall) String() string {
 func (*AuditCall) ProtoMessage() {}
 
 func (x *AuditCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[40]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3223,7 @@ func (x *AuditCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditCall.ProtoReflect.Descriptor instead.
 func (*AuditCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuditCall) GetCall() string {
@@ -3080,7 +3301,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3313,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[41]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3326,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListAuditRequest) GetLimit() uint32 {
@@ -3139,7 +3360,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3372,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[42]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3385,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListAuditResponse) GetRecords() []*AuditRecord {
@@ -3192,7 +3413,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3425,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[43]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3438,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuditRecord) GetRevision() uint64 {
@@ -3255,7 +3476,7 @@ type RevokeGrantRequest struct {
 
 func (x *RevokeGrantRequest) Reset() {
 	*x = RevokeGrantRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3488,7 @@ func (x *RevokeGrantRequest) String() string {
 func (*RevokeGrantRequest) ProtoMessage() {}
 
 func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[44]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3501,7 @@ func (x *RevokeGrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantRequest.ProtoReflect.Descriptor instead.
 func (*RevokeGrantRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RevokeGrantRequest) GetLock() string {
@@ -3333,7 +3554,7 @@ type RevokeGrantResponse struct {
 
 func (x *RevokeGrantResponse) Reset() {
 	*x = RevokeGrantResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3566,7 @@ func (x *RevokeGrantResponse) String() string {
 func (*RevokeGrantResponse) ProtoMessage() {}
 
 func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[45]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3579,7 @@ func (x *RevokeGrantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeGrantResponse.ProtoReflect.Descriptor instead.
 func (*RevokeGrantResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RevokeGrantResponse) GetRevision() uint64 {
@@ -3399,7 +3620,7 @@ type ExpelSessionRequest struct {
 
 func (x *ExpelSessionRequest) Reset() {
 	*x = ExpelSessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3632,7 @@ func (x *ExpelSessionRequest) String() string {
 func (*ExpelSessionRequest) ProtoMessage() {}
 
 func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[46]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3645,7 @@ func (x *ExpelSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionRequest.ProtoReflect.Descriptor instead.
 func (*ExpelSessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExpelSessionRequest) GetSessionId() uint64 {
@@ -3449,7 +3670,7 @@ type ExpelSessionResponse struct {
 
 func (x *ExpelSessionResponse) Reset() {
 	*x = ExpelSessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3461,7 +3682,7 @@ func (x *ExpelSessionResponse) String() string {
 func (*ExpelSessionResponse) ProtoMessage() {}
 
 func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[47]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3474,7 +3695,7 @@ func (x *ExpelSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpelSessionResponse.ProtoReflect.Descriptor instead.
 func (*ExpelSessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
 }
 
 type ReportRefusalRequest struct {
@@ -3488,7 +3709,7 @@ type ReportRefusalRequest struct {
 
 func (x *ReportRefusalRequest) Reset() {
 	*x = ReportRefusalRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3721,7 @@ func (x *ReportRefusalRequest) String() string {
 func (*ReportRefusalRequest) ProtoMessage() {}
 
 func (x *ReportRefusalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[48]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3734,7 @@ func (x *ReportRefusalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReportRefusalRequest) GetGate() string {
@@ -3545,7 +3766,7 @@ type ReportRefusalResponse struct {
 
 func (x *ReportRefusalResponse) Reset() {
 	*x = ReportRefusalResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3778,7 @@ func (x *ReportRefusalResponse) String() string {
 func (*ReportRefusalResponse) ProtoMessage() {}
 
 func (x *ReportRefusalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[49]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3791,7 @@ func (x *ReportRefusalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
 }
 
 // RefusedToken describes a token that a gate refused one or more times. The service
@@ -3600,7 +3821,7 @@ type RefusedToken struct {
 
 func (x *RefusedToken) Reset() {
 	*x = RefusedToken{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3612,7 +3833,7 @@ func (x *RefusedToken) String() string {
 func (*RefusedToken) ProtoMessage() {}
 
 func (x *RefusedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[50]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3625,7 +3846,7 @@ func (x *RefusedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedToken.ProtoReflect.Descriptor instead.
 func (*RefusedToken) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RefusedToken) GetLock() string {
@@ -3740,7 +3961,7 @@ type RefusalReport struct {
 
 func (x *RefusalReport) Reset() {
 	*x = RefusalReport{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +3973,7 @@ func (x *RefusalReport) String() string {
 func (*RefusalReport) ProtoMessage() {}
 
 func (x *RefusalReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[51]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +3986,7 @@ func (x *RefusalReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalReport.ProtoReflect.Descriptor instead.
 func (*RefusalReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RefusalReport) GetId() uint64 {
@@ -3805,7 +4026,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3817,7 +4038,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[52]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3830,7 +4051,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReportRefusalsRequest) GetReports() []*RefusalReport {
@@ -3848,7 +4069,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4081,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[53]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4094,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
 }
 
 // ListRefusalsRequest asks for the newest refusals; the service keeps 1000.
@@ -3887,7 +4108,7 @@ type ListRefusalsRequest struct {
 
 func (x *ListRefusalsRequest) Reset() {
 	*x = ListRefusalsRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +4120,7 @@ func (x *ListRefusalsRequest) String() string {
 func (*ListRefusalsRequest) ProtoMessage() {}
 
 func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[54]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4133,7 @@ func (x *ListRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ListRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListRefusalsRequest) GetLimit() uint32 {
@@ -3939,7 +4160,7 @@ type ListRefusalsResponse struct {
 
 func (x *ListRefusalsResponse) Reset() {
 	*x = ListRefusalsResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4172,7 @@ func (x *ListRefusalsResponse) String() string {
 func (*ListRefusalsResponse) ProtoMessage() {}
 
 func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[55]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4185,7 @@ func (x *ListRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ListRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListRefusalsResponse) GetRecords() []*RefusalRecord {
@@ -3992,7 +4213,7 @@ type RefusalRecord struct {
 
 func (x *RefusalRecord) Reset() {
 	*x = RefusalRecord{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4225,7 @@ func (x *RefusalRecord) String() string {
 func (*RefusalRecord) ProtoMessage() {}
 
 func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[56]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4238,7 @@ func (x *RefusalRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusalRecord.ProtoReflect.Descriptor instead.
 func (*RefusalRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RefusalRecord) GetRevision() uint64 {
@@ -4055,7 +4276,7 @@ type RecordMoveRequest struct {
 
 func (x *RecordMoveRequest) Reset() {
 	*x = RecordMoveRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4288,7 @@ func (x *RecordMoveRequest) String() string {
 func (*RecordMoveRequest) ProtoMessage() {}
 
 func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[57]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4301,7 @@ func (x *RecordMoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveRequest.ProtoReflect.Descriptor instead.
 func (*RecordMoveRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecordMoveRequest) GetLock() string {
@@ -4133,7 +4354,7 @@ type RecordMoveResponse struct {
 
 func (x *RecordMoveResponse) Reset() {
 	*x = RecordMoveResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4145,7 +4366,7 @@ func (x *RecordMoveResponse) String() string {
 func (*RecordMoveResponse) ProtoMessage() {}
 
 func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[58]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4158,7 +4379,7 @@ func (x *RecordMoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMoveResponse.ProtoReflect.Descriptor instead.
 func (*RecordMoveResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
 }
 
 type BackupRequest struct {
@@ -4176,7 +4397,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4409,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[59]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4422,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupRequest) GetStale() bool {
@@ -4236,7 +4457,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4469,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[60]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4482,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -4281,7 +4502,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4514,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[61]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4527,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetStatusRequest) GetWithHash() bool {
@@ -4335,13 +4556,16 @@ type GetStatusResponse struct {
 	Sessions       uint64                 `protobuf:"varint,15,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks          uint64                 `protobuf:"varint,16,opt,name=locks,proto3" json:"locks,omitempty"`
 	StateHash      string                 `protobuf:"bytes,17,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"` // at applied_index; only if it was asked for
+	// The cluster version that this node has applied. It never falls. Releases that cannot
+	// apply version 7 leave it 0.
+	ClusterVersion uint32 `protobuf:"varint,18,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4353,7 +4577,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[62]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4366,7 +4590,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{62}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -4488,6 +4712,13 @@ func (x *GetStatusResponse) GetStateHash() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
+}
+
 // A Member is one node of a cluster.
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4509,7 +4740,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4752,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[63]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4765,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{63}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Member) GetId() uint64 {
@@ -4621,7 +4852,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4633,7 +4864,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[64]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4646,7 +4877,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{64}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterStatusRequest) GetWithHash() bool {
@@ -4691,7 +4922,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4934,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[65]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4947,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{65}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterStatusResponse) GetNodeId() uint64 {
@@ -4861,7 +5092,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +5104,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[66]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5117,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{66}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AddMemberRequest) GetId() uint64 {
@@ -4944,7 +5175,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4956,7 +5187,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[67]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4969,7 +5200,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{67}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AddMemberResponse) GetIncarnation() uint64 {
@@ -5011,7 +5242,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5254,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[68]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5267,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{68}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -5070,7 +5301,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5313,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[69]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5326,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{69}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RemoveMemberResponse) GetId() uint64 {
@@ -5123,7 +5354,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5135,7 +5366,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[70]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5148,7 +5379,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{70}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TransferLeadershipRequest) GetName() string {
@@ -5182,7 +5413,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5425,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[71]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +5438,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{71}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() uint64 {
@@ -5234,7 +5465,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5477,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[72]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5490,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{72}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SessionRequest) GetFrames() []*ClientFrame {
@@ -5288,7 +5519,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5531,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[73]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5544,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{73}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClientFrame) GetId() uint64 {
@@ -5453,7 +5684,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5696,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[74]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5709,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{74}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *AttachRequest) GetSession() *SessionRef {
@@ -5511,7 +5742,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5523,7 +5754,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[75]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5536,7 +5767,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{75}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AttachResponse) GetTtlMs() uint64 {
@@ -5558,7 +5789,7 @@ type KeepAlivesRequest struct {
 
 func (x *KeepAlivesRequest) Reset() {
 	*x = KeepAlivesRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5801,7 @@ func (x *KeepAlivesRequest) String() string {
 func (*KeepAlivesRequest) ProtoMessage() {}
 
 func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[76]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5814,7 @@ func (x *KeepAlivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesRequest.ProtoReflect.Descriptor instead.
 func (*KeepAlivesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{76}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *KeepAlivesRequest) GetSessionIds() []uint64 {
@@ -5602,7 +5833,7 @@ type KeepAlivesResponse struct {
 
 func (x *KeepAlivesResponse) Reset() {
 	*x = KeepAlivesResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5614,7 +5845,7 @@ func (x *KeepAlivesResponse) String() string {
 func (*KeepAlivesResponse) ProtoMessage() {}
 
 func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[77]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5627,7 +5858,7 @@ func (x *KeepAlivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAlivesResponse.ProtoReflect.Descriptor instead.
 func (*KeepAlivesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{77}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *KeepAlivesResponse) GetPulses() []*SessionPulse {
@@ -5648,7 +5879,7 @@ type SessionPulse struct {
 
 func (x *SessionPulse) Reset() {
 	*x = SessionPulse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5891,7 @@ func (x *SessionPulse) String() string {
 func (*SessionPulse) ProtoMessage() {}
 
 func (x *SessionPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[78]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5904,7 @@ func (x *SessionPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPulse.ProtoReflect.Descriptor instead.
 func (*SessionPulse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{78}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SessionPulse) GetSessionId() uint64 {
@@ -5706,7 +5937,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5718,7 +5949,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[79]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5731,7 +5962,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{79}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SessionResponse) GetFrames() []*ServerFrame {
@@ -5764,7 +5995,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +6007,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[80]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +6020,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{80}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ServerFrame) GetId() uint64 {
@@ -5984,7 +6215,7 @@ type QueuedNotice struct {
 
 func (x *QueuedNotice) Reset() {
 	*x = QueuedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5996,7 +6227,7 @@ func (x *QueuedNotice) String() string {
 func (*QueuedNotice) ProtoMessage() {}
 
 func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[81]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6009,7 +6240,7 @@ func (x *QueuedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuedNotice.ProtoReflect.Descriptor instead.
 func (*QueuedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{81}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueuedNotice) GetPlace() uint32 {
@@ -6030,7 +6261,7 @@ type MembersNotice struct {
 
 func (x *MembersNotice) Reset() {
 	*x = MembersNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6273,7 @@ func (x *MembersNotice) String() string {
 func (*MembersNotice) ProtoMessage() {}
 
 func (x *MembersNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[82]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6286,7 @@ func (x *MembersNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersNotice.ProtoReflect.Descriptor instead.
 func (*MembersNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{82}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MembersNotice) GetAddresses() []string {
@@ -6075,7 +6306,7 @@ type DetachedNotice struct {
 
 func (x *DetachedNotice) Reset() {
 	*x = DetachedNotice{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6318,7 @@ func (x *DetachedNotice) String() string {
 func (*DetachedNotice) ProtoMessage() {}
 
 func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[83]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6331,7 @@ func (x *DetachedNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachedNotice.ProtoReflect.Descriptor instead.
 func (*DetachedNotice) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{83}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DetachedNotice) GetSessionId() uint64 {
@@ -6132,13 +6363,14 @@ type ErrorInfo struct {
 	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	LeaderAddress string `protobuf:"bytes,9,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // for unavailable: the leader, if known
 	Term          uint64 `protobuf:"varint,10,opt,name=term,proto3" json:"term,omitempty"`
+	Run           *Run   `protobuf:"bytes,11,opt,name=run,proto3" json:"run,omitempty"` // for closed: the run that has used the request's once_for key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorInfo) Reset() {
 	*x = ErrorInfo{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6382,7 @@ func (x *ErrorInfo) String() string {
 func (*ErrorInfo) ProtoMessage() {}
 
 func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[84]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6395,7 @@ func (x *ErrorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorInfo.ProtoReflect.Descriptor instead.
 func (*ErrorInfo) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{84}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ErrorInfo) GetKind() string {
@@ -6236,6 +6468,13 @@ func (x *ErrorInfo) GetTerm() uint64 {
 	return 0
 }
 
+func (x *ErrorInfo) GetRun() *Run {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
 // Closer is the session whose grant closed a lock for a once-per period.
 type Closer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6248,7 +6487,7 @@ type Closer struct {
 
 func (x *Closer) Reset() {
 	*x = Closer{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6499,7 @@ func (x *Closer) String() string {
 func (*Closer) ProtoMessage() {}
 
 func (x *Closer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[85]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6512,7 @@ func (x *Closer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closer.ProtoReflect.Descriptor instead.
 func (*Closer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{85}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Closer) GetSessionId() uint64 {
@@ -6313,7 +6552,7 @@ type ReopenLockRequest struct {
 
 func (x *ReopenLockRequest) Reset() {
 	*x = ReopenLockRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6325,7 +6564,7 @@ func (x *ReopenLockRequest) String() string {
 func (*ReopenLockRequest) ProtoMessage() {}
 
 func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[86]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6338,7 +6577,7 @@ func (x *ReopenLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockRequest.ProtoReflect.Descriptor instead.
 func (*ReopenLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{86}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReopenLockRequest) GetLock() string {
@@ -6379,7 +6618,7 @@ type ReopenLockResponse struct {
 
 func (x *ReopenLockResponse) Reset() {
 	*x = ReopenLockResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6391,7 +6630,7 @@ func (x *ReopenLockResponse) String() string {
 func (*ReopenLockResponse) ProtoMessage() {}
 
 func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[87]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6404,7 +6643,7 @@ func (x *ReopenLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenLockResponse.ProtoReflect.Descriptor instead.
 func (*ReopenLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{87}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReopenLockResponse) GetRevision() uint64 {
@@ -6431,7 +6670,7 @@ type RefundPeriodRequest struct {
 
 func (x *RefundPeriodRequest) Reset() {
 	*x = RefundPeriodRequest{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6443,7 +6682,7 @@ func (x *RefundPeriodRequest) String() string {
 func (*RefundPeriodRequest) ProtoMessage() {}
 
 func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[88]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6456,7 +6695,7 @@ func (x *RefundPeriodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodRequest.ProtoReflect.Descriptor instead.
 func (*RefundPeriodRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{88}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RefundPeriodRequest) GetSession() *SessionRef {
@@ -6481,7 +6720,7 @@ type RefundPeriodResponse struct {
 
 func (x *RefundPeriodResponse) Reset() {
 	*x = RefundPeriodResponse{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6493,7 +6732,7 @@ func (x *RefundPeriodResponse) String() string {
 func (*RefundPeriodResponse) ProtoMessage() {}
 
 func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[89]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6506,7 +6745,7 @@ func (x *RefundPeriodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefundPeriodResponse.ProtoReflect.Descriptor instead.
 func (*RefundPeriodResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{89}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
 }
 
 // Certificate describes the earliest expiry in one TLS file.
@@ -6521,7 +6760,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6533,7 +6772,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[90]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6546,7 +6785,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{90}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Certificate) GetUse() string {
@@ -6585,7 +6824,7 @@ type ClientCertificate struct {
 
 func (x *ClientCertificate) Reset() {
 	*x = ClientCertificate{}
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6597,7 +6836,7 @@ func (x *ClientCertificate) String() string {
 func (*ClientCertificate) ProtoMessage() {}
 
 func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_holdfast_proto_msgTypes[91]
+	mi := &file_holdfast_v1_holdfast_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6610,7 +6849,7 @@ func (x *ClientCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientCertificate.ProtoReflect.Descriptor instead.
 func (*ClientCertificate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{91}
+	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ClientCertificate) GetIdentity() string {
@@ -6686,7 +6925,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04gone\x18\x05 \x01(\bR\x04gone\"F\n" +
 	"\x11EndSessionRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\"\x14\n" +
-	"\x12EndSessionResponse\"\x9f\x03\n" +
+	"\x12EndSessionResponse\"\xed\x03\n" +
 	"\x0eAcquireRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\x12\x12\n" +
@@ -6700,11 +6939,15 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vonce_per_ms\x18\n" +
 	" \x01(\x04R\toncePerMs\x12!\n" +
 	"\fretry_failed\x18\v \x01(\bR\vretryFailed\x12\x1e\n" +
-	"\vmax_hold_ms\x18\f \x01(\x04R\tmaxHoldMsB\b\n" +
-	"\x06_value\"Q\n" +
+	"\vmax_hold_ms\x18\f \x01(\x04R\tmaxHoldMs\x12\x1e\n" +
+	"\bonce_for\x18\r \x01(\tH\x01R\aonceFor\x88\x01\x01\x12\x1f\n" +
+	"\vremember_ms\x18\x0e \x01(\x04R\n" +
+	"rememberMsB\b\n" +
+	"\x06_valueB\v\n" +
+	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +
 	"\x05grant\x18\x01 \x01(\v2\x12.holdfast.v1.GrantR\x05grant\x12\x14\n" +
-	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xc1\x01\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xdc\x01\n" +
 	"\x05Grant\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -6712,7 +6955,25 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04lock\x18\x04 \x01(\tR\x04lock\x12\x12\n" +
 	"\x04slot\x18\x05 \x01(\rR\x04slot\x12\x16\n" +
 	"\x06shared\x18\x06 \x01(\bR\x06shared\x12'\n" +
-	"\x10max_hold_left_ms\x18\a \x01(\x04R\rmaxHoldLeftMs\"t\n" +
+	"\x10max_hold_left_ms\x18\a \x01(\x04R\rmaxHoldLeftMs\x12\x19\n" +
+	"\bonce_for\x18\b \x01(\tR\aonceFor\"\xc6\x02\n" +
+	"\x03Run\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
+	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
+	"\battempts\x18\x03 \x01(\rR\battempts\x12\x14\n" +
+	"\x05grant\x18\x04 \x01(\x04R\x05grant\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x05 \x01(\x04R\tsessionId\x12\x14\n" +
+	"\x05label\x18\x06 \x01(\tR\x05label\x12\x12\n" +
+	"\x04host\x18\a \x01(\tR\x04host\x12\x18\n" +
+	"\astarted\x18\b \x01(\tR\astarted\x12\x14\n" +
+	"\x05ended\x18\t \x01(\tR\x05ended\x12$\n" +
+	"\x0estarted_ago_ms\x18\n" +
+	" \x01(\x04R\fstartedAgoMs\x12 \n" +
+	"\fended_ago_ms\x18\v \x01(\x04R\n" +
+	"endedAgoMs\x12 \n" +
+	"\fforget_in_ms\x18\f \x01(\x04R\n" +
+	"forgetInMs\"t\n" +
 	"\rCancelRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\"\x10\n" +
@@ -6775,7 +7036,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xa9\x04\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xa1\x05\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x04R\x0ecreateRevision\x12'\n" +
@@ -6794,7 +7055,10 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\vvalue_grant\x18\x0e \x01(\x04R\n" +
 	"valueGrant\x12\x16\n" +
 	"\x06sealed\x18\x0f \x01(\bR\x06sealed\x120\n" +
-	"\tclosed_by\x18\x10 \x01(\v2\x13.holdfast.v1.CloserR\bclosedByB\b\n" +
+	"\tclosed_by\x18\x10 \x01(\v2\x13.holdfast.v1.CloserR\bclosedBy\x12$\n" +
+	"\x04runs\x18\x11 \x03(\v2\x10.holdfast.v1.RunR\x04runs\x12\x1b\n" +
+	"\trun_count\x18\x12 \x01(\rR\brunCount\x123\n" +
+	"\flast_success\x18\x13 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccessB\b\n" +
 	"\x06_value\"\xb6\x03\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
@@ -6884,7 +7148,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\await_ms\x18\x04 \x01(\x04R\x06waitMs\"V\n" +
 	"\fPollResponse\x12*\n" +
 	"\x06events\x18\x01 \x03(\v2\x12.holdfast.v1.EventR\x06events\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\x8e\x04\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc1\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -6906,7 +7170,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05burnt\x18\x10 \x01(\x04R\x05burnt\x12\x1e\n" +
 	"\vopens_at_ms\x18\x11 \x01(\x04R\topensAtMs\x12,\n" +
 	"\x05audit\x18\x12 \x01(\v2\x16.holdfast.v1.AuditCallR\x05audit\x123\n" +
-	"\arefused\x18\x13 \x01(\v2\x19.holdfast.v1.RefusedTokenR\arefusedB\b\n" +
+	"\arefused\x18\x13 \x01(\v2\x19.holdfast.v1.RefusedTokenR\arefused\x12\x19\n" +
+	"\bonce_for\x18\x14 \x01(\tR\aonceFor\x12\x16\n" +
+	"\x06failed\x18\x15 \x01(\bR\x06failedB\b\n" +
 	"\x06_value\"\xcb\x01\n" +
 	"\tAuditCall\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\tR\x04call\x12\x0e\n" +
@@ -7006,7 +7272,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"/\n" +
 	"\x10GetStatusRequest\x12\x1b\n" +
-	"\twith_hash\x18\x01 \x01(\bR\bwithHash\"\xe9\x03\n" +
+	"\twith_hash\x18\x01 \x01(\bR\bwithHash\"\x92\x04\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06domain\x18\x02 \x01(\tR\x06domain\x12 \n" +
@@ -7027,7 +7293,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\bsessions\x18\x0f \x01(\x04R\bsessions\x12\x14\n" +
 	"\x05locks\x18\x10 \x01(\x04R\x05locks\x12\x1d\n" +
 	"\n" +
-	"state_hash\x18\x11 \x01(\tR\tstateHash\"\xaa\x02\n" +
+	"state_hash\x18\x11 \x01(\tR\tstateHash\x12'\n" +
+	"\x0fcluster_version\x18\x12 \x01(\rR\x0eclusterVersion\"\xaa\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -7148,7 +7415,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eDetachedNotice\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa5\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xc9\x02\n" +
 	"\tErrorInfo\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x12\n" +
@@ -7160,7 +7427,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\brevision\x18\b \x01(\x04R\brevision\x12%\n" +
 	"\x0eleader_address\x18\t \x01(\tR\rleaderAddress\x12\x12\n" +
 	"\x04term\x18\n" +
-	" \x01(\x04R\x04term\"Q\n" +
+	" \x01(\x04R\x04term\x12\"\n" +
+	"\x03run\x18\v \x01(\v2\x10.holdfast.v1.RunR\x03run\"Q\n" +
 	"\x06Closer\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
@@ -7242,7 +7510,7 @@ func file_holdfast_v1_holdfast_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_holdfast_proto_rawDescData
 }
 
-var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_holdfast_v1_holdfast_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
 var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*SessionRef)(nil),                 // 0: holdfast.v1.SessionRef
 	(*RequestID)(nil),                  // 1: holdfast.v1.RequestID
@@ -7256,222 +7524,226 @@ var file_holdfast_v1_holdfast_proto_goTypes = []any{
 	(*AcquireRequest)(nil),             // 9: holdfast.v1.AcquireRequest
 	(*AcquireResponse)(nil),            // 10: holdfast.v1.AcquireResponse
 	(*Grant)(nil),                      // 11: holdfast.v1.Grant
-	(*CancelRequest)(nil),              // 12: holdfast.v1.CancelRequest
-	(*CancelResponse)(nil),             // 13: holdfast.v1.CancelResponse
-	(*ReleaseRequest)(nil),             // 14: holdfast.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),            // 15: holdfast.v1.ReleaseResponse
-	(*PutRequest)(nil),                 // 16: holdfast.v1.PutRequest
-	(*PutResponse)(nil),                // 17: holdfast.v1.PutResponse
-	(*DeleteRequest)(nil),              // 18: holdfast.v1.DeleteRequest
-	(*DeleteResponse)(nil),             // 19: holdfast.v1.DeleteResponse
-	(*SignTokenRequest)(nil),           // 20: holdfast.v1.SignTokenRequest
-	(*SignTokenResponse)(nil),          // 21: holdfast.v1.SignTokenResponse
-	(*CheckTokenRequest)(nil),          // 22: holdfast.v1.CheckTokenRequest
-	(*CheckTokenResponse)(nil),         // 23: holdfast.v1.CheckTokenResponse
-	(*GetLockRequest)(nil),             // 24: holdfast.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 25: holdfast.v1.GetLockResponse
-	(*ReadInfo)(nil),                   // 26: holdfast.v1.ReadInfo
-	(*Lock)(nil),                       // 27: holdfast.v1.Lock
-	(*Holder)(nil),                     // 28: holdfast.v1.Holder
-	(*Waiter)(nil),                     // 29: holdfast.v1.Waiter
-	(*ListLocksRequest)(nil),           // 30: holdfast.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 31: holdfast.v1.ListLocksResponse
-	(*ListSessionsRequest)(nil),        // 32: holdfast.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 33: holdfast.v1.ListSessionsResponse
-	(*SessionInfo)(nil),                // 34: holdfast.v1.SessionInfo
-	(*WatchRequest)(nil),               // 35: holdfast.v1.WatchRequest
-	(*WatchResponse)(nil),              // 36: holdfast.v1.WatchResponse
-	(*PollRequest)(nil),                // 37: holdfast.v1.PollRequest
-	(*PollResponse)(nil),               // 38: holdfast.v1.PollResponse
-	(*Event)(nil),                      // 39: holdfast.v1.Event
-	(*AuditCall)(nil),                  // 40: holdfast.v1.AuditCall
-	(*ListAuditRequest)(nil),           // 41: holdfast.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),          // 42: holdfast.v1.ListAuditResponse
-	(*AuditRecord)(nil),                // 43: holdfast.v1.AuditRecord
-	(*RevokeGrantRequest)(nil),         // 44: holdfast.v1.RevokeGrantRequest
-	(*RevokeGrantResponse)(nil),        // 45: holdfast.v1.RevokeGrantResponse
-	(*ExpelSessionRequest)(nil),        // 46: holdfast.v1.ExpelSessionRequest
-	(*ExpelSessionResponse)(nil),       // 47: holdfast.v1.ExpelSessionResponse
-	(*ReportRefusalRequest)(nil),       // 48: holdfast.v1.ReportRefusalRequest
-	(*ReportRefusalResponse)(nil),      // 49: holdfast.v1.ReportRefusalResponse
-	(*RefusedToken)(nil),               // 50: holdfast.v1.RefusedToken
-	(*RefusalReport)(nil),              // 51: holdfast.v1.RefusalReport
-	(*ReportRefusalsRequest)(nil),      // 52: holdfast.v1.ReportRefusalsRequest
-	(*ReportRefusalsResponse)(nil),     // 53: holdfast.v1.ReportRefusalsResponse
-	(*ListRefusalsRequest)(nil),        // 54: holdfast.v1.ListRefusalsRequest
-	(*ListRefusalsResponse)(nil),       // 55: holdfast.v1.ListRefusalsResponse
-	(*RefusalRecord)(nil),              // 56: holdfast.v1.RefusalRecord
-	(*RecordMoveRequest)(nil),          // 57: holdfast.v1.RecordMoveRequest
-	(*RecordMoveResponse)(nil),         // 58: holdfast.v1.RecordMoveResponse
-	(*BackupRequest)(nil),              // 59: holdfast.v1.BackupRequest
-	(*BackupResponse)(nil),             // 60: holdfast.v1.BackupResponse
-	(*GetStatusRequest)(nil),           // 61: holdfast.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 62: holdfast.v1.GetStatusResponse
-	(*Member)(nil),                     // 63: holdfast.v1.Member
-	(*ClusterStatusRequest)(nil),       // 64: holdfast.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),      // 65: holdfast.v1.ClusterStatusResponse
-	(*AddMemberRequest)(nil),           // 66: holdfast.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 67: holdfast.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 68: holdfast.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 69: holdfast.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 70: holdfast.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 71: holdfast.v1.TransferLeadershipResponse
-	(*SessionRequest)(nil),             // 72: holdfast.v1.SessionRequest
-	(*ClientFrame)(nil),                // 73: holdfast.v1.ClientFrame
-	(*AttachRequest)(nil),              // 74: holdfast.v1.AttachRequest
-	(*AttachResponse)(nil),             // 75: holdfast.v1.AttachResponse
-	(*KeepAlivesRequest)(nil),          // 76: holdfast.v1.KeepAlivesRequest
-	(*KeepAlivesResponse)(nil),         // 77: holdfast.v1.KeepAlivesResponse
-	(*SessionPulse)(nil),               // 78: holdfast.v1.SessionPulse
-	(*SessionResponse)(nil),            // 79: holdfast.v1.SessionResponse
-	(*ServerFrame)(nil),                // 80: holdfast.v1.ServerFrame
-	(*QueuedNotice)(nil),               // 81: holdfast.v1.QueuedNotice
-	(*MembersNotice)(nil),              // 82: holdfast.v1.MembersNotice
-	(*DetachedNotice)(nil),             // 83: holdfast.v1.DetachedNotice
-	(*ErrorInfo)(nil),                  // 84: holdfast.v1.ErrorInfo
-	(*Closer)(nil),                     // 85: holdfast.v1.Closer
-	(*ReopenLockRequest)(nil),          // 86: holdfast.v1.ReopenLockRequest
-	(*ReopenLockResponse)(nil),         // 87: holdfast.v1.ReopenLockResponse
-	(*RefundPeriodRequest)(nil),        // 88: holdfast.v1.RefundPeriodRequest
-	(*RefundPeriodResponse)(nil),       // 89: holdfast.v1.RefundPeriodResponse
-	(*Certificate)(nil),                // 90: holdfast.v1.Certificate
-	(*ClientCertificate)(nil),          // 91: holdfast.v1.ClientCertificate
+	(*Run)(nil),                        // 12: holdfast.v1.Run
+	(*CancelRequest)(nil),              // 13: holdfast.v1.CancelRequest
+	(*CancelResponse)(nil),             // 14: holdfast.v1.CancelResponse
+	(*ReleaseRequest)(nil),             // 15: holdfast.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),            // 16: holdfast.v1.ReleaseResponse
+	(*PutRequest)(nil),                 // 17: holdfast.v1.PutRequest
+	(*PutResponse)(nil),                // 18: holdfast.v1.PutResponse
+	(*DeleteRequest)(nil),              // 19: holdfast.v1.DeleteRequest
+	(*DeleteResponse)(nil),             // 20: holdfast.v1.DeleteResponse
+	(*SignTokenRequest)(nil),           // 21: holdfast.v1.SignTokenRequest
+	(*SignTokenResponse)(nil),          // 22: holdfast.v1.SignTokenResponse
+	(*CheckTokenRequest)(nil),          // 23: holdfast.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),         // 24: holdfast.v1.CheckTokenResponse
+	(*GetLockRequest)(nil),             // 25: holdfast.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 26: holdfast.v1.GetLockResponse
+	(*ReadInfo)(nil),                   // 27: holdfast.v1.ReadInfo
+	(*Lock)(nil),                       // 28: holdfast.v1.Lock
+	(*Holder)(nil),                     // 29: holdfast.v1.Holder
+	(*Waiter)(nil),                     // 30: holdfast.v1.Waiter
+	(*ListLocksRequest)(nil),           // 31: holdfast.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 32: holdfast.v1.ListLocksResponse
+	(*ListSessionsRequest)(nil),        // 33: holdfast.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 34: holdfast.v1.ListSessionsResponse
+	(*SessionInfo)(nil),                // 35: holdfast.v1.SessionInfo
+	(*WatchRequest)(nil),               // 36: holdfast.v1.WatchRequest
+	(*WatchResponse)(nil),              // 37: holdfast.v1.WatchResponse
+	(*PollRequest)(nil),                // 38: holdfast.v1.PollRequest
+	(*PollResponse)(nil),               // 39: holdfast.v1.PollResponse
+	(*Event)(nil),                      // 40: holdfast.v1.Event
+	(*AuditCall)(nil),                  // 41: holdfast.v1.AuditCall
+	(*ListAuditRequest)(nil),           // 42: holdfast.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),          // 43: holdfast.v1.ListAuditResponse
+	(*AuditRecord)(nil),                // 44: holdfast.v1.AuditRecord
+	(*RevokeGrantRequest)(nil),         // 45: holdfast.v1.RevokeGrantRequest
+	(*RevokeGrantResponse)(nil),        // 46: holdfast.v1.RevokeGrantResponse
+	(*ExpelSessionRequest)(nil),        // 47: holdfast.v1.ExpelSessionRequest
+	(*ExpelSessionResponse)(nil),       // 48: holdfast.v1.ExpelSessionResponse
+	(*ReportRefusalRequest)(nil),       // 49: holdfast.v1.ReportRefusalRequest
+	(*ReportRefusalResponse)(nil),      // 50: holdfast.v1.ReportRefusalResponse
+	(*RefusedToken)(nil),               // 51: holdfast.v1.RefusedToken
+	(*RefusalReport)(nil),              // 52: holdfast.v1.RefusalReport
+	(*ReportRefusalsRequest)(nil),      // 53: holdfast.v1.ReportRefusalsRequest
+	(*ReportRefusalsResponse)(nil),     // 54: holdfast.v1.ReportRefusalsResponse
+	(*ListRefusalsRequest)(nil),        // 55: holdfast.v1.ListRefusalsRequest
+	(*ListRefusalsResponse)(nil),       // 56: holdfast.v1.ListRefusalsResponse
+	(*RefusalRecord)(nil),              // 57: holdfast.v1.RefusalRecord
+	(*RecordMoveRequest)(nil),          // 58: holdfast.v1.RecordMoveRequest
+	(*RecordMoveResponse)(nil),         // 59: holdfast.v1.RecordMoveResponse
+	(*BackupRequest)(nil),              // 60: holdfast.v1.BackupRequest
+	(*BackupResponse)(nil),             // 61: holdfast.v1.BackupResponse
+	(*GetStatusRequest)(nil),           // 62: holdfast.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 63: holdfast.v1.GetStatusResponse
+	(*Member)(nil),                     // 64: holdfast.v1.Member
+	(*ClusterStatusRequest)(nil),       // 65: holdfast.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),      // 66: holdfast.v1.ClusterStatusResponse
+	(*AddMemberRequest)(nil),           // 67: holdfast.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 68: holdfast.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 69: holdfast.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 70: holdfast.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 71: holdfast.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 72: holdfast.v1.TransferLeadershipResponse
+	(*SessionRequest)(nil),             // 73: holdfast.v1.SessionRequest
+	(*ClientFrame)(nil),                // 74: holdfast.v1.ClientFrame
+	(*AttachRequest)(nil),              // 75: holdfast.v1.AttachRequest
+	(*AttachResponse)(nil),             // 76: holdfast.v1.AttachResponse
+	(*KeepAlivesRequest)(nil),          // 77: holdfast.v1.KeepAlivesRequest
+	(*KeepAlivesResponse)(nil),         // 78: holdfast.v1.KeepAlivesResponse
+	(*SessionPulse)(nil),               // 79: holdfast.v1.SessionPulse
+	(*SessionResponse)(nil),            // 80: holdfast.v1.SessionResponse
+	(*ServerFrame)(nil),                // 81: holdfast.v1.ServerFrame
+	(*QueuedNotice)(nil),               // 82: holdfast.v1.QueuedNotice
+	(*MembersNotice)(nil),              // 83: holdfast.v1.MembersNotice
+	(*DetachedNotice)(nil),             // 84: holdfast.v1.DetachedNotice
+	(*ErrorInfo)(nil),                  // 85: holdfast.v1.ErrorInfo
+	(*Closer)(nil),                     // 86: holdfast.v1.Closer
+	(*ReopenLockRequest)(nil),          // 87: holdfast.v1.ReopenLockRequest
+	(*ReopenLockResponse)(nil),         // 88: holdfast.v1.ReopenLockResponse
+	(*RefundPeriodRequest)(nil),        // 89: holdfast.v1.RefundPeriodRequest
+	(*RefundPeriodResponse)(nil),       // 90: holdfast.v1.RefundPeriodResponse
+	(*Certificate)(nil),                // 91: holdfast.v1.Certificate
+	(*ClientCertificate)(nil),          // 92: holdfast.v1.ClientCertificate
 }
 var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
-	0,  // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
-	6,  // 1: holdfast.v1.KeepAliveResponse.revoked:type_name -> holdfast.v1.Revocation
-	0,  // 2: holdfast.v1.EndSessionRequest.session:type_name -> holdfast.v1.SessionRef
-	0,  // 3: holdfast.v1.AcquireRequest.session:type_name -> holdfast.v1.SessionRef
-	1,  // 4: holdfast.v1.AcquireRequest.request:type_name -> holdfast.v1.RequestID
-	11, // 5: holdfast.v1.AcquireResponse.grant:type_name -> holdfast.v1.Grant
-	0,  // 6: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
-	1,  // 7: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
-	0,  // 8: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
-	0,  // 9: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
-	1,  // 10: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
-	0,  // 11: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
-	1,  // 12: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
-	0,  // 13: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
-	28, // 14: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
-	27, // 15: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
-	26, // 16: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	28, // 17: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
-	29, // 18: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	85, // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
-	27, // 20: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
-	26, // 21: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
-	34, // 22: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
-	26, // 23: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
-	39, // 24: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
-	39, // 25: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
-	40, // 26: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
-	50, // 27: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
-	43, // 28: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
-	26, // 29: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
-	40, // 30: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
-	50, // 31: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
-	51, // 32: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
-	56, // 33: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
-	26, // 34: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
-	50, // 35: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
-	63, // 36: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	90, // 37: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
-	91, // 38: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
-	63, // 39: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	63, // 40: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	73, // 41: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,  // 42: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	74, // 43: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	76, // 44: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,  // 45: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	12, // 46: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	14, // 47: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,  // 48: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	0,  // 49: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	78, // 50: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,  // 51: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	84, // 52: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	80, // 53: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	84, // 54: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,  // 55: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	75, // 56: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	77, // 57: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10, // 58: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	13, // 59: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	15, // 60: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,  // 61: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	81, // 62: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	83, // 63: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	82, // 64: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
-	28, // 65: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	0,  // 66: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
-	2,  // 67: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,  // 68: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,  // 69: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,  // 70: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	12, // 71: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	14, // 72: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	16, // 73: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	18, // 74: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	20, // 75: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	22, // 76: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	24, // 77: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	30, // 78: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	32, // 79: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	35, // 80: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	37, // 81: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	41, // 82: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	44, // 83: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	46, // 84: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	52, // 85: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	48, // 86: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
-	54, // 87: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	57, // 88: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	64, // 89: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	66, // 90: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	68, // 91: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	70, // 92: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	59, // 93: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	61, // 94: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	72, // 95: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	86, // 96: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
-	88, // 97: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
-	3,  // 98: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,  // 99: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,  // 100: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10, // 101: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	13, // 102: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	15, // 103: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	17, // 104: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	19, // 105: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	21, // 106: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	23, // 107: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	25, // 108: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	31, // 109: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	33, // 110: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	36, // 111: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	38, // 112: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	42, // 113: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	45, // 114: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	47, // 115: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	53, // 116: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	49, // 117: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
-	55, // 118: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	58, // 119: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	65, // 120: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	67, // 121: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	69, // 122: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	71, // 123: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	60, // 124: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	62, // 125: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	79, // 126: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	87, // 127: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
-	89, // 128: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
-	98, // [98:129] is the sub-list for method output_type
-	67, // [67:98] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	0,   // 0: holdfast.v1.KeepAliveRequest.session:type_name -> holdfast.v1.SessionRef
+	6,   // 1: holdfast.v1.KeepAliveResponse.revoked:type_name -> holdfast.v1.Revocation
+	0,   // 2: holdfast.v1.EndSessionRequest.session:type_name -> holdfast.v1.SessionRef
+	0,   // 3: holdfast.v1.AcquireRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 4: holdfast.v1.AcquireRequest.request:type_name -> holdfast.v1.RequestID
+	11,  // 5: holdfast.v1.AcquireResponse.grant:type_name -> holdfast.v1.Grant
+	0,   // 6: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 7: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 8: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
+	0,   // 9: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 10: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 11: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 12: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 13: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
+	29,  // 14: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
+	28,  // 15: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
+	27,  // 16: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	29,  // 17: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
+	30,  // 18: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
+	86,  // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	12,  // 20: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
+	12,  // 21: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
+	28,  // 22: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
+	27,  // 23: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
+	35,  // 24: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
+	27,  // 25: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
+	40,  // 26: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
+	40,  // 27: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
+	41,  // 28: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
+	51,  // 29: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
+	44,  // 30: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
+	27,  // 31: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
+	41,  // 32: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
+	51,  // 33: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
+	52,  // 34: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
+	57,  // 35: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
+	27,  // 36: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
+	51,  // 37: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
+	64,  // 38: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
+	91,  // 39: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
+	92,  // 40: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
+	64,  // 41: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	64,  // 42: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	74,  // 43: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,   // 44: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	75,  // 45: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	77,  // 46: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,   // 47: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	13,  // 48: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	15,  // 49: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,   // 50: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	0,   // 51: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	79,  // 52: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,   // 53: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	85,  // 54: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	81,  // 55: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	85,  // 56: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,   // 57: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	76,  // 58: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	78,  // 59: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10,  // 60: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	14,  // 61: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	16,  // 62: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,   // 63: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	82,  // 64: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	84,  // 65: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	83,  // 66: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
+	29,  // 67: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	12,  // 68: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
+	0,   // 69: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,   // 70: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,   // 71: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,   // 72: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,   // 73: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	13,  // 74: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	15,  // 75: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	17,  // 76: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	19,  // 77: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	21,  // 78: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	23,  // 79: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	25,  // 80: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	31,  // 81: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	33,  // 82: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	36,  // 83: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	38,  // 84: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	42,  // 85: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	45,  // 86: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	47,  // 87: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	53,  // 88: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	49,  // 89: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
+	55,  // 90: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	58,  // 91: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	65,  // 92: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	67,  // 93: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	69,  // 94: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	71,  // 95: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	60,  // 96: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	62,  // 97: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	73,  // 98: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	87,  // 99: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	89,  // 100: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,   // 101: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,   // 102: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,   // 103: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10,  // 104: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	14,  // 105: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	16,  // 106: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	18,  // 107: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	20,  // 108: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	22,  // 109: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	24,  // 110: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	26,  // 111: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	32,  // 112: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	34,  // 113: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	37,  // 114: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	39,  // 115: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	43,  // 116: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	46,  // 117: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	48,  // 118: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	54,  // 119: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	50,  // 120: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
+	56,  // 121: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	59,  // 122: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	66,  // 123: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	68,  // 124: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	70,  // 125: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	72,  // 126: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	61,  // 127: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	63,  // 128: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	80,  // 129: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	88,  // 130: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	90,  // 131: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	101, // [101:132] is the sub-list for method output_type
+	70,  // [70:101] is the sub-list for method input_type
+	70,  // [70:70] is the sub-list for extension type_name
+	70,  // [70:70] is the sub-list for extension extendee
+	0,   // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }
@@ -7480,15 +7752,15 @@ func file_holdfast_v1_holdfast_proto_init() {
 		return
 	}
 	file_holdfast_v1_holdfast_proto_msgTypes[9].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[16].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[18].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[27].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[17].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[28].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[34].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[29].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[35].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[39].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[44].OneofWrappers = []any{}
-	file_holdfast_v1_holdfast_proto_msgTypes[73].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[36].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[40].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[45].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[74].OneofWrappers = []any{
 		(*ClientFrame_Open)(nil),
 		(*ClientFrame_Attach)(nil),
 		(*ClientFrame_KeepAlives)(nil),
@@ -7497,7 +7769,7 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ClientFrame_Release)(nil),
 		(*ClientFrame_End)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[80].OneofWrappers = []any{
+	file_holdfast_v1_holdfast_proto_msgTypes[81].OneofWrappers = []any{
 		(*ServerFrame_Error)(nil),
 		(*ServerFrame_Open)(nil),
 		(*ServerFrame_Attach)(nil),
@@ -7510,14 +7782,14 @@ func file_holdfast_v1_holdfast_proto_init() {
 		(*ServerFrame_Detached)(nil),
 		(*ServerFrame_Members)(nil),
 	}
-	file_holdfast_v1_holdfast_proto_msgTypes[86].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[87].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_holdfast_proto_rawDesc), len(file_holdfast_v1_holdfast_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   92,
+			NumMessages:   93,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
