@@ -15,7 +15,7 @@ import (
 type Account struct {
 	Sessions int64 // and etcd leases
 	Locks    int64 // grants, waiting requests and leased keys
-	Bytes    int64 // of values, closed locks and keys, with [RecordOverhead] for each
+	Bytes    int64 // of values, closed locks, runs and keys, with [RecordOverhead] for each
 }
 
 type account struct {
@@ -68,7 +68,7 @@ func (s *State) chargeSession(x session, sign int64) {
 
 // account reserves the bytes that the grant will store.
 func (w *wait) account() Account {
-	return Account{Locks: 1, Bytes: grantBytes(w.lock, w.value, max(w.oncePer, w.lockDelay))}
+	return Account{Locks: 1, Bytes: grantBytes(w.lock, w.value, max(w.oncePer, w.lockDelay)) + runBytes(w.lock, w.key())}
 }
 
 // chargeLock counts the value or closing of a lock, which may be nil.
@@ -106,7 +106,7 @@ func (s *State) acquirePolicy(c Acquire) rule {
 		return 0
 	}
 	who, closing := s.owner(s.mustSession(c.Session).who.owner), max(c.OncePer, c.LockDelay)
-	switch bytes := grantBytes(c.Lock, c.Value, closing); {
+	switch bytes := grantBytes(c.Lock, c.Value, closing) + runBytes(c.Lock, c.OnceFor); {
 	case !who.Can(policy.Lock, c.Lock):
 		return ruleDenied
 	case who.Exceeds(policy.MaxClosing, int64(closing)):
@@ -151,7 +151,9 @@ func (s *State) checkAccounts() {
 	fresh.accounts = newAccounts()
 	fresh.chargeSessions()
 	s.locks.Ascend(func(e lockEntry) bool {
-		fresh.chargeLock(e.full, 1)
+		if fresh.chargeLock(e.full, 1); e.full != nil {
+			fresh.chargeRuns(e.full.job, 1)
+		}
 		return true
 	})
 	list := func(s *State) []account {

@@ -14,7 +14,7 @@ func (t *step) acquire(c Acquire) Result {
 	if r, ok := t.admit(c.Session, c.Request, wanted); !ok {
 		return r
 	}
-	if k := cmp.Or(checkAcquire(c), t.acquirePolicy(c)); k != 0 {
+	if k := cmp.Or(checkAcquire(c), t.checkOccurrence(c), t.acquirePolicy(c)); k != 0 {
 		r := &refusal{rule: k}
 		if k != ruleName {
 			r.lock = c.Lock
@@ -28,6 +28,10 @@ func (t *step) acquire(c Acquire) Result {
 	l, ok := t.lock(c.Lock)
 	if !ok {
 		l = &lock{name: c.Lock, created: t.rev()}
+	}
+	t.setOccurrence(&a, c)
+	if r := t.usedKey(l, a.occurrence); r != nil {
+		return t.settleRefused(c.Session, c.Request, wanted, r)
 	}
 	next := *l
 	if !l.inUse() {
@@ -61,7 +65,7 @@ func checkAcquire(c Acquire) rule {
 		return ruleOncePer
 	case !periodFits(c.MaxHold):
 		return ruleMaxHold
-	case c.RetryFailed && c.OncePer == 0:
+	case c.RetryFailed && c.OncePer == 0 && c.OnceFor == "":
 		return ruleRetryFailed
 	}
 	return 0
@@ -133,8 +137,7 @@ func (s *State) holderIn(l *lock, id SessionID) (found *grant) {
 // join puts a request at the end of the queue.
 func (t *step) join(l lock, a ask) Result {
 	w := &wait{ask: a, ticket: t.rev(), since: t.clock}
-	t.waits.ReplaceOrInsert(w)
-	t.waitsBySess.ReplaceOrInsert(w)
+	t.indexWait(w)
 	l.waiters++
 	t.putLock(&l)
 	x := t.mustSession(a.session)

@@ -121,6 +121,12 @@ func (t *step) run(c Command) Result {
 		return t.setPolicy(c)
 	case Adopt:
 		return t.adopt(c)
+	case ClearRun:
+		return t.clearRun(c)
+	case ForgetRuns:
+		return t.forgetRuns(c)
+	case Extend:
+		return t.extend(c)
 	case KVTxn, KVCompact, OpenLease, RevokeLease, SetEtcdURL, BindLease, ExtendLogin:
 		return t.runKeys(c)
 	}
@@ -163,6 +169,8 @@ func VersionOf(c Command) uint32 {
 		return PolicyVersion
 	case kindCredentialOpen, kindCredentialLease, kindCredentialAdopt, kindBindLease, kindExtendLogin:
 		return RotationVersion
+	case kindJobAcquire, kindClearRun, kindForgetRuns, kindExtend:
+		return JobsVersion
 	}
 	return 1
 }

@@ -23,23 +23,26 @@ type asked struct {
 func (t *step) askedBy(cmd Command) asked {
 	x := codec{writing: true, buf: t.scratch[:0]}
 	var lock string
+	var kind uint8
 	switch c := cmd.(type) {
 	case Acquire:
-		c.Session, c.Request, c.Try = 0, Request{}, false
-		x.acquire(&c)
-		lock = c.Lock
+		c.Session, c.Request, c.Try, c.UnixMilli = 0, Request{}, false, 0
+		if x.acquire(&c); c.hasJobFields() {
+			x.jobFields(&c)
+		}
+		lock, kind = c.Lock, kindAcquire
 	case Put:
 		c.Session, c.Request = 0, Request{}
 		x.put(&c)
-		lock, cmd = c.Lock, Put{} // a copy may differ in Guarded
+		lock, kind = c.Lock, kindPut // a copy may differ in Guarded
 	case Delete:
 		c.Session, c.Request = 0, Request{}
 		x.delete(&c)
-		lock = c.Lock
+		lock, kind = c.Lock, kindDelete
 	default:
 		broken("command of kind %d has no request identity", kindOf(cmd))
 	}
-	a := asked{kind: uint8(kindOf(cmd))}
+	a := asked{kind: kind}
 	if nameFits(lock) {
 		a.lock = lock
 	}

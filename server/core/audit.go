@@ -128,6 +128,8 @@ func lastEventKind(format uint8) EventKind {
 		return EventVersion
 	case 2:
 		return EventAudit
+	case 3, 4, 5, 6:
+		return EventRefused
 	}
-	return EventRefused
+	return EventForgotten
 }

@@ -41,6 +41,7 @@ func (s *State) check(indexes bool) (err error) {
 	s.checkAudits()
 	s.checkRefused()
 	s.checkKeys()
+	s.checkJobs()
 	if indexes {
 		s.checkIndexes()
 		s.checkAccounts()
@@ -141,7 +142,7 @@ func (s *State) checkLock(l *lock) {
 	name := l.name
 	must(nameFits(name), "lock %q: bad name", clip(name))
 	must(l.created > 0 && l.created <= s.revision, "lock %q: created at revision %d", name, l.created)
-	must(l.inUse() || l.hasValue() || l.closed(), "lock %q: unused but not removed", name)
+	must(l.inUse() || l.stored(), "lock %q: unused but not removed", name)
 	must((l.limit != 0) == l.inUse() && l.limit <= MaxPermits, "lock %q: limit %d", name, l.limit)
 	must(l.hasValue() == (l.value != nil) && len(l.value) <= MaxValue, "lock %q: bad value", name)
 	must(l.hasValue() || l.valueGrant == 0 && l.valueSession == 0, "lock %q: has a value owner but no value", name)

@@ -53,14 +53,18 @@ const (
 	kindCredentialAdopt
 	kindBindLease
 	kindExtendLogin
+	kindJobAcquire
+	kindClearRun
+	kindForgetRuns
+	kindExtend
 
-	lastKind = kindExtendLogin
+	lastKind = kindExtend
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
 // know.
 func kindOf(c Command) uint64 {
-	switch c.(type) {
+	switch c := c.(type) {
 	case End:
 		return kindEnd
 	case Suspect:
@@ -70,6 +74,9 @@ func kindOf(c Command) uint64 {
 	case Expire:
 		return kindExpire
 	case Acquire:
+		if c.hasJobFields() {
+			return kindJobAcquire
+		}
 		return kindAcquire
 	case Cancel:
 		return kindCancel

@@ -49,6 +49,9 @@ func (x *codec) refusal(r *refusal) {
 	if x.writing && x.format < PolicyVersion && r.rule >= rulePolicyVersion {
 		r = &refusal{rule: ruleStale, lock: r.lock} // for a backup that an older release reads
 	}
+	if x.writing && x.format < JobsVersion && r.rule >= ruleJobsVersion {
+		r = &refusal{rule: ruleClosed, lock: r.lock} // likewise
+	}
 	x.u8((*uint8)(&r.rule), uint8(ruleEnd)-1, "refusal's rule")
 	if r.rule == 0 {
 		x.corrupt("a refusal has no rule")
@@ -77,6 +80,12 @@ func (x *codec) refusal(r *refusal) {
 	x.clock(&r.opensAt, "refusal's opening")
 	x.revision(&r.revision, math.MaxInt64, "refusal's revision")
 	x.u32(&r.limit, "refusal's limit")
+	if r.rule != ruleKeyUsed {
+		return
+	}
+	if run := x.run(r.run); !x.writing {
+		r.run = run
+	}
 }
 
 func (x *codec) stateLocks(s *State) {
@@ -139,6 +148,7 @@ func (x *codec) oneLock(s *State, l lock) string {
 		s.bound.ReplaceOrInsert(bond{session: l.valueSession, lock: l.name})
 		x.belong(s, l.valueSession, func(v *session) { v.bound++ })
 	}
+	x.runsOf(s, &l)
 	x.holdersOf(s, &l)
 	x.queueOf(s, &l)
 	if x.reading() {
@@ -236,8 +246,7 @@ func (x *codec) queueOf(s *State, l *lock) {
 		n, _ := s.lanes.Get(lane{session: w.session, lane: w.request.Lane})
 		w.asked = n.asked // [State.Check] sees whether it is the lane's last request
 		x.belong(s, w.session, func(v *session) { v.waiting++ })
-		s.waits.ReplaceOrInsert(w)
-		s.waitsBySess.ReplaceOrInsert(w)
+		s.indexWait(w)
 		l.waiters++
 		last = w.ticket
 	}
@@ -251,6 +260,7 @@ func (x *codec) oneWait(w wait, s *State) *wait {
 	x.terms(&w.terms)
 	x.revision(&w.ticket, s.revision, "ticket")
 	x.clock(&w.since, "waiter's clock")
+	x.occurrence(&w.ask)
 	return &w
 }
 
@@ -290,6 +300,9 @@ func (x *codec) stateEvents(s *State) {
 }
 
 func (x *codec) event(e Event) Event {
+	if e.Kind == EventForgotten && x.format < JobsVersion {
+		e.Kind = EventReopened // for a backup that an older release reads
+	}
 	x.clock(&e.Clock, "clock")
 	x.u8((*uint8)(&e.Kind), uint8(lastEventKind(x.format)), "kind")
 	x.u8((*uint8)(&e.Cause), uint8(CauseEpoch), "cause")
@@ -305,6 +318,10 @@ func (x *codec) event(e Event) Event {
 	x.value(&e.Value, MaxValue, "value")
 	x.clock(&e.OpensAt, "opening")
 	x.text(&e.By, MaxLabel, "operator")
+	if x.format >= JobsVersion {
+		x.text(&e.OnceFor, MaxRunKey, "run's key")
+		x.flag(&e.Failed, "failed")
+	}
 	if e.Kind == EventAudit {
 		var c AuditCall
 		if e.Audit != nil {

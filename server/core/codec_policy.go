@@ -33,7 +33,7 @@ func (x *codec) policyCommand(kind uint64, c *Command) bool {
 			x.owner(&c.Owner)
 		})
 	default:
-		if !x.credentialCommand(kind, c) {
+		if !x.credentialCommand(kind, c) && !x.jobCommand(kind, c) {
 			return false
 		}
 	}
@@ -114,7 +114,7 @@ func policyKind(c Command) uint64 {
 	case ExtendLogin:
 		return kindExtendLogin
 	}
-	return 0
+	return jobKind(c)
 }
 
 func (x *codec) statePolicy(s *State) {

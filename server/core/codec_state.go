@@ -18,11 +18,12 @@ import (
 // From format 4 on a once-per closing includes its period. Format 5 adds a lease
 // ID to each session, owners, and the keyspace and access policy before the checksum.
 // Format 6 adds each session's credential, and the extended logins after the policy.
+// Format 7 adds the runs of each lock, and the keys of waiters, refusals and events.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 6 // the newest; see stateFormatOf
+	stateFormat = 7 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the

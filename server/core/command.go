@@ -99,6 +99,13 @@ type Acquire struct {
 	RetryFailed bool
 	// MaxHold sets the clock at which the grant is politely revoked (B8).
 	MaxHold time.Duration
+	// OnceFor is the key of a run (B14). The request is refused if the lock remembers
+	// the key; with RetryFailed, only if it has succeeded. The run is remembered for
+	// Remember after its end. UnixMilli is the time of day at the proposal, and may
+	// differ between copies. These three need [JobsVersion].
+	OnceFor   string
+	Remember  time.Duration
+	UnixMilli int64
 }
 
 // Cancel settles a request of the session, seen or not yet seen (C2).
@@ -112,8 +119,8 @@ type Cancel struct {
 type Release struct {
 	Session SessionID
 	Grant   uint64
-	// Failed says that the guarded work failed; only OncePer with
-	// RetryFailed cares.
+	// Failed says that the guarded work failed. It decides the outcome of a run, and
+	// whether OncePer with RetryFailed closes the lock.
 	Failed bool
 }
 

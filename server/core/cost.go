@@ -29,7 +29,7 @@ func (s *State) GrantEndCost(number uint64, success bool) int {
 	switch {
 	case l.waiters == 0:
 		return 0
-	case success && g.retryFailed:
+	case success && (g.retryFailed || l.job.running() != nil):
 		return int(l.waiters)
 	case l.closed() || l.limit == 1 && l.holders > 1:
 		return 0
@@ -61,8 +61,8 @@ func (s *State) handOnCost(l *lock, free int) (n int) {
 		if w.lock != l.name || n >= free && !w.shared {
 			return false
 		}
-		if n++; w.oncePer != 0 && !w.retryFailed {
-			n = int(l.waiters) // its grant closes the lock
+		if n++; w.oncePer != 0 && !w.retryFailed || w.occurrence != nil {
+			n = int(l.waiters) // its grant closes the lock, or uses a key
 			return false
 		}
 		return (w.shared || n < free) && n <= MaxPerSession

@@ -18,6 +18,7 @@ var eventNames = map[EventKind]string{
 	EventOpened: "opened", EventEnded: "ended", EventQueued: "queued", EventLeft: "left", EventGranted: "granted",
 	EventReleased: "released", EventRevoked: "revoked", EventClosed: "closed", EventReopened: "reopened",
 	EventPut: "put", EventDeleted: "deleted", EventEpoch: "epoch", EventVersion: "version", EventAudit: "audit", EventRefused: "refused",
+	EventForgotten: "forgotten",
 }
 
 var causeNames = map[Cause]string{
@@ -100,7 +101,19 @@ func formatRefusal(f Refusal) string {
 	if f.Revision != 0 {
 		s += fmt.Sprintf(" revision=%d", f.Revision)
 	}
+	if f.Run != nil {
+		s += " (" + formatRun(f.Run) + ")"
+	}
 	return s + ": " + f.Msg
+}
+
+func formatRun(r *Run) string {
+	outcome := map[RunOutcome]string{RunRunning: "running", RunSucceeded: "succeeded", RunFailed: "failed", RunLost: "lost"}[r.Outcome]
+	s := fmt.Sprintf("%s %s #%s attempt=%d host=%s started=%s", r.Key, outcome, formatNumber(r.Grant), r.Attempts, r.Host, formatClock(r.Started))
+	if r.Outcome != RunRunning {
+		s += " ended=" + formatClock(r.Ended)
+	}
+	return s
 }
 
 func formatEvent(e Event) string {
@@ -137,6 +150,12 @@ func formatEvent(e Event) string {
 	}
 	if e.By != "" {
 		s += " by=" + e.By
+	}
+	if e.OnceFor != "" {
+		s += " for=" + e.OnceFor
+	}
+	if e.Failed {
+		s += " failed"
 	}
 	if e.Audit != nil {
 		s += " " + formatAudit(*e.Audit)
@@ -239,6 +258,12 @@ func formatLock(v LockView) string {
 	}
 	for _, w := range v.Queue {
 		fmt.Fprintf(&b, "  %d. %s\n", w.Place, formatWait(w))
+	}
+	for _, r := range v.Runs {
+		fmt.Fprintf(&b, "  run %s\n", formatRun(r))
+	}
+	if v.LastSuccess != nil {
+		fmt.Fprintf(&b, "  last success: %s\n", v.LastSuccess.Key)
 	}
 	return b.String()
 }

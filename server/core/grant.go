@@ -32,18 +32,22 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 		t.setValue(&l, a.value, number, 0)
 		l.owner = x.who.owner
 	}
+	if a.occurrence != nil {
+		t.startRun(&l, g, a.occurrence, x.who)
+	}
 	t.putLock(&l)
 	t.record(a.session, a.request, a.asked, outcome{status: Granted, grant: told})
 	e := grantEvent(EventGranted, g)
-	e.Value = a.value
+	e.Value, e.OnceFor = a.value, a.key()
 	t.emitBy(x, &e)
 	t.touchGrant(g)
 	return Result{Status: Granted, Grant: told}
 }
 
-// began applies the rule that comes with the beginning of a grant (B13), after
+// began applies the rules that come with the beginning of a grant (B13, B14), after
 // its holder was told.
 func (t *step) began(a *ask) {
+	t.refuseWaiters(a.lock, a.key())
 	if a.oncePer != 0 && !a.retryFailed && !planted.On("B13-open-after-the-grant") {
 		t.close(a.lock, a.session, CauseOncePer, later(t.clock, share(a.oncePer)))
 	}
@@ -77,6 +81,7 @@ func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	t.sessions.ReplaceOrInsert(x)
 	ev := grantEvent(EventReleased, g)
 	ev.Cause, ev.By, ev.Burnt = e.cause, e.by, e.burnt
+	ev.OnceFor, ev.Failed = t.endRun(&l, g, e), e.failed && t.version >= JobsVersion
 	t.emitBy(x, &ev)
 	t.touchGrant(g)
 	if planted.On("D5-changed-in-place") {
@@ -88,11 +93,12 @@ func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	if l.valueGrant == g.Number && !planted.On("A6-value-outlives-its-grant") {
 		t.clearValue(&l, g.Session, e.cause)
 	}
-	if !l.inUse() && !l.hasValue() && !l.closed() && g.grantRules == noRules {
+	if !l.inUse() && !l.stored() && g.grantRules == noRules {
 		t.tidy(&l)
 		return false
 	}
 	t.putLock(&l)
+	t.refuseWaiters(g.Lock, ev.OnceFor)
 	switch {
 	case !e.isConfirmed() && g.lockDelay != 0:
 		t.close(g.Lock, g.Session, CauseLockDelay, later(t.clock, g.lockDelay))

@@ -79,6 +79,8 @@ type ask struct {
 	lock    string
 	shared  bool
 	value   []byte // nil for none
+
+	occurrence *occurrence // nil without a key
 }
 
 // wait is one place in a queue. Its session is live (invariant 3), and its
@@ -128,7 +130,7 @@ type tomb struct {
 }
 
 // lock is what is known of one name. A lock with no holder, no waiter, no
-// value and no closing is not in the tree.
+// value, no closing and no runs is not in the tree.
 //
 // Invariant 2: per slot there is one exclusive holder, or any number of shared
 // holders of one generation. Slots are below limit; shared needs limit 1. Once
@@ -157,7 +159,12 @@ type lock struct {
 	cause   Cause    // CauseLockDelay or CauseOncePer; a queue only with the first
 	opensAt Clock
 	period  *period // of a once-per closing; nil if nothing is recorded
+
+	job *job // nil without runs; see [State.setRuns]
 }
+
+// stored reports whether the lock stays when it is neither held nor queued.
+func (l *lock) stored() bool { return l.hasValue() || l.closed() || l.job != nil }
 
 func (l *lock) closed() bool   { return l.closing != 0 }
 func (l *lock) hasValue() bool { return l.modified != 0 }

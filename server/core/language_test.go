@@ -208,11 +208,22 @@ func (a *arguments) members() Command {
 func (a *arguments) lockCommand(verb string) Command {
 	switch verb {
 	case "acquire":
-		return Acquire{
+		c := Acquire{
 			Session: a.session(), Request: a.request(), Lock: a.word(),
 			Shared: a.flag("shared"), Try: a.flag("try"), Limit: uint32(a.number("limit")), Value: a.value("value"),
 			LockDelay: a.duration("delay"), OncePer: a.duration("once"), RetryFailed: a.flag("retry-failed"), MaxHold: a.duration("max"),
+			OnceFor: a.text("for"), Remember: a.duration("remember"),
 		}
+		if c.OnceFor != "" && c.Remember == 0 {
+			c.Remember = time.Hour
+		}
+		return c
+	case "clear-run":
+		return ClearRun{Lock: a.word(), Key: a.word(), Grant: a.number("grant"), By: a.text("by")}
+	case "forget":
+		return ForgetRuns{Until: Clock(a.duration("until"))}
+	case "extend":
+		return Extend{Session: a.session(), TTL: a.duration("ttl")}
 	case "cancel":
 		return Cancel{Session: a.session(), Request: a.request()}
 	case "release":

@@ -68,7 +68,7 @@ const (
 
 // NewestVersion returns the newest cluster version that this code can apply. It
 // is a function because it rises between releases.
-func NewestVersion() uint32 { return LargeRequestVersion }
+func NewestVersion() uint32 { return JobsVersion }
 
 // ValidateLockName returns an error that says what is allowed unless name can
 // be the name of a lock: 1–512 bytes of UTF-8 in Unicode normal form C without
@@ -79,21 +79,27 @@ func NewestVersion() uint32 { return LargeRequestVersion }
 // propose a command. [State.Apply] checks length, UTF-8 and control characters
 // only: the rest depends on the tables of the Unicode version which a binary
 // was built with, and a replica's state must not (invariant 8).
-func ValidateLockName(name string) error {
+func ValidateLockName(name string) error { return validateName("lock name", name, MaxLockName) }
+
+// ValidateRunKey is [ValidateLockName] for the key of a run, which has at most
+// [MaxRunKey] bytes.
+func ValidateRunKey(key string) error { return validateName("the key", key, MaxRunKey) }
+
+func validateName(what, name string, most int) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("lock name is empty: want 1–%d bytes", MaxLockName)
-	case len(name) > MaxLockName:
-		return fmt.Errorf("lock name has %d bytes: want 1–%d", len(name), MaxLockName)
+		return fmt.Errorf("%s is empty: want 1–%d bytes", what, most)
+	case len(name) > most:
+		return fmt.Errorf("%s has %d bytes: want 1–%d", what, len(name), most)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("lock name %q is not UTF-8", clip(name))
+		return fmt.Errorf("%s %q is not UTF-8", what, clip(name))
 	case hasControl(name):
-		return fmt.Errorf("lock name %q has a control character, which is not allowed", clip(name))
+		return fmt.Errorf("%s %q has a control character, which is not allowed", what, clip(name))
 	case strings.ContainsFunc(name, isUnseen):
 		r, _ := utf8.DecodeRuneInString(name[strings.IndexFunc(name, isUnseen):])
-		return fmt.Errorf("lock name %q has the invisible character %U; format characters, line and paragraph separators, variation selectors and fillers are not allowed", clip(name), r)
+		return fmt.Errorf("%s %q has the invisible character %U; format characters, line and paragraph separators, variation selectors and fillers are not allowed", what, clip(name), r)
 	case !norm.NFC.IsNormalString(name):
-		return fmt.Errorf("lock name %q is not in Unicode normal form C: normalise it first", clip(name))
+		return fmt.Errorf("%s %q is not in Unicode normal form C: normalise it first", what, clip(name))
 	}
 	return nil
 }

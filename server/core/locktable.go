@@ -1,7 +1,7 @@
 package core
 
 // lockEntry is a lock as the tree stores it. Most locks have one permit, at most one
-// holder, and no queue, value or closing; these need no memory beside the entry.
+// holder, and no queue, value, closing or runs; these need no memory beside the entry.
 type lockEntry struct {
 	name    string
 	created Revision
@@ -23,7 +23,7 @@ func (e lockEntry) unpack(l *lock) *lock {
 
 func (l *lock) pack() lockEntry {
 	e := lockEntry{name: l.name, created: l.created, first: l.first}
-	if l.limit != 1 || l.otherHolders() != 0 || l.waiters != 0 || l.sealed || l.hasValue() || l.closed() {
+	if l.limit != 1 || l.otherHolders() != 0 || l.waiters != 0 || l.sealed || l.stored() {
 		if e.full = new(*l); !l.hasValue() && !l.closed() {
 			e.full.owner = 0
 		}

@@ -12,8 +12,8 @@ func (m *model) acquire(c Acquire) Result {
 	if c.Lock == "" || len(c.Lock) > 512 {
 		return no(Malformed)
 	}
-	bad := c.Shared && c.Limit > 1 || c.RetryFailed && c.OncePer == 0 || len(c.Value) > 4096 ||
-		c.LockDelay < 0 || c.OncePer < 0 || c.MaxHold < 0
+	bad := c.Shared && c.Limit > 1 || c.RetryFailed && c.OncePer == 0 && c.OnceFor == "" || len(c.Value) > 4096 ||
+		c.LockDelay < 0 || c.OncePer < 0 || c.MaxHold < 0 || c.OnceFor != "" && badKey(c.OnceFor)
 	if bad {
 		r := no(Malformed)
 		r.Refusal.Lock = c.Lock
@@ -23,6 +23,9 @@ func (m *model) acquire(c Acquire) Result {
 	l := m.locks[c.Lock]
 	if l == nil {
 		l = &mLock{created: m.revision + 1}
+	}
+	if r, ran := l.hasRun(c); ran {
+		return r
 	}
 	used := len(l.holders)+len(l.queue) > 0
 	free := len(l.queue) == 0 && m.fits(l, c)
@@ -43,7 +46,7 @@ func (m *model) acquire(c Acquire) Result {
 	l.limit = c.Limit
 	m.locks[c.Lock] = l
 	if free {
-		r := m.give(l, c)
+		r := m.give(l, c, m.clock)
 		m.beganGrant(l, c)
 		return r
 	}
@@ -81,7 +84,7 @@ func (m *model) fits(l *mLock, c Acquire) bool {
 }
 
 // give makes c a holder.
-func (m *model) give(l *mLock, c Acquire) Result {
+func (m *model) give(l *mLock, c Acquire, asked Clock) Result {
 	m.counter++
 	g := Grant{
 		Number: m.epoch<<48 + m.counter, Incarnation: m.incarnation, Session: c.Session,
@@ -102,16 +105,17 @@ func (m *model) give(l *mLock, c Acquire) Result {
 	if c.MaxHold > 0 {
 		g.EndsAt = m.clock + Clock(c.MaxHold)
 	}
-	l.holders = append(l.holders, &mHolder{Grant: g, ask: c})
+	l.holders = append(l.holders, &mHolder{Grant: g, ask: c, run: m.newRun(l, c, asked, g)})
 	if c.Value != nil {
 		l.hasValue, l.value, l.modified = true, bytes.Clone(c.Value), m.revision+1
 		l.valueGrant, l.valueSession = g.Number, 0
 	}
-	m.emit(c.Session, Event{Kind: EventGranted, Lock: c.Lock, Grant: g.Number, Token: g.Generation, Slot: g.Slot, Shared: g.Shared, Value: c.Value})
+	m.emit(c.Session, Event{Kind: EventGranted, Lock: c.Lock, Grant: g.Number, Token: g.Generation, Slot: g.Slot, Shared: g.Shared, Value: c.Value, OnceFor: c.OnceFor})
 	return Result{Status: Granted, Grant: &g}
 }
 
 func (m *model) beganGrant(l *mLock, c Acquire) {
+	m.refuseUsedKeys(l)
 	if c.OncePer > 0 && !c.RetryFailed {
 		m.close(l, c.Lock, CauseOncePer, m.clock+ninths(c.OncePer))
 	}
@@ -125,7 +129,7 @@ func (m *model) handOn(name string) {
 	for l != nil && len(l.queue) > 0 && m.fits(l, l.queue[0].ask) {
 		w := l.queue[0]
 		l.queue = l.queue[1:]
-		r := m.give(l, w.ask)
+		r := m.give(l, w.ask, w.since)
 		m.sessions[w.ask.Session].lanes[w.ask.Request.Lane].answer = r
 		m.notices = append(m.notices, Notice{Session: w.ask.Session, Request: w.ask.Request, Result: r})
 		m.beganGrant(l, w.ask)
@@ -152,14 +156,20 @@ func (m *model) endGrant(h *mHolder, cause Cause, by string, burnt uint64, confi
 	if len(l.holders) == 0 {
 		l.sealed = false
 	}
-	m.emit(h.Session, Event{Kind: EventReleased, Cause: cause, Lock: h.Lock, Grant: h.Number, Token: h.Generation, Slot: h.Slot, Shared: h.Shared, Burnt: burnt, By: by})
+	e := Event{Kind: EventReleased, Cause: cause, Lock: h.Lock, Grant: h.Number, Token: h.Generation, Slot: h.Slot, Shared: h.Shared, Burnt: burnt, By: by}
+	if e.Failed = cause == CauseReleased && !success && m.version >= JobsVersion; h.run != nil {
+		e.OnceFor = h.run.Key
+	}
+	m.emit(h.Session, e)
+	m.recordRun(l, h, cause, success)
 	if l.hasValue && l.valueGrant == h.Number {
 		m.dropValue(h.Session, h.Lock, cause)
 	}
+	m.refuseUsedKeys(l)
 	if !confirmed && h.ask.LockDelay > 0 {
 		m.close(l, h.Lock, CauseLockDelay, m.clock+Clock(h.ask.LockDelay))
 	}
-	if success && h.ask.RetryFailed {
+	if success && h.ask.RetryFailed && h.ask.OncePer > 0 {
 		m.close(l, h.Lock, CauseOncePer, h.Since+ninths(h.ask.OncePer))
 	}
 }

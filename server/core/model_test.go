@@ -15,6 +15,7 @@ type model struct {
 	epoch, counter uint64
 	incarnation    uint64
 	revision       Revision
+	version        uint32
 	clock          Clock
 	sessions       map[SessionID]*mSession
 	locks          map[string]*mLock
@@ -58,11 +59,13 @@ type mLock struct {
 	closing      Revision
 	closedBy     Cause
 	opensAt      Clock
+	runs         []*Run // ended, oldest first
 }
 
 type mHolder struct {
 	Grant
 	ask       Acquire
+	run       *Run
 	revoked   bool
 	revokedAt Clock
 	cause     RevokeCause
@@ -86,7 +89,7 @@ func (m *model) apply(c Command) (Result, []Notice, []Event) {
 	for name, l := range m.locks {
 		if len(l.holders)+len(l.queue) == 0 {
 			l.limit = 0
-			if !l.hasValue && l.closing == 0 {
+			if !l.hasValue && l.closing == 0 && len(l.runs) == 0 {
 				delete(m.locks, name)
 			}
 		}
@@ -160,6 +163,8 @@ func (m *model) run(c Command) Result {
 		return m.request(c.Session, c.Request, question(c), func() Result { return m.delete(c) })
 	case RaiseEpoch:
 		return m.raiseEpoch(c)
+	default:
+		return m.runJob(c)
 	}
 	return Result{Status: Done}
 }
@@ -219,7 +224,7 @@ func (m *model) open(c Open) Result {
 func question(c Command) Command {
 	switch c := c.(type) {
 	case Acquire:
-		c.Session, c.Request, c.Try = 0, Request{}, false
+		c.Session, c.Request, c.Try, c.UnixMilli = 0, Request{}, false, 0
 		return c
 	case Put:
 		c.Session, c.Request = 0, Request{}
@@ -414,6 +419,7 @@ func (m *model) lockView(name string) LockView {
 		Name: name, Created: l.created, Modified: l.modified, HasValue: l.hasValue, Value: bytes.Clone(l.value),
 		ValueGrant: l.valueGrant, ValueSession: l.valueSession, Limit: l.limit, Sealed: l.sealed, HolderCount: len(l.holders), Waiters: len(l.queue),
 		Closed: l.closing != 0, ClosedCause: l.closedBy, Closing: l.closing, OpensAt: l.opensAt,
+		Runs: l.latest(), RunCount: len(l.latest()), LastSuccess: l.lastSuccess(),
 	}
 	for _, h := range l.holders {
 		v.Holders = append(v.Holders, HolderView{Holder: *m.holder(h), Revoked: h.revoked, RevokedAt: h.revokedAt, Cause: h.cause, By: h.by})

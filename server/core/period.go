@@ -151,7 +151,7 @@ func (x *codec) period(l *lock) {
 // ReadableBy returns a read-only view of s that a release with the given newest
 // cluster version can decode; versions below 3 count as 3. At version 3, closings
 // keep their ends but lose their periods, as if that release had made them. Keys,
-// leases and the access policy are never dropped: the view keeps the version that
+// leases, runs and the access policy are never dropped: the view keeps the version that
 // they need, and an older release refuses it.
 func (s *State) ReadableBy(version uint32) *State {
 	view := *s
@@ -161,6 +161,9 @@ func (s *State) ReadableBy(version uint32) *State {
 
 // lowestVersion returns the oldest cluster version that can hold the state's content.
 func (s *State) lowestVersion() uint32 {
+	if s.jobCount+s.waitsByKey.Len() > 0 {
+		return JobsVersion
+	}
 	if s.policy != nil && s.policy.Document.Extension() != "" {
 		return RotationVersion
 	}

@@ -226,7 +226,7 @@ func (s *State) LocksIn(names policy.Set, prefix, after string, limit int) (out 
 		s.eachLock(max(r.From, prefix, after), func(l *lock) bool {
 			more := len(out) < limit && wanted.Has(l.name) && policy.Set{r}.Has(l.name)
 			if more && l.name != after {
-				out = append(out, s.lockView(l, MaxHoldersListed))
+				out = append(out, s.lockView(l, MaxHoldersListed, 1))
 			}
 			return more
 		})

@@ -80,7 +80,7 @@ func (t *step) settle(name string) {
 func (t *step) tidy(l *lock) {
 	switch {
 	case l.holders != 0:
-	case l.hasValue() || l.closed():
+	case l.stored():
 		if l.limit != 0 {
 			next := *l
 			next.limit = 0
@@ -117,10 +117,22 @@ func (s *State) tail(name string) (last *wait) {
 	return last
 }
 
+// indexWait adds a wait to the trees that find it.
+func (s *State) indexWait(w *wait) {
+	s.waits.ReplaceOrInsert(w)
+	s.waitsBySess.ReplaceOrInsert(w)
+	if w.occurrence != nil {
+		s.waitsByKey.ReplaceOrInsert(w)
+	}
+}
+
 // unqueue takes a wait out of its queue.
 func (t *step) unqueue(w *wait) {
 	t.waits.Delete(w)
 	t.waitsBySess.Delete(w)
+	if w.occurrence != nil {
+		t.waitsByKey.Delete(w)
+	}
 	l := *t.mustLock(w.lock)
 	l.waiters--
 	t.putLock(&l)

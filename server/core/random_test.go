@@ -292,6 +292,7 @@ func (w *world) compare(t *rapid.T, c Command) {
 	}
 	for _, name := range names {
 		v, _ := w.s.Lock(name, math.MaxInt)
+		v.ClosedBy = Closer{} // period_test.go covers it
 		same(t, c, "lock "+name, v, w.m.lockView(name))
 	}
 	for id := range w.m.sessions {

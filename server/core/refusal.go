@@ -78,6 +78,14 @@ const (
 	ruleByteQuota
 	ruleTTLQuota
 	ruleClosingQuota
+	ruleJobsVersion
+	ruleRunKey
+	ruleOnceForAlone
+	ruleRemember
+	ruleKeyUsed
+	ruleNoRun
+	ruleStillRunning
+	ruleExtendRevoked
 	ruleEnd // one above the last
 )
 
@@ -150,6 +158,14 @@ var rules = [ruleEnd]struct {
 	ruleByteQuota:      {TooMany, quotaText(policy.StoredBytes, "delete values or keys")},
 	ruleTTLQuota:       {TooMany, quotaText(policy.MaxTTL, "use a shorter TTL")},
 	ruleClosingQuota:   {TooMany, quotaText(policy.MaxClosing, "use a shorter once-per period or lock-delay")},
+	ruleJobsVersion:    {TooNew, fmt.Sprintf("once-for and extending a session need cluster version %d", JobsVersion)},
+	ruleRunKey:         {Malformed, fmt.Sprintf("bad once-for key: want 1–%d bytes of UTF-8 without control characters", MaxRunKey)},
+	ruleOnceForAlone:   {Malformed, "once-for cannot be combined with once-per, shared or limit"},
+	ruleRemember:       {Malformed, fmt.Sprintf("bad time to remember a run: want %v – %v", MinRemember, MaxPeriod)},
+	ruleKeyUsed:        {Closed, "the key has already run"},
+	ruleNoRun:          {NotFound, "no run of key %q is remembered"},
+	ruleStillRunning:   {Conflict, "key %q is still running: wait for its end, or revoke its grant"},
+	ruleExtendRevoked:  {NotHeld, "the session holds a revoked grant, so its TTL cannot be raised: release that grant"},
 }
 
 // refusal is what is remembered of a refused request.
@@ -161,6 +177,7 @@ type refusal struct {
 	opensAt  Clock
 	revision Revision
 	limit    uint32 // ruleLimit: the limit in force
+	run      *Run   // ruleKeyUsed
 }
 
 // public returns r as it is told; the caller owns it.
@@ -168,7 +185,7 @@ func (r *refusal) public() *Refusal {
 	about := rules[r.rule]
 	p := &Refusal{
 		Reason: about.reason, Msg: about.text, Lock: r.lock,
-		Waiters: r.waiters, OpensAt: r.opensAt, Revision: r.revision,
+		Waiters: r.waiters, OpensAt: r.opensAt, Revision: r.revision, Run: r.run,
 	}
 	if r.rule == ruleLimit {
 		p.Msg = fmt.Sprintf(about.text, r.limit)

@@ -45,6 +45,8 @@ type Result struct {
 	OpensIn time.Duration
 	// Keys is the outcome of a keyspace command, and nil for other commands.
 	Keys *KeyResult
+	// Run is, for ClearRun, the run that was forgotten; shared, read only.
+	Run *Run
 }
 
 // Grant is what a holder got. Its fencing token is (domain, incarnation, lock,
@@ -71,7 +73,7 @@ const (
 	Busy Reason = iota + 1
 	// HeldByYou: the same session holds it and Try was set. Has Holder.
 	HeldByYou
-	// Closed: closed by once-per. Has OpensAt.
+	// Closed: closed by once-per, and has OpensAt; or the key has run, and has Run.
 	Closed
 	// SessionLost: no such session (any more).
 	SessionLost
@@ -110,6 +112,7 @@ type Refusal struct {
 	Waiters  int
 	OpensAt  Clock
 	Revision Revision
+	Run      *Run // that has used the key; shared, read only
 }
 
 // Holder says who holds a lock.
@@ -132,21 +135,22 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	EventOpened   EventKind = iota + 1 // session opened
-	EventEnded                         // session ended: Cause
-	EventQueued                        // a request joined the queue
-	EventLeft                          // a request left the queue without a grant: Cause
-	EventGranted                       // Grant
-	EventReleased                      // Grant ended: Cause
-	EventRevoked                       // Grant marked revoked; it is still held
-	EventClosed                        // lock closed until OpensAt: Cause
-	EventReopened                      //
-	EventPut                           // value set
-	EventDeleted                       // value removed: Cause
-	EventEpoch                         // epoch raised; every session ended
-	EventVersion                       // cluster version raised
-	EventAudit                         // an operator's call: Audit
-	EventRefused                       // a gate refused a token: Refused
+	EventOpened    EventKind = iota + 1 // session opened
+	EventEnded                          // session ended: Cause
+	EventQueued                         // a request joined the queue
+	EventLeft                           // a request left the queue without a grant: Cause
+	EventGranted                        // Grant
+	EventReleased                       // Grant ended: Cause
+	EventRevoked                        // Grant marked revoked; it is still held
+	EventClosed                         // lock closed until OpensAt: Cause
+	EventReopened                       //
+	EventPut                            // value set
+	EventDeleted                        // value removed: Cause
+	EventEpoch                          // epoch raised; every session ended
+	EventVersion                        // cluster version raised
+	EventAudit                          // an operator's call: Audit
+	EventRefused                        // a gate refused a token: Refused
+	EventForgotten                      // the run of OnceFor was forgotten: Cause
 )
 
 // Cause says why something ended or closed.
@@ -183,6 +187,8 @@ type Event struct {
 	Token   uint64
 	Slot    uint32
 	Shared  bool
+	Failed  bool          // EventReleased, from [JobsVersion]: the holder reported a failure
+	OnceFor string        // the key of the grant's run
 	Burnt   uint64        // EventRevoked: the revocation token's number
 	Value   []byte        // EventPut, EventGranted; shared, read only
 	OpensAt Clock         // EventClosed
@@ -271,4 +277,9 @@ type LockView struct {
 	Closing      Revision
 	OpensAt      Clock
 	ClosedBy     Closer // of a once-per closing
+	// Runs has the latest attempt at each key, newest first; from [State.Locks] only the
+	// newest. They are shared and read only.
+	Runs        []*Run
+	RunCount    int
+	LastSuccess *Run
 }

@@ -59,6 +59,9 @@ type State struct {
 	bound        *btree.BTreeG[bond]           // values bound to sessions, by session, lock
 	locks        *table[string, lockEntry]     // by name
 	closings     *btree.BTreeG[*lock]          // those that are closed, by name
+	waitsByKey   *btree.BTreeG[*wait]          // the waits with a key; see waitKeyLess
+	dueJobs      *btree.BTreeG[*job]           // by when a run is to be forgotten
+	jobCount     int                           // locks that have runs
 	events       eventLog                      // by revision, place in it
 	audits       *btree.BTreeG[*AuditRecord]   // by revision
 	refusals     *btree.BTreeG[*RefusedRecord] // by revision
@@ -104,6 +107,8 @@ func New(c Config) *State {
 	s.bound = btree.NewG(degree, bondLess)
 	s.locks = newTable(degree, lockEntryLess, func(e lockEntry) string { return e.name })
 	s.closings = btree.NewG(degree, lockLess)
+	s.waitsByKey = btree.NewG(degree, waitKeyLess)
+	s.dueJobs = newDueJobs()
 	s.audits = newHistory[AuditRecord]()
 	s.refusals = newHistory[RefusedRecord]()
 	s.setPendingLimit(maxPending)
@@ -140,6 +145,8 @@ func (s *State) Clone() *State {
 	c.bound = s.bound.Clone()
 	c.locks = s.locks.Clone()
 	c.closings = s.closings.Clone()
+	c.waitsByKey = s.waitsByKey.Clone()
+	c.dueJobs = s.dueJobs.Clone()
 	c.events = s.events.clone()
 	c.audits = s.audits.Clone()
 	c.refusals = s.refusals.Clone()

@@ -7,7 +7,7 @@ import "github.com/google/btree"
 type Usage struct {
 	// Snapshot is an upper bound for the encoding, events included.
 	Snapshot int64
-	// Stored counts values and closed locks (once-per and lock-delay): their
+	// Stored counts values, runs and closed locks (once-per and lock-delay): their
 	// names and contents, and [RecordOverhead] for each.
 	Stored int64
 	// Sessions is the part of Snapshot that sessions and their locks take.
@@ -56,6 +56,10 @@ func (t tomb) usage() Usage       { return sessionUsage(24 + len(t.Lock) + len(t
 func (w *wait) usage() Usage {
 	u := sessionUsage(72 + len(w.value))
 	u.Stored = int64(len(w.value))
+	if o := w.occurrence; o != nil {
+		u.add(sessionUsage(24+len(o.key)), 1)
+		u.Stored += runBytes(w.lock, o.key) // what its grant will store
+	}
 	return u
 }
 
@@ -69,11 +73,25 @@ func (l lane) usage() Usage {
 		if h := r.holder; h != nil {
 			bytes += 68 + len(h.Lock) + len(h.Label) + len(h.Host)
 		}
+		if run := r.run; run != nil {
+			bytes += 88 + len(run.Key) + len(run.Label) + len(run.Host)
+		}
 	}
 	return sessionUsage(bytes)
 }
 
 func (e lockEntry) usage() Usage {
+	u := e.usageWithoutRuns()
+	if e.full != nil && e.full.job != nil {
+		bytes := e.full.job.bytes
+		if u.add(Usage{Snapshot: bytes, Stored: bytes}, 1); !e.full.inUse() {
+			u.Sessions = 0
+		}
+	}
+	return u
+}
+
+func (e lockEntry) usageWithoutRuns() Usage {
 	l := e.full
 	if l == nil || !l.hasValue() && !l.closed() {
 		return sessionUsage(24 + len(e.name))
@@ -86,7 +104,7 @@ func (e lockEntry) usage() Usage {
 }
 
 func (r *record) usage() Usage {
-	bytes := 72 + len(r.Lock) + len(r.Label) + len(r.Host) + len(r.Value) + len(r.By)
+	bytes := 72 + len(r.Lock) + len(r.Label) + len(r.Host) + len(r.Value) + len(r.By) + len(r.OnceFor)
 	if c := r.Audit; c != nil {
 		bytes += 32 + len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
 	}

@@ -27,7 +27,7 @@ func (s *State) SessionSecretHash(id SessionID) ([32]byte, bool) {
 func (s *State) SessionCount() int { return s.sessions.Len() }
 
 // LockCount is the number of locks that are held, queued, closed or have a
-// value.
+// value or runs.
 func (s *State) LockCount() int { return s.locks.Len() }
 
 // Session returns what the state says of a session. Places in queues are
@@ -113,7 +113,7 @@ func (s *State) Lock(name string, queueLimit int) (LockView, bool) {
 	if !ok {
 		return LockView{}, false
 	}
-	v := s.lockView(l, MaxHoldersShown)
+	v := s.lockView(l, MaxHoldersShown, MaxRuns+1)
 	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {
 		if w.lock != name || len(v.Queue) >= queueLimit {
 			return false
@@ -124,7 +124,7 @@ func (s *State) Lock(name string, queueLimit int) (LockView, bool) {
 	return v, true
 }
 
-func (s *State) lockView(l *lock, mostHolders int) LockView {
+func (s *State) lockView(l *lock, mostHolders, mostRuns int) LockView {
 	v := LockView{
 		Name: l.name, Created: l.created, Modified: l.modified,
 		HasValue: l.hasValue(), Value: l.value,
@@ -132,6 +132,7 @@ func (s *State) lockView(l *lock, mostHolders int) LockView {
 		Limit: l.limit, Sealed: l.sealed, HolderCount: int(l.holders), Waiters: int(l.waiters),
 		Closed: l.closed(), ClosedCause: l.cause, Closing: l.closing, OpensAt: l.opensAt, ClosedBy: periodOf(l).closer,
 	}
+	l.job.show(&v, mostRuns)
 	s.eachHolderOf(l, func(g *grant) bool {
 		v.Holders = append(v.Holders, s.holderView(g))
 		return len(v.Holders) < mostHolders

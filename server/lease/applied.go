@@ -1,6 +1,9 @@
 package lease
 
-import "holdfast/server/core"
+import (
+	"holdfast/internal/planted"
+	"holdfast/server/core"
+)
 
 // Applied follows the log: it is called after each entry is applied, with the
 // state after it. The instant of the call is when a session that the entry
@@ -34,6 +37,7 @@ func (m *Machine) Applied(now Instant, st *core.State, e core.Entry, a core.Appl
 	m.followSessions(now, st, a.Sessions)
 	m.followGrants(st, a.Grants)
 	m.followLocks(st, a.Locks)
+	m.followRuns(st)
 	if reload {
 		m.restart(st)
 	}
@@ -135,6 +139,9 @@ func (m *Machine) released(c core.Command) {
 			cl.opening = false
 			m.trackClosing(cl.ClosingTiming)
 		}
+	case core.ForgetRuns:
+		m.runs.inFlight = false
+		m.placeRuns()
 	case core.Tick:
 		m.ticking = false
 	}
@@ -154,6 +161,10 @@ func (m *Machine) followSessions(now Instant, st *core.State, ids []core.Session
 			m.hear(s, now)
 			m.place(s)
 		case ok:
+			if t.TTL != s.ttl && !planted.On("B15-old-ttl-kept") {
+				s.ttl = t.TTL
+				s.dropByTTL()
+			}
 			if t.Suspected != s.suspected || t.Since != s.since {
 				s.suspected, s.since, s.notBefore = t.Suspected, t.Since, 0
 			}

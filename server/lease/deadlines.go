@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -289,6 +290,11 @@ func (m *Machine) tickEvery() time.Duration {
 				every = left
 			}
 		}
+	}
+	if t := m.runs.heap.top(); t != nil {
+		// Time that a change of leader loses only makes a run remembered for longer.
+		left := min(max(time.Duration(t.at-m.time.clock)/100, least), 10*time.Minute)
+		every = min(cmp.Or(every, left), left)
 	}
 	return every
 }

@@ -3,7 +3,7 @@ package lease
 import "holdfast/server/core"
 
 // A timer is one entry of a timerHeap: a clock value and what is due then.
-// Exactly one of s, g and c is set.
+// Exactly one of s, g and c is set, except in a [runTimer].
 type timer struct {
 	at  core.Clock
 	pos int // 1-based place in its heap; 0 while in none

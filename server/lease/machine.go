@@ -101,6 +101,7 @@ type Machine struct {
 	ends      timerHeap // grants by EndsAt, closed locks by OpensAt
 	frees     timerHeap // revoked grants, by RevokedAt + T
 	deferred  timerHeap // due timers of expiry and frees during a hold, by the end of their grace
+	runs      runTimer
 
 	inbox     []wait        // keepalives not yet looked at
 	pending   []wait        // keepalives that wait for a confirmation
@@ -166,6 +167,7 @@ func (m *Machine) load(st *core.State) {
 		m.trackClosing(t)
 		return true
 	})
+	m.followRuns(st)
 }
 
 // StepDown ends this leader's office and drops its memory (B3): deadlines, who
@@ -218,6 +220,7 @@ func (m *Machine) Turn(now Instant) Effects {
 	m.proposeSuspicions(&eff)
 	m.proposeEnds(&eff)
 	m.proposeExpiries(&eff)
+	m.proposeForget(&eff)
 	m.proposeTick(&eff)
 	if m.hold == holdDrain && !m.drainAsked {
 		eff.Drain, m.drainAsked = true, true
@@ -241,12 +244,12 @@ func (m *Machine) wake(now Instant) Instant {
 	if m.moreWork {
 		return now
 	}
-	if len(m.sessions)+len(m.grants)+len(m.closings)+len(m.pending) == 0 {
+	if len(m.sessions)+len(m.grants)+len(m.closings)+len(m.pending) == 0 && !m.runs.any {
 		m.time.idle = true
 		return 0
 	}
 	next := m.time.clock + core.Clock(m.time.turnInterval())
-	for _, h := range [...]*timerHeap{&m.silence, &m.ends, &m.expiry, &m.frees, &m.deferred} {
+	for _, h := range [...]*timerHeap{&m.silence, &m.ends, &m.expiry, &m.frees, &m.deferred, &m.runs.heap} {
 		if t := h.top(); t != nil {
 			next = min(next, t.at)
 		}

@@ -84,6 +84,8 @@ func endCost(st *core.State, cmd core.Command) int {
 		return st.RevokeCost(c)
 	case core.Reopen:
 		return st.ReopenCost(c.Lock)
+	case core.ForgetRuns:
+		return core.MaxForgotten
 	case core.Cancel:
 		if req, r, ok := st.Lane(c.Session, c.Request.Lane); ok && req == c.Request && r.Status == core.Granted {
 			return st.GrantEndCost(r.Grant.Number, false)
@@ -99,7 +101,9 @@ func size(cmd core.Command) int {
 	case core.Open:
 		return fixed + len(c.Label) + len(c.Host)
 	case core.Acquire:
-		return fixed + len(c.Lock) + len(c.Value)
+		return fixed + len(c.Lock) + len(c.Value) + len(c.OnceFor)
+	case core.ClearRun:
+		return fixed + len(c.Lock) + len(c.Key) + len(c.By)
 	case core.Put:
 		return fixed + len(c.Lock) + len(c.Value)
 	case core.Delete:

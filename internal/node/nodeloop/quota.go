@@ -42,7 +42,7 @@ func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
 		reason = s.advice(s.watermark() + s.reserve/3)
 	case keyBytes > 0: // the keyspace has its own limits
 	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd):
-		reason = fmt.Sprintf("quota exceeded: values and once-per records take %d of %d bytes: delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
+		reason = fmt.Sprintf("quota exceeded: values, runs and once-per records take %d of %d bytes: delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
 	}
 	if reason == "" || IsRetry(st, cmd) {
 		return nil
@@ -86,8 +86,8 @@ func dataBytes(cmd core.Command) int64 {
 	case core.Put:
 		return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
 	case core.Acquire:
-		if len(c.Value) > smallValue || c.OncePer > 0 || c.LockDelay > shortLockDelay {
-			return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
+		if len(c.Value) > smallValue || c.OncePer > 0 || c.OnceFor != "" || c.LockDelay > shortLockDelay {
+			return int64(core.RecordOverhead + len(c.Lock) + len(c.Value) + len(c.OnceFor))
 		}
 	}
 	return 0

@@ -58,6 +58,7 @@ var table = []row{
 	{"EndSession", everyone, `{"session":$SESSION}`, "", ""},
 	{"RefundPeriod", everyone, `{"session":$SESSION,"token":"$TOKEN"}`, "", ""},
 	{"Acquire", lockers, `{"session":$SESSION,"request":{"n":2},"lock":"$NAME"}`, "", ""},
+	{"ExtendSession", users + ",neighbor", `{"session":$SESSION,"ttlMs":3600000}`, "", ""},
 	{"SignToken", lockers, `{"session":$SESSION,"token":"$TOKEN","audience":"db"}`, "", ""},
 	{"Session", users + ",neighbor", `{"frames":[{"id":1,"open":{"instance":<0123456789abcdef>}}]}`, "", ""},
 	{"Session", lockers, frame(`"acquire":{"session":$SESSION,"request":{"n":2},"lock":"$NAME"}`), "", ""},
@@ -87,6 +88,7 @@ var table = []row{
 	{"ListAudit", admins, `{"limit":1}`, "", ""},
 	{"RevokeGrant", operators, `{"lock":"$NAME","grant":$GRANT}`, "", ""},
 	{"ReopenLock", operators, `{"lock":"team/a"}`, "nothing to reopen", ""},
+	{"ClearRun", operators, `{"lock":"team/a","key":"k"}`, "no run of key", ""},
 	{"RecordMove", operators, `{"lock":"team/a"}`, "from:", ""},
 	{"ExpelSession", admins, `{"sessionId":1}`, "no session", ""},
 	{"AddMember", admins, `{}`, "peer_address", ""},
@@ -134,7 +136,7 @@ var table = []row{
 }
 
 // leaderOnly are the calls that a follower authorizes and then redirects.
-var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy"}
+var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ClearRun", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy"}
 
 var (
 	denial = regexp.MustCompile(`permission denied|authentication required|user name is empty|invalid auth token`)

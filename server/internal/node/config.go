@@ -42,7 +42,7 @@ type Config struct {
 	// [nodeloop.ErrOverloaded]; keepalives, releases, cancels and ends are taken up to
 	// twice that.
 	MaxPending int
-	// MaxStateBytes is the quota for values and once-per records; default
+	// MaxStateBytes is the quota for values, runs and once-per records; default
 	// 256 MiB. Beyond it new ones are refused with [nodeloop.ErrOverloaded]; existing data
 	// stays usable. Sessions and their locks may take as much again, and at
 	// least 512 MiB.

@@ -120,7 +120,10 @@ func (m Moment) refusal(r *core.Refusal) error {
 		e.OpensIn = m.Until(r.OpensAt)
 		e.Msg += fmt.Sprintf(" (opens in %v)", e.OpensIn.Round(time.Millisecond))
 	}
-	if r.Revision != 0 || r.Reason == core.Conflict {
+	if r.Run != nil {
+		e.Err = &RunError{m.Run(r.Run)}
+		e.Msg = fmt.Sprintf("lock %q: %v", r.Lock, e.Err)
+	} else if r.Revision != 0 || r.Reason == core.Conflict {
 		e.Err = &RevisionError{r.Revision}
 	} else if q, ok := r.Quota(); ok {
 		e.Err = quotaError(q)

@@ -18,11 +18,14 @@ type AcquireRequest struct {
 	core.Acquire
 	Wait    time.Duration
 	Forever bool
+	// HasOnceFor is set if the caller gave a key, even an empty one.
+	HasOnceFor bool
 }
 
 // Command validates the request and returns its command.
 func (r AcquireRequest) Command() (core.Acquire, error) {
 	r.Try = r.Wait == 0 && !r.Forever
+	occurrence := r.completeOccurrence()
 	return r.Acquire, cmp.Or(
 		checkLock(r.Lock), checkRequest(r.Request), checkDuration("wait_ms", r.Wait, maxWait), checkValue(r.Value),
 		checkDuration("lock_delay_ms", r.LockDelay, core.MaxPeriod),
@@ -31,7 +34,7 @@ func (r AcquireRequest) Command() (core.Acquire, error) {
 		require(!r.Forever || r.Wait == 0, "wait_forever and wait_ms are mutually exclusive"),
 		require(r.Limit <= core.MaxPermits, "limit is %d: want at most %d permits", r.Limit, core.MaxPermits),
 		require(!r.Shared || r.Limit <= 1, "shared and limit are mutually exclusive: a lock has either shared holders or permits"),
-		require(!r.RetryFailed || r.OncePer > 0, "retry_failed needs once_per_ms"),
+		occurrence, require(!r.RetryFailed || r.OncePer > 0 || r.OnceFor != "", "retry_failed needs once_per_ms or once_for"),
 	)
 }
 
@@ -41,6 +44,7 @@ type Grant struct {
 	Token       fence.Token
 	MaxHoldLeft time.Duration // 0 without a maximum hold
 	Ended       bool          // the request is a retry, and its grant has ended
+	OnceFor     string
 }
 
 // Acquire waits for a lock. If the call is interrupted, the request keeps its place
@@ -73,10 +77,10 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 	defer c.s.metrics.waiting.Dec()
 	select {
 	case a := <-final:
-		return c.s.grant(a, cmd.Request)
+		return c.s.grant(a, cmd)
 	case <-timeout:
 		if len(final) > 0 {
-			return c.s.grant(<-final, cmd.Request)
+			return c.s.grant(<-final, cmd)
 		}
 		return Grant{}, c.timeOut(ctx, r)
 	case <-ctx.Done():
@@ -91,12 +95,12 @@ func (c *Call) Acquire(ctx context.Context, r AcquireRequest, secret Secret) (Gr
 }
 
 // grant interprets the final answer to an acquire.
-func (s *Service) grant(a nodeloop.Answer, req core.Request) (Grant, error) {
-	if err := cmp.Or(s.resultError(a.Result, a.Err), laneError(a.Result, req, core.Granted)); err != nil {
+func (s *Service) grant(a nodeloop.Answer, cmd core.Acquire) (Grant, error) {
+	if err := cmp.Or(s.resultError(a.Result, a.Err), laneError(a.Result, cmd.Request, core.Granted)); err != nil {
 		return Grant{}, err
 	}
 	g := a.Result.Grant
-	out := Grant{Number: g.Number, Token: Moment{Domain: a.Domain}.Token(g), Ended: a.Result.Ended}
+	out := Grant{Number: g.Number, Token: Moment{Domain: a.Domain}.Token(g), Ended: a.Result.Ended, OnceFor: cmd.OnceFor}
 	if g.EndsAt != 0 {
 		out.MaxHoldLeft = max(s.now().Until(g.EndsAt), 1)
 	}

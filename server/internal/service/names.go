@@ -39,6 +39,7 @@ var EventNames = map[core.EventKind]string{
 	core.EventLeft: "left", core.EventGranted: "granted", core.EventReleased: "released",
 	core.EventRevoked: "revoked", core.EventClosed: "closed", core.EventReopened: "reopened",
 	core.EventPut: "put", core.EventDeleted: "deleted", core.EventEpoch: "epoch", core.EventVersion: "version", core.EventAudit: "audit", core.EventRefused: "refused",
+	core.EventForgotten: "forgotten",
 }
 
 // OutcomeNames are the names of audit outcomes in responses, logs and metrics.

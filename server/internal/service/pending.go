@@ -62,7 +62,7 @@ func (p *pending) answered(a nodeloop.Answer) {
 		return
 	}
 	if cmd, ok := p.cmd.(core.Acquire); ok {
-		g, err := st.call.s.grant(a, cmd.Request)
+		g, err := st.call.s.grant(a, cmd)
 		st.responder.Acquired(p.id, g, err)
 	} else {
 		st.responder.Freed(p.id, p.cmd, st.call.freed(p.cmd, st.call.s.resultError(a.Result, a.Err)))

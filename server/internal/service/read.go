@@ -171,7 +171,10 @@ const recordBytes = 8 * core.MaxLabel
 func tokenBytes(lock string) int { return itemBytes + 3*len(lock) }
 
 func lockBytes(l *core.LockView) int {
-	n := itemBytes + len(l.Name) + len(l.Value) + len(l.ClosedBy.Label) + len(l.ClosedBy.Host)
+	n := itemBytes + len(l.Name) + len(l.Value) + len(l.ClosedBy.Label) + len(l.ClosedBy.Host) + runBytes(l.LastSuccess)
+	for _, r := range l.Runs {
+		n += runBytes(r)
+	}
 	for _, h := range l.Holders {
 		n += itemBytes + identityBytes + tokenBytes(l.Name) + len(h.Label) + len(h.Host) + len(h.By)
 	}
@@ -193,7 +196,7 @@ func sessionBytes(s *core.SessionView) int {
 }
 
 func eventBytes(e *core.Event) int {
-	n := itemBytes + tokenBytes(e.Lock) + len(e.Lock) + len(e.Label) + len(e.Host) + len(e.By) + len(e.Value)
+	n := itemBytes + tokenBytes(e.Lock) + len(e.Lock) + len(e.Label) + len(e.Host) + len(e.By) + len(e.Value) + len(e.OnceFor)
 	if e.Audit != nil || e.Refused != nil {
 		n += recordBytes
 	}

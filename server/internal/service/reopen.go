@@ -38,14 +38,18 @@ func (c *Call) Reopen(ctx context.Context, cmd core.EndPeriod) (revision core.Re
 	return revision, opensIn, err
 }
 
-// RefundPeriod ends the once-per period that the caller's session started, because
-// the work never began. The session must still hold the grant with this token.
+// RefundPeriod takes back the run or once-per period that the caller's session started,
+// because the work never began. The session must still hold the grant with this token.
 func (c *Call) RefundPeriod(ctx context.Context, id core.SessionID, secret Secret, token string) error {
 	state, t, err := c.checkHolder(ctx, id, secret, token)
 	if err != nil {
 		return err
 	}
 	l, _ := state.Lock(t.Lock, 0)
+	if len(l.Runs) > 0 && l.Runs[0].Grant == t.Number {
+		_, err = c.s.do(ctx, core.ClearRun{Lock: t.Lock, Key: l.Runs[0].Key, Grant: t.Number})
+		return err
+	}
 	cmd := core.EndPeriod{Lock: t.Lock, Closing: l.Closing}
 	switch {
 	case l.ClosedCause != core.CauseOncePer:

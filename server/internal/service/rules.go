@@ -34,9 +34,9 @@ var rules = map[string]rule{
 	"SignToken": identified, "CheckToken": identified, "KeyToken": identified, "ClusterStatus": identified,
 	"ReportRefusals": identified, "ReportRefusal": identified, "ListRefusals": identified,
 	"ListAudit": identified, "GetPolicy": identified, "Diagnose": identified, "InspectLock": identified,
-	"ListIdentities": identified, "ListLeases": identified, "ListKeyLocks": identified, "SurveyMembers": identified,
+	"ListIdentities": identified, "ListLeases": identified, "ListKeyLocks": identified, "SurveyMembers": identified, "ExtendSession": identified,
 	"RevokeGrant": audited, "ReopenLock": audited, "RecordMove": audited, "ExpelSession": audited, "Backup": audited,
-	"AddMember": audited, "RemoveMember": audited, "TransferLeadership": audited, "ApplyPolicy": audited,
+	"AddMember": audited, "RemoveMember": audited, "TransferLeadership": audited, "ApplyPolicy": audited, "ClearRun": audited,
 
 	"Record": public, "Report": public, // served to peers only
 

@@ -37,6 +37,8 @@ func classify(err error) *driver.Error {
 		e.Err = &wire.Remote{Info: &pb.ErrorInfo{LeaderAddress: leader.Addr, Term: leader.Term}}
 	} else if at, ok := errors.AsType[*service.RevisionError](e); ok {
 		e.Err = &wire.Remote{Info: &pb.ErrorInfo{Revision: uint64(at.Revision)}}
+	} else if ran, ok := errors.AsType[*service.RunError](e); ok {
+		e.Err = &wire.Remote{Info: &pb.ErrorInfo{Run: runMessage(ran.Run)}}
 	}
 	return e
 }

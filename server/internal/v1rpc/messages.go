@@ -58,6 +58,12 @@ func lockMessage(r service.ReadInfo, l *core.LockView) *pb.Lock {
 	if by := l.ClosedBy; by.Session != 0 {
 		out.ClosedBy = &pb.Closer{SessionId: uint64(by.Session), Label: by.Label, Host: by.Host}
 	}
+	for _, run := range l.Runs {
+		out.Runs = append(out.Runs, runMessage(r.Run(run)))
+	}
+	if out.RunCount = uint32(l.RunCount); l.LastSuccess != nil {
+		out.LastSuccess = runMessage(r.Run(l.LastSuccess))
+	}
 	return out
 }
 
@@ -96,7 +102,7 @@ func eventMessage(now service.Moment, e *core.Event) *pb.Event {
 	out := &pb.Event{
 		Revision: uint64(e.Revision), Kind: service.EventNames[e.Kind], Cause: service.CauseNames[e.Cause], Lock: e.Lock, Value: e.Value,
 		SessionId: uint64(e.Session), Label: e.Label, Host: e.Host, Grant: e.Grant, TokenNumber: e.Token, Slot: e.Slot, Shared: e.Shared,
-		ClockMs: clockMillis(e.Clock), By: e.By, Burnt: e.Burnt, OpensAtMs: wire.MillisUp(time.Duration(e.OpensAt)),
+		ClockMs: clockMillis(e.Clock), By: e.By, Burnt: e.Burnt, OpensAtMs: wire.MillisUp(time.Duration(e.OpensAt)), OnceFor: e.OnceFor, Failed: e.Failed,
 	}
 	if e.Audit != nil {
 		out.Audit = auditMessage(e.Audit)

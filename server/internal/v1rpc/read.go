@@ -69,7 +69,7 @@ func getStatus(ctx context.Context, c *call, m *pb.GetStatusRequest) (*pb.GetSta
 		Version: c.api.Service.Version(), Domain: fence.Domain(st.Domain).String(), Incarnation: fence.Incarnation(st.Incarnation).String(),
 		Role: st.Role, Term: st.Term, AppliedIndex: st.Applied, NodeId: st.NodeID, LeaderId: st.LeaderID,
 		Epoch: uint32(st.Epoch), LastNumber: st.LastNumber, Revision: uint64(st.Revision), ClockMs: clockMillis(st.Clock),
-		Ready: st.Ready, NotReadyReason: st.Reason, Sessions: uint64(st.Sessions), Locks: uint64(st.Locks), StateHash: hash,
+		Ready: st.Ready, NotReadyReason: st.Reason, Sessions: uint64(st.Sessions), Locks: uint64(st.Locks), StateHash: hash, ClusterVersion: st.Version,
 	}, err
 }
 

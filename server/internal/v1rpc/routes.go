@@ -60,6 +60,8 @@ func routes() []route {
 		{rpc.LockServiceSessionProcedure, forwardable, connect.NewBidiStreamHandler(rpc.LockServiceSessionProcedure, session, handlerOptions)},
 		unary(rpc.PeriodServiceReopenLockProcedure, local, reopenLock),
 		unary(rpc.PeriodServiceRefundPeriodProcedure, forwardable, refundPeriod),
+		unary(rpc.JobServiceClearRunProcedure, local, clearRun),
+		unary(rpc.JobServiceExtendSessionProcedure, forwardable, extendSession),
 		unary(rpc.KeyServiceKeyTokenProcedure, forwardable, keyToken),
 		unary(rpc.DiagnosticsServiceDiagnoseProcedure, forwardable, diagnose),
 		unary(rpc.DiagnosticsServiceInspectLockProcedure, forwardable, inspectLock),

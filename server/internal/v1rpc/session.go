@@ -64,14 +64,17 @@ func endSession(ctx context.Context, c *call, m *pb.EndSessionRequest) (*pb.EndS
 }
 
 func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
-	return service.AcquireRequest{Wait: wire.FromMillis(m.WaitMs), Forever: m.WaitForever, Acquire: core.Acquire{
+	return service.AcquireRequest{Wait: wire.FromMillis(m.WaitMs), Forever: m.WaitForever, HasOnceFor: m.OnceFor != nil, Acquire: core.Acquire{
 		Session: sessionID(m.Session), Request: requestID(m.Request), Lock: m.Lock, Shared: m.Shared, Limit: m.Limit, Value: m.Value, RetryFailed: m.RetryFailed,
 		LockDelay: wire.FromMillis(m.LockDelayMs), OncePer: wire.FromMillis(m.OncePerMs), MaxHold: wire.FromMillis(m.MaxHoldMs),
+		OnceFor: m.GetOnceFor(), Remember: wire.FromMillis(m.RememberMs),
 	}}
 }
 
 func acquireResponse(g service.Grant) *pb.AcquireResponse {
-	return &pb.AcquireResponse{Grant: wire.Grant(g.Number, g.Token, g.MaxHoldLeft), Ended: g.Ended}
+	grant := wire.Grant(g.Number, g.Token, g.MaxHoldLeft)
+	grant.OnceFor = g.OnceFor
+	return &pb.AcquireResponse{Grant: grant, Ended: g.Ended}
 }
 
 func acquire(ctx context.Context, c *call, m *pb.AcquireRequest) (*pb.AcquireResponse, error) {

@@ -1,0 +1,47 @@
+package core
+
+import (
+	"slices"
+	"time"
+
+	"holdfast/internal/node/policy"
+	"holdfast/internal/planted"
+)
+
+// Extend raises a session's TTL (B15). It does nothing if the TTL is that long already.
+type Extend struct {
+	Session SessionID
+	TTL     time.Duration
+}
+
+func (Extend) command() {}
+
+func (t *step) extend(c Extend) Result {
+	x, live := t.nativeSession(c.Session)
+	switch {
+	case t.version < JobsVersion:
+		return refuse(ruleJobsVersion)
+	case c.TTL < MinTTL || c.TTL > MaxTTL:
+		return refuse(ruleTTL)
+	case !live:
+		return refuse(ruleSessionLost)
+	case slices.ContainsFunc(t.TakenBack(x.id), func(g Taken) bool { return g.Held }):
+		return refuse(ruleExtendRevoked) // it is freed one TTL after the revocation (B11)
+	case c.TTL <= x.who.ttl:
+		return Result{Status: Done}
+	case x.who.withdrawn != 0 || t.owner(x.who.owner) == policy.Nobody:
+		return refuse(ruleDenied) // a removed credential must not gain time
+	case t.owner(x.who.owner).Exceeds(policy.MaxTTL, int64(c.TTL)):
+		return refuse(ruleTTLQuota)
+	}
+	x.who = new(*x.who)
+	x.who.ttl = c.TTL
+	// An expiry under the old TTL may follow in the log, while keepalives are already
+	// answered with the new one. Without its suspicion it does nothing (B4).
+	if !planted.On("B15-suspicion-stays") {
+		x.suspected, x.since = false, 0
+	}
+	t.sessions.ReplaceOrInsert(x)
+	t.touchSession(x.id)
+	return Result{Status: Done}
+}

@@ -1,0 +1,228 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/internal/planted"
+)
+
+// An acquire with a key (OnceFor) starts a run of that key, and the lock refuses the
+// key for as long as it remembers the run (B14, invariant 10).
+
+// ClearRun forgets the run of a key. Without Grant it is an operator's, and clears an
+// ended run. With Grant it is the holder's, whose work never started: it takes back
+// that grant's run, and does nothing if there is none.
+type ClearRun struct {
+	Lock, Key string
+	Grant     uint64
+	By        string
+}
+
+// ForgetRuns forgets the runs that are due at or before Until, or the first
+// [MaxForgotten] or so of them. The leader proposes it; see [State.NextForget].
+type ForgetRuns struct{ Until Clock }
+
+func (ClearRun) command()   {}
+func (ForgetRuns) command() {}
+
+// MaxForgotten is the number of runs after which a [ForgetRuns] begins no other lock.
+const MaxForgotten = 1000
+
+// occurrence is what a request with a key asks for.
+type occurrence struct {
+	key         string
+	remember    time.Duration
+	retryFailed bool
+	// clockZero is the time of day, in Unix milliseconds, at which the log's clock was
+	// 0 as seen when the request arrived. The entry that grants a waiter has no time of day.
+	clockZero int64
+}
+
+// hasJobFields reports whether c needs the encoding of [JobsVersion].
+func (c *Acquire) hasJobFields() bool { return c.OnceFor != "" || c.Remember != 0 || c.UnixMilli != 0 }
+
+// checkOccurrence returns the rule that the job fields of a request break, or 0.
+func (s *State) checkOccurrence(c Acquire) rule {
+	switch {
+	case !c.hasJobFields():
+		return 0
+	case s.version < JobsVersion:
+		return ruleJobsVersion
+	case !keyFits(c.OnceFor):
+		return ruleRunKey
+	case c.OncePer != 0 || c.Shared || c.Limit > 1:
+		return ruleOnceForAlone
+	case !rememberFits(c.Remember):
+		return ruleRemember
+	}
+	return 0
+}
+
+// setOccurrence moves the job fields of c into a.
+func (t *step) setOccurrence(a *ask, c Acquire) {
+	if c.OnceFor != "" {
+		a.occurrence = &occurrence{c.OnceFor, c.Remember, c.RetryFailed, c.UnixMilli - time.Duration(t.clock).Milliseconds()}
+		a.retryFailed = false // in terms it refers to once-per
+	}
+}
+
+// usedKey returns the refusal of a request whose key has run, or nil.
+func (s *State) usedKey(l *lock, o *occurrence) *refusal {
+	if o == nil {
+		return nil
+	}
+	r := l.job.find(o.key)
+	if r == nil || !r.blocks(o.retryFailed) {
+		return nil
+	}
+	return &refusal{rule: ruleKeyUsed, lock: l.name, run: r}
+}
+
+// startRun adds the run of a new grant to l.
+func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
+	r := &Run{
+		Key: o.key, Outcome: RunRunning, Attempts: 1, Grant: g.Number, Session: g.Session, Label: who.label, Host: who.host,
+		Started: t.clock, StartedUnixMilli: o.clockZero + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
+	}
+	if before := l.job.find(o.key); before != nil {
+		r.Attempts = max(before.Attempts, before.Attempts+1)
+	}
+	t.setRuns(l, slices.Concat(l.job.all(), []*Run{r}))
+}
+
+// endRun records the outcome of g's run in l and returns its key, or "" if g has none.
+func (t *step) endRun(l *lock, g *grant, e end) (key string) {
+	running := l.job.running()
+	if running == nil {
+		return ""
+	}
+	if e.cause == CauseCancelled && !planted.On("B14-cancel-uses-the-key") { // the client never acted on the grant (C2)
+		t.setRuns(l, l.job.without(func(r *Run) bool { return r == running }))
+		return running.Key
+	}
+	ended := *running
+	ended.Outcome, ended.Ended = outcomeOf(g, e), t.clock
+	runs := append(l.job.without(func(r *Run) bool { return r.Key == ended.Key }), &ended)
+	if len(runs) > MaxRuns {
+		oldest := 0
+		if runs[0] == (&job{runs: runs}).lastSuccess() {
+			oldest = 1
+		}
+		runs = slices.Concat(runs[:oldest], runs[oldest+1:])
+	}
+	t.setRuns(l, runs)
+	return ended.Key
+}
+
+// outcomeOf counts a revoked grant as lost even if it is released, because clients
+// release it to acknowledge the revocation, whatever became of the work.
+func outcomeOf(g *grant, e end) RunOutcome {
+	switch {
+	case (e.cause != CauseReleased || g.revoked) && !planted.On("B14-lost-run-succeeds"):
+		return RunLost
+	case e.failed && !planted.On("B14-failure-succeeds"):
+		return RunFailed
+	}
+	return RunSucceeded
+}
+
+// refuseWaiters refuses the waiters for a key whose run has just started or ended.
+// The caller settles the lock.
+func (t *step) refuseWaiters(name, key string) {
+	if key == "" || planted.On("B14-waiter-runs-again") {
+		return
+	}
+	l := t.mustLock(name)
+	var refused []*wait
+	ascendFrom(t.waitsByKey, &wait{ask: ask{lock: name, occurrence: &occurrence{key: key}}}, func(w *wait) bool {
+		more := w.lock == name && w.occurrence.key == key && t.usedKey(l, w.occurrence) != nil
+		if more {
+			refused = append(refused, w)
+		}
+		return more
+	})
+	for _, w := range refused {
+		t.leave(w, CauseClosed, outcome{status: Refused, refusal: t.usedKey(l, w.occurrence)})
+	}
+}
+
+// waitKeyLess puts the waiters without retry-failed first among those for a key, so
+// that the ones that a run refuses are always a prefix.
+func waitKeyLess(a, b *wait) bool {
+	if c := cmp.Or(strings.Compare(a.lock, b.lock), strings.Compare(a.occurrence.key, b.occurrence.key)); c != 0 {
+		return c < 0
+	}
+	if a.occurrence.retryFailed != b.occurrence.retryFailed {
+		return b.occurrence.retryFailed
+	}
+	return a.ticket < b.ticket
+}
+
+// key returns the key of a request, or "".
+func (a *ask) key() string {
+	if a.occurrence == nil {
+		return ""
+	}
+	return a.occurrence.key
+}
+
+func (t *step) clearRun(c ClearRun) Result {
+	l, _ := t.lock(c.Lock)
+	r := l.job.find(c.Key)
+	switch {
+	case t.version < JobsVersion:
+		return refuse(ruleJobsVersion)
+	case !nameFits(c.Lock):
+		return refuse(ruleName)
+	case !keyFits(c.Key):
+		return refuse(ruleRunKey)
+	case !textFits(c.By):
+		return refuse(ruleBy)
+	case c.Grant != 0 && (r == nil || r.Grant != c.Grant || r.Outcome != RunRunning):
+		return Result{Status: Done}
+	case r == nil:
+		return (&refusal{rule: ruleNoRun, lock: c.Lock}).saying(c.Key)
+	case c.Grant == 0 && r.Outcome == RunRunning:
+		return t.about(ruleStillRunning, l).saying(c.Key)
+	}
+	cause := CauseOperator
+	if c.Grant != 0 {
+		cause = CauseCancelled
+	}
+	t.forget(l, cause, c.By, func(other *Run) bool { return other == r })
+	return Result{Status: Done, Revision: t.rev(), Run: r}
+}
+
+func (t *step) forgetRuns(c ForgetRuns) Result {
+	if planted.On("B14-forgotten-early") {
+		c.Until = later(c.Until, MaxPeriod)
+	}
+	for n := 0; n < MaxForgotten; {
+		j, ok := t.dueJobs.Min()
+		if !ok || j.due > c.Until {
+			break
+		}
+		success := j.lastSuccess()
+		n += t.forget(t.mustLock(j.lock), CauseExpired, "", func(r *Run) bool {
+			return r.Outcome != RunRunning && r.ForgetAt() <= c.Until && (r != success || len(j.runs) == 1)
+		})
+	}
+	return Result{Status: Done}
+}
+
+// forget removes the runs of l that match, and returns their number.
+func (t *step) forget(l *lock, cause Cause, by string, match func(*Run) bool) (n int) {
+	for _, r := range l.job.all() {
+		if match(r) {
+			t.emit(Event{Kind: EventForgotten, Cause: cause, Lock: l.name, Grant: r.Grant, OnceFor: r.Key, By: by})
+			n++
+		}
+	}
+	t.setRuns(l, l.job.without(match))
+	t.putLock(l)
+	t.settle(l.name)
+	return n
+}
