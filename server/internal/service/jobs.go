@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/driver"
+	"holdfast/internal/node/nodeloop"
 	"holdfast/server/core"
 )
 
@@ -54,6 +55,20 @@ func (e *RunError) Error() string {
 	return fmt.Sprintf("key %q already ran%s, and %s at %s", r.Key, where, RunNames[r.Outcome], r.EndedAt.Format(time.RFC3339))
 }
 
+// checkJobsVersion keeps a follower from forwarding a call of cluster version 7 to a
+// leader of an older release, which would ignore a key that it does not know.
+func (s *Service) checkJobsVersion() error {
+	switch st := s.node.Status(); {
+	case st.Version >= core.JobsVersion:
+		return nil
+	case !st.Ready: // it may not have applied the newest version yet
+		return Refuse(driver.Unavailable, "this member is not ready: %s", st.Reason)
+	default:
+		return Refuse(driver.Unsupported, "%v: it needs version %d, and the cluster stays at %d until every member is upgraded (see holdfast cluster status)",
+			nodeloop.ErrTooNew, core.JobsVersion, st.Version)
+	}
+}
+
 func checkRunKey(field, key string) error {
 	err := core.ValidateRunKey(key)
 	return require(err == nil, "%s: %v", field, err)
@@ -98,7 +113,7 @@ func (c *Call) ClearRun(ctx context.Context, lock, key, by string) (revision cor
 func (c *Call) ExtendSession(ctx context.Context, id core.SessionID, secret Secret, ttl time.Duration) (Lease, error) {
 	err := require(ttl >= core.MinTTL && ttl <= core.MaxTTL, "ttl_ms is %d: want %d … %d", ttl.Milliseconds(), core.MinTTL.Milliseconds(), core.MaxTTL.Milliseconds())
 	if err == nil {
-		err = c.authorize(ctx, toOpenSession)
+		err = cmp.Or(c.authorize(ctx, toOpenSession), c.s.checkJobsVersion())
 	}
 	if err == nil {
 		err = c.checkRenewal(ctx, id, secret)

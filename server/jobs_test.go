@@ -1,0 +1,235 @@
+package server
+
+import (
+	"bytes"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"holdfast/driver"
+	"holdfast/internal/testkit/virtual"
+	"holdfast/server/backup"
+	"holdfast/server/core"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+	"holdfast/wire/holdfastv1/holdfastv1connect"
+)
+
+func (w *world) jobs() holdfastv1connect.JobServiceClient {
+	return holdfastv1connect.NewJobServiceClient(h2c(w.t), w.url(""))
+}
+
+func onceFor(key string) *holdfastv1.AcquireRequest {
+	return &holdfastv1.AcquireRequest{Lock: "job", OnceFor: &key, RetryFailed: true}
+}
+
+// start starts a run, whose grant must repeat the key.
+func (c *client) start(m *holdfastv1.AcquireRequest) *holdfastv1.Grant {
+	c.w.t.Helper()
+	g, e := c.ask(m)
+	if e != nil || g.GetOnceFor() != m.GetOnceFor() {
+		c.w.t.Fatalf("key %q: %v, %v", m.GetOnceFor(), g, e)
+	}
+	return g
+}
+
+func (c *client) fail(g *holdfastv1.Grant) {
+	res, err := c.w.rpc.Release(c.w.t.Context(), connect.NewRequest(&holdfastv1.ReleaseRequest{Session: c.ref, Grant: g.GetNumber(), Failed: true}))
+	must(c.w, res, err)
+}
+
+// wantRan checks that a key is refused, and returns the run that the refusal names.
+func (c *client) wantRan(key string) *holdfastv1.Run {
+	c.w.t.Helper()
+	_, e := c.ask(onceFor(key))
+	if e == nil || e.Kind != driver.Closed || wire.RemoteOf(e).Info.GetRun().GetKey() != key {
+		c.w.t.Fatalf("key %q: got %v, want a refusal with its run", key, e)
+	}
+	return wire.RemoteOf(e).Info.GetRun()
+}
+
+func (c *client) extend(ttl time.Duration) (time.Duration, *driver.Error) {
+	res, err := c.w.jobs().ExtendSession(c.w.t.Context(), connect.NewRequest(&holdfastv1.ExtendSessionRequest{Session: c.ref, TtlMs: wire.Millis(ttl)}))
+	if err != nil {
+		return 0, wire.FromError(err)
+	}
+	return wire.FromMillis(res.Msg.GetAlive().GetTtlMs()), nil
+}
+
+func TestRunsAreReported(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		const key = `<b>"mon" é`
+		a, began := w.open("a", time.Hour), time.Now()
+		g := a.start(onceFor(key))
+		time.Sleep(2 * time.Second)
+		a.release(g)
+		time.Sleep(3 * time.Second)
+		a.fail(a.start(onceFor("tue")))
+
+		run, ended := a.wantRan(key), began.Add(2*time.Second).UTC().Format(time.RFC3339)
+		if run.Outcome != wire.RunSucceeded || run.Host != "host-of-a" || run.Ended != ended || run.StartedAgoMs/1000 != 5 || run.EndedAgoMs/1000 != 3 {
+			t.Errorf("the refusal has %v", run)
+		}
+		if _, e := a.ask(onceFor(key)); !strings.Contains(e.Error(), `already ran on "host-of-a", and succeeded at `+ended) {
+			t.Errorf("the refusal says: %v", e)
+		}
+		l := w.lock("job")
+		if l.GetRunCount() != 2 || l.Runs[0].Outcome != wire.RunFailed || l.LastSuccess.GetKey() != key || wire.FromMillis(l.Runs[0].ForgetInMs) < core.DefaultRemember-time.Second {
+			t.Errorf("the free lock is %v", l)
+		}
+		res, err := holdfastv1connect.NewDiagnosticsServiceClient(h2c(t), w.url("")).InspectLock(t.Context(), connect.NewRequest(&holdfastv1.InspectLockRequest{Lock: "job"}))
+		if h := must(w, res, err).Msg.Ended; len(h) != 2 || !h[0].Event.Failed || h[0].Event.OnceFor != "tue" || h[1].Event.Failed {
+			t.Errorf("the history is %v", h)
+		}
+	})
+}
+
+func TestBadRunRequestsChangeNothing(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a := w.open("a", time.Hour)
+		before := w.settled().Applied
+		for cause, m := range map[string]*holdfastv1.AcquireRequest{
+			"once_for: the key is empty": onceFor(""),
+			"has 129 bytes":              onceFor(strings.Repeat("k", wire.MaxRunKey+1)),
+			"control character":          onceFor("mon\n"),
+			"invisible character":        onceFor("mon\u200b"),
+			"normal form C":              onceFor("e\u0301"),
+			"mutually exclusive":         {Lock: "job", OnceFor: new("k"), OncePerMs: 1000},
+			"excludes shared":            {Lock: "job", OnceFor: new("k"), Shared: true},
+			"and limit":                  {Lock: "job", OnceFor: new("k"), Limit: 2},
+			"remember_ms is 999":         {Lock: "job", OnceFor: new("k"), RememberMs: 999},
+			"remember_ms needs once_for": {Lock: "job", RememberMs: 1000},
+		} {
+			if _, e := a.ask(m); e == nil || e.Kind != driver.Invalid || !strings.Contains(e.Error(), cause) {
+				t.Errorf("got %v, want a refusal with %q", e, cause)
+			}
+		}
+		for _, ttl := range []time.Duration{0, 25 * time.Hour} {
+			if _, e := a.extend(ttl); e == nil || e.Kind != driver.Invalid {
+				t.Errorf("extension to %v: %v", ttl, e)
+			}
+		}
+		a.ref.Secret = drawSecret().String()
+		if _, e := a.extend(2 * time.Hour); e == nil || e.Kind != driver.Denied {
+			t.Errorf("extension with a wrong secret: %v", e)
+		}
+		if after := w.settled().Applied; after != before {
+			t.Errorf("the log grew from %d to %d", before, after)
+		}
+	})
+}
+
+func TestRunsAreRefundedClearedAndForgotten(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a, brief := w.open("a", time.Hour), &holdfastv1.AcquireRequest{Lock: "job", OnceFor: new("mon"), RememberMs: 5000}
+		g := a.start(onceFor("mon"))
+		for range 2 {
+			res, err := holdfastv1connect.NewPeriodServiceClient(h2c(t), w.url("")).RefundPeriod(t.Context(), connect.NewRequest(&holdfastv1.RefundPeriodRequest{Session: a.ref, Token: g.Token}))
+			must(w, res, err)
+		}
+		a.release(g)
+		a.release(a.start(onceFor("mon")))
+
+		res, err := w.jobs().ClearRun(t.Context(), connect.NewRequest(&holdfastv1.ClearRunRequest{Lock: "job", Key: "mon", By: "ann"}))
+		if run := must(w, res, err).Msg.Run; run.Outcome != wire.RunSucceeded || run.Attempts != 1 || w.lock("job") != nil {
+			t.Errorf("cleared %v, and left %v", run, w.lock("job"))
+		}
+		if got := w.records("clear-run"); !strings.Contains(got, `key "mon" of lock "job": done`) {
+			t.Errorf("audit:\n%s", got)
+		}
+
+		a.release(a.start(brief))
+		time.Sleep(4900 * time.Millisecond)
+		a.wantRan("mon")
+		time.Sleep(200 * time.Millisecond)
+		a.start(onceFor("mon"))
+	})
+}
+
+func TestJobsNeedEveryMemberUpgraded(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t, func(c *Config) { c.nodeHooks.Supports = 6 })
+		a := w.open("a", time.Minute)
+		_, acquired := a.ask(onceFor("mon"))
+		_, extended := a.extend(time.Hour)
+		_, cleared := w.jobs().ClearRun(t.Context(), connect.NewRequest(&holdfastv1.ClearRunRequest{Lock: "job", Key: "mon"}))
+		for _, e := range []*driver.Error{acquired, extended, wire.FromError(cleared)} {
+			if e == nil || e.Kind != driver.Unsupported || !strings.Contains(e.Error(), "needs version 7") {
+				t.Errorf("at version 6: %v", e)
+			}
+		}
+		res, err := w.rpc.GetStatus(t.Context(), connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+		if version := must(w, res, err).Msg.ClusterVersion; version != 6 || w.lock("job") != nil {
+			t.Errorf("version %d, lock %v", version, w.lock("job"))
+		}
+	})
+}
+
+// The calls go through a follower. The leader then stops, while a run and an extended
+// session go on without keepalives.
+func TestRunsAndExtensionsSurviveTheLeader(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		members := startServers(t, 3)
+		w := members[1]
+		w.recording()
+		a := w.open("a", time.Second)
+		a.release(a.start(onceFor("mon")))
+		a.start(onceFor("tue"))
+		extended := time.Now()
+		for _, ask := range []time.Duration{ttl, 2 * time.Second} {
+			if got, e := a.extend(ask); got != ttl {
+				t.Fatalf("extension to %v: %v, %v", ask, got, e)
+			}
+		}
+		time.Sleep(2 * time.Second)
+		members[0].shutdown()
+		time.Sleep(time.Until(extended.Add(ttl - 100*time.Millisecond)))
+		if l := w.lock("job"); l.GetHolderCount() != 1 {
+			t.Fatalf("just before the end of the longer TTL: %v", l)
+		}
+		time.Sleep(ttl)
+		if l := w.lock("job"); l.GetHolderCount() != 0 || l.Runs[0].Outcome != wire.RunLost {
+			t.Errorf("after twice the TTL: %v", l)
+		}
+		b := w.open("b", time.Minute)
+		b.wantRan("mon")
+		b.start(onceFor("tue"))
+	})
+}
+
+// The log's clock stops between a backup and its restore. The age of a run must not, or
+// monitoring would take an old success for a recent one.
+func TestRunsSurviveARestore(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		a := w.open("a", time.Hour)
+		a.release(a.start(onceFor("mon")))
+		file, e := w.backup(&holdfastv1.BackupRequest{MaxVersion: core.NewestVersion()})
+		if e != nil {
+			t.Fatal(e)
+		}
+		w.shutdown()
+		time.Sleep(48 * time.Hour)
+		dir := filepath.Join(t.TempDir(), "data")
+		if _, _, err := backup.Restore(bytes.NewReader(file), backup.Options{Dir: dir, Today: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), Logger: quietLog}); err != nil {
+			t.Fatal(err)
+		}
+		run := start(t, func(c *Config) { c.Dir = dir }).open("b", time.Hour).wantRan("mon")
+		if wire.FromMillis(run.EndedAgoMs) < 48*time.Hour {
+			t.Errorf("two days later: %v", run)
+		}
+	})
+}
