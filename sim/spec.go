@@ -141,6 +141,8 @@ const (
 	TooMuch          = spec.EntryTooLarge
 	PassedTwice      = spec.ForwardedTwice
 	NoRoomLeft       = spec.NoRoomLeft
+	KeyRunsOnce      = spec.KeyRunsOnce
+	RunsRemembered   = spec.RunsRemembered
 )
 
 // The situations. Text describes each.

@@ -71,6 +71,13 @@ var caught = []bug{
 	{name: "B13-open-after-the-grant", what: "once-per does not close the lock at the grant", within: 20, focus: manyLocks, focusText: "many locks"},
 	{name: "B13-failure-closes", what: "a failed run closes the lock in spite of retry-failed", within: 50, focus: manyLocks, focusText: "many locks"},
 	{name: "B13-from-the-end", what: "the period counts from the end of a run", within: 20, focus: manyLocks, focusText: "many locks"},
+	{name: "B14-waiter-runs-again", what: "a waiter runs a key that has just run", within: 20, quick: true, focus: jobs, focusText: "jobs"},
+	{name: "B14-failure-succeeds", what: "a failed run is recorded as a success", within: 20, quick: true, focus: jobs, focusText: "jobs"},
+	{name: "B14-lost-run-succeeds", what: "a run that lost its lease is recorded as a success", within: 20, quick: true, focus: all(jobs, often(spec.Restart)), focusText: "jobs, clients that die"},
+	{name: "B14-cancel-uses-the-key", what: "a run that was cancelled as it was granted uses up its key", within: 20, quick: true, focus: jobs, focusText: "jobs"},
+	{name: "B14-forgotten-early", what: "runs are forgotten together with the first that is due", within: 20, quick: true, focus: jobs, focusText: "jobs"},
+	{name: "B14-never-forgotten", what: "no run is forgotten", within: 20, focus: jobs, focusText: "jobs"},
+	{name: "B15-old-ttl-kept", what: "the leader expires an extended session by its old TTL", within: 20, quick: true, focus: all(jobs, often(spec.Restart, spec.CutClient)), focusText: "jobs, clients that fall silent"},
 	{name: "C1-copy-executed", what: "a copy of a request is executed again", within: 20, quick: true, focus: often(spec.Duplicate, spec.RepeatCall), focusText: "calls that arrive twice"},
 	{name: "C1-late-copy-executed", what: "a request below its lane's last is executed", within: 50, focus: often(spec.Duplicate, spec.RepeatCall), focusText: "calls that arrive twice"},
 	{name: "C1-names-not-compared", what: "another request under a used name gets the answer of the first", within: 50, focus: often(spec.Clone), focusText: "cloned clients"},
@@ -100,6 +107,7 @@ var caught = []bug{
 	{name: "D8-no-lanes", what: "a snapshot misses what the lanes remember", within: 50, focus: all(snapshots, often(spec.Crash, spec.Duplicate)), focusText: "restarts, duplicates"},
 	{name: "D8-no-suspicions", what: "a snapshot misses suspicions", within: 20, quick: true, focus: all(snapshots, often(spec.Crash, spec.Restart)), focusText: "restarts"},
 	{name: "D8-no-closings", what: "a snapshot misses closings", within: 20, focus: all(snapshots, often(spec.Crash)), focusText: "restarts"},
+	{name: "D8-no-runs", what: "a snapshot misses all but the newest run of a lock", within: 20, focus: all(jobs, snapshots, often(spec.Crash)), focusText: "jobs, restarts"},
 	{name: "D8-no-events", what: "a snapshot misses the events", within: 20, focus: all(snapshots, often(spec.Crash)), focusText: "restarts"},
 	{name: "D8-no-clock", what: "a snapshot misses the log's clock", within: 20, focus: all(snapshots, often(spec.Crash)), focusText: "restarts"},
 	{name: "D8-no-mark-clock", what: "a snapshot misses when a grant was revoked", within: 20, focus: all(snapshots, often(spec.Crash, spec.RevokeAsk)), focusText: "restarts, polite revokes"},
@@ -130,5 +138,6 @@ var caught = []bug{
 var missed = []bug{
 	{name: "B8-reopens-any", what: "a reopen opens whichever closing there is", within: 25, focus: reopens, focusText: "many closings, a slow disk, immediate revokes"},
 	{name: "B6-coarse-ticks", what: "the clock is logged every T/8", within: 25, focus: flaps, focusText: "flaps"},
+	{name: "B15-suspicion-stays", what: "an extension leaves the session suspected", within: 25, focus: all(jobs, lateAnswers), focusText: "jobs, late messages"},
 	{name: "C4-read-asked-once", what: "a read index without an answer is not asked again", within: 25, focus: often(spec.Drop, spec.Flap), focusText: "lost messages"},
 }

@@ -23,6 +23,10 @@ type audit struct {
 	idle   time.Duration
 	raised bool // the epoch was raised, so earlier closings are unknown
 
+	runs        map[string]*runsModel      // by lock
+	runsUnknown bool                       // a restore has replaced them
+	asked       map[requestID]core.Acquire // the requests with a key
+
 	entry entryModel
 }
 
@@ -37,17 +41,18 @@ type sessionModel struct {
 type entryModel struct {
 	term      uint64
 	clock     core.Clock
-	joined    []requestID              // new requests that wait, in order
-	requester map[uint64]requestID     // by grant number: the request that got it
-	direct    map[uint64]bool          // grants that did not wait
-	released  map[uint64]core.Release  // by grant
-	revoked   map[uint64]core.Revoke   // by grant: the one that frees it, or the last
-	now       map[uint64]bool          // grants that are revoked at once
-	dropped   map[uint64]bool          // grants whose request was cancelled
-	cancels   map[requestID]bool       // requests that waited, and were cancelled
-	expired   map[core.SessionID]bool  // by a valid expiry
-	ended     map[core.SessionID]bool  // by any command
-	cleared   map[core.SessionID]bool  // named by a clear
+	joined    []requestID             // new requests that wait, in order
+	requester map[uint64]requestID    // by grant number: the request that got it
+	direct    map[uint64]bool         // grants that did not wait
+	released  map[uint64]core.Release // by grant
+	revoked   map[uint64]core.Revoke  // by grant: the one that frees it, or the last
+	now       map[uint64]bool         // grants that are revoked at once
+	dropped   map[uint64]bool         // grants whose request was cancelled
+	cancels   map[requestID]bool      // requests that waited, and were cancelled
+	expired   map[core.SessionID]bool // by a valid expiry
+	ended     map[core.SessionID]bool // by any command
+	cleared   map[core.SessionID]bool // named by a clear
+	clears    []core.ClearRun
 	left      []core.Notice            // of requests that left a queue, in order
 	settled   map[requestID]bool       // waiters that got an outcome
 	granted   map[core.SessionID]bool  // sessions with a waiter that was granted
@@ -60,7 +65,10 @@ type requestID struct {
 }
 
 func newAudit(ck *Checker) *audit {
-	return &audit{ck: ck, locks: map[string]*lockModel{}, sessions: map[core.SessionID]*sessionModel{}, live: map[core.SessionID]bool{}}
+	return &audit{
+		ck: ck, locks: map[string]*lockModel{}, sessions: map[core.SessionID]*sessionModel{}, live: map[core.SessionID]bool{},
+		runs: map[string]*runsModel{}, asked: map[requestID]core.Acquire{},
+	}
 }
 
 func (a *audit) lock(name string) *lockModel {
@@ -149,6 +157,10 @@ func (a *audit) command(c core.Command, r core.Result) {
 		}
 	case core.Expire:
 		a.expire(c)
+	case core.Extend:
+		a.extend(c, r)
+	case core.ClearRun:
+		a.entry.clears = append(a.entry.clears, c)
 	case core.Acquire:
 		a.acquire(c, r)
 	case core.Cancel:
@@ -182,7 +194,7 @@ func (a *audit) expire(c core.Expire) {
 	case x == nil || !x.suspected || x.since != c.Since:
 		a.ck.Reach(spec.ExpiryVoided)
 	default:
-		if age := a.entry.clock - x.since; age < core.Clock(a.ck.w.TTL) {
+		if age := a.entry.clock - x.since; age < core.Clock(a.ck.ttlOf(c.ID)) {
 			a.ck.Violate(spec.TooEarly, "session %d expires %v on the log's clock after it was last heard", a.ck.SessionNumber(c.ID), time.Duration(age))
 		}
 		if x.suspector != a.entry.term {
@@ -242,6 +254,7 @@ func (a *audit) event(e core.Event) (ended bool) {
 	case core.EventEpoch:
 		a.live = map[core.SessionID]bool{}
 		a.locks, a.names, a.raised = map[string]*lockModel{}, nil, true
+		a.runs, a.runsUnknown = map[string]*runsModel{}, true
 		a.ck.deadlines = newDeadlines(a.ck)
 	case core.EventQueued:
 		a.queued(e)
@@ -265,6 +278,8 @@ func (a *audit) event(e core.Event) (ended bool) {
 		}
 	case core.EventReopened:
 		a.reopens(e)
+	case core.EventForgotten:
+		a.runForgotten(e)
 	}
 	if e.Lock != "" {
 		a.value(e)

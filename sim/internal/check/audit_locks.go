@@ -128,6 +128,7 @@ func (a *audit) granted(e core.Event) {
 		return
 	}
 	a.fits(l, e)
+	a.runStarts(e, by)
 	l.closingUnknown = false
 	ck.history.logged(e, by, l.limit(), ck.w.Now)
 	l.holders = append(l.holders, holder{
@@ -206,6 +207,7 @@ func (a *audit) grantEnds(e core.Event) {
 	}
 	a.freed(l, h, e)
 	a.closes(l, h, e, rel.Failed)
+	a.runEnds(e, h, rel.Failed)
 	if len(l.holders) == 0 {
 		l.sealed = false
 	} else if a.entry.now[e.Grant] && h.shared {
@@ -224,7 +226,7 @@ func (a *audit) freed(l *lockModel, h holder, e core.Event) {
 		return
 	}
 	a.ck.Reach(spec.RevokeForced)
-	if !h.revoked || e.Clock-h.revokedAt < core.Clock(a.ck.w.TTL) {
+	if !h.revoked || e.Clock-h.revokedAt < core.Clock(a.ck.ttlOf(h.session)) {
 		a.ck.Violate(spec.TooEarly, "grant %d of %s was freed only %v after it was revoked", e.Grant, l.name, time.Duration(e.Clock-h.revokedAt))
 	}
 }
@@ -266,7 +268,7 @@ func (a *audit) revoked(e core.Event) {
 		}
 	}
 	ck.deadlines.met(dueRevoke, e.Lock, e.Grant)
-	ck.deadlines.expect(dueFree, e.Lock, e.Grant, core.Clock(ck.w.TTL))
+	ck.deadlines.expect(dueFree, e.Lock, e.Grant, core.Clock(ck.ttlOf(h.session)))
 }
 
 // reopens checks that a lock does not open early.

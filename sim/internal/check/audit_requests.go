@@ -48,6 +48,9 @@ func (a *audit) acquire(c core.Acquire, r core.Result) {
 	default:
 		old = &laneModel{n: c.Request.N, asked: c, status: r.Status}
 		x.lanes[c.Request.Lane] = old
+		if c.OnceFor != "" {
+			a.asked[at] = c
+		}
 		switch r.Status {
 		case core.Waiting:
 			a.entry.joined = append(a.entry.joined, at)
@@ -63,7 +66,7 @@ func (a *audit) acquire(c core.Acquire, r core.Result) {
 func sameAcquire(a, b core.Acquire) bool {
 	published := bytes.Equal(a.Value, b.Value) && (a.Value == nil) == (b.Value == nil)
 	return a.Lock == "" || a.Lock == b.Lock && a.Shared == b.Shared && a.Limit == b.Limit && a.LockDelay == b.LockDelay && published &&
-		a.OncePer == b.OncePer && a.RetryFailed == b.RetryFailed && a.MaxHold == b.MaxHold
+		a.OncePer == b.OncePer && a.RetryFailed == b.RetryFailed && a.MaxHold == b.MaxHold && a.OnceFor == b.OnceFor && a.Remember == b.Remember
 }
 
 // retry checks the result of another copy of a request.

@@ -32,7 +32,8 @@ type Checker struct {
 	alive      map[core.SessionID]time.Duration // arrival of the latest confirmed keepalive
 	ended      map[core.SessionID]time.Duration // time of expiry
 	lastHeard  map[core.SessionID]leaderTime
-	byOperator map[core.SessionID]bool // ended by the operator or a restore
+	extended   map[core.SessionID]time.Duration // TTLs that were raised
+	byOperator map[core.SessionID]bool          // ended by the operator or a restore
 
 	held   []*workload.Grant             // that clients believed to hold when last asked
 	lost   map[*workload.Grant]bool      // that their clients have seen as lost
@@ -46,7 +47,7 @@ func Attach(w *workload.Workload) *Checker {
 	ck := &Checker{
 		Trace: w.Trace, w: w, log: newAppliedLog(), clients: newClientView(), history: newHistory(), servers: map[*world.Server]*serverState{},
 		alive: map[core.SessionID]time.Duration{}, ended: map[core.SessionID]time.Duration{},
-		lastHeard: map[core.SessionID]leaderTime{}, byOperator: map[core.SessionID]bool{},
+		lastHeard: map[core.SessionID]leaderTime{}, byOperator: map[core.SessionID]bool{}, extended: map[core.SessionID]time.Duration{},
 		lost: map[*workload.Grant]bool{}, freed: map[uint64]bool{}, barred: map[uint64]bool{}, armed: map[*workload.Resource]uint64{},
 	}
 	ck.audit, ck.deadlines, ck.keys = newAudit(ck), newDeadlines(ck), newKeyChecker(ck)

@@ -104,8 +104,8 @@ func (ck *Checker) entered() {
 	ck.sample()
 	ck.checkLogTicks()
 	ck.log.entered, ck.log.suspects = ck.w.Now, false
-	for _, x := range ck.audit.sessions { // the order does not matter
-		if ck.log.suspects = x.suspected; x.suspected {
+	for id, x := range ck.audit.sessions { // the order does not matter
+		if ck.log.suspects = x.suspected && ck.extended[id] == 0; ck.log.suspects { // a longer TTL needs fewer ticks
 			break
 		}
 	}
@@ -121,14 +121,15 @@ func (ck *Checker) checkLifetime(id core.SessionID) {
 	}
 	ck.sample()
 	at, ok := ck.lastHeard[id]
-	within := 3 * ck.w.TTL / 2
+	ttl := ck.ttlOf(id)
+	within := 3 * ttl / 2
 	limit := within + slack(ck.w, within) + ck.w.DrainGrace
 	if age := ck.availability.stable - at.served; ok && age > limit {
-		ck.Violate(spec.LateExpiry, "session %d has been silent for %v under a stable leader; 2 × TTL is %v", ck.SessionNumber(id), age, 2*ck.w.TTL)
+		ck.Violate(spec.LateExpiry, "session %d has been silent for %v under a stable leader; 2 × TTL is %v", ck.SessionNumber(id), age, 2*ttl)
 	}
-	limit = 2*ck.w.TTL + slack(ck.w, 2*ck.w.TTL) + ck.w.TTL/16
+	limit = 2*ttl + slack(ck.w, 2*ttl) + ttl/16
 	if age := ck.availability.counted - at.counted; ok && age > limit {
-		ck.Violate(spec.LateExpiry, "session %d has been silent for %v of time with a leader; 2 × TTL is %v", ck.SessionNumber(id), age, 2*ck.w.TTL)
+		ck.Violate(spec.LateExpiry, "session %d has been silent for %v of time with a leader; 2 × TTL is %v", ck.SessionNumber(id), age, 2*ttl)
 	}
 }
 

@@ -88,6 +88,7 @@ func (ck *Checker) firstApplied(s *world.Server, a replica.Applied) {
 	}
 	b.clock = st.Clock()
 	ck.audit.apply(a, st.Clock())
+	ck.audit.checkRuns(st)
 	ck.keys.apply(a, st.Keys())
 	ck.entered()
 	if len(a.Entry.Commands) > 0 && !slices.ContainsFunc(a.Entry.Commands, changesMembers) { // membership changes bypass the pipeline
@@ -154,6 +155,7 @@ func (ck *Checker) Finish() {
 		return true
 	})
 	ck.deadlines.all()
+	ck.checkForgotten(lead.Replica.State(), lead.Lease.Clock(lead.Now()))
 	// Time for an election, a dead holder's expiry, lock-delay, and the earlier waiters.
 	limit := 4*ck.w.TTL + 40*ck.w.Tick + 2*time.Second
 	for _, c := range ck.w.Clients {
@@ -181,7 +183,7 @@ func (ck *Checker) restored(index uint64, before, after *keyspace.Store) {
 	ck.log = newAppliedLog()
 	ck.log.number, ck.log.granted, ck.log.request, ck.log.last = old.number, old.granted, old.request, index
 	fresh := newAudit(ck)
-	fresh.raised = true
+	fresh.raised, fresh.runsUnknown = true, true
 	ck.audit, ck.deadlines, ck.history.from = fresh, newDeadlines(ck), ck.w.Now
 	for id := range ck.alive { // the order does not matter
 		ck.byOperator[id] = true

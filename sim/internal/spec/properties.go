@@ -64,6 +64,8 @@ const (
 	Orphan           Property = "nothing is held that its client knows nothing of (C2)"
 	EntryTooLarge    Property = "the work of one entry is bounded (D8)"
 	ForwardedTwice   Property = "a call is passed on once (C5)"
+	KeyRunsOnce      Property = "a key runs again only to retry a failure (10)"
+	RunsRemembered   Property = "a lock remembers each run with its outcome (B14)"
 	NoRoomLeft       Property = "a follower without disk space writes no entries (D3)"
 )
 

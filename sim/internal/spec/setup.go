@@ -39,6 +39,9 @@ type Setup struct {
 	// KeyClients use the etcd keyspace. They run only if TTL is at least 2 s, the
 	// shortest lease.
 	KeyClients int
+	// Jobs makes clients run once-for keys on their exclusive locks, and extend their
+	// sessions. It needs a Release of 7 or later. [Draw] never sets it.
+	Jobs bool
 }
 
 // Outside reports that clocks may differ by more than the margin. Two clients may then both

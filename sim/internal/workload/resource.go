@@ -22,6 +22,7 @@ type Lock struct {
 	OncePer     time.Duration
 	RetryFailed bool
 	MaxHold     time.Duration
+	Job         bool // most requests name a key
 	Slots       []*Resource
 	// Active is the domain that its gate accepts. If returning is set, the next holder moves the
 	// gate back from a copy.
@@ -45,6 +46,12 @@ func (w *Workload) drawLock(i int, r *rand.Rand) *Lock {
 	}
 	if r.IntN(4) == 0 {
 		l.MaxHold = random.Between(r, w.TTL/2, 3*w.TTL)
+	}
+	if w.Scheduled {
+		l = &Lock{Name: l.Name, Active: l.Active}
+	}
+	if l.Job = w.Jobs && i%3 != 2; l.Job {
+		l.Shares, l.Limit, l.OncePer, l.RetryFailed = false, 0, 0, false
 	}
 	for slot := range max(l.Limit, 1) {
 		l.Slots = append(l.Slots, &Resource{Process: w.NewProcess(fmt.Sprintf("%s.%d", l.Name, slot), true), w: w, lock: l, slot: slot})

@@ -27,6 +27,7 @@ type Request struct {
 	AskedAt time.Duration // true time
 	Floor   uint64        // the highest grant number that any client had received before
 	Done    bool
+	occurrence
 }
 
 // A Grant is a lock that a client's worker holds.
@@ -40,10 +41,17 @@ type Grant struct {
 	armed   bool
 	writes  int // still to be done
 	over    bool
+
+	Key       string // of its run, if it has one
+	Doomed    bool   // its work will fail; an observer may set it
+	Completed bool   // its work was done without a failure
 }
 
 // work acquires a lock after a random delay.
 func (c *client) work() {
+	if c.w.Scheduled {
+		return
+	}
 	c.After(random.Between(c.rng, 0, c.w.TTL), func() {
 		if c.w.Healed {
 			return
@@ -60,11 +68,19 @@ func (c *client) work() {
 func (s *Session) acquire() {
 	c := s.Client
 	l := c.w.Locks[c.rng.IntN(len(c.w.Locks))]
-	q := &Request{Session: s, Lock: l, AskedAt: c.w.Now, Floor: c.w.highestGrant, try: c.rng.IntN(5) == 0}
+	q := &Request{Lock: l, try: c.rng.IntN(5) == 0}
 	q.shared = l.Shares && c.rng.IntN(2) == 0
 	if c.rng.IntN(4) == 0 {
 		q.value = []byte(c.Name)
 	}
+	q.occurrence = c.drawOccurrence(l)
+	s.begin(q)
+}
+
+// begin sends a request.
+func (s *Session) begin(q *Request) {
+	c := s.Client
+	q.Session, q.AskedAt, q.Floor = s, c.w.Now, c.w.highestGrant
 	id, actions, err := s.Machine.Begin(s.moment(), q.try)
 	if err != nil {
 		s.perform(actions, nil) // these may report that the session is over
@@ -91,7 +107,8 @@ func (q *Request) command(id core.SessionID, act watchdog.Action) core.Acquire {
 	l := q.Lock
 	return core.Acquire{
 		Session: id, Request: core.Request(act.Request), Lock: l.Name, Shared: q.shared, Try: act.Try, Limit: l.Limit,
-		LockDelay: l.Delay, Value: q.value, OncePer: l.OncePer, RetryFailed: l.RetryFailed, MaxHold: l.MaxHold,
+		LockDelay: l.Delay, Value: q.value, OncePer: l.OncePer, RetryFailed: l.RetryFailed || q.retryFailed, MaxHold: l.MaxHold,
+		OnceFor: q.key, Remember: q.remember,
 	}
 }
 
@@ -133,7 +150,9 @@ func (s *Session) granted(act watchdog.Action, a *world.Response) {
 	s.Client.Logf("holds %s with grant %d, token %d", h.Lock.Name, h.Number, h.Token.Number)
 	s.Client.w.highestGrant = max(s.Client.w.highestGrant, h.Number)
 	s.Client.w.Hooks.Granted(h, q)
-	h.arm()
+	if h.beginRun(q.key) {
+		h.arm()
+	}
 }
 
 // Believes reports whether the client considers the grant held, by its own clock.
@@ -212,7 +231,8 @@ func (h *Grant) next() {
 		h.writes, most = min(h.writes, 1), 2*time.Millisecond
 	}
 	if h.writes == 0 {
-		h.release(c.rng.IntN(4) == 0)
+		h.Completed = c.rng.IntN(4) != 0 && !h.Doomed
+		h.release(!h.Completed)
 		return
 	}
 	h.writes--

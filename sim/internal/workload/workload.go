@@ -24,6 +24,8 @@ type Workload struct {
 	Locks    []*Lock
 	operator *operator
 	clones   int
+	// Scheduled makes clients take no lock except through [Workload.RunJob].
+	Scheduled bool
 
 	highestGrant uint64 // the highest grant number that any client has received
 	acknowledged int64  // highest key revision that any client has received

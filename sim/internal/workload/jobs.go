@@ -1,0 +1,77 @@
+package workload
+
+import (
+	"fmt"
+	"time"
+
+	"holdfast/server/core"
+	"holdfast/sim/internal/random"
+	"holdfast/sim/internal/world"
+)
+
+// In a world with Jobs, clients run occurrences of the plain locks. They also refund
+// and clear runs, and extend their sessions.
+
+// occurrence is what a request for a job adds to its acquire.
+type occurrence struct {
+	key         string
+	retryFailed bool
+	remember    time.Duration
+}
+
+// drawKey returns the key of the present period, or of one of the two before.
+func (c *client) drawKey() string {
+	return fmt.Sprint("period ", int(c.w.Now/c.w.TTL)-random.Pick(c.rng, 0, 0, 1, 2))
+}
+
+func (c *client) drawOccurrence(l *Lock) occurrence {
+	if !l.Job || c.rng.IntN(10) == 0 {
+		return occurrence{}
+	}
+	return occurrence{c.drawKey(), c.rng.IntN(4) > 0, random.Between(c.rng, core.MinRemember, 3*c.w.TTL)}
+}
+
+// beginRun reports whether the holder of a job goes on to do its work.
+func (h *Grant) beginRun(key string) bool {
+	c := h.Session.Client
+	if h.Key = key; key == "" {
+		return true
+	}
+	switch n := c.rng.IntN(10); {
+	case n == 0:
+		// The client keeps its short TTL, so it gives up no later than before.
+		extend := core.Extend{Session: h.Session.ID, TTL: random.Between(c.rng, c.w.TTL, 2*c.w.TTL)}
+		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: extend}, func(world.Response) {})
+	case n == 1: // its command could not be started
+		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: core.ClearRun{Lock: h.Lock.Name, Key: key, Grant: h.Number}}, func(world.Response) { h.release(true) })
+		c.After(c.w.TTL, func() { h.release(true) })
+		return false
+	case n == 2 && !c.w.Scheduled:
+		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: core.ClearRun{Lock: h.Lock.Name, Key: c.drawKey(), By: "operator"}}, func(world.Response) {})
+	}
+	return true
+}
+
+// RunJob does on one host what "holdfast run --once-for KEY --retry-failed" does: it
+// waits for the first lock, and makes one attempt. It does nothing if the host is down.
+func (w *Workload) RunJob(host int, key string) {
+	c := w.Clients[host]
+	var try func()
+	try = func() {
+		if c.current == nil {
+			c.open()
+			c.After(w.TTL/10, try)
+			return
+		}
+		c.current.begin(&Request{Lock: w.Locks[0], occurrence: occurrence{key, true, core.DefaultRemember}})
+	}
+	if c.Up {
+		c.After(0, try)
+	}
+}
+
+// KillHost kills a host, which starts again after a while.
+func (w *Workload) KillHost(host int, down time.Duration) {
+	w.Clients[host].Crash()
+	w.UndoAfter(down, w.Clients[host].boot)
+}
