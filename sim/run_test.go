@@ -49,7 +49,11 @@ func TestWorlds(t *testing.T) {
 	const worlds = 6
 	var sum Counts
 	for seed := range uint64(worlds) {
-		r := runSeed(t, Draw(seed), nil)
+		s := Draw(seed)
+		if seed == 0 { // few worlds have a stale write by chance
+			s.Clients, s.Locks, s.Rates = 10, 2, Rates{spec.HoldWrite: 3600, spec.StopInStep: 3600}
+		}
+		r := runSeed(t, s, nil)
 		sum.Grants += r.Counts.Grants
 		sum.Expired += r.Counts.Expired
 		sum.Refused += r.Counts.Refused
