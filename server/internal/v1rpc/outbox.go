@@ -95,11 +95,11 @@ func (o *outbox) put(f *pb.ServerFrame) bool {
 // putGrant queues the equivalent of [acquireResponse].
 func (o *outbox) putGrant(id uint64, g service.Grant) bool {
 	t, text := g.Token, g.Token.String()
-	return o.add(frameBytes+grantBytes+len(text)+len(t.Lock), func() {
+	return o.add(frameBytes+grantBytes+len(text)+len(t.Lock)+len(g.OnceFor), func() {
 		s := o.ordinary.appendSlot(id)
 		s.grant = pb.Grant{
 			Number: g.Number, Token: text, TokenNumber: t.Number, Lock: t.Lock, Slot: t.Slot,
-			Shared: t.Mode == fence.Shared, MaxHoldLeftMs: wire.MillisUp(g.MaxHoldLeft),
+			Shared: t.Mode == fence.Shared, MaxHoldLeftMs: wire.MillisUp(g.MaxHoldLeft), OnceFor: g.OnceFor,
 		}
 		s.frame.Body, s.body.Acquire, s.acquire.Grant, s.acquire.Ended = &s.body, &s.acquire, &s.grant, g.Ended
 	})
