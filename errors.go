@@ -39,7 +39,8 @@ var (
 	ErrBusy = locker.ErrBusy
 	// ErrHeldByYou means that this locker already holds the lock. Locks are not reentrant.
 	ErrHeldByYou = locker.ErrHeldByYou
-	// ErrClosed means that a once-per period or lock-delay has temporarily closed the lock.
+	// ErrClosed means that a once-per period or lock-delay has temporarily closed the lock,
+	// or that the request's once-for key has run already.
 	ErrClosed = locker.ErrClosed
 	// ErrLimit means that a limit was reached, or that the lock is in use with a
 	// different number of permits.

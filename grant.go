@@ -147,8 +147,9 @@ func reportsFailure(opts []ReleaseOption) bool {
 	return o.failed
 }
 
-// Failed reports that the guarded work failed. A once-per lock acquired with
-// RetryFailed can then be acquired again immediately. Other locks ignore it.
+// Failed reports that the guarded work failed. The Holdfast service records that, and
+// a period or key that was acquired with RetryFailed can run again immediately. Other
+// engines ignore it.
 func Failed() ReleaseOption { return failedOption{} }
 
 // A Gate guards one resource for one lock. Arm raises the gate's mark, the highest

@@ -34,11 +34,23 @@ type AcquireOptions struct {
 	// not the work succeeds. Other requests, including queued ones, fail with
 	// [holdfast.ErrClosed].
 	OncePer time.Duration
-	// RetryFailed, with OncePer, closes the lock only on a release that
-	// reports success (no [holdfast.Failed]).
+	// RetryFailed, with OncePer or OnceFor, lets the work run again unless its
+	// release reports success (no [holdfast.Failed]).
 	RetryFailed bool
 	// MaxHold revokes the grant after this long.
 	MaxHold time.Duration
+	// OnceFor names one occurrence of a job, such as a date, in at most 128 bytes with
+	// the characters of a lock name. A key that has run is refused with
+	// [holdfast.ErrClosed], and [RunOf] describes that run. The release records the
+	// outcome, which is a success unless it has [holdfast.Failed]. An acquire that fails,
+	// for example at a gate, leaves the key unused if it can still reach the service.
+	//
+	// It cannot be combined with OncePer, Shared or Limit. Until every member of the
+	// cluster supports it, the acquire fails with [holdfast.ErrUnsupported].
+	OnceFor string
+	// Remember is how long the service remembers the run of OnceFor after its end, from
+	// 1 s to 400 days. The default is 45 days. A forgotten key runs again.
+	Remember time.Duration
 }
 
 // Acquire acquires a lock with this service's options, through the client's
@@ -97,10 +109,10 @@ func (o *AcquireOptions) check() error {
 		return fmt.Errorf("value of %d bytes: at most %d are allowed", len(o.Value), maxValue)
 	case o.Shared && o.Limit > 1:
 		return fmt.Errorf("option Shared with Limit %d: a lock with permits has no shared holders; choose one", o.Limit)
-	case o.RetryFailed && o.OncePer == 0:
-		return fmt.Errorf("option RetryFailed without OncePer: set a period")
+	case o.RetryFailed && o.OncePer == 0 && o.OnceFor == "":
+		return fmt.Errorf("option RetryFailed without OncePer or OnceFor: set a period or a key")
 	}
-	return nil
+	return o.checkRun()
 }
 
 // extension carries AcquireOptions through the portable locker.
@@ -114,6 +126,9 @@ func (x *extension) CheckSetMember() error {
 	if x.o.OncePer > 0 {
 		return errors.New("option OncePer in a lock set: a set that fails would use up the period; acquire this lock by itself")
 	}
+	if x.HasRunKey() {
+		return errors.New("option OnceFor in a lock set: a set that fails could use up the key; acquire this lock by itself")
+	}
 	return nil
 }
 
@@ -123,6 +138,10 @@ func (x *extension) LockDelay() time.Duration { return x.o.LockDelay }
 
 // HasValue tells the locker not to try the lock ahead of its turn in a set.
 func (x *extension) HasValue() bool { return x.o.Value != nil }
+
+// HasRunKey tells the locker to check the service's version first, and to refund a grant
+// that it does not hand over.
+func (x *extension) HasRunKey() bool { return x.o.OnceFor != "" }
 
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
@@ -136,4 +155,7 @@ func (x *extension) Apply(m *holdfastv1.AcquireRequest) {
 	m.OncePerMs = wire.MillisUp(x.o.OncePer)
 	m.RetryFailed = x.o.RetryFailed
 	m.MaxHoldMs = wire.MillisUp(x.o.MaxHold)
+	if x.HasRunKey() {
+		m.OnceFor, m.RememberMs = &x.o.OnceFor, wire.MillisUp(x.o.Remember)
+	}
 }

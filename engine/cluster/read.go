@@ -28,8 +28,8 @@ type ListOptions struct {
 	AllowStale bool
 }
 
-// Get returns a lock's holders, queue and value. If it has none of these, the error
-// has kind [driver.NotFound].
+// Get returns a lock's holders, queue, value and runs. If it has none of these, the
+// error has kind [driver.NotFound].
 func (c *Client) Get(ctx context.Context, name string, o GetOptions) (*Lock, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()

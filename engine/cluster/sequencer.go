@@ -50,12 +50,21 @@ func (c *Client) SessionProof(g *holdfast.Grant) (string, error) {
 // is the result of [Client.SessionProof] in that process, or the session's ID and
 // secret joined by a dot.
 func (c *Client) SequencerFor(ctx context.Context, proof string, t fence.Token, audience string) (string, error) {
+	ref, err := parseProof(proof)
+	if err != nil {
+		return "", err
+	}
+	return c.sign(ctx, ref, t, audience)
+}
+
+// parseProof is the inverse of [Client.SessionProof].
+func parseProof(proof string) (*holdfastv1.SessionRef, error) {
 	id, secret, _ := strings.Cut(proof, ".")
 	number, ok := wire.ParseID(id)
 	if _, err := wire.ParseSecret(secret); err != nil || !ok {
-		return "", invalid("", "invalid session proof: want ID.SECRET")
+		return nil, invalid("", "invalid session proof: want ID.SECRET")
 	}
-	return c.sign(ctx, &holdfastv1.SessionRef{Id: number, Secret: secret}, t, audience)
+	return &holdfastv1.SessionRef{Id: number, Secret: secret}, nil
 }
 
 func (c *Client) sign(ctx context.Context, who *holdfastv1.SessionRef, t fence.Token, audience string) (string, error) {

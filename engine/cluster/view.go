@@ -42,6 +42,11 @@ type Lock struct {
 	OpensIn     time.Duration // how long it stays closed
 	Read        ReadInfo
 	ClosedBy    *Closer // of a once-per closing; nil if it is not known
+	// Runs are the remembered runs of [AcquireOptions.OnceFor], newest first. A listing
+	// has only the newest; RunCount counts them all.
+	Runs        []Run
+	RunCount    int
+	LastSuccess *Run // nil if none is remembered
 }
 
 // Holder is one holder of a lock.
@@ -147,7 +152,10 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 		HasValue: m != nil && m.Value != nil, Value: m.GetValue(), ValueSession: m.GetValueSession(),
 		Limit: m.GetLimit(), Waiters: int(m.GetWaiters()),
 		Sealed: m.GetSealed(), Closed: m.GetClosed(), ClosedCause: m.GetClosedCause(), OpensIn: wire.FromMillis(m.GetOpensInMs()),
-		Read: readInfo(r),
+		Read: readInfo(r), RunCount: int(m.GetRunCount()), LastSuccess: runOf(m.GetLastSuccess()),
+	}
+	for _, run := range m.GetRuns() {
+		l.Runs = append(l.Runs, *runOf(run))
 	}
 	if by := m.GetClosedBy(); by != nil {
 		l.ClosedBy = &Closer{SessionID: by.GetSessionId(), Label: by.GetLabel(), Host: by.GetHost()}

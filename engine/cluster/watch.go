@@ -46,7 +46,7 @@ type Batch struct {
 type Event struct {
 	Revision uint64
 	// Kind is queued, left, granted, released, revoked, closed, reopened, put,
-	// deleted or refused.
+	// deleted, refused or forgotten.
 	Kind      string
 	Cause     string
 	Lock      string
@@ -63,6 +63,8 @@ type Event struct {
 	Burnt     uint64        // revoked: the number of the revocation token
 	Audit     *AuditCall    // audit: the operator's call; else nil
 	Refused   *RefusedToken // refused: the token that a gate has refused; else nil
+	OnceFor   string        // granted, released, forgotten: the key of the run, if any
+	Failed    bool          // released: the holder reported a failure
 }
 
 // Watch iterates over lock events until ctx is done or the loop exits. It resumes
@@ -201,7 +203,7 @@ func (d *decoder) event(e *holdfastv1.Event) Event {
 		refused = refusedToken(e.GetRefused())
 	}
 	return Event{
-		Audit: audit, Refused: refused,
+		Audit: audit, Refused: refused, OnceFor: e.GetOnceFor(), Failed: e.GetFailed(),
 		Revision: e.GetRevision(), Kind: e.GetKind(), Cause: e.GetCause(), Lock: e.GetLock(),
 		SessionID: e.GetSessionId(), Label: e.GetLabel(), Host: e.GetHost(),
 		Grant: e.GetGrant(), Token: d.token(e.GetToken()), Shared: e.GetShared(),

@@ -57,7 +57,7 @@ func (c *Client) obtain(ctx context.Context, req *Request) (*Handle, error) {
 	if !req.Fenced {
 		h.token = fence.Token{}
 	} else if err := checkToken(h); err != nil {
-		_ = h.Release(ctx, false) // continues in the background if unconfirmed
+		h.releaseUnused(ctx)
 		return nil, c.cfg.Errors.CallFailed(req.Op(), req.Lock, nil, err)
 	}
 	return h, nil
@@ -88,6 +88,9 @@ func (c *Client) acquire(ctx context.Context, req *Request) (*Handle, error) {
 	for restarts := 0; ; {
 		s, err := c.sessionFor(ctx, op, name)
 		if err != nil {
+			return nil, err
+		}
+		if err := s.checkRunKey(ctx, req); err != nil {
 			return nil, err
 		}
 		w, err := s.begin(ctx, req)
@@ -147,7 +150,7 @@ func (h *Handle) prepare(ctx context.Context, req *Request) error {
 	ready := false
 	defer func() {
 		if !ready { // also when a gate panics
-			_ = h.Release(ctx, true) // continues in the background if unconfirmed
+			h.releaseUnused(ctx)
 		}
 	}()
 	if err := h.armAndCheck(ctx, req); err != nil {

@@ -26,6 +26,7 @@ type Handle struct {
 	untilClose  bool
 	hasLiveness bool
 	lockDelay   time.Duration
+	hasRunKey   bool
 
 	// dropped is set when the LeaseContext is garbage collected. The session's next tick
 	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a

@@ -98,7 +98,7 @@ func (s *session) await(ctx context.Context, w *waiter) (*Handle, error) {
 		}
 	}
 	if w.h != nil && ctx.Err() != nil {
-		_ = w.h.Release(ctx, false) // continues in the background if unconfirmed
+		w.h.releaseUnused(ctx)
 		var err error
 		w.kind, err = interrupted(ctx, s.obstacle(w, true))
 		return nil, err
@@ -190,6 +190,7 @@ func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 	if x, ok := w.extension.(delayExtension); ok {
 		w.h.lockDelay = x.LockDelay()
 	}
+	w.h.hasRunKey = hasRunKey(w.extension)
 	setAt(&s.mu.handles, a.Slot, w.h)
 	w.wake()
 	w.settle()

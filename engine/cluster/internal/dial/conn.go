@@ -23,6 +23,7 @@ type Clients struct {
 	holdfastv1connect.DiagnosticsServiceClient
 	holdfastv1connect.AccessServiceClient
 	holdfastv1connect.InventoryServiceClient
+	holdfastv1connect.JobServiceClient
 }
 
 func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) Clients {
@@ -33,6 +34,7 @@ func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) 
 		holdfastv1connect.NewDiagnosticsServiceClient(h, url, opts...),
 		holdfastv1connect.NewAccessServiceClient(h, url, opts...),
 		holdfastv1connect.NewInventoryServiceClient(h, url, opts...),
+		holdfastv1connect.NewJobServiceClient(h, url, opts...),
 	}
 }
 

@@ -1,0 +1,107 @@
+package mux
+
+import (
+	"context"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"holdfast/driver"
+	"holdfast/engine/cluster/internal/dial"
+	"holdfast/fence"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// A new cluster is ready a moment before it has raised its version. CheckJobs waits
+// versionWait for that.
+const (
+	versionWait = 3 * time.Second
+	versionPoll = 100 * time.Millisecond
+)
+
+// CheckJobs fails with kind [driver.Unsupported] until every member supports run keys and
+// JobService. feature names what the caller needs them for.
+func (m *Mux) CheckJobs(ctx context.Context, feature string) *driver.Error {
+	for waited := time.Duration(0); ; waited += versionPoll {
+		var version uint32
+		e := m.repeat(ctx, func(ctx context.Context, c dial.Clients) error {
+			res, err := c.GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+			if err == nil {
+				version = res.Msg.GetClusterVersion()
+			}
+			return err
+		})
+		if e != nil || version >= wire.JobsVersion {
+			return e
+		}
+		if version == 0 || waited >= versionWait { // older releases report no version
+			return notUpgraded(feature)
+		}
+		select {
+		case <-time.After(versionPoll):
+		case <-ctx.Done():
+			return notUpgraded(feature)
+		}
+	}
+}
+
+func notUpgraded(feature string) *driver.Error {
+	return &driver.Error{
+		Kind: driver.Unsupported, Outcome: driver.No,
+		Msg: feature + " needs cluster version " + wire.FormatID(wire.JobsVersion) + ", which the service has not reached: upgrade every member",
+	}
+}
+
+// CheckRunKeys is called by the locker before each acquire with a key, because an older
+// server ignores the key. The cluster version never falls, so the answer stays true.
+func (s *Session) CheckRunKeys(ctx context.Context) error {
+	if e := s.mux.CheckJobs(ctx, "once-for"); e != nil {
+		return e
+	}
+	return nil
+}
+
+// RefundRun leaves the key of a held grant unused. The locker calls it for a grant that it
+// does not hand over.
+func (s *Session) RefundRun(ctx context.Context, t fence.Token) error {
+	if e := s.mux.repeat(ctx, func(ctx context.Context, c dial.Clients) error {
+		_, err := c.RefundPeriod(ctx, connect.NewRequest(&holdfastv1.RefundPeriodRequest{Session: s.Ref(), Token: t.String()}))
+		return err
+	}); e != nil {
+		return e
+	}
+	return nil
+}
+
+// rejectIgnoredKey releases a grant that does not repeat the request's key, and returns
+// the request's error. It requires Mux.mu.
+func (s *Session) rejectIgnoredKey(lock string, g driver.Grant) *driver.Error {
+	go func() {
+		_ = s.Release(context.Background(), driver.ReleaseRequest{Grant: g.ID, Failed: true}) // ends with the session at the latest
+	}()
+	e := notUpgraded("once-for")
+	e.Lock = lock
+	return e
+}
+
+// repeat makes an idempotent unary call until a server answers it or ctx ends.
+func (m *Mux) repeat(ctx context.Context, call func(context.Context, dial.Clients) error) (e *driver.Error) {
+	if noServer := m.Retry(ctx, func(st *Stream) (bool, *driver.Error) {
+		end, ok := st.Conn.Begin()
+		if !ok {
+			return true, nil
+		}
+		defer end()
+		defer st.Monitor()()
+		attempt, cancel := context.WithTimeout(ctx, MaxSilence)
+		defer cancel()
+		if e = wire.FromError(call(attempt, st.Conn.RPC)); e == nil || ctx.Err() != nil {
+			return false, nil
+		}
+		return true, e
+	}); noServer != nil {
+		return noServer
+	}
+	return e
+}

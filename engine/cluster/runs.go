@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/fence"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// The outcomes of a [Run].
+const (
+	RunRunning   = wire.RunRunning
+	RunSucceeded = wire.RunSucceeded
+	RunFailed    = wire.RunFailed
+	// RunLost means that the grant was revoked or its session ended. The work may or may
+	// not have been done.
+	RunLost = wire.RunLost
+)
+
+// A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock.
+type Run struct {
+	Key       string
+	Outcome   string // RunRunning, RunSucceeded, RunFailed or RunLost
+	Attempts  int    // runs of this key, including this one
+	Grant     uint64
+	SessionID uint64
+	Label     string
+	Host      string
+	// Started and Ended are times of day at the leader. Ended is zero while it is running.
+	Started, Ended time.Time
+	// StartedAgo and EndedAgo are ages at the time of the read. EndedAgo is 0 while it is
+	// running.
+	StartedAgo, EndedAgo time.Duration
+	// ForgetIn is the rest of [AcquireOptions.Remember]; 0 while it is running.
+	ForgetIn time.Duration
+}
+
+// RunOf returns the run because of which an acquire was refused with
+// [holdfast.ErrClosed], or nil if err has another cause.
+func RunOf(err error) *Run {
+	if r := wire.RemoteOf(err); r != nil {
+		return runOf(r.Info.GetRun())
+	}
+	return nil
+}
+
+func runOf(m *holdfastv1.Run) *Run {
+	if m == nil {
+		return nil
+	}
+	started, _ := time.Parse(time.RFC3339, m.GetStarted()) // zero if absent
+	ended, _ := time.Parse(time.RFC3339, m.GetEnded())
+	return &Run{
+		Key: m.GetKey(), Outcome: m.GetOutcome(), Attempts: int(m.GetAttempts()), Grant: m.GetGrant(),
+		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: started, Ended: ended,
+		StartedAgo: wire.FromMillis(m.GetStartedAgoMs()), EndedAgo: wire.FromMillis(m.GetEndedAgoMs()),
+		ForgetIn: wire.FromMillis(m.GetForgetInMs()),
+	}
+}
+
+// CheckJobs fails with kind [driver.Unsupported] until every member supports
+// [AcquireOptions.OnceFor] and [Client.Detach]. Before that, locks simply have no runs.
+// feature names the caller's need in the error.
+func (c *Client) CheckJobs(ctx context.Context, feature string) error {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	if e := c.mux.CheckJobs(ctx, feature); e != nil {
+		return asRead(e)
+	}
+	return nil
+}
+
+// ClearRun forgets one run of a lock, so that its key can run again, and returns that run.
+// It is an audited operator call; by names the operator.
+//
+// The error has kind [driver.NotFound] if the key is not remembered, and [driver.Conflict]
+// while it is running. A call with an unknown outcome is not retried: it could clear a
+// later run.
+func (c *Client) ClearRun(ctx context.Context, name, key, by string) (*Run, error) {
+	if err := checkKey(key); err != nil {
+		return nil, invalid(name, "clear run: %v", err)
+	}
+	res, err := newerCall(ctx, c.mux, ifNot, clients.ClearRun, &holdfastv1.ClearRunRequest{Lock: name, Key: key, By: by}, "remembers no runs")
+	if err != nil {
+		return nil, err
+	}
+	if res.GetRun() == nil {
+		return nil, &driver.Error{Kind: driver.Internal, Outcome: driver.Yes, Lock: name, Msg: "cleared, but the response describes no run"}
+	}
+	return runOf(res.GetRun()), nil
+}
+
+// checkRun validates OnceFor and Remember.
+func (o *AcquireOptions) checkRun() error {
+	switch {
+	case o.OnceFor == "" && o.Remember != 0:
+		return errors.New("option Remember without OnceFor: set a key")
+	case o.OnceFor == "":
+		return nil
+	case o.OncePer > 0 || o.Shared || o.Limit > 1:
+		return errors.New("option OnceFor with OncePer, Shared or Limit: a key needs a plain, exclusive lock")
+	case o.Remember != 0 && o.Remember < time.Second:
+		return fmt.Errorf("option Remember %v: want 0, or at least 1s", o.Remember)
+	}
+	return checkKey(o.OnceFor)
+}
+
+// checkKey refuses a key that no message could carry. The service checks the rest.
+func checkKey(key string) error {
+	if key == "" || len(key) > wire.MaxRunKey {
+		return fmt.Errorf("key has %d bytes: want 1 to %d", len(key), wire.MaxRunKey)
+	}
+	if err := fence.ValidateLockName(key); err != nil {
+		return errors.New("key " + strings.TrimPrefix(err.Error(), fence.ErrMalformed.Error()+": lock name "))
+	}
+	return nil
+}

@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast"
+	"holdfast/driver"
+	"holdfast/engine/cluster/internal/fakeserver"
+	"holdfast/fence"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/virtual"
+	"holdfast/wire/holdfastv1"
+)
+
+// cancellingGate ends the acquire that arms it.
+type cancellingGate context.CancelFunc
+
+func (g cancellingGate) Arm(context.Context, fence.Token) error { g(); return nil }
+
+func TestOnceForRecordsOnlyRealSuccesses(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		c, ctx := newClient(t, startService(t).addr, nil), t.Context()
+		monday := AcquireOptions{OnceFor: "monday", RetryFailed: true}
+		cancelled, cancel := context.WithCancel(ctx)
+		defer cancel()
+		if _, err := c.Acquire(cancelled, "job", monday, holdfast.Arm(cancellingGate(cancel))); !errors.Is(err, context.Canceled) {
+			t.Fatalf("got %v, want a cancelled acquire", err)
+		}
+		if l, err := c.Get(ctx, "job", GetOptions{}); !errors.Is(err, holdfast.ErrNotFound) {
+			t.Fatalf("a grant that was never handed over left %+v, %v", l, err)
+		}
+
+		// The locker's own release of hung work used to report a success.
+		other := must[*holdfast.Grant](t)(c.Acquire(ctx, "keeps the session", AcquireOptions{}))
+		hung := must[*holdfast.Grant](t)(c.Acquire(ctx, "job", monday, holdfast.Alive(time.Second, 1, func() error { return errors.New("hung") })))
+		<-time.After(2 * holdfast.DefaultTTL)
+		if l := must[*Lock](t)(c.Get(ctx, "job", GetOptions{})); l.Runs[0].Outcome != RunFailed || l.LastSuccess != nil || hung.Err() == nil {
+			t.Fatalf("hung work left %+v", l)
+		}
+
+		option := must[holdfast.HoldOption](t)(monday.Option())
+		work := func(context.Context, *holdfast.Grant) error { return nil }
+		testutil.Check(t, c.Locker().Run(ctx, "job", work, option))
+		err := c.Locker().Run(ctx, "job", work, option)
+		if run := RunOf(err); !errors.Is(err, holdfast.ErrClosed) || run == nil || run.Outcome != RunSucceeded || run.Attempts != 2 || run.Ended.IsZero() {
+			t.Fatalf("got %v with run %+v, want the second attempt's success", err, run)
+		}
+		must[*Run](t)(c.ClearRun(ctx, "job", "monday", "tester"))
+		testutil.Check(t, c.Locker().Run(ctx, "job", work, option))
+		testutil.Check(t, other.Release(ctx))
+	})
+}
+
+func TestOnceForRefusesBadOptions(t *testing.T) {
+	t.Parallel()
+	for want, o := range map[string]AcquireOptions{
+		"129 bytes":         {OnceFor: strings.Repeat("x", 129)},
+		"not UTF-8":         {OnceFor: "\xff"},
+		"control character": {OnceFor: "a\n"},
+		"exclusive":         {OnceFor: "a", Shared: true},
+		"without OnceFor":   {Remember: time.Hour},
+		"at least 1s":       {OnceFor: "a", Remember: -time.Hour},
+	} {
+		if _, err := o.Option(); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want %q", o, err, want)
+		}
+	}
+}
+
+// The fake server, like older releases, reports no cluster version and ignores the key.
+func TestOnceForIsNotGrantedByAnOlderServer(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		f, o := fakeserver.Start(t), AcquireOptions{OnceFor: "monday"}
+		acquires, releases := make(chan struct{}, 2), make(chan *holdfastv1.ReleaseRequest, 1)
+		f.SetScript(func(_ int, frame *holdfastv1.ClientFrame) []*holdfastv1.ServerFrame {
+			if frame.GetAcquire() != nil {
+				acquires <- struct{}{}
+			} else if r := frame.GetRelease(); r != nil {
+				releases <- r
+			}
+			return nil
+		})
+		_, err := newClient(t, f.Addr, nil).Acquire(t.Context(), "job", o)
+		if !errors.Is(err, holdfast.ErrUnsupported) || !strings.Contains(err.Error(), "upgrade every member") || len(acquires) > 0 {
+			t.Fatalf("got %v after %d requests, want a refusal before any", err, len(acquires))
+		}
+
+		// A request that gets past that check is caught by its grant.
+		req := request("job", 0, 1)
+		req.Extension = &extension{o}
+		if _, err := openOne(t, startMux(t, f.Addr)).Acquire(t.Context(), req); driver.KindOf(err) != driver.Unsupported {
+			t.Fatalf("got %v, want unsupported", err)
+		}
+		if r := <-releases; !r.GetFailed() {
+			t.Errorf("the grant was released as a success: %v", r)
+		}
+	})
+}
+
+func TestDetachedSessionOutlivesItsClient(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const ttl = 2 * time.Minute
+		addr, ctx := startService(t).addr, t.Context()
+		first, second := newClient(t, addr, nil), newClient(t, addr, nil)
+		g := must[*holdfast.Grant](t)(first.Acquire(ctx, "deploy", AcquireOptions{}))
+		proof := must[string](t)(first.SessionProof(g))
+		testutil.Check(t, first.Detach(ctx, g, ttl))
+		<-g.Context().Done()
+		testutil.Check(t, g.Release(ctx))
+		testutil.Check(t, first.Close(ctx))
+		for range 2 {
+			<-time.After(ttl - holdfast.DefaultTTL)
+			if got := must[time.Duration](t)(second.RenewDetached(ctx, proof, g.Token())); got != ttl {
+				t.Fatalf("renewed for %v, want %v", got, ttl)
+			}
+			if l := must[*Lock](t)(second.Get(ctx, "deploy", GetOptions{})); l.Holders[0].Token != g.Token() {
+				t.Fatalf("the lock is %+v", l)
+			}
+		}
+		<-time.After(ttl + time.Second)
+		if _, err := second.RenewDetached(ctx, proof, g.Token()); !errors.Is(err, holdfast.ErrSessionLost) {
+			t.Errorf("after the TTL: got %v, want a lost session", err)
+		}
+		testutil.Check(t, second.EndDetached(ctx, proof))
+	})
+}
