@@ -31,7 +31,7 @@ func TestCommandsWithoutAQuorum(t *testing.T) {
 	p.kill(followers[1])
 	checked(exit.Unreachable).says("no leader")
 	run(t, 0, env, "cluster", "status")
-	for _, wait := range []string{"0", "1h"} {
+	for _, wait := range []string{"0", "8s"} {
 		said := run(t, exit.Unreachable, env, "run", "a", "--wait", wait, "--", "true").says("answers, but has no leader", "majority").stderr.String()
 		if strings.Contains(said, "reach") {
 			t.Errorf("it says %q", said)

@@ -74,7 +74,7 @@ Some commands have more; see their --help.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.Version = buildinfo.Read().String()
 	root.SetVersionTemplate("{{.Version}}\n")
-	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(), valuecmd.New(), sessioncmd.New())
+	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())

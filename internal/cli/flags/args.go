@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/input"
+	"holdfast/wire"
 )
 
 // CheckAddress accepts host:port. Port 0 is for listening only.
@@ -35,17 +36,23 @@ func CheckAddress(addr string, listen bool) error {
 }
 
 // CheckLockName refuses a name that no lock can have.
-func CheckLockName(name string) error {
-	rule := fmt.Sprintf("want 1 to %d bytes of UTF-8 in Unicode normal form C (NFC), without control characters", fence.MaxLockName)
+func CheckLockName(name string) error { return checkName("lock name", name, fence.MaxLockName) }
+
+// CheckRunKey refuses a key that no run of --once-for can have.
+func CheckRunKey(key string) error { return checkName("key", key, wire.MaxRunKey) }
+
+// checkName applies the rules of lock names to a text of at most limit bytes.
+func checkName(what, name string, limit int) error {
+	rule := fmt.Sprintf("want 1 to %d bytes of UTF-8 in Unicode normal form C (NFC), without control characters", limit)
 	switch err := fence.ValidateLockName(name); {
 	case name == "":
-		return exit.Usagef("lock name is empty: %s", rule)
-	case len(name) > fence.MaxLockName:
-		return exit.Usagef("lock name has %d bytes: %s", len(name), rule)
+		return exit.Usagef("%s is empty: %s", what, rule)
+	case len(name) > limit:
+		return exit.Usagef("%s has %d bytes: %s", what, len(name), rule)
 	case err != nil:
-		return exit.Usagef("%s: %s", strings.TrimPrefix(err.Error(), fence.ErrMalformed.Error()+": "), rule)
+		return exit.Usagef("%s %s: %s", what, strings.TrimPrefix(err.Error(), fence.ErrMalformed.Error()+": lock name "), rule)
 	case !norm.NFC.IsNormalString(name):
-		return exit.Usagef("lock name %s is not in normal form C: write it as %s; %s", strconv.QuoteToASCII(name), strconv.QuoteToASCII(norm.NFC.String(name)), rule)
+		return exit.Usagef("%s %s is not in normal form C: write it as %s; %s", what, strconv.QuoteToASCII(name), strconv.QuoteToASCII(norm.NFC.String(name)), rule)
 	}
 	return nil
 }
@@ -95,7 +102,7 @@ func RequireSubcommand(cmd *cobra.Command, args []string) error {
 }
 
 // commandSynonyms maps the verbs of other tools to commands.
-var commandSynonyms = map[string]string{"ls": "list", "set": "put", "rm": "delete", "del": "delete", "acquire": "run", "unlock": "revoke", "release": "revoke", "start": "serve", "members": "status"}
+var commandSynonyms = map[string]string{"ls": "list", "set": "put", "rm": "delete", "del": "delete", "unlock": "release", "start": "serve", "members": "status"}
 
 // suggest prefers commands of that name in any group to similar names in cmd's group.
 func suggest(cmd *cobra.Command, typed string) []string {

@@ -22,11 +22,12 @@ const queuePlaces = 1000
 func lockGetCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get NAME",
-		Short: "Show a lock's holders, waiters and value",
+		Short: "Show a lock's holders, waiters, value and runs",
 		Long: `Shows each holder of a lock with its grant number, token, last renewal and the
 command that revokes it, followed by the queue. For a lock closed by --once-per
-it shows who closed it and the command that reopens it. A lock that is free,
-open and has no value does not exist: exit code 66.
+it shows who closed it and the command that reopens it. For a job that uses
+--once-for it shows the last success and the remembered runs, newest first. A lock
+that is free, open and has no value or runs does not exist: exit code 66.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
@@ -104,6 +105,7 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 	if rest := l.Waiters - len(l.Queue); rest > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))
 	}
+	printRuns(p, l)
 	return p.Err
 }
 

@@ -8,9 +8,11 @@ import (
 	"holdfast/internal/cli/remote"
 )
 
-// New returns the lock command.
-func New() *cobra.Command {
-	cmd := flags.Group("lock", "Inspect, revoke and reopen locks", lockListCmd(), lockGetCmd(), lockQueuesCmd(), lockWatchCmd(), lockRevokeCmd(), lockReopenCmd())
+// New returns the lock command, with more subcommands besides its own.
+func New(more ...*cobra.Command) *cobra.Command {
+	cmd := flags.Group("lock", "Inspect, hold, revoke and reopen locks", lockListCmd(), lockGetCmd(), lockQueuesCmd(), lockWatchCmd(), lockRevokeCmd(), lockReopenCmd(),
+		lockCheckCmd(), lockClearRunCmd())
+	cmd.AddCommand(more...)
 	remote.AddServerFlags(cmd)
 	return cmd
 }

@@ -102,6 +102,12 @@ func printEvent(w io.Writer, e *cluster.Event, format string) error {
 	if e.Cause != "" {
 		fmt.Fprintf(&b, "  (%s)", e.Cause)
 	}
+	if e.OnceFor != "" {
+		fmt.Fprintf(&b, "  for %q", e.OnceFor)
+	}
+	if e.Failed {
+		b.WriteString("  failed")
+	}
 	if e.By != "" {
 		fmt.Fprintf(&b, "  by %s", output.Printable(e.By))
 	}

@@ -31,6 +31,9 @@ type LockJSON struct {
 	OpensInMS      int64        `json:"opens_in_ms,omitempty"`
 	ClosedBy       *CloserJSON  `json:"closed_by,omitempty"`
 	ReopenCommand  string       `json:"reopen_command,omitempty"`
+	Runs           []RunJSON    `json:"runs,omitempty"` // newest first; in lists only the newest
+	RunCount       int          `json:"run_count,omitempty"`
+	LastSuccess    *RunJSON     `json:"last_success,omitempty"`
 	CreateRevision string       `json:"create_revision"`
 	ModifyRevision string       `json:"modify_revision"`
 	Revision       string       `json:"revision"` // of the state that was read
@@ -110,6 +113,8 @@ type EventJSON struct {
 	Burnt       string       `json:"burnt,omitempty"`
 	Audit       *AuditJSON   `json:"audit,omitempty"`
 	Refused     *RefusalJSON `json:"refused,omitempty"`
+	OnceFor     string       `json:"once_for,omitempty"`
+	Failed      bool         `json:"failed,omitempty"`
 }
 
 // ToLockJSON converts a lock. servers appears in the commands that it suggests.
@@ -119,7 +124,13 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 		Value: output.OptionalBytes(l.HasValue, l.Value), ValueSession: output.OptionalNumber(l.ValueSession),
 		Sealed: l.Sealed, Closed: l.Closed, ClosedCause: l.ClosedCause, OpensInMS: output.Millis(l.OpensIn),
 		CreateRevision: output.Number(l.CreateRevision), ModifyRevision: output.Number(l.ModifyRevision),
-		Revision: output.Number(l.Read.Revision), ReopenCommand: ReopenCommand(l, servers),
+		Revision: output.Number(l.Read.Revision), ReopenCommand: ReopenCommand(l, servers), RunCount: l.RunCount,
+	}
+	for _, r := range l.Runs {
+		out.Runs = append(out.Runs, ToRunJSON(r))
+	}
+	if l.LastSuccess != nil {
+		out.LastSuccess = new(ToRunJSON(*l.LastSuccess))
 	}
 	if by := l.ClosedBy; by != nil {
 		out.ClosedBy = &CloserJSON{output.Number(by.SessionID), by.Label, by.Host}
@@ -167,6 +178,7 @@ func ToEventJSON(e *cluster.Event) EventJSON {
 		Revision: output.Number(e.Revision), Kind: e.Kind, Cause: e.Cause, Lock: e.Lock, Session: output.OptionalNumber(e.SessionID),
 		Label: e.Label, Host: e.Host, Grant: output.OptionalNumber(e.Grant), Shared: e.Shared,
 		Value: output.OptionalBytes(e.HasValue, e.Value), ClockMS: output.Millis(e.Clock), By: e.By, Burnt: output.OptionalNumber(e.Burnt),
+		OnceFor: e.OnceFor, Failed: e.Failed,
 	}
 	if e.Audit != nil {
 		audit := ToAuditJSON(&cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit})
@@ -214,6 +226,9 @@ func ReopenCommand(l *cluster.Lock, servers string) string {
 // LockRow returns a lock's cells in the table of "lock list".
 func LockRow(l *cluster.Lock) []string {
 	state, grant, identity, holder, held, renewed := "free", "", "", "", "", ""
+	if len(l.Runs) > 0 {
+		state += ", last run " + output.Printable(l.Runs[0].Outcome)
+	}
 	if l.Closed {
 		state = "closed for " + output.Duration(l.OpensIn) + " (" + l.ClosedCause + ")"
 	}

@@ -16,7 +16,6 @@ import (
 	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
 	"holdfast/internal/foreign"
 )
 
@@ -26,18 +25,9 @@ type acquisition struct {
 	conn   *foreign.Line // nil on our own server
 	last   *lastRefusal
 	opened uint64 // sessions, before the present try
-}
 
-// dial connects. It has its own timeout: --wait applies to the lock only.
-func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
-	a := &acquisition{runRequest: r, last: &lastRefusal{}}
-	var err error
-	if r.system != nil {
-		a.conn, err = r.connectEngine(ctx, a.last)
-	} else {
-		a.client, err = r.connect(ctx, a.last, nil)
-	}
-	return a, err
+	spent  time.Duration // the part of --wait that passed without a server
+	outage error         // why the service was last unreachable, or nil
 }
 
 // close ends the session and closes the connection.
@@ -51,17 +41,19 @@ func (a *acquisition) close() {
 
 // attempt asks for the lock once.
 func (a *acquisition) attempt(ctx context.Context, try bool) (lock heldLock, err error) {
+	queued, stop := a.announceWait(ctx)
+	defer stop()
 	switch {
 	case a.conn == nil:
-		lock, err = a.client.Acquire(ctx, a.name, a.acquire)
+		lock, err = a.client.Acquire(ctx, a.name, a.acquire, queued)
 	case a.conn.Fenced != nil && try:
 		lock, err = a.conn.Fenced.TryAcquire(ctx, a.name)
 	case a.conn.Fenced != nil:
-		lock, err = a.conn.Fenced.Acquire(ctx, a.name)
+		lock, err = a.conn.Fenced.Acquire(ctx, a.name, queued)
 	case try:
 		lock, err = a.conn.Efficiency.TryAcquire(ctx, a.name)
 	default:
-		lock, err = a.conn.Efficiency.Acquire(ctx, a.name)
+		lock, err = a.conn.Efficiency.Acquire(ctx, a.name, queued)
 	}
 	if err != nil {
 		return nil, err // no nil pointer in the interface
@@ -73,15 +65,15 @@ func (a *acquisition) attempt(ctx context.Context, try bool) (lock heldLock, err
 // another.
 const requeuePause = 100 * time.Millisecond
 
-// get acquires the lock. If the waiting session is lost, it queues again until --wait
-// expires.
+// get acquires the lock. If the waiting session or an unused grant is lost, it queues
+// again until --wait expires.
 func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 	if err := a.checkNested(ctx, a.acquire.Shared, a.acquire.Try || a.wait > 0); err != nil {
 		return nil, err
 	}
 	wait, cancel := ctx, context.CancelFunc(func() {})
 	if a.wait > 0 {
-		wait, cancel = context.WithTimeout(ctx, a.wait)
+		wait, cancel = context.WithTimeout(ctx, a.wait-a.spent)
 	}
 	defer cancel()
 	for {
@@ -97,10 +89,15 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 			return nil, err // a signal
 		case a.conn != nil && wait.Err() != nil:
 			return a.finalAttempt(ctx)
-		case !errors.Is(err, holdfast.ErrSessionLost):
+		case errors.Is(err, holdfast.ErrSessionLost):
+			a.stderr.Printf("%s; retrying in a new session, at the end of the queue", exit.Message(err))
+		case errors.Is(err, holdfast.ErrLost):
+			a.stderr.Printf("%s; nothing was started, so retrying at the end of the queue", exit.Message(err))
+		case errors.Is(err, holdfast.ErrUnavailable) && a.wait > 0 && wait.Err() == nil:
+			a.reportOutage(a.refused(wait, err))
+		default:
 			return nil, a.refused(wait, err)
 		}
-		a.stderr.Printf("%s; retrying in a new session, at the end of the queue", exit.Message(err))
 		interrupt.Sleep(wait, requeuePause)
 	}
 }
@@ -109,7 +106,7 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 func (a *acquisition) refused(wait context.Context, err error) error {
 	switch {
 	case errors.Is(err, holdfast.ErrClosed):
-		return exit.WithCode(a.conflictCode, a.closed(err))
+		return a.skipped(a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	case wait.Err() != nil && a.client != nil:
@@ -118,11 +115,21 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 		return remote.EngineError(a.system, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
 		return remote.Unreachable(a.servers, err)
-	case errors.Is(err, holdfast.ErrBusy), errors.Is(err, holdfast.ErrHeldByYou),
-		errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
+	case errors.Is(err, holdfast.ErrBusy):
+		return a.skipped(exit.Explain(err))
+	case errors.Is(err, holdfast.ErrHeldByYou), errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
 		return exit.WithCode(a.conflictCode, exit.Explain(err))
 	}
 	return exit.Explain(err)
+}
+
+// skipped is the error of a run that leaves the work to another. With exit code 0 it
+// prints nothing, because cron mails any output.
+func (a *acquisition) skipped(why error) error {
+	if a.conflictCode == exit.OK {
+		why = exit.ErrSilent
+	}
+	return exit.WithCode(a.conflictCode, why)
 }
 
 // finalAttempt ends an expired wait on another engine. Those name the holder only in
@@ -138,7 +145,7 @@ func (a *acquisition) finalAttempt(ctx context.Context) (heldLock, error) {
 		case errors.Is(err, holdfast.ErrHeldByYou): // what waited is not cancelled yet
 			interrupt.Sleep(ctx, requeuePause)
 		case errors.Is(err, holdfast.ErrBusy), ctx.Err() != nil:
-			return nil, exit.WithCode(a.conflictCode, fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
+			return nil, a.skipped(fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
 		default:
 			return nil, a.refused(ctx, err)
 		}
@@ -168,6 +175,8 @@ func (a *acquisition) timedOut() error {
 	defer cancel()
 	l, err := a.client.Get(ctx, a.name, cluster.GetOptions{})
 	switch {
+	case driver.KindOf(err) == driver.Unavailable && a.outage != nil:
+		return a.outage // it says more than the lookup's error
 	case driver.KindOf(err) == driver.Unavailable:
 		return remote.Unreachable(a.servers, fmt.Errorf("%s; looking up its holder failed: %w", timeout, err))
 	case err != nil && !remote.IsNotFound(err):
@@ -175,13 +184,14 @@ func (a *acquisition) timedOut() error {
 	case err != nil || len(l.Holders) == 0:
 		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; it is free now, so try a longer --wait", timeout))
 	}
-	h := l.Holders[0]
-	return exit.WithCode(a.conflictCode, fmt.Errorf("%s: it is held by %s for %v (grant %d), %d waiting; see 'holdfast lock get %s'",
-		timeout, render.HolderName(h), h.Held.Round(time.Millisecond), h.Grant, l.Waiters, output.ShellQuote(a.name)))
+	return a.skipped(fmt.Errorf("%s: %s; see 'holdfast lock get %s'", timeout, heldBy(l), output.ShellQuote(a.name)))
 }
 
 // closed explains why the lock is closed and when it opens.
 func (a *acquisition) closed(err error) error {
+	if run := cluster.RunOf(err); run != nil {
+		return a.alreadyRun(run)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	why := "an earlier run used --once-per, and the period set by that run has not ended"

@@ -17,6 +17,9 @@ import (
 // drainWait is how long arming waits for a previous holder's writes to finish.
 const drainWait = time.Minute
 
+// notStarted is the consequence of a failure to arm under run and elect.
+const notStarted = "the command was not started"
+
 // openGates opens or creates the gates of --arm, so that a mistake is reported
 // before the lock is acquired.
 func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
@@ -38,15 +41,16 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 	return closeGates, nil
 }
 
-// arm arms the gates in order. It gives up when ctx ends or the lock is lost.
-func (j *job) arm(ctx context.Context, lock heldLock) error {
+// arm arms the gates in order. It gives up when ctx ends or the lock is lost. An
+// error ends with its consequence.
+func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(lock.Context(), cancel)()
 	for _, g := range j.gates {
 		if err := gateopen.Arm(ctx, g.Gate, lock.(*holdfast.Grant).Token(), drainWait); err != nil {
 			err = cmp.Or(exit.Explain(context.Cause(lock.Context())), err)
-			return fmt.Errorf("--arm %s: %w; the command was not started", g.Name, err)
+			return fmt.Errorf("--arm %s: %w; %s", g.Name, err, consequence)
 		}
 	}
 	return nil

@@ -238,7 +238,7 @@ func (t term) Context() context.Context { return t.ctx }
 
 // runTerm runs the command for one term as primary.
 func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
-	if err := r.arm(ctx, lock); err != nil {
+	if err := r.arm(ctx, lock, notStarted); err != nil {
 		r.stderr.Printf("%v", err)
 		return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
 	}

@@ -100,19 +100,7 @@ func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if j.name, j.argv, err = splitCommand(cmd, args); err != nil {
 		return j, err
 	}
-	switch {
-	case len(f.value) > maxValue:
-		return j, exit.Usagef("--value has %d bytes; the limit is %d", len(f.value), maxValue)
-	case len(f.label) > holdfast.MaxLabel:
-		return j, exit.Usagef("--label has %d bytes; the limit is %d", len(f.label), holdfast.MaxLabel)
-	case f.label != output.Label(f.label):
-		return j, exit.Usagef("--label %q must be UTF-8 without control characters", f.label)
-	}
-	if j.options, j.grace, err = holdfast.RunTiming(f.ttl, f.grace); err != nil {
-		return j, exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
-	}
-	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
-	if j.tls, err = remote.TLSConfig(cmd, stderr.Printf); err != nil {
+	if err := f.configure(cmd, &j, stderr); err != nil {
 		return j, err
 	}
 	if j.system, err = remote.Engine(cmd, j.tls); err != nil {
@@ -121,20 +109,41 @@ func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if j.system != nil && f.fencing && !j.system.Fenced {
 		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so stale writes cannot be rejected; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or omit the flag if a duplicate run is harmless", j.system.Name)
 	}
+	if j.label == "" {
+		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))
+	}
+	return j, nil
+}
+
+// configure validates the settings of the session and the connection, and stores them in j.
+func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWriter) (err error) {
+	switch {
+	case len(f.value) > maxValue:
+		return exit.Usagef("--value has %d bytes; the limit is %d", len(f.value), maxValue)
+	case len(f.label) > holdfast.MaxLabel:
+		return exit.Usagef("--label has %d bytes; the limit is %d", len(f.label), holdfast.MaxLabel)
+	case f.label != output.Label(f.label):
+		return exit.Usagef("--label %q must be UTF-8 without control characters", f.label)
+	}
+	if j.options, j.grace, err = holdfast.RunTiming(f.ttl, f.grace); err != nil {
+		return exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
+	}
+	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
+	if j.tls, err = remote.TLSConfig(cmd, stderr.Printf); err != nil {
+		return err
+	}
 	if j.servers, err = remote.Servers(cmd); err != nil {
-		return j, err
+		return err
 	}
 	if j.authToken, err = remote.BearerToken(cmd, stderr.Printf); err != nil {
-		return j, err
+		return err
 	}
 	j.shareSession, j.domain = f.shareSession, remote.ServiceDomain(cmd)
 	if cmd.Flags().Changed("value") {
 		j.value = []byte(f.value)
 	}
-	if j.label = f.label; j.label == "" {
-		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))
-	}
-	return j, nil
+	j.label = f.label
+	return nil
 }
 
 // A dialFunc opens a connection; nil selects the default dialer.

@@ -2,6 +2,7 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -37,9 +38,11 @@ type runRequest struct {
 
 type runFlags struct {
 	jobFlags
-	wait, oncePer, maxHold      time.Duration
-	noWait, shared, retryFailed bool
-	limit, conflictCode         int
+	waitFlags
+	oncePer, remember, maxHold time.Duration
+	onceFor                    string
+	shared, retryFailed        bool
+	limit, conflictCode        int
 }
 
 const runHelp = `Runs CMD while holding the lock NAME, and ends CMD before the lock can pass to
@@ -64,9 +67,12 @@ otherwise CMD gets SIGTERM twice, from systemd and from holdfast run.
 resource refuses earlier holders. A missing gate is created. If arming fails,
 CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
 
---once-per closes the lock, for all its users, for nine tenths of the period
-from the grant. A command that could not be started uses up no period.
-'holdfast lock reopen NAME' opens the lock early.
+--once-for KEY runs CMD once for each key among all hosts. Use it for scheduled
+jobs, with the date as the key. 'holdfast lock get NAME' shows the runs.
+
+--once-per is a minimum interval: it closes the lock, for all its users, for nine
+tenths of the period from the grant. 'holdfast lock reopen NAME' opens it early.
+A command that could not be started uses up no key and no period.
 
 --engine uses a lock system that you already run, instead of 'holdfast serve':
   etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]
@@ -76,9 +82,10 @@ USER:PASSWORD@ may precede the hosts; other users can read arguments, so put suc
 an address in HOLDFAST_ENGINE. --ca, --cert and --key apply to engines too. The
 two Redis engines have no fencing tokens; --require-fencing refuses them.
 
-The wait for the lock ends early if the service is unreachable, or refuses new
-work, for 5 s. If an operator ends the waiting session, run queues again. Locks
-are not reentrant: a nested run that would wait for its own parent is refused.
+After waiting for 3 s, run names the holder on stderr. It gives up if the service
+refuses new work for 5 s or, without --wait, is unreachable for 5 s. If it loses
+its place in the queue, it queues again. Locks are not reentrant: a nested run
+that would wait for its own parent is refused.
 
 Limits: nothing is ended while holdfast run and its guardian process are both
 paused (SIGSTOP, a frozen container, a sleeping machine). If both are killed at
@@ -98,7 +105,7 @@ func NewRun() *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long:  runHelp + runExitHelp,
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
-  holdfast run billing --once-per 1h -- sh -c 'make-invoices && send-invoices'`,
+  holdfast run billing --once-for "$(date +%F)" --retry-failed -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 			defer stderr.Close()
@@ -122,14 +129,15 @@ func NewRun() *cobra.Command {
 func (f *runFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	f.jobFlags.register(cmd)
-	durationFlag(cmd, &f.wait, "wait", 0, 0, "how long to wait for the lock after connecting; 0 means --no-wait (default: no limit)")
-	flags.AddBool(fs, &f.noWait, "no-wait", "do not wait: exit with 75 if the lock is held")
+	f.waitFlags.register(cmd)
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
 	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "run at most once per period across all hosts; later attempts exit with 75 immediately")
-	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --once-per: a run that failed may be repeated within the period")
+	fs.StringVar(&f.onceFor, "once-for", "", "run at most once for this `key` across all hosts, such as a date; at most 128 bytes")
+	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --once-for: how long the service remembers this run (default 45d)")
+	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --once-for or --once-per: a run that failed may be repeated")
 	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod, "end the command after this long; checked at each renewal, so up to ttl/6 late")
-	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75, 0 to 255")
+	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75, 0 to 255; with 0, a skipped run prints nothing")
 }
 
 // request validates the command line without contacting a server.
@@ -138,18 +146,19 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if err != nil {
 		return nil, err
 	}
-	f.noWait = f.noWait || f.wait == 0 && cmd.Flags().Changed("wait")
+	if err := cmp.Or(f.waitFlags.check(cmd), f.checkKey(cmd)); err != nil {
+		return nil, err
+	}
 	switch {
-	case f.noWait && f.wait > 0:
-		return nil, exit.Usagef("--wait and --no-wait cannot be combined")
 	case f.shared && f.limit > 1:
 		return nil, exit.Usagef("--shared and --limit %d cannot be combined: a semaphore has no shared mode", f.limit)
-	case f.retryFailed && !cmd.Flags().Changed("once-per"):
-		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD")
+	case f.retryFailed && !cmd.Flags().Changed("once-per") && f.onceFor == "":
+		return nil, exit.Usagef("--retry-failed needs --once-per PERIOD or --once-for KEY")
 	}
 	r := &runRequest{job: g, wait: f.wait, conflictCode: f.conflictCode}
 	r.acquire = cluster.AcquireOptions{
 		Try: f.noWait, Shared: f.shared, OncePer: f.oncePer, RetryFailed: f.retryFailed, MaxHold: f.maxHold, Value: g.value,
+		OnceFor: f.onceFor, Remember: f.remember,
 	}
 	if f.limit > 1 {
 		r.acquire.Limit = uint32(f.limit)
@@ -167,13 +176,13 @@ func (r *runRequest) run(ctx context.Context) error {
 		defer a.close()
 		lock, err = a.get(ctx)
 	}
-	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed {
+	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.RetryFailed && r.acquire.OncePer > 0 {
 		if note := r.rerunNote(a.client, grant); note != "" {
 			r.stderr.Printf("%s", note)
 		}
 	}
 	if err == nil {
-		err = exit.WithCode(exit.Failure, r.arm(ctx, lock))
+		err = exit.WithCode(exit.Failure, r.arm(ctx, lock, notStarted))
 	}
 	// Later signals are for the command. The handlers overlap, so none is missed.
 	signals := supervise.Notify()
@@ -196,13 +205,17 @@ func (r *runRequest) run(ctx context.Context) error {
 	return err
 }
 
-// releaseUnused releases a lock whose command never started, and undoes the closing
-// that --once-per made with the grant.
+// releaseUnused releases a lock whose command never started, and gives back the period
+// or the key that the grant used.
 func (r *runRequest) releaseUnused(lock heldLock) {
-	if grant, ok := lock.(*holdfast.Grant); ok && r.acquire.OncePer > 0 && !r.acquire.RetryFailed {
+	if grant, ok := lock.(*holdfast.Grant); ok && (r.acquire.OnceFor != "" || r.acquire.OncePer > 0 && !r.acquire.RetryFailed) {
 		ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
 		defer cancel()
-		if err := r.client.RefundPeriod(ctx, grant); err != nil {
+		switch err := r.client.RefundPeriod(ctx, grant); {
+		case err == nil, r.acquire.RetryFailed:
+		case r.acquire.OnceFor != "":
+			r.stderr.Printf("key %q may count as used: %s; %s", r.acquire.OnceFor, exit.Message(err), r.clearAdvice())
+		default:
 			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
 		}
 	}
@@ -219,7 +232,11 @@ func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
 	if err := lock.Release(context.Background(), opts...); err != nil && end.Lost == nil {
 		r.stderr.Printf("%s", exit.Message(err))
 	}
-	if failed && end.Lost == nil && r.acquire.RetryFailed {
+	switch {
+	case !failed || end.Lost != nil || !r.acquire.RetryFailed:
+	case r.acquire.OnceFor != "":
+		r.stderr.Printf("the command failed: lock %q stays open for another run of key %q (--retry-failed)", r.name, r.acquire.OnceFor)
+	default:
 		r.stderr.Printf("the command failed: lock %q stays open for another run in this period (--retry-failed)", r.name)
 	}
 	switch {
@@ -237,9 +254,9 @@ const runExitHelp = `Exit codes:
   the command's own code, or 128+n if signal n ended it; except
   64       bad usage; nothing was started
   69       no server reachable, or no quorum; nothing was started
-  75       not acquired: busy, not granted in time, closed by --once-per, in
-           use with another --limit, or a limit of the service is reached;
-           nothing was started (--conflict-exit-code N replaces 75)
+  75       not acquired: busy, not granted in time, closed by --once-for or
+           --once-per, in use with another --limit, or a limit of the service is
+           reached; nothing was started (--conflict-exit-code N replaces 75)
   79       the lock was lost while the command ran (lease expired, revoked,
            session ended, maximum hold); the command was ended; the cause is
            on stderr

@@ -1,0 +1,120 @@
+//go:build integration
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"holdfast/internal/cli/exit"
+)
+
+// A recipeShell runs the sh blocks of docs/run.md unchanged. The programs that they name
+// append their command line and token to the file "log", and fail while "broken" exists.
+type recipeShell struct {
+	*service
+	t        *testing.T
+	bin, dir string
+}
+
+func newRecipeShell(t *testing.T) *recipeShell {
+	r := &recipeShell{service: dev(t), t: t, bin: t.TempDir(), dir: t.TempDir()}
+	noError(t, os.Symlink(binary(t), filepath.Join(r.bin, "holdfast")))
+	standIn := writeExecutable(t, "#!/bin/sh\necho \"${0##*/}\" \"$@\" $HOLDFAST_TOKEN >>log\n! [ -e broken ]\n")
+	for _, name := range []string{"make-report", "make-invoices", "migrate", "start-shop", "deploy"} {
+		noError(t, os.Symlink(standIn, filepath.Join(r.bin, name)))
+	}
+	noError(t, os.Symlink(writeExecutable(t, "#!/bin/sh\ncat today\n"), filepath.Join(r.bin, "date")))
+	return r
+}
+
+// blocks returns the n sh blocks under a heading.
+func (r *recipeShell) blocks(heading string, n int) (blocks []string) {
+	r.t.Helper()
+	_, section, _ := strings.Cut(readFile("../../docs/run.md"), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, m[1])
+	}
+	if len(blocks) != n {
+		r.t.Fatalf("%q has %d sh blocks, want %d", heading, len(blocks), n)
+	}
+	return blocks
+}
+
+func (r *recipeShell) sh(script string) *program {
+	p := newProgram(r.t, append(r.on(), "PATH="+r.bin+":"+os.Getenv("PATH")))
+	sh, err := exec.LookPath("sh")
+	noError(r.t, err)
+	p.cmd.Path, p.cmd.Args, p.cmd.Dir = sh, []string{"sh", "-ec", script}, r.dir
+	return p.start()
+}
+
+// logged checks how many lines of the log have begun with text so far.
+func (r *recipeShell) logged(text string, want int) {
+	r.t.Helper()
+	if log := readFile(filepath.Join(r.dir, "log")); strings.Count("\n"+log, "\n"+text) != want {
+		r.t.Errorf("want %q %d times in the log:\n%s", text, want, log)
+	}
+}
+
+// With --once-per, the morning's repeat of a failed job cancelled the next night's run.
+func TestRecipeNightlyJob(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	r.sh(r.blocks("Running jobs under a lock", 1)[0]).expect(0)
+	r.logged("make-report", 1)
+
+	recipe := r.blocks("A nightly job on several hosts", 2)
+	job, check := recipe[0], recipe[1]
+	r.sh("echo 2027-03-13 >today; touch broken").expect(0)
+	r.sh(job).expect(1)
+	r.sh(check).expect(exit.Failure).says("no success is remembered", `"2027-03-13" failed`)
+	r.sh("rm broken").expect(0)
+	r.sh(job).expect(0).quiet()
+	r.sh(check).expect(0)
+	r.logged("make-invoices", 2)
+
+	r.sh("echo 2027-03-14 >today").expect(0)
+	for _, host := range []*program{r.sh(job), r.sh(job), r.sh(job)} {
+		host.expect(0).quiet()
+	}
+	r.logged("make-invoices", 3)
+
+	r.sh(r.blocks("Run once for each key", 1)[0]).expect(0)
+	r.sh(job).expect(0)
+	r.logged("make-invoices", 4)
+}
+
+func TestRecipeMigration(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	recipe := r.blocks("A migration at deploy time", 1)[0]
+	r.sh("touch broken").expect(0)
+	r.sh(recipe).expect(1)
+	r.logged("start-shop", 0)
+	r.sh("rm broken").expect(0)
+	for _, instance := range []*program{r.sh(recipe), r.sh(recipe)} {
+		instance.expect(0)
+	}
+	r.logged("migrate up", 3)
+	r.logged("start-shop", 2)
+}
+
+func TestRecipePipeline(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	steps := r.blocks("A pipeline with several steps", 3)
+	r.sh(steps[2]).expect(exit.Missing)
+	token := r.sh(steps[0]).expect(0).stdout.String()
+	r.sh(steps[1]).expect(0)
+	r.logged("deploy "+token, 1)
+	r.sh(steps[2]).expect(0)
+	r.sh(steps[2]).expect(0)
+	r.sh(steps[1]).expect(exit.Lost)
+	r.logged("deploy", 1)
+}

@@ -1,0 +1,65 @@
+package render
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/cli/output"
+)
+
+// RunJSON is the JSON form of a remembered run.
+type RunJSON struct {
+	Key          string `json:"key"`
+	Outcome      string `json:"outcome"` // running, succeeded, failed or lost
+	Attempts     int    `json:"attempts"`
+	Grant        string `json:"grant"`
+	Session      string `json:"session"`
+	Label        string `json:"label"`
+	Host         string `json:"host"`
+	Started      string `json:"started"` // time of day at the leader, RFC 3339
+	StartedAgoMS int64  `json:"started_ago_ms"`
+	// The remaining fields are absent while it is running.
+	Ended      string `json:"ended,omitempty"`
+	EndedAgoMS *int64 `json:"ended_ago_ms,omitempty"`
+	ForgetInMS *int64 `json:"forget_in_ms,omitempty"`
+}
+
+// ToRunJSON converts a run.
+func ToRunJSON(r cluster.Run) RunJSON {
+	out := RunJSON{
+		Key: r.Key, Outcome: r.Outcome, Attempts: r.Attempts, Grant: output.Number(r.Grant), Session: output.Number(r.SessionID),
+		Label: r.Label, Host: r.Host, Started: r.Started.Format(time.RFC3339Nano), StartedAgoMS: output.Millis(r.StartedAgo),
+	}
+	if r.Outcome != cluster.RunRunning {
+		out.Ended, out.EndedAgoMS, out.ForgetInMS = r.Ended.Format(time.RFC3339Nano), output.OptionalMillis(&r.EndedAgo), output.OptionalMillis(&r.ForgetIn)
+	}
+	return out
+}
+
+// RunText says how, when and where a run ended.
+func RunText(r cluster.Run) string {
+	const layout = time.DateTime + " MST"
+	text := fmt.Sprintf("%q is running since %s (%s)", r.Key, r.Started.Local().Format(layout), output.Duration(r.StartedAgo))
+	if verb := output.Printable(r.Outcome); r.Outcome != cluster.RunRunning {
+		if r.Outcome == cluster.RunLost {
+			verb = "lost its lock"
+		}
+		text = fmt.Sprintf("%q %s at %s (%s ago)", r.Key, verb, r.Ended.Local().Format(layout), output.Duration(r.EndedAgo))
+	}
+	text += ", run by " + output.HolderName(r.Label, r.Host, r.SessionID)
+	if r.Attempts > 1 {
+		text += fmt.Sprintf(", attempt %d", r.Attempts)
+	}
+	return text
+}
+
+// ClearRunCommand returns the shell command that clears a run.
+func ClearRunCommand(name, key string) string {
+	command := "holdfast lock clear-run "
+	if strings.HasPrefix(name, "-") || strings.HasPrefix(key, "-") {
+		command += "-- "
+	}
+	return command + output.ShellQuote(name) + " " + output.ShellQuote(key)
+}
