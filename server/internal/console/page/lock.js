@@ -4,6 +4,7 @@ import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
 import { refusalCard } from "./refusals.js";
+import { lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
 import { badge, button, card, identityLink, lockState, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
 
@@ -22,11 +23,12 @@ export async function loadLock({ params, allowStale, signal }) {
     title: name,
     poll: { lock: name, afterRevision: inspection.read.revision },
     render: (live) => [
-      h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock)),
+      h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock), lastRunBadge(lock)),
       live && allowed && !leads && leaderNotice(cluster),
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
+      runsCard(lock),
       timeline(inspection),
       card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for"],
         queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),

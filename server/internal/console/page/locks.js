@@ -2,6 +2,7 @@
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration } from "./format.js";
+import { lastRunBadge } from "./runs.js";
 import { card, identityLink, lockLink, lockState, owner, pages, reopening, stack, table } from "./widgets.js";
 
 /** Loads one page of the list of locks. @param {Query} query @returns {Promise<View>} */
@@ -18,11 +19,11 @@ export async function loadLocks({ params, allowStale, signal, who }) {
         table("Locks", ["Lock", "State", "Holder", "Identity", "Held for", "Waiters"], locks.map((lock) => {
           const { name, holders: [first] = [], holderCount = 0 } = lock;
           const holder = holderCount > 1 ? `${count(holderCount)} holders` : first && owner(first);
-          const state = stack(lockState(lock), lock.closedCause && `Opens ${reopening(lock, live)}`);
+          const state = stack(h("span", {}, lockState(lock), " ", lastRunBadge(lock)), lock.closedCause && `Opens ${reopening(lock, live)}`);
           const identities = [...new Set(lock.holders?.map((held) => held.identity))].filter(Boolean);
           const identity = identities.length > 1 ? "Several" : identityLink(identities[0]);
           return [name, lockLink(name), state, holder, identity, first && duration(first.heldMs), count(lock.waiters)];
-        }), "No locks. A lock is listed while it is held, waited for, closed or has a value.")),
+        }), "No locks. A lock is listed while it is held, waited for, closed, or has a value or remembered runs.")),
       prefix && !pageToken && locks[0]?.name !== prefix && h("p", {}, "Looking for a lock that is free now? See the history of ", lockLink(prefix), "."),
     ],
   };

@@ -1,4 +1,4 @@
-/** @import {Inspection} from "./types.js" */
+/** @import {EndedGrant, Inspection} from "./types.js" */
 import { h } from "./dom.js";
 import { duration, printable } from "./format.js";
 import { badge, card, owner, stack, table } from "./widgets.js";
@@ -14,6 +14,16 @@ const endings = {
   epoch: ["warn", "Ended by a restore"],
 };
 
+/** Says how a grant ended. @param {EndedGrant["event"]} event @param {boolean} [revoked] @returns {[tone: string, text: string]} */
+function ending({ cause, failed, onceFor }, revoked) {
+  const usual = endings[cause] ?? ["plain", cause];
+  if (usual[0] !== "good") return usual;
+  if (revoked) return ["warn", "Revoked"];
+  if (failed) return ["bad", "Failed"];
+  // Only a release reports that a run has succeeded.
+  return onceFor && cause !== "released" ? ["bad", usual[1]] : usual;
+}
+
 /** Draws the current and recent grants of a lock on one time axis. @param {Inspection} inspection */
 export function timeline({ lock, ended = [], historyMs }) {
   // from and to are milliseconds before now.
@@ -22,7 +32,7 @@ export function timeline({ lock, ended = [], historyMs }) {
   const past = ended.map(({ event: who, agoMs, heldMs, revoked }) => {
     const to = Number(agoMs ?? 0);
     const from = heldMs ? to + Number(heldMs) : Number(historyMs ?? 0);
-    const [tone, text] = revoked && endings[who.cause]?.[0] === "good" ? ["warn", "Revoked"] : endings[who.cause] ?? ["plain", who.cause];
+    const [tone, text] = ending(who, revoked);
     const detail = `${duration(to)} ago${who.by ? `, by ${printable(who.by)}` : ""}`;
     return { who, from, to, held: `${heldMs ? "" : "over "}${duration(from - to)}`, tone, text, detail };
   });

@@ -5,10 +5,11 @@
  * @typedef {{sessionId?: string, identity?: string, label?: string, host?: string}} Owner
  * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean, revoked?: boolean}} Holder
  * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean}} Waiter
+ * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string}} Run
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
- *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner}} Lock
+ *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run}} Lock
  * @typedef {{read: {revision?: string}}} Read
- * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string}, agoMs?: string, heldMs?: string, revoked?: boolean}} EndedGrant
+ * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean}, agoMs?: string, heldMs?: string, revoked?: boolean}} EndedGrant
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
  * @typedef {Read & {lock: Lock, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, refusals?: Refusal[]}} Inspection
