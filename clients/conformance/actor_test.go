@@ -45,6 +45,7 @@ type command struct {
 	Value       string   `json:"value,omitempty"`
 	LockDelayMs int      `json:"lockDelayMs,omitempty"`
 	OncePerMs   int      `json:"oncePerMs,omitempty"`
+	OnceFor     string   `json:"onceFor,omitempty"`
 	RetryFailed bool     `json:"retryFailed,omitempty"`
 	MaxHoldMs   int      `json:"maxHoldMs,omitempty"`
 	Arm         []string `json:"arm,omitempty"` // URLs of PostgreSQL databases and HTTP gates

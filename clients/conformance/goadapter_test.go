@@ -111,7 +111,7 @@ func (a *goAdapter) acquire(ctx context.Context, c command) (*holdfast.Grant, []
 		}
 	}
 	options := cluster.AcquireOptions{
-		Try: c.WaitMs != nil && *c.WaitMs == 0, Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed,
+		Try: c.WaitMs != nil && *c.WaitMs == 0, Shared: c.Shared, Limit: c.Limit, RetryFailed: c.RetryFailed, OnceFor: c.OnceFor,
 		LockDelay: milliseconds(c.LockDelayMs), OncePer: milliseconds(c.OncePerMs), MaxHold: milliseconds(c.MaxHoldMs),
 	}
 	if c.Value != "" {

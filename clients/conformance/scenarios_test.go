@@ -25,6 +25,8 @@ var scenarios = []scenario{
 	{name: "Grant", run: grantAndBusy},
 	{name: "Modes", run: modes},
 	{name: "OncePer", run: oncePer},
+	{name: "OnceFor", run: onceFor},
+	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
 	{name: "QueueOrder", run: queueOrder},
 	{name: "Vectors", run: followsVectors},
 	{name: "SetOrder", run: setOrder},

@@ -18,6 +18,7 @@ import { createInterface } from "node:readline";
  * @property {string} [value]
  * @property {number} [lockDelayMs]
  * @property {number} [oncePerMs]
+ * @property {string} [onceFor]
  * @property {boolean} [retryFailed]
  * @property {number} [maxHoldMs]
  * @property {string[]} [arm]
@@ -91,9 +92,9 @@ class Request {
 
   /** @param {import("holdfast-client").Client} client */
   async hold(client) {
-    const { id, lock, locks, waitMs, shared, limit, value, lockDelayMs, oncePerMs, retryFailed, maxHoldMs } = this.command;
+    const { id, lock, locks, waitMs, shared, limit, value, lockDelayMs, oncePerMs, onceFor, retryFailed, maxHoldMs } = this.command;
     const options = { waitMs, arm: this.gates, signal: this.controller.signal };
-    const terms = { shared, limit, value, lockDelayMs, oncePerMs, retryFailed, maxHoldMs };
+    const terms = { shared, limit, value, lockDelayMs, oncePerMs, onceFor, retryFailed, maxHoldMs };
     try {
       if (locks) {
         await client.withLocks(locks, options, (set) => {

@@ -24,7 +24,12 @@ DURATIONS = {
     "oncePerMs": "once_per",
     "maxHoldMs": "max_hold",
 }
-SETTINGS = {"shared": "shared", "limit": "limit", "retryFailed": "retry_failed"}
+SETTINGS = {
+    "shared": "shared",
+    "limit": "limit",
+    "onceFor": "once_for",
+    "retryFailed": "retry_failed",
+}
 
 output_lock = threading.Lock()
 

@@ -55,10 +55,13 @@ export class Client implements AsyncDisposable {
   }
 
   /** Acquires a lock. The caller must release the grant, or declare it with `await using`. */
-  async acquire(name: string, options: Omit<LockOptions, "retryFailed"> = {}): Promise<Grant> {
+  async acquire(name: string, options: Omit<LockOptions, "retryFailed" | "onceFor"> = {}): Promise<Grant> {
     const plan = planLock(name, options);
     if (plan.wants[0]?.terms.retryFailed) {
       throw new InvalidError("acquire cannot use retryFailed, because disposal does not see whether the work failed: use withLock or runOnce");
+    }
+    if (plan.wants[0]?.terms.onceFor) {
+      throw new InvalidError("acquire cannot use onceFor, because disposal does not see whether the work failed: use withLock");
     }
     return this.#acquireOne(plan);
   }

@@ -54,7 +54,7 @@ export class HeldByYouError extends BusyError {
   override readonly code = "held-by-you";
 }
 
-/** A once-per period or a lock-delay keeps the lock closed. */
+/** A once-per period or a lock-delay keeps the lock closed, or the `onceFor` key has run. */
 export class ClosedError extends HoldfastError {
   override readonly name = "ClosedError";
   override readonly code = "closed";

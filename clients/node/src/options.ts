@@ -30,12 +30,14 @@ interface HoldOptions {
 export interface LockOptions extends WaitOptions, HoldOptions {
   /** Grants the lock once per period: a grant closes it for 90% of this time. */
   oncePerMs?: number | undefined;
-  /** With `oncePerMs`, lets the work run again in the same period if it failed. */
+  /** Grants the lock once for this key, such as a date. A key that has run is refused with `ClosedError`. */
+  onceFor?: string | undefined;
+  /** With `oncePerMs` or `onceFor`, lets the work run again if it failed. */
   retryFailed?: boolean | undefined;
 }
 
 /** The options of `runOnce`. Here `waitMs` defaults to 0. */
-export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs"> {
+export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor"> {
   /** The period in which the work runs once. */
   periodMs: number;
 }
@@ -62,10 +64,11 @@ export interface Plan {
 const maxPeriodMs = 400 * 86_400_000;
 const maxValueBytes = 4096;
 const maxSetSize = 1000;
+const maxKeyBytes = 128;
 
 const holdKeys = ["arm", "shared", "limit", "value", "lockDelayMs", "maxHoldMs"];
 const setKeys = ["waitMs", "signal", ...holdKeys];
-const lockKeys = [...setKeys, "oncePerMs", "retryFailed"];
+const lockKeys = [...setKeys, "oncePerMs", "onceFor", "retryFailed"];
 
 /** Validates the arguments for a single lock. */
 export function planLock(name: string, options: LockOptions): Plan {
@@ -130,12 +133,24 @@ function parseWant(name: string, options: LockOptions): Want {
     value: parseValue(options.value),
     lockDelayMs: checkDuration("lockDelayMs", options.lockDelayMs, 0, maxPeriodMs) || undefined,
     oncePerMs: checkDuration("oncePerMs", options.oncePerMs, 1, maxPeriodMs),
+    onceFor: parseKey(options.onceFor),
     retryFailed: checkFlag("retryFailed", options.retryFailed) || undefined,
     maxHoldMs: checkDuration("maxHoldMs", options.maxHoldMs, 1, maxPeriodMs),
   };
   if (terms.shared && terms.limit) throw new InvalidError("shared and limit are both set: a lock has either shared holders or permits");
-  if (terms.retryFailed && !terms.oncePerMs) throw new InvalidError("retryFailed needs oncePerMs");
+  if (terms.onceFor && (terms.oncePerMs || terms.shared || terms.limit)) throw new InvalidError("onceFor excludes oncePerMs, shared and limit");
+  if (terms.retryFailed && !terms.oncePerMs && !terms.onceFor) throw new InvalidError("retryFailed needs oncePerMs or onceFor");
   return { terms, gates: parseGates(options.arm) };
+}
+
+function parseKey(key: unknown): string | undefined {
+  if (key === undefined) return undefined;
+  if (typeof key !== "string" || key === "" || Buffer.byteLength(key) > maxKeyBytes) throw invalid("onceFor", key, `a string of 1 to ${maxKeyBytes} bytes`);
+  try {
+    return checkLockName(key);
+  } catch (error) {
+    throw new InvalidError((error as Error).message.replace("lock name", "onceFor"));
+  }
 }
 
 function parseValue(value: unknown): string | undefined {

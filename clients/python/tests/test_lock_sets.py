@@ -106,6 +106,7 @@ def test_overlapping_sets_neither_deadlock_nor_overlap(connect, names, pool):
         (map(str, range(1001)), "more than 1000"),
         (["a", Want("a", shared=True)], "different options"),
         ([Want("a", once_per=60)], "once_per"),
+        ([Want("a", once_for="monday")], "once_for"),
     ],
 )
 def test_invalid_sets(client, entries, message):

@@ -20,6 +20,7 @@ export interface LockTerms {
   readonly value?: string | undefined;
   readonly lockDelayMs?: number | undefined;
   readonly oncePerMs?: number | undefined;
+  readonly onceFor?: string | undefined;
   readonly retryFailed?: true | undefined;
   readonly maxHoldMs?: number | undefined;
 }
@@ -27,6 +28,8 @@ export interface LockTerms {
 export interface GrantMessage {
   readonly number: string;
   readonly token: string;
+  /** Repeats the request's key, if the service has honoured it. */
+  readonly onceFor?: string;
 }
 
 export interface Revocation {

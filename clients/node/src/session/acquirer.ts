@@ -1,7 +1,7 @@
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import type { Settings } from "../config/settings.js";
-import { BusyError, LimitError, UnavailableError } from "../errors.js";
+import { BusyError, InvalidError, LimitError, UnavailableError } from "../errors.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
 import type { LockTerms } from "../rpc/messages.js";
 import { backoffMs, sleep, startTimer, within } from "../timers.js";
@@ -103,6 +103,8 @@ export class Acquirer {
     let response;
     try {
       response = await answer.finally(() => cleanups.forEach((cleanup) => cleanup()));
+      // An older leader ignores a key that a newer member forwards to it.
+      if (!response.ended && response.grant.onceFor !== terms.onceFor) throw noKeysError(terms.lock);
     } catch (error) {
       if (failedAs(error, "busy", "held-by-you", "closed", "cancelled")) {
         session.lanes.settle(id);
@@ -112,6 +114,7 @@ export class Acquirer {
         // Even after a refusal, an earlier attempt of this request may be queued or granted.
         const confirmed = await within(cancelWaitMs, session.cancel(id));
         if (budget && error === timedOut) throw timeoutError(terms.lock, budget, confirmed === "answered" ? undefined : session.renewalError);
+        if (error instanceof CallError && error.message.includes('unknown field "onceFor"')) throw noKeysError(terms.lock);
       }
       throw error;
     }
@@ -121,6 +124,10 @@ export class Acquirer {
     await holding.release("unused");
     return undefined;
   }
+}
+
+function noKeysError(lock: string): Error {
+  return new InvalidError("onceFor needs cluster version 7: upgrade every member of the service", { lock });
 }
 
 function timeoutError(lock: string, budget: WaitBudget, outage: string | undefined): Error {

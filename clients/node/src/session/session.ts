@@ -89,10 +89,10 @@ export class Session implements Renewable {
     return holding;
   }
 
-  /** Releases a grant. An unused one first gives back its once-per period. */
+  /** Releases a grant. An unused one first gives back its period or its key. */
   async release(holding: Holding, outcome: "done" | "failed" | "unused"): Promise<Settlement> {
     const send = async (): Promise<Settlement> => {
-      if (outcome === "unused" && holding.terms.oncePerMs) {
+      if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) {
         // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
         const request = { session: this.ref, token: holding.token };
         await this.service.call("RefundPeriod", request, { cancellation: this.ended, background: true }).catch(() => {});

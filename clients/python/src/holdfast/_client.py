@@ -64,6 +64,7 @@ class Client:
         value: bytes | str | None = None,
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
+        once_for: str | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -81,7 +82,8 @@ class Client:
             value: Published with the grant, at most 4,096 bytes.
             lock_delay: Keep the lock closed this long if the lease expires.
             once_per: Close the lock for 90% of this period; see `run_once`.
-            retry_failed: With `once_per`, a block that raises may run again.
+            once_for: Run once for this key, such as a date; then raise `Closed`.
+            retry_failed: With either of these, a block that raises may run again.
             max_hold: Revoke the grant after this long.
             arm: Gates to arm, in order, before the block starts.
         """
@@ -92,6 +94,7 @@ class Client:
             value=value,
             lock_delay=lock_delay,
             once_per=once_per,
+            once_for=once_for,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -123,6 +126,7 @@ class Client:
         value: bytes | str | None = None,
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
+        once_for: str | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -136,6 +140,7 @@ class Client:
             value=value,
             lock_delay=lock_delay,
             once_per=once_per,
+            once_for=once_for,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -151,6 +156,7 @@ class Client:
         value: bytes | str | None = None,
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
+        once_for: str | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -164,6 +170,7 @@ class Client:
             value=value,
             lock_delay=lock_delay,
             once_per=once_per,
+            once_for=once_for,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,

@@ -11,11 +11,12 @@ from ._replies import Message, Retry, SessionLost
 from ._session import Session
 from ._time import backoff, now
 from ._want import Want
-from .errors import Busy, Closed, HeldByYou, HoldfastError, Limit, Unavailable
+from .errors import Busy, Closed, HeldByYou, HoldfastError, Invalid, Limit, Unavailable
 
 # A shorter wait would be withdrawn before even a free lock could be granted.
 _MIN_WAIT_SECONDS = 0.05
 _MIN_OPEN_SECONDS = 1.0
+_NO_KEYS = "once_for needs cluster version 7: upgrade every member of the service"
 
 
 class _Abandoned(Exception):
@@ -133,6 +134,9 @@ class Request:
         self._state.waits += waits
         try:
             reply = await self._send(message, waits)
+            key = want.fields.get("onceFor")
+            if key and not reply.get("ended") and reply["grant"].get("onceFor") != key:
+                raise Invalid(_NO_KEYS)  # an older leader has ignored the key
         except (Busy, Closed) as error:
             session.lanes.free(request)
             if may_wait and not waits and isinstance(error, Busy):
@@ -146,8 +150,10 @@ class Request:
             raise Busy(
                 f"lock {want.name!r} was not granted within {self._wait:g} s"
             ) from None
-        except Exception:
+        except Exception as error:
             session.cancel(request)  # an earlier attempt may have been queued
+            if isinstance(error, Invalid) and 'unknown field "onceFor"' in str(error):
+                raise Invalid(_NO_KEYS) from error
             raise
         finally:
             self._state.waits -= waits

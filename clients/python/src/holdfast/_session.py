@@ -119,11 +119,11 @@ class Session:
     async def release(self, holds: list[Hold], failed: bool, started: bool) -> None:
         """Release the holds, and leave it to the background if that takes long.
 
-        Unless the work has `started`, a once-per period is refunded first.
+        Unless the work has `started`, a period or a key is refunded first.
         """
 
         async def run(hold: Hold) -> None:
-            if not started and "oncePerMs" in hold.want.fields:
+            if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
                 with contextlib.suppress(HoldfastError):
                     await self.call("RefundPeriod", {"token": hold.token})
             fields: Message = {"grant": hold.number}

@@ -17,6 +17,7 @@ _MAX_PERMITS = 10_000
 _MAX_VALUE_BYTES = 4096
 _MAX_PERIOD_SECONDS = 400 * 86400
 _MAX_SET_SIZE = 1000
+_MAX_KEY_BYTES = 128
 
 
 class Gate(Protocol):
@@ -41,6 +42,7 @@ class Want:
         value: bytes | str | None = None,
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
+        once_for: str | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -55,13 +57,16 @@ class Want:
             "value": _value(value),
             "lockDelayMs": _milliseconds("lock_delay", lock_delay, 0),
             "oncePerMs": _milliseconds("once_per", once_per, 0.001),
+            "onceFor": _key(once_for),
             "retryFailed": _flag("retry_failed", retry_failed),
             "maxHoldMs": _milliseconds("max_hold", max_hold, 0.001),
         }
         if shared and limit > 1:
             raise Invalid("shared and limit exclude each other")
-        if retry_failed and once_per is None:
-            raise Invalid("retry_failed requires once_per")
+        if once_for and (once_per is not None or shared or limit > 1):
+            raise Invalid("once_for excludes once_per, shared and limit")
+        if retry_failed and once_per is None and once_for is None:
+            raise Invalid("retry_failed requires once_per or once_for")
         self.name = name
         self.gates = _gates(arm)
         # The name and the options as fields of an AcquireRequest.
@@ -83,6 +88,10 @@ def merge(entries: Iterable[str | Want], arm: Iterable[Gate]) -> list[Want]:
             raise Invalid(
                 f"lock {want.name!r} has once_per, which a lock set does not allow: "
                 "a set that fails would use up the period"
+            )
+        if "onceFor" in want.fields:
+            raise Invalid(
+                f"lock {want.name!r} has once_for, which a lock set does not allow"
             )
         if want.name not in members:
             members[want.name] = copy.copy(want)
@@ -121,6 +130,21 @@ def _flag(name: str, value: bool) -> bool | None:
     if not isinstance(value, bool):
         raise Invalid(f"{name} is {value!r:.80}: want True or False")
     return value or None
+
+
+def _key(key: str | None) -> str | None:
+    if key is None:
+        return None
+    if not isinstance(key, str):
+        raise Invalid(f"once_for is {key!r:.80}: want str")
+    size = len(key.encode(errors="replace"))
+    if not 1 <= size <= _MAX_KEY_BYTES:
+        raise Invalid(f"once_for has {size} bytes: want 1 to {_MAX_KEY_BYTES}")
+    try:
+        names.validate(key)
+    except Invalid as error:
+        raise Invalid(str(error).replace("lock name", "once_for", 1)) from None
+    return key
 
 
 def _milliseconds(name: str, value: Duration | None, least: float) -> int | None:

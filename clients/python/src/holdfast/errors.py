@@ -21,7 +21,10 @@ class HeldByYou(Busy):
 
 
 class Closed(HoldfastError):
-    """A once-per period or a lock-delay closes the lock for `opens_in` seconds."""
+    """A once-per period or a lock-delay closes the lock for `opens_in` seconds.
+
+    It is also raised for a `once_for` key that has run.
+    """
 
     kind = "closed"
     opens_in = 0.0

@@ -1,0 +1,66 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"bytes"
+	"net/http"
+	"strings"
+
+	"holdfast/engine/cluster"
+)
+
+// onceFor: a key runs once, or with retry-failed until it succeeds. The service learns
+// each outcome, and work that never started does not use up its key.
+func onceFor(s *stage) {
+	a := s.start(longTTL)
+	a.anchor().release() // opens the session
+	ran := func(key, outcome string) {
+		s.until(key+" to have "+outcome, func() bool {
+			runs := s.get(s.lock).Runs
+			return len(runs) > 0 && runs[0].Key == key && runs[0].Outcome == outcome
+		})
+	}
+	monday, retry := command{OnceFor: "monday é"}, command{OnceFor: "monday é", RetryFailed: true}
+	s.wantError(a.hold(monday).call(command{Op: "release", Fail: true}, "released"), "WorkFailed")
+	ran(monday.OnceFor, cluster.RunFailed)
+	a.begin(monday).fails("Closed")
+	a.hold(retry).release()
+	ran(monday.OnceFor, cluster.RunSucceeded)
+	a.begin(retry).fails("Closed")
+
+	a.begin(command{OnceFor: "tuesday", Arm: []string{s.refusingGate()}}).fails("Refused")
+	a.hold(command{OnceFor: "tuesday"}).release()
+	ran("tuesday", cluster.RunSucceeded)
+}
+
+// onceForOnOlderServers: an older server refuses the key, and an older leader ignores one
+// that a newer member forwards. Either way the work must not start. The Go client's test
+// is in engine/cluster.
+func onceForOnOlderServers(s *stage) {
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	for _, older := range []rule{
+		func(*call, int) *response {
+			return &response{
+				status: http.StatusBadRequest, header: http.Header{"Content-Type": {"application/json"}},
+				body: []byte(`{"code":"invalid_argument","message":"unmarshal message: proto: (line 1:9): unknown field \"onceFor\""}`),
+			}
+		},
+		func(c *call, _ int) *response {
+			res := c.forward()
+			if res != nil {
+				res.body = bytes.ReplaceAll(res.body, []byte(`"onceFor"`), []byte(`"ignored"`))
+			}
+			return res
+		},
+	} {
+		a.proxy.on("Acquire", older)
+		if e := a.begin(command{OnceFor: "monday"}).fails("Invalid"); !strings.Contains(e.Message, "upgrade every member") {
+			s.Errorf("the error says %q", e.Message)
+		}
+		s.awaitFree()
+	}
+	a.proxy.heal()
+	anchor.release()
+}
