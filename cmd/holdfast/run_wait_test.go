@@ -49,7 +49,7 @@ func TestWaitCoversAServerThatStartsLate(t *testing.T) {
 	env := []string{remote.EnvServer + "=" + addr}
 	patient := start(t, env, "run", "a", "--wait", "10m", "--", "true")
 	stopped := start(t, env, "run", "a", "--wait", "10m", "--", "true")
-	run(t, exit.Unreachable, env, "run", "a", "--wait", "7s", "--", "true").says("connection refused")
+	run(t, exit.Unreachable, env, "run", "a", "--wait", "8s", "--", "true").says("connection refused")
 	stopped.says("still trying").signal(syscall.SIGTERM)
 	stopped.expect(exit.Signal + int(syscall.SIGTERM))
 	patient.says("still trying, within --wait 10m")

@@ -52,9 +52,11 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
 	retry, err := a.dialOnce(ctx)
-	for retry && wait.Err() == nil {
+	for retry {
+		if interrupt.Sleep(wait, redialPause); wait.Err() != nil {
+			break
+		}
 		a.reportOutage(err)
-		interrupt.Sleep(wait, redialPause)
 		a.spent = time.Since(start)
 		var next error
 		if retry, next = a.dialOnce(wait); next == nil || wait.Err() == nil {
