@@ -66,9 +66,9 @@ func TestRunsAreReported(t *testing.T) {
 		const key = `<b>"mon" é`
 		a, began := w.open("a", time.Hour), time.Now()
 		g := a.start(onceFor(key))
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second)
 		a.release(g)
-		time.Sleep(3 * time.Second)
+		<-time.After(3 * time.Second)
 		a.fail(a.start(onceFor("tue")))
 
 		run, ended := a.wantRan(key), began.Add(2*time.Second).UTC().Format(time.RFC3339)
@@ -148,9 +148,9 @@ func TestRunsAreRefundedClearedAndForgotten(t *testing.T) {
 		}
 
 		a.release(a.start(brief))
-		time.Sleep(4900 * time.Millisecond)
+		<-time.After(4900 * time.Millisecond)
 		a.wantRan("mon")
-		time.Sleep(200 * time.Millisecond)
+		<-time.After(200 * time.Millisecond)
 		a.start(onceFor("mon"))
 	})
 }
@@ -193,13 +193,13 @@ func TestRunsAndExtensionsSurviveTheLeader(t *testing.T) {
 				t.Fatalf("extension to %v: %v, %v", ask, got, e)
 			}
 		}
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second)
 		members[0].shutdown()
-		time.Sleep(time.Until(extended.Add(ttl - 100*time.Millisecond)))
+		<-time.After(time.Until(extended.Add(ttl - 100*time.Millisecond)))
 		if l := w.lock("job"); l.GetHolderCount() != 1 {
 			t.Fatalf("just before the end of the longer TTL: %v", l)
 		}
-		time.Sleep(ttl)
+		<-time.After(ttl)
 		if l := w.lock("job"); l.GetHolderCount() != 0 || l.Runs[0].Outcome != wire.RunLost {
 			t.Errorf("after twice the TTL: %v", l)
 		}
@@ -222,7 +222,7 @@ func TestRunsSurviveARestore(t *testing.T) {
 			t.Fatal(e)
 		}
 		w.shutdown()
-		time.Sleep(48 * time.Hour)
+		<-time.After(48 * time.Hour)
 		dir := filepath.Join(t.TempDir(), "data")
 		if _, _, err := backup.Restore(bytes.NewReader(file), backup.Options{Dir: dir, Today: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), Logger: quietLog}); err != nil {
 			t.Fatal(err)
