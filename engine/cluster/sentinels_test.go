@@ -60,8 +60,11 @@ func TestEveryMethodMatchesTheSentinels(t *testing.T) {
 		_ = closed.Close(t.Context())
 
 		// These fail before they ask the service.
-		local := map[string]error{"Sequencer": holdfast.ErrNotHeld, "RefundPeriod": holdfast.ErrNotHeld, "SequencerFor": holdfast.ErrInvalid}
-		public := []string{"Status", "WhoAmI", "Can"}
+		local := map[string]error{
+			"Sequencer": holdfast.ErrNotHeld, "RefundPeriod": holdfast.ErrNotHeld, "SequencerFor": holdfast.ErrInvalid,
+			"Detach": holdfast.ErrInvalid, "RenewDetached": holdfast.ErrInvalid, "EndDetached": holdfast.ErrInvalid,
+		}
+		public := []string{"Status", "CheckJobs", "WhoAmI", "Can"}
 		for want, c := range map[error]*Client{holdfast.ErrDenied: stranger, holdfast.ErrLockerClosed: closed} {
 			errs := callEveryMethod(t, c, g)
 			if len(errs) < 30 {
