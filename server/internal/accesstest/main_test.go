@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -142,4 +143,10 @@ func dialNative(t *testing.T, addr string, o cluster.Options) *cluster.Client {
 	c := must(cluster.Dial(t.Context(), addr, &o))(t)
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
 	return c
+}
+
+var denial = regexp.MustCompile(`permission denied|authentication required|user name is empty|invalid auth token`)
+
+func frame(body string) string {
+	return `{"frames":[{"id":1,"attach":{"session":$SESSION,"instance":<0123456789abcdef>,"number":ATTACH_NUMBER}}]}` + "\n" + `{"frames":[{"id":2,` + body + `}]}`
 }

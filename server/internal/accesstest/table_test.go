@@ -1,3 +1,5 @@
+//go:build integration
+
 package accesstest
 
 import (
@@ -8,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -38,10 +39,6 @@ var tablePolicy = []string{"reader read team/a", "locker lock team/a", "writer w
 // row is a call. In its body, $NAME is a new name under team/a, $SESSION holds $GRANT
 // on it with $TOKEN, and $LEASE is the locker's. fails is the error of an allowed call.
 type row struct{ method, allowed, body, fails, etcdPath string }
-
-func frame(body string) string {
-	return `{"frames":[{"id":1,"attach":{"session":$SESSION,"instance":<0123456789abcdef>,"number":ATTACH_NUMBER}}]}` + "\n" + `{"frames":[{"id":2,` + body + `}]}`
-}
 
 var table = []row{
 	{"GetStatus", everyone, `{}`, "", ""},
@@ -138,10 +135,7 @@ var table = []row{
 // leaderOnly are the calls that a follower authorizes and then redirects.
 var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ClearRun", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy"}
 
-var (
-	denial = regexp.MustCompile(`permission denied|authentication required|user name is empty|invalid auth token`)
-	names  atomic.Int64
-)
+var names atomic.Int64
 
 func TestEveryCallByEveryRole(t *testing.T) {
 	t.Parallel()
