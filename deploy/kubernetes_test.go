@@ -91,7 +91,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 	var kubelet sync.WaitGroup
 	t.Cleanup(kubelet.Wait)
 	kubelet.Go(func() {
-		for ctx := t.Context(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		for ctx, tick := t.Context(), time.Tick(100*time.Millisecond); ctx.Err() == nil; <-tick {
 			k.reportPods(ctx)
 		}
 	})

@@ -101,7 +101,10 @@ func (p *proxied) holdThroughFreezes(servers string) {
 		if err := m.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(proxiedTTL)
+		select { // a lease that nobody renews ends by then
+		case <-time.After(proxiedTTL):
+		case <-primary.Process().Done():
+		}
 		if err := m.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
