@@ -90,7 +90,7 @@ func TestReleaseWithoutTheOwnerConfirmsNothing(t *testing.T) {
 	})
 }
 
-// collectGarbage runs the cleanups of unreachable grants while virtual time stands still.
+// collectGarbage runs the cleanups of unreachable grants while virtual time is paused.
 func collectGarbage() {
 	synctest.Wait()
 	for range 3 {
