@@ -16,12 +16,7 @@ export {
   UnavailableError,
 } from "./errors.js";
 export type { ErrorCode, Holder, LossReason } from "./errors.js";
-export type { Fenced, Gate } from "./gates/gate.js";
-export { HttpGate } from "./gates/http.js";
-export type { HttpGateOptions } from "./gates/http.js";
-export { PostgresGate } from "./gates/postgres.js";
-export type { PostgresGateOptions, SqlExecutor, TransactionOptions } from "./gates/postgres.js";
-export type { PostgresConnection, PostgresPool } from "./gates/postgres-connection.js";
+export * from "./gates/index.js";
 export type { Grant, HeldLock, ReleaseOptions } from "./grant.js";
 export type { LockSet } from "./lock-set.js";
 export type { LockEntry, LockOptions, LockSetOptions, RunOnceOptions } from "./options.js";
