@@ -1,0 +1,33 @@
+package holdfast;
+
+import java.util.Optional;
+import org.jspecify.annotations.Nullable;
+
+/** The service has confirmed that the lock is held, and it was not granted within the wait. */
+public class BusyException extends HoldfastException {
+  private static final long serialVersionUID = 1L;
+
+  private final String lock;
+  private final @Nullable Holder holder;
+
+  /** Creates the error. The holder is null if it is not known. */
+  public BusyException(String message, String lock, @Nullable Holder holder) {
+    this("busy", message, lock, holder);
+  }
+
+  BusyException(String kind, String message, String lock, @Nullable Holder holder) {
+    super(kind, message, null);
+    this.lock = lock;
+    this.holder = holder;
+  }
+
+  /** Returns the lock's name. */
+  public String lock() {
+    return lock;
+  }
+
+  /** Returns one of the lock's holders, if the service has named one. */
+  public Optional<Holder> holder() {
+    return Optional.ofNullable(holder);
+  }
+}

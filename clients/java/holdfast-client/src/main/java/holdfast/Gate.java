@@ -1,0 +1,19 @@
+package holdfast;
+
+/**
+ * Guards a resource against earlier holders of a lock. The client calls both methods on the thread
+ * that acquires the lock.
+ *
+ * @see LockOptions#arm
+ */
+@FunctionalInterface
+public interface Gate {
+  /**
+   * Makes the resource refuse older tokens from now on. If this throws, the client releases the
+   * lock, refunds its period or key, and passes the exception on.
+   */
+  void arm(Grant grant) throws InterruptedException;
+
+  /** Runs before the lock is requested, and may throw to refuse the request. */
+  default void beforeAcquire(String lock) {}
+}

@@ -1,0 +1,247 @@
+package holdfast;
+
+import static java.util.Objects.requireNonNull;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.locks.Lock;
+import javax.net.ssl.SSLContext;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A client of a Holdfast service. Create one for the process, and share it between threads.
+ *
+ * <pre>{@code
+ * var client = HoldfastClient.fromEnvironment();
+ * try (Grant grant = client.acquire("invoices", LockOptions.waitAtMost(Duration.ofSeconds(30)))) {
+ *   System.out.println("holding " + grant.token());
+ * }
+ * }</pre>
+ *
+ * <p>The client connects on first use, and renews its locks on daemon threads. It installs no
+ * shutdown hook, so locks that are held when the process exits expire after the TTL.
+ *
+ * <p>A call that is interrupted leaves nothing held or queued. Every call that asks the service may
+ * throw {@link UnavailableException}, {@link DeniedException} or {@link LimitException}.
+ */
+public interface HoldfastClient extends AutoCloseable {
+  /**
+   * Returns a client with the settings of the {@code HOLDFAST_*} environment variables.
+   *
+   * @throws InvalidException if a setting or a credential file is wrong
+   */
+  static HoldfastClient fromEnvironment() {
+    return builder().build();
+  }
+
+  /** Returns a builder. Settings that it is not given come from the environment. */
+  static Builder builder() {
+    return new Builder();
+  }
+
+  /** Waits for a lock for as long as it takes. The caller must close the grant. */
+  default Grant acquire(String name) throws InterruptedException {
+    return acquire(name, LockOptions.defaults());
+  }
+
+  /**
+   * Acquires a lock, and arms the options' gates on this thread. The caller must close the grant.
+   *
+   * <p>Grants are not reentrant: a thread that asks again waits like any other.
+   *
+   * @throws BusyException if the lock was not granted within the wait
+   * @throws ClosedException if a period, a key that has run or a lock-delay closes the lock
+   */
+  Grant acquire(String name, LockOptions options) throws InterruptedException;
+
+  /** Acquires a lock without waiting. The result is empty if the lock is busy or closed. */
+  default Optional<Grant> tryAcquire(String name) throws InterruptedException {
+    return tryAcquire(name, LockOptions.defaults());
+  }
+
+  /**
+   * Acquires a lock. The result is empty if the lock is busy or closed; an outage throws. This call
+   * waits only if the options have an explicit wait.
+   */
+  Optional<Grant> tryAcquire(String name, LockOptions options) throws InterruptedException;
+
+  /**
+   * Acquires up to 1,000 locks, all or none, in an order that cannot deadlock. The wait covers the
+   * whole set, and the other options apply to every member. Duplicates are merged.
+   */
+  LockSet acquireAll(Collection<String> names, LockOptions options) throws InterruptedException;
+
+  /**
+   * Acquires a set whose members have their own options and gates.
+   *
+   * @param options the wait for the whole set, and the gates to arm for every member
+   */
+  LockSet acquireAll(Map<String, LockOptions> members, LockOptions options)
+      throws InterruptedException;
+
+  /**
+   * Runs the work under a lock, and returns its result. The grant is {@linkplain Grant#current
+   * current} meanwhile. If the work throws, the run counts as failed.
+   *
+   * @throws LockLostException if the work returned, but the lock had been lost
+   * @throws HeldByYouException if an enclosing call holds the lock, so that the wait cannot end
+   */
+  <T extends @Nullable Object, E extends Exception> T withLock(
+      String name, LockOptions options, LockedFunction<T, E> work) throws E, InterruptedException;
+
+  /** Like {@link #withLock}, for work without a result. */
+  default <E extends Exception> void runWithLock(
+      String name, LockOptions options, LockedTask<E> work) throws E, InterruptedException {
+    requireNonNull(work, "work");
+    withLock(
+        name,
+        options,
+        grant -> {
+          work.run(grant);
+          return true;
+        });
+  }
+
+  /**
+   * Runs the work unless some client is running it or has run it in this period.
+   *
+   * @return whether the work ran
+   */
+  default <E extends Exception> boolean runOnce(String name, Duration period, LockedTask<E> work)
+      throws E, InterruptedException {
+    return tryWithLock(name, LockOptions.defaults().oncePer(period), work);
+  }
+
+  /**
+   * Runs the work unless some client is running it or has run it for this key, such as a date.
+   *
+   * @return whether the work ran
+   */
+  default <E extends Exception> boolean runOnceFor(String name, String key, LockedTask<E> work)
+      throws E, InterruptedException {
+    return tryWithLock(name, LockOptions.defaults().onceFor(key), work);
+  }
+
+  /**
+   * Like {@link #runWithLock}, but skips the work if the lock is busy or closed. It waits only if
+   * the options have an explicit wait. Use it for periodic jobs with gates or other options.
+   *
+   * @return whether the work ran
+   */
+  <E extends Exception> boolean tryWithLock(String name, LockOptions options, LockedTask<E> work)
+      throws E, InterruptedException;
+
+  /**
+   * Joins an election, and runs the work whenever this client is the primary. The options' value
+   * is published for the length of each term.
+   *
+   * <p>The work must stop when its grant is lost. The client then campaigns again, as it does
+   * after an outage. If the work ends while the grant is held, the client resigns and this call
+   * ends in the same way. It also returns when the client is closed.
+   */
+  <E extends Exception> void campaign(String name, LockOptions options, LockedTask<E> work)
+      throws E, InterruptedException;
+
+  /** Returns the holders, the value and the number of waiters of a lock or an election. */
+  LockInfo inspect(String name) throws InterruptedException;
+
+  /**
+   * Returns a view of a lock that is reentrant for each thread. All views of one name from this
+   * client are the same lock. Its grant is {@linkplain Grant#current current} while it is held.
+   *
+   * <p>After a loss, locking again throws {@link LockLostException}. So does {@code unlock}, which
+   * still counts down. Conditions are not supported.
+   */
+  Lock asLock(String name, Gate... gates);
+
+  /**
+   * Reports every grant as lost, waits a bounded time for their release, and ends the session.
+   * Calls that are waiting throw {@link InvalidException}. The client's threads end.
+   *
+   * @see Builder#closeTimeout
+   */
+  @Override
+  void close();
+
+  /** Collects a client's settings. */
+  final class Builder {
+    private @Nullable String servers;
+    private Duration ttl = Duration.ofSeconds(15);
+    private Duration closeTimeout = Duration.ofSeconds(10);
+    private @Nullable String label;
+    private @Nullable SSLContext sslContext;
+    private @Nullable Path authTokenFile;
+    private Map<String, String> environment = System.getenv();
+
+    private Builder() {}
+
+    /**
+     * Sets the addresses, as {@code host:port}. An entry may hold several, separated by commas.
+     * The default is {@code HOLDFAST_SERVER}, or {@code 127.0.0.1:7433}.
+     */
+    public Builder servers(String... servers) {
+      return servers(List.of(servers));
+    }
+
+    /** Sets the addresses from a collection. */
+    public Builder servers(Collection<String> servers) {
+      this.servers = String.join(",", List.copyOf(servers));
+      return this;
+    }
+
+    /** Sets how long locks outlive the last contact with this process. The default is 15 s. */
+    public Builder ttl(Duration ttl) {
+      this.ttl = requireNonNull(ttl, "ttl");
+      return this;
+    }
+
+    /** Sets how long {@code close} waits for the release of held locks. The default is 10 s. */
+    public Builder closeTimeout(Duration closeTimeout) {
+      this.closeTimeout = requireNonNull(closeTimeout, "closeTimeout");
+      return this;
+    }
+
+    /** Describes this holder to others. The default is the program's name and process ID. */
+    public Builder label(String label) {
+      this.label = requireNonNull(label, "label");
+      return this;
+    }
+
+    /**
+     * Turns TLS on, in place of {@code HOLDFAST_CA}, {@code HOLDFAST_CERT} and {@code
+     * HOLDFAST_KEY}.
+     */
+    public Builder sslContext(SSLContext sslContext) {
+      this.sslContext = requireNonNull(sslContext, "sslContext");
+      return this;
+    }
+
+    /**
+     * Names a file with a bearer token, which is sent only over TLS or loopback. The default is
+     * {@code HOLDFAST_AUTH_TOKEN_FILE}.
+     */
+    public Builder authTokenFile(Path authTokenFile) {
+      this.authTokenFile = requireNonNull(authTokenFile, "authTokenFile");
+      return this;
+    }
+
+    /** Reads the {@code HOLDFAST_*} variables from this map instead of the environment. */
+    public Builder environment(Map<String, String> environment) {
+      this.environment = Map.copyOf(environment);
+      return this;
+    }
+
+    /**
+     * Checks the settings and reads the credential files. It makes no connection.
+     *
+     * @throws InvalidException if a setting or a credential file is wrong
+     */
+    public HoldfastClient build() {
+      throw new UnsupportedOperationException("the client has no transport yet");
+    }
+  }
+}
