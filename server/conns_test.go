@@ -96,6 +96,11 @@ func TestLeakedConnectionsAreEvicted(t *testing.T) {
 				}
 				return err
 			}},
+			{"frames without a session", func() error {
+				s := lead.overFrames()
+				s.answer(s.say(frameKeepAlive()))
+				return nil
+			}},
 			{"stream without a session", func() error {
 				s := lead.overGRPC()
 				s.answer(s.say(frameKeepAlive()))

@@ -62,7 +62,7 @@ func (s *Server) newRoutes(api *v1rpc.API) *http.ServeMux {
 		mux.HandleFunc("GET /debug/pprof/trace", api.Profiling(pprof.Trace))
 	}
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, "Holdfast lock service %s\n\nPOST /holdfast.v1.LockService/METHOD with Content-Type: application/json, or gRPC\nGET  /v1/watch /healthz /readyz /metrics /.well-known/jwks.json\n", s.cfg.Version)
+		fmt.Fprintf(w, "Holdfast lock service %s\n\nPOST /holdfast.v1.LockService/METHOD with Content-Type: application/json, or gRPC\nGET  /v1/watch /v1/frames /healthz /readyz /metrics /.well-known/jwks.json\n", s.cfg.Version)
 	})
 	return mux
 }

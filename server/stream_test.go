@@ -254,7 +254,7 @@ func (s *tongue) opened(process, label string, secret wire.Secret) uint64 {
 
 // tongues runs a test over both transports that can carry a stream.
 func tongues(t *testing.T, test func(t *testing.T, w *world, open func(*world) *tongue)) {
-	for name, open := range map[string]func(*world) *tongue{"connect": (*world).overConnect, "grpc-go": (*world).overGRPC} {
+	for name, open := range map[string]func(*world) *tongue{"connect": (*world).overConnect, "grpc-go": (*world).overGRPC, "frames": (*world).overFrames} {
 		virtual.Run(t, name, func(t *testing.T) { test(t, start(t), open) })
 	}
 }

@@ -71,6 +71,10 @@ func MarshalJSON(m proto.Message) ([]byte, error) {
 // the proto file, "sessionId" for a session's "id", a byte order mark, and UTF-16. It
 // refuses unknown and duplicate fields, and base64 that no encoder produces.
 func UnmarshalJSON(data []byte, m proto.Message) error {
+	// Most bodies need none of the extra rules, and are parsed only once.
+	if protojson.Unmarshal(data, m) == nil && !hasBytes(m.ProtoReflect()) {
+		return nil
+	}
 	data, err := toUTF8(data)
 	if err != nil {
 		return err

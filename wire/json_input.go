@@ -68,6 +68,22 @@ func syntaxError(data []byte) error {
 	return fmt.Errorf("invalid JSON (line %d:%d): %s", line, column, cause)
 }
 
+// hasBytes reports whether m contains bytes whose spelling in JSON matters.
+func hasBytes(m protoreflect.Message) (found bool) {
+	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case field.Message() == nil:
+			found = field.Kind() == protoreflect.BytesKind && field.Name() != "instance"
+		case field.IsList(), field.IsMap():
+			found = true // too rare to search
+		default:
+			found = hasBytes(v.Message())
+		}
+		return !found
+	})
+	return found
+}
+
 // prepareObject applies the rules that protojson lacks to the JSON text of a
 // message, in place. It leaves all other errors for protojson to report.
 func prepareObject(data []byte, message protoreflect.MessageDescriptor) error {

@@ -10,6 +10,9 @@
 // The stream stays open. It still determines the caller's identity, detects a dead
 // peer and carries the final error. If the upgrade fails, as it does behind most
 // proxies, the messages stay on the stream.
+//
+// Clients without bidirectional HTTP/2 use an upgraded connection instead of the stream,
+// and need no ticket. There each line is one frame in JSON; see [LineReader].
 package sessionconn
 
 import (

@@ -87,7 +87,7 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 		b = appendBool(endMessage(b, grant), 2, f.GetAcquire().Ended)
 		return endMessage(b, response), nil
 	}
-	if f.GetRelease() != nil {
+	if m := f.GetRelease(); m != nil && !m.Ended {
 		return endMessage(beginMessage(appendUint(b, 1, f.Id), 8)), nil
 	}
 	return proto.MarshalOptions{}.MarshalAppend(b, f)

@@ -196,10 +196,13 @@ func (m *model) release(c Release) Result {
 		m.endGrant(h, CauseReleased, "", 0, true, !c.Failed)
 		m.handOn(h.Lock)
 	}
+	r := Result{Status: Done}
 	if s := m.sessions[c.Session]; s != nil {
+		before := len(s.tombs)
 		s.tombs = slices.DeleteFunc(s.tombs, func(d mTomb) bool { return d.Grant == c.Grant })
+		r.Ended = len(s.tombs) < before
 	}
-	return Result{Status: Done}
+	return r
 }
 
 func (m *model) revoke(c Revoke) Result {

@@ -23,6 +23,7 @@ func (t *step) release(c Release) Result {
 	}
 	if d, gone := t.tombs.Get(tombOf(c.Grant)); gone && d.session == c.Session {
 		t.dropTomb(d) // the holder knows now
+		return Result{Status: Done, Ended: true}
 	}
 	return Result{Status: Done}
 }

@@ -27,7 +27,7 @@ type Result struct {
 	Status  Status
 	Place   int      // Waiting: 1 is the head, 0 not counted; not remembered
 	Grant   *Grant   // Granted; never changed once made
-	Ended   bool     // Granted, to one more copy of the request: Grant is not held any more
+	Ended   bool     // Granted, to one more copy of the request: Grant is not held any more. For Release: a revoke had freed it
 	Refusal *Refusal // Refused
 
 	// Last is, for Settled, the lane's last number.

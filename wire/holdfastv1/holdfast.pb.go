@@ -1145,7 +1145,10 @@ func (x *ReleaseRequest) GetFailed() bool {
 }
 
 type ReleaseResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The grant had been revoked and freed before this release, so another holder may have
+	// worked at the same time. Only the first copy of the request to arrive is told.
+	Ended         bool `protobuf:"varint,1,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1178,6 +1181,13 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_holdfast_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReleaseResponse) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
 }
 
 type PutRequest struct {
@@ -6981,8 +6991,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x0eReleaseRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
 	"\x05grant\x18\x02 \x01(\x04R\x05grant\x12\x16\n" +
-	"\x06failed\x18\x03 \x01(\bR\x06failed\"\x11\n" +
-	"\x0fReleaseResponse\"\xfb\x01\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed\"'\n" +
+	"\x0fReleaseResponse\x12\x14\n" +
+	"\x05ended\x18\x01 \x01(\bR\x05ended\"\xfb\x01\n" +
 	"\n" +
 	"PutRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +

@@ -82,7 +82,7 @@ func (c *optionalCluster) wantNothingServed() {
 	for _, s := range c.members {
 		testwait.Until(c.t, "the refusal", func() bool { return strings.HasPrefix(c.ask(c.bare, "team", s.Addr(), "/readyz", ""), "403") })
 		requests := [][3]string{{s.Addr(), "/grpc.health.v1.Health/Check", "{}"}, {s.EtcdAddr(), "/version"}, {s.EtcdAddr(), "/health"}}
-		for _, path := range []string{"/", "/metrics", "/healthz", "/console", "/debug/pprof/", "/v1/watch", "/v1/session", "/.well-known/jwks.json"} {
+		for _, path := range []string{"/", "/metrics", "/healthz", "/console", "/debug/pprof/", "/v1/watch", "/v1/session", "/v1/frames", "/.well-known/jwks.json"} {
 			requests = append(requests, [3]string{s.Addr(), path})
 		}
 		for _, path := range []string{"kv/range", "kv/put", "kv/txn", "lease/grant", "lease/keepalive", "lease/revoke", "cluster/member/list", "auth/authenticate", "watch"} {

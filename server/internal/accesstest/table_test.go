@@ -178,6 +178,8 @@ func (r row) protocols() []string {
 		return []string{"grpc", "gateway"}
 	case r.body == "":
 		return []string{"get"}
+	case r.method == "Session":
+		return append(slices.Sorted(maps.Keys(protocols)), "frames")
 	}
 	return slices.Sorted(maps.Keys(protocols))
 }

@@ -68,6 +68,9 @@ type request struct{ protocol, identity, method, body, leader string }
 func (m *member) send(r request) (string, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
+	if r.protocol == "frames" {
+		return m.sendFrames(ctx, r)
+	}
 	d, addr := methods()[r.method], m.Addr()
 	if strings.HasPrefix(r.method, "etcd.") {
 		addr = m.EtcdAddr()

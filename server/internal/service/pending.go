@@ -13,7 +13,8 @@ type Responder interface {
 	// Queued reports that an acquire must wait. Acquired follows.
 	Queued(id uint64, place int)
 	Acquired(id uint64, g Grant, err error)
-	Freed(id uint64, cmd core.Command, err error)
+	// Freed answers [Stream.Free], with the results of [Call.Free].
+	Freed(id uint64, cmd core.Command, revoked bool, err error)
 	Renewed(id uint64, session core.SessionID, l Lease, err error)
 	// Detached reports that another process has taken a session over.
 	Detached(session core.SessionID, reason string)
@@ -65,7 +66,7 @@ func (p *pending) answered(a nodeloop.Answer) {
 		g, err := st.call.s.grant(a, cmd)
 		st.responder.Acquired(p.id, g, err)
 	} else {
-		st.responder.Freed(p.id, p.cmd, st.call.freed(p.cmd, st.call.s.resultError(a.Result, a.Err)))
+		st.responder.Freed(p.id, p.cmd, a.Result.Ended, st.call.freed(p.cmd, st.call.s.resultError(a.Result, a.Err)))
 	}
 	p.free()
 }

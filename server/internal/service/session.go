@@ -197,7 +197,8 @@ func (s *Service) renewalError(id core.SessionID, err error) error {
 }
 
 // Free runs a [core.Cancel], [core.Release] or [core.End] for the session's owner.
-func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) error {
+// It reports whether a revoke had already freed the grant of a release.
+func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) (revoked bool, _ error) {
 	id, err := checkFree(cmd)
 	if err == nil {
 		err = c.checkOwner(ctx, id, secret, true)
@@ -206,10 +207,10 @@ func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) error 
 		err = c.pace(ctx)
 	}
 	if err != nil {
-		return err
+		return false, err
 	}
-	_, err = c.s.do(ctx, cmd)
-	return c.freed(cmd, err)
+	result, err := c.s.do(ctx, cmd)
+	return result.Ended, c.freed(cmd, err)
 }
 
 // freed detaches the session that cmd has ended, if any, and returns err.

@@ -246,7 +246,7 @@ func (st *Stream) Free(id uint64, cmd core.Command) error {
 	if err = st.enterFor(session, cmp.Or(err, checkSessionID(session))); err == nil {
 		st.submitExempt(cmd, st.newPending(id, cmd).onAnswer)
 	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
-		st.responder.Freed(id, cmd, nil)
+		st.responder.Freed(id, cmd, false, nil)
 		return nil
 	}
 	return err

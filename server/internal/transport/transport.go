@@ -64,11 +64,6 @@ func (t *Tracker) NewServer(h http.Handler) *http.Server {
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: 1000, SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, WriteByteTimeout: t.cfg.WriteTimeout},
 	}
-	srv.ConnState = func(c net.Conn, state http.ConnState) {
-		if state == http.StateHijacked {
-			usageOf(c).begin() // it ends with the session stream that adopts it
-		}
-	}
 	srv.Protocols.SetHTTP1(true)
 	srv.Protocols.SetUnencryptedHTTP2(true)
 	return srv

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+const lingerPause = 100 * time.Millisecond
+
 // MayUpgrade reports whether there is room for an optional second connection. These
 // must not take the place of other clients' first ones.
 func (r *Request) MayUpgrade() bool {
@@ -13,6 +15,62 @@ func (r *Request) MayUpgrade() bool {
 	defer r.tracker.mu.Unlock()
 	return len(r.tracker.conns) <= r.tracker.cfg.MaxConns/3
 }
+
+// HandOver hijacks the request's connection for another request to adopt. It is never evicted.
+func (r *Request) HandOver() (net.Conn, error) {
+	usageOf(r.conn).begin()
+	c, _, err := r.control.Hijack()
+	return c, err
+}
+
+// Upgraded is a connection that has switched protocols, and that its request goes on serving.
+type Upgraded struct {
+	adopted
+	early []byte // input that came with the request
+}
+
+// Upgrade answers the request with status 101. The caller must close the connection.
+func (r *Request) Upgrade(protocol string) (*Upgraded, error) {
+	c, buffered, err := r.control.Hijack()
+	if err != nil {
+		return nil, err
+	}
+	r.tracker.mu.Lock()
+	r.tracker.pending[r] = struct{}{}
+	r.tracker.mu.Unlock()
+	early, _ := buffered.Peek(buffered.Reader.Buffered())
+	u := &Upgraded{adopted: adopted{conn: c, request: r}, early: early}
+	if _, err := io.WriteString(u, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+protocol+"\r\n\r\n"); err != nil {
+		_ = c.Close()
+		return nil, err
+	}
+	return u, nil
+}
+
+// Read implements [io.Reader].
+func (u *Upgraded) Read(p []byte) (int, error) {
+	if len(u.early) == 0 {
+		return u.adopted.Read(p)
+	}
+	n := copy(p, u.early)
+	u.early = u.early[n:]
+	return n, nil
+}
+
+// HangUp ends reads at once, and writes after a grace period.
+func (u *Upgraded) HangUp() { HangUp(u.conn) }
+
+// Linger discards input, after HangUp, until the client pauses or the grace period ends.
+// Closing with unread input resets the connection, and the client could lose the last write.
+func (u *Upgraded) Linger() {
+	for buf, err := make([]byte, 32<<10), error(nil); err == nil; {
+		_ = u.conn.SetReadDeadline(time.Now().Add(lingerPause))
+		_, err = u.conn.Read(buf)
+	}
+}
+
+// Close closes the connection.
+func (u *Upgraded) Close() { _ = u.conn.Close() }
 
 // Adopt makes a hijacked connection take the place of the request's body and
 // response: drains observe its reads, and its writes have the write timeout.

@@ -133,12 +133,13 @@ func recordRefusals(ctx context.Context, c *call, m *wrapperspb.BytesValue) (*em
 
 // forwardStream copies messages between a client and the leader until st closes.
 // Each stream has its own connection, so that a slow client delays no other.
-func (c *call) forwardStream(st *service.Stream, client *sessionConn) {
+func (c *call) forwardStream(st *stream, client messageConn, header http.Header) error {
+	c.request.Submitted()
 	t := c.api.Peers.transport.Clone()
 	defer t.CloseIdleConnections()
 	leader := peerClient[pb.SessionRequest, pb.SessionResponse](t, st.ForwardTo.Leader, rpc.LockServiceSessionProcedure).CallBidiStream(st.Context())
 	maps.Copy(leader.RequestHeader(), callerHeaders(c.Caller()))
-	leader.RequestHeader().Set(wire.MembersHeader, client.RequestHeader().Get(wire.MembersHeader))
+	leader.RequestHeader().Set(wire.MembersHeader, header.Get(wire.MembersHeader))
 	_ = leader.Send(nil) // Receive reports the errors of Send
 	var upstream sync.WaitGroup
 	defer upstream.Wait()
@@ -167,4 +168,5 @@ func (c *call) forwardStream(st *service.Stream, client *sessionConn) {
 			}
 		}
 	}
+	return st.err()
 }

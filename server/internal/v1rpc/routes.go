@@ -118,6 +118,7 @@ func (a *API) Register(mux *http.ServeMux) {
 		})
 	}
 	mux.HandleFunc("GET "+sessionconn.Path, a.serveUpgrade)
+	mux.Handle("GET "+sessionconn.LinesPath, a.withCall(a.clientCaller, http.HandlerFunc(serveFrames)))
 	mux.Handle("GET /v1/watch", a.withCall(a.clientCaller, http.HandlerFunc(serveEvents)))
 }
 

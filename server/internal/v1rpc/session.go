@@ -60,7 +60,8 @@ func keepAlive(ctx context.Context, c *call, m *pb.KeepAliveRequest) (*pb.KeepAl
 }
 
 func endSession(ctx context.Context, c *call, m *pb.EndSessionRequest) (*pb.EndSessionResponse, error) {
-	return &pb.EndSessionResponse{}, c.Free(ctx, core.End{ID: sessionID(m.Session)}, secretOf(m.Session))
+	_, err := c.Free(ctx, core.End{ID: sessionID(m.Session)}, secretOf(m.Session))
+	return &pb.EndSessionResponse{}, err
 }
 
 func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
@@ -93,7 +94,8 @@ func cancelCommand(m *pb.CancelRequest) core.Command {
 }
 
 func cancelAcquire(ctx context.Context, c *call, m *pb.CancelRequest) (*pb.CancelResponse, error) {
-	return &pb.CancelResponse{}, c.Free(ctx, cancelCommand(m), secretOf(m.Session))
+	_, err := c.Free(ctx, cancelCommand(m), secretOf(m.Session))
+	return &pb.CancelResponse{}, err
 }
 
 func releaseCommand(m *pb.ReleaseRequest) core.Command {
@@ -101,7 +103,8 @@ func releaseCommand(m *pb.ReleaseRequest) core.Command {
 }
 
 func release(ctx context.Context, c *call, m *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
-	return &pb.ReleaseResponse{}, c.Free(ctx, releaseCommand(m), secretOf(m.Session))
+	revoked, err := c.Free(ctx, releaseCommand(m), secretOf(m.Session))
+	return &pb.ReleaseResponse{Ended: revoked}, err
 }
 
 func valueChange(ref *pb.SessionRef, request *pb.RequestID, lock, token string, ifRevision *uint64) service.ValueChange {

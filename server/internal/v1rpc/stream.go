@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
@@ -19,6 +20,13 @@ import (
 
 type sessionConn = connect.BidiStream[pb.SessionRequest, pb.SessionResponse]
 
+// A messageConn carries the messages of a session stream. One goroutine receives, and
+// another one sends. A received message is valid until the next one.
+type messageConn interface {
+	Receive() (*pb.SessionRequest, error)
+	Send(*pb.SessionResponse) error
+}
+
 // stream translates the frames of a session stream. The handler's goroutine reads,
 // and another one writes the responses, which arrive in any order.
 type stream struct {
@@ -28,55 +36,68 @@ type stream struct {
 
 func session(ctx context.Context, conn *sessionConn) error {
 	c := callOf(ctx)
-	err := c.Admit(ctx, "Session")
-	if err == nil {
-		err = c.serveStream(ctx, conn)
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return c.finish(rpc.LockServiceSessionProcedure, err, 0)
+	return c.finish(rpc.LockServiceSessionProcedure, c.serveSession(ctx, conn), 0)
 }
 
-func (c *call) serveStream(ctx context.Context, conn *sessionConn) (err error) {
-	st := &stream{out: newOutbox()}
-	if st.Stream, err = c.OpenStream(conn.RequestHeader().Get(wire.UnreachedHeader), st); err != nil {
+func (c *call) serveSession(ctx context.Context, conn *sessionConn) error {
+	st, err := c.openStream(ctx, conn.RequestHeader())
+	if err != nil {
 		return err
 	}
-	st.out.schedule = st.AfterAnswers
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer st.Close(nil) // after a panic
+	defer st.Close(nil)
 	c.request.Streaming()
-	context.AfterFunc(st.Context(), func() {
-		st.out.close()
-		c.request.HangUp()
-	})
+	context.AfterFunc(st.Context(), c.request.HangUp)
 	if st.ForwardTo != nil {
-		c.request.Submitted()
-		c.forwardStream(st.Stream, conn)
-		return context.Cause(st.Context())
-	}
-	c.request.Passive(st.Idle)
-	if conn.RequestHeader().Get(wire.MembersHeader) != "" {
-		st.FollowMembers(st.sendMembers)
+		return c.forwardStream(st, conn, conn.RequestHeader())
 	}
 	// After an upgrade no read of the request would notice its end.
 	defer context.AfterFunc(ctx, func() { st.Close(connect.NewError(connect.CodeCanceled, ctx.Err())) })()
-	messages := c.offerUpgrade(conn)
-	writer.Go(func() {
-		defer messages.close()
-		st.Close(st.out.writeTo(messages.send))
-	})
+	messages := c.offerUpgrade(st.Context(), conn)
+	defer messages.close()
+	return c.serveStream(st, messages, conn.RequestHeader())
+}
+
+// openStream returns a stream that the caller must close.
+func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, err error) {
+	if err := c.Admit(ctx, "Session"); err != nil {
+		return nil, err
+	}
+	st := &stream{out: newOutbox()}
+	if st.Stream, err = c.OpenStream(header.Get(wire.UnreachedHeader), st); err != nil {
+		return nil, err
+	}
+	st.out.schedule = st.AfterAnswers
+	context.AfterFunc(st.Context(), st.out.close)
+	return st, nil
+}
+
+// serveStream serves st until it is closed, which must also interrupt conn.
+func (c *call) serveStream(st *stream, conn messageConn, header http.Header) (err error) {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer st.Close(nil) // after a panic
+	c.request.Passive(st.Idle)
+	if header.Get(wire.MembersHeader) != "" {
+		st.FollowMembers(st.sendMembers)
+	}
+	writer.Go(func() { st.Close(st.out.writeTo(conn.Send)) })
 	for err == nil {
 		var req *pb.SessionRequest
-		if req, err = messages.receive(st.Context()); err == nil {
+		if req, err = conn.Receive(); err == nil {
 			err = st.handle(req.GetFrames())
 		}
 	}
 	c.request.Submitted()
 	st.Close(err)
-	return context.Cause(st.Context())
+	return st.err()
+}
+
+// err returns the reason why st was closed, or nil if the client ended it.
+func (st *stream) err() error {
+	if err := context.Cause(st.Context()); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
 }
 
 // handle submits the frames of one message: keepalives first, then attaches, which
@@ -187,15 +208,15 @@ func (st *stream) Acquired(id uint64, g service.Grant, err error) {
 }
 
 // Freed implements [service.Responder].
-func (st *stream) Freed(id uint64, cmd core.Command, err error) {
+func (st *stream) Freed(id uint64, cmd core.Command, revoked bool, err error) {
 	switch cmd.(type) {
 	case core.Cancel:
 		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Cancel{Cancel: &pb.CancelResponse{}}}, err)
 	case core.End:
 		st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_End{End: &pb.EndSessionResponse{}}}, err)
 	default:
-		if err != nil {
-			st.respond(&pb.ServerFrame{Id: id}, err)
+		if err != nil || revoked {
+			st.respond(&pb.ServerFrame{Id: id, Body: &pb.ServerFrame_Release{Release: &pb.ReleaseResponse{Ended: true}}}, err)
 			return
 		}
 		st.closeUnless(st.out.putRelease(id))

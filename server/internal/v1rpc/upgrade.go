@@ -19,6 +19,7 @@ import (
 // upgradableConn carries the messages of a session stream: on the stream itself, and
 // after an upgrade on a second connection. Package sessionconn describes the protocol.
 type upgradableConn struct {
+	ctx    context.Context // of the stream
 	call   *call
 	stream *sessionConn
 	ticket string
@@ -33,8 +34,8 @@ type upgradableConn struct {
 }
 
 // offerUpgrade must be called before the stream's first response.
-func (c *call) offerUpgrade(stream *sessionConn) *upgradableConn {
-	u := &upgradableConn{call: c, stream: stream, ticket: rand.Text()}
+func (c *call) offerUpgrade(ctx context.Context, stream *sessionConn) *upgradableConn {
+	u := &upgradableConn{ctx: ctx, call: c, stream: stream, ticket: rand.Text()}
 	c.api.upgrades.Store(u.ticket, u)
 	stream.ResponseHeader().Set(sessionconn.TicketHeader, u.ticket)
 	return u
@@ -51,7 +52,7 @@ func (a *API) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many connections for an upgrade", http.StatusServiceUnavailable)
 		return
 	}
-	conn, _, err := http.NewResponseController(w).Hijack()
+	conn, err := transport.RequestOf(r.Context()).HandOver()
 	if err == nil && (!u.(*upgradableConn).accept(conn) || sessionconn.Confirm(conn) != nil) {
 		_ = conn.Close()
 	}
@@ -64,9 +65,8 @@ func (u *upgradableConn) accept(conn net.Conn) bool {
 	return !u.closed
 }
 
-// receive returns the next message, which is valid until the next call. ctx must be
-// the same in all calls.
-func (u *upgradableConn) receive(ctx context.Context) (*pb.SessionRequest, error) {
+// Receive implements [messageConn].
+func (u *upgradableConn) Receive() (*pb.SessionRequest, error) {
 	if u.reader != nil {
 		m, err := u.reader.ReadRequest()
 		return m, secondConnError(err)
@@ -76,7 +76,7 @@ func (u *upgradableConn) receive(ctx context.Context) (*pb.SessionRequest, error
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		if conn := u.second; conn != nil {
-			context.AfterFunc(ctx, func() { transport.HangUp(conn) })
+			context.AfterFunc(u.ctx, func() { transport.HangUp(conn) })
 			rw := u.call.request.Adopt(conn)
 			u.reader = sessionconn.NewReader(rw)
 			u.writer.Store(sessionconn.NewWriter(rw))
@@ -85,7 +85,8 @@ func (u *upgradableConn) receive(ctx context.Context) (*pb.SessionRequest, error
 	return m, err
 }
 
-func (u *upgradableConn) send(m *pb.SessionResponse) error {
+// Send implements [messageConn].
+func (u *upgradableConn) Send(m *pb.SessionResponse) error {
 	w := u.writer.Load()
 	if w == nil {
 		return u.stream.Send(m)
