@@ -1,0 +1,98 @@
+package holdfast.jdbc;
+
+import static java.lang.System.Logger.Level.DEBUG;
+
+import holdfast.InvalidException;
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import javax.sql.DataSource;
+
+/** A connection of the application's pool, which goes back with the settings that it came with. */
+final class BorrowedConnection implements AutoCloseable {
+  private static final System.Logger LOGGER = System.getLogger(PostgresGate.class.getName());
+
+  private final Connection connection;
+  private final boolean autoCommit;
+  private final int networkTimeout;
+
+  private BorrowedConnection(Connection connection) throws SQLException {
+    this.connection = connection;
+    this.autoCommit = connection.getAutoCommit();
+    this.networkTimeout = connection.getNetworkTimeout();
+  }
+
+  /** Borrows a connection for a transaction. */
+  static BorrowedConnection forTransaction(DataSource dataSource) throws SQLException {
+    return borrow(dataSource, connection -> connection.setAutoCommit(false));
+  }
+
+  /** Borrows a connection in autocommit mode, which fails if a reply takes longer than this. */
+  static BorrowedConnection forStatements(DataSource dataSource, Duration timeout)
+      throws SQLException {
+    return borrow(
+        dataSource,
+        connection -> {
+          connection.setAutoCommit(true);
+          connection.setNetworkTimeout(Runnable::run, (int) timeout.toMillis());
+        });
+  }
+
+  private static BorrowedConnection borrow(DataSource dataSource, SqlTask<SQLException> setUp)
+      throws SQLException {
+    Connection connection = dataSource.getConnection();
+    try {
+      BorrowedConnection borrowed = new BorrowedConnection(connection);
+      if (!borrowed.autoCommit) {
+        requireNoWrites(connection);
+        connection.commit(); // A pool may leave the transaction of its setup statements open.
+      }
+      setUp.run(connection);
+      return borrowed;
+    } catch (SQLException | RuntimeException e) {
+      closeQuietly(connection);
+      throw e;
+    }
+  }
+
+  private static void requireNoWrites(Connection connection) throws SQLException {
+    try (Statement query = connection.createStatement();
+        ResultSet row = query.executeQuery("SELECT pg_current_xact_id_if_assigned()::text")) {
+      if (row.next() && row.getString(1) != null) {
+        throw new InvalidException(
+            "the gate's DataSource returned a connection with an open transaction: "
+                + "take the lock outside the transaction");
+      }
+    }
+  }
+
+  static void closeQuietly(Connection connection) {
+    try {
+      connection.close();
+    } catch (SQLException e) {
+      LOGGER.log(DEBUG, "could not close a connection", e);
+    }
+  }
+
+  Connection connection() {
+    return connection;
+  }
+
+  /** Returns the connection. A failure here must not hide the outcome of the work. */
+  @Override
+  public void close() {
+    try {
+      if (!connection.getAutoCommit()) {
+        connection.rollback();
+      }
+      connection.setAutoCommit(autoCommit);
+      connection.setNetworkTimeout(Runnable::run, networkTimeout);
+    } catch (SQLException e) {
+      LOGGER.log(DEBUG, "could not reset a connection", e);
+    } finally {
+      closeQuietly(connection);
+    }
+  }
+}

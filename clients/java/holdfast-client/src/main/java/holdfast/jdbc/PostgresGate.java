@@ -1,0 +1,269 @@
+package holdfast.jdbc;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.DeniedException;
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.Held;
+import holdfast.HoldfastException;
+import holdfast.InvalidException;
+import holdfast.LockLostException;
+import holdfast.LockSet;
+import holdfast.OutcomeUnknownException;
+import holdfast.RefusedException;
+import holdfast.UnavailableException;
+import holdfast.internal.Checks;
+import java.net.SocketTimeoutException;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArraySet;
+import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Has PostgreSQL check the fencing token inside {@code COMMIT}.
+ *
+ * <pre>{@code
+ * var gate = new PostgresGate(dataSource);
+ * try (Grant grant = client.acquire("invoices", LockOptions.waitForever().arm(gate))) {
+ *   gate.transaction(grant, connection -> markPaid(connection));
+ * }
+ * }</pre>
+ *
+ * <p>The database needs {@code holdfast gate sql install}. One gate serves every lock of its
+ * schema, and may be shared between threads.
+ */
+public final class PostgresGate implements Gate {
+  private static final Duration DEFAULT_IDLE_LIMIT = Duration.ofMillis(1500);
+  private static final int MAX_SCHEMA_BYTES = 63;
+
+  // The data source of the innermost fenced block that this thread is running.
+  private static final ThreadLocal<@Nullable DataSource> IN_BLOCK = new ThreadLocal<>();
+
+  private final DataSource dataSource;
+  private final GateSql sql;
+  private final Duration idleLimit;
+  private final Set<Runnable> preconditions;
+
+  /** Creates a gate for the schema {@code holdfast}. It makes no connection. */
+  public PostgresGate(DataSource dataSource) {
+    this(dataSource, "holdfast");
+  }
+
+  /** Creates a gate whose tables are in this schema. It makes no connection. */
+  public PostgresGate(DataSource dataSource, String schema) {
+    this(dataSource, sqlFor(schema), DEFAULT_IDLE_LIMIT, new CopyOnWriteArraySet<>());
+  }
+
+  private PostgresGate(
+      DataSource dataSource, GateSql sql, Duration idleLimit, Set<Runnable> preconditions) {
+    this.dataSource = requireNonNull(dataSource, "dataSource");
+    this.sql = sql;
+    this.idleLimit = idleLimit;
+    this.preconditions = preconditions;
+  }
+
+  /**
+   * Returns a copy with another idle limit. PostgreSQL ends a fenced transaction that is idle for
+   * this long, so that a paused holder cannot keep rows locked. The default is 1.5 seconds.
+   */
+  public PostgresGate withIdleLimit(Duration limit) {
+    Checks.between("the idle limit", limit, Duration.ofMillis(1), Duration.ofDays(1));
+    return new PostgresGate(dataSource, sql, limit, preconditions);
+  }
+
+  /** Returns how long a fenced transaction may be idle. */
+  public Duration idleLimit() {
+    return idleLimit;
+  }
+
+  /** Returns the source of the gate's connections. */
+  public DataSource dataSource() {
+    return dataSource;
+  }
+
+  /**
+   * Adds a check that runs on the acquiring thread before this gate or a copy of it is armed. A
+   * framework uses it to refuse a lock that is taken inside one of its transactions.
+   */
+  public void addPrecondition(Runnable check) {
+    preconditions.add(requireNonNull(check, "check"));
+  }
+
+  /** Refuses a lock inside a transaction, since it would be released before the commit. */
+  @Override
+  public void beforeAcquire(String lock) {
+    if (dataSource.equals(IN_BLOCK.get())) {
+      throw new InvalidException(
+          "lock " + Checks.quote(lock) + " is taken inside a transaction: take it outside");
+    }
+    preconditions.forEach(Runnable::run);
+  }
+
+  /**
+   * Makes the database refuse older tokens, and waits for their commits in progress.
+   *
+   * @throws RefusedException if the token is stale, or an older commit does not end
+   * @throws OutcomeUnknownException if the synchronous standbys do not confirm
+   * @throws InvalidException inside a transaction, or if the gate is not installed
+   * @throws DeniedException if the database rejects the role, or it lacks a privilege
+   * @throws UnavailableException after any other error of the database or the pool
+   */
+  @Override
+  public void arm(Grant grant) throws InterruptedException {
+    beforeAcquire(grant.name());
+    grant.check();
+    try (BorrowedConnection borrowed = borrowForStatements()) {
+      sql.arm(borrowed.connection(), grant.token());
+      if (!sql.awaitStandbys(borrowed.connection(), grant.token())) {
+        throw new OutcomeUnknownException("the standbys have not confirmed that the gate is armed");
+      }
+    } catch (SQLException e) {
+      if (Thread.interrupted()) {
+        throw new InterruptedException("interrupted while arming the PostgreSQL gate");
+      }
+      sql.throwIfRefused(e);
+      throw armingFailure(e);
+    }
+  }
+
+  /**
+   * Runs the work in a new transaction, and commits if the grant's token, or every token of a set,
+   * is current. A normal return means that the transaction was committed.
+   *
+   * <p>The work must not commit or roll back, except to a savepoint. Its own exceptions and
+   * ordinary SQL errors pass through unchanged, after a rollback.
+   *
+   * @throws RefusedException if the gate refused a token, or the transaction had failed
+   * @throws LockLostException if the lock was lost or released; nothing was written
+   * @throws OutcomeUnknownException if the commit may have taken effect
+   */
+  public <E extends Exception> void transaction(Held held, SqlTask<E> work) throws SQLException, E {
+    requireNonNull(work, "work");
+    transactionResult(
+        held,
+        connection -> {
+          work.run(connection);
+          return true;
+        });
+  }
+
+  /** Like {@link #transaction}, and returns the work's result. */
+  public <T extends @Nullable Object, E extends Exception> T transactionResult(
+      Held held, SqlFunction<T, E> work) throws SQLException, E {
+    requireNonNull(work, "work");
+    held.check();
+    DataSource enclosing = IN_BLOCK.get();
+    try (BorrowedConnection borrowed = BorrowedConnection.forTransaction(dataSource);
+        TransactionFence fence = fence(borrowed.connection(), held)) {
+      IN_BLOCK.set(dataSource);
+      return runAndCommit(borrowed.connection(), fence, work);
+    } finally {
+      IN_BLOCK.set(enclosing);
+    }
+  }
+
+  /**
+   * Adds a grant's token, or those of a set, to the connection's open transaction. Statements write
+   * under the token that was carried last, and the commit checks all of them.
+   *
+   * <p>Use it inside a fenced transaction. In any other, a rollback to an earlier savepoint undoes
+   * the call, and {@code commit} returns normally after a caught error: see {@link #fence}.
+   *
+   * @throws InvalidException if the connection is in autocommit mode
+   */
+  public void carry(Connection connection, Held held) throws SQLException {
+    carryAll(connection, held);
+  }
+
+  /**
+   * Fences a transaction that other code commits. Call it first in the transaction, and acquire the
+   * lock before that.
+   *
+   * @throws InvalidException if the connection is in autocommit mode
+   */
+  public TransactionFence fence(Connection connection, Held held) throws SQLException {
+    return new TransactionFence(this, connection, carryAll(connection, held), grantsOf(held));
+  }
+
+  GateSql sql() {
+    return sql;
+  }
+
+  BorrowedConnection borrowForStatements() throws SQLException {
+    return BorrowedConnection.forStatements(dataSource, GateSql.ARM_TIMEOUT);
+  }
+
+  /** Returns the transaction's key. */
+  private String carryAll(Connection connection, Held held) throws SQLException {
+    if (connection.getAutoCommit()) {
+      throw new InvalidException("the connection is in autocommit mode: begin a transaction first");
+    }
+    String key = "";
+    try {
+      for (Grant grant : grantsOf(held)) {
+        GateSql.Carried carried = sql.carry(connection, grant.token(), idleLimit);
+        key = carried.transactionKey();
+        // This precedes the checks, so that a failure that the work catches recurs at the commit.
+        TransactionFence.remember(key, this, grant);
+        if (!carried.checkQueued()) {
+          sql.queueCheck(connection, grant.token());
+        }
+      }
+    } catch (SQLException e) {
+      sql.throwIfRefused(e);
+      throw e;
+    }
+    held.check();
+    return key;
+  }
+
+  private static <T extends @Nullable Object, E extends Exception> T runAndCommit(
+      Connection connection, TransactionFence fence, SqlFunction<T, E> work)
+      throws SQLException, E {
+    try {
+      T result = work.apply(RestrictedConnection.wrap(connection));
+      fence.beforeCommit();
+      connection.commit();
+      fence.afterCommit();
+      return result;
+    } catch (HoldfastException e) {
+      throw e;
+    } catch (SQLException | RuntimeException e) {
+      Optional<HoldfastException> cause = fence.explain(e);
+      if (cause.isPresent()) {
+        throw cause.get();
+      }
+      throw e;
+    }
+  }
+
+  private static HoldfastException armingFailure(SQLException error) {
+    String summary = SqlErrors.summary(error);
+    if (SqlErrors.isConflict(error) || SqlErrors.has(error, SqlErrors.QUERY_CANCELED)) {
+      return new RefusedException("undrained", summary, error);
+    }
+    if (SqlErrors.isDenied(error)) {
+      return new DeniedException("cannot arm the PostgreSQL gate: " + summary, error);
+    }
+    if (SqlErrors.has(error, "08006") && error.getCause() instanceof SocketTimeoutException) {
+      return new OutcomeUnknownException(
+          "PostgreSQL or its standbys have not confirmed that the gate is armed", error);
+    }
+    return new UnavailableException("cannot arm the PostgreSQL gate: " + summary, error);
+  }
+
+  private static List<Grant> grantsOf(Held held) {
+    return held instanceof LockSet set ? set.grants() : List.of((Grant) held);
+  }
+
+  private static GateSql sqlFor(String schema) {
+    Checks.name("schema", schema, MAX_SCHEMA_BYTES);
+    return new GateSql(schema);
+  }
+}
