@@ -3,6 +3,9 @@ import { generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { clearInterval, setInterval } from "node:timers";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { HttpGate } from "holdfast-client";
 import { startHttpGate } from "./support/http-gate.mjs";
 import { temporaryDirectory, until, unusedAddress } from "./support/processes.mjs";
@@ -78,4 +81,33 @@ test("a missing gate and a missing response are told apart", async (t) => {
     await assert.rejects(absent.fetch(grant, "/", post), { code: "unavailable" });
     for (const base of [url, upstream]) await assert.rejects(new HttpGate(base).fetch(grant, "/cut", post), { code: "outcome-unknown" });
   });
+});
+
+// The release aborted the request's signal, and with it the unread body.
+test("a response can be read after a release, but not after a loss", async (t) => {
+  let pending;
+  const { url } = await startHttpGate(t, "body", (_, response) => (pending = response).write("begun, "));
+  const gate = new HttpGate(url);
+  const client = server.client(t);
+  const response = await client.withLock("body", { arm: [gate] }, (grant) => gate.fetch(grant, "/", post));
+  pending.end("ended");
+  assert.equal(await response.text(), "begun, ended");
+
+  const grant = await client.acquire("body", { arm: [gate] });
+  const unread = await gate.fetch(grant, "/", post);
+  await server.revoke("body", { now: true });
+  await assert.rejects(grant.sign(), { code: "lock-lost" });
+  await assert.rejects(unread.text());
+});
+
+// AbortSignal.any held the caller's signal weakly.
+test("a timeout signal fires after a garbage collection", async (t) => {
+  const { url } = await startHttpGate(t, "timeout", (request, response) => request.url === "/head" && response.write("begun"));
+  const gate = new HttpGate(url);
+  const grant = await server.client(t).acquire("timeout", { arm: [gate] });
+  setFlagsFromString("--expose-gc");
+  const collector = setInterval(runInNewContext("gc"), 100);
+  t.after(() => clearInterval(collector));
+  const read = (path) => gate.fetch(grant, path, { ...post, signal: AbortSignal.timeout(700) }).then((response) => response.text());
+  await Promise.all(["/silent", "/head"].map((path) => assert.rejects(read(path), { name: /^(Timeout|Abort)Error$/ })));
 });

@@ -1,6 +1,7 @@
-import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
+import { Cancellation } from "../cancellation.js";
+import { InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
 import type { HeldLock } from "../grant.js";
-import { checkFunction, checkKeys, checkText } from "../validate.js";
+import { checkFunction, checkKeys, checkText, invalid } from "../validate.js";
 import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
 
 /** The options of an {@link HttpGate}. */
@@ -15,6 +16,9 @@ export interface HttpGateOptions {
 
 /** The errors of a connection that prove that nothing was sent. */
 const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT/;
+
+/** Stops following a request's signals once nobody can read its body any more. */
+const unreadableBodies = new FinalizationRegistry<() => void>((stopFollowing) => stopFollowing());
 
 /** The client of a server behind `holdfast gate http` or the Go middleware. */
 export class HttpGate implements Gate {
@@ -55,6 +59,7 @@ export class HttpGate implements Gate {
 
   /**
    * Sends a request with the token, and aborts it if the lock is lost. It never resends.
+   * The response's body can still be read after a release.
    *
    * @param path - A path under the gate's URL.
    * @throws `RefusedError` if the gate refused the token, and `OutcomeUnknownError` if no response came.
@@ -63,8 +68,30 @@ export class HttpGate implements Gate {
     const url = new URL(String(path).replace(/^\/+/, "./"), this.#base);
     if (url.origin !== this.#base.origin) throw new InvalidError(`${url.origin} is not the gate's address, ${this.#base.origin}`);
     tokenOf(fenced);
-    const signals = [init.signal, typeof fenced === "string" ? undefined : fenced.signal].filter((signal) => signal != null);
-    return this.#send(fenced, url, { ...init, signal: signals.length > 1 ? AbortSignal.any(signals) : signals[0] });
+    if (init.signal != null && typeof init.signal.addEventListener !== "function") throw invalid("signal", init.signal, "an AbortSignal");
+    if (typeof fenced === "string") return this.#send(fenced, url, init);
+
+    // AbortSignal.any holds its sources weakly, so a timeout signal could be collected before it fires.
+    const controller = new AbortController();
+    let response: Response | undefined;
+    const stopFollowingCaller = init.signal && Cancellation.of(init.signal).subscribe((reason) => controller.abort(reason));
+    let answered = false;
+    const stopFollowingLock = Cancellation.of(fenced.signal).subscribe((reason) => {
+      const released = reason instanceof LockLostError && reason.reason === "released";
+      if (!(released && answered)) controller.abort(reason);
+    });
+    const stopFollowing = (): void => {
+      stopFollowingCaller?.();
+      stopFollowingLock();
+    };
+    try {
+      response = await this.#send(fenced, url, { ...init, signal: controller.signal });
+      answered = true;
+      return response;
+    } finally {
+      if (response?.body) unreadableBodies.register(response.body, stopFollowing);
+      else stopFollowing();
+    }
   }
 
   async #send(fenced: Fenced, url: URL, init: RequestInit): Promise<Response> {
