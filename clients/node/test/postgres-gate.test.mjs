@@ -56,7 +56,7 @@ test("a token that becomes stale during the transaction is refused at the commit
 test("a refusal that the callback catches does not look like success", async (t) => {
   const { token } = await server.client(t).acquire("counter", { arm });
   await supersede(t, "counter");
-  await assert.rejects(gate.transaction(token, (tx) => increment(tx).catch(() => {})), { code: "refused", kind: "aborted" });
+  await assert.rejects(gate.transaction(token, (tx) => increment(tx).catch(() => {})), { code: "refused", kind: "stale" });
 });
 
 test("the callback's error, its own rollback and a release all leave nothing written", async (t) => {

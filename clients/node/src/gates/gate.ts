@@ -1,7 +1,7 @@
 import { unescape } from "node:querystring";
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
-import { RefusedError, UnavailableError } from "../errors.js";
+import { InvalidError, RefusedError, UnavailableError } from "../errors.js";
 import type { HeldLock } from "../grant.js";
 import { backoffMs, sleep, startTimer } from "../timers.js";
 import { invalid } from "../validate.js";
@@ -15,8 +15,8 @@ export interface Gate {
 /** A held lock, or the text of a token that another process holds, such as `HOLDFAST_TOKEN`. */
 export type Fenced = HeldLock | string;
 
-/** How long arming with token text may take. Its lease is unknown, so this is the default TTL. */
-const defaultArmMs = 15_000;
+/** The lease of token text is unknown, so this is the default TTL. */
+const assumedLeaseMs = 15_000;
 
 // A token that matches contains no quote, backslash or space.
 const tokenFormat = /^[1-9]\d*@[0-9a-f]{32}\.[0-9a-f]{16}\.[xsr]\d+e?\.((?:[\w.~/-]|%[0-9A-F]{2})+)$/;
@@ -35,16 +35,37 @@ export function tokenOf(fenced: Fenced): { token: string; lock: string } {
   return { token, lock: unescape(escaped) };
 }
 
-/** Repeats `attempt` while older writes are still running, for at most the rest of the lease. */
-export async function armWithinLease(fenced: Fenced, attempt: (signal: AbortSignal, leftMs: number) => Promise<void>): Promise<void> {
+/** Returns the members of a lock set or an array, or a single grant, as a list. */
+export function listOf(fenced: Fenced | Iterable<Fenced>): [Fenced, ...Fenced[]] {
+  if (typeof fenced !== "object" || fenced === null || !(Symbol.iterator in fenced)) return [fenced];
+  const all = [...fenced];
+  if (all.length === 0) throw new InvalidError("the list of grants is empty: want at least one");
+  return all as [Fenced, ...Fenced[]];
+}
+
+/** Returns how long a gate may wait on behalf of a grant: the rest of its lease. */
+export function leaseMs(fenced: Fenced): number {
+  return typeof fenced === "string" ? assumedLeaseMs : fenced.remainingMs();
+}
+
+/**
+ * Repeats `attempt` while older writes are still running, for at most the rest of the lease.
+ *
+ * @param explainSilence - Says why an attempt has not ended in that time.
+ */
+export async function armWithinLease(
+  fenced: Fenced,
+  attempt: (signal: AbortSignal, leftMs: number) => Promise<void>,
+  explainSilence = (): string => "the gate did not answer",
+): Promise<void> {
   const { lock } = tokenOf(fenced);
-  const limitMs = typeof fenced === "string" ? defaultArmMs : fenced.remainingMs();
+  const limitMs = leaseMs(fenced);
   const deadline = monotonicMs() + limitMs;
   const controller = new AbortController();
   const cancellation = Cancellation.of(controller.signal);
   let undrained: RefusedError | undefined;
   const stopTimer = startTimer(limitMs, () => {
-    const message = `lock ${JSON.stringify(lock)}: the gate did not answer within ${Math.round(limitMs)} ms`;
+    const message = `lock ${JSON.stringify(lock)} was not armed within ${Math.round(limitMs)} ms: ${explainSilence()}`;
     controller.abort(undrained ?? new UnavailableError(message, { lock }));
   });
   const unsubscribe = typeof fenced === "string" ? undefined : Cancellation.of(fenced.signal).subscribe((reason) => controller.abort(reason));

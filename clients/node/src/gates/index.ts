@@ -1,6 +1,10 @@
 export type { Fenced, Gate } from "./gate.js";
 export { HttpGate } from "./http.js";
 export type { HttpGateOptions } from "./http.js";
-export { PostgresGate } from "./postgres.js";
-export type { PostgresGateOptions, SqlExecutor, TransactionOptions } from "./postgres.js";
-export type { PostgresConnection, PostgresPool } from "./postgres-connection.js";
+export type { PostgresGateOptions } from "./postgres/database.js";
+export { refusalOf } from "./postgres/driver-errors.js";
+export { OrmGate } from "./postgres/orm-gate.js";
+export type { OrmGateOptions } from "./postgres/orm-gate.js";
+export type { PostgresConnection, PostgresPool } from "./postgres/pg-connection.js";
+export { PostgresGate } from "./postgres/pg-gate.js";
+export type { SqlExecutor, TransactionOptions } from "./postgres/pg-gate.js";

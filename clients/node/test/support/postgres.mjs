@@ -1,7 +1,7 @@
 import { chownSync, existsSync, readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import pg from "pg";
-import { run, start, temporaryDirectory } from "./processes.mjs";
+import { run, start, temporaryDirectory, unusedAddress } from "./processes.mjs";
 import { binary } from "./server.mjs";
 
 function findProgram(name) {
@@ -12,7 +12,7 @@ function findProgram(name) {
   return path;
 }
 
-/** Starts a real PostgreSQL server on a Unix socket. */
+/** Starts a real PostgreSQL server on a Unix socket, and on TCP for the libraries whose URLs cannot name one. */
 export async function startPostgres() {
   const dir = temporaryDirectory({ inMemory: true });
   const options = { cwd: dir };
@@ -23,13 +23,15 @@ export async function startPostgres() {
     chownSync(dir, options.uid, options.gid);
   }
   await run(findProgram("initdb"), ["--no-sync", "-A", "trust", "-U", "postgres", "--locale=C", "-E", "UTF8", "-D", "data"], options);
-  const args = ["-D", "data", "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off", "-c", "shared_buffers=16MB"];
+  const [host, port] = (await unusedAddress()).split(":");
+  const args = ["-D", "data", "-k", dir, "-h", host, "-p", port, "-c", "fsync=off", "-c", "shared_buffers=16MB"];
   const server = await start(findProgram("postgres"), args, /ready to accept connections/, { ...options, stopSignal: "SIGQUIT" });
-  const url = `postgres://postgres@localhost/postgres?host=${dir}`;
+  const url = `postgres://postgres@localhost:${port}/postgres?host=${dir}`;
   // The pool has no error listener, so an error event that a gate leaves unhandled fails the test.
   const pool = new pg.Pool({ connectionString: url });
   return {
     url,
+    tcpUrl: `postgres://postgres@${host}:${port}/postgres`,
     pool,
     install: (...flags) => run(binary, ["gate", "sql", "install", "--dsn", url, ...flags]),
     async stop() {

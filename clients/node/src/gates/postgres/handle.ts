@@ -1,0 +1,151 @@
+import { EventEmitter } from "node:events";
+import { Cancellation } from "../../cancellation.js";
+import { InvalidError } from "../../errors.js";
+import { sleep } from "../../timers.js";
+
+type Callable = (...args: unknown[]) => unknown;
+
+/** The methods that run a callback in a savepoint, and pass it a handle of its own. */
+const nestingMethods = new Set<unknown>(["savepoint", "transaction", "begin"]);
+/** An object with one of these methods is a statement that has not run yet, or is being built. */
+const statementMethods = ["then", "execute", "values", "set", "from", "select"];
+
+/** The library's object behind each proxy. */
+const originals = new WeakMap<object, object>();
+
+/**
+ * Keeps a callback from using its transaction after the end. Some libraries would run such
+ * a statement on whatever the connection does next: unfenced, or in the next holder's transaction.
+ */
+export class HandleGuard {
+  readonly #proxies = new WeakMap<object, object>();
+  readonly #ended = new Cancellation();
+  #sealed = false;
+
+  /** Whether the library has ended the transaction. */
+  get ended(): boolean {
+    return this.#ended.cancelled;
+  }
+
+  /** Refuses all further calls of the callback. */
+  seal(): void {
+    this.#sealed = true;
+  }
+
+  /** Records that the library has ended the transaction. */
+  end(): void {
+    this.seal();
+    this.#ended.cancel();
+  }
+
+  /** Reports whether `handle` came from {@link wrap}. */
+  owns(handle: unknown): boolean {
+    const original = unwrap(handle);
+    return original !== handle && this.#proxies.has(original as object);
+  }
+
+  /** Returns a proxy for a library's transaction, or for a statement that belongs to it. */
+  wrap<T>(original: T): T {
+    if (!isObject(original)) return original;
+    let proxy = this.#proxies.get(original);
+    if (!proxy) {
+      proxy = new Proxy(original, {
+        get: (target, key) => this.#get(target, key),
+        set: (target, key, value) => Reflect.set(target, key, value),
+        apply: (target, self, args: unknown[]) => this.#call(target as Callable, unwrap(self), args),
+      });
+      this.#proxies.set(original, proxy);
+      originals.set(proxy, original);
+    }
+    return proxy as T;
+  }
+
+  /**
+   * Settles like `work`, unless the library has ended the transaction meanwhile. Then it never
+   * settles, because postgres.js 3 would send its COMMIT or ROLLBACK into another transaction.
+   */
+  async unlessEnded<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (error) {
+      await nextTurn();
+      throw error;
+    } finally {
+      if (this.ended) await new Promise(() => {});
+    }
+  }
+
+  #get(target: object, key: string | symbol): unknown {
+    const value: unknown = Reflect.get(target, key);
+    if (typeof value !== "function" || key in EventEmitter.prototype || isFrozenProperty(target, key)) return value;
+    const method = value as Callable;
+    // A proxy, unlike a closure, keeps the method's own properties.
+    return new Proxy(method, {
+      apply: (_, __, args: unknown[]) => {
+        if (this.#sealed) return refuse(key, args);
+        return nestingMethods.has(key) && typeof args.at(-1) === "function" ? this.#nest(method, target, args) : this.#call(method, target, args);
+      },
+    });
+  }
+
+  #call(method: Callable, self: unknown, args: unknown[]): unknown {
+    if (this.#sealed) return refusedStatement;
+    const result = Reflect.apply(method, self, args.map(unwrap));
+    return isStatement(result) ? this.wrap(result) : result;
+  }
+
+  #nest(method: Callable, self: unknown, args: unknown[]): Promise<unknown> {
+    const work = args.at(-1) as Callable;
+    const guardedWork = (inner: unknown): Promise<unknown> => this.unlessEnded(() => awaitAll(work(this.wrap(inner))));
+    const nested = Promise.resolve(Reflect.apply(method, self, [...args.slice(0, -1), guardedWork]));
+    return this.#ended.race(nested).catch((error: unknown) => Promise.reject(this.ended ? endedError() : error));
+  }
+}
+
+/** Resolves after the event loop has reported the sockets that were closing. */
+export function nextTurn(): Promise<void> {
+  return sleep(1, new Cancellation());
+}
+
+/** Runs the statements of an array, which postgres.js accepts as the result of a callback. */
+export function awaitAll<T>(result: T): T | Promise<T> {
+  const hasStatements = Array.isArray(result) && result.some((item) => unwrap(item) !== item);
+  return hasStatements ? (Promise.all(result) as Promise<T>) : result;
+}
+
+export function endedError(): InvalidError {
+  return new InvalidError("the fenced transaction has ended, so this statement was not sent: await every statement inside the callback");
+}
+
+/** Stands in for any chain of calls that builds a statement. Awaiting it rejects. */
+const refusedStatement: object = new Proxy(() => {}, {
+  apply: () => refusedStatement,
+  get: (_, key) => (typeof key === "symbol" ? undefined : (...args: unknown[]) => refuse(key, args)),
+});
+
+/** Answers a late call. It does not throw, because callers expect a rejection. */
+function refuse(method: string | symbol, args: unknown[]): unknown {
+  if (method !== "then" && method !== "catch" && method !== "finally") return refusedStatement;
+  const rejected = Promise.reject(endedError());
+  return Reflect.apply(Reflect.get(rejected, method) as Callable, rejected, args);
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === "function" || (typeof value === "object" && value !== null);
+}
+
+function isStatement(value: unknown): boolean {
+  // A plain promise belongs to a statement that is already running.
+  if (!isObject(value) || Symbol.iterator in value || value.constructor?.name === "Promise") return false;
+  return statementMethods.some((name) => typeof Reflect.get(value, name) === "function");
+}
+
+/** A proxy must return such a property unchanged. */
+function isFrozenProperty(target: object, key: string | symbol): boolean {
+  const descriptor = Reflect.getOwnPropertyDescriptor(target, key);
+  return descriptor?.configurable === false && descriptor.writable === false;
+}
+
+function unwrap(value: unknown): unknown {
+  return (isObject(value) && originals.get(value)) || value;
+}

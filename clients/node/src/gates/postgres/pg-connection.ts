@@ -1,0 +1,119 @@
+import { randomUUID } from "node:crypto";
+import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../../errors.js";
+import type { Query } from "./database.js";
+import { isDisconnect, sqlState } from "./driver-errors.js";
+
+/** The part of `pg.PoolClient` that the gate uses. */
+export interface PostgresConnection {
+  query(sql: string): Promise<{ command: string }>;
+  release(destroy?: boolean): void;
+  on(event: "error" | "notice", listener: (event: unknown) => void): unknown;
+  removeListener(event: "error" | "notice", listener: (event: unknown) => void): unknown;
+}
+
+/** The part of `pg.Pool` that the gate uses. */
+export interface PostgresPool<Connection extends PostgresConnection> {
+  connect(): Promise<Connection>;
+  /** Never called. It mirrors the overloads of `pg.Pool`, so that TypeScript infers the type of its connections. */
+  connect(callback: never): void;
+}
+
+/** The messages that {@link connectionBehind} is sending, and the checked-out connection that received each. */
+const receivers = new Map<string, PostgresConnection | undefined>();
+
+/** Returns the checked-out connection that a function reaches, by sending a message through it. */
+export async function connectionBehind(query: Query): Promise<PostgresConnection | undefined> {
+  const message = `holdfast ${randomUUID()}`;
+  receivers.set(message, undefined);
+  try {
+    await query(`DO 'BEGIN RAISE INFO ''${message}''; END'`); // client_min_messages does not filter INFO
+    return receivers.get(message);
+  } finally {
+    receivers.delete(message);
+  }
+}
+
+/** A connection that is checked out of its pool, and what has happened to it meanwhile. */
+export class Checkout<Connection extends PostgresConnection> {
+  /** The first error of the connection itself. Without a listener, it would crash the process. */
+  #failure: unknown;
+  /** Whether the server stopped waiting for its synchronous standbys. It reports that only in a warning. */
+  #unreplicated = false;
+
+  readonly #onError = (error: unknown): void => {
+    this.#failure ??= error;
+  };
+
+  readonly #onNotice = (notice: unknown): void => {
+    // The routine's name does not depend on the server's language.
+    if (stringProperty(notice, "routine") === "SyncRepWaitForLSN") this.#unreplicated = true;
+    const message = stringProperty(notice, "message") ?? "";
+    if (receivers.has(message)) receivers.set(message, this.connection);
+  };
+
+  private constructor(readonly connection: Connection) {
+    connection.on("error", this.#onError);
+    connection.on("notice", this.#onNotice);
+  }
+
+  /** Calls `work` with a connection of the pool. Afterwards it returns the connection, or discards it if it has failed. */
+  static async use<Connection extends PostgresConnection, T>(
+    pool: PostgresPool<Connection>,
+    work: (checkout: Checkout<Connection>) => Promise<T>,
+  ): Promise<T> {
+    let connection;
+    try {
+      connection = await pool.connect();
+    } catch (cause) {
+      throw new UnavailableError(`cannot connect to PostgreSQL: ${messageOf(cause)}`, { cause });
+    }
+    if (typeof connection?.release !== "function") throw new InvalidError("the gate's pool returned no pooled connection: want a pg.Pool");
+    const checkout = new Checkout(connection);
+    try {
+      return await work(checkout);
+    } finally {
+      const failed = checkout.#failure !== undefined;
+      connection.removeListener("notice", checkout.#onNotice);
+      if (!failed) connection.removeListener("error", checkout.#onError);
+      connection.release(failed);
+    }
+  }
+
+  /** Runs statements outside a transaction. */
+  async autocommit(sql: string): Promise<unknown> {
+    const result = await this.#query(sql);
+    this.#requireReplicated(undefined);
+    return result;
+  }
+
+  /** Runs `work` between `begin` and a commit. */
+  async transaction(begin: string, lock: string | undefined, work: (tx: Connection) => Promise<void>): Promise<void> {
+    let command;
+    try {
+      await this.#query(begin);
+      await work(this.connection);
+      ({ command } = await this.#query("COMMIT"));
+    } catch (error) {
+      await this.connection.query("ROLLBACK").catch(this.#onError);
+      throw error;
+    }
+    // After a failed statement, COMMIT succeeds with the tag ROLLBACK.
+    if (command !== "COMMIT") throw new RefusedError("aborted", "the transaction was rolled back instead of committed", { lock });
+    this.#requireReplicated(lock);
+  }
+
+  async #query(sql: string): Promise<{ command: string }> {
+    try {
+      return await this.connection.query(sql);
+    } catch (error) {
+      // The event may have brought the server's reason for closing the connection.
+      const cause = sqlState(error) === "" && sqlState(this.#failure) !== "" ? this.#failure : error;
+      if (isDisconnect(cause)) this.#onError(cause);
+      throw cause;
+    }
+  }
+
+  #requireReplicated(lock: string | undefined): void {
+    if (this.#unreplicated) throw new OutcomeUnknownError("committed on the primary, but the synchronous standbys have not confirmed it", { lock });
+  }
+}

@@ -1,0 +1,110 @@
+import { InvalidError } from "../../errors.js";
+import { checkFunction, checkKeys, invalid } from "../../validate.js";
+import { type Fenced, type Gate, listOf, tokenOf } from "../gate.js";
+import { Database, type PostgresGateOptions, type Query } from "./database.js";
+import { Checkout, type PostgresConnection, type PostgresPool, connectionBehind } from "./pg-connection.js";
+import { type ObservedPool, ignoreErrorEvents } from "./pool.js";
+import { type Driver, FencedTransaction, soleLock } from "./transaction.js";
+
+/** The options of a transaction. */
+export interface TransactionOptions {
+  /** Default: the database's. */
+  isolation?: "read committed" | "repeatable read" | "serializable" | undefined;
+}
+
+/** Runs one statement in an open transaction: a `pg` client, or a function that calls an ORM. */
+export type SqlExecutor = { query(sql: string): PromiseLike<unknown> } | ((sql: string) => PromiseLike<unknown>);
+
+const isolationLevels = ["read committed", "repeatable read", "serializable"];
+
+/** The handle of each connection on which a callback of `transaction` is running. */
+const handles = new Map<PostgresConnection, PostgresConnection>();
+
+/** Has PostgreSQL check fencing tokens when `pg` commits. The database needs `holdfast gate sql install`. */
+export class PostgresGate<Connection extends PostgresConnection = PostgresConnection> implements Gate {
+  readonly #pool: PostgresPool<Connection>;
+  readonly #database: Database;
+
+  /** @param pool - A `pg.Pool`. */
+  constructor(pool: PostgresPool<Connection>, options: PostgresGateOptions = {}) {
+    // A pg.Client also has connect(), but it connects only once.
+    if (typeof pool?.connect !== "function" || "connectionParameters" in pool) {
+      throw new InvalidError("the gate's first argument is not a pool: want a pg.Pool, or use OrmGate");
+    }
+    checkKeys("options", options, ["schema", "idleTimeoutMs"]);
+    this.#pool = pool;
+    const query: Query = (sql) => Checkout.use(pool, (checkout) => checkout.autocommit(sql));
+    this.#database = new Database(query, "on" in pool ? (pool as ObservedPool) : undefined, options);
+  }
+
+  /** Makes the database refuse older tokens, and waits for their commits to finish. */
+  arm(fenced: Fenced): Promise<void> {
+    return this.#database.arm(fenced);
+  }
+
+  /**
+   * Runs `work` in a transaction that commits only if all tokens are still current. The
+   * work must not commit or roll back, and should do nothing slow between statements.
+   *
+   * @param fenced - A grant, the text of a token, a lock set or an array.
+   * @throws `RefusedError` if a token was refused, and `OutcomeUnknownError` if the commit was not confirmed.
+   */
+  async transaction<T>(
+    fenced: Fenced | Iterable<Fenced>,
+    work: (tx: Connection) => T | PromiseLike<T>,
+    options: TransactionOptions = {},
+  ): Promise<T> {
+    checkFunction("the callback", work);
+    const begin = beginStatement(options);
+    const grants = listOf(fenced);
+    let connection: Connection;
+    const driver: Driver<Connection> = {
+      direct: true,
+      query: async (sql, tx) => [await tx.query(sql)].flat().at(-1),
+      transaction: (body) =>
+        Checkout.use(this.#pool, (checkout) => {
+          connection = checkout.connection;
+          return checkout.transaction(begin, soleLock(grants), body);
+        }),
+    };
+    return new FencedTransaction(this.#database, driver, grants).run(async (tx) => {
+      handles.set(connection, tx);
+      try {
+        return await work(tx);
+      } finally {
+        handles.delete(connection);
+      }
+    });
+  }
+
+  /**
+   * Adds tokens to an open transaction. Its commit checks them all, and the statements that follow
+   * write under the last one. Except in a callback of {@link transaction}, a rollback to an earlier
+   * savepoint undoes the call, and the commit's outcome is yours to check.
+   *
+   * @throws `InvalidError` outside a transaction, and if the gate was armed after the transaction began.
+   */
+  async carry(tx: SqlExecutor, fenced: Fenced | Iterable<Fenced>): Promise<void> {
+    if (typeof tx !== "function" && typeof tx?.query !== "function") throw invalid("the transaction", tx, "a function, or an object with query()");
+    const query: Query = typeof tx === "function" ? tx : (sql) => tx.query(sql);
+    const transaction = FencedTransaction.of(tx) ?? (await transactionBehind(query));
+    if (transaction) return transaction.carry(this.#database, fenced);
+    const grants = listOf(fenced);
+    const tokens = grants.map((grant) => tokenOf(grant).token);
+    if ("connectionParameters" in tx) ignoreErrorEvents(tx);
+    await this.#database.carry(query, tokens, soleLock(grants));
+  }
+}
+
+async function transactionBehind(query: Query): Promise<FencedTransaction<unknown> | undefined> {
+  const connection = handles.size > 0 ? await connectionBehind(query) : undefined;
+  return connection && FencedTransaction.of(handles.get(connection));
+}
+
+function beginStatement(options: TransactionOptions): string {
+  checkKeys("options", options, ["isolation"]);
+  const { isolation } = options;
+  if (isolation === undefined) return "BEGIN";
+  if (!isolationLevels.includes(isolation)) throw invalid("isolation", isolation, `one of: ${isolationLevels.join(", ")}`);
+  return `BEGIN ISOLATION LEVEL ${isolation}`;
+}

@@ -1,0 +1,174 @@
+// What the table of cases in clients/ormtest cannot express, with the same ORMs.
+import assert from "node:assert/strict";
+import { after, beforeEach, test } from "node:test";
+import { OrmGate, PostgresGate, refusalOf } from "holdfast-client";
+import { installOrms, ormDir } from "./support/orms.mjs";
+import { startPostgres } from "./support/postgres.mjs";
+import { patienceMs, until } from "./support/processes.mjs";
+import { Server } from "./support/server.mjs";
+
+const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
+after(() => Promise.all([server.stop(), postgres.stop()]));
+const { pool } = postgres;
+await pool.query("CREATE TABLE guarded (id text PRIMARY KEY); CREATE TABLE plain (id text PRIMARY KEY)");
+await postgres.install("--table", "guarded", "--lock", "rows");
+beforeEach(() => pool.query("DELETE FROM plain"));
+
+const patient = { idleTimeoutMs: patienceMs };
+const plainRows = async () => (await pool.query("SELECT id FROM plain ORDER BY id")).rows.map(({ id }) => id);
+
+async function open(t, row, connections = 2) {
+  const module = await import(`${ormDir}/rows/${row}.mjs`);
+  const orm = module.open({ url: postgres.tcpUrl, connections, prepare: true });
+  t.after(() => orm.close());
+  return orm;
+}
+
+/** Returns the text of a token that is armed and that no client knows to be lost. */
+function armedToken(t, gate) {
+  return server.client(t).withLock("rows", { arm: [gate] }, (grant) => grant.token);
+}
+
+function deferred() {
+  let resolve;
+  const promise = new Promise((settle) => (resolve = settle));
+  return { promise, resolve };
+}
+
+/** Has PostgreSQL close the open transaction's connection, as the idle limit does. */
+async function closeTransaction() {
+  const sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'";
+  await until("the transaction to end", async () => (await pool.query(sql)).rowCount === 0);
+}
+
+// postgres.js 3 ran them on the connection's next use, and then sent its COMMIT or ROLLBACK there.
+for (const row of ["postgres3", "drizzle-postgres3"]) {
+  const lateWork = {
+    "a statement": (orm, tx, pause) => pause().then(() => orm.write(tx, "plain", "late")),
+    "a statement that was built earlier": async (orm, tx, pause) => {
+      const statement = orm.write(tx, "plain", "late");
+      await pause();
+      await statement;
+    },
+    "a statement in a savepoint": (orm, tx, pause) => orm.savepoint(tx, (inner) => pause().then(() => orm.write(inner, "plain", "late"))),
+  };
+  for (const [name, work] of Object.entries(lateWork)) {
+    test(`${row}: ${name} does not enter the next holder's transaction`, async (t) => {
+      const orm = await open(t, row, 1);
+      const gate = orm.gate(patient);
+      const resume = deferred();
+      const pause = () => closeTransaction().then(() => resume.promise);
+      let late;
+      await assert.rejects(gate.transaction(await armedToken(t, gate), (tx) => (late = work(orm, tx, pause))), { code: "unavailable" });
+      await gate.transaction(await armedToken(t, gate), async (tx) => {
+        await orm.write(tx, "plain", "next 1");
+        resume.resolve();
+        await assert.rejects(late, { code: "invalid", message: /transaction has ended/ });
+        await orm.write(tx, "plain", "next 2");
+      });
+      assert.deepEqual(await plainRows(), ["next 1", "next 2"]);
+    });
+  }
+}
+
+for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "postgres3", "postgres4"]) {
+  test(`${row}: a handle is useless after its transaction, and refusalOf sees through the library's errors`, async (t) => {
+    const orm = await open(t, row);
+    const gate = orm.gate(patient);
+    const token = await armedToken(t, gate);
+    const { tx } = await gate.transaction(token, (tx) => ({ tx }));
+    await assert.rejects(async () => await orm.write(tx, "plain", "late"));
+    assert.deepEqual(await plainRows(), []);
+
+    await armedToken(t, gate);
+    const failureOf = (write) => orm.transaction(async (tx) => void (await write(tx))).then(assert.fail, (error) => error);
+    const unfenced = await failureOf((tx) => orm.write(tx, "guarded", "a"));
+    assert.match(refusalOf(unfenced).message, /holdfast: .*carries no fencing token/);
+    assert.equal(refusalOf(new Error("saving failed", { cause: unfenced })).kind, "malformed");
+    assert.equal(refusalOf(await failureOf((tx) => orm.sql(tx, "SELECT 1/0"))), undefined);
+  });
+}
+
+test("the callback's own errors stay its own", async (t) => {
+  const orm = await open(t, "drizzle");
+  const gate = orm.gate(patient);
+  const token = await armedToken(t, gate);
+  const reset = Object.assign(new Error("another service hung up"), { code: "ECONNRESET" });
+  for (const thrown of [reset, undefined, "text"]) {
+    await assert.rejects(gate.transaction(token, () => Promise.reject(thrown)), (error) => error === thrown);
+    assert.equal(refusalOf(thrown), undefined);
+  }
+});
+
+test("results, options and arrays of statements pass through", async (t) => {
+  const drizzle = await open(t, "drizzle");
+  const token = await armedToken(t, drizzle.gate());
+  const show = (tx) => drizzle.sql(tx, "SHOW transaction_isolation");
+  const { rows } = await drizzle.gate(patient).transaction(token, show, { isolationLevel: "serializable" });
+  assert.deepEqual(rows, [{ transaction_isolation: "serializable" }]);
+  const orm = await open(t, "postgres3");
+  await orm.gate(patient).transaction(token, (tx) => [orm.write(tx, "plain", "a"), orm.write(tx, "plain", "b")]);
+  assert.deepEqual(await plainRows(), ["a", "b"]);
+});
+
+test("functions that do not commit one transaction of their own are refused", async (t) => {
+  const orm = await open(t, "knex");
+  const knex = orm.db;
+  const token = await armedToken(t, orm.gate());
+  const attempt = (functions) => orm.gate({ ...patient, ...functions }).transaction(token, (tx) => orm.write(tx, "plain", "a"));
+  await assert.rejects(attempt({ transaction: (work) => work(knex) }), { code: "invalid", message: /not a pool/ });
+  await assert.rejects(attempt({ query: (text) => knex.raw(text) }), { code: "invalid", message: /not a pool/ });
+  await assert.rejects(attempt({ query: async (text, tx) => void (await tx.raw(text)) }), { code: "invalid", message: /no rows/ });
+  await assert.rejects(attempt({ transaction: async () => {} }), { code: "invalid", message: /ended early/ });
+  const rollBack = (work) => knex.transaction((tx) => work(tx).then(() => Promise.reject(new Error("dry run")))).catch(() => {});
+  await assert.rejects(attempt({ transaction: rollBack }), { kind: "aborted" });
+  await knex.transaction(async (outer) => {
+    await assert.rejects(attempt({ transaction: (work) => outer.transaction(work) }), { code: "invalid", message: /already open/ });
+    await orm.write(outer, "plain", "outer");
+  });
+  assert.deepEqual(await plainRows(), ["outer"]);
+});
+
+test("wrong options are refused at once", () => {
+  const options = { transaction() {}, query() {}, pool: null };
+  for (const wrong of [{ pool: undefined }, { pool: {} }, { query: "SELECT" }, { transaction: null }, { schema: "" }, { idleTimeoutMs: 0 }, { idle: 1 }]) {
+    assert.throws(() => new OrmGate({ ...options, ...wrong }), { code: "invalid", message: new RegExp(Object.keys(wrong)[0]) });
+  }
+});
+
+test("PostgresGate.carry refuses an ORM that is outside a transaction", async (t) => {
+  const gate = new PostgresGate(pool, patient);
+  const token = await armedToken(t, gate);
+  const [sequelize, prisma] = [await open(t, "sequelize"), await open(t, "prisma")];
+  for (const outside of [pool, sequelize.db, (text) => prisma.db.$executeRawUnsafe(text)]) {
+    await assert.rejects(gate.carry(outside, token), { code: "invalid", message: /want an open transaction/ });
+  }
+  await prisma.transaction(async (tx) => {
+    await gate.carry((text) => tx.$executeRawUnsafe(text), token);
+    await prisma.write(tx, "guarded", "carried");
+  });
+});
+
+// The client that Drizzle hides emitted an error event, for which nothing listened.
+test("PostgresGate keeps a closed connection of an ORM on its pool from crashing the process", async (t) => {
+  const orm = await open(t, "drizzle");
+  const gate = new PostgresGate(orm.db.$client, patient);
+  const token = await armedToken(t, gate);
+  const closed = (tx) => gate.carry((text) => orm.sql(tx, text), token).then(closeTransaction);
+  await assert.rejects(orm.transaction(closed), /Failed query/);
+  await orm.transaction((tx) => orm.write(tx, "plain", "next"));
+});
+
+test("a pool that is exhausted is named as the cause", async (t) => {
+  const orm = await open(t, "pg", 1);
+  const gate = orm.gate(patient);
+  const grant = await server.client(t).acquire("rows", { arm: [gate] });
+  t.mock.method(grant, "remainingMs", () => 50); // The gate waits for the rest of the lease.
+  const taken = await orm.db.connect();
+  const exhausted = { code: "unavailable", message: /all 1 connections of the pool are in use/ };
+  await assert.rejects(gate.arm(grant), exhausted);
+  await assert.rejects(gate.transaction(grant, (tx) => orm.write(tx, "plain", "abandoned")), exhausted);
+  taken.release();
+  await gate.transaction(grant.token, (tx) => orm.write(tx, "plain", "next"));
+  assert.deepEqual(await plainRows(), ["next"]);
+});
