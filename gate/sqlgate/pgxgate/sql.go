@@ -139,6 +139,7 @@ func (s *session) PrepareContext(ctx context.Context, text string) (driver.Stmt,
 func (s *session) Commit() error {
 	end := s.tx.finish(s.ctx, nil)
 	s.end = &end
+	s.tx.rollback(s.ctx) // database/sql does not roll back after a failed Commit
 	return end.Err
 }
 
