@@ -36,6 +36,10 @@ var (
 	// ErrTransaction is wrapped when Do's callback, or one of its statements, ended or
 	// aborted the transaction.
 	ErrTransaction = errors.New("the guarded transaction was ended or aborted")
+	// ErrAborted is wrapped when PostgreSQL rolled the transaction back, because the
+	// callback ignored a failed statement or the connection was lost. The server closes
+	// the connection of a transaction that is idle for too long.
+	ErrAborted = errors.New("nothing was written")
 	// ErrOutcomeUnknown is wrapped when the commit's result is unknown. Either all
 	// statements were applied or none; read the data to find out.
 	ErrOutcomeUnknown = errors.New("commit failed, outcome unknown")

@@ -19,12 +19,12 @@ import (
 // Arm the gate with t before the transaction. A stale token gives a [*fence.StaleError],
 // from Carry or from Do. After an error from Carry, the transaction cannot commit.
 //
-// In Do, both rules also hold after a rollback to a savepoint. In any other transaction
-// that rollback undoes Carry, so call it outside of savepoints.
+// In Do and [Postgres.DoTx], both rules also hold after a rollback to a savepoint. In any
+// other transaction that rollback would undo Carry, so it fails inside a savepoint.
 //
-// If t is not armed, or tx is not a transaction of Do, Carry calls the SQL function
-// holdfast_carry, which needs an installed guard. [RefusalKind] classifies the error of
-// a commit that Do does not make.
+// If t is not armed, or tx is not a transaction of Do or DoTx, Carry calls the SQL
+// function holdfast_carry, which needs an installed guard. [RefusalKind] classifies the
+// error of a commit that the gate does not make.
 func (g *Postgres) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	if tx == nil {
 		return errors.New("sqlgate: Carry called with a nil transaction")
@@ -77,6 +77,9 @@ func (g *Postgres) carry(ctx context.Context, carried *carriedTokens, t fence.To
 	}
 	if err == nil {
 		err = query(ctx, c.text, c.args, new(string))
+	}
+	if err == nil && carried == nil {
+		err = checkOutermost(ctx, query)
 	}
 	if err != nil {
 		return fmt.Errorf("gate %s: cannot carry token %d: %w", g.guard.Gate, t.Number, err)
@@ -167,7 +170,7 @@ func (s Script) track(fn func(context.Context, *sql.Tx) error) func(context.Cont
 // transaction and that token is now stale. Otherwise it returns err, the result of explain.
 func (g *Postgres) explainCarried(ctx context.Context, carried []carriedToken, end Ending, err error) error {
 	switch {
-	case len(carried) == 0 || err == nil || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrTransaction):
+	case len(carried) == 0 || err == nil || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrTransaction) && !errors.Is(err, ErrAborted):
 		return err // it may have been committed
 	case errors.Is(err, fence.ErrRefused) || errors.Is(end.Err, fence.ErrRefused):
 		return err

@@ -30,11 +30,12 @@ import (
 // standbys do not confirm the commit.
 //
 // An error from fn is returned unchanged, or joined with a refusal if the server
-// ended the transaction and t is now stale. A refusal wraps [fence.ErrRefused] or
-// [fence.ErrMalformed]. A serialization failure or deadlock at commit wraps
-// [ErrChanged]; call Do again.
+// ended the transaction and t is now stale, or with [ErrAborted] if it reports the
+// loss of the connection. A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed].
+// A serialization failure or deadlock at commit wraps [ErrChanged]; call Do again.
 //
-// To write under several locks, pass tx to [Postgres.Carry] of their gates.
+// To write under several locks, pass tx to [Postgres.Carry] of their gates. For a
+// transaction that an ORM begins, see [Postgres.DoTx].
 func (g *Postgres) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn func(ctx context.Context, tx *sql.Tx) error) error {
 	switch {
 	case fn == nil:

@@ -15,6 +15,7 @@ type postgresSQL struct {
 	insertMark, updateMark        string
 	enter, enterGuarded           string
 	carry, carryByGuard, abort    string
+	armedSince                    string
 	barrier, endStalled           string
 	leave, sweep                  string
 	hasLock, addLock              string
@@ -120,6 +121,7 @@ RETURNING set_config('holdfast.deferred', set_config('holdfast.token', pg_curren
 		carryByGuard: fill(`SELECT concat(@.holdfast_carry($1, $2::text::interval), @.holdfast_guard_defer())`),
 		abort:        fill(`SELECT @.holdfast_gate_closed()`),
 
+		armedSince: fill(`SELECT raised_at > transaction_timestamp() FROM @.holdfast_gate_mark WHERE lock = $1 AND domain = $2 AND slot = $3`),
 		barrier:    fill(barrierSQL),
 		endStalled: fill("SELECT " + endStalled("$1")),
 

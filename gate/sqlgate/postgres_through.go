@@ -3,8 +3,11 @@ package sqlgate
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"time"
 
@@ -65,11 +68,22 @@ type Ending struct {
 // possible. It is called at most once, after the gate is armed. Its result is
 // translated, counted and reported as for Do.
 func (g *Postgres) Through(ctx context.Context, t fence.Token, run func(ctx context.Context, s Script) Ending) error {
+	return g.write(ctx, t, func() error {
+		a, err := g.ready(ctx, t)
+		if err != nil {
+			return err
+		}
+		return g.through(ctx, a, run)
+	})
+}
+
+// write validates t, calls attempt and reports its result.
+func (g *Postgres) write(ctx context.Context, t fence.Token, attempt func() error) error {
 	err := t.Validate()
 	if err != nil {
 		err = fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	} else {
-		err = g.through(ctx, t, run)
+		err = attempt()
 	}
 	g.tell(ctx, fence.ToWrite, t, err)
 	var theirs *notOurs
@@ -83,11 +97,8 @@ func (g *Postgres) Through(ctx context.Context, t fence.Token, run func(ctx cont
 // before the gate clears them away.
 const sweepEvery = 1000
 
-func (g *Postgres) through(ctx context.Context, t fence.Token, run func(context.Context, Script) Ending) error {
-	a, err := g.ready(ctx, t)
-	if err != nil {
-		return err
-	}
+func (g *Postgres) through(ctx context.Context, a admission, run func(context.Context, Script) Ending) (err error) {
+	t := a.token
 	s := Script{
 		Enter: g.sql.enter,
 		EnterArgs: []any{g.guard.Lock, t.Domain.String(), int64(t.Slot), a.mark, int64(t.Number),
@@ -174,8 +185,11 @@ func (g *Postgres) ready(ctx context.Context, t fence.Token) (a admission, err e
 // explain finds out what a failed transaction means for t.
 func (g *Postgres) explain(ctx context.Context, t fence.Token, end Ending) error {
 	state, byFn := sqlState(end.Err), end.At == Working
-	if fence.KindOf(end.Err) != fence.KindNone && !byFn {
+	if !byFn && (fence.KindOf(end.Err) != fence.KindNone || errors.Is(end.Err, fence.ErrUndrained)) {
 		return end.Err // no connection was free
+	}
+	if end.At == Entering && errors.Is(end.Err, ErrTransaction) {
+		return fmt.Errorf("gate %s: %w", g.guard.Gate, end.Err)
 	}
 	if end.At == Committing && uncertain(end.Err) {
 		if committed, err := g.outcome(ctx, end, rowQuery(g.db)); committed || err != nil {
@@ -196,13 +210,17 @@ func (g *Postgres) explain(ctx context.Context, t fence.Token, end Ending) error
 		case errors.Is(end.Err, sql.ErrTxDone):
 			return fmt.Errorf("gate %s: %w: the function ended it, and may have committed it", g.guard.Gate, ErrTransaction)
 		case state == stateFailed:
-			return fmt.Errorf("gate %s: %w: one of its statements failed, and the function did not return that error: %w", g.guard.Gate, ErrTransaction, end.Err)
+			end.Err = fmt.Errorf("%w: one of its statements failed, and the function did not return that error: %w", ErrTransaction, end.Err)
 		case state == stateAstray:
 			return fmt.Errorf("gate %s: %w: a statement ended it and began another", g.guard.Gate, ErrTransaction)
 		}
 	}
-	// The server has ended the transaction, or the connection: because t is
-	// stale?
+	return g.explainRollback(ctx, t, end)
+}
+
+// explainRollback finds out why the server ended the transaction or the connection.
+func (g *Postgres) explainRollback(ctx context.Context, t fence.Token, end Ending) error {
+	state := sqlState(end.Err)
 	again, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.bound)
 	defer cancel()
 	_, _, stale := g.judge(again, g.db, t, fence.ToWrite)
@@ -211,32 +229,53 @@ func (g *Postgres) explain(ctx context.Context, t fence.Token, end Ending) error
 		return stale
 	case fence.KindOf(stale) != fence.KindNone:
 		return fmt.Errorf("%w (the transaction was ended: %w)", stale, end.Err)
-	case byFn:
+	case ctx.Err() == nil && disconnected(end):
+		return fmt.Errorf("gate %s: %w: the connection was lost (the server ends transactions that are idle for %v): %w", g.guard.Gate, ErrAborted, g.bound/2, end.Err)
+	case end.At == Working:
 		return &notOurs{end.Err}
-	case state == stateNoLock:
-		return &fence.UndrainedError{Gate: g.guard.Gate, Offered: t, By: "a session that is raising or moving the mark, or holds a lock needed by a deferred trigger", Err: end.Err}
 	}
 	switch state {
+	case stateNoLock:
+		return &fence.UndrainedError{Gate: g.guard.Gate, Offered: t, By: "a session that is raising or moving the mark, or holds a lock needed by a deferred trigger", Err: end.Err}
+	case stateFailed:
+		return fmt.Errorf("gate %s: %w: %w", g.guard.Gate, ErrAborted, end.Err)
 	case stateClosed, stateRefused:
 		g.admitted.Delete(t.Slot) // the database was restored: judge it again
 		fallthrough
 	case stateSerialize, stateDeadlock:
 		return fmt.Errorf("gate %s: %w: %w", g.guard.Gate, ErrChanged, end.Err)
-	case stateIdle, "":
-		if end.At != Committing && ctx.Err() == nil {
-			return fmt.Errorf("gate %s: nothing was written: the connection was lost (the server ends transactions that are idle for %v): %w", g.guard.Gate, g.bound/2, end.Err)
-		}
 	}
 	return fmt.Errorf("gate %s: nothing was written: %w", g.guard.Gate, end.Err)
+}
+
+// disconnected reports whether end.Err is about the loss of the connection. The user's
+// function may also return an error of its own after that loss.
+func disconnected(end Ending) bool {
+	if state := sqlState(end.Err); state != "" {
+		return endsSession(state)
+	}
+	if end.At != Working {
+		return true
+	}
+	var (
+		network net.Error
+		closed  interface{ SafeToRetry() bool } // an error of pgx about its connection
+	)
+	return end.Lost && (errors.Is(end.Err, driver.ErrBadConn) || errors.Is(end.Err, io.ErrUnexpectedEOF) ||
+		errors.As(end.Err, &network) || errors.As(end.Err, &closed))
+}
+
+func endsSession(state string) bool {
+	return state == stateIdle || strings.HasPrefix(state, "57P") || strings.HasPrefix(state, "08")
 }
 
 // ofTransaction reports whether the server's error concerns the transaction or
 // the session, and not the statement alone.
 func ofTransaction(err error) bool {
 	switch s := sqlState(err); s {
-	case stateIdle, stateSerialize, stateDeadlock, stateNoLock:
+	case stateSerialize, stateDeadlock, stateNoLock:
 		return true
 	default:
-		return strings.HasPrefix(s, "57P") || strings.HasPrefix(s, "08")
+		return endsSession(s)
 	}
 }

@@ -78,7 +78,28 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, opts pgx.TxOptions, fn fun
 	})
 }
 
-// Carry is [sqlgate.Postgres.Carry] for the transaction of another gate's [Gate.Do].
+// DoTx is [sqlgate.Postgres.DoTx] for a transaction of pgx. fn may run its statements
+// through either value, because both use the same connection.
+func (g *Gate) DoTx(ctx context.Context, tx pgx.Tx, t fence.Token, fn func(ctx context.Context, tx *Tx) error) error {
+	if tx == nil || fn == nil {
+		return errors.New("pgxgate: DoTx called with a nil transaction or function")
+	}
+	open := sqlgate.OpenTx{
+		Query: func(ctx context.Context, text string, args []any, dest ...any) error {
+			return tx.QueryRow(ctx, text, args...).Scan(dest...)
+		},
+		Commit:   tx.Commit,
+		Rollback: tx.Rollback,
+	}
+	return g.ThroughTx(ctx, open, t, func(ctx context.Context, s sqlgate.Script) error {
+		if err := fn(ctx, &Tx{conn: tx.Conn(), script: s, begun: true}); err != nil {
+			return err
+		}
+		return s.Recheck(ctx, open.Query)
+	})
+}
+
+// Carry is [sqlgate.Postgres.Carry] for the transaction of another gate's [Gate.Do] or [Gate.DoTx].
 func (g *Gate) Carry(ctx context.Context, tx *Tx, t fence.Token) error {
 	if tx == nil {
 		return errors.New("pgxgate: Carry called with a nil transaction")
