@@ -13,8 +13,8 @@
 // client library, as that library's page shows it. A runner is started once, with the
 // row's name as its argument and with this environment:
 //
-//	HOLDFAST_ENDPOINTS  the lock service
-//	ORMTEST_DATABASES   a JSON object of names and URLs: {"direct":"postgres://app@127.0.0.1:5432/x"}
+//	HOLDFAST_SERVER    the lock service
+//	ORMTEST_DATABASES  a JSON object of names and URLs: {"direct":"postgres://app@127.0.0.1:5432/x"}
 //
 // It opens a database on first use, with a pool of at most two connections that it
 // keeps. The database "pooler" is PgBouncer in transaction mode, so the runner turns
@@ -26,7 +26,8 @@
 //
 // The runner reads one JSON command per line of standard input, and answers each with
 // one line on standard output before it reads the next. It exits at the end of its
-// input. It must not install handlers or catch errors that a user's program would not.
+// input, and ignores fields that it does not need. It must not install handlers or
+// catch errors that a user's program would not.
 //
 // # Commands
 //

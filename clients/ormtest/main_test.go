@@ -1,0 +1,130 @@
+//go:build integration && linux
+
+package ormtest
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
+)
+
+// root is the repository's root, in which the runners start.
+const root = "../.."
+
+var check = testutil.Check
+
+func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, err) }
+
+// A language has one runner program for several drivers and ORMs.
+type language struct {
+	rows []string
+	// prepare builds the runner, and returns its command without the row's name.
+	prepare func() ([]string, error)
+	// armsItself is set if a fenced block arms a token that is not armed yet.
+	armsItself bool
+}
+
+var languages = []language{
+	{rows: []string{"database-sql", "database-sql-pipelined", "pgx"}, prepare: prepareGo, armsItself: true},
+	{rows: []string{"database-sql-tx", "pgx-tx"}, prepare: prepareGo},
+	{rows: []string{"django", "sqlalchemy", "sqlalchemy-async", "asyncpg"}, prepare: preparePython},
+	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "kysely", "knex", "prisma"}, prepare: prepareNode},
+	{rows: []string{"jdbc", "jdbctemplate", "jpa"}, prepare: prepareJava},
+}
+
+func prepareGo() ([]string, error) {
+	self, err := os.Executable()
+	return []string{self}, err
+}
+
+var (
+	preparePython = sync.OnceValues(func() ([]string, error) {
+		python, err := venv.Python()
+		return []string{python, "clients/ormtest/python/runner.py"}, errors.Join(err, noteSources("clients/ormtest/python", "clients/python/src"))
+	})
+	prepareNode = sync.OnceValues(func() ([]string, error) {
+		return []string{"node", "clients/ormtest/node/runner.mjs"}, build("clients/ormtest/node/build", "clients/ormtest/node", "clients/node/src")
+	})
+	prepareJava = sync.OnceValues(func() ([]string, error) {
+		return []string{"clients/java/ormtest/runner"}, build("clients/java/build", "clients/java")
+	})
+)
+
+// build runs a build script, unless ORMTEST_NO_BUILD is set.
+func build(script string, sources ...string) error {
+	if os.Getenv("ORMTEST_NO_BUILD") == "" {
+		cmd := exec.Command(script)
+		cmd.Dir = root
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w\n%s", script, err, out)
+		}
+	}
+	return noteSources(sources...)
+}
+
+// noteSources lists source directories. The test cache records that, and so does not
+// reuse a result after they have changed.
+func noteSources(dirs ...string) (err error) {
+	for _, dir := range dirs {
+		err = errors.Join(err, filepath.WalkDir(filepath.Join(root, dir), func(_ string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || entry.Name() == "target") {
+				return fs.SkipDir
+			}
+			return err
+		}))
+	}
+	return err
+}
+
+func TestMain(m *testing.M) {
+	if os.Getenv(databasesVariable) != "" {
+		runGoRunner(os.Args[1])
+		return
+	}
+	// The rows mostly wait, so many run at once.
+	if err := flag.Set("test.parallel", "12"); err != nil {
+		panic(err)
+	}
+	os.Exit(m.Run())
+}
+
+func TestCases(t *testing.T) {
+	servers := startServers(t)
+	for _, l := range languages {
+		for _, name := range l.rows {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				newRow(t, servers, l, name).runAll(t)
+			})
+		}
+	}
+}
+
+// startLockService starts one server, and returns its address and a client.
+func startLockService(t *testing.T) (string, *cluster.Client) {
+	program := os.Getenv("HOLDFAST_TEST_BINARY")
+	if program == "" {
+		program = testbin.Holdfast(t)
+	}
+	service := must(localcluster.Start(t.Context(), localcluster.Config{
+		Size: 1, Dir: testutil.MemoryDir(t), Command: []string{program, "serve"}, Flags: []string{"--log-level", "warn"},
+	}))(t)
+	t.Cleanup(service.Close)
+	client := must(cluster.Dial(t.Context(), service.Endpoints(), &cluster.Options{TTL: testwait.Timeout, OpenTimeout: testwait.Timeout}))(t)
+	t.Cleanup(func() { _ = client.Close(context.Background()) })
+	return service.Endpoints(), client
+}
