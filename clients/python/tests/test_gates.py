@@ -152,6 +152,60 @@ def test_sqlite_statements_cannot_escape(request, client, name, sql):
     assert site.read() == "kept"
 
 
+def test_sqlite_behaves_as_the_applications_connection(request, client, name):
+    """The gate's own connection lacked the settings that the schema relied on."""
+
+    def connect():
+        db = sqlite3.connect("a?.db")
+        db.execute("PRAGMA foreign_keys = ON")
+        db.create_function("shout", 1, str.upper, deterministic=True)
+        db.row_factory = lambda cursor, row: {"first": row[0]}
+        return db
+
+    open_site(sqlite_site, request, name)
+    with contextlib.closing(connect()) as db:
+        db.executescript(
+            """CREATE TABLE parent (id INTEGER PRIMARY KEY, name);
+            CREATE INDEX loud ON parent (shout(name));
+            CREATE TABLE child (parent REFERENCES parent ON DELETE CASCADE);
+            CREATE VIRTUAL TABLE search USING fts5(words)"""
+        )
+    gate = gates.SQLiteGate(connect, name)
+    with client.lock(name, arm=[gate]) as grant:
+        parent, children, _ = gate.write(
+            grant,
+            "INSERT INTO parent VALUES (7, 'ann') RETURNING shout(name)",
+            "INSERT INTO child VALUES (7), (7)",
+            "INSERT INTO search VALUES ('ann')",
+        )
+        assert (parent.rows, parent.lastrowid) == ([{"first": "ANN"}], 7)
+        assert children.rowcount == 2
+        with pytest.raises(sqlite3.IntegrityError):
+            gate.write(grant, "INSERT INTO child VALUES (8)")
+        results = gate.write(grant, "DELETE FROM parent", "SELECT * FROM child")
+        assert results[1].rows == []
+
+        with contextlib.closing(connect()) as busy:
+            busy.execute("INSERT INTO t VALUES ('uncommitted')")
+            with pytest.raises(holdfast.Invalid, match="in a transaction"):
+                gates.SQLiteGate(lambda: busy, name).arm(grant)
+            assert busy.in_transaction
+
+
+def test_redis_returns_the_replies(request, client, name):
+    gate, key = open_site(redis_site, request, name).gate, name + " list"
+    with client.lock(name, arm=[gate]) as grant:
+        replies = gate.write(
+            grant,
+            ["GET", name],
+            ["SET", name, 40],
+            ["INCRBY", name, 2],
+            ["RPUSH", key, "text", b"\xff"],
+            ["LRANGE", key, 0, -1],
+        )
+    assert replies == [None, "OK", 42, 2, ["text", b"\xff"]]
+
+
 def test_redis_refuses_what_it_cannot_guard(request, client, name):
     site = open_site(redis_site, request, name)
     record = "holdfast:gate:{%s}" % name.replace("%", "%25")

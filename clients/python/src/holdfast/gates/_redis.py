@@ -23,7 +23,25 @@ Word = str | bytes | int | float
 Command = Sequence[Word]
 
 _ATTEMPTS = 100
-_SCRIPT = importlib.resources.files("holdfast.gates").joinpath("step.lua").read_text()
+_STEP = importlib.resources.files("holdfast.gates").joinpath("step.lua").read_text()
+# The gates of all languages share step.lua, which runs the caller's commands with
+# redis.pcall. This wrapper adds their replies to its result.
+_SCRIPT = """#!lua
+local server, replies = redis, {}
+local redis = setmetatable({}, {__index = server})
+function redis.pcall(...)
+    replies[#replies + 1] = server.pcall(...)
+    return replies[#replies]
+end
+local function step()
+%s
+end
+local result = step()
+if not result.err then
+    result[3] = replies
+end
+return result
+""" % _STEP.removeprefix("#!lua")
 
 
 class RedisGate:
@@ -50,14 +68,17 @@ class RedisGate:
         """Refuse older tokens from now on."""
         self._step(token_of(grant), ())
 
-    def write(self, grant: Holder, *commands: Command) -> None:
-        """Run commands such as `["INCRBY", "total", 42]`, without rollback."""
+    def write(self, grant: Holder, *commands: Command) -> list[Any]:
+        """Run commands such as `["INCRBY", "total", 42]`, without rollback.
+
+        Return their replies, in the form that `Redis.eval` gives them.
+        """
         valid = all(isinstance(c, (list, tuple)) and c for c in commands)
         if not commands or not valid:
             raise Invalid("want commands that are lists, such as ['INCR', 'total']")
-        self._step(token_of(grant), commands)
+        return self._step(token_of(grant), commands)
 
-    def _step(self, token: Token, commands: Sequence[Command]) -> None:
+    def _step(self, token: Token, commands: Sequence[Command]) -> list[Any]:
         # A raw connection bypasses the client's retries, which could write twice.
         try:
             connection = self._pool.get_connection()
@@ -71,8 +92,9 @@ class RedisGate:
             for _ in range(_ATTEMPTS):
                 version, changes = self._judge(connection, token, bool(commands))
                 step: list[Word] = [version, secrets.token_hex(16), len(changes) // 2]
-                if _run_script(connection, keys, [*step, *changes, *words]):
-                    return
+                replies = _run_script(connection, keys, [*step, *changes, *words])
+                if replies is not None:
+                    return replies
             raise Refused("undrained", f"other writers keep changing {self._record}")
         except BaseException:
             connection.disconnect()  # it may have an unread reply
@@ -115,10 +137,13 @@ class RedisGate:
         return record["version"], ["active", token.domain, field, mark]
 
 
-def _run_script(connection: Any, keys: list[Word], arguments: list[Word]) -> bool:
-    """Return whether the step ran. It does not if the record has changed."""
+def _run_script(
+    connection: Any, keys: list[Word], arguments: list[Word]
+) -> list[Any] | None:
+    """Return the commands' replies, or None if the record has changed."""
     try:
-        reply = _ask(connection, "EVAL", _SCRIPT, len(keys), *keys, *arguments)
+        connection.send_command("EVAL", _SCRIPT, len(keys), *keys, *arguments)
+        reply = connection.read_response(disable_decoding=True)
     except (redis.ConnectionError, redis.TimeoutError) as error:
         raise OutcomeUnknown(f"Redis did not answer the write: {error}") from error
     except redis.ResponseError as error:
@@ -129,7 +154,19 @@ def _run_script(connection: Any, keys: list[Word], arguments: list[Word]) -> boo
     if failure := _text(reply[1]):
         count, cause = failure.split(" ", 1)
         raise OutcomeUnknown(f"{count} commands took effect, then one failed: {cause}")
-    return _text(reply[0]) == "ran"
+    if _text(reply[0]) != "ran":
+        return None
+    return [_decode(connection, value) for value in reply[2]]
+
+
+def _decode(connection: Any, value: Any) -> Any:
+    """Follow the client's `decode_responses`, but never fail after a write."""
+    if isinstance(value, list):
+        return [_decode(connection, item) for item in value]
+    try:
+        return connection.encoder.decode(value)
+    except UnicodeDecodeError:
+        return value
 
 
 def _ask(connection: Any, *words: Word) -> Any:

@@ -1,12 +1,14 @@
 """The gate for a SQLite database."""
 
 import contextlib
+import os
 import sqlite3
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._input import StrPath
+from .._want import check_function
 from ..errors import Invalid, Refused
 from ._fence import (
     Holder,
@@ -29,6 +31,8 @@ _ESCAPES = (
     sqlite3.SQLITE_PRAGMA,
     sqlite3.SQLITE_ATTACH,
 )
+# The full-text and R*Tree modules read these while they run a statement.
+_HARMLESS_PRAGMAS = (("data_version", None), ("page_size", None))
 _READ_MARK = """SELECT token FROM holdfast_gate_mark
     WHERE (lock, domain, slot) = (?, ?, ?)"""
 _INSERT_MARK = """INSERT INTO holdfast_gate_mark
@@ -41,21 +45,52 @@ _SET_DOMAIN = "UPDATE holdfast_gate SET active = ? WHERE lock = ?"
 _COUNT_WRITE = "UPDATE holdfast_gate SET writes = writes + 1 WHERE lock = ?"
 
 
+class SQLiteResult(NamedTuple):
+    """What one statement returned, with the names of `sqlite3.Cursor`."""
+
+    rows: list[Any]
+    rowcount: int
+    lastrowid: int | None
+
+
 class SQLiteGate:
     """Runs statements and the token's check in one short transaction.
 
     SQLite cannot end the transaction of a paused writer, so the gate takes
     statements instead of lending its connection. Read with your own.
 
-    Create the gate with `holdfast gate init --kind sqlite`. `slots` is the
-    lock's number of permits, and `shared` lets shared holders write.
+    Create the gate with `holdfast gate init --kind sqlite`.
+
+    Args:
+        path: The database's file, or a function that returns a new connection,
+            which the gate closes. Use a function if the schema relies on settings
+            such as `PRAGMA foreign_keys`, or on your own functions or collations.
+        lock: The lock's name.
+        slots: The lock's number of permits.
+        shared: Let shared holders write.
     """
 
     def __init__(
-        self, path: StrPath, lock: str, *, slots: int = 1, shared: bool = False
+        self,
+        path: StrPath | Callable[[], sqlite3.Connection],
+        lock: str,
+        *,
+        slots: int = 1,
+        shared: bool = False,
     ) -> None:
         check_lock(lock)
-        self._path = Path(path).absolute()
+        self._source: Path | Callable[[], sqlite3.Connection]
+        if callable(path):
+            check_function("path", path)
+            self._source, self._name = path, "the database"
+        elif isinstance(path, (str, os.PathLike)):
+            self._source = Path(path).absolute()
+            self._name = str(self._source)
+        else:
+            raise Invalid(
+                f"path is a {type(path).__name__}: want a file's name, "
+                "or a function that returns a new connection"
+            )
         self._lock = lock
         self._policy = Policy(slots, shared)
 
@@ -63,19 +98,20 @@ class SQLiteGate:
         """Refuse older tokens from now on."""
         self._step(token_of(grant), [])
 
-    def write(self, grant: Holder, *statements: Statement) -> None:
-        """Commit all statements or none. Each is `sql` or `(sql, parameters)`."""
+    def write(self, grant: Holder, *statements: Statement) -> list[SQLiteResult]:
+        """Commit all statements or none, and return the result of each.
+
+        A statement is `sql` or `(sql, parameters)`.
+        """
         pairs = [(s, ()) if isinstance(s, str) else s for s in statements]
         if not pairs or not all(map(_is_pair, pairs)):
             raise Invalid("want statements of the form sql or (sql, parameters)")
-        self._step(token_of(grant), pairs)
+        return self._step(token_of(grant), pairs)
 
-    def _step(self, token: Token, statements: Sequence[tuple[str, Parameters]]) -> None:
-        if not self._path.exists():
-            raise self._no_gate()
-        uri = self._path.as_uri() + "?mode=rw"
-        db = sqlite3.connect(uri, _BOUND_SECONDS, isolation_level=None, uri=True)
-        with contextlib.closing(db):  # rolls back unless committed
+    def _step(
+        self, token: Token, statements: Sequence[tuple[str, Parameters]]
+    ) -> list[SQLiteResult]:
+        with contextlib.closing(self._connect()) as db:  # rolls back unless committed
             try:
                 db.execute("PRAGMA synchronous = FULL")
                 db.execute("PRAGMA fullfsync = ON")  # for macOS
@@ -83,12 +119,34 @@ class SQLiteGate:
             except sqlite3.OperationalError as error:
                 if not error.sqlite_errorname.startswith("SQLITE_BUSY"):
                     raise
-                raise Refused("undrained", f"a writer locks {self._path}") from error
-            self._admit(db, token, bool(statements))
+                raise Refused("undrained", f"a writer locks {self._name}") from error
+            with _plain_rows(db):
+                self._admit(db, token, bool(statements))
+            results = []
             if statements:
                 db.execute(_COUNT_WRITE, (self._lock,))
-                _run_confined(db, statements)
+                results = _run_confined(db, statements)
             db.execute("COMMIT")
+            return results
+
+    def _connect(self) -> sqlite3.Connection:
+        """Return a connection that begins no transaction by itself."""
+        if isinstance(self._source, Path):
+            if not self._source.exists():
+                raise self._no_gate()
+            uri = self._source.as_uri() + "?mode=rw"
+            return sqlite3.connect(uri, _BOUND_SECONDS, isolation_level=None, uri=True)
+        db = self._source()
+        if not isinstance(db, sqlite3.Connection):
+            raise Invalid(f"the function returned {db!r:.80}: want a connection")
+        # From Python 3.12, autocommit=False keeps a transaction open at all times.
+        always_open = getattr(db, "autocommit", None) is False
+        if db.in_transaction and (db.total_changes or not always_open):
+            raise Invalid("the connection is in a transaction: want a new connection")
+        if always_open:
+            setattr(db, "autocommit", True)
+        db.isolation_level = None
+        return db
 
     def _admit(self, db: sqlite3.Connection, token: Token, writing: bool) -> None:
         gate = None
@@ -108,8 +166,17 @@ class SQLiteGate:
     def _no_gate(self) -> Refused:
         return Refused(
             "bad-record",
-            f"{self._path} has no gate for lock {self._lock!r}: run holdfast gate init",
+            f"{self._name} has no gate for lock {self._lock!r}: run holdfast gate init",
         )
+
+
+@contextlib.contextmanager
+def _plain_rows(db: sqlite3.Connection) -> Iterator[None]:
+    """Suspend the application's conversions while the gate reads its own tables."""
+    previous = db.row_factory, db.text_factory
+    db.row_factory, db.text_factory = None, str
+    yield
+    db.row_factory, db.text_factory = previous
 
 
 def _is_pair(statement: object) -> bool:
@@ -121,20 +188,24 @@ def _is_pair(statement: object) -> bool:
 
 def _run_confined(
     db: sqlite3.Connection, statements: Sequence[tuple[str, Parameters]]
-) -> None:
+) -> list[SQLiteResult]:
     """Run statements that can neither end the transaction nor change the marks."""
     escaped = False
 
     def authorize(action: int, *subjects: str | None) -> int:
         nonlocal escaped
+        if action == sqlite3.SQLITE_PRAGMA and subjects[:2] in _HARMLESS_PRAGMAS:
+            return sqlite3.SQLITE_OK
         own = any(s and s.lower().startswith("holdfast_gate") for s in subjects[:2])
         escaped |= action in _ESCAPES or own and action != sqlite3.SQLITE_READ
         return sqlite3.SQLITE_DENY if escaped else sqlite3.SQLITE_OK
 
     db.set_authorizer(authorize)
+    results = []
     for sql, parameters in statements:
         try:
-            db.execute(sql, parameters).fetchall()
+            cursor = db.execute(sql, parameters)
+            rows = cursor.fetchall()
         except sqlite3.DatabaseError:
             if not escaped:
                 raise
@@ -142,4 +213,6 @@ def _run_confined(
                 f"{sql[:80]!r} is not allowed: the gate owns the transaction, "
                 "the connection's settings and the holdfast_gate tables"
             ) from None
+        results.append(SQLiteResult(rows, cursor.rowcount, cursor.lastrowid))
     db.set_authorizer(None)
+    return results
