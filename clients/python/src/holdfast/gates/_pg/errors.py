@@ -1,0 +1,89 @@
+"""Reads the errors of PostgreSQL's drivers and ORMs without importing them."""
+
+import contextlib
+from collections.abc import Iterator
+
+from ...errors import HoldfastError, Refused
+
+NO_TOKEN = "ZHF10"
+STALE = "ZHF15"
+IN_FAILED_TRANSACTION = "25P02"
+IDLE_TOO_LONG = "25P03"
+LOCK_TIMEOUT = "55P03"
+CANCELLED = "57014"
+CONFLICTS = ("40001", "40P01", LOCK_TIMEOUT)
+NOT_INSTALLED = ("3F000", "42883")
+# After these errors, which concern the connection or the server, a commit may stand.
+UNCERTAIN = ("08", "40003", "53", "57", "58", "XX")
+
+_KIND_OF_STATE = {
+    "ZHF01": "stale",
+    NO_TOKEN: "malformed",
+    "ZHF11": "malformed",
+    "ZHF12": "domain",
+    "ZHF13": "lock",
+    "ZHF14": "slot",
+    STALE: "stale",
+    "ZHF16": "fork",
+    "ZHF17": "shared",
+    "ZHF18": "revocation",
+    "ZHF19": "unarmed",
+    "ZHF20": "bad-record",
+    "ZHF21": "expired",
+    "ZHF22": "template",
+}
+_LIBRARIES = ("psycopg.", "psycopg2.", "asyncpg.", "sqlalchemy.", "django.db.")
+_MAX_WRAPPERS = 4
+ARM_ADVICE = "pass the gate in arm=[gate]"
+
+
+def from_database(error: BaseException) -> bool:
+    """Report whether a driver or an ORM defines the error's type."""
+    return any(f"{c.__module__}.".startswith(_LIBRARIES) for c in type(error).__mro__)
+
+
+def state(error: BaseException) -> str:
+    """Return the SQLSTATE of a driver's error, also inside an ORM's, or ""."""
+    return _own_state(_innermost(error))
+
+
+def message(error: BaseException) -> str:
+    """Return the first line of the server's or the driver's message."""
+    text = str(_innermost(error)).strip() or type(error).__name__
+    return text.split("\n")[0].removeprefix("holdfast: ")
+
+
+def refusal(error: BaseException) -> Refused | None:
+    """Return the refusal that an SQL error stands for, if any."""
+    kind = _KIND_OF_STATE.get(state(error))
+    if not kind or isinstance(error, HoldfastError):
+        return None
+    advice = f"{ARM_ADVICE}: " if kind == "unarmed" else ""
+    return Refused(kind, advice + message(error))
+
+
+@contextlib.contextmanager
+def refusals() -> Iterator[None]:
+    """Raise `Refused` in place of the gate's SQL errors."""
+    try:
+        yield
+    except Exception as error:
+        if refused := refusal(error):
+            raise refused from error
+        raise
+
+
+def _innermost(error: BaseException) -> BaseException:
+    """Return the deepest cause that has an SQLSTATE, or else the error itself."""
+    found, candidate = error, error.__cause__
+    for _ in range(_MAX_WRAPPERS):
+        if candidate is None:
+            break
+        if _own_state(candidate):
+            found = candidate
+        candidate = candidate.__cause__
+    return found
+
+
+def _own_state(error: BaseException) -> str:
+    return str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or "")
