@@ -1,0 +1,51 @@
+"""The blocking and the asyncio pool of psycopg."""
+
+from typing import Any
+
+import async_runner
+import blocking_runner
+import protocol
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
+
+
+def _options(name: str) -> dict[str, Any]:
+    arguments = {"prepare_threshold": None} if name == "pooler" else {}
+    return {"conninfo": protocol.URLS[name], "kwargs": arguments, "min_size": 2}
+
+
+class Psycopg(blocking_runner.Database):
+    def __init__(self, name: str) -> None:
+        self.source = ConnectionPool(open=True, **_options(name))
+
+    def connect(self) -> Any:
+        return self.source.connection()
+
+    def transaction(self, connection: Any) -> Any:
+        return connection.transaction()
+
+    def insert(self, connection: Any, table: str, key: str) -> None:
+        connection.execute(f"INSERT INTO {table} VALUES (%s)", [key])
+
+    def execute(self, connection: Any, sql: str) -> None:
+        connection.execute(sql)
+
+
+class AsyncPsycopg(async_runner.Database):
+    async def open(self, name: str) -> None:
+        self.source = AsyncConnectionPool(open=False, **_options(name))
+        await self.source.open()
+
+    def connect(self) -> Any:
+        return self.source.connection()
+
+    def transaction(self, connection: Any) -> Any:
+        return connection.transaction()
+
+    async def insert(self, connection: Any, table: str, key: str) -> None:
+        await connection.execute(f"INSERT INTO {table} VALUES (%s)", [key])
+
+    async def execute(self, connection: Any, sql: str) -> None:
+        await connection.execute(sql)
+
+    async def close(self) -> None:
+        await self.source.close()

@@ -1,0 +1,35 @@
+"""Runs the commands of the table of PostgreSQL cases. ../doc.go defines them.
+
+Usage: runner.py ROW
+"""
+
+import asyncio
+import importlib
+import sys
+
+import async_runner
+import blocking_runner
+
+# For each row: its module, and its class in that module.
+ROWS = {
+    "django": ("row_django", "Django"),
+    "sqlalchemy": ("row_sqlalchemy", "Orm"),
+    "sqlalchemy-core": ("row_sqlalchemy", "Core"),
+    "sqlalchemy-async": ("row_sqlalchemy", "AsyncOrm"),
+    "asyncpg": ("row_asyncpg", "Asyncpg"),
+    "psycopg": ("row_psycopg", "Psycopg"),
+    "psycopg-async": ("row_psycopg", "AsyncPsycopg"),
+}
+
+
+def main() -> None:
+    module, name = ROWS[sys.argv[1]]
+    row = getattr(importlib.import_module(module), name)
+    if issubclass(row, async_runner.Database):
+        asyncio.run(async_runner.serve(row))
+    else:
+        blocking_runner.serve(row)
+
+
+if __name__ == "__main__":
+    main()
