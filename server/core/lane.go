@@ -122,7 +122,7 @@ func (t *step) cancel(c Cancel) Result {
 		number := n.outcome.grant.Number
 		t.record(c.Session, c.Request, asked{}, cancelled)
 		if g, held := t.grant(number); held && !planted.On("C2-granted-stays") {
-			t.endGrant(g, end{cause: CauseCancelled, confirmed: true})
+			t.cancelGrant(g)
 			t.settle(g.Lock)
 		} else if d, gone := t.tombs.Get(tombOf(number)); gone {
 			t.dropTomb(d)

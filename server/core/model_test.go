@@ -389,6 +389,9 @@ func (m *model) cancelSeen(s *mSession, last *mLane, c Cancel) Result {
 		s.tombs = slices.DeleteFunc(s.tombs, func(d mTomb) bool { return d.Grant == number })
 		if h := m.held(number); h != nil {
 			m.endGrant(h, CauseCancelled, "", 0, true, false)
+			if l := m.locks[h.Lock]; m.version >= JobsVersion && l != nil && l.closedBy == CauseOncePer && h.ask.OncePer > 0 && !h.Shared && h.ask.Limit <= 1 {
+				m.reopen(Reopen{Lock: h.Lock, Closing: l.closing})
+			}
 			m.handOn(h.Lock)
 		}
 	}

@@ -172,3 +172,14 @@ func (s *State) lowestVersion() uint32 {
 	}
 	return refusedVersion
 }
+
+// cancelGrant ends a grant that its client never acted on (C2), and the period that it began.
+// The period stays unless the lock is a plain one, where no other holder can have begun a
+// period or a lock-delay since.
+func (t *step) cancelGrant(g *grant) {
+	refund := t.version >= JobsVersion && g.oncePer != 0 && !g.Shared && t.mustLock(g.Lock).limit <= 1
+	t.endGrant(g, end{cause: CauseCancelled, confirmed: true})
+	if l, ok := t.lock(g.Lock); ok && refund && l.closed() && l.cause == CauseOncePer {
+		t.clearClosing(l, "")
+	}
+}

@@ -115,3 +115,17 @@ func TestEndPeriod(t *testing.T) {
 		})
 	}
 }
+
+// A wait that ran out just as it was granted used up the period, and nobody ran the job.
+func TestCancelledGrantUsesNoPeriod(t *testing.T) {
+	for version, wantClosed := range map[uint32]bool{JobsVersion - 1: true, JobsVersion: false} {
+		s := testState()
+		mustApply(t, s, 0, SetVersion{Version: version}, Open{ID: 1, SecretHash: testSecret("1"), TTL: MinTTL})
+		mustApply(t, s, 0, Acquire{Session: 1, Request: Request{N: 1}, Lock: "job", OncePer: time.Hour, LockDelay: time.Minute})
+		s = reload(t, s)
+		mustApply(t, s, 0, Cancel{Session: 1, Request: Request{N: 1}})
+		if l, _ := reload(t, s).Lock("job", 0); (l.ClosedCause == CauseOncePer) != wantClosed {
+			t.Errorf("version %d: %s", version, formatLock(l))
+		}
+	}
+}

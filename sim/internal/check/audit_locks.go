@@ -22,6 +22,8 @@ type lockModel struct {
 	wantClosedUntil core.Clock
 	// closingUnknown is set after the epoch was raised.
 	closingUnknown bool
+	// refundable is set while the current command has cancelled the grant that began a period.
+	refundable bool
 	// valueOf is the grant with which the value ends, or 0.
 	valueOf uint64
 }
@@ -241,6 +243,8 @@ func (a *audit) closes(l *lockModel, h holder, e core.Event, failed bool) {
 	switch {
 	case !confirmed && p.Delay > 0:
 		l.close(e.Clock + core.Clock(p.Delay))
+	case e.Cause == core.CauseCancelled && p.OncePer > 0 && !h.shared && l.limit() == 1:
+		l.refundable = true
 	case e.Cause == core.CauseReleased && !failed && p.RetryFailed:
 		l.close(h.since + core.Clock(p.OncePer-p.OncePer/10))
 	}
@@ -274,7 +278,7 @@ func (a *audit) revoked(e core.Event) {
 // reopens checks that a lock does not open early.
 func (a *audit) reopens(e core.Event) {
 	l := a.lock(e.Lock)
-	if !l.closingUnknown && !l.closed || e.Clock < l.opens {
+	if !l.closingUnknown && !l.closed || e.Clock < l.opens && !l.refundable {
 		a.ck.Violate(spec.Closing, "%s opens at %v, but was closed until %v", e.Lock, time.Duration(e.Clock), time.Duration(l.opens))
 	}
 	a.ck.deadlines.met(dueReopen, e.Lock, 0)
@@ -285,6 +289,7 @@ func (a *audit) reopens(e core.Event) {
 // the rules require, and its first waiter cannot be granted.
 func (a *audit) settled(l *lockModel) {
 	ck := a.ck
+	l.refundable = false
 	for _, h := range l.holders {
 		if !a.live[h.session] {
 			ck.Violate(spec.EndedOwner, "grant %d of %s belongs to session %d, which has ended", h.number, l.name, ck.SessionNumber(h.session))
