@@ -116,6 +116,9 @@ func (c *call) released(res response) result {
 	if unlessLost(res.err) != nil {
 		return result{err: res.err}
 	}
+	if res.frame.GetRelease().GetEnded() {
+		go c.sess.mux.log.Warn("a lock was revoked before its release; another holder may have worked at the same time", "lock", c.sess.held[c.grant].Lock)
+	}
 	delete(c.sess.held, c.grant)
 	return result{}
 }

@@ -27,6 +27,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast"
@@ -54,7 +55,8 @@ type Config struct {
 type Mux struct {
 	dialer         *dial.Dialer
 	log            *slog.Logger
-	instance       [16]byte // lets the service tell this client from another with the same secrets
+	supportsJobs   atomic.Bool // the service has reported a cluster version that does
+	instance       [16]byte    // lets the service tell this client from another with the same secrets
 	directInterval time.Duration
 	rotation       rotation
 	beat           *asyncdriver.Beat
@@ -92,6 +94,7 @@ func New(c Config) *Mux {
 	m.rotation.enabled = c.Rotates
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	c.Adopted = func(domain, incarnation string) {
+		m.supportsJobs.Store(false)
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}
 	m.dialer = dial.New(m.ctx, c.Config)

@@ -23,7 +23,7 @@ const (
 // CheckJobs fails with kind [driver.Unsupported] until every member supports run keys and
 // JobService. feature names what the caller needs them for.
 func (m *Mux) CheckJobs(ctx context.Context, feature string) *driver.Error {
-	for waited := time.Duration(0); ; waited += versionPoll {
+	for waited := time.Duration(0); !m.supportsJobs.Load(); waited += versionPoll {
 		var version uint32
 		e := m.repeat(ctx, func(ctx context.Context, c dial.Clients) error {
 			res, err := c.GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
@@ -33,6 +33,7 @@ func (m *Mux) CheckJobs(ctx context.Context, feature string) *driver.Error {
 			return err
 		})
 		if e != nil || version >= wire.JobsVersion {
+			m.supportsJobs.Store(e == nil)
 			return e
 		}
 		if version == 0 || waited >= versionWait { // older releases report no version
@@ -44,6 +45,7 @@ func (m *Mux) CheckJobs(ctx context.Context, feature string) *driver.Error {
 			return notUpgraded(feature)
 		}
 	}
+	return nil
 }
 
 func notUpgraded(feature string) *driver.Error {
