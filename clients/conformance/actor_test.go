@@ -23,16 +23,23 @@ import (
 // A command is a line to an adapter, whose arguments are its TTL in milliseconds and its
 // label. Addresses and credentials are in the usual environment variables.
 //
-//	acquire  take Lock, or the set Locks, and enter the block   granted or failed
-//	abandon  interrupt the acquire, in the language's own way   (no event of its own)
-//	check    check the grant                                    checked
-//	write    run SQL through the acquire's first gate           written
-//	release  leave the block                                    released
-//	close    close the client and exit                          (the process exits)
+//	acquire   take Lock, or the set Locks, and enter the block   granted or failed
+//	campaign  join the election Lock, with Value                 granted, in each term
+//	abandon   interrupt the acquire, in the language's own way   (no event of its own)
+//	check     check the grant                                    checked
+//	write     run SQL through the acquire's first gate           written
+//	release   leave the block, or resign and leave the election  released
+//	drop      forget a handle, and collect garbage               dropped
+//	lose      have the test double take the lock away            (no event of its own)
+//	inspect   read Lock                                          inspected
+//	hog       occupy the shared thread pools for WaitMs          hogged, at the start
+//	shutdown  close the client, and keep serving commands        closed
+//	close     close the client and exit                          (the process exits)
 //
 // A set supports only abandon and release. An adapter first prints "ready". It prints
 // "lost" when the client signals a loss. The Go adapter also prints "queued" when the client
-// learns that the acquire of a single lock is queued.
+// learns that the acquire of a single lock is queued. With HOLDFAST_TEST_DOUBLE=1, an adapter
+// uses its client's test double.
 type command struct {
 	Op string `json:"op"`
 	ID int    `json:"id"` // of the acquire that the command belongs to
@@ -51,6 +58,8 @@ type command struct {
 	Arm         []string `json:"arm,omitempty"` // URLs of PostgreSQL databases and HTTP gates
 	// Abandonable announces an abandon. Python can interrupt only its main thread.
 	Abandonable bool `json:"abandonable,omitempty"`
+	// Handle acquires without a block. A client with threads releases on another one.
+	Handle bool `json:"handle,omitempty"`
 
 	Operation string `json:"operation,omitempty"` // check: also derive this idempotency key
 	SQL       string `json:"sql,omitempty"`
@@ -64,6 +73,11 @@ type event struct {
 	Event  string   `json:"event"`
 	ID     int      `json:"id"`
 	Tokens []string `json:"tokens,omitempty"` // granted: in the order of Locks
+
+	TokenNumber string   `json:"tokenNumber,omitempty"` // granted
+	Holders     []string `json:"holders,omitempty"`     // inspected, or failed as Busy: their labels
+	Value       string   `json:"value,omitempty"`
+	Waiters     int      `json:"waiters,omitempty"`
 
 	Error   string `json:"error,omitempty"`  // the Python name of the error's class, or Abandoned
 	Detail  string `json:"detail,omitempty"` // the cause of a loss, or the kind of a refusal
@@ -83,6 +97,8 @@ type actor struct {
 	process *proc.Process
 	input   io.WriteCloser
 	stderr  proc.Buffer
+	// leavesSession is set if the client may leave a session to expire.
+	leavesSession bool
 
 	mu       sync.Mutex
 	requests []*request // by ID
@@ -103,16 +119,19 @@ var labels atomic.Int64
 
 // start starts a client of the stage's cluster, behind a proxy if it uses the JSON API.
 func (s *stage) start(ttl time.Duration) *actor {
-	if !s.language.json {
+	switch {
+	case s.language.double:
+		return s.startWith(ttl, nil, "HOLDFAST_TEST_DOUBLE=1")
+	case !s.language.json:
 		return s.startWith(ttl, nil, "HOLDFAST_SERVER="+s.cluster.Endpoints())
 	}
-	p := newProxy(s)
+	p := newProxy(s, "127.0.0.1")
 	return s.startWith(ttl, p, "HOLDFAST_SERVER="+strings.Join(p.addrs, ","))
 }
 
 func (s *stage) startWith(ttl time.Duration, p *proxy, env ...string) *actor {
 	a := &actor{s: s, label: fmt.Sprint(s.language.name, "-", labels.Add(1)), ttl: ttl, proxy: p}
-	args := slices.Concat(s.language.command, []string{strconv.FormatInt(ttl.Milliseconds(), 10), a.label})
+	args := slices.Concat(s.wrapper, s.language.command, []string{strconv.FormatInt(ttl.Milliseconds(), 10), a.label})
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = slices.Concat(proc.Environ(), env, adapterEnv)
 	cmd.Stderr = &a.stderr
@@ -183,7 +202,7 @@ func (a *actor) receive(events <-chan event, names ...string) (e event) {
 	return e
 }
 
-// begin starts an acquire, by default of the stage's lock.
+// begin starts an acquire, or another command with its own ID, by default for the stage's lock.
 func (a *actor) begin(c command) *request {
 	a.s.Helper()
 	c.Lock = cmp.Or(c.Lock, a.s.lock)
@@ -199,7 +218,7 @@ func (a *actor) beginExactly(c command) *request {
 	}
 	a.requests = append(a.requests, r)
 	a.mu.Unlock()
-	c.Op, c.ID = "acquire", r.id
+	c.Op, c.ID = cmp.Or(c.Op, "acquire"), r.id
 	a.send(c)
 	return r
 }
@@ -238,6 +257,19 @@ func (a *actor) queue(c command) *request {
 	return r
 }
 
+func (a *actor) inspect() event {
+	a.s.Helper()
+	e := a.receive(a.begin(command{Op: "inspect"}).replies, "inspected")
+	a.s.wantError(e, "")
+	return e
+}
+
+// awaitLog waits until the client's standard error names the stage's lock.
+func (a *actor) awaitLog() {
+	a.s.Helper()
+	a.s.until(a.label+" to log a warning", func() bool { return strings.Contains(a.stderr.String(), a.s.lock) })
+}
+
 func (a *actor) pause()  { check(a.s, a.process.Pause(a.s.ctx)) }
 func (a *actor) resume() { check(a.s, a.process.Resume()) }
 
@@ -245,6 +277,7 @@ func (a *actor) resume() { check(a.s, a.process.Resume()) }
 func (a *actor) finish() {
 	if a.proxy != nil {
 		a.proxy.heal()
+		a.proxy.checkTransport()
 	}
 	a.s.until(a.label+" to hold and await nothing", func() bool {
 		for _, session := range a.s.sessions(a.label) {
@@ -259,103 +292,7 @@ func (a *actor) finish() {
 	check(a.s, a.process.WaitOrKill(patience))
 	check(a.s, a.process.Wait())
 	a.s.until("the session of "+a.label+" to end", func() bool { return len(a.s.sessions(a.label)) == 0 })
-	if a.proxy != nil && a.ttl >= longTTL {
+	if a.proxy != nil && a.ttl >= longTTL && !a.leavesSession {
 		a.proxy.checkSessionsEnded()
 	}
-}
-
-// outcome waits until the acquire is granted or has failed.
-func (r *request) outcome() event {
-	r.s.Helper()
-	e := r.receive(r.replies, "granted", "failed")
-	for _, text := range e.Tokens {
-		r.tokens = append(r.tokens, must(fence.ParseToken(text))(r.s))
-	}
-	return e
-}
-
-func (r *request) granted() *request {
-	r.s.Helper()
-	if e := r.outcome(); e.Event != "granted" {
-		r.s.Fatalf("%s could not acquire %q: %+v", r.label, r.lock, e)
-	}
-	return r
-}
-
-// fails requires the acquire to fail with one of the errors.
-func (r *request) fails(errors ...string) event {
-	r.s.Helper()
-	e := r.receive(r.replies, "failed")
-	r.s.wantError(e, errors...)
-	return e
-}
-
-// pending requires that the acquire has no outcome yet.
-func (r *request) pending() {
-	r.s.Helper()
-	select {
-	case e := <-r.replies:
-		r.s.Fatalf("%s should be waiting for %q, but sent %+v", r.label, r.lock, e)
-	default:
-	}
-}
-
-func (r *request) token() fence.Token { return r.tokens[0] }
-
-func (r *request) abandon() { r.send(command{Op: "abandon", ID: r.id}) }
-
-// call sends a command for the grant and returns its reply.
-func (r *request) call(c command, reply string) event {
-	r.s.Helper()
-	c.ID = r.id
-	r.send(c)
-	return r.receive(r.replies, reply)
-}
-
-func (r *request) check() event {
-	r.s.Helper()
-	return r.call(command{Op: "check"}, "checked")
-}
-
-// valid requires that the client and the cluster both consider the grant held.
-func (r *request) valid() {
-	r.s.Helper()
-	r.s.wantError(r.check(), "")
-	if !slices.Contains(r.s.holders(r.lock), r.label) {
-		r.s.Fatalf("%s does not hold %q on the server", r.label, r.lock)
-	}
-}
-
-// invalid requires that the grant's next check fails, with one of the causes.
-func (r *request) invalid(causes ...string) {
-	r.s.Helper()
-	if e := r.check(); e.Error != "LockLost" || !slices.Contains(causes, e.Detail) || e.RemainingMs > 0 {
-		r.s.Fatalf("%s sent %+v, want LockLost with a cause in %q and no time left", r.label, e, causes)
-	}
-}
-
-// lost waits until the client signals the loss by itself, with one of the causes.
-func (r *request) lost(causes ...string) {
-	r.s.Helper()
-	if e := r.receive(r.losses, "lost"); !slices.Contains(causes, e.Detail) {
-		r.s.Fatalf("%s sent %+v, want a cause in %q", r.label, e, causes)
-	}
-	r.invalid(causes...)
-}
-
-// leave leaves the block and returns the result.
-func (r *request) leave() event {
-	r.s.Helper()
-	return r.call(command{Op: "release"}, "released")
-}
-
-func (r *request) release() {
-	r.s.Helper()
-	r.s.wantError(r.leave(), "")
-}
-
-// releaseLost leaves the block of a lost grant, which must report the loss.
-func (r *request) releaseLost() {
-	r.s.Helper()
-	r.s.wantError(r.leave(), "LockLost")
 }

@@ -33,7 +33,7 @@ type counterRun struct {
 func TestNoAcknowledgedUpdateIsLost(t *testing.T) {
 	run := &counterRun{row: newCounter(t, "counter"), cluster: startCluster(t), acknowledged: map[int]string{}}
 	run.unfinished.Store(int32(len(languages)))
-	together(t, run.cluster, 3*time.Second, run.work) // expiry is the subject, and any acquire may fail
+	together(t, languages, run.cluster, 3*time.Second, run.work) // expiry is the subject, and any acquire may fail
 	n, acknowledged := run.row.read(t), len(run.acknowledged)
 	if n < acknowledged || n > acknowledged+run.unknown {
 		t.Errorf("the row is %d after %d acknowledged writes and %d with an unknown outcome", n, acknowledged, run.unknown)

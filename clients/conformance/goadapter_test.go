@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
@@ -54,6 +55,10 @@ func runGoAdapter() {
 			} else {
 				go a.hold(ctx, c, inboxes[c.ID])
 			}
+		case "campaign":
+			go a.campaign(c)
+		case "inspect":
+			go a.inspect(c)
 		case "abandon":
 			cancels[c.ID]()
 		case "close":
@@ -195,6 +200,37 @@ func (a *goAdapter) holdSet(ctx context.Context, c command, inbox <-chan command
 		})
 	}
 	emit(result, err)
+}
+
+// campaign stays in an election until the process ends.
+func (a *goAdapter) campaign(c command) {
+	client, err := a.dial()
+	var elector *elect.Elector
+	if err == nil {
+		elector, err = elect.New(client.Locker(), c.Lock, &elect.Options{Board: client.Board(), Value: []byte(c.Value)})
+	}
+	if err == nil {
+		err = elector.Run(context.Background(), func(ctx context.Context, g *holdfast.Grant) error {
+			emit(event{Event: "granted", ID: c.ID, Tokens: []string{g.Token().String()}}, nil)
+			<-ctx.Done()
+			emit(event{Event: "lost", ID: c.ID}, g.Err())
+			return nil
+		})
+	}
+	emit(event{Event: "failed", ID: c.ID}, err)
+}
+
+// inspect reports only the value of a lock.
+func (a *goAdapter) inspect(c command) {
+	e := event{Event: "inspected", ID: c.ID}
+	client, err := a.dial()
+	if err == nil {
+		var lock *cluster.Lock
+		if lock, err = client.Get(context.Background(), c.Lock, cluster.GetOptions{}); err == nil {
+			e.Value = string(lock.Value)
+		}
+	}
+	emit(e, err)
 }
 
 func writeThrough(gate *sqlgate.Postgres, g *holdfast.Grant, c command) error {

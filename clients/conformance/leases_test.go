@@ -52,7 +52,7 @@ func pauseOutlastsDeadline(s *stage) {
 	a.pause()
 	keepalive := a.proxy.seen("KeepAlive")[0]
 	for range 12 {
-		keepalive.forwardIn(s.ctx)
+		keepalive.send(s.ctx)
 		<-time.After(shortTTL / 12)
 	}
 	g.send(command{Op: "check", ID: g.id}) // the first thing that the adapter sees

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -66,12 +67,12 @@ func (l *ledger) request(c *call) error {
 	}
 	identity := fmt.Sprint(c.method, f.Secret, f.Session, f.Request, f.Grant)
 	if first, resent := l.bodies[identity]; resent {
-		if first != string(c.body) {
+		if first != canonical(c.body) {
 			return fmt.Errorf("the request was first sent as %s", first)
 		}
 		return nil
 	}
-	l.bodies[identity] = string(c.body)
+	l.bodies[identity] = canonical(c.body)
 	switch {
 	case c.method == "OpenSession" && f.Secret == "":
 		return errors.New("without the client's own secret, the call is not safe to retry")
@@ -81,6 +82,18 @@ func (l *ledger) request(c *call) error {
 		return l.advance(c)
 	}
 	return nil
+}
+
+// canonical returns a request without the session's secret, which a frame may leave out.
+func canonical(body []byte) string {
+	var request map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.UseNumber()
+	_ = decoder.Decode(&request) // the proxy reports malformed requests
+	if session, ok := request["session"].(map[string]any); ok {
+		delete(session, "secret")
+	}
+	return fmt.Sprint(request)
 }
 
 // advance records the first Acquire or Cancel with a request ID.

@@ -28,10 +28,14 @@ func must[T any](v T, err error) func(testing.TB) T { return testutil.Must(v, er
 
 // A language is one way to use a client.
 type language struct {
-	name    string
-	command []string     // starts the adapter
-	prepare func() error // builds or finds what the command needs; may be nil
-	json    bool         // the client uses the JSON API
+	name      string
+	command   []string     // starts the adapter
+	prepare   func() error // builds or finds what the command needs; may be nil
+	json      bool         // the client uses the JSON API
+	unary     bool         // the proxy refuses the multiplexed connection
+	eventLoop bool         // the adapter makes all its calls from one event loop
+	hasDouble bool         // the client comes with a test double
+	double    bool         // the adapter uses it, instead of a server
 }
 
 var python, errPython = venv.Python()
@@ -40,9 +44,26 @@ func findPython() error { return errPython }
 
 var languages = []language{
 	{name: "go", command: []string{os.Args[0]}},
-	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true},
-	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true},
-	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true},
+	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true, hasDouble: true},
+	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true, eventLoop: true, hasDouble: true},
+	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true, eventLoop: true, hasDouble: true},
+	{name: "java", command: []string{"../java/conformance/adapter"}, prepare: buildJava, json: true},
+}
+
+// variants returns the languages, and each again on its fallback and on its test double.
+func variants() (all []language) {
+	for _, l := range languages {
+		unary, double := l, l
+		unary.name, unary.unary = l.name+"-unary", true
+		double.name, double.double = l.name+"-double", true
+		if all = append(all, l); l.json {
+			all = append(all, unary)
+		}
+		if l.hasDouble {
+			all = append(all, double)
+		}
+	}
+	return all
 }
 
 // adapterEnv is added to the environment of every adapter. Compiling the Python client and
@@ -56,10 +77,17 @@ var buildNode = sync.OnceValue(func() error {
 	return nil
 })
 
+var buildJava = sync.OnceValue(func() error {
+	if out, err := exec.Command("../java/build").CombinedOutput(); err != nil {
+		return fmt.Errorf("building the Java client, which needs make deps: %w\n%s", err, out)
+	}
+	return nil
+})
+
 // noteSources lists the clients' source directories. The test cache records that, and so
 // does not reuse a result after they have changed.
 var noteSources = sync.OnceValue(func() (err error) {
-	for _, dir := range []string{"adapters", "../python/src", "../node/src"} {
+	for _, dir := range []string{"adapters", "../python/src", "../node/src", "../java/holdfast-client/src/main"} {
 		err = errors.Join(err, filepath.WalkDir(dir, func(_ string, _ fs.DirEntry, err error) error { return err }))
 	}
 	return err

@@ -8,24 +8,35 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/sessionconn"
+	"holdfast/wire"
 )
 
 // A proxy stands between one client and each server of a cluster, with the leader first.
-// It applies the scenario's rules, and reports every call that breaks the protocol.
+// It applies the scenario's rules, and reports every call that breaks the protocol. It
+// replaces the servers' addresses in responses with its own, so that no client bypasses it.
 type proxy struct {
 	s         *stage
 	addrs     []string
+	host      string          // in the proxy's addresses
 	ctx       context.Context // ends with the test
 	transport *http.Transport
+
+	frontsMu sync.Mutex
+	fronts   []*front
 
 	mu     sync.Mutex
 	rules  map[string]rule
@@ -38,11 +49,13 @@ type proxy struct {
 // to break the connection. n counts the calls since the rule was set, from 1.
 type rule func(c *call, n int) *response
 
-// A call is one HTTP request of the client.
+// A call is one HTTP request or one frame of the client.
 type call struct {
-	proxy   *proxy
-	http    *http.Request
-	url     string
+	proxy *proxy
+	http  *http.Request
+	relay *relay // nil unless it is a frame
+	// send forwards the call. It returns nil if there is no response.
+	send    func(context.Context) *response
 	method  string
 	body    []byte
 	fields  fields
@@ -63,21 +76,27 @@ func (r *response) ok() bool { return r != nil && r.status == http.StatusOK }
 
 func (r *response) kind() string { return r.header.Get("Holdfast-Error-Kind") }
 
-func newProxy(s *stage) *proxy {
+// A front is the proxy's address for one server.
+type front struct {
+	*httptest.Server
+	addr     string
+	server   string                 // the address that the server advertises
+	upstream atomic.Pointer[string] // the URL that calls go to
+}
+
+// newProxy returns a proxy whose addresses have the given name for 127.0.0.1.
+func newProxy(s *stage, host string) *proxy {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &proxy{s: s, ctx: ctx, transport: &http.Transport{}, rules: map[string]rule{}, ruled: map[string]int{}, ledger: newLedger()}
-	leader, _, err := s.cluster.Leader(s.ctx)
-	check(s, err)
-	var servers []*httptest.Server
+	p := &proxy{s: s, host: host, ctx: ctx, transport: &http.Transport{}, rules: map[string]rule{}, ruled: map[string]int{}, ledger: newLedger()}
+	leader := s.leader()
 	for _, n := range slices.Concat([]*localcluster.Node{leader}, s.cluster.Others(leader)) {
-		upstream := s.cluster.URL(n.Client)
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.serve(w, r, upstream) }))
-		servers, p.addrs = append(servers, server), append(p.addrs, server.Listener.Addr().String())
+		p.addrs = append(p.addrs, p.addFront(n).addr)
 	}
 	s.Cleanup(func() {
 		cancel()
-		for _, server := range servers {
-			server.Close()
+		for _, f := range p.allFronts() {
+			f.CloseClientConnections()
+			f.Close()
 		}
 		p.transport.CloseIdleConnections()
 		if s.Failed() {
@@ -87,119 +106,122 @@ func newProxy(s *stage) *proxy {
 	return p
 }
 
+func (p *proxy) addFront(n *localcluster.Node) *front {
+	f := &front{server: n.Client}
+	f.upstream.Store(new(p.s.cluster.URL(n.Client)))
+	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == sessionconn.LinesPath {
+			p.serveUpgrade(w, r, *f.upstream.Load())
+		} else {
+			p.serve(w, r, *f.upstream.Load())
+		}
+	}))
+	f.addr = fmt.Sprint(p.host, ":", f.Listener.Addr().(*net.TCPAddr).Port)
+	p.frontsMu.Lock()
+	defer p.frontsMu.Unlock()
+	p.fronts = append(p.fronts, f)
+	return f
+}
+
+func (p *proxy) allFronts() []*front {
+	p.frontsMu.Lock()
+	defer p.frontsMu.Unlock()
+	return slices.Clone(p.fronts)
+}
+
+// translate replaces the servers' addresses in JSON.
+func (p *proxy) translate(body []byte) []byte {
+	for _, f := range p.allFronts() {
+		body = bytes.ReplaceAll(body, []byte(strconv.Quote(f.server)), []byte(strconv.Quote(f.addr)))
+	}
+	return body
+}
+
+// upstreamHeader returns a request's header with the reverse translation.
+func (p *proxy) upstreamHeader(h http.Header) http.Header {
+	h = h.Clone()
+	for _, f := range p.allFronts() {
+		if h.Get(wire.UnreachedHeader) == f.addr {
+			h.Set(wire.UnreachedHeader, f.server)
+		}
+	}
+	return h
+}
+
 func (p *proxy) serve(w http.ResponseWriter, r *http.Request, upstream string) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
-	c := &call{proxy: p, http: r, url: upstream + r.URL.Path, method: path.Base(r.URL.Path), body: body, ctx: r.Context()}
-	if err := json.Unmarshal(body, &c.fields); err != nil {
-		p.s.Errorf("%s %s: %v", c.method, body, err)
+	c := &call{proxy: p, http: r, method: path.Base(r.URL.Path), body: body, ctx: r.Context()}
+	c.send = func(ctx context.Context) *response { return p.post(ctx, upstream+r.URL.Path, r.Header, body) }
+	handle := p.admit(c)
+	if handle == nil {
+		handle = c.forward
 	}
-	p.mu.Lock()
-	c.arrived = time.Now()
-	p.calls = append(p.calls, c)
-	if err := p.ledger.request(c); err != nil {
-		p.s.Errorf("%s %s: %v", c.method, body, err)
-	}
-	handle := c.forward
-	if rule := p.rules[c.method]; rule != nil {
-		p.ruled[c.method]++
-		n := p.ruled[c.method]
-		handle = func() *response { return rule(c, n) }
-	}
-	p.mu.Unlock()
-
 	res := handle()
 	if res == nil || c.ctx.Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
-	p.mu.Lock()
-	c.delivered = res
-	p.ledger.response(c, res)
-	p.mu.Unlock()
-	for name, values := range res.header {
-		w.Header()[name] = values
-	}
-	w.WriteHeader(res.status)
-	_, _ = w.Write(res.body) // the client may have left
+	p.deliver(c, res)
+	p.write(w, res)
 }
 
-// forward sends the call to its server. It returns nil if there is no response.
-func (c *call) forward() *response { return c.forwardIn(c.ctx) }
+// admit records a call. It returns the function that applies its rule, or nil if it has none.
+func (p *proxy) admit(c *call) (handle func() *response) {
+	if err := json.Unmarshal(c.body, &c.fields); err != nil {
+		p.s.Errorf("%s %s: %v", c.method, c.body, err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.arrived = time.Now()
+	p.calls = append(p.calls, c)
+	if err := p.ledger.request(c); err != nil {
+		p.s.Errorf("%s %s: %v", c.method, c.body, err)
+	}
+	rule := p.rules[c.method]
+	if rule == nil {
+		return nil
+	}
+	p.ruled[c.method]++
+	n := p.ruled[c.method]
+	return func() *response { return rule(c, n) }
+}
 
-func (c *call) forwardIn(ctx context.Context) *response {
-	req, err := http.NewRequestWithContext(ctx, c.http.Method, c.url, bytes.NewReader(c.body))
+// deliver records the response that the client is about to receive.
+func (p *proxy) deliver(c *call, res *response) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.delivered = res
+	p.ledger.response(c, res)
+}
+
+func (p *proxy) write(w http.ResponseWriter, res *response) {
+	maps.Copy(w.Header(), res.header)
+	w.Header().Del("Content-Length")
+	w.WriteHeader(res.status)
+	_, _ = w.Write(p.translate(res.body)) // the client may have left
+}
+
+func (p *proxy) post(ctx context.Context, url string, header http.Header, body []byte) *response {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return nil
 	}
-	req.Header = c.http.Header.Clone()
-	res, err := c.proxy.transport.RoundTrip(req)
+	req.Header = p.upstreamHeader(header)
+	res, err := p.transport.RoundTrip(req)
 	if err != nil {
 		return nil
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
+	if body, err = io.ReadAll(res.Body); err != nil {
 		return nil
 	}
 	return &response{res.StatusCode, res.Header, body}
 }
 
-// wait reports whether done is closed before the client disconnects.
-func (c *call) wait(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	case <-c.ctx.Done():
-		return false
-	}
-}
-
-// delay reports whether d passes before the client disconnects.
-func (c *call) delay(d time.Duration) bool {
-	ctx, cancel := context.WithTimeout(c.ctx, d)
-	defer cancel()
-	<-ctx.Done()
-	return c.ctx.Err() == nil
-}
-
-// swallow is the rule of a network that loses requests silently.
-func swallow(c *call, _ int) *response {
-	c.wait(nil)
-	return nil
-}
-
-// A barrier holds calls until it is opened.
-type barrier struct {
-	reached, opened chan struct{}
-	reach, open     func()
-}
-
-func newBarrier() *barrier {
-	b := &barrier{reached: make(chan struct{}), opened: make(chan struct{})}
-	b.reach, b.open = sync.OnceFunc(func() { close(b.reached) }), sync.OnceFunc(func() { close(b.opened) })
-	return b
-}
-
-// holdRequest is a rule that forwards calls only when the barrier is open.
-func (b *barrier) holdRequest(c *call, _ int) *response {
-	b.reach()
-	if !c.wait(b.opened) {
-		return nil
-	}
-	return c.forward()
-}
-
-// holdResponse is a rule that delivers successful responses only when the barrier is open.
-func (b *barrier) holdResponse(c *call, _ int) *response {
-	res := c.forward()
-	if res.ok() {
-		b.reach()
-		c.wait(b.opened)
-	}
-	return res
-}
+// forward sends the call to its server. It returns nil if there is no response.
+func (c *call) forward() *response { return c.send(c.ctx) }
 
 // on sets the rule for a method. nil forwards its calls.
 func (p *proxy) on(method string, r rule) {
@@ -261,6 +283,14 @@ func (p *proxy) checkSessionsEnded() {
 	}
 }
 
+// checkTransport requires that locks were acquired in the way that the language is meant to test.
+func (p *proxy) checkTransport() {
+	acquires := p.seen("Acquire")
+	if len(acquires) > 0 && slices.ContainsFunc(acquires, func(c call) bool { return c.relay != nil }) == p.s.language.unary {
+		p.s.Error("the client did not use the multiplexed connection")
+	}
+}
+
 func (p *proxy) transcript() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -270,36 +300,11 @@ func (p *proxy) transcript() string {
 		if res := c.delivered; res != nil {
 			result = fmt.Sprint(res.status, " ", res.kind())
 		}
+		if c.relay != nil {
+			result += " (frame)"
+		}
 		fmt.Fprintf(&text, "%7.3fs %s %s %+v %q: %s\n", c.arrived.Sub(p.calls[0].arrived).Seconds(),
 			c.http.Host, c.method, c.fields.Request, c.fields.Lock, result)
 	}
 	return text.String()
-}
-
-// refusal is a server's error response.
-func refusal(status int, code, kind, outcome string) *response {
-	return &response{
-		status: status,
-		header: http.Header{"Content-Type": {"application/json"}, "Holdfast-Error-Kind": {kind}, "Holdfast-Error-Outcome": {outcome}},
-		body: fmt.Appendf(nil, `{"code":%q,"message":"injected","details":[{"type":"holdfast.v1.ErrorInfo","debug":{"kind":%q,"outcome":%q}}]}`,
-			code, kind, outcome),
-	}
-}
-
-// gatewayError is the error page of a load balancer.
-func gatewayError(status int) *response {
-	return &response{status, http.Header{"Content-Type": {"text/html"}}, []byte("<html>" + http.StatusText(status) + "</html>")}
-}
-
-var unavailable = refusal(http.StatusServiceUnavailable, "unavailable", "unavailable", "no")
-
-// transientFailures are the results after which a client must send the same request again.
-var transientFailures = []*response{
-	nil,
-	unavailable,
-	refusal(http.StatusTooManyRequests, "resource_exhausted", "overloaded", "no"),
-	refusal(http.StatusInternalServerError, "internal", "internal", "unknown"),
-	gatewayError(http.StatusBadGateway),
-	gatewayError(http.StatusServiceUnavailable),
-	gatewayError(http.StatusGatewayTimeout),
 }

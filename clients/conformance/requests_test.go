@@ -144,7 +144,7 @@ func cancelAtEveryStep(s *stage) {
 				if step == "request lost" {
 					return nil
 				}
-				return c.forwardIn(a.proxy.ctx) // although the client may have left
+				return c.send(a.proxy.ctx) // although the client may have left
 			})
 			r := a.begin(command{Abandonable: true})
 			s.await("the request", b.reached)

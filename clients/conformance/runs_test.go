@@ -40,7 +40,7 @@ func onceFor(s *stage) {
 func onceForOnOlderServers(s *stage) {
 	a := s.start(longTTL)
 	anchor := a.anchor()
-	for _, older := range []rule{
+	rules := []rule{
 		func(*call, int) *response {
 			return &response{
 				status: http.StatusBadRequest, header: http.Header{"Content-Type": {"application/json"}},
@@ -54,7 +54,11 @@ func onceForOnOlderServers(s *stage) {
 			}
 			return res
 		},
-	} {
+	}
+	if !s.language.unary {
+		rules = rules[1:] // every server with the multiplexed connection knows the key
+	}
+	for _, older := range rules {
 		a.proxy.on("Acquire", older)
 		if e := a.begin(command{OnceFor: "monday"}).fails("Invalid"); !strings.Contains(e.Message, "upgrade every member") {
 			s.Errorf("the error says %q", e.Message)

@@ -19,12 +19,20 @@ type scenario struct {
 	jsonOnly bool
 	// ownCluster is set if the scenario starts its cluster itself.
 	ownCluster bool
+	// direct is set if the scenario cannot use the proxy, which alone forces the fallback.
+	direct bool
+	// alone is set if the scenario uses nothing but one adapter, and so suits a test double.
+	alone bool
+}
+
+func (c scenario) appliesTo(l language) bool {
+	return (l.json || !c.jsonOnly) && !(l.unary && c.direct) && (c.alone || !l.double)
 }
 
 var scenarios = []scenario{
 	{name: "Grant", run: grantAndBusy},
 	{name: "Modes", run: modes},
-	{name: "OncePer", run: oncePer},
+	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
 	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
 	{name: "QueueOrder", run: queueOrder},
@@ -65,22 +73,49 @@ var scenarios = []scenario{
 	{name: "FailedArmRefundsPeriod", run: failedArmRefundsPeriod, jsonOnly: true},
 	{name: "PausedHolder", run: pausedHolder},
 
-	{name: "SilentFirstAddress", run: silentFirstAddress},
+	{name: "SilentFirstAddress", run: silentFirstAddress, direct: true},
 	{name: "KilledLeader", run: killedLeader, ownCluster: true},
 	{name: "FrozenLeader", run: frozenLeader, ownCluster: true},
-	{name: "Credentials", run: credentials, ownCluster: true},
+	{name: "Credentials", run: credentials, ownCluster: true, direct: true},
+
+	{name: "Alone_QueueAndInspect", run: queueAndInspect, jsonOnly: true, alone: true},
+	{name: "Alone_Modes", run: modesAlone, jsonOnly: true, alone: true},
+	{name: "Alone_OnceFor", run: onceForAlone, alone: true},
+	{name: "Alone_Loss", run: lossAlone, jsonOnly: true, alone: true},
+	{name: "Alone_Campaign", run: campaignAlone, jsonOnly: true, alone: true},
+
+	// The session rules of docs/protocol.md. The Go client's tests for those that need the
+	// proxy are in engine/cluster.
+	{name: "S1_BusyApplication", run: busyApplication, jsonOnly: true},
+	{name: "S2_ReplacedMembers", run: replacedMembers, ownCluster: true},
+	{name: "S2_ForeignServer", run: foreignServer, jsonOnly: true, ownCluster: true},
+	{name: "S2_PinnedDomain", run: pinnedDomain, direct: true},
+	{name: "S2_DNSOutage", run: dnsOutage, jsonOnly: true, ownCluster: true},
+	{name: "S2_EveryAddressOfAName", run: everyAddressOfAName, jsonOnly: true},
+	{name: "S3_FrozenMemberAndLongTTL", run: frozenMemberAndLongTTL, ownCluster: true},
+	{name: "S3_SilentConnection", run: silentConnection, jsonOnly: true},
+	{name: "S3_TimeoutsGrow", run: timeoutsGrow, jsonOnly: true},
+	{name: "S4_Burst", run: burst, alone: true},
+	{name: "S5_GrantBelongsToItsHandle", run: grantBelongsToItsHandle, jsonOnly: true, alone: true},
+	{name: "S6_UnconfirmedWaitIsNotBusy", run: unconfirmedWait, jsonOnly: true},
+	{name: "S6_UnseenGrantUsesNothing", run: unseenGrant, jsonOnly: true},
+	{name: "S7_ReleaseFindsTheLoss", run: releaseFindsTheLoss, jsonOnly: true},
+	{name: "S7_LossOfAHandleIsReported", run: lossOfAHandle, jsonOnly: true},
+	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},
+	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true},
+	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true},
 }
 
 func TestScenarios(t *testing.T) {
-	for _, l := range languages {
+	for _, l := range variants() {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			for _, c := range scenarios {
-				if l.json || !c.jsonOnly {
+				if c.appliesTo(l) {
 					t.Run(c.name, func(t *testing.T) {
 						t.Parallel()
 						s := newStage(t, l)
-						if !c.ownCluster {
+						if !c.ownCluster && !l.double {
 							s.use(shared, "")
 						}
 						c.run(s)
@@ -92,8 +127,8 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// together starts a client in each language, and then runs f for all of them at once.
-func together(t *testing.T, c *localcluster.Cluster, ttl time.Duration, f func(*actor)) {
+// together starts a client in each of the languages, and then runs f for all of them at once.
+func together(t *testing.T, languages []language, c *localcluster.Cluster, ttl time.Duration, f func(*actor)) {
 	var starts, runs sync.WaitGroup
 	starts.Add(len(languages))
 	for _, l := range languages {

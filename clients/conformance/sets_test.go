@@ -68,7 +68,7 @@ func TestLockSetsDoNotDeadlock(t *testing.T) {
 	var holders sync.Map // by name
 	var unfinished, waited atomic.Int32
 	unfinished.Store(int32(len(languages)))
-	together(t, shared, longTTL, func(a *actor) {
+	together(t, languages, shared, longTTL, func(a *actor) {
 		s := a.s
 		finished := sync.OnceFunc(func() { unfinished.Add(-1) })
 		defer finished()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/testwait"
 )
 
@@ -41,6 +43,8 @@ type stage struct {
 	rival  *cluster.Client
 	lock   string // no other stage uses this name or those below it
 	actors []*actor
+	// wrapper precedes the command of each adapter.
+	wrapper []string
 	// started lets another stage start. It is called when the first adapter is ready.
 	started func()
 }
@@ -119,6 +123,9 @@ func (s *stage) waiters(lock string) (labels []string) {
 
 func (s *stage) sessions(label string) (found []*cluster.Session) {
 	s.Helper()
+	if s.language.double {
+		return nil
+	}
 	for session, err := range s.rival.Sessions(s.ctx, cluster.ListOptions{PageSize: 1000}) {
 		if must(session, err)(s).Label == label {
 			found = append(found, session)
@@ -157,6 +164,18 @@ func (s *stage) awaitFree() {
 		state := s.get(s.lock)
 		return len(state.Holders)+state.Waiters == 0
 	})
+}
+
+// holdfast runs a command of the CLI against the stage's cluster, and returns its output.
+func (s *stage) holdfast(args ...string) string {
+	s.Helper()
+	cmd := exec.CommandContext(s.ctx, *holdfastProgram, args...)
+	cmd.Env = append(proc.Environ(), "HOLDFAST_SERVER="+s.cluster.Endpoints())
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		s.Fatalf("holdfast %q: %v\n%s", args, err, out)
+	}
+	return string(out)
 }
 
 // revoke revokes the grant of the lock's first holder.

@@ -1,0 +1,140 @@
+//go:build integration && linux
+
+package conformance
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// busyApplication: the application occupies its thread pools for longer than a lease, while
+// every keepalive needs a new connection to a host name.
+func busyApplication(s *stage) {
+	p := newProxy(s, "localhost")
+	a := s.startWith(shortTTL, p, "HOLDFAST_SERVER="+strings.Join(p.addrs, ","))
+	g := a.hold(command{})
+	p.on("KeepAlive", func(c *call, _ int) *response {
+		res := c.forward()
+		if res != nil {
+			res.header.Set("Connection", "close")
+		}
+		return res
+	})
+	busy := shortTTL * 5 / 4
+	a.receive(a.begin(command{Op: "hog", WaitMs: new(int(busy.Milliseconds()))}).replies, "hogged")
+	for began := time.Now(); time.Since(began) < busy; {
+		p.awaitRenewal()
+	}
+	g.valid()
+	g.release()
+}
+
+// unconfirmedWait: a wait runs out although the service never said that the lock is held.
+// Calling that busy would let every host skip a job.
+func unconfirmedWait(s *stage) {
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	for _, failure := range []rule{swallow, func(*call, int) *response { return unavailable }} {
+		a.proxy.on("Acquire", failure)
+		a.begin(command{WaitMs: new(500)}).fails("Unavailable")
+		a.proxy.heal()
+		a.hold(command{}).release()
+	}
+	anchor.release()
+}
+
+// unseenGrant: the caller gives up before the response with its grant arrives. The period or
+// key is then still there for the next attempt.
+func unseenGrant(s *stage) {
+	a := s.start(longTTL)
+	anchor := a.anchor()
+	for _, once := range []command{{OncePerMs: hourMs}, {Lock: s.lock + "/key", OnceFor: "monday"}} {
+		b := newBarrier()
+		a.proxy.on("Acquire", b.holdResponse)
+		once.Abandonable = true
+		r := a.begin(once)
+		s.await("the grant", b.reached)
+		r.abandon()
+		r.fails("Abandoned")
+		s.until("the grant to be cancelled", func() bool { return len(s.holders(r.lock)) == 0 })
+		a.proxy.heal()
+		b.open()
+		a.hold(once).release()
+	}
+	anchor.release()
+}
+
+// releaseFindsTheLoss: another holder came and went between two keepalives. Only the answer
+// to the release shows it.
+func releaseFindsTheLoss(s *stage) {
+	a := s.start(time.Hour)
+	g := a.hold(command{})
+	b := newBarrier()
+	a.proxy.on("KeepAlive", b.holdRequest)
+	s.revoke(true)
+	s.rivalHolds().release()
+	g.releaseLost()
+	b.open()
+}
+
+// lossOfAHandle: the loss of a grant without a block is logged or signalled.
+func lossOfAHandle(s *stage) {
+	a := s.start(longTTL)
+	g := a.hold(command{Handle: true})
+	s.revoke(true)
+	s.until("the loss to be reported", func() bool { return len(g.losses) > 0 || strings.Contains(a.stderr.String(), s.lock) })
+	g.releaseLost()
+}
+
+// droppedGrant: a handle that is collected without a release is reported. The work may still
+// run, so nobody gets the lock before its lock-delay has passed.
+func droppedGrant(s *stage) {
+	a := s.start(shortTTL)
+	anchor := a.anchor()
+	g := a.hold(command{Handle: true, LockDelayMs: hourMs})
+	g.call(command{Op: "drop"}, "dropped")
+	a.awaitLog()
+	for began := time.Now(); time.Since(began) < shortTTL*5/4; {
+		a.proxy.awaitRenewal()
+		if state := s.get(s.lock); len(state.Holders) == 0 && state.ClosedCause != "lock-delay" {
+			s.Fatalf("the lock was freed without its lock-delay: %+v", state)
+		}
+	}
+	anchor.release()
+	if len(s.holders(s.lock)) > 0 {
+		s.revoke(true)
+	}
+	a.leavesSession = true // ending it could skip the delay
+}
+
+// closeWaitsForBlocks: closing the client tells a running block, and frees its lock only
+// when it has ended. A waiter gives up.
+func closeWaitsForBlocks(s *stage) {
+	a := s.start(longTTL)
+	g := a.hold(command{})
+	waiter := a.queue(command{})
+	next := s.rivalQueues()
+	began := time.Now()
+	closing := a.begin(command{Op: "shutdown"})
+	g.lost("closed")
+	a.receive(waiter.replies, "failed")
+	<-time.After(time.Second)
+	if !slices.Contains(s.holders(s.lock), a.label) && time.Since(began) < 10*time.Second {
+		s.Error("the lock was freed while the block still ran")
+	}
+	s.wantError(g.leave(), "", "LockLost")
+	a.receive(closing.replies, "closed")
+	next.granted().release()
+}
+
+// closeIsBounded: a block that never ends does not keep the client from closing.
+func closeIsBounded(s *stage) {
+	a := s.start(longTTL)
+	g := a.hold(command{})
+	closing := a.begin(command{Op: "shutdown"})
+	g.lost("closed")
+	a.receive(closing.replies, "closed")
+	s.wantError(g.leave(), "", "LockLost")
+	s.awaitFree()
+}
