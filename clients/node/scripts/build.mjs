@@ -23,16 +23,24 @@ function bundle(options) {
 
 // The worker is embedded as a string, because bundlers lose worker files.
 const worker = bundle({ entryPoints: ["src/renewal/worker.ts"], format: "cjs" });
-const library = { entryPoints: ["src/index.ts"], define: { WORKER_SOURCE: JSON.stringify(worker) } };
+const entries = { index: "./src/index.ts", testing: "./src/testing/index.ts" };
+const contents = Object.values(entries).map((path) => `export * from "${path}";\n`).join("");
+const library = { stdin: { contents, resolveDir: "." }, define: { WORKER_SOURCE: JSON.stringify(worker) } };
 
-// Node.js loads one CommonJS build for both import and require, so each class exists once.
-write("index.js", bundle({ ...library, format: "cjs" }));
-for (const wrapper of ["index.mjs", "index.d.mts"]) {
-  write(wrapper, 'export * from "./index.js";\n');
+// Both entry points take their exports from one library, so each class exists once. Node.js loads the CommonJS build
+// for both import and require. Bundlers use the other for both: in an ES module bundle, require("node:http") would fail.
+write("library.js", bundle({ ...library, format: "cjs" }));
+write("library.mjs", bundle({ ...library, format: "esm" }));
+
+for (const [entry, path] of Object.entries(entries)) {
+  const { metafile } = buildSync({ entryPoints: [path], bundle: true, platform: "node", format: "esm", write: false, metafile: true });
+  const [{ exports: names }] = Object.values(metafile.outputs);
+  const assignments = names.map((name) => `exports.${name} = library.${name};\n`).join("");
+  write(`${entry}.js`, `"use strict";\nObject.defineProperty(exports, "__esModule", { value: true });\nconst library = require("./library.js");\n${assignments}`);
+  write(`${entry}.mjs`, `export { ${names.join(", ")} } from "./${entry}.js";\n`);
+  write(entry === "index" ? "bundler.mjs" : `${entry}-bundler.mjs`, `export { ${names.join(", ")} } from "./library.mjs";\n`);
+  write(`${entry}.d.mts`, `export * from "${path.replace("src/", "").replace(/\.ts$/, ".js")}";\n`);
 }
-
-// Bundlers use this build for both. In an ES module bundle, require("node:http") would fail.
-write("bundler.mjs", bundle({ ...library, format: "esm" }));
 
 if (!process.argv.includes("--no-types")) {
   const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");

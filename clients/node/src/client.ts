@@ -1,14 +1,29 @@
 import { Cancellation } from "./cancellation.js";
-import { type ClientOptions, resolveSettings } from "./config/settings.js";
+import { type ClientOptions, resolveNetworkSettings, resolveSettings } from "./config/settings.js";
+import { warnIfDropped } from "./dropped.js";
+import { campaign } from "./election.js";
 import { BusyError, ClosedError, InvalidError, LockLostError } from "./errors.js";
 import { Grant, HeldLock } from "./grant.js";
+import { type LockState, lockStateOf } from "./inspection.js";
 import { LockSet } from "./lock-set.js";
-import { type LockEntry, type LockOptions, type LockSetOptions, type Plan, type RunOnceOptions } from "./options.js";
-import { planLock, planOnce, planSet } from "./options.js";
-import { Acquirer, WaitBudget } from "./session/acquirer.js";
-import type { Holding } from "./session/holding.js";
+import { NetworkTransport } from "./network/network-transport.js";
+import type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, Plan, RunOnceOptions } from "./options.js";
+import { planHandle, planLead, planLock, planOnce, planSet } from "./options.js";
+import { CallError } from "./rpc/call-error.js";
+import { WaitBudget, acquire } from "./session/acquisition.js";
+import { type Holding, releaseHoldings } from "./session/holding.js";
 import { Sessions } from "./session/sessions.js";
-import { checkFunction } from "./validate.js";
+import { processHold, within } from "./timers.js";
+import { customTransports } from "./transport.js";
+import { checkDuration, checkFunction, checkKeys, checkLockName } from "./validate.js";
+
+const defaultGraceMs = 10_000;
+
+/** The options of `close`. */
+export interface CloseOptions {
+  /** How long running callbacks keep their locks after they were told to stop. Default: 10,000. */
+  graceMs?: number | undefined;
+}
 
 /** Work that runs while `held` is held. */
 type Work<Held, Result> = (held: Held) => Result | PromiseLike<Result>;
@@ -26,9 +41,11 @@ type Work<Held, Result> = (held: Held) => Result | PromiseLike<Result>;
  */
 export class Client implements AsyncDisposable {
   readonly #sessions: Sessions;
-  readonly #acquirer: Acquirer;
   readonly #closed = new Cancellation();
   #closing: Promise<void> | undefined;
+  /** How many calls are acquiring locks or running their callbacks. */
+  #running = 0;
+  #onIdle: (() => void) | undefined;
 
   /**
    * Checks the settings and reads the credential files. It connects on first use.
@@ -37,8 +54,8 @@ export class Client implements AsyncDisposable {
    */
   constructor(options: ClientOptions = {}) {
     const settings = resolveSettings(options);
-    this.#sessions = new Sessions(settings);
-    this.#acquirer = new Acquirer(this.#sessions, settings);
+    const transport = customTransports.get(options)?.(settings) ?? new NetworkTransport(settings, resolveNetworkSettings(options));
+    this.#sessions = new Sessions(transport, settings);
   }
 
   /**
@@ -51,34 +68,39 @@ export class Client implements AsyncDisposable {
   withLock<T>(name: string, options: LockOptions, work: Work<Grant, T>): Promise<T>;
   async withLock<T>(name: string, ...args: [Work<Grant, T>] | [LockOptions, Work<Grant, T>]): Promise<T> {
     const [options, work] = optionsAndWork(args);
-    return run(await this.#acquireOne(planLock(name, options)), work);
+    return await this.#run(planLock(name, options), toGrant, work);
   }
 
   /** Acquires a lock. The caller must release the grant, or declare it with `await using`. */
-  async acquire(name: string, options: Omit<LockOptions, "retryFailed" | "onceFor"> = {}): Promise<Grant> {
-    const plan = planLock(name, options);
-    if (plan.wants[0]?.terms.retryFailed) {
-      throw new InvalidError("acquire cannot use retryFailed, because disposal does not see whether the work failed: use withLock or runOnce");
+  async acquire(name: string, options: AcquireOptions = {}): Promise<Grant> {
+    return this.#acquireHandle(planHandle(name, options), toGrant);
+  }
+
+  /** Like {@link acquire}, but resolves to `null` if the lock is busy or closed. Here `waitMs` defaults to 0. */
+  async tryAcquire(name: string, options: AcquireOptions = {}): Promise<Grant | null> {
+    const plan = { ...planHandle(name, options), ...(options.waitMs === undefined && { waitMs: 0 }) };
+    try {
+      return await this.#acquireHandle(plan, toGrant);
+    } catch (error) {
+      if (isTaken(error, name)) return null;
+      throw error;
     }
-    if (plan.wants[0]?.terms.onceFor) {
-      throw new InvalidError("acquire cannot use onceFor, because disposal does not see whether the work failed: use withLock");
-    }
-    return this.#acquireOne(plan);
   }
 
   /** Runs `work` at most once per period among all clients. Resolves to false if it is running or has run. */
   async runOnce(name: string, options: RunOnceOptions, work: Work<Grant, unknown>): Promise<boolean> {
     const plan = planOnce(name, options);
     checkFunction("the callback", work);
-    let grant;
+    let started = false;
     try {
-      grant = await this.#acquireOne(plan);
+      await this.#run(plan, toGrant, (grant) => {
+        started = true;
+        return work(grant);
+      });
     } catch (error) {
-      if ((error instanceof BusyError || error instanceof ClosedError) && error.lock === name) return false;
-      throw error;
+      if (started || !isTaken(error, name)) throw error;
     }
-    await run(grant, work);
-    return true;
+    return started;
   }
 
   /** Like {@link withLock}, for all of several locks or none. Sets cannot deadlock with each other. */
@@ -86,54 +108,145 @@ export class Client implements AsyncDisposable {
   withLocks<T>(entries: Iterable<LockEntry>, options: LockSetOptions, work: Work<LockSet, T>): Promise<T>;
   async withLocks<T>(entries: Iterable<LockEntry>, ...args: [Work<LockSet, T>] | [LockSetOptions, Work<LockSet, T>]): Promise<T> {
     const [options, work] = optionsAndWork(args);
-    return run(await this.acquireAll(entries, options), work);
+    return this.#run(planSet(entries, options), toSet, work);
   }
 
   /** Like {@link acquire}, for all of several locks or none. */
   async acquireAll(entries: Iterable<LockEntry>, options: LockSetOptions = {}): Promise<LockSet> {
-    return new LockSet(await this.#execute(planSet(entries, options)));
+    return this.#acquireHandle(planSet(entries, options), toSet);
   }
 
-  /** Ends the session, which frees its locks and rejects its waits. Call it after the work has stopped. */
-  close(): Promise<void> {
+  /**
+   * Campaigns to be the primary of the election `name`, and calls `work` in each term. The grant's signal
+   * aborts when the term ends. After a loss or an outage the client campaigns again.
+   *
+   * It settles like `work` if that ends during its term. It resolves once `options.signal` has aborted
+   * or the client is closed, and `work` has settled.
+   */
+  lead<T>(name: string, work: Work<Grant, T>, options?: LeadOptions): Promise<T | undefined>;
+  lead<T>(name: string, options: LeadOptions, work: Work<Grant, T>): Promise<T | undefined>;
+  async lead<T>(name: string, first: Work<Grant, T> | LeadOptions, second?: LeadOptions | Work<Grant, T>): Promise<T | undefined> {
+    const [options = {}, work] = (typeof first === "function" ? [second, first] : [first, second]) as [LeadOptions | undefined, Work<Grant, T>];
+    const plan = planLead(name, options);
+    checkFunction("the callback", work);
+    this.#closed.throwIfCancelled();
+    const stopped = new Cancellation();
+    const cleanups = [this.#closed, ...(plan.signal ? [Cancellation.of(plan.signal)] : [])].map((cause) => stopped.follow(cause));
+    this.#running++;
+    try {
+      return await processHold.during(campaign({ lock: name, stopped, work, acquire: async () => (await this.#acquire(plan))[0]! }));
+    } finally {
+      for (const cleanup of cleanups) cleanup();
+      this.#finishCall();
+    }
+  }
+
+  /** Returns the holders, the value and the length of the queue of a lock, such as the primary of an election. */
+  async inspect(name: string): Promise<LockState> {
+    checkLockName(name);
+    this.#closed.throwIfCancelled();
+    try {
+      return lockStateOf(name, await processHold.during(this.#sessions.read(name, this.#closed)));
+    } catch (error) {
+      throw error instanceof CallError ? error.toPublic(name) : error;
+    }
+  }
+
+  /**
+   * Rejects all waits and tells all holders that their locks are lost. Running callbacks keep
+   * their locks until they settle, or for `graceMs`. Then the session ends, which frees the rest.
+   */
+  async close(options: CloseOptions = {}): Promise<void> {
+    checkKeys("options", options, ["graceMs"]);
+    const graceMs = checkDuration("graceMs", options.graceMs, 0, Infinity) ?? defaultGraceMs;
+    if (this.#closing) return this.#closing;
+    const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
+    this.#closing = (this.#running > 0 ? within(graceMs, idle) : Promise.resolve()).then(() => this.#sessions.close());
+    // Listeners may call the client, and must find it closed. They must also learn the reason before an election resigns.
+    this.#sessions.markClosing();
     this.#closed.cancel(new InvalidError("the client is closed"));
-    return (this.#closing ??= this.#sessions.close());
+    this.#sessions.announceClosing();
+    return this.#closing;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  async #acquireOne(plan: Plan): Promise<Grant> {
-    const [holding] = await this.#execute(plan);
-    return new Grant(holding!);
+  #finishCall(): void {
+    if (--this.#running === 0) this.#onIdle?.();
+  }
+
+  /** Acquires, runs the work, and then releases. A loss takes precedence over the work's result or error. */
+  async #run<Held, T>(plan: Plan, wrap: (holdings: Holding[]) => Held, work: Work<Held, T>): Promise<T> {
+    this.#running++;
+    try {
+      const holdings = await this.#acquire(plan);
+      for (const holding of holdings) holding.inCallback = true;
+      let result: T;
+      try {
+        result = await work(wrap(holdings));
+      } catch (cause) {
+        const loss = await releaseHoldings(holdings, "failed");
+        throw !loss || loss === cause ? cause : new LockLostError(loss.lock, loss.reason, { detail: loss.detail, cause });
+      }
+      const loss = await releaseHoldings(holdings, "done");
+      if (loss) throw loss;
+      return result;
+    } finally {
+      this.#finishCall();
+    }
+  }
+
+  async #acquireHandle<Handle extends object>(plan: Plan, wrap: (holdings: Holding[]) => Handle): Promise<Handle> {
+    this.#running++;
+    try {
+      const holdings = await this.#acquire(plan);
+      return warnIfDropped(wrap(holdings), holdings);
+    } finally {
+      this.#finishCall();
+    }
   }
 
   /** Acquires the locks in order and arms their gates. After any failure, it releases them all. */
-  async #execute({ wants, waitMs, signal }: Plan): Promise<Holding[]> {
+  async #acquire({ wants, waitMs, signal }: Plan): Promise<Holding[]> {
     const cancellation = new Cancellation();
     const cleanups = [cancellation.follow(this.#closed)];
     if (signal) cleanups.push(cancellation.follow(Cancellation.of(signal)));
     const budget = new WaitBudget(waitMs);
+    const armed = wants.some(({ gates }) => gates.length > 0);
     const holdings: Holding[] = [];
     try {
       for (const { terms } of wants) {
-        const holding = await this.#acquirer.acquire(terms, budget, cancellation);
+        const holding = await acquire(this.#sessions, terms, budget, cancellation);
         holdings.push(holding);
-        cleanups.push(holding.ended.subscribe(() => cancellation.cancel(holding.error())));
+        if (armed || wants.length > 1) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
       }
-      if (wants.some(({ gates }) => gates.length > 0)) await arm(wants, holdings, cancellation);
-      for (const holding of holdings) holding.check();
+      if (armed) await arm(wants, holdings, cancellation);
       cancellation.throwIfCancelled();
+      for (const holding of holdings) holding.check();
       return holdings;
     } catch (error) {
       cancellation.cancel(error);
-      await Promise.all(holdings.map((holding) => holding.release("unused")));
+      await releaseHoldings(holdings, "unused");
       throw error;
     } finally {
       for (const cleanup of cleanups) cleanup();
     }
   }
+}
+
+function toGrant([holding]: Holding[]): Grant {
+  return new Grant(holding!);
+}
+
+function toSet(holdings: Holding[]): LockSet {
+  return new LockSet(holdings);
+}
+
+/** Reports whether the service has refused the lock because others have it or have had it. */
+function isTaken(error: unknown, lock: string): boolean {
+  return (error instanceof BusyError || error instanceof ClosedError) && error.lock === lock;
 }
 
 async function arm(wants: Plan["wants"], holdings: readonly Holding[], cancellation: Cancellation): Promise<void> {
@@ -150,19 +263,4 @@ function optionsAndWork<Options, W>(args: [W] | [Options, W]): [Options | Record
   const [options = {}, work] = args.length === 2 ? args : [undefined, args[0]];
   checkFunction("the callback, which is the last argument,", work);
   return [options, work];
-}
-
-/** Runs the work, and then releases. A loss takes precedence over the work's result or error. */
-async function run<Held extends Grant | LockSet, T>(held: Held, work: Work<Held, T>): Promise<T> {
-  let result: T;
-  try {
-    result = await work(held);
-  } catch (cause) {
-    await held.release({ failed: true }).catch((loss: LockLostError) => {
-      throw loss === cause ? loss : new LockLostError(loss.lock, loss.reason, { detail: loss.detail, cause });
-    });
-    throw cause;
-  }
-  await held.release();
-  return result;
 }

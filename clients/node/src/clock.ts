@@ -1,34 +1,50 @@
-import { uptime } from "node:os";
+// Clocks in milliseconds. Each thread has its own origin, so readings of two threads cannot be compared.
+import os from "node:os";
+import { performanceNow } from "./runtime.js";
 
-/** A reading of two clocks, in milliseconds. Readings from different threads are comparable. */
-export interface Instant {
-  /** Never jumps, but may stop while the machine is suspended. */
-  readonly monotonic: number;
-  /** Counts suspend: the time since boot on Linux, and otherwise the wall clock. */
-  readonly continuous: number;
-}
+/** How long a reading of the uptime, which costs a system call, is relied on. */
+const uptimeCacheMs = 100;
+/** A suspend advances the wall clock by more than this, compared with the monotonic clock. */
+const maxDriftMs = 5;
 
-let cached = { wall: 0, monotonic: 0, uptime: 0 };
+/** Reads a clock that never jumps, but may stop while the machine is suspended. */
+export const monotonicMs: () => number = performanceNow;
 
-/** Reads the monotonic clock. */
-export function monotonicMs(): number {
-  return Number(process.hrtime.bigint()) / 1e6;
-}
+/** Measures how long the machine was suspended, by comparing its uptime with the monotonic clock. */
+class SuspendMeter {
+  #monotonic = monotonicMs();
+  #wall = Date.now();
+  /** Some systems report whole seconds. */
+  #resolutionMs = 1000;
+  readonly #origin = this.#readUptimeMs() - this.#monotonic;
+  #suspendedMs = 0;
 
-/** Reads both clocks. */
-export function now(): Instant {
-  const monotonic = monotonicMs();
-  const wall = Date.now();
-  if (process.platform !== "linux") return { monotonic, continuous: wall };
-  // uptime() reads a file. A suspend would also have advanced the wall clock.
-  if (wall !== cached.wall || monotonic - cached.monotonic > 1) {
-    cached = { wall, monotonic, uptime: uptime() * 1000 };
+  suspendedMs(monotonic: number): number {
+    // The wall clock only prompts a reading, so a fake or adjusted one does no harm.
+    const wall = Date.now();
+    const elapsedMs = monotonic - this.#monotonic;
+    if (elapsedMs > uptimeCacheMs || Math.abs(wall - this.#wall - elapsedMs) > maxDriftMs) {
+      this.#wall = wall;
+      const uptimeMs = this.#readUptimeMs();
+      this.#monotonic = monotonicMs();
+      const measuredMs = uptimeMs - this.#monotonic - this.#origin;
+      if (measuredMs > this.#suspendedMs + this.#resolutionMs) this.#suspendedMs = measuredMs;
+    }
+    return this.#suspendedMs;
   }
-  return { monotonic, continuous: cached.uptime };
+
+  #readUptimeMs(): number {
+    const seconds = os.uptime();
+    if (!Number.isInteger(seconds)) this.#resolutionMs = 20;
+    return seconds * 1000;
+  }
 }
 
-/** Returns the time since `start` on the clock that has advanced more. */
-export function elapsedMs(start: Instant): number {
-  const end = now();
-  return Math.max(end.monotonic - start.monotonic, end.continuous - start.continuous);
+let meter: SuspendMeter | undefined;
+
+/** Reads the clock of leases, which also advances while the machine is suspended. */
+export function leaseClockMs(): number {
+  meter ??= new SuspendMeter();
+  const monotonic = monotonicMs();
+  return monotonic + meter.suspendedMs(monotonic);
 }

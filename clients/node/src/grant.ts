@@ -1,9 +1,12 @@
+import { AsyncResource } from "node:async_hooks";
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { InvalidError, type LockLostError } from "./errors.js";
+import { tokenNumberOf } from "./inspection.js";
 import { CallError, failedAs } from "./rpc/call-error.js";
-import type { Holding } from "./session/holding.js";
-import { within } from "./timers.js";
+import { queueMicrotask } from "./runtime.js";
+import { type Holding, releaseHoldings } from "./session/holding.js";
+import { processHold, within } from "./timers.js";
 import { checkDuration, checkFlag, checkFunction, checkKeys, checkText, invalid } from "./validate.js";
 
 /** The options of a release. */
@@ -25,6 +28,11 @@ export class HeldLock {
     this.#holding = holding;
     this.lock = holding.terms.lock;
     this.token = holding.token;
+  }
+
+  /** The number in the token, for a store that compares tokens itself. It rises with each grant, and has up to 63 bits. */
+  get tokenNumber(): bigint {
+    return tokenNumberOf(this.token);
   }
 
   /** The HTTP header that carries the token. */
@@ -56,22 +64,24 @@ export class HeldLock {
     return this.#holding.remainingMs();
   }
 
-  /** Calls `callback` once if the lock is lost before its release. The result unregisters it. */
+  /** Calls `callback` once, in the caller's async context, if the lock is lost before its release. The result unregisters it. */
   onLost(callback: (error: LockLostError) => void): () => void {
     checkFunction("the callback", callback);
     const holding = this.#holding;
-    holding.remainingMs();
-    return holding.ended.subscribe(() => {
+    const context = new AsyncResource("HoldfastLoss");
+    const unobserve = holding.observe(() => {
       // On its own stack, so that an exception cannot keep other grants from being notified.
-      if (holding.lost) queueMicrotask(() => callback(holding.error()));
+      if (holding.lost) queueMicrotask(() => context.runInAsyncScope(callback, undefined, holding.error()));
     });
+    holding.remainingMs();
+    return unobserve;
   }
 
   /** Resolves to true on loss, and to false on release or after `timeoutMs`. It keeps the process alive. */
   async waitLost(timeoutMs = Infinity): Promise<boolean> {
     checkDuration("timeoutMs", timeoutMs, 0, Infinity);
     let unsubscribe = (): void => {};
-    await within(timeoutMs, new Promise((resolve) => (unsubscribe = this.#holding.ended.subscribe(resolve))));
+    await within(timeoutMs, new Promise<void>((resolve) => (unsubscribe = this.#holding.observe(resolve))));
     unsubscribe();
     return this.#holding.remainingMs() === 0 && this.#holding.lost;
   }
@@ -82,7 +92,7 @@ export class HeldLock {
     const request = { session: session.ref, token: this.token, audience: checkText("audience", audience) };
     this.check();
     try {
-      return (await session.service.call("SignToken", request, { cancellation: ended })).sequencer;
+      return (await processHold.during(session.transport.call("SignToken", request, ended))).sequencer;
     } catch (error) {
       if (failedAs(error, "session-lost")) session.apply({ type: "ended" });
       if (failedAs(error, "not-held")) this.#holding.lose({ reason: "revoked" });
@@ -144,7 +154,6 @@ export function signalOf(holdings: readonly Holding[]): AbortSignal {
 export async function releaseAll(holdings: readonly Holding[], options: ReleaseOptions): Promise<void> {
   checkKeys("options", options, ["failed"]);
   const outcome = checkFlag("failed", options.failed) ? "failed" : "done";
-  const losses = await Promise.all(holdings.map((holding) => holding.release(outcome)));
-  const loss = losses.find((error) => error !== undefined);
+  const loss = await releaseHoldings(holdings, outcome);
   if (loss) throw loss;
 }

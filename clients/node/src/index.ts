@@ -1,6 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export { Client } from "./client.js";
+export type { CloseOptions } from "./client.js";
 export type { ClientOptions, TlsOptions } from "./config/settings.js";
 export {
   BusyError,
@@ -18,5 +19,6 @@ export {
 export type { ErrorCode, Holder, LossReason } from "./errors.js";
 export * from "./gates/index.js";
 export type { Grant, HeldLock, ReleaseOptions } from "./grant.js";
+export type { CurrentHolder, LockState } from "./inspection.js";
 export type { LockSet } from "./lock-set.js";
-export type { LockEntry, LockOptions, LockSetOptions, RunOnceOptions } from "./options.js";
+export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceOptions } from "./options.js";

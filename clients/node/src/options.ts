@@ -32,14 +32,25 @@ export interface LockOptions extends WaitOptions, HoldOptions {
   oncePerMs?: number | undefined;
   /** Grants the lock once for this key, such as a date. A key that has run is refused with `ClosedError`. */
   onceFor?: string | undefined;
+  /** With `onceFor`, how long the service remembers the key after its run, from 1 s to 400 days. Default: 45 days. */
+  rememberMs?: number | undefined;
   /** With `oncePerMs` or `onceFor`, lets the work run again if it failed. */
   retryFailed?: boolean | undefined;
 }
 
 /** The options of `runOnce`. Here `waitMs` defaults to 0. */
-export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor"> {
+export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor" | "rememberMs"> {
   /** The period in which the work runs once. */
   periodMs: number;
+}
+
+/** The options of `acquire` and `tryAcquire`. */
+export type AcquireOptions = Omit<LockOptions, "retryFailed" | "onceFor" | "rememberMs">;
+
+/** The options of `lead`. */
+export interface LeadOptions extends Omit<HoldOptions, "shared" | "limit"> {
+  /** Resigns: ends the campaign, or else the current term. */
+  signal?: AbortSignal | undefined;
 }
 
 /** The options of a lock set. The wait covers the whole set, and the others apply to each member. */
@@ -68,12 +79,29 @@ const maxKeyBytes = 128;
 
 const holdKeys = ["arm", "shared", "limit", "value", "lockDelayMs", "maxHoldMs"];
 const setKeys = ["waitMs", "signal", ...holdKeys];
-const lockKeys = [...setKeys, "oncePerMs", "onceFor", "retryFailed"];
+const lockKeys = [...setKeys, "oncePerMs", "onceFor", "rememberMs", "retryFailed"];
 
 /** Validates the arguments for a single lock. */
 export function planLock(name: string, options: LockOptions): Plan {
   checkKeys("options", options, lockKeys);
   return plan([parseWant(name, options)], options);
+}
+
+/** Validates the arguments of a call that returns a grant for its caller to release. */
+export function planHandle(name: string, options: AcquireOptions): Plan {
+  const result = planLock(name, options);
+  const terms = result.wants[0]?.terms;
+  if (terms?.retryFailed) {
+    throw new InvalidError("acquire cannot use retryFailed, because disposal does not see whether the work failed: use withLock or runOnce");
+  }
+  if (terms?.onceFor) throw new InvalidError("acquire cannot use onceFor, because disposal does not see whether the work failed: use withLock");
+  return result;
+}
+
+/** Validates the arguments of `lead`. */
+export function planLead(name: string, options: LeadOptions): Plan {
+  checkKeys("options", options, ["signal", "arm", "value", "lockDelayMs", "maxHoldMs"]);
+  return planLock(name, options);
 }
 
 /** Validates the arguments of `runOnce`. */
@@ -134,11 +162,13 @@ function parseWant(name: string, options: LockOptions): Want {
     lockDelayMs: checkDuration("lockDelayMs", options.lockDelayMs, 0, maxPeriodMs) || undefined,
     oncePerMs: checkDuration("oncePerMs", options.oncePerMs, 1, maxPeriodMs),
     onceFor: parseKey(options.onceFor),
+    rememberMs: checkDuration("rememberMs", options.rememberMs, 1000, maxPeriodMs),
     retryFailed: checkFlag("retryFailed", options.retryFailed) || undefined,
     maxHoldMs: checkDuration("maxHoldMs", options.maxHoldMs, 1, maxPeriodMs),
   };
   if (terms.shared && terms.limit) throw new InvalidError("shared and limit are both set: a lock has either shared holders or permits");
   if (terms.onceFor && (terms.oncePerMs || terms.shared || terms.limit)) throw new InvalidError("onceFor excludes oncePerMs, shared and limit");
+  if (terms.rememberMs && !terms.onceFor) throw new InvalidError("rememberMs needs onceFor");
   if (terms.retryFailed && !terms.oncePerMs && !terms.onceFor) throw new InvalidError("retryFailed needs oncePerMs or onceFor");
   return { terms, gates: parseGates(options.arm) };
 }

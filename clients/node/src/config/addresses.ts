@@ -53,6 +53,15 @@ function parseItem(item: string): { address: Address; scheme: Scheme } {
   return { address: { host, port }, scheme: schemes.get(name.toLowerCase()) };
 }
 
+/** Parses an address that a server has named, or returns nothing if it is malformed. */
+export function parseAdvertised(text: string): Address | undefined {
+  try {
+    return parseItem(text).address;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns `host:port`. */
 export function formatAddress({ host, port }: Address): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;

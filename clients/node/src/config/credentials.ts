@@ -1,4 +1,4 @@
-import { X509Certificate, createPrivateKey } from "node:crypto";
+import { X509Certificate, createHash, createPrivateKey } from "node:crypto";
 import { statSync } from "node:fs";
 import { monotonicMs } from "../clock.js";
 import { InvalidError, messageOf } from "../errors.js";
@@ -11,11 +11,16 @@ export interface Credentials {
   ca?: string;
   cert?: string;
   key?: string;
+  /** Identifies the content of the files, so that it is parsed only when it changes. */
+  digest?: string;
 }
+
+/** A part of the credentials that a file can hold. */
+export type CredentialPart = "token" | "ca" | "cert" | "key";
 
 /** A file that holds one part of the credentials. */
 export interface CredentialFile {
-  readonly part: keyof Credentials;
+  readonly part: CredentialPart;
   /** The option or variable that named the file. */
   readonly setting: string;
   readonly path: string;
@@ -52,18 +57,36 @@ function parseTokenFile(data: Buffer): string {
 
 /** Reads the files for the first time. Pipes are not followed, because they can be read only once. */
 export function loadCredentials(given: Credentials, files: readonly CredentialFile[]): CredentialSource {
-  return { credentials: readFiles(given, files), files: files.filter(({ path }) => statSync(path).isFile()) };
+  const contents = readFiles(files);
+  const followed = contents.filter(({ file }) => statSync(file.path).isFile());
+  return { credentials: { ...parseFiles(given, contents), digest: digestOf(followed) }, files: followed.map(({ file }) => file) };
 }
 
-function readFiles(base: Credentials, files: readonly CredentialFile[]): Credentials {
-  const credentials = { ...base };
-  for (const { part, setting, path } of files) {
-    try {
-      credentials[part] = parsers[part](readBytes(path, maxFileBytes));
-    } catch (cause) {
-      throw new InvalidError(`${setting}: ${path}: ${messageOf(cause)}`, { cause });
-    }
+interface FileContent {
+  readonly file: CredentialFile;
+  readonly data: Buffer;
+}
+
+/** Reports a failure of `action` as a problem of the file. */
+function inFile<T>({ setting, path }: CredentialFile, action: () => T): T {
+  try {
+    return action();
+  } catch (cause) {
+    throw new InvalidError(`${setting}: ${path}: ${messageOf(cause)}`, { cause });
   }
+}
+
+function readFiles(files: readonly CredentialFile[]): FileContent[] {
+  return files.map((file) => ({ file, data: inFile(file, () => readBytes(file.path, maxFileBytes)) }));
+}
+
+function digestOf(contents: readonly FileContent[]): string {
+  return contents.map(({ data }) => createHash("sha256").update(data).digest("base64")).join();
+}
+
+function parseFiles(base: Credentials, contents: readonly FileContent[]): Credentials {
+  const credentials = { ...base };
+  for (const { file, data } of contents) credentials[file.part] = inFile(file, () => parsers[file.part](data));
   if (credentials.cert && credentials.key) checkKeyPair(credentials.cert, credentials.key);
   return credentials;
 }
@@ -86,6 +109,8 @@ export class RotatingCredentials {
   readonly #warn: (message: string) => void;
   #latest: Credentials;
   #accepted: Credentials;
+  /** Of the content that was last parsed, even if that failed. */
+  #digest: string | undefined;
   #rereadAt = 0;
   #avoidLatestUntil = 0;
   #lastWarning = "";
@@ -93,6 +118,7 @@ export class RotatingCredentials {
   constructor(source: CredentialSource, warn: (message: string) => void) {
     this.#files = source.files;
     this.#latest = this.#accepted = source.credentials;
+    this.#digest = source.credentials.digest;
     this.#warn = warn;
   }
 
@@ -115,20 +141,30 @@ export class RotatingCredentials {
     return [this.#latest, this.#accepted].find((credentials) => credentials !== rejected);
   }
 
-  /** Records that a server accepted credentials, possibly after it rejected others. */
-  confirm(credentials: Credentials, rejected?: Credentials): void {
+  /** Has `current` return these credentials, after the others were rejected. The latest are tried again later. */
+  prefer(credentials: Credentials): void {
+    this.#avoidLatestUntil = credentials === this.#latest ? 0 : monotonicMs() + retryRejectedMs;
+  }
+
+  /** Records that a server has checked and accepted credentials. */
+  confirm(credentials: Credentials): void {
     if (credentials === this.#latest) this.#accepted = credentials;
-    else if (rejected === this.#latest) this.#avoidLatestUntil = monotonicMs() + retryRejectedMs;
   }
 
   #reread(): void {
     this.#rereadAt = monotonicMs() + rereadMs;
     try {
-      const next = readFiles(this.#latest, this.#files);
+      const contents = readFiles(this.#files);
+      const digest = digestOf(contents);
+      if (digest === this.#digest) return;
+      this.#digest = digest;
+      const next = { ...parseFiles(this.#latest, contents), digest };
       this.#lastWarning = "";
       if (this.#files.some(({ part }) => next[part] !== this.#latest[part])) {
         this.#latest = next;
         this.#avoidLatestUntil = 0;
+      } else {
+        this.#latest.digest = digest;
       }
     } catch (error) {
       const warning = `${messageOf(error)}; the previous credentials stay in use`;

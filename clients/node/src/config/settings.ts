@@ -3,7 +3,8 @@ import { basename } from "node:path";
 import { InvalidError, messageOf } from "../errors.js";
 import { checkCount, checkDuration, checkKeys, checkText, invalid } from "../validate.js";
 import { type Address, formatAddress, isLoopback, parseAddresses } from "./addresses.js";
-import { type CredentialFile, type CredentialSource, type Credentials, checkToken, loadCredentials, parsers } from "./credentials.js";
+import { type CredentialFile, type CredentialPart, type CredentialSource, type Credentials } from "./credentials.js";
+import { checkToken, loadCredentials, parsers } from "./credentials.js";
 import { systemAuthorities } from "./pem.js";
 import { clean, expandPath, trim, variable } from "./text.js";
 
@@ -39,8 +40,10 @@ export interface ClientOptions {
   authToken?: string | undefined;
   /** How long renewal continues while the event loop is blocked. Default: 60,000. */
   maxStallMs?: number | undefined;
-  /** How many requests may wait at once; each needs a connection. Default: 256. */
+  /** How many requests may wait at once. Beyond it, a busy lock throws `LimitError`. Default: no limit. */
   maxWaits?: number | undefined;
+  /** Restricts the client to the service with this fence domain. Default: `HOLDFAST_SERVICE_DOMAIN`. */
+  serviceDomain?: string | undefined;
 }
 
 /** The durations of a session. */
@@ -48,7 +51,7 @@ export interface Timing {
   readonly ttlMs: number;
   /** How much earlier than the service the client gives up a lease. */
   readonly marginMs: number;
-  /** The keepalive interval, which is also the call timeout and the idle time of a session. */
+  /** The keepalive interval, which is also the idle time of a session. */
   readonly intervalMs: number;
   /** How long a caller waits for a release to be confirmed. */
   readonly releaseWaitMs: number;
@@ -56,22 +59,37 @@ export interface Timing {
   readonly maxStallMs: number;
 }
 
-/** Validated options, with all defaults applied. */
+/** The validated options that concern sessions, with all defaults applied. */
 export interface Settings {
-  readonly addresses: readonly Address[];
-  readonly credentials: CredentialSource;
   readonly timing: Timing;
   readonly label: string;
   readonly host: string;
   readonly maxWaits: number;
 }
 
-const clientKeys = ["servers", "ttlMs", "label", "tls", "authTokenFile", "authToken", "maxStallMs", "maxWaits"];
+/** The validated options that concern the network. */
+export interface NetworkSettings {
+  readonly addresses: readonly Address[];
+  readonly credentials: CredentialSource;
+  readonly serviceDomain: string | undefined;
+}
+
+const clientKeys = ["servers", "ttlMs", "label", "tls", "authTokenFile", "authToken", "maxStallMs", "maxWaits", "serviceDomain"];
 const tlsParts = ["ca", "cert", "key"] as const;
 
-/** Combines the options with the environment, and reads the credential files. */
+/** Checks the names of all options, and the values of those that concern sessions. */
 export function resolveSettings(options: ClientOptions): Settings {
   checkKeys("the client's options", options, clientKeys);
+  return {
+    timing: resolveTiming(options),
+    label: options.label === undefined ? defaultLabel() : checkText("label", options.label),
+    host: hostname(),
+    maxWaits: checkCount("maxWaits", options.maxWaits, 10_000) ?? Infinity,
+  };
+}
+
+/** Combines the options with the environment, and reads the credential files. */
+export function resolveNetworkSettings(options: ClientOptions): NetworkSettings {
   const { addresses, scheme } = resolveServers(options.servers);
   const sources = new Sources();
   if (options.tls === undefined) addTlsVariables(sources);
@@ -93,14 +111,15 @@ export function resolveSettings(options: ClientOptions): Settings {
     throw new InvalidError(`the token would be sent unencrypted to ${formatAddress(remote)}: set tls or HOLDFAST_CA, or use an https address`);
   }
 
-  return {
-    addresses,
-    timing: resolveTiming(options),
-    label: options.label === undefined ? defaultLabel() : checkText("label", options.label),
-    host: hostname(),
-    maxWaits: checkCount("maxWaits", options.maxWaits, 10_000) ?? 256,
-    credentials: loadCredentials(sources.given, sources.files),
-  };
+  return { addresses, serviceDomain: resolveDomain(options.serviceDomain), credentials: loadCredentials(sources.given, sources.files) };
+}
+
+function resolveDomain(option: unknown): string | undefined {
+  const value = option ?? variable("HOLDFAST_SERVICE_DOMAIN");
+  if (value === undefined) return undefined;
+  const domain = typeof value === "string" ? clean(value).toLowerCase() : "";
+  if (/^[0-9a-f]{32}$/.test(domain)) return domain;
+  throw invalid(option === undefined ? "HOLDFAST_SERVICE_DOMAIN" : "serviceDomain", value, "the 32 hexadecimal digits that holdfast cluster status shows");
 }
 
 /** Collects the parts of the credentials. */
@@ -108,11 +127,11 @@ class Sources {
   readonly given: Credentials = {};
   readonly files: CredentialFile[] = [];
 
-  has(part: keyof Credentials): boolean {
+  has(part: CredentialPart): boolean {
     return part in this.given || this.files.some((file) => file.part === part);
   }
 
-  addFile(part: keyof Credentials, setting: string, path: unknown): void {
+  addFile(part: CredentialPart, setting: string, path: unknown): void {
     if (path === undefined) return;
     if (typeof path !== "string" || clean(path) === "") throw invalid(setting, path, "the path of a file");
     if (path.includes("-----BEGIN")) throw new InvalidError(`${setting} contains PEM text: want the path of a file`);

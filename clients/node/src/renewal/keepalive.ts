@@ -1,14 +1,19 @@
 import { Cancellation } from "../cancellation.js";
-import { type Instant, elapsedMs, monotonicMs, now } from "../clock.js";
+import { monotonicMs } from "../clock.js";
 import { RotatingCredentials } from "../config/credentials.js";
 import { messageOf } from "../errors.js";
 import { failedAs } from "../rpc/call-error.js";
-import { Transport } from "../rpc/transport.js";
+import { HttpClient } from "../rpc/http.js";
+import { type ServerKnowledge, Servers } from "../rpc/servers.js";
+import { AdaptiveTimeout } from "../rpc/timeout.js";
 import { backoffMs, sleep } from "../timers.js";
-import type { Assignment, Report } from "./protocol.js";
+import type { Renewed, Report } from "../transport.js";
+import type { Assignment } from "./protocol.js";
 
 /** The client's thread, as the worker sees it. */
 export interface Owner {
+  /** Returns a time that its lease clock has certainly reached. */
+  clockMs(): number;
   ping(): void;
   report(report: Report): void;
 }
@@ -17,21 +22,25 @@ export interface Owner {
 export class KeepaliveLoop {
   readonly #assignment: Assignment;
   readonly #owner: Owner;
-  readonly #transport: Transport;
+  readonly #http: HttpClient;
+  readonly #servers: Servers;
+  readonly #timeout: AdaptiveTimeout;
   readonly #stopped = new Cancellation();
-  #renewedAt: Instant;
-  #server: number;
+  #renewedAt: number;
   #failures = 0;
   /** When the unanswered ping was sent, if there is one. */
   #pingedAt: number | undefined;
 
   constructor(assignment: Assignment, owner: Owner) {
+    const { timing } = assignment;
     this.#assignment = assignment;
     this.#owner = owner;
     this.#renewedAt = assignment.renewedAt;
-    this.#server = assignment.server;
     // The client's thread reads the same files, and warns about them.
-    this.#transport = new Transport(assignment.addresses, new RotatingCredentials(assignment.credentials, () => {}));
+    this.#http = new HttpClient(new RotatingCredentials(assignment.credentials, () => {}));
+    this.#servers = new Servers(this.#http, timing, assignment.servers);
+    // A lease has time for three attempts even at the longest timeout.
+    this.#timeout = new AdaptiveTimeout(timing, timing.ttlMs / 5);
   }
 
   /** Runs until the session is lost or `stop` is called. */
@@ -40,14 +49,20 @@ export class KeepaliveLoop {
       for (;;) {
         await sleep(this.#pauseMs(), this.#stopped);
         const report = await this.#renew();
+        this.#failures = report.type === "renewed" ? 0 : this.#failures + 1;
         this.#owner.report(report);
         if (report.type === "expired" || report.type === "ended") return;
       }
     } catch (error) {
       if (!this.#stopped.cancelled) throw error;
     } finally {
-      this.#transport.closeIdle();
+      this.#servers.close();
+      this.#http.closeIdle();
     }
+  }
+
+  learn(knowledge: ServerKnowledge): void {
+    this.#servers.learn(knowledge);
   }
 
   stop(): void {
@@ -58,14 +73,18 @@ export class KeepaliveLoop {
     this.#pingedAt = undefined;
   }
 
+  #elapsedMs(): number {
+    return this.#owner.clockMs() - this.#renewedAt;
+  }
+
   #pauseMs(): number {
     const { intervalMs, maxBackoffMs } = this.#assignment.timing;
-    return this.#failures > 0 ? backoffMs(this.#failures, maxBackoffMs) : intervalMs - elapsedMs(this.#renewedAt);
+    return this.#failures > 0 ? backoffMs(this.#failures, maxBackoffMs) : Math.min(intervalMs - this.#elapsedMs(), intervalMs);
   }
 
   #expired(): boolean {
     const { ttlMs, marginMs } = this.#assignment.timing;
-    return elapsedMs(this.#renewedAt) >= ttlMs - marginMs;
+    return this.#elapsedMs() >= ttlMs - marginMs;
   }
 
   /** Pings the client's event loop, and reports whether it has been blocked for too long. */
@@ -78,28 +97,31 @@ export class KeepaliveLoop {
 
   async #renew(): Promise<Report> {
     if (this.#expired()) return { type: "expired" };
-    if (this.#ownerStalled()) {
-      this.#failures++;
-      return { type: "stalled" };
-    }
-    const { session, timing, addresses } = this.#assignment;
-    const server = this.#server;
-    const sentAt = now();
+    if (this.#ownerStalled()) return { type: "stalled" };
     try {
-      const attempt = { server, timeoutMs: timing.intervalMs, cancellation: this.#stopped };
-      const { revoked = [], contended = [] } = await this.#transport.send("KeepAlive", { session }, attempt);
+      const renewed = await this.#send();
       if (this.#expired()) return { type: "expired" }; // A late answer revives nothing.
-      const afterFailure = this.#failures > 0;
-      this.#renewedAt = sentAt;
-      this.#failures = 0;
-      return { type: "renewed", sentAt, revoked, contended, server, afterFailure };
+      this.#renewedAt = renewed.sentAt;
+      return renewed;
     } catch (error) {
       this.#stopped.throwIfCancelled();
       if (this.#expired()) return { type: "expired" };
-      if (failedAs(error, "session-lost")) return { type: "ended" };
-      this.#failures++;
-      this.#server = (server + 1) % addresses.length;
-      return { type: "failed", message: messageOf(error) };
+      return failedAs(error, "session-lost") ? { type: "ended" } : { type: "failed", message: messageOf(error) };
+    }
+  }
+
+  async #send(): Promise<Renewed> {
+    const { session } = this.#assignment;
+    const endpoint = await this.#servers.find(this.#stopped);
+    const sentAt = this.#owner.clockMs();
+    try {
+      const { revoked = [], contended = [] } = await this.#timeout.apply((timeoutMs) =>
+        this.#http.call("KeepAlive", { session }, this.#servers.attempt(endpoint, timeoutMs, this.#stopped)),
+      );
+      return { type: "renewed", sentAt, revoked, contended };
+    } catch (error) {
+      this.#servers.leave(endpoint);
+      throw error;
     }
   }
 }

@@ -1,39 +1,33 @@
 // The messages between a client's thread and the renewal worker. `key` identifies a session.
-import type { Instant } from "../clock.js";
-import type { Address } from "../config/addresses.js";
+// All times in them are readings of the lease clock of the client's thread.
 import type { CredentialSource } from "../config/credentials.js";
 import type { Timing } from "../config/settings.js";
-import type { Revocation, SessionRef } from "../rpc/messages.js";
+import type { SessionRef } from "../rpc/messages.js";
+import type { ServerKnowledge } from "../rpc/servers.js";
+import type { Report } from "../transport.js";
 
 /** All that the worker needs to renew a session without the client's thread. */
 export interface Assignment {
   readonly session: SessionRef;
-  readonly addresses: readonly Address[];
-  readonly server: number;
+  readonly servers: ServerKnowledge;
   readonly credentials: CredentialSource;
   readonly timing: Timing;
   /** When the last answered keepalive was sent. */
-  readonly renewedAt: Instant;
+  readonly renewedAt: number;
 }
 
-/** A message to the worker. */
+/** An instruction for the worker. */
 export type Command =
   | { type: "start"; key: number; assignment: Assignment }
+  | { type: "update"; key: number; servers: ServerKnowledge }
   | { type: "stop"; key: number }
   | { type: "pong"; key: number };
 
-/** An answered keepalive. It has both the deadline and the revocations, so that neither is seen without the other. */
-export interface Renewed {
-  type: "renewed";
-  sentAt: Instant;
-  revoked: Revocation[];
-  contended: string[];
-  server: number;
-  afterFailure: boolean;
+/** A message to the worker. */
+export interface Envelope {
+  readonly command: Command;
+  readonly postedAt: number;
 }
-
-/** What happened to a session. After `expired` and `ended`, the worker has stopped renewing it. */
-export type Report = Renewed | { type: "failed"; message: string } | { type: "stalled" } | { type: "expired" } | { type: "ended" };
 
 /** A message from the worker. */
 export type Notice = { type: "ping"; key: number } | { type: "report"; key: number; report: Report };

@@ -1,11 +1,23 @@
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from "node:worker_threads";
-import { UnavailableError, messageOf } from "../errors.js";
-import type { Assignment, Command, Notice, Report } from "./protocol.js";
+import type { Cancellation } from "../cancellation.js";
+import { leaseClockMs } from "../clock.js";
+import { messageOf } from "../errors.js";
+import { CallError } from "../rpc/call-error.js";
+import type { ServerKnowledge } from "../rpc/servers.js";
+import { setImmediate } from "../runtime.js";
+import { startTimer, within } from "../timers.js";
+import type { Report } from "../transport.js";
+import { warn } from "../warning.js";
+import type { Assignment, Command, Envelope, Notice } from "./protocol.js";
 
 /** The bundled text of worker.ts, which the build defines. */
 declare const WORKER_SOURCE: string;
 
 const restartDelayMs = 50;
+/** How long the thread is kept without a session, for clients that are not closed. */
+const idleMs = 30_000;
+/** A thread cannot end while it resolves a name. */
+const stopWaitMs = 5000;
 
 /** A session, as the renewer sees it. */
 export interface Renewable {
@@ -13,44 +25,78 @@ export interface Renewable {
   apply(report: Report): void;
 }
 
+/** The renewal of one session. */
+export interface Renewal {
+  update(servers: ServerKnowledge): void;
+  stop(): void;
+}
+
+interface Thread {
+  readonly worker: Worker;
+  readonly port: MessagePort;
+  readonly ready: Promise<void>;
+}
+
 /** Runs the worker thread that sends keepalives, so that a blocked event loop does not delay them. */
 class Renewer {
   readonly #sessions = new Map<number, Renewable>();
   #nextKey = 0;
-  #port: MessagePort | undefined;
-  #ready: Promise<void> | undefined;
+  /** How many sessions are being opened. */
+  #opening = 0;
+  #thread: Thread | undefined;
+  #stopIdleTimer = (): void => {};
 
-  /** Starts the worker unless it is running. */
-  async start(): Promise<void> {
+  /** Starts the thread unless it is running, and keeps it while `open` runs. */
+  async whileRunning<T>(cancellation: Cancellation, open: () => Promise<T>): Promise<T> {
+    this.#opening++;
     try {
-      await (this.#ready ??= this.#spawn());
-    } catch (cause) {
-      this.#ready = undefined;
-      throw new UnavailableError(`cannot start the worker thread that renews leases: ${messageOf(cause)}`, { cause });
+      await cancellation.race(this.#start());
+      return await open();
+    } finally {
+      this.#opening--;
+      this.#restartIdleTimer();
     }
   }
 
-  /** Begins to renew a session. The result stops that. */
-  add(session: Renewable): () => void {
+  add(session: Renewable): Renewal {
     const key = this.#nextKey++;
     this.#sessions.set(key, session);
     this.#post({ type: "start", key, assignment: session.assignment() });
-    if (!this.#ready) this.#restart();
-    return () => {
-      this.#sessions.delete(key);
-      this.#post({ type: "stop", key });
+    if (!this.#thread) this.#restart();
+    return {
+      update: (servers) => this.#post({ type: "update", key, servers }),
+      stop: () => {
+        this.#sessions.delete(key);
+        this.#post({ type: "stop", key });
+        this.#restartIdleTimer();
+      },
     };
   }
 
   /** Applies the reports that the event loop has not delivered yet. */
   drain(): void {
-    for (let next; this.#port && (next = receiveMessageOnPort(this.#port)); ) {
+    for (let next; this.#thread && (next = receiveMessageOnPort(this.#thread.port)); ) {
       this.#receive(next.message as Notice);
     }
   }
 
+  /** Ends the thread, unless a client still needs it. */
+  async stopIfUnused(): Promise<void> {
+    const thread = this.#thread;
+    if (!thread || this.#sessions.size + this.#opening > 0) return;
+    this.#thread = undefined;
+    this.#stopIdleTimer();
+    thread.port.close();
+    await within(stopWaitMs, thread.worker.terminate());
+  }
+
+  #restartIdleTimer(): void {
+    this.#stopIdleTimer();
+    this.#stopIdleTimer = startTimer(idleMs, () => void this.stopIfUnused(), { ref: false });
+  }
+
   #post(command: Command): void {
-    this.#port?.postMessage(command);
+    this.#thread?.port.postMessage({ command, postedAt: leaseClockMs() } satisfies Envelope);
   }
 
   #receive(notice: Notice): void {
@@ -62,38 +108,51 @@ class Renewer {
     }
   }
 
-  #spawn(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const { port1: port, port2 } = new MessageChannel();
-      // The application's loaders, preloaded modules and --input-type must not apply to the worker.
-      const env = { ...process.env, NODE_OPTIONS: "" };
-      const worker = new Worker(WORKER_SOURCE, { eval: true, execArgv: [], env, workerData: port2, transferList: [port2] });
+  async #start(): Promise<void> {
+    try {
+      if (!this.#thread) {
+        this.#thread = this.#spawn();
+        for (const [key, session] of this.#sessions) this.#post({ type: "start", key, assignment: session.assignment() });
+      }
+      await this.#thread.ready;
+    } catch (error) {
+      throw new CallError("unavailable", `cannot start the worker thread that renews leases: ${messageOf(error)}`);
+    }
+  }
+
+  #spawn(): Thread {
+    const { port1: port, port2 } = new MessageChannel();
+    // The application's loaders, preloaded modules and --input-type must not apply to the worker.
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const worker = new Worker(WORKER_SOURCE, { eval: true, execArgv: [], env, workerData: port2, transferList: [port2] });
+    const ready = new Promise<void>((resolve, reject) => {
       worker.once("message", () => {
         worker.unref();
         resolve();
       });
       worker.on("error", (error) => {
-        process.emitWarning(`the worker thread that renews leases failed: ${messageOf(error)}`, "HoldfastWarning");
+        warn(`the worker thread that renews leases failed: ${messageOf(error)}`);
         reject(error);
       });
       worker.on("exit", () => {
         reject(new Error("it exited"));
+        if (this.#thread?.worker !== worker) return;
         this.drain();
-        this.#port = this.#ready = undefined;
+        this.#thread = undefined;
         this.#restart();
       });
-      port.on("message", (notice: Notice) => this.#receive(notice));
-      port.unref();
-      this.#port = port;
-      for (const [key, session] of this.#sessions) this.#post({ type: "start", key, assignment: session.assignment() });
     });
+    port.on("message", (notice: Notice) => this.#receive(notice));
+    port.unref();
+    return { worker, port, ready };
   }
 
   /** Replaces a dead worker. If that keeps failing, the sessions expire at their deadlines. */
   #restart(): void {
-    setTimeout(() => {
-      if (this.#sessions.size > 0) this.start().catch(() => this.#restart());
-    }, restartDelayMs).unref();
+    const start = (): void => {
+      if (this.#sessions.size > 0 && !this.#thread) this.#start().catch(() => this.#restart());
+    };
+    startTimer(restartDelayMs, start, { ref: false });
   }
 }
 

@@ -13,7 +13,7 @@ import {
 import type { ErrorInfo } from "./messages.js";
 
 /** Kinds of failure without an answer from the service. The others are those of `ErrorInfo`. */
-const unanswered = ["network", "timeout", "wrong-address", "handshake", "certificate-rejected"];
+const unanswered = ["network", "timeout", "wrong-address", "handshake", "certificate-rejected", "foreign"];
 const retryable = new Set([...unanswered, "unavailable", "overloaded"]);
 
 /** The failure of one call. It becomes a public error when the client gives up. */
@@ -70,6 +70,19 @@ export class CallError extends Error {
 /** Reports whether `error` is a failed call of one of these kinds. */
 export function failedAs(error: unknown, ...kinds: string[]): error is CallError {
   return error instanceof CallError && kinds.includes(error.kind);
+}
+
+/** Returns the error with which a call gives up after `errors`. */
+export function givenUp(errors: readonly CallError[]): CallError {
+  const causes = [...new Set(errors.map((error) => error.message))].join("; ");
+  if (errors.every((error) => error.kind === "certificate-rejected")) return new CallError("denied", causes);
+  return new CallError("unavailable", `the Holdfast service is unavailable: ${causes}`);
+}
+
+/** Returns the error that a frame from `address` reports. */
+export function frameFailure(address: string, info: ErrorInfo): CallError {
+  const { kind = "unavailable", message = kind } = info;
+  return new CallError(kind, retryable.has(kind) ? `${address}: ${message}` : message, info);
 }
 
 /** Classifies an error of the connection to `address`. */

@@ -21,6 +21,7 @@ export interface LockTerms {
   readonly lockDelayMs?: number | undefined;
   readonly oncePerMs?: number | undefined;
   readonly onceFor?: string | undefined;
+  readonly rememberMs?: number | undefined;
   readonly retryFailed?: true | undefined;
   readonly maxHoldMs?: number | undefined;
 }
@@ -43,6 +44,34 @@ export interface ErrorInfo {
   readonly outcome?: string;
   readonly holder?: { readonly label?: string; readonly host?: string };
   readonly opensInMs?: string;
+  readonly message?: string;
+  readonly leaderAddress?: string;
+}
+
+export interface HolderMessage {
+  readonly token: string;
+  readonly sessionId?: string;
+  readonly label?: string;
+  readonly host?: string;
+  readonly shared?: boolean;
+  readonly heldMs?: string;
+}
+
+export interface LockMessage {
+  readonly holders?: readonly HolderMessage[];
+  /** In base64. */
+  readonly value?: string;
+  readonly waiters?: number;
+  readonly queue?: readonly { readonly sessionId?: string }[];
+  readonly opensInMs?: string;
+}
+
+export interface Status {
+  readonly domain?: string;
+  readonly incarnation?: string;
+  readonly epoch?: number;
+  readonly appliedIndex?: string;
+  readonly term?: string;
 }
 
 /** The request and response of each method. */
@@ -52,9 +81,12 @@ export interface Methods {
   EndSession: [{ session: SessionRef }, object];
   Acquire: [{ session: SessionRef; request: RequestId; waitForever?: true | undefined } & LockTerms, { grant: GrantMessage; ended?: boolean }];
   Cancel: [{ session: SessionRef; request: RequestId }, object];
-  Release: [{ session: SessionRef; grant: string; failed?: true | undefined }, object];
+  Release: [{ session: SessionRef; grant: string; failed?: true | undefined }, { ended?: boolean }];
   RefundPeriod: [{ session: SessionRef; token: string }, object];
   SignToken: [{ session: SessionRef; token: string; audience: string }, { sequencer: string }];
+  GetLock: [{ lock: string; queueLimit: number }, { lock?: LockMessage }];
+  GetStatus: [object, Status];
+  ClusterStatus: [object, { members?: { clientAddress?: string }[] }];
 }
 
 export type Method = keyof Methods;
@@ -67,6 +99,7 @@ export const requiredFields: Partial<Record<Method, string>> = {
   KeepAlive: "ttlMs",
   Acquire: "grant",
   SignToken: "sequencer",
+  GetStatus: "role",
 };
 
 /** Returns the URL path of a method. */

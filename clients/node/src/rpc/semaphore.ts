@@ -1,12 +1,18 @@
 import type { Cancellation } from "../cancellation.js";
+import { Queue } from "../queue.js";
 
 /** Limits how many tasks run at once. The others start in order of arrival. */
 export class Semaphore {
-  readonly #queue = new Set<() => void>();
+  readonly #queue = new Queue<() => void>();
   #free: number;
 
   constructor(permits: number) {
     this.#free = permits;
+  }
+
+  /** How many tasks are waiting for their turn. */
+  get waiting(): number {
+    return this.#queue.size;
   }
 
   async run<T>(cancellation: Cancellation, task: () => Promise<T>): Promise<T> {
@@ -15,7 +21,7 @@ export class Semaphore {
     try {
       return await task();
     } finally {
-      const [next] = this.#queue;
+      const next = this.#queue.first;
       if (next) next();
       else this.#free++;
     }

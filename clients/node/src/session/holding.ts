@@ -1,8 +1,9 @@
 import { Cancellation } from "../cancellation.js";
 import { LockLostError, type LossReason } from "../errors.js";
 import type { GrantMessage, LockTerms } from "../rpc/messages.js";
-import { within } from "../timers.js";
-import type { Session } from "./session.js";
+import { startTimer } from "../timers.js";
+import { warn } from "../warning.js";
+import type { Session, Settlement } from "./session.js";
 
 /** Why a grant or session ended. */
 export interface Loss {
@@ -10,14 +11,25 @@ export interface Loss {
   readonly detail?: string | undefined;
 }
 
+/** How the work under a grant went. `unused` means that the caller never saw the grant. */
+export type Outcome = "done" | "failed" | "unused";
+
+const released: Loss = { reason: "released" };
+
 /** The state of one grant, from its arrival until its release. */
 export class Holding {
   /** Cancelled on loss and on release. Its listeners get no reason; they call `error`. */
   readonly ended = new Cancellation();
   readonly number: string;
   readonly token: string;
+  /** Whether a loss is certain to be reported in another way than by a warning. */
+  reported = false;
+  /** Whether a callback runs under it, whose call rejects after a loss. */
+  inCallback = false;
   #loss: Loss | undefined;
   #error: LockLostError | undefined;
+  #observers = 0;
+  #releasing = false;
   #release: Promise<unknown> | undefined;
 
   constructor(
@@ -44,39 +56,89 @@ export class Holding {
     return this.#loss !== undefined && this.#loss.reason !== "released";
   }
 
+  /** Whether its owner has asked for the release, which confirms that the work has stopped. */
+  get releasing(): boolean {
+    return this.#releasing;
+  }
+
   /** Describes the end of a grant that has ended. */
   error(): LockLostError {
-    const { reason, detail } = this.#loss ?? { reason: "released" };
+    const { reason, detail } = this.#loss ?? released;
     return (this.#error ??= new LockLostError(this.terms.lock, reason, { detail }));
   }
 
-  /** Records the end. The caller cancels `ended` once all state is consistent, because listeners may read it. */
+  /** Subscribes to the end on behalf of a caller who then needs no warning. The result unsubscribes. */
+  observe(listener: () => void): () => void {
+    let subscribed = true;
+    this.#observers++;
+    const unsubscribe = this.ended.subscribe(listener);
+    return () => {
+      if (subscribed) this.#observers--;
+      subscribed = false;
+      unsubscribe();
+    };
+  }
+
+  /** Records the end. The caller calls `notify` once all state is consistent, because listeners may read it. */
   markEnded(loss: Loss): void {
     this.#loss ??= loss;
+  }
+
+  /** Tells the listeners of the end. A loss that nobody listens for is logged. */
+  notify(): void {
+    if (this.ended.cancelled) return;
+    // A callback may run on for long after a loss, except when its client is being closed.
+    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.inCallback && this.#loss?.reason === "closed");
+    if (this.lost && !expected) warn(this.error().message);
+    this.ended.cancel();
   }
 
   /** Records the end and notifies the listeners. */
   lose(loss: Loss): void {
     this.markEnded(loss);
-    this.ended.cancel();
+    this.notify();
   }
 
   /**
    * Releases the grant, waiting a limited time for the confirmation. The first call
    * returns the loss that came before it, if any. It never rejects.
    */
-  async release(outcome: "done" | "failed" | "unused"): Promise<LockLostError | undefined> {
+  release(outcome: Outcome): Promise<LockLostError | undefined> {
+    if (this.#releasing) return Promise.resolve(this.#release).then(() => undefined);
+    this.#releasing = true;
     this.remainingMs();
-    if (this.#release) {
-      await this.#release;
-      return undefined;
-    }
-    this.markEnded({ reason: "released" });
-    const release = within(this.session.timing.releaseWaitMs, this.session.release(this, outcome));
+    this.markEnded(released);
+    const release = this.#awaitSettlement(this.session.release(this, outcome), outcome);
     this.#release = release;
-    this.ended.cancel();
-    const result = await release;
-    if (this.lost) return this.error();
-    return result === "session-lost" ? new LockLostError(this.terms.lock, "session-ended") : undefined;
+    this.notify();
+    return release;
   }
+
+  #awaitSettlement(settlement: Promise<Settlement>, outcome: Outcome): Promise<LockLostError | undefined> {
+    return new Promise((resolve) => {
+      let late = false;
+      const stopTimer = startTimer(this.session.timing.releaseWaitMs, () => {
+        late = true;
+        resolve(this.#lossAt("abandoned"));
+      });
+      void settlement.then((result) => {
+        stopTimer();
+        const loss = this.#lossAt(result);
+        if (late && loss && !this.lost && outcome !== "unused") warn(loss.message);
+        resolve(loss);
+      });
+    });
+  }
+
+  #lossAt(result: Settlement): LockLostError | undefined {
+    if (this.lost) return this.error();
+    if (result === "session-lost") return new LockLostError(this.terms.lock, "session-ended");
+    return result === "revoked" ? new LockLostError(this.terms.lock, "revoked") : undefined;
+  }
+}
+
+/** Releases the holdings concurrently, and returns the first loss among them. */
+export function releaseHoldings(holdings: readonly Holding[], outcome: Outcome): Promise<LockLostError | undefined> {
+  if (holdings.length === 1) return holdings[0]!.release(outcome);
+  return Promise.all(holdings.map((holding) => holding.release(outcome))).then((losses) => losses.find((loss) => loss !== undefined));
 }

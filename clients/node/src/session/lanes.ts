@@ -1,15 +1,14 @@
 import type { RequestId } from "../rpc/messages.js";
 
-/** Hands out request IDs. A lane has one unsettled request at a time. */
+/** Hands out request IDs. A lane has one unsettled request at a time, and is added only if none is free. */
 export class Lanes {
   /** The last number used on each lane. */
   readonly #numbers: number[] = [];
-  /** In descending order, so that the lowest lane is reused first. */
   readonly #free: number[] = [];
 
-  /** Whether any request is unsettled. */
-  get inUse(): boolean {
-    return this.#free.length < this.#numbers.length;
+  /** How many requests are unsettled. */
+  get inUse(): number {
+    return this.#numbers.length - this.#free.length;
   }
 
   take(): RequestId {
@@ -21,6 +20,6 @@ export class Lanes {
 
   /** Frees the lane of a request that has its final answer. Cancelling it later would have no effect. */
   settle({ lane }: RequestId): void {
-    this.#free.splice(this.#free.findLastIndex((other) => other > lane) + 1, 0, lane);
+    this.#free.push(lane);
   }
 }

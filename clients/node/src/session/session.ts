@@ -1,54 +1,84 @@
 import { Cancellation } from "../cancellation.js";
-import { type Instant, elapsedMs } from "../clock.js";
+import { leaseClockMs } from "../clock.js";
 import type { Timing } from "../config/settings.js";
-import type { Assignment, Renewed, Report } from "../renewal/protocol.js";
-import { type Renewable, renewer } from "../renewal/renewer.js";
 import { CallError, failedAs } from "../rpc/call-error.js";
-import type { GrantMessage, LockTerms, RequestId, RequestOf, SessionRef } from "../rpc/messages.js";
-import type { Service } from "../rpc/service.js";
-import { sleep, within } from "../timers.js";
-import { Holding, type Loss } from "./holding.js";
+import type { GrantMessage, LockTerms, RequestId, SessionRef } from "../rpc/messages.js";
+import { clearTimeout, setTimeout } from "../runtime.js";
+import { sleep, startTimer, within } from "../timers.js";
+import type { Link, Renewed, Report, Request, SessionListener, Transport } from "../transport.js";
+import { Admission, type Load } from "./admission.js";
+import type { Attempt } from "./attempt.js";
+import { Holding, type Loss, type Outcome } from "./holding.js";
 import { Lanes } from "./lanes.js";
+import { NestingWatch } from "./nesting.js";
 
-/** The result of a call that gives something back. `abandoned` means that the session ended first. */
-type Settlement = "answered" | "session-lost" | "abandoned";
+/** The result of a release or cancellation. `abandoned` means that the session ended first. */
+export type Settlement = "answered" | "revoked" | "session-lost" | "abandoned";
 
-/** One session at the service: its lease, its grants and its lanes. */
-export class Session implements Renewable {
-  /** Cancelled, with a `session-lost` error, when the session can no longer be used. */
+/** How long closing waits for a session that is being opened, which can be ended only once its ID is known. */
+const openingWaitMs = 1000;
+
+/** One session at the service: its lease, its grants and its requests. It accepts requests while it is being opened. */
+export class Session implements SessionListener, Load {
   readonly ended = new Cancellation();
   /** Resolves when the service has been told of the end, or could not be. */
   readonly finished: Promise<void>;
   readonly lanes = new Lanes();
+  renewedAt = 0;
+  /** Whether requests are being sent. */
+  isConnected = false;
+  readonly #admission = new Admission(this);
+  readonly #nesting = new NestingWatch();
+  /** The unsettled acquires, in the order in which they were made. */
+  readonly #attempts = new Set<Attempt>();
   readonly #holdings = new Map<string, Holding>();
   /** Revocations of grants whose own response has not arrived. */
   readonly #earlyRevocations = new Map<string, Loss>();
-  readonly #releases = new Set<Promise<Settlement>>();
+  /** The unanswered releases and cancellations, by the function that reports their result. */
+  readonly #deliveries = new Set<(result: Settlement) => void>();
+  readonly #opening: Promise<void>;
   /** Cuts short the delay before `EndSession`. */
   readonly #closing = new Cancellation();
-  /** Stops the attempts to send `EndSession`. */
+  /** Stops the attempts to open or end the session. */
   readonly #abandoned = new Cancellation();
-  readonly #stopRenewal: () => void;
-  readonly #idleTimer: NodeJS.Timeout;
-  #deadlineTimer: NodeJS.Timeout | undefined;
-  #renewedAt: Instant;
+  #open: { ref: SessionRef; link: Link; idleTimer: NodeJS.Timeout } | undefined;
+  #stopDeadlineTimer = (): void => {};
   #contended = new Set<string>();
   /** What has prevented renewal since it last succeeded. */
   #obstacle: Loss | undefined;
   #loss: Loss | undefined;
-  #pins = 0;
+  /** How many grants are being released. */
+  #releases = 0;
+  /** How many releases and cancellations have kept failing. */
+  #failingDeliveries = 0;
+  #onReleased: (() => void) | undefined;
 
   constructor(
-    readonly service: Service,
+    readonly transport: Transport,
     readonly timing: Timing,
-    readonly ref: SessionRef,
-    openedAt: Instant,
   ) {
-    this.#renewedAt = openedAt;
-    this.#stopRenewal = renewer.add(this);
-    this.#idleTimer = setTimeout(() => this.#pins === 0 && this.#end({ reason: "closed" }), timing.intervalMs).unref();
+    this.#opening = transport.open(this.#abandoned).then(
+      ({ ref, sentAt }) => this.#opened(ref, sentAt),
+      (error: unknown) => this.#end({ reason: "unreachable" }, error instanceof CallError ? error : new CallError("unavailable", String(error))),
+    );
     this.finished = new Promise((resolve) => this.ended.subscribe(resolve)).then(() => this.#sendEnd());
-    this.#watchDeadline();
+  }
+
+  get id(): string | undefined {
+    return this.#open?.ref.id;
+  }
+
+  /** This and `link` exist once the session is open, and so for every request that was sent. */
+  get ref(): SessionRef {
+    return this.#open!.ref;
+  }
+
+  get link(): Link {
+    return this.#open!.link;
+  }
+
+  get holdings(): Iterable<Holding> {
+    return this.#holdings.values();
   }
 
   /** The error of the last keepalive, if it failed. */
@@ -56,10 +86,12 @@ export class Session implements Renewable {
     return this.#obstacle?.detail;
   }
 
-  /** Reads the worker's reports and the clock, and returns the rest of the lease. */
+  /** Reads the worker's reports and the clock, and returns the rest of the lease. That has not begun while it is being opened. */
   remainingMs(): number {
-    renewer.drain();
-    const remainingMs = this.timing.ttlMs - this.timing.marginMs - elapsedMs(this.#renewedAt);
+    if (this.#loss) return 0;
+    if (!this.#open) return Infinity;
+    this.#open.link.poll();
+    const remainingMs = this.timing.ttlMs - this.timing.marginMs - Math.max(leaseClockMs() - this.renewedAt, 0);
     if (remainingMs <= 0) this.#end(this.#obstacle ?? { reason: "expired" });
     return this.#loss ? 0 : remainingMs;
   }
@@ -68,68 +100,102 @@ export class Session implements Renewable {
     return this.#contended.has(holding.number);
   }
 
-  /** Keeps the session from ending as idle, until the matching call of `unpin`. */
-  pin(): void {
-    this.#pins++;
+  total(): number {
+    return this.lanes.inUse + this.#holdings.size;
   }
 
-  unpin(): void {
-    if (--this.#pins === 0 && !this.#loss) this.#idleTimer.refresh();
+  mayFall(): boolean {
+    return this.lanes.inUse + this.#releases > 0;
+  }
+
+  submit(attempt: Attempt): void {
+    this.#attempts.add(attempt);
+    this.#nesting.watch(attempt);
+    this.#admission.add(attempt);
+  }
+
+  /** Forgets an attempt that has its final answer, or that was never sent. */
+  settle(attempt: Attempt, id: RequestId | undefined): void {
+    this.#attempts.delete(attempt);
+    if (id) this.lanes.settle(id);
+    if (this.#earlyRevocations.size > 0 && this.lanes.inUse === 0) this.#earlyRevocations.clear();
+    if (this.#loss) return;
+    this.#admission.remove(attempt);
+    this.#noteProgress();
   }
 
   /** Records the grant that answered a request. It may have been revoked already. */
-  hold(id: RequestId, terms: LockTerms, grant: GrantMessage): Holding {
+  hold(terms: LockTerms, grant: GrantMessage): Holding {
     const holding = new Holding(this, terms, grant);
-    const loss = this.#earlyRevocations.get(grant.number) ?? this.#loss;
+    const loss = this.#earlyRevocations.get(grant.number);
     if (loss) holding.markEnded(loss);
     this.#holdings.set(grant.number, holding);
-    this.pin();
-    this.lanes.settle(id);
-    if (!this.lanes.inUse) this.#earlyRevocations.clear();
+    this.#nesting.add(holding);
     return holding;
   }
 
   /** Releases a grant. An unused one first gives back its period or its key. */
-  async release(holding: Holding, outcome: "done" | "failed" | "unused"): Promise<Settlement> {
-    const send = async (): Promise<Settlement> => {
-      if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) {
-        // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
-        const request = { session: this.ref, token: holding.token };
-        await this.service.call("RefundPeriod", request, { cancellation: this.ended, background: true }).catch(() => {});
-      }
-      const failed = outcome !== "done" || holding.lost || undefined;
-      return this.#settle("Release", { session: this.ref, grant: holding.number, failed });
-    };
-    const release = send();
-    this.#releases.add(release);
-    const result = await release;
-    this.#releases.delete(release);
+  async release(holding: Holding, outcome: Outcome): Promise<Settlement> {
+    this.#releases++;
+    this.#nesting.remove(holding);
+    if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) {
+      // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
+      await this.transport.call("RefundPeriod", { session: this.ref, token: holding.token }, this.ended).catch(() => {});
+    }
+    const result = await this.deliver("Release", { grant: holding.number, failed: outcome !== "done" || holding.lost || undefined });
     this.#holdings.delete(holding.number);
+    if (--this.#releases === 0) this.#onReleased?.();
+    if (!this.#loss) this.#admission.resume();
+    this.#noteProgress();
     return result;
   }
 
-  /** Withdraws a request, which also releases its grant if it has one. */
-  async cancel(id: RequestId): Promise<Settlement> {
-    this.pin();
-    const result = await this.#settle("Cancel", { session: this.ref, request: id });
-    this.lanes.settle(id);
-    return result;
+  /** Sends a release or cancellation until it is answered or the session ends. */
+  deliver<M extends "Release" | "Cancel">(method: M, body: Request<M>["body"]): Promise<Settlement> {
+    if (this.#loss) return Promise.resolve("abandoned");
+    return new Promise((resolve) => {
+      let failing = false;
+      const finish = (result: Settlement): void => {
+        if (this.#deliveries.delete(finish) && failing) this.#failingDeliveries--;
+        resolve(result);
+      };
+      const request: Request = {
+        method,
+        body,
+        answered: (response) => finish("ended" in response && response.ended ? "revoked" : "answered"),
+        failed: (error) => {
+          if (failedAs(error, "session-lost")) {
+            finish("session-lost");
+            return this.apply({ type: "ended" });
+          }
+          if (!failing) this.#failingDeliveries++;
+          failing = true;
+          this.#noteProgress();
+          startTimer(this.timing.intervalMs, () => this.#loss ?? this.link.send(request), { ref: false });
+        },
+      };
+      this.#deliveries.add(finish);
+      this.link.send(request);
+    });
   }
 
   /** Ends the session. It waits at most `waitMs` for pending releases, and as long again for the service. */
   async close(waitMs: number): Promise<void> {
+    if (!this.#open) await within(Math.min(waitMs, openingWaitMs), this.#opening);
+    if (this.#mustExpire()) await within(waitMs, this.#releaseUndelayed());
     // Ending the session first would lose the outcome of a once-per run.
-    if (this.#releases.size > 0) await within(waitMs, Promise.all(this.#releases));
+    if (this.#releases > 0) await within(waitMs, new Promise<void>((resolve) => (this.#onReleased = resolve)));
     this.#end({ reason: "closed" });
     this.#closing.cancel();
     await within(waitMs, this.finished);
     this.#abandoned.cancel();
   }
 
-  assignment(): Assignment {
-    const { transport, server } = this.service;
-    const credentials = transport.credentials.source();
-    return { session: this.ref, addresses: transport.addresses, server, credentials, timing: this.timing, renewedAt: this.#renewedAt };
+  connected(): void {
+    if (this.isConnected || this.#loss) return;
+    this.isConnected = true;
+    this.#admission.open();
+    for (const attempt of this.#attempts) attempt.caller?.connected();
   }
 
   apply(report: Report): void {
@@ -149,74 +215,77 @@ export class Session implements Renewable {
     }
   }
 
-  #renewed({ sentAt, revoked, contended, server, afterFailure }: Renewed): void {
+  #opened(ref: SessionRef, sentAt: number): void {
+    if (this.#loss) return;
+    this.renewedAt = sentAt;
+    const idleTimer = setTimeout(() => this.#isIdle() && this.#end({ reason: "closed" }), this.timing.intervalMs).unref();
+    this.#open = { ref, link: this.transport.attach(ref, this), idleTimer };
+    this.#watchDeadline();
+  }
+
+  /** A release or cancellation that keeps failing does not count, because ending the session has the same effect. */
+  #isIdle(): boolean {
+    return this.#attempts.size + this.#holdings.size <= this.#failingDeliveries;
+  }
+
+  #noteProgress(): void {
+    if (!this.#loss && this.#isIdle()) this.#open?.idleTimer.refresh();
+  }
+
+  #renewed({ sentAt, revoked, contended }: Renewed): void {
     for (const { grant, cause, by } of revoked) {
       const loss: Loss = cause === "max-hold" ? { reason: cause } : { reason: "revoked", detail: by };
       const holding = this.#holdings.get(grant);
       if (holding) holding.markEnded(loss);
-      else if (this.lanes.inUse) this.#earlyRevocations.set(grant, loss);
+      else if (this.lanes.inUse > 0) this.#earlyRevocations.set(grant, loss);
     }
-    this.#renewedAt = sentAt;
+    this.renewedAt = Math.max(this.renewedAt, sentAt);
     this.#obstacle = undefined;
     this.#contended = new Set(contended);
-    this.service.followKeepalive(server, afterFailure);
-    for (const { grant } of revoked) this.#holdings.get(grant)?.ended.cancel();
+    for (const { grant } of revoked) this.#holdings.get(grant)?.notify();
   }
 
   /** Notices the expiry even if the worker is dead. */
   #watchDeadline(): void {
     const remainingMs = this.remainingMs();
-    if (remainingMs > 0) this.#deadlineTimer = setTimeout(() => this.#watchDeadline(), Math.ceil(remainingMs)).unref();
+    if (remainingMs > 0) this.#stopDeadlineTimer = startTimer(remainingMs, () => this.#watchDeadline(), { ref: false });
   }
 
-  /**
-   * Sends a release or cancellation until it is answered or the session ends. It unpins
-   * the session after the first round of attempts, because ending an otherwise idle
-   * session has the same effect.
-   */
-  async #settle<M extends "Release" | "Cancel">(method: M, request: RequestOf<M>): Promise<Settlement> {
-    const send = async (): Promise<Settlement | undefined> => {
-      try {
-        await this.service.call(method, request, { cancellation: this.ended, background: true });
-        return "answered";
-      } catch (error) {
-        if (this.#loss) return "abandoned";
-        if (!failedAs(error, "session-lost")) return undefined;
-        this.apply({ type: "ended" });
-        return "session-lost";
-      }
-    };
-    let result = await send();
-    this.unpin();
-    while (result === undefined) {
-      await sleep(this.timing.intervalMs, this.ended, { ref: false }).catch(() => {});
-      result = await send();
-    }
-    return result;
-  }
-
-  #end(loss: Loss): void {
+  /** @param failure - Why the session could not be opened. */
+  #end(loss: Loss, failure?: CallError): void {
     if (this.#loss) return;
     this.#loss = loss;
-    this.#stopRenewal();
-    clearTimeout(this.#idleTimer);
-    clearTimeout(this.#deadlineTimer);
+    this.#open?.link.close();
+    clearTimeout(this.#open?.idleTimer);
+    this.#stopDeadlineTimer();
     for (const holding of this.#holdings.values()) holding.markEnded(loss);
+    for (const finish of this.#deliveries) finish(loss.reason === "session-ended" ? "session-lost" : "abandoned");
     this.ended.cancel(new CallError("session-lost", `the session was lost (${loss.reason})`));
-    for (const holding of this.#holdings.values()) holding.ended.cancel();
+    // The waiting callers move to the next session before a listener can make a later request.
+    for (const attempt of this.#attempts) attempt.sessionEnded(failure);
+    this.#attempts.clear();
+    for (const holding of this.#holdings.values()) holding.notify();
+  }
+
+  /** `EndSession` would confirm that all work has stopped, and so skip the lock-delay of a grant that its owner has not released. */
+  #mustExpire(): boolean {
+    return [...this.holdings].some(({ terms, releasing }) => terms.lockDelayMs && !releasing);
+  }
+
+  /** Frees the other locks of a session that must expire. */
+  #releaseUndelayed(): Promise<unknown> {
+    const holdings = [...this.holdings].filter(({ terms, releasing }) => !terms.lockDelayMs && !releasing);
+    for (const holding of holdings) holding.lose({ reason: "closed" });
+    return Promise.all(holdings.map(({ number }) => this.deliver("Release", { grant: number, failed: true })));
   }
 
   /** Tells the service, so that waiters need not wait for the expiry. A failure changes nothing else. */
   async #sendEnd(): Promise<void> {
     const reason = this.#loss?.reason;
-    if (reason === "session-ended") return;
-    if (reason !== "closed") {
-      // After a missed deadline, the margin is the time that the work has to stop.
-      await sleep(this.timing.marginMs, this.#closing, { ref: false }).catch(() => {});
-      // EndSession would confirm that the work has stopped, and so skip its lock-delay.
-      if ([...this.#holdings.values()].some(({ terms }) => terms.lockDelayMs)) return;
-    }
-    const options = { cancellation: this.#abandoned, background: true };
-    await this.service.call("EndSession", { session: this.ref }, options).catch(() => {});
+    if (!this.#open || reason === "session-ended") return;
+    // After a missed deadline, the margin is the time that the work has to stop.
+    if (reason !== "closed") await sleep(this.timing.marginMs, this.#closing, { ref: false }).catch(() => {});
+    if (this.#mustExpire()) return;
+    await this.transport.call("EndSession", { session: this.ref }, this.#abandoned).catch(() => {});
   }
 }

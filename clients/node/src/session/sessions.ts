@@ -1,13 +1,15 @@
-import { randomBytes } from "node:crypto";
 import { Cancellation } from "../cancellation.js";
 import type { Settings } from "../config/settings.js";
-import { renewer } from "../renewal/renewer.js";
-import { Service } from "../rpc/service.js";
-import { within } from "../timers.js";
+import { failedAs } from "../rpc/call-error.js";
+import type { LockMessage } from "../rpc/messages.js";
+import { startTimeout } from "../timers.js";
+import type { Transport } from "../transport.js";
 import { Session } from "./session.js";
 
 /** How long an unreachable service may delay the exit of the process. */
 const exitWaitMs = 1000;
+/** How long a read for an error message is kept up. */
+const peekMs = 2000;
 
 /** The sessions of all clients that must be ended before the process exits. */
 const endAtExit = new Set<Session>();
@@ -15,6 +17,8 @@ const endAtExit = new Set<Session>();
 function onBeforeExit(): void {
   for (const session of endAtExit) {
     forgetAtExit(session);
+    session.remainingMs(); // A lease that has run out is a loss, and is logged. The end of the program is none.
+    for (const holding of session.holdings) holding.reported = true;
     void session.close(exitWaitMs);
   }
 }
@@ -26,44 +30,23 @@ function forgetAtExit(session: Session): void {
 
 /** Opens a client's session on demand, and replaces it after it has ended. */
 export class Sessions {
-  readonly #settings: Settings;
-  readonly #service: Service;
+  /** How many requests of the client wait in a queue. */
+  waits = 0;
   readonly #unfinished = new Set<Session>();
-  readonly #closed = new Cancellation();
+  readonly #peeks = new Map<string, Promise<LockMessage | undefined>>();
   #current: Session | undefined;
-  #opening: Promise<Session> | undefined;
 
-  constructor(settings: Settings) {
-    this.#settings = settings;
-    this.#service = new Service(settings);
-  }
+  constructor(
+    readonly transport: Transport,
+    readonly settings: Settings,
+  ) {}
 
-  /** Returns the session if it is open and its lease is valid. */
-  current(): Session | undefined {
-    return this.#current?.remainingMs() ? this.#current : undefined;
-  }
-
-  /** Opens a session. Concurrent callers share it. */
-  open(): Promise<Session> {
-    return (this.#opening ??= this.#open().finally(() => (this.#opening = undefined)));
-  }
-
-  async close(): Promise<void> {
-    const { releaseWaitMs } = this.#settings.timing;
-    // A session that is being opened can be ended only once its ID is known.
-    if (this.#opening) await within(exitWaitMs, this.#opening).catch(() => {});
-    this.#closed.cancel();
-    await Promise.all(Array.from(this.#unfinished, (session) => session.close(releaseWaitMs)));
-    this.#service.transport.closeIdle();
-  }
-
-  async #open(): Promise<Session> {
-    const { timing, label, host } = this.#settings;
-    await renewer.start(); // First, so that starting the thread uses up none of the lease.
-    const secret = randomBytes(32).toString("hex");
-    const { id, sentAt } = await this.#service.open({ secret, ttlMs: timing.ttlMs, label, host }, this.#closed);
-    const session = new Session(this.#service, timing, { id, secret }, sentAt);
-    this.#current = session;
+  /** Returns a session that is being opened, or whose lease is valid. */
+  current(): Session {
+    // If this ends the session, its waiting callers open the next one.
+    this.#current?.remainingMs();
+    if (this.#current && !this.#current.ended.cancelled) return this.#current;
+    const session = new Session(this.transport, this.settings.timing);
     this.#unfinished.add(session);
     if (endAtExit.size === 0) process.on("beforeExit", onBeforeExit);
     endAtExit.add(session);
@@ -71,6 +54,47 @@ export class Sessions {
       this.#unfinished.delete(session);
       forgetAtExit(session);
     });
-    return session;
+    return (this.#current = session);
+  }
+
+  /** Reads a lock. That needs no session. */
+  async read(lock: string, cancellation: Cancellation): Promise<LockMessage> {
+    try {
+      return (await this.transport.call("GetLock", { lock, queueLimit: 1 }, cancellation)).lock ?? {};
+    } catch (error) {
+      if (failedAs(error, "not-found")) return {};
+      throw error;
+    }
+  }
+
+  /** Reads a lock for callers whose wait has ended, who share one call. It returns nothing if that fails. */
+  peek(lock: string): Promise<LockMessage | undefined> {
+    const pending = this.#peeks.get(lock);
+    if (pending) return pending;
+    const cancellation = new Cancellation();
+    const stopTimeout = startTimeout(peekMs, () => cancellation.cancel());
+    const peek = this.read(lock, cancellation)
+      .catch(() => undefined)
+      .finally(() => {
+        stopTimeout();
+        this.#peeks.delete(lock);
+      });
+    this.#peeks.set(lock, peek);
+    return peek;
+  }
+
+  /** Ends all grants for their holders, because the client is being closed. The locks stay held. */
+  markClosing(): void {
+    for (const holding of this.#current?.holdings ?? []) holding.markEnded({ reason: "closed" });
+  }
+
+  /** Tells the holders, after `markClosing`. */
+  announceClosing(): void {
+    for (const holding of this.#current?.holdings ?? []) holding.notify();
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(Array.from(this.#unfinished, (session) => session.close(this.settings.timing.releaseWaitMs)));
+    await this.transport.close();
   }
 }

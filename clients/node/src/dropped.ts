@@ -1,0 +1,16 @@
+import type { Holding } from "./session/holding.js";
+import { warn } from "./warning.js";
+
+// The lock is not released, because the program may still be working under its token.
+const registry = new FinalizationRegistry<readonly Holding[]>((holdings) => {
+  for (const { terms, releasing, lost } of holdings) {
+    if (releasing || lost) continue;
+    warn(`the grant of lock ${JSON.stringify(terms.lock)} was dropped without a release: the lock stays held until the client is closed`);
+  }
+});
+
+/** Logs a warning if `handle` is garbage-collected while its locks are held. */
+export function warnIfDropped<Handle extends object>(handle: Handle, holdings: readonly Holding[]): Handle {
+  registry.register(handle, holdings);
+  return handle;
+}

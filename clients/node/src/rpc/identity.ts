@@ -1,0 +1,55 @@
+import { CallError } from "./call-error.js";
+import type { Status } from "./messages.js";
+
+/** The one service that a client belongs to. Two services do not exclude each other's holders. */
+export class Identity {
+  /** Other services' answers during the current search, by address. */
+  readonly #others = new Map<string, Status>();
+
+  /**
+   * @param pinnedDomain - The domain that the service must have.
+   * @param own - The status of one of its members, once one has answered.
+   */
+  constructor(
+    readonly pinnedDomain: string | undefined,
+    public own: Status | undefined,
+  ) {}
+
+  beginSearch(): void {
+    this.#others.clear();
+  }
+
+  /** Throws if the server at `address` may belong to another service. The first one that passes defines the service. */
+  check(address: string, status: Status): void {
+    const { own, pinnedDomain } = this;
+    // A member that is still joining knows only the incarnation.
+    if (own && status.incarnation === own.incarnation) {
+      if (status.appliedIndex) this.own = status;
+      return;
+    }
+    if ((pinnedDomain && !status.appliedIndex) || (own && !status.incarnation)) {
+      throw new CallError("network", `${address} does not yet say which service it belongs to`);
+    }
+    const foreign = `${address} belongs to another lock service`;
+    if (pinnedDomain && status.domain !== pinnedDomain) {
+      throw new CallError("wrong-address", `${foreign}: its domain is ${status.domain}, and this client requires ${pinnedDomain}`);
+    }
+    if (own) {
+      this.#others.set(address, status);
+      throw new CallError("foreign", `${foreign} (incarnation ${status.incarnation}, not ${own.incarnation})`);
+    }
+    if (status.incarnation) this.own = status;
+  }
+
+  /** Moves to a service that was restored from this one, or that has answered at every configured address. */
+  adoptReplacement(configured: readonly string[]): boolean {
+    for (const other of this.#others.values()) {
+      const restored = other.domain === this.own?.domain && (other.epoch ?? 0) > (this.own?.epoch ?? 0);
+      if (restored || configured.every((address) => this.#others.get(address)?.incarnation === other.incarnation)) {
+        this.own = other;
+        return true;
+      }
+    }
+    return false;
+  }
+}

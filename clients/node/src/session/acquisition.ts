@@ -1,0 +1,190 @@
+import type { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
+import { BusyError, LimitError, UnavailableError } from "../errors.js";
+import { CallError, failedAs } from "../rpc/call-error.js";
+import type { LockMessage, LockTerms } from "../rpc/messages.js";
+import { setImmediate } from "../runtime.js";
+import { processHold, startTimeout, within } from "../timers.js";
+import { Attempt, type Caller } from "./attempt.js";
+import type { Holding } from "./holding.js";
+import type { Sessions } from "./sessions.js";
+
+/** How long a caller whose wait is over waits for an answer of the service. A cancellation continues afterwards. */
+const graceMs = 1000;
+/** How many attempts in a row may end with their session or grant right after they were made. */
+const maxQuickRetries = 5;
+
+/** The time that a call may spend waiting. It starts to run when the client is connected. */
+export class WaitBudget {
+  #deadline: number | undefined;
+
+  constructor(readonly totalMs: number) {}
+
+  get started(): boolean {
+    return this.#deadline !== undefined;
+  }
+
+  get spent(): boolean {
+    return this.totalMs === 0 || (this.#deadline !== undefined && monotonicMs() >= this.#deadline);
+  }
+
+  remainingMs(): number {
+    const time = monotonicMs();
+    this.#deadline ??= time + this.totalMs;
+    return this.#deadline - time;
+  }
+}
+
+/** Obtains a grant, through lost sessions. It rejects with a public error, or with the reason of the cancellation. */
+export function acquire(sessions: Sessions, terms: LockTerms, budget: WaitBudget, cancellation: Cancellation): Promise<Holding> {
+  return new Promise((resolve, reject) => {
+    cancellation.throwIfCancelled();
+    new Acquisition(sessions, terms, budget, resolve, reject).begin(cancellation);
+  });
+}
+
+/** One caller's wait for one lock. It never yields between attempts, so callers keep their order. */
+class Acquisition implements Caller {
+  #attempt!: Attempt;
+  #unsubscribe: (() => void) | undefined;
+  #stopTimer: (() => void) | undefined;
+  /** Whether the time is up, and the attempt only awaits the service's word. */
+  #expired = false;
+  #ending = false;
+  #retriedAt = -Infinity;
+  #quickRetries = 0;
+
+  constructor(
+    private readonly sessions: Sessions,
+    private readonly terms: LockTerms,
+    private readonly budget: WaitBudget,
+    private readonly resolve: (holding: Holding) => void,
+    private readonly reject: (reason: unknown) => void,
+  ) {}
+
+  begin(cancellation: Cancellation): void {
+    processHold.add();
+    this.#start();
+    this.#unsubscribe = cancellation.subscribe((reason) => this.#fail(reason));
+  }
+
+  connected(): void {
+    if (this.budget.totalMs === Infinity || this.#stopTimer) return;
+    const remainingMs = this.budget.remainingMs();
+    if (!this.#attempt.waits) return;
+    // Timers run before sockets are read, so after a blocked event loop the grant may be there already.
+    this.#stopTimer = this.sessions.transport.startWaitTimer(remainingMs, () => setImmediate(() => this.#expire()));
+  }
+
+  queued(): void {
+    if (this.#expired) this.#timeOut();
+  }
+
+  granted(holding: Holding): void {
+    this.#end();
+    this.resolve(holding);
+  }
+
+  refused(error: CallError): void {
+    const { lock } = this.terms;
+    // With time left, the request was a try only because of maxWaits.
+    if (this.#attempt.waits || this.budget.spent || !failedAs(error, "busy", "held-by-you", "closed")) return this.#fail(error.toPublic(lock));
+    if (this.#mayWait()) return this.#restart();
+    const message = `lock ${JSON.stringify(lock)} is not free, and ${this.sessions.settings.maxWaits} requests of this client are waiting already`;
+    this.#fail(new LimitError(`${message}: raise maxWaits, or start fewer at once`, { lock }));
+  }
+
+  retry(): void {
+    const time = monotonicMs();
+    this.#quickRetries = time - this.#retriedAt < this.sessions.settings.timing.intervalMs ? this.#quickRetries + 1 : 0;
+    this.#retriedAt = time;
+    if (this.#quickRetries < maxQuickRetries) return this.#restart();
+    this.#fail(new CallError("unavailable", "the service keeps ending the sessions or grants of this client").toPublic(this.terms.lock));
+  }
+
+  #mayWait(): boolean {
+    return this.sessions.waits < this.sessions.settings.maxWaits;
+  }
+
+  #start(): void {
+    const session = this.sessions.current();
+    this.#attempt = new Attempt(session, this.terms, !this.budget.spent && this.#mayWait(), this);
+    if (this.#attempt.waits) this.sessions.waits++;
+    session.submit(this.#attempt);
+    // While a lost session is replaced, a wait that has begun keeps running.
+    if (session.isConnected || this.budget.started) this.connected();
+  }
+
+  #restart(): void {
+    this.#stop();
+    this.#expired = false;
+    this.#start();
+  }
+
+  #stop(): void {
+    this.#stopTimer?.();
+    this.#stopTimer = undefined;
+    if (this.#attempt.waits) this.sessions.waits--;
+  }
+
+  #end(): void {
+    this.#ending = true;
+    this.#stop();
+    this.#unsubscribe?.();
+    processHold.remove();
+  }
+
+  #fail(reason: unknown): void {
+    if (this.#ending) return;
+    this.#end();
+    void within(graceMs, this.#attempt.withdraw()).then(() => this.reject(reason));
+  }
+
+  /** The time is up. Unless the request is known to be queued, the service may be about to grant it. */
+  #expire(): void {
+    const attempt = this.#attempt;
+    if (this.#ending || this.#expired || !attempt.waits) return;
+    this.#expired = true;
+    if (attempt.heldBack) return this.#timeOut();
+    // Others may have been refused because of a grant that is on its way, so nobody else would run the job.
+    if (this.terms.oncePerMs !== undefined || this.terms.onceFor !== undefined) attempt.reconfirm();
+    if (attempt.placed) this.#timeOut();
+    else this.#stopTimer = startTimeout(graceMs, () => this.#timeOut());
+  }
+
+  #timeOut(): void {
+    if (this.#ending) return;
+    this.#end();
+    void this.#timeoutError().then(this.reject);
+  }
+
+  /** The lock is called busy only if the service says so. */
+  async #timeoutError(): Promise<Error> {
+    const { lock } = this.terms;
+    const { placed, heldBack, session } = this.#attempt;
+    const answers = Promise.all([withinGrace(this.#attempt.withdraw()), withinGrace(this.sessions.peek(lock))]);
+    const [confirmed, state] = await processHold.during(answers);
+    const message = `lock ${JSON.stringify(lock)} was not granted within ${this.budget.totalMs} ms`;
+    // A request that was held back had earlier ones of this client before it.
+    const busy = placed || (state !== undefined && ((heldBack && session.isConnected) || isInUse(state, session.id)));
+    if (confirmed && busy) {
+      const first = state?.holders?.[0];
+      const holder = first && { label: first.label ?? "", host: first.host ?? "" };
+      return new BusyError(holder ? `${message}: it is held by ${JSON.stringify(holder.label)} on ${holder.host}` : message, { lock, holder });
+    }
+    const cause = session.renewalError ?? "it has not confirmed that the lock is busy";
+    return new UnavailableError(`${message}, and the Holdfast service is unavailable: ${cause}`, { lock });
+  }
+}
+
+/** Reports whether another session holds the lock. A grant of this one may be the answer that never arrived. */
+function isInUse({ holders = [] }: LockMessage, sessionId: string | undefined): boolean {
+  return holders.some((holder) => holder.sessionId !== sessionId);
+}
+
+function withinGrace<T>(promise: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const stop = startTimeout(graceMs, () => resolve(undefined));
+    void promise.then(resolve, reject).finally(stop);
+  });
+}

@@ -1,0 +1,197 @@
+import { monotonicMs } from "../clock.js";
+import { Queue } from "../queue.js";
+import { CallError } from "../rpc/call-error.js";
+import type { GrantMessage, HolderMessage, LockMessage, LockTerms, Revocation } from "../rpc/messages.js";
+import { startTestTimer } from "./timers.js";
+
+const defaultRememberMs = 45 * 86_400_000;
+/** The part of a period for which a grant closes its lock. */
+const closedShare = 0.9;
+
+/** A session, as its locks see it. */
+export interface Owner {
+  readonly id: string;
+  readonly label: string;
+  readonly host: string;
+  readonly ttlMs: number;
+  revoked(revocation: Revocation): void;
+}
+
+/** An acquire, from its arrival until its grant ends. */
+export interface Claim {
+  readonly owner: Owner;
+  readonly terms: LockTerms;
+  readonly waits: boolean;
+  granted(grant: GrantMessage): void;
+  refused(error: CallError): void;
+}
+
+/** How a grant ends. `unused` gives back its period or key, and `lost` starts its lock-delay. */
+export type Ending = "succeeded" | "failed" | "unused" | "lost";
+
+/** Issues the numbers and tokens of a service. */
+export interface Issuer {
+  nextNumber(): string;
+  token(number: string, lock: string, shared: boolean, slot: number): string;
+}
+
+interface Hold {
+  readonly grant: GrantMessage;
+  readonly slot: number;
+  readonly since: number;
+  revoked: boolean;
+  stopTimer?: () => void;
+}
+
+interface Closure {
+  readonly until: number;
+  readonly stopTimer: () => void;
+}
+
+/** The rules of one lock: its holders, its queue, its periods and its keys. */
+export class MemoryLock {
+  readonly holds = new Map<Claim, Hold>();
+  readonly #name: string;
+  readonly #issuer: Issuer;
+  readonly #queue = new Queue<Claim>();
+  readonly #closures = new Map<"period" | "delay", Closure>();
+  readonly #runs = new Map<string, { succeeded: boolean; until: number }>();
+  #limit = 1;
+
+  constructor(name: string, issuer: Issuer) {
+    this.#name = name;
+    this.#issuer = issuer;
+  }
+
+  get contended(): boolean {
+    return this.#queue.size > 0;
+  }
+
+  /** Grants, refuses or queues a claim, and reports whether it is queued. */
+  claim(claim: Claim): boolean {
+    if (this.holds.size + this.#queue.size === 0) this.#limit = claim.terms.limit ?? 1;
+    const free = this.#queue.size === 0 && this.#hasRoom(claim);
+    const refusal = this.#refusal(claim) ?? (free || claim.waits ? undefined : this.#busy(claim));
+    if (refusal) claim.refused(refusal);
+    else if (free) this.#grant(claim);
+    else this.#queue.add(claim);
+    return !refusal && !free;
+  }
+
+  /** Removes a claim from the queue, or ends its grant. */
+  end(claim: Claim, ending: Ending): void {
+    const hold = this.holds.get(claim);
+    this.#queue.delete(claim);
+    if (hold) {
+      hold.stopTimer?.();
+      this.holds.delete(claim);
+      this.#record(claim.terms, hold.revoked && ending === "succeeded" ? "failed" : ending, monotonicMs() - hold.since);
+    }
+    this.#advance();
+  }
+
+  describe(): LockMessage {
+    const holders = Array.from(this.holds, ([claim, hold]) => describeHolder(claim, hold));
+    const value = [...this.holds.keys()].findLast(({ terms }) => terms.value !== undefined)?.terms.value;
+    return { holders, value, waiters: this.#queue.size, opensInMs: this.#opensInMs() };
+  }
+
+  #opensInMs(): string {
+    return String(Math.max(0, ...Array.from(this.#closures.values(), ({ until }) => until - Date.now())));
+  }
+
+  #hasRoom({ terms }: Claim): boolean {
+    if (this.#closures.size > 0) return false;
+    const [first] = this.holds.keys();
+    if (!first) return true;
+    return terms.shared || first.terms.shared ? terms.shared === first.terms.shared : this.holds.size < this.#limit;
+  }
+
+  /** Returns why a claim may not even wait. */
+  #refusal({ terms, waits }: Claim): CallError | undefined {
+    const name = `lock ${JSON.stringify(this.#name)}`;
+    const run = terms.onceFor === undefined ? undefined : this.#runs.get(terms.onceFor);
+    if (run && Date.now() < run.until && (run.succeeded || !terms.retryFailed)) {
+      return new CallError("closed", `${name} has already run for ${JSON.stringify(terms.onceFor)}`);
+    }
+    if ((terms.limit ?? 1) !== this.#limit) return new CallError("limit", `${name} is in use with a limit of ${this.#limit}`);
+    if (this.#closures.has("period") || (this.#closures.has("delay") && !waits)) {
+      return new CallError("closed", `${name} is closed by a period or lock-delay`, { opensInMs: this.#opensInMs() });
+    }
+    return undefined;
+  }
+
+  #busy({ owner }: Claim): CallError {
+    const owners = Array.from(this.holds.keys(), (claim) => claim.owner);
+    const { label, host } = owners.includes(owner) ? owner : (owners[0] ?? owner);
+    const message = `lock ${JSON.stringify(this.#name)} is held by ${JSON.stringify(label)} on ${host}`;
+    return new CallError(owners.includes(owner) ? "held-by-you" : "busy", message, { holder: { label, host } });
+  }
+
+  #grant(claim: Claim): void {
+    const { shared = false, onceFor, oncePerMs, retryFailed, maxHoldMs } = claim.terms;
+    const others = [...this.holds.values()];
+    const used = new Set(others.map((hold) => hold.slot));
+    let slot = 0;
+    while (!shared && used.has(slot)) slot++;
+    const number = this.#issuer.nextNumber();
+    const token = (shared && others[0]?.grant.token) || this.#issuer.token(number, this.#name, shared, slot);
+    const hold: Hold = { grant: { number, token, onceFor }, slot, since: monotonicMs(), revoked: false };
+    this.holds.set(claim, hold);
+    if (maxHoldMs) hold.stopTimer = startTestTimer(maxHoldMs, () => this.#endMaxHold(claim, hold));
+    if (onceFor !== undefined) this.#runs.set(onceFor, { succeeded: false, until: Infinity });
+    if (oncePerMs && !retryFailed) this.#close("period", oncePerMs * closedShare);
+    claim.granted(hold.grant);
+    if (onceFor !== undefined || oncePerMs) this.#refuseRuledOut();
+  }
+
+  /** The holder has one TTL to release the lock. */
+  #endMaxHold(claim: Claim, hold: Hold): void {
+    hold.revoked = true;
+    hold.stopTimer = startTestTimer(claim.owner.ttlMs, () => this.end(claim, "lost"));
+    claim.owner.revoked({ grant: hold.grant.number, cause: "max-hold" });
+  }
+
+  #record({ onceFor, oncePerMs, retryFailed, rememberMs = defaultRememberMs, lockDelayMs }: LockTerms, ending: Ending, heldMs: number): void {
+    if (onceFor !== undefined && ending === "unused") this.#runs.delete(onceFor);
+    else if (onceFor !== undefined) this.#runs.set(onceFor, { succeeded: ending === "succeeded", until: Date.now() + rememberMs });
+    if (oncePerMs && ending === "unused") this.#reopen("period");
+    else if (oncePerMs && retryFailed && ending === "succeeded") this.#close("period", oncePerMs * closedShare - heldMs);
+    if (lockDelayMs && ending === "lost") this.#close("delay", lockDelayMs);
+    if (onceFor !== undefined || oncePerMs) this.#refuseRuledOut();
+  }
+
+  #close(cause: "period" | "delay", durationMs: number): void {
+    if (durationMs <= 0) return;
+    this.#reopen(cause);
+    const stopTimer = startTestTimer(durationMs, () => {
+      this.#reopen(cause);
+      this.#advance();
+    });
+    this.#closures.set(cause, { until: Date.now() + Math.round(durationMs), stopTimer });
+  }
+
+  #reopen(cause: "period" | "delay"): void {
+    this.#closures.get(cause)?.stopTimer();
+    this.#closures.delete(cause);
+  }
+
+  #refuseRuledOut(): void {
+    for (const claim of this.#queue.toArray()) {
+      const refusal = this.#refusal(claim);
+      if (refusal && this.#queue.delete(claim)) claim.refused(refusal);
+    }
+  }
+
+  #advance(): void {
+    for (let next; (next = this.#queue.first) && this.#hasRoom(next); ) {
+      this.#queue.delete(next);
+      this.#grant(next);
+    }
+  }
+}
+
+function describeHolder({ owner, terms }: Claim, { grant, since }: Hold): HolderMessage {
+  const heldMs = String(Math.round(monotonicMs() - since));
+  return { sessionId: owner.id, label: owner.label, host: owner.host, token: grant.token, shared: terms.shared, heldMs };
+}

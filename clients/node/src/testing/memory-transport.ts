@@ -1,0 +1,177 @@
+import { leaseClockMs } from "../clock.js";
+import type { Settings } from "../config/settings.js";
+import { CallError } from "../rpc/call-error.js";
+import type { Method, RequestOf, ResponseOf, Revocation, SessionRef } from "../rpc/messages.js";
+import { queueMicrotask } from "../runtime.js";
+import type { Link, Request, SessionListener, Transport } from "../transport.js";
+import type { Claim, Ending, Owner } from "./memory-lock.js";
+import type { MemoryService } from "./memory-service.js";
+import { startTestTimer } from "./timers.js";
+
+/** Connects a client to a service in memory. */
+export class MemoryTransport implements Transport {
+  readonly #service: MemoryService;
+  readonly #settings: Settings;
+  readonly #sessions = new Map<string, MemorySession>();
+
+  constructor(service: MemoryService, settings: Settings) {
+    this.#service = service;
+    this.#settings = settings;
+  }
+
+  open(): Promise<{ ref: SessionRef; sentAt: number }> {
+    return Promise.resolve({ ref: { id: this.#service.nextSessionId(), secret: "" }, sentAt: leaseClockMs() });
+  }
+
+  attach({ id }: SessionRef, listener: SessionListener): Link {
+    const session = new MemorySession(this.#service, this.#settings, id, listener);
+    this.#sessions.set(id, session);
+    queueMicrotask(() => listener.connected());
+    return session;
+  }
+
+  call<M extends Method>(method: M, request: RequestOf<M>): Promise<ResponseOf<M>> {
+    const { lock = "", session, token = "" } = request as { lock?: string; session?: SessionRef; token?: string };
+    const id = session?.id ?? "";
+    switch (method) {
+      case "GetLock":
+        return Promise.resolve({ lock: this.#service.lock(lock).describe() });
+      case "RefundPeriod":
+        this.#sessions.get(id)?.refund(token);
+        return Promise.resolve({});
+      case "EndSession":
+        this.#sessions.get(id)?.end("failed");
+        this.#sessions.delete(id);
+        return Promise.resolve({});
+      default:
+        return Promise.reject(new CallError("unsupported", `TestService does not support ${method}: use a real server`));
+    }
+  }
+
+  startWaitTimer(delayMs: number, callback: () => void): () => void {
+    return startTestTimer(delayMs, callback);
+  }
+
+  /** A session that the client has not ended expires now. */
+  close(): Promise<void> {
+    for (const session of this.#sessions.values()) session.end("lost");
+    this.#sessions.clear();
+    return Promise.resolve();
+  }
+}
+
+/** Both ends of one session. It applies each request at once, and answers in a microtask. */
+class MemorySession implements Link, Owner {
+  readonly label: string;
+  readonly host: string;
+  readonly ttlMs: number;
+  readonly #service: MemoryService;
+  readonly #listener: SessionListener;
+  readonly #pending = new Set<Request>();
+  /** The latest claim of each lane, and the granted ones by their numbers. */
+  readonly #lanes = new Map<number, Claim>();
+  readonly #grants = new Map<string, { claim: Claim; token: string; refunded: boolean }>();
+  #polledAt = -Infinity;
+
+  constructor(
+    service: MemoryService,
+    settings: Settings,
+    readonly id: string,
+    listener: SessionListener,
+  ) {
+    this.#service = service;
+    this.#listener = listener;
+    this.label = settings.label;
+    this.host = settings.host;
+    this.ttlMs = settings.timing.ttlMs;
+  }
+
+  send(request: Request): void {
+    this.#pending.add(request);
+    if (request.method === "Acquire") return this.#acquire(request as Request<"Acquire">);
+    if (request.method === "Cancel") this.#cancel(request as Request<"Cancel">);
+    else this.#release(request as Request<"Release">);
+    this.#finish(request, () => request.answered({}));
+  }
+
+  resend(request: Request): void {
+    this.#confirm(request);
+  }
+
+  withdraw(request: Request): void {
+    this.#pending.delete(request);
+  }
+
+  isHeldBack(): boolean {
+    return false;
+  }
+
+  /** Renews the lease whenever the client looks at it. */
+  poll(): void {
+    // A report lists all contended grants, so a session with many of them gets at most one per millisecond.
+    if (this.#grants.size < 100 || leaseClockMs() > this.#polledAt + 1) this.#report([]);
+  }
+
+  close(): void {
+    this.#pending.clear();
+  }
+
+  revoked(revocation: Revocation): void {
+    this.#report([revocation]);
+  }
+
+  refund(token: string): void {
+    for (const grant of this.#grants.values()) grant.refunded ||= grant.token === token;
+  }
+
+  end(ending: Ending): void {
+    const granted = new Set(Array.from(this.#grants.values(), ({ claim }) => claim));
+    // The waits leave first, so that they are not granted what the session gives up.
+    const waiting = [...this.#lanes.values()].filter((claim) => !granted.has(claim)).reverse();
+    for (const claim of [...waiting, ...granted]) this.#end(claim, ending);
+  }
+
+  #report(revoked: Revocation[]): void {
+    const contended = [...this.#grants].filter(([, { claim }]) => this.#service.lock(claim.terms.lock).contended).map(([number]) => number);
+    this.#polledAt = leaseClockMs();
+    this.#listener.apply({ type: "renewed", sentAt: this.#polledAt, revoked, contended });
+  }
+
+  #acquire(request: Request<"Acquire">): void {
+    const claim: Claim = {
+      owner: this,
+      terms: request.body,
+      waits: request.body.waitForever ?? false,
+      granted: (grant) => {
+        this.#grants.set(grant.number, { claim, token: grant.token, refunded: false });
+        this.#finish(request, () => request.answered({ grant }));
+      },
+      refused: (error) => this.#finish(request, () => request.failed(error)),
+    };
+    this.#lanes.set(request.body.request.lane, claim);
+    if (this.#service.lock(claim.terms.lock).claim(claim)) this.#confirm(request);
+  }
+
+  #cancel({ body }: Request<"Cancel">): void {
+    const claim = this.#lanes.get(body.request.lane);
+    if (claim) this.#end(claim, "unused");
+  }
+
+  #release({ body }: Request<"Release">): void {
+    const grant = this.#grants.get(body.grant);
+    this.#grants.delete(body.grant);
+    if (grant) this.#end(grant.claim, grant.refunded ? "unused" : body.failed ? "failed" : "succeeded");
+  }
+
+  #end(claim: Claim, ending: Ending): void {
+    this.#service.lock(claim.terms.lock).end(claim, ending);
+  }
+
+  #confirm(request: Request): void {
+    queueMicrotask(() => this.#pending.has(request) && request.queued?.());
+  }
+
+  #finish(request: Request, answer: () => void): void {
+    queueMicrotask(() => this.#pending.delete(request) && answer());
+  }
+}
