@@ -46,7 +46,7 @@ class Database(abc.ABC):
 class Runner:
     def __init__(self, row: type[Database]) -> None:
         self._row = row
-        self._client = protocol.new_client()
+        self._client = holdfast.Client(ttl=60)
         self._databases: dict[str, Database] = {}
         self._grants: dict[str, holdfast.Grant] = {}
 

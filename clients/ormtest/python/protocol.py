@@ -16,10 +16,6 @@ class ApplicationError(Exception):
     """The error of the step "fail"."""
 
 
-def new_client() -> holdfast.Client:
-    return holdfast.Client(os.environ["HOLDFAST_ENDPOINTS"], ttl=60)
-
-
 def idle_of(command: Message) -> float:
     return float(command.get("idleMs", 60_000)) / 1000
 

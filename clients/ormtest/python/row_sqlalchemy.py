@@ -80,7 +80,6 @@ class AsyncOrm(async_runner.Database):
         options: dict[str, Any] = {}
         if name == "pooler":
             options = {
-                "statement_cache_size": 0,
                 "prepared_statement_cache_size": 0,
                 "prepared_statement_name_func": lambda: f"s{uuid.uuid4().hex}",
             }

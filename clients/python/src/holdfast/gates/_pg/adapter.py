@@ -50,6 +50,10 @@ class Adapter(abc.ABC):
     async def query(self, sql: str, *parameters: str) -> Row | None:
         """Run a statement with the placeholders $1 to $9, and return its first row."""
 
+    async def call(self, procedure: str, argument: str) -> None:
+        """Call a procedure that commits. It works only inside `autocommit`."""
+        await self.query(f"CALL {procedure}($1::text)", argument)
+
     @abc.abstractmethod
     async def begin(self) -> None:
         """Start the outermost transaction, in the library's own way."""

@@ -123,7 +123,18 @@ class Asyncpg(Adapter):
         return contextlib.nullcontext()
 
     async def query(self, sql: str, *parameters: str) -> Row | None:
-        return plain_row(await self._connection.fetchrow(sql, *parameters))
+        if self._connection.is_in_transaction():
+            return plain_row(await self._connection.fetchrow(sql, *parameters))
+        # A pooler may run a statement on another server connection than it prepared
+        # it on, unless both steps are in one transaction.
+        async with self._connection.transaction():
+            statement = await self._connection.prepare(sql, name="")
+            return plain_row(await statement.fetchrow(*parameters))
+
+    async def call(self, procedure: str, argument: str) -> None:
+        # Without parameters, asyncpg prepares nothing.
+        escaped = argument.replace("\\", "\\\\").replace("'", "''")
+        await self._connection.execute(f"CALL {procedure}(E'{escaped}')")
 
     async def begin(self) -> None:
         self._transaction = self._connection.transaction()

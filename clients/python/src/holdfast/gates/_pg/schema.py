@@ -16,8 +16,7 @@ _ARM_SECONDS = 10.0
 _CANCEL_INTERVAL_SECONDS = 0.2
 
 # In these statements, @ stands for the schema.
-_ARM = "CALL @.holdfast_arm($1::text)"
-# The procedure's two steps, without its commits.
+# This one is the procedure holdfast_arm without its commits.
 _ARM_IN_TEST = """SELECT @.holdfast_guard_raise($1::text)::text
     FROM @.holdfast_guard_announce($1::text)"""
 # The row lock makes this statement's commit wait for the standbys. Unlike the
@@ -55,8 +54,11 @@ class Schema:
         """Raise the mark to the token, also on the synchronous standbys."""
         try:
             async with adapter.autocommit(), _time_limit(adapter):
-                statement = _ARM_IN_TEST if adapter.in_test else _ARM
-                await self._query(adapter, statement, token.text)
+                if adapter.in_test:
+                    await self._query(adapter, _ARM_IN_TEST, token.text)
+                else:
+                    with self._translated_errors():
+                        await adapter.call(f"{self._quoted}.holdfast_arm", token.text)
                 with server_warnings(await adapter.driver()) as warnings:
                     waited = await self._query(adapter, _AWAIT_STANDBYS, token.lock)
         except Exception as error:
@@ -83,9 +85,14 @@ class Schema:
         return bool(row and row[0])
 
     async def _query(self, adapter: Adapter, sql: str, *parameters: str) -> Row | None:
+        with self._translated_errors():
+            return await adapter.query(sql.replace("@", self._quoted), *parameters)
+
+    @contextlib.contextmanager
+    def _translated_errors(self) -> Iterator[None]:
         try:
             with errors.refusals():
-                return await adapter.query(sql.replace("@", self._quoted), *parameters)
+                yield
         except Exception as error:
             if errors.state(error) in errors.NOT_INSTALLED:
                 raise Invalid(

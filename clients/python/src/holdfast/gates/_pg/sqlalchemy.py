@@ -29,6 +29,7 @@ class SQLAlchemy(Adapter):
             raise Invalid("the connection is not started: enter it with async with")
         self._transaction: Any = None
         self._driver: Any = None
+        self._direct: Adapter | None = None
 
     async def driver(self) -> Any:
         pooled = await self._run(lambda: self._connection().connection)
@@ -53,19 +54,19 @@ class SQLAlchemy(Adapter):
 
     @contextlib.asynccontextmanager
     async def autocommit(self) -> AsyncIterator[None]:
-        # Unlike the option isolation_level, this can be undone on a lent connection.
-        def restore() -> None:
-            with contextlib.suppress(Exception):  # the connection may be closed
-                connection.autocommit = previous
-            self._inner.rollback()
-
-        connection = await self._run(self._dbapi_connection)
-        previous = connection.autocommit
+        # This bypasses SQLAlchemy, whose isolation_level would stay set on a lent
+        # connection, and whose statements for asyncpg fail behind a pooler unless
+        # they are in a transaction.
         try:
-            await self._run(lambda: setattr(connection, "autocommit", True))
-            yield
+            direct = driver_adapter(await self.driver())
+            assert direct
+            async with direct.autocommit():
+                self._direct = direct
+                yield
         finally:
-            await self._run(restore)
+            self._direct = None
+            with contextlib.suppress(Exception):  # the first error says more
+                await self._run(self._reset)
 
     async def query(self, sql: str, *parameters: str) -> Row | None:
         def execute() -> Row | None:
@@ -76,7 +77,13 @@ class SQLAlchemy(Adapter):
                 result = connection.exec_driver_sql(*pyformat(sql, parameters))
             return plain_row(result.first()) if result.returns_rows else None
 
+        if self._direct:
+            return await self._direct.query(sql, *parameters)
         return await self._run(execute)
+
+    async def call(self, procedure: str, argument: str) -> None:
+        assert self._direct
+        await self._direct.call(procedure, argument)
 
     async def begin(self) -> None:
         # As a context manager, it refuses statements once the transaction has ended.
@@ -107,6 +114,12 @@ class SQLAlchemy(Adapter):
             if self._inner.get_transaction() is self._transaction:
                 with contextlib.suppress(Exception):
                     self._inner.rollback()
+
+    def _reset(self) -> None:
+        """Tell SQLAlchemy what it has missed while it was bypassed."""
+        if self._driver and driver_status(self._driver) is Status.LOST:
+            self._connection().invalidate()
+        self._inner.rollback()
 
     def _connection(self) -> Any:
         return self._inner.connection() if self.is_session else self._inner
