@@ -29,11 +29,12 @@ func (g *Postgres) DoTx(ctx context.Context, tx *sql.Tx, t fence.Token, fn func(
 	return g.ThroughTx(ctx, open, t, func(ctx context.Context, s Script) error { return s.track(fn)(ctx, tx) })
 }
 
-// An OpenTx is a transaction that another client library has begun.
+// An OpenTx is a transaction that another client library has begun. Once it has ended,
+// its functions return [sql.ErrTxDone].
 type OpenTx struct {
 	Query    RowQuery
 	Commit   func(context.Context) error
-	Rollback func(context.Context) error // must tolerate a transaction that has ended
+	Rollback func(context.Context) error
 }
 
 // ThroughTx is like [Postgres.DoTx] for other client libraries. It sends the Script's

@@ -86,10 +86,10 @@ func (g *Gate) DoTx(ctx context.Context, tx pgx.Tx, t fence.Token, fn func(ctx c
 	}
 	open := sqlgate.OpenTx{
 		Query: func(ctx context.Context, text string, args []any, dest ...any) error {
-			return tx.QueryRow(ctx, text, args...).Scan(dest...)
+			return asTxDone(tx.QueryRow(ctx, text, args...).Scan(dest...))
 		},
 		Commit:   tx.Commit,
-		Rollback: tx.Rollback,
+		Rollback: func(ctx context.Context) error { return asTxDone(tx.Rollback(ctx)) },
 	}
 	return g.ThroughTx(ctx, open, t, func(ctx context.Context, s sqlgate.Script) error {
 		if err := fn(ctx, &Tx{conn: tx.Conn(), script: s, begun: true}); err != nil {
@@ -97,6 +97,14 @@ func (g *Gate) DoTx(ctx context.Context, tx pgx.Tx, t fence.Token, fn func(ctx c
 		}
 		return s.Recheck(ctx, open.Query)
 	})
+}
+
+// asTxDone translates pgx's error for a transaction that has ended.
+func asTxDone(err error) error {
+	if errors.Is(err, pgx.ErrTxClosed) {
+		return sql.ErrTxDone
+	}
+	return err
 }
 
 // Carry is [sqlgate.Postgres.Carry] for the transaction of another gate's [Gate.Do] or [Gate.DoTx].
