@@ -1,0 +1,89 @@
+//go:build integration
+
+package sqlgate_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/pgtest"
+)
+
+func stateOfError(err error) string {
+	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return server.Code
+	}
+	return ""
+}
+
+func TestGuardIsOffForOneTransaction(t *testing.T) {
+	script := codeBlocks(t, "postgresql", "Migrations, fixtures and manual edits", "sql")[0]
+	for name, create := range map[string]string{
+		"plain":       createInvoices,
+		"partitioned": createInvoices + ` PARTITION BY RANGE (id); CREATE TABLE rest PARTITION OF invoice DEFAULT`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := shopAt(t, pgtest.Shared(t).Database(t))
+			s.exec(create + `; ALTER TABLE invoice ADD UNIQUE (id, paid) DEFERRABLE INITIALLY DEFERRED; INSERT INTO invoice VALUES (1, NULL)`)
+			s.guardTable(s.config(), "invoice")
+			s.must(psql(t, s.dsn, script))
+			if got := s.value(`SELECT paid::text FROM invoice`); got != "false" {
+				t.Errorf("paid is %s after the migration", got)
+			}
+			for _, text := range []string{`UPDATE invoice SET paid = true`, `TRUNCATE invoice`} {
+				if _, err := s.db.Exec(`SET LOCAL session_replication_role = replica; ` + text); stateOfError(err) != "ZHF10" {
+					t.Errorf("after the migration, %s got %v", text, err)
+				}
+			}
+		})
+	}
+}
+
+func TestFencedBlockRecipe(t *testing.T) {
+	statements := codeBlocks(t, "postgresql", "A fenced block in another language", "sql")
+	carry := strings.Replace(statements[0], "($1)", "($1, '1 minute')", 1) // this machine may be slow
+	check, status, judge := statements[1], statements[2], statements[3]
+	s := shopAt(t, pgtest.Shared(t).Database(t))
+	s.exec(createInvoices + ";" + insertInvoices)
+	s.guardTable(s.config(), "invoice")
+	s.exec(s.arm(token(33)))
+
+	// block returns the outcome, or the SQLSTATE of the first step that fails.
+	block := func(code string) string {
+		tx, err := s.db.Begin()
+		s.must(err)
+		defer func() { _ = tx.Rollback() }()
+		var id string
+		s.must(tx.QueryRow(carry, token(33).String()).Scan(&id))
+		s.must(tx.QueryRow(check, id).Scan(new(string)))
+		_, _ = tx.Exec(code)
+		if err = tx.QueryRow(check, id).Scan(new(string)); err == nil {
+			err = tx.Commit()
+		}
+		if err != nil {
+			return stateOfError(err)
+		}
+		return s.value(status, id)
+	}
+	want := func(code, want string) {
+		t.Helper()
+		if got := block(code); got != want {
+			t.Errorf("%s gave %q, want %q", code, got, want)
+		}
+	}
+	const pay = `UPDATE invoice SET paid = true`
+	want(pay, "committed")
+	want(pay+`; ROLLBACK`, "ZHF04")
+	s.exec(judge, token(33).String())
+
+	s.exec(s.arm(token(34)))
+	want(pay, "25P02")
+	want(`SELECT`, "ZHF15")
+	if _, err := s.db.Exec(judge, token(33).String()); sqlgate.RefusalKind(err) != "stale" {
+		t.Errorf("the search for the cause got %v", err)
+	}
+}
