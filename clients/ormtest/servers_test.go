@@ -114,9 +114,8 @@ WHERE datname = current_database() AND usename IN ('app', 'serial') AND state <>
 func (d database) awaitNoTransaction(t *testing.T) {
 	t.Helper()
 	testwait.Until(t, "the end of the runner's transactions", func() bool {
-		var open bool
-		check(t, d.admin.QueryRow(`SELECT EXISTS (SELECT`+runnerTransactions+`)`).Scan(&open))
-		return !open
+		// The sleep keeps a wait for the idle limit from occupying a processor.
+		return must(must(d.admin.Exec(`SELECT pg_sleep(0.03)`+runnerTransactions))(t).RowsAffected())(t) == 0
 	})
 }
 
