@@ -2,6 +2,8 @@ package holdfast;
 
 import static java.util.Objects.requireNonNull;
 
+import holdfast.internal.DefaultClient;
+import holdfast.internal.config.Settings;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collection;
@@ -241,7 +243,8 @@ public interface HoldfastClient extends AutoCloseable {
      * @throws InvalidException if a setting or a credential file is wrong
      */
     public HoldfastClient build() {
-      throw new UnsupportedOperationException("the client has no transport yet");
+      return new DefaultClient(
+          Settings.load(environment, servers, ttl, closeTimeout, label, sslContext, authTokenFile));
     }
   }
 }

@@ -1,0 +1,168 @@
+package holdfast.internal;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.Holder;
+import holdfast.HoldfastClient;
+import holdfast.InvalidException;
+import holdfast.LockInfo;
+import holdfast.LockLostException;
+import holdfast.LockNames;
+import holdfast.LockOptions;
+import holdfast.LockSet;
+import holdfast.LockedFunction;
+import holdfast.LockedTask;
+import holdfast.internal.config.Settings;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.RpcException;
+import holdfast.internal.session.Acquirer;
+import holdfast.internal.session.DefaultGrant;
+import holdfast.internal.session.Sessions;
+import holdfast.internal.session.Want;
+import java.util.Base64;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.locks.Lock;
+import org.jspecify.annotations.Nullable;
+
+/** The client of a real service. */
+public final class DefaultClient implements HoldfastClient {
+  private final Settings settings;
+  private final Sessions sessions;
+  private final Acquirer acquirer;
+  private final LockViews views;
+
+  /** Loads the credentials, and makes no connection. */
+  public DefaultClient(Settings settings) {
+    this.settings = settings;
+    sessions = new Sessions(settings);
+    acquirer = new Acquirer(sessions);
+    views = new LockViews(acquirer);
+  }
+
+  @Override
+  public DefaultGrant acquire(String name, LockOptions options) throws InterruptedException {
+    return acquirer.acquire(new Want(name, options), waitOf(options, Clock.FOREVER));
+  }
+
+  @Override
+  public Optional<Grant> tryAcquire(String name, LockOptions options) throws InterruptedException {
+    return Optional.ofNullable(acquirer.tryAcquire(new Want(name, options), waitOf(options, 0)));
+  }
+
+  @Override
+  public LockSet acquireAll(Collection<String> names, LockOptions options)
+      throws InterruptedException {
+    Map<String, LockOptions> members = new HashMap<>();
+    for (String name : names) {
+      members.put(requireNonNull(name, "lock name"), options);
+    }
+    return acquirer.acquireAll(Want.ofSet(members), waitOf(options, Clock.FOREVER));
+  }
+
+  @Override
+  public LockSet acquireAll(Map<String, LockOptions> members, LockOptions options)
+      throws InterruptedException {
+    if (Want.hasLockOptions(options)) {
+      throw new InvalidException("the set's own options may have only a wait and gates");
+    }
+    Map<String, LockOptions> armed = new HashMap<>();
+    members.forEach(
+        (name, own) -> {
+          if (own.getWait().isPresent()) {
+            throw new InvalidException(
+                "lock " + Checks.quote(name) + " has its own wait: give it for the whole set");
+          }
+          armed.put(name, own.arm(options.getGates()));
+        });
+    return acquirer.acquireAll(Want.ofSet(armed), waitOf(options, Clock.FOREVER));
+  }
+
+  @Override
+  public <T extends @Nullable Object, E extends Exception> T withLock(
+      String name, LockOptions options, LockedFunction<T, E> work) throws E, InterruptedException {
+    requireNonNull(work, "work");
+    return runBlock(acquire(name, options), work);
+  }
+
+  @Override
+  public <E extends Exception> boolean tryWithLock(
+      String name, LockOptions options, LockedTask<E> work) throws E, InterruptedException {
+    requireNonNull(work, "work");
+    DefaultGrant grant = acquirer.tryAcquire(new Want(name, options), waitOf(options, 0));
+    if (grant == null) {
+      return false;
+    }
+    return runBlock(
+        grant,
+        held -> {
+          work.run(held);
+          return true;
+        });
+  }
+
+  @Override
+  public <E extends Exception> void campaign(String name, LockOptions options, LockedTask<E> work)
+      throws E, InterruptedException {
+    new Campaign(sessions, acquirer, new Want(name, options)).run(requireNonNull(work, "work"));
+  }
+
+  @Override
+  public LockInfo inspect(String name) throws InterruptedException {
+    LockNames.validate(name);
+    Json lock;
+    try {
+      lock = sessions.getLock(name).object("lock");
+    } catch (RpcException e) {
+      if (!e.kind().equals("not-found")) {
+        throw e.toPublic(name);
+      }
+      lock = Json.EMPTY;
+    }
+    List<Holder> holders = lock.objects("holders").stream().map(RpcException::holderOf).toList();
+    byte[] value = lock.has("value") ? Base64.getDecoder().decode(lock.text("value")) : null;
+    return new LockInfo(name, holders, value, (int) lock.number("waiters"));
+  }
+
+  @Override
+  public Lock asLock(String name, Gate... gates) {
+    return views.of(new Want(name, LockOptions.defaults().arm(gates)));
+  }
+
+  @Override
+  public void close() {
+    sessions.close();
+  }
+
+  @Override
+  public String toString() {
+    return "HoldfastClient" + settings.addresses();
+  }
+
+  /** Runs work under a grant and releases it. A loss never hides the work's own exception. */
+  private static <T extends @Nullable Object, E extends Exception> T runBlock(
+      DefaultGrant grant, LockedFunction<T, E> work) throws E, InterruptedException {
+    T result;
+    try (Grant.Scope scope = grant.enterBlock()) {
+      result = work.apply(grant);
+    } catch (Throwable t) {
+      grant.releaseAsFailed();
+      LockLostException loss = grant.loss();
+      if (loss != null && !(t instanceof LockLostException)) {
+        t.addSuppressed(loss);
+      }
+      throw t;
+    }
+    grant.close();
+    return result;
+  }
+
+  private static long waitOf(LockOptions options, long otherwise) {
+    return options.getWait().map(Clock::nanos).orElse(otherwise);
+  }
+}

@@ -1,0 +1,249 @@
+package holdfast.internal.rpc;
+
+import holdfast.internal.Backoff;
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import holdfast.internal.Workers;
+import java.util.Base64;
+import java.util.Map;
+import java.util.concurrent.ConcurrentSkipListMap;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicLong;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Delivers the calls of one session. It prefers the multiplexed connection, falls back to unary
+ * calls, and after every change resends the unsettled calls in their order.
+ */
+public final class Channel {
+  private static final long UPGRADE_INTERVAL = 60 * Clock.SECOND;
+
+  /** What a channel tells its session. The methods must not block. */
+  public interface Listener {
+    /** The service no longer has the session. */
+    void sessionLost();
+
+    /** The channel has a new connection, possibly to a new leader. */
+    void reconnected();
+  }
+
+  private final Rpc rpc;
+  private final Workers workers;
+  private final SessionRef session;
+  private final Listener listener;
+  private final Carrier unary;
+  private final Map<Long, Call> pending = new ConcurrentSkipListMap<>();
+  private final AtomicLong ids = new AtomicLong(FrameCarrier.FIRST_CALL_ID);
+  private final Outcome<Boolean> closed = new Outcome<>();
+  private final String instance = randomInstance();
+  private volatile @Nullable Carrier carrier;
+
+  // The state of the channel's own thread.
+  private long attaches;
+  private int failures;
+
+  /** Creates a channel, which sends nothing until it is started. */
+  public Channel(Rpc rpc, Workers workers, SessionRef session, Listener listener) {
+    this.rpc = rpc;
+    this.workers = workers;
+    this.session = session;
+    this.listener = listener;
+    unary = new UnaryCarrier(this, rpc, workers, session);
+  }
+
+  /** Starts the thread that connects and reads. */
+  public void start() {
+    workers.start("reader", this::run);
+  }
+
+  /**
+   * Submits a call without blocking.
+   *
+   * @param fields the JSON fields that follow the session's
+   * @param waits whether the service may take any time to answer
+   */
+  public Call submit(Method method, String fields, boolean waits) {
+    Call call = new Call(ids.getAndIncrement(), method, fields, waits);
+    pending.put(call.id, call);
+    call.reply().onSet(() -> pending.remove(call.id));
+    if (closed.isSet()) {
+      settle(call, RpcException.sessionLost());
+    } else {
+      assign(call);
+    }
+    return call;
+  }
+
+  /** Abandons every call that waits for a lock. */
+  public void abandonWaits() {
+    pending.values().stream().filter(call -> call.waits).forEach(Call::abandon);
+  }
+
+  /** Fails all calls, now and later, because the session has ended. */
+  public void close() {
+    closed.set(true);
+    pending.values().forEach(call -> settle(call, RpcException.sessionLost()));
+  }
+
+  @Nullable Call find(long id) {
+    return pending.get(id);
+  }
+
+  boolean hasPending() {
+    return !pending.isEmpty();
+  }
+
+  /** Returns whether the carrier has left a call without any answer for too long. */
+  boolean hasOverdue(Carrier sender) {
+    long now = Clock.now();
+    for (Call call : pending.values()) {
+      if (call.isPendingOn(sender)
+          && !call.acknowledged
+          && now - call.sentAt > rpc.callTimeout(call.failures)) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  void queued(Call call) {
+    call.queued = true;
+    call.acknowledged = true;
+    call.failingSince = 0;
+    call.failures = 0;
+  }
+
+  void succeeded(Call call, Json response) {
+    call.reply().set(new Call.Reply(response, null));
+  }
+
+  /** Settles a call after a failed attempt, or has the carrier send it again. */
+  void failed(Call call, Carrier sender, RpcException error) {
+    if (call.isPendingOn(sender) && shouldResend(call, error)) {
+      long longest = error.isTransient() ? rpc.settings.maxBackoff() : rpc.settings.interval();
+      workers.runLater(
+          Backoff.after(call.failures, longest),
+          () -> {
+            if (call.isPendingOn(sender)) {
+              sender.send(call);
+            }
+          });
+    }
+  }
+
+  /** Records a failure, and settles the call unless another attempt is due. */
+  private boolean shouldResend(Call call, RpcException error) {
+    if (error.isSessionLost()) {
+      listener.sessionLost();
+      settle(call, error);
+      return false;
+    }
+    long now = Clock.now();
+    boolean wasWaiting = call.waits && now - call.sentAt > rpc.settings.interval();
+    if (call.failingSince == 0 || wasWaiting) {
+      call.failingSince = now;
+      call.failures = 0;
+    }
+    call.sentAt = now;
+    call.failures = call.failures + 1;
+    call.lastFailure = error;
+    // Giving up on a call that frees a lock would leave it taken for as long as the session lives.
+    boolean resend =
+        call.method == Method.RELEASE || call.method == Method.CANCEL
+            ? !error.kind().equals("not-held")
+            : error.isTransient() && now - call.failingSince < rpc.settings.ttl();
+    if (!resend) {
+      settle(call, error);
+    }
+    return resend;
+  }
+
+  private static void settle(Call call, RpcException error) {
+    call.reply().set(new Call.Reply(Json.EMPTY, error));
+  }
+
+  /** Hands a call to the current carrier, once, although the carrier may change meanwhile. */
+  private void assign(Call call) {
+    while (true) {
+      Carrier previous = call.carrier.get();
+      Carrier next = call.method.frame.isEmpty() ? unary : carrier;
+      if (next == null || next == previous) {
+        return;
+      }
+      if (call.carrier.compareAndSet(previous, next)) {
+        next.send(call);
+        return;
+      }
+    }
+  }
+
+  private void install(Carrier next) {
+    carrier = next;
+    pending.values().forEach(this::assign);
+  }
+
+  private void run() {
+    while (!closed.isSet()) {
+      try {
+        closed.awaitUninterruptibly(connectAndServe());
+      } catch (Throwable t) {
+        // Even an OutOfMemoryError must not leave the session without a connection.
+        closed.awaitUninterruptibly(rpc.settings.maxBackoff());
+      }
+    }
+  }
+
+  /** Makes one attempt at the multiplexed connection, and returns the pause before the next. */
+  private long connectAndServe() {
+    try {
+      HttpConnection connection = rpc.upgrade();
+      if (connection != null) {
+        serve(connection);
+        return 0;
+      }
+      if (carrier == null) {
+        install(new UnaryCarrier(this, rpc, workers, session));
+      }
+      rpc.learnMembers(closed::isSet);
+      return UPGRADE_INTERVAL;
+    } catch (RpcException e) {
+      if (carrier != null) {
+        return UPGRADE_INTERVAL; // the fallback is in use, and handles failures by itself
+      }
+      if (e.isSessionLost()) {
+        listener.sessionLost();
+      }
+      for (Call call : pending.values()) {
+        if (!call.method.frame.isEmpty()) {
+          shouldResend(call, e);
+        }
+      }
+      return Backoff.after(++failures, rpc.settings.maxBackoff());
+    }
+  }
+
+  private void serve(HttpConnection connection) throws RpcException {
+    FrameCarrier frames = new FrameCarrier(this, rpc, session, connection);
+    Runnable close = frames::close;
+    try (frames) {
+      closed.onSet(close);
+      install(frames);
+      if (++attaches > 1) {
+        listener.reconnected();
+      }
+      frames.run(workers, ",\"instance\":\"" + instance + "\",\"number\":\"" + attaches + "\"");
+    } finally {
+      carrier = null;
+      closed.remove(close);
+      if (frames.isProven()) {
+        failures = 0;
+      }
+    }
+  }
+
+  private static String randomInstance() {
+    byte[] bytes = new byte[16];
+    ThreadLocalRandom.current().nextBytes(bytes);
+    return Base64.getEncoder().encodeToString(bytes);
+  }
+}

@@ -1,0 +1,34 @@
+package holdfast.internal.rpc;
+
+import holdfast.internal.config.Address;
+import java.net.InetAddress;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * One period in which a server gets the calls. A failure starts a new route, so that no older
+ * connection, which may lead to a frozen server, is used again.
+ */
+final class Route {
+  final Address address;
+
+  /** Whether only the service has named the address, and it has never been reached. */
+  final boolean doubtful;
+
+  /** Whether some call is checking that the server still answers. */
+  final AtomicBoolean probing = new AtomicBoolean();
+
+  /** Which of the name's IP addresses is in use. */
+  volatile @Nullable InetAddress ip;
+
+  /** When the server last answered a call. */
+  volatile long heardAt;
+
+  /** Whether the server has stopped answering, so that all calls to it must be sent elsewhere. */
+  volatile boolean silent;
+
+  Route(Address address, boolean doubtful) {
+    this.address = address;
+    this.doubtful = doubtful;
+  }
+}

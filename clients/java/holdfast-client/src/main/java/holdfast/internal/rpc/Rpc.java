@@ -1,0 +1,413 @@
+package holdfast.internal.rpc;
+
+import holdfast.internal.Backoff;
+import holdfast.internal.Clock;
+import holdfast.internal.Workers;
+import holdfast.internal.config.Address;
+import holdfast.internal.config.Credentials;
+import holdfast.internal.config.Rotation;
+import holdfast.internal.config.Settings;
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.net.InetAddress;
+import java.net.SocketTimeoutException;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Makes unary calls and upgrades, and moves on to another server after a failure. Its calls block,
+ * and run only on the client's own threads.
+ */
+public final class Rpc {
+  /** How long a server may be quiet before it is asked for a sign of life. */
+  static final long PROBE_AFTER = 750 * Clock.MILLISECOND;
+
+  private static final long PROBE_TIMEOUT = Clock.SECOND;
+  private static final long MAX_CALL_TIMEOUT = 10 * Clock.SECOND;
+  private static final long SEARCH_TIME = 5 * Clock.SECOND;
+  private static final long ADOPTION_DELAY = 3 * Clock.SECOND;
+  private static final long UPGRADE_PAUSE = 30 * Clock.SECOND;
+  private static final String PROTOCOL = "holdfast-frames/1";
+
+  final Settings settings;
+  final Servers servers;
+  final Rotation rotation;
+  final Pool pool = new Pool();
+  private final ServiceIdentity identity;
+  private final Dialer dialer;
+  private volatile String unreached = "";
+  private volatile long upgradeAt;
+
+  @FunctionalInterface
+  private interface Attempt<T extends @Nullable Object> {
+    T run(Credentials credentials) throws RpcException;
+  }
+
+  /**
+   * The response to a call.
+   *
+   * @param message the response
+   * @param sentAt a time before the successful attempt was sent
+   */
+  public record Answer(Json message, long sentAt) {}
+
+  /** Loads the credentials, and makes no connection. */
+  public Rpc(Settings settings, Workers workers) {
+    this(settings, workers, InetAddress::getAllByName);
+  }
+
+  Rpc(Settings settings, Workers workers, Resolver.Lookup lookup) {
+    Resolver resolver = new Resolver(workers, lookup);
+    this.settings = settings;
+    rotation = new Rotation(settings.credentials(), workers::warn);
+    servers = new Servers(settings, resolver);
+    identity = new ServiceIdentity(settings);
+    dialer = new Dialer(resolver);
+  }
+
+  /** Returns the highest cluster version that a member has reported. */
+  public long clusterVersion() {
+    return identity.clusterVersion();
+  }
+
+  /** Returns the pool for calls that need no connection of their own. */
+  public Pool sharedPool() {
+    return pool;
+  }
+
+  /** Returns the timeout of an attempt, which grows with the failures before it. */
+  public long callTimeout(int failures) {
+    return Math.min(settings.interval(), MAX_CALL_TIMEOUT) << Math.min(failures, 2);
+  }
+
+  /** Makes one attempt of a call. It fails early if the server turns out to be silent. */
+  public Json call(Method method, String body, Pool from, long timeout, BooleanSupplier cancelled)
+      throws RpcException {
+    Route route = servers.current();
+    return withCredentials(
+        credentials -> {
+          try {
+            Json response = post(route, credentials, method, body, from, timeout, cancelled);
+            servers.succeeded(route);
+            return response;
+          } catch (RpcException e) {
+            if (e.isTransient() && !cancelled.getAsBoolean()) {
+              servers.failed(route);
+            }
+            throw e;
+          }
+        });
+  }
+
+  /**
+   * Repeats a call that needs no session for about five seconds, on all servers. It gives up at
+   * once if the settings are wrong for every configured server.
+   *
+   * @param mayAdopt whether the client has no session, and so may move to a replaced service
+   * @param progress receives the error to report if the caller stops waiting
+   */
+  public Answer search(
+      Method method,
+      String body,
+      Pool from,
+      BooleanSupplier cancelled,
+      BooleanSupplier mayAdopt,
+      Consumer<RpcException> progress)
+      throws RpcException {
+    Map<Address, RpcException> failures = new LinkedHashMap<>();
+    long spent = 0;
+    for (int attempt = 1, timeouts = 0; ; attempt++) {
+      Address address = servers.current().address;
+      long sentAt = Clock.now();
+      try {
+        long timeout = Math.max(callTimeout(timeouts), Clock.SECOND);
+        return new Answer(call(method, body, from, timeout, cancelled), sentAt);
+      } catch (RpcException e) {
+        if (!e.isTransient() || cancelled.getAsBoolean() || dialer.isClosed()) {
+          throw e;
+        }
+        failures.put(address, e);
+        timeouts += e.isTimeout() ? 1 : 0;
+        RpcException summary = summarize(failures, e);
+        progress.accept(summary);
+        long pause = Backoff.after(attempt, settings.maxBackoff());
+        // A pause of this process, or one silent server, must leave time for the others.
+        spent += Math.min(Clock.now() - sentAt, 2 * PROBE_TIMEOUT) + pause;
+        boolean triedAll = attempt >= settings.addresses().size();
+        if (spent >= ADOPTION_DELAY && mayAdopt.getAsBoolean() && identity.adoptReplacement()) {
+          servers.reset();
+          spent = 0;
+        } else if (summary.isMisconfigured() || (spent >= SEARCH_TIME && triedAll)) {
+          throw summary;
+        }
+        LockSupport.parkNanos(pause);
+      }
+    }
+  }
+
+  /** Asks a server for its status again, because the cluster version may have risen. */
+  public void refreshStatus(BooleanSupplier cancelled) throws RpcException {
+    Answer answer = search(Method.GET_STATUS, "{}", pool, cancelled, () -> false, error -> {});
+    identity.check(servers.current().address, answer.message());
+  }
+
+  /** Ends every call, and refuses new ones. */
+  public void close() {
+    dialer.close();
+  }
+
+  long probeTimeout() {
+    return servers.stretch(PROBE_TIMEOUT);
+  }
+
+  boolean hasAlternative(Credentials used) {
+    return rotation.alternative(used) != null;
+  }
+
+  /** Learns the members without the multiplexed connection, if the service tells them. */
+  void learnMembers(BooleanSupplier cancelled) {
+    try {
+      // The policy may deny this call, which says nothing about the server or the credentials.
+      Credentials credentials = rotation.preferred();
+      List<Json> members =
+          post(servers.current(), credentials, Method.CLUSTER_STATUS, "{}", pool, callTimeout(0), cancelled)
+              .objects("members");
+      if (members.size() > 1) {
+        servers.setMembers(members.stream().map(member -> member.text("clientAddress")).toList());
+      }
+    } catch (RpcException e) {
+      // The configured addresses remain.
+    }
+  }
+
+  /** Returns a multiplexed connection, or null if unary calls must be used for now. */
+  @Nullable HttpConnection upgrade() throws RpcException {
+    if (Clock.now() < upgradeAt) {
+      return null;
+    }
+    Route route = servers.current();
+    HttpConnection connection =
+        this.<@Nullable HttpConnection>withCredentials(credentials -> upgrade(route, credentials));
+    if (connection == null) {
+      upgradeAt = Clock.now() + UPGRADE_PAUSE;
+    }
+    return connection;
+  }
+
+  private @Nullable HttpConnection upgrade(Route route, Credentials credentials)
+      throws RpcException {
+    String leader = unreached;
+    String headers =
+        "Connection: Upgrade\r\nUpgrade: " + PROTOCOL + "\r\nHoldfast-Members: 1\r\n"
+            + (leader.isEmpty() ? "" : "Holdfast-Unreached: " + leader + "\r\n");
+    HttpConnection connection = connect(route, credentials);
+    HttpConnection.Response response;
+    try {
+      response =
+          connection.get("/v1/frames", headers + identity.header(), Watch.limit(2 * probeTimeout()));
+    } catch (IOException e) {
+      connection.close();
+      // If the server still answers other calls, a proxy does not pass the upgrade on.
+      pool.put(connect(route, credentials));
+      return null;
+    }
+    if (response.status() == 101 && response.header("upgrade").equalsIgnoreCase(PROTOCOL)) {
+      unreached = "";
+      return connection;
+    }
+    connection.close();
+    RpcException error = RpcException.ofResponse(route.address, response);
+    if (response.header("holdfast-error-kind").isEmpty()
+        || !(error.isTransient() || error.isDenied())) {
+      return null;
+    }
+    if (error.isTransient()) {
+      redirect(route, error.leaderAddress(), leader);
+    }
+    throw error;
+  }
+
+  /** Goes to the leader that a follower has named, or else asks that follower to forward. */
+  private void redirect(Route route, String leader, String alreadyUnreached) {
+    if (!leader.matches("[!-~]+") || leader.equals(alreadyUnreached)) {
+      servers.failed(route);
+    } else if (leader.equals(route.address.toString()) || !servers.follow(leader)) {
+      unreached = leader;
+    }
+  }
+
+  /** Runs an attempt, and after a rejection runs it again if the files have other credentials. */
+  private <T extends @Nullable Object> T withCredentials(Attempt<T> attempt) throws RpcException {
+    Credentials credentials = rotation.preferred();
+    for (boolean first = true; ; first = false) {
+      try {
+        T result = attempt.run(credentials);
+        rotation.succeeded(credentials);
+        return result;
+      } catch (RpcException e) {
+        boolean rejected = e.isDenied() || e.isMisconfigured();
+        if (rejected || e.getCause() != null) {
+          rotation.failed(credentials);
+        }
+        Credentials other = first && rejected ? rotation.alternative(credentials) : null;
+        if (other == null) {
+          throw e;
+        }
+        credentials = other;
+      }
+    }
+  }
+
+  private Json post(
+      Route route,
+      Credentials credentials,
+      Method method,
+      String body,
+      Pool from,
+      long timeout,
+      BooleanSupplier cancelled)
+      throws RpcException {
+    HttpConnection idle = from.take(route, credentials);
+    while (true) {
+      HttpConnection connection = idle != null ? idle : connect(route, credentials);
+      try {
+        Watch watch = new CallWatch(route, credentials, timeout, cancelled);
+        return decode(route, connection.post(method.path, identity.header(), body, watch));
+      } catch (IOException e) {
+        // The server may have closed a connection while it was idle.
+        if (idle == null || e instanceof InterruptedIOException) {
+          throw RpcException.ofNetwork(route.address, e);
+        }
+        idle = null;
+      } finally {
+        from.put(connection);
+      }
+    }
+  }
+
+  /** Opens a connection, and checks that it leads to this client's service. */
+  private HttpConnection connect(Route route, Credentials credentials) throws RpcException {
+    HttpConnection connection;
+    try {
+      connection = dialer.connect(route, credentials, probeTimeout());
+    } catch (IOException e) {
+      throw unreachable(route, RpcException.ofNetwork(route.address, e));
+    }
+    try {
+      checkStatus(connection);
+      return connection;
+    } catch (RpcException e) {
+      connection.close();
+      throw e;
+    }
+  }
+
+  private Json checkStatus(HttpConnection connection) throws RpcException {
+    Route route = connection.route;
+    try {
+      Watch watch = Watch.limit(probeTimeout());
+      Json status = decode(route, connection.post(Method.GET_STATUS.path, "", "{}", watch));
+      identity.check(route.address, status);
+      route.heardAt = Clock.now();
+      return status;
+    } catch (IOException e) {
+      throw unreachable(route, RpcException.ofNetwork(route.address, e));
+    } catch (RpcException e) {
+      throw e.isTransient() ? unreachable(route, e) : e;
+    }
+  }
+
+  private RpcException unreachable(Route route, RpcException error) {
+    if (error.isTimeout()) {
+      servers.timedOut(route);
+    } else {
+      servers.unreachable(route);
+    }
+    return error;
+  }
+
+  /** Gives a route up if its server does not answer, or knows no leader. */
+  private void probe(Route route, Credentials credentials) {
+    if (route.silent || !route.probing.compareAndSet(false, true)) {
+      return;
+    }
+    HttpConnection connection = pool.take(route, credentials);
+    try {
+      connection = connection != null ? connection : connect(route, credentials);
+      if (!checkStatus(connection).has("leaderId")) {
+        route.silent = true;
+      }
+    } catch (RpcException e) {
+      // A timeout has marked the route as silent. Other failures reach the calls themselves.
+    } finally {
+      if (connection != null) {
+        pool.put(connection);
+      }
+      route.probing.set(false);
+    }
+  }
+
+  private static Json decode(Route route, HttpConnection.Response response) throws RpcException {
+    Json message = response.status() == 200 ? Json.parse(response.body()) : null;
+    if (message == null) {
+      throw RpcException.ofResponse(route.address, response);
+    }
+    return message;
+  }
+
+  private RpcException summarize(Map<Address, RpcException> failures, RpcException last) {
+    String causes =
+        failures.values().stream().map(RpcException::getMessage).collect(Collectors.joining("; "));
+    for (Address address : settings.addresses()) {
+      RpcException failure = failures.get(address);
+      if (failure == null || !failure.isMisconfigured()) {
+        return RpcException.unavailable("no server is available: " + causes, last.getCause());
+      }
+    }
+    boolean denied = failures.values().stream().anyMatch(RpcException::isDenied);
+    return RpcException.misconfigured(causes, denied, last.getCause());
+  }
+
+  /**
+   * Ends a call that is cancelled or out of time, or whose server has stopped. A slow disk delays
+   * calls but not GetStatus, so a probe tells the two apart long before the timeout.
+   */
+  private final class CallWatch implements Watch {
+    private final Route route;
+    private final Credentials credentials;
+    private final Watch limit;
+    private final BooleanSupplier cancelled;
+    private long quiet;
+
+    CallWatch(Route route, Credentials credentials, long timeout, BooleanSupplier cancelled) {
+      this.route = route;
+      this.credentials = credentials;
+      this.limit = Watch.limit(timeout);
+      this.cancelled = cancelled;
+    }
+
+    @Override
+    public void waited(long nanos, boolean heard) throws IOException {
+      limit.waited(nanos, heard);
+      if (heard) {
+        return;
+      }
+      if (cancelled.getAsBoolean()) {
+        throw new InterruptedIOException("the call was cancelled");
+      }
+      quiet += nanos;
+      if (quiet >= PROBE_AFTER && Clock.now() - route.heardAt >= PROBE_AFTER) {
+        probe(route, credentials);
+      }
+      if (route.silent) {
+        throw new SocketTimeoutException();
+      }
+    }
+  }
+}

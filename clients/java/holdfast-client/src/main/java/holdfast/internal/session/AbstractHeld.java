@@ -1,0 +1,154 @@
+package holdfast.internal.session;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Held;
+import holdfast.LockLostException;
+import holdfast.internal.Checks;
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import java.lang.ref.Reference;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
+
+/** The queries and the release that a grant and a set share. */
+abstract class AbstractHeld implements Held {
+  private final List<Hold> holds;
+
+  AbstractHeld(List<Hold> holds) {
+    this.holds = holds;
+  }
+
+  /** Waits a bounded time for releases, which then continue in the background. */
+  static void awaitFreed(List<Hold> holds) {
+    long start = Clock.now();
+    for (Hold hold : holds) {
+      hold.freed.awaitUninterruptibly(start + hold.session.settings.patience() - Clock.now());
+    }
+  }
+
+  @Override
+  public final void check() {
+    checkNotLost();
+    for (Hold hold : holds) {
+      Loss end = hold.ended.get();
+      if (end != null) {
+        throw end.toException(hold.want.name());
+      }
+    }
+  }
+
+  @Override
+  public final boolean isHeld() {
+    return remainingNanos() > 0;
+  }
+
+  @Override
+  public final Duration remaining() {
+    return Duration.ofNanos(remainingNanos());
+  }
+
+  @Override
+  public final boolean awaitLoss() throws InterruptedException {
+    return awaitLoss(Duration.ofNanos(Clock.FOREVER));
+  }
+
+  @Override
+  public final boolean awaitLoss(Duration timeout) throws InterruptedException {
+    long nanos = Clock.nanos(Checks.notNegative("timeout", timeout));
+    Outcome<Boolean> ended = new Outcome<>();
+    Runnable wake = () -> ended.set(true);
+    holds.forEach(hold -> hold.ended.onSet(wake));
+    try {
+      if (isHeld()) {
+        ended.await(nanos);
+      }
+    } finally {
+      holds.forEach(hold -> hold.ended.remove(wake));
+    }
+    return loss() != null;
+  }
+
+  @Override
+  public final void onLost(Consumer<? super LockLostException> listener) {
+    requireNonNull(listener, "listener");
+    AtomicBoolean called = new AtomicBoolean();
+    for (Hold hold : holds) {
+      watch(hold, listener, called);
+    }
+  }
+
+  @Override
+  public final void release() {
+    release(false);
+  }
+
+  @Override
+  public final void releaseAsFailed() {
+    release(true);
+  }
+
+  @Override
+  public final void close() {
+    release(false);
+    checkNotLost();
+  }
+
+  /** Returns the exception for a loss, or null if the locks are held or were released. */
+  public final @Nullable LockLostException loss() {
+    for (Hold hold : holds) {
+      Loss loss = hold.loss();
+      if (loss != null && !loss.isRelease()) {
+        return loss.toException(hold.want.name());
+      }
+    }
+    return null;
+  }
+
+  // Static, so that the listener does not keep the handle from being reported as dropped.
+  private static void watch(
+      Hold hold, Consumer<? super LockLostException> listener, AtomicBoolean called) {
+    hold.ended.onSet(
+        () -> {
+          Loss loss = requireNonNull(hold.ended.get());
+          if (!loss.isRelease() && called.compareAndSet(false, true)) {
+            hold.session.workers.start(
+                "listener", () -> listener.accept(loss.toException(hold.want.name())));
+          }
+        });
+  }
+
+  private void checkNotLost() {
+    LockLostException loss = loss();
+    if (loss != null) {
+      throw loss;
+    }
+  }
+
+  private long remainingNanos() {
+    long least = Clock.FOREVER;
+    for (Hold hold : holds) {
+      least = Math.min(least, hold.remaining());
+    }
+    return least;
+  }
+
+  private void release(boolean failed) {
+    boolean waits = false;
+    for (Hold hold : holds) {
+      // A hold that is finished but not yet releasing has a delayed release, which stands.
+      if (!hold.finished) {
+        hold.session.finish(hold);
+        hold.session.release(hold, failed);
+      }
+      waits |= hold.releasing.get();
+    }
+    Reference.reachabilityFence(this);
+    if (waits) {
+      awaitFreed(holds);
+    }
+  }
+}

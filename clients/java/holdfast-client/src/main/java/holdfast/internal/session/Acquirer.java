@@ -1,0 +1,114 @@
+package holdfast.internal.session;
+
+import holdfast.BusyException;
+import holdfast.ClosedException;
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.HeldByYouException;
+import holdfast.LockSet;
+import holdfast.internal.Checks;
+import holdfast.internal.Clock;
+import holdfast.internal.CurrentGrants;
+import java.util.ArrayList;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+
+/** Acquires a lock or a set, and arms its gates. It ends with all holds or none. */
+public final class Acquirer {
+  private final Sessions sessions;
+
+  /** Creates the acquirer of a client. */
+  public Acquirer(Sessions sessions) {
+    this.sessions = sessions;
+  }
+
+  /** Acquires one lock. The wait is in nanoseconds, up to {@link Clock#FOREVER}. */
+  public DefaultGrant acquire(Want want, long wait) throws InterruptedException {
+    return acquireInOrder(List.of(want), wait).get(0);
+  }
+
+  /** Like {@link #acquire}, but returns null if the lock is busy or closed. */
+  public @Nullable DefaultGrant tryAcquire(Want want, long wait) throws InterruptedException {
+    try {
+      return acquire(want, wait);
+    } catch (BusyException | ClosedException e) {
+      return null;
+    }
+  }
+
+  /** Acquires a set, whose members are in the order of acquisition. */
+  public LockSet acquireAll(List<Want> wants, long wait) throws InterruptedException {
+    return new DefaultLockSet(acquireInOrder(wants, wait));
+  }
+
+  private List<DefaultGrant> acquireInOrder(List<Want> wants, long wait)
+      throws InterruptedException {
+    for (Want want : wants) {
+      for (Gate gate : want.options().getGates()) {
+        gate.beforeAcquire(want.name());
+      }
+    }
+    long deadline = Clock.now() + wait;
+    List<Hold> holds = new ArrayList<>(wants.size());
+    try {
+      for (Want want : wants) {
+        boolean noWait = wait == 0 || (wait == Clock.FOREVER && joinsOwnSharedHold(want));
+        holds.add(new Request(sessions, want, holds, noWait, deadline).run());
+      }
+      return arm(holds);
+    } catch (Throwable t) {
+      holds.forEach(hold -> hold.session.releaseUnused(hold));
+      if (!(t instanceof InterruptedException)) {
+        AbstractHeld.awaitFreed(holds);
+      }
+      throw t;
+    }
+  }
+
+  private List<DefaultGrant> arm(List<Hold> holds) throws InterruptedException {
+    sessions.checkOpen(); // closing may not have seen these holds
+    List<DefaultGrant> grants = new ArrayList<>(holds.size());
+    for (Hold hold : holds) {
+      DefaultGrant grant = new DefaultGrant(sessions, hold);
+      grants.add(grant);
+      hold.session.track(grant, hold);
+      for (Gate gate : grant.gates()) {
+        grant.check();
+        gate.arm(grant);
+      }
+    }
+    for (DefaultGrant grant : grants) {
+      grant.check();
+    }
+    return grants;
+  }
+
+  /**
+   * Looks for blocks on this thread's stack that hold the lock, behind which an endless wait would
+   * deadlock. A shared request can join them, but must not queue behind a writer.
+   *
+   * @throws HeldByYouException if those blocks leave no room for the request
+   */
+  private boolean joinsOwnSharedHold(Want want) {
+    int own = 0;
+    boolean allShared = want.options().isShared();
+    for (Grant current : CurrentGrants.all()) {
+      if (current instanceof DefaultGrant grant && grant.isEnclosingBlock(sessions, want.name())) {
+        own++;
+        allShared &= grant.isShared();
+      }
+    }
+    if (own < want.options().getLimit()) {
+      return false;
+    }
+    if (allShared) {
+      return true;
+    }
+    throw new HeldByYouException(
+        "lock "
+            + Checks.quote(want.name())
+            + " is already held by an enclosing call on this thread: grants are not reentrant",
+        want.name(),
+        null);
+  }
+}

@@ -1,0 +1,150 @@
+package holdfast.internal.session;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.InvalidException;
+import holdfast.LockNames;
+import holdfast.UnavailableException;
+import holdfast.internal.Checks;
+import holdfast.internal.Clock;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import holdfast.internal.rpc.RpcException;
+import java.time.Duration;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+
+/** The caller's handle of one hold. */
+public final class DefaultGrant extends AbstractHeld implements Grant {
+  final Hold hold;
+  private final Sessions client;
+  private final Session session;
+  private volatile @Nullable Thread blockThread;
+
+  DefaultGrant(Sessions client, Hold hold) {
+    super(List.of(hold));
+    this.client = client;
+    this.hold = hold;
+    session = hold.session;
+  }
+
+  /** Makes the grant current, and records that only this thread will release it. */
+  public Scope enterBlock() {
+    blockThread = Thread.currentThread();
+    return makeCurrent();
+  }
+
+  @Override
+  public String name() {
+    return hold.want.name();
+  }
+
+  @Override
+  public String token() {
+    return hold.token;
+  }
+
+  @Override
+  public long tokenNumber() {
+    return hold.tokenNumber;
+  }
+
+  @Override
+  public List<Gate> gates() {
+    return hold.want.options().getGates();
+  }
+
+  @Override
+  public boolean isContended() {
+    return isHeld() && session.lease.isContended(hold);
+  }
+
+  @Override
+  public String sign(String audience) throws InterruptedException {
+    Checks.label("audience", audience);
+    check();
+    String fields = "\"token\":" + Json.quote(token()) + ",\"audience\":" + Json.quote(audience);
+    Call call = session.submit(Method.SIGN_TOKEN, fields, false);
+    try {
+      Call.Reply reply = call.reply().await(session.settings.ttl());
+      if (reply == null) {
+        throw new UnavailableException("the token was not signed: " + call.describeDelay());
+      }
+      RpcException error = reply.error();
+      if (error == null) {
+        return reply.message().text("sequencer");
+      }
+      if (error.kind().equals("not-held")) {
+        session.lease.lose(hold, Loss.REVOKED);
+      }
+      check();
+      throw error.toPublic(name());
+    } finally {
+      call.abandon();
+    }
+  }
+
+  @Override
+  public String idempotencyKey(String operation) {
+    if (requireNonNull(operation, "operation").contains(token())) {
+      throw new InvalidException(
+          "operation contains the fencing token: use a name that is the same for every holder");
+    }
+    return LockNames.idempotencyKey(name(), operation);
+  }
+
+  @Override
+  public synchronized void expireAfter(Duration limit) {
+    long nanos = Clock.nanos(Checks.notNegative("limit", limit));
+    check();
+    hold.expiresAt = Clock.now() + nanos;
+    scheduleExpiry(hold, nanos);
+  }
+
+  @Override
+  public synchronized void releaseAfter(Duration delay) {
+    long nanos = Clock.nanos(Checks.notNegative("delay", delay));
+    if (hold.finished) {
+      return;
+    }
+    session.finish(hold);
+    if (nanos == 0 || loss() != null) {
+      session.release(hold, false);
+    } else {
+      hold.replaceTimer(session.workers.schedule(nanos, () -> session.release(hold, false)));
+    }
+  }
+
+  @Override
+  public String toString() {
+    return "Grant[" + name() + "]";
+  }
+
+  boolean isEnclosingBlock(Sessions owner, String lock) {
+    return client == owner
+        && blockThread == Thread.currentThread()
+        && name().equals(lock)
+        && isHeld();
+  }
+
+  boolean isShared() {
+    return hold.want.options().isShared();
+  }
+
+  private static void scheduleExpiry(Hold hold, long delay) {
+    Session session = hold.session;
+    // The service skips the lock-delay after a release, so it passes here.
+    long lockDelay = Clock.nanos(hold.want.options().getLockDelay());
+    Runnable expire =
+        () -> {
+          // Otherwise the limit has been moved, or the holder has released the grant.
+          if (hold.remaining() == 0 && !hold.finished) {
+            session.workers.runLater(lockDelay, () -> session.release(hold, true));
+          }
+        };
+    hold.replaceTimer(session.workers.schedule(delay, expire));
+  }
+}

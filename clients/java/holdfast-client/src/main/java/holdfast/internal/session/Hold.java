@@ -1,0 +1,80 @@
+package holdfast.internal.session;
+
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import holdfast.internal.rpc.Json;
+import java.lang.ref.Reference;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
+
+/** The state of one grant. It does not keep the caller's handle alive. */
+final class Hold {
+  final Session session;
+  final Want want;
+  final long number;
+  final String token;
+  final long tokenNumber;
+
+  /** Set when the holder must stop, by a loss or by its own release. */
+  final Outcome<Loss> ended = new Outcome<>();
+
+  /** Set when the release is settled: to the loss that it has found, or else to RELEASED. */
+  final Outcome<Loss> freed = new Outcome<>();
+
+  /** Whether the release has been submitted. */
+  final AtomicBoolean releasing = new AtomicBoolean();
+
+  /** Whether the holder has said that its work has stopped. */
+  volatile boolean finished;
+
+  /** When the client gives the grant up by itself. */
+  volatile long expiresAt = Clock.FOREVER;
+
+  /** The timer of that expiry, or of a delayed release. */
+  volatile @Nullable Future<?> timer;
+
+  /** The caller's handle, which is enqueued if it is collected. */
+  volatile @Nullable Reference<?> handle;
+
+  Hold(Session session, Want want, Json grant) {
+    this.session = session;
+    this.want = want;
+    number = grant.number("number");
+    token = grant.text("token");
+    tokenNumber = grant.number("tokenNumber");
+  }
+
+  /** Returns the nanoseconds for which the grant is certain. It notices every deadline. */
+  long remaining() {
+    // The lease comes first, because the renewal that extends it may bring a revocation.
+    long left = session.lease.remaining();
+    if (left == 0) {
+      session.lease.endHold(this);
+    } else if (expiresAt != Clock.FOREVER) {
+      left = Math.min(left, expiresAt - Clock.now());
+      if (left <= 0) {
+        session.lease.lose(this, Loss.MAX_HOLD);
+      }
+    }
+    return ended.isSet() ? 0 : left;
+  }
+
+  /** Returns why the grant has ended, or null while it is held. */
+  @Nullable Loss loss() {
+    if (!ended.isSet() && remaining() > 0) {
+      return null;
+    }
+    Loss loss = ended.get();
+    Loss found = freed.get();
+    return loss != null && loss.isRelease() && found != null ? found : loss;
+  }
+
+  void replaceTimer(@Nullable Future<?> next) {
+    Future<?> previous = timer;
+    timer = next;
+    if (previous != null) {
+      previous.cancel(false);
+    }
+  }
+}

@@ -1,0 +1,292 @@
+package holdfast.internal.session;
+
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import holdfast.BusyException;
+import holdfast.HoldfastException;
+import holdfast.InvalidException;
+import holdfast.UnavailableException;
+import holdfast.internal.Backoff;
+import holdfast.internal.Checks;
+import holdfast.internal.Clock;
+import holdfast.internal.config.Settings;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import holdfast.internal.rpc.RpcException;
+import java.util.List;
+import java.util.Objects;
+import org.jspecify.annotations.Nullable;
+
+/** Asks for one lock, on the caller's thread. Unless it returns a hold, it leaves nothing behind. */
+final class Request {
+  private static final long MIN_OPEN_WAIT = 2 * Clock.SECOND;
+  private static final long POLL = 500 * Clock.MILLISECOND;
+  private static final int ONCE_FOR_VERSION = 7;
+  private static final String NO_KEYS =
+      "onceFor needs cluster version 7: upgrade every member of the service";
+
+  private final Sessions sessions;
+  private final Settings settings;
+  private final Want want;
+  private final List<Hold> earlier;
+  private final boolean noWait;
+  private final long deadline;
+
+  /** The session has ended, or the grant had ended before it arrived. */
+  private static final class AskAgain extends Exception {
+    private static final long serialVersionUID = 1L;
+
+    AskAgain() {
+      super(null, null, /* enableSuppression= */ false, /* writableStackTrace= */ false);
+    }
+  }
+
+  /**
+   * Prepares a request.
+   *
+   * @param earlier the members of the same set that are already held
+   * @param noWait whether to try only once, however long the answer takes
+   * @param deadline when to stop waiting
+   */
+  Request(Sessions sessions, Want want, List<Hold> earlier, boolean noWait, long deadline) {
+    this.sessions = sessions;
+    this.settings = sessions.settings;
+    this.want = want;
+    this.earlier = earlier;
+    this.noWait = noWait;
+    this.deadline = deadline;
+  }
+
+  /** Returns the hold. If the session is lost meanwhile, it asks again in a new one. */
+  Hold run() throws InterruptedException {
+    for (int attempt = 1; ; attempt++) {
+      checkCaller();
+      Session session = sessions.retain();
+      try {
+        awaitOpening(session);
+        checkOnceForSupport();
+        return ask(session);
+      } catch (AskAgain e) {
+        sessions.pause(Backoff.after(attempt, settings.maxBackoff()));
+      } finally {
+        session.discharge();
+      }
+    }
+  }
+
+  private void awaitOpening(Session session) throws InterruptedException, AskAgain {
+    Boolean open = session.opened.get();
+    if (open == null) {
+      long timeout = noWait ? Clock.FOREVER : Math.max(deadline - Clock.now(), MIN_OPEN_WAIT);
+      open = session.opened.await(timeout);
+    }
+    if (open != null && open) {
+      return;
+    }
+    sessions.checkOpen();
+    RpcException failure = session.openFailure;
+    if (failure != null) {
+      throw failure.toPublic(want.name());
+    }
+    if (open != null) {
+      throw new AskAgain();
+    }
+    throw unavailable("no server answered within the wait");
+  }
+
+  private void checkOnceForSupport() throws InterruptedException {
+    if (want.options().getOnceFor().isEmpty() || sessions.rpc.clusterVersion() >= ONCE_FOR_VERSION) {
+      return;
+    }
+    try {
+      sessions.query(
+          cancelled -> {
+            sessions.rpc.refreshStatus(cancelled);
+            return Json.EMPTY;
+          });
+    } catch (RpcException e) {
+      throw e.toPublic(want.name());
+    }
+    if (sessions.rpc.clusterVersion() < ONCE_FOR_VERSION) {
+      throw new InvalidException(NO_KEYS);
+    }
+  }
+
+  private Hold ask(Session session) throws InterruptedException, AskAgain {
+    if (noWait) {
+      return tryOnce(session, Clock.FOREVER);
+    }
+    // Cancelling a granted request would use up its period, so wait only if the lock is busy.
+    if (want.hasPeriod() && Clock.now() < deadline) {
+      try {
+        return tryOnce(session, Math.max(deadline, Clock.now() + settings.patience()));
+      } catch (BusyException e) {
+        checkCaller();
+      }
+    }
+    if (!takeWaitPermit(session)) {
+      return tryOnce(session, Clock.now() + settings.patience());
+    }
+    try {
+      return waitInQueue(session);
+    } finally {
+      session.waits.release();
+    }
+  }
+
+  private boolean takeWaitPermit(Session session) throws InterruptedException {
+    for (long left = deadline - Clock.now(); left > 0; left = deadline - Clock.now()) {
+      if (session.waits.tryAcquire(Math.min(left, POLL), NANOSECONDS)) {
+        return true;
+      }
+      checkCaller();
+    }
+    return false;
+  }
+
+  private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
+    Lanes.Lane lane = session.lanes.take();
+    Call call = session.submit(Method.ACQUIRE, want.fields(lane, false), false);
+    Call.Reply reply = null;
+    try {
+      reply = await(call, giveUpAt);
+    } finally {
+      if (reply == null) {
+        withdraw(session, lane, call, false);
+      }
+    }
+    if (reply == null) {
+      throw unavailable(call.describeDelay());
+    }
+    return accept(session, lane, reply);
+  }
+
+  private Hold waitInQueue(Session session) throws InterruptedException, AskAgain {
+    Lanes.Lane lane = session.lanes.take();
+    Call call = session.submit(Method.ACQUIRE, want.fields(lane, true), true);
+    Call.Reply reply = null;
+    Call cancellation = null;
+    try {
+      reply = await(call, deadline);
+      if (reply == null && !call.abandon()) {
+        reply = call.reply().get();
+      }
+    } finally {
+      if (reply == null) {
+        cancellation = withdraw(session, lane, call, true);
+      }
+    }
+    if (reply != null) {
+      return accept(session, lane, reply);
+    }
+    long giveUpAt = Clock.now() + settings.patience();
+    if (cancellation != null && await(cancellation, giveUpAt) == null) {
+      throw unavailable(cancellation.describeDelay());
+    }
+    // Only the service can say that the lock is busy, and its answer names the holder.
+    try {
+      return tryOnce(session, giveUpAt);
+    } catch (UnavailableException e) {
+      if (!call.wasQueued() || session.lease.remaining() == 0) {
+        throw e;
+      }
+      String message = "lock " + Checks.quote(want.name()) + " was not granted within the wait";
+      throw new BusyException(message, want.name(), null);
+    }
+  }
+
+  /** Returns the reply, or null if it has not arrived in time. */
+  private Call.@Nullable Reply await(Call call, long giveUpAt) throws InterruptedException {
+    while (true) {
+      long left = giveUpAt - Clock.now();
+      Call.Reply reply = call.reply().await(Math.min(left, POLL));
+      if (reply != null || left <= 0) {
+        return reply;
+      }
+      checkCaller();
+    }
+  }
+
+  private Hold accept(Session session, Lanes.Lane lane, Call.Reply reply) throws AskAgain {
+    RpcException error = reply.error();
+    if (error != null) {
+      throw refuse(session, lane, error);
+    }
+    Json grant = reply.message().object("grant");
+    boolean ended = reply.message().flag("ended");
+    if (!ended && !grant.text("onceFor").equals(want.options().getOnceFor().orElse(""))) {
+      session.cancel(lane); // an older leader has ignored the key
+      throw new InvalidException(NO_KEYS);
+    }
+    session.lanes.free(lane);
+    if (ended || session.lease.remaining() == 0) {
+      throw new AskAgain();
+    }
+    return session.add(want, grant);
+  }
+
+  private HoldfastException refuse(Session session, Lanes.Lane lane, RpcException error)
+      throws AskAgain {
+    if (error.isSessionLost()) {
+      throw new AskAgain();
+    }
+    if (error.isBusy() || error.kind().equals("closed")) {
+      session.lanes.free(lane);
+      return error.toPublic(want.name());
+    }
+    session.cancel(lane); // an earlier attempt may have been queued
+    sessions.checkOpen();
+    if (error.getMessage().contains("unknown field \"onceFor\"")) {
+      return new InvalidException(NO_KEYS);
+    }
+    return error.toPublic(want.name());
+  }
+
+  /** Undoes a request in the background. Returns its cancellation, if it needs one now. */
+  private @Nullable Call withdraw(Session session, Lanes.Lane lane, Call call, boolean waits) {
+    if (waits || !want.hasPeriod()) {
+      call.abandon();
+      if (!want.hasPeriod() || !isGrant(Objects.requireNonNull(call.reply().get()))) {
+        return session.cancel(lane);
+      }
+    }
+    // Only the grant's token can refund a period, so the request is left to get its answer.
+    if (session.retain()) {
+      call.reply().onSet(() -> refund(session, lane, Objects.requireNonNull(call.reply().get())));
+    }
+    return null;
+  }
+
+  private void refund(Session session, Lanes.Lane lane, Call.Reply reply) {
+    if (isGrant(reply)) {
+      session.lanes.free(lane);
+      session.releaseUnused(session.add(want, reply.message().object("grant")));
+    } else {
+      session.cancel(lane);
+    }
+    session.discharge();
+  }
+
+  private static boolean isGrant(Call.Reply reply) {
+    return reply.message().has("grant") && !reply.message().flag("ended");
+  }
+
+  /** Throws if the caller is interrupted, or the client closed, or an earlier member lost. */
+  private void checkCaller() throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    sessions.checkOpen();
+    for (Hold hold : earlier) {
+      Loss loss = hold.loss();
+      if (loss != null) {
+        throw loss.toException(hold.want.name());
+      }
+    }
+  }
+
+  private UnavailableException unavailable(String cause) {
+    return new UnavailableException("acquire " + Checks.quote(want.name()) + ": " + cause);
+  }
+}

@@ -1,0 +1,348 @@
+package holdfast.internal.session;
+
+import holdfast.LossReason;
+import holdfast.internal.Backoff;
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import holdfast.internal.Workers;
+import holdfast.internal.config.Settings;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Channel;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import holdfast.internal.rpc.Pool;
+import holdfast.internal.rpc.Rpc;
+import holdfast.internal.rpc.RpcException;
+import holdfast.internal.rpc.SessionRef;
+import java.lang.ref.PhantomReference;
+import java.lang.ref.Reference;
+import java.lang.ref.ReferenceQueue;
+import java.security.SecureRandom;
+import java.util.HexFormat;
+import java.util.Objects;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
+import org.jspecify.annotations.Nullable;
+
+/** One session. It opens at once, and ends when it is idle, lost or closed. */
+final class Session {
+  // The service admits 10,000 holds and waits for each session. Further waits queue in the client.
+  private static final int MAX_WAITS = 9000;
+  private static final long TICK = 500 * Clock.MILLISECOND;
+  private static final int RETIRED = Integer.MIN_VALUE / 2;
+
+  final Settings settings;
+  final Workers workers;
+  final Lease lease;
+  final Lanes lanes = new Lanes();
+  final Semaphore waits = new Semaphore(MAX_WAITS);
+
+  /** Set when the session is open, or cannot be opened. */
+  final Outcome<Boolean> opened = new Outcome<>();
+
+  /** Set when the service has been told of the end, or the session is left to expire. */
+  final Outcome<Boolean> finished = new Outcome<>();
+
+  /** Why the session is not open yet. */
+  volatile @Nullable RpcException openFailure;
+
+  private final Rpc rpc;
+  private final AtomicInteger users = new AtomicInteger();
+  private final ReferenceQueue<Object> dropped = new ReferenceQueue<>();
+  private volatile long lastUsedAt = Clock.now();
+  private volatile @Nullable Channel channel;
+  private volatile boolean closing;
+  private volatile boolean aborted;
+
+  private static final class HandleReference extends PhantomReference<Object> {
+    final Hold hold;
+
+    HandleReference(Object handle, Hold hold, ReferenceQueue<Object> queue) {
+      super(handle, queue);
+      this.hold = hold;
+    }
+  }
+
+  Session(Settings settings, Rpc rpc, Workers workers) {
+    this.settings = settings;
+    this.rpc = rpc;
+    this.workers = workers;
+    lease = new Lease(settings.ttl() - settings.margin(), workers::warn);
+    lease.ended.onSet(() -> opened.set(false));
+  }
+
+  /** Keeps the session from ending as idle. Returns false if it can no longer be used. */
+  boolean retain() {
+    if (users.incrementAndGet() > 0 && lease.remaining() > 0) {
+      return true;
+    }
+    users.decrementAndGet();
+    return false;
+  }
+
+  /** Undoes {@link #retain}. */
+  void discharge() {
+    if (users.decrementAndGet() == 0) {
+      lastUsedAt = Clock.now();
+    }
+  }
+
+  /** Submits a call of the open session. */
+  Call submit(Method method, String fields, boolean waits) {
+    return Objects.requireNonNull(channel).submit(method, fields, waits);
+  }
+
+  /** Records a grant. The caller must have retained the session. */
+  Hold add(Want want, Json grant) {
+    Hold hold = new Hold(this, want, grant);
+    users.incrementAndGet();
+    lease.add(hold);
+    return hold;
+  }
+
+  /** Arranges for a warning if the handle is collected before the hold is released. */
+  void track(Object handle, Hold hold) {
+    hold.handle = new HandleReference(handle, hold, dropped);
+  }
+
+  /** Withdraws a request. Its lane stays taken until the service has confirmed that. */
+  Call cancel(Lanes.Lane lane) {
+    users.incrementAndGet();
+    Call call = submit(Method.CANCEL, lane.field(), false);
+    call.reply()
+        .onSet(
+            () -> {
+              lanes.free(lane);
+              discharge();
+            });
+    return call;
+  }
+
+  /** Ends a hold for its holder, whose work has stopped. */
+  void finish(Hold hold) {
+    if (hold.remaining() > 0) {
+      hold.ended.set(Loss.RELEASED);
+    }
+    hold.finished = true;
+    Reference<?> handle = hold.handle;
+    if (handle != null) {
+      handle.clear();
+    }
+  }
+
+  /** Frees a hold that has ended, in the background. It may be called more than once. */
+  void release(Hold hold, boolean failed) {
+    if (hold.releasing.compareAndSet(false, true)) {
+      sendRelease(hold, failed);
+    }
+  }
+
+  /** Frees a hold whose work never started, and first refunds its period or key. */
+  void releaseUnused(Hold hold) {
+    finish(hold);
+    if (!hold.releasing.compareAndSet(false, true)) {
+      return;
+    }
+    if (hold.want.isRun()) {
+      submit(Method.REFUND_PERIOD, "\"token\":" + Json.quote(hold.token), false)
+          .reply()
+          .onSet(() -> sendRelease(hold, true));
+    } else {
+      sendRelease(hold, true);
+    }
+  }
+
+  private void sendRelease(Hold hold, boolean failed) {
+    hold.replaceTimer(null);
+    Loss end = hold.ended.get();
+    boolean lost = end != null && !end.isRelease();
+    String fields = "\"grant\":\"" + Long.toUnsignedString(hold.number) + "\"";
+    Outcome<Call.Reply> reply =
+        submit(Method.RELEASE, failed || lost ? fields + ",\"failed\":true" : fields, false).reply();
+    boolean wasAlive = !lease.ended.isSet();
+    reply.onSet(
+        () -> {
+          Loss found = lost ? Loss.RELEASED : lossFoundBy(Objects.requireNonNull(reply.get()));
+          if (!found.isRelease() && wasAlive) {
+            lease.report(hold, found, 0);
+          }
+          lease.remove(hold);
+          discharge();
+          hold.freed.set(found);
+        });
+  }
+
+  private Loss lossFoundBy(Call.Reply reply) {
+    if (reply.message().flag("ended")) {
+      return new Loss(LossReason.REVOKED, "found by the release");
+    }
+    boolean expelled = reply.error() != null && Loss.SESSION_ENDED.equals(lease.ended.get());
+    return expelled ? Loss.SESSION_ENDED : Loss.RELEASED;
+  }
+
+  /** Starts closing: tells the holders and the waiters. The lease is still renewed. */
+  void beginClose() {
+    closing = true;
+    lease.loseAll(Loss.CLOSED);
+    Channel open = channel;
+    if (open != null) {
+      open.abandonWaits();
+    }
+  }
+
+  /** Returns whether the work under some hold may still be running. */
+  boolean hasRunningWork() {
+    return lease.holds().stream().anyMatch(hold -> !hold.finished && !hold.releasing.get());
+  }
+
+  /** Sends the releases that were to be delayed, so that their runs do not count as lost. */
+  void releaseFinished() {
+    lease.holds().stream().filter(hold -> hold.finished).forEach(hold -> release(hold, false));
+  }
+
+  /** Returns whether nothing is under way, apart from holds that have not been released. */
+  boolean isSettled() {
+    return lease.ended.isSet()
+        || channel == null
+        || users.get() <= lease.holds().stream().filter(hold -> !hold.releasing.get()).count();
+  }
+
+  /** Stops trying to tell the service of the session's end. */
+  void abort() {
+    aborted = true;
+  }
+
+  /** Opens the session, watches its deadline, and ends it. This is the session's own thread. */
+  void run() {
+    try {
+      SessionRef ref = open();
+      if (ref != null) {
+        supervise();
+        end(ref);
+      }
+    } finally {
+      lease.end(new Loss(LossReason.UNREACHABLE, "the session's thread has failed"));
+      rpc.sharedPool().clear();
+      finished.set(true);
+    }
+  }
+
+  private @Nullable SessionRef open() {
+    Pool reserved = new Pool();
+    while (true) {
+      byte[] random = new byte[32];
+      new SecureRandom().nextBytes(random);
+      String secret = HexFormat.of().formatHex(random);
+      String body =
+          "{\"secret\":\"" + secret + "\",\"ttlMs\":" + settings.ttl() / Clock.MILLISECOND
+              + ",\"label\":" + Json.quote(settings.label())
+              + ",\"host\":" + Json.quote(settings.host()) + "}";
+      try {
+        Rpc.Answer answer =
+            rpc.search(
+                Method.OPEN_SESSION,
+                body,
+                reserved,
+                lease.ended::isSet,
+                () -> true,
+                failure -> openFailure = failure);
+        SessionRef ref = new SessionRef(answer.message().number("sessionId"), secret);
+        openFailure = null;
+        lease.renew(answer.sentAt(), Json.EMPTY);
+        startThreads(ref, new Renewer(settings, rpc, reserved, lease, ref, answer.sentAt()));
+        return ref;
+      } catch (RpcException e) {
+        // If an earlier attempt's session has already expired, another secret is needed.
+        if (!e.isSessionLost() || lease.ended.isSet()) {
+          reserved.clear();
+          openFailure = e;
+          lease.end(new Loss(LossReason.UNREACHABLE, e.getMessage()));
+          return null;
+        }
+      }
+    }
+  }
+
+  private void startThreads(SessionRef ref, Renewer renewer) {
+    Channel.Listener listener =
+        new Channel.Listener() {
+          @Override
+          public void sessionLost() {
+            lease.end(Loss.SESSION_ENDED);
+          }
+
+          @Override
+          public void reconnected() {
+            renewer.hurry();
+          }
+        };
+    Channel open = new Channel(rpc, workers, ref, listener);
+    lease.ended.onSet(open::close);
+    channel = open;
+    workers.start("renewal", renewer);
+    open.start();
+    opened.set(true);
+  }
+
+  private void supervise() {
+    while (!lease.ended.isSet()) {
+      try {
+        // Parking does not count suspend, so the deadline is checked at every tick.
+        lease.ended.awaitUninterruptibly(Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
+        reportDropped();
+        if (Clock.now() - lastUsedAt > settings.interval() && users.compareAndSet(0, RETIRED)) {
+          lease.end(Loss.CLOSED);
+        }
+      } catch (OutOfMemoryError e) {
+        LockSupport.parkNanos(settings.maxBackoff());
+      }
+    }
+  }
+
+  // A handle can be collected while the method that acquired it still runs, so this frees nothing.
+  private void reportDropped() {
+    for (Reference<?> next = dropped.poll(); next != null; next = dropped.poll()) {
+      Hold hold = ((HandleReference) next).hold;
+      if (!hold.finished && !hold.releasing.get()) {
+        workers.warn(
+            "the grant of lock \""
+                + hold.want.name()
+                + "\" was garbage-collected without a release; it stays held until the client is"
+                + " closed");
+      }
+    }
+  }
+
+  /** Tells the service, so that others need not wait for the TTL. */
+  private void end(SessionRef ref) {
+    LossReason reason = Objects.requireNonNull(lease.ended.get()).reason();
+    if (reason == LossReason.SESSION_ENDED) {
+      return;
+    }
+    if (reason != LossReason.CLOSED) {
+      long stopped = Clock.now() + settings.margin(); // the work is still stopping
+      while (Clock.now() < stopped && !aborted && (!closing || hasRunningWork())) {
+        LockSupport.parkNanos(20 * Clock.MILLISECOND);
+      }
+    }
+    if (lease.holds().stream().anyMatch(hold -> !hold.finished && hold.want.hasLockDelay())) {
+      return; // an expiry starts the lock-delay, which EndSession would skip
+    }
+    long deadline = Clock.now() + settings.ttl();
+    BooleanSupplier cancelled = () -> aborted || Clock.now() > deadline;
+    String body = "{" + ref.field() + "}";
+    for (int failures = 0; !cancelled.getAsBoolean(); failures++) {
+      try {
+        rpc.call(Method.END_SESSION, body, rpc.sharedPool(), rpc.callTimeout(failures), cancelled);
+        return;
+      } catch (RpcException e) {
+        if (!e.isTransient()) {
+          return;
+        }
+        LockSupport.parkNanos(Backoff.after(failures + 1, settings.maxBackoff()));
+      }
+    }
+  }
+}

@@ -1,0 +1,180 @@
+package holdfast.internal.session;
+
+import holdfast.InvalidException;
+import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
+import holdfast.internal.Workers;
+import holdfast.internal.config.Settings;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import holdfast.internal.rpc.Rpc;
+import holdfast.internal.rpc.RpcException;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BooleanSupplier;
+import java.util.function.Predicate;
+import org.jspecify.annotations.Nullable;
+
+/** The sessions of one client: the current one, and earlier ones that are still ending. */
+public final class Sessions {
+  private static final long POLL = 2 * Clock.MILLISECOND;
+  private static final long THREAD_PATIENCE = 2 * Clock.SECOND;
+
+  final Settings settings;
+  final Rpc rpc;
+  private final Workers workers = new Workers();
+  private final AtomicReference<@Nullable Session> current = new AtomicReference<>();
+  private final Set<Session> unfinished = ConcurrentHashMap.newKeySet();
+  private final Outcome<Boolean> closing = new Outcome<>();
+  private final Outcome<Boolean> closed = new Outcome<>();
+
+  @FunctionalInterface
+  interface Query {
+    Json run(BooleanSupplier cancelled) throws RpcException;
+  }
+
+  /** Loads the credentials, and starts nothing. */
+  public Sessions(Settings settings) {
+    this.settings = settings;
+    rpc = new Rpc(settings, workers);
+  }
+
+  /** Returns whether the client is being closed, or has been. */
+  public boolean isClosing() {
+    return closing.isSet();
+  }
+
+  /** Returns whether the last session could not be opened because the settings are wrong. */
+  public boolean isMisconfigured() {
+    Session session = current.get();
+    RpcException failure = session == null ? null : session.openFailure;
+    return failure != null && failure.isMisconfigured();
+  }
+
+  /** Sleeps for a number of nanoseconds, but not beyond the client's closing. */
+  public void pause(long nanos) throws InterruptedException {
+    closing.await(nanos);
+  }
+
+  /** Logs a warning. */
+  public void warn(String message) {
+    workers.warn(message);
+  }
+
+  /** Returns the response of GetLock, which needs no session. */
+  public Json getLock(String name) throws RpcException, InterruptedException {
+    String body = "{\"lock\":" + Json.quote(name) + ",\"queueLimit\":1}";
+    return query(
+        cancelled ->
+            rpc.search(Method.GET_LOCK, body, rpc.sharedPool(), cancelled, this::hasNoSession, error -> {})
+                .message());
+  }
+
+  /** Tells the holders, waits for them, ends the session and stops all threads. */
+  public void close() {
+    if (!closing.set(true)) {
+      closed.awaitUninterruptibly(settings.closeTimeout() + 2 * settings.patience() + THREAD_PATIENCE);
+      return;
+    }
+    try {
+      List<Session> sessions = List.copyOf(unfinished);
+      sessions.forEach(Session::beginClose);
+      awaitAll(sessions, session -> !session.hasRunningWork(), settings.closeTimeout());
+      sessions.forEach(Session::releaseFinished);
+      // Ending a session before its releases would turn a successful run into a lost one.
+      awaitAll(sessions, Session::isSettled, settings.patience());
+      sessions.forEach(session -> session.lease.end(Loss.CLOSED));
+      awaitAll(sessions, session -> session.finished.isSet(), settings.patience());
+      sessions.forEach(Session::abort);
+      rpc.close();
+      workers.close(THREAD_PATIENCE);
+    } finally {
+      closed.set(true);
+    }
+  }
+
+  void checkOpen() {
+    if (closing.isSet()) {
+      throw new InvalidException("the client is closed");
+    }
+  }
+
+  /** Returns the current session, which it has retained, or starts one. */
+  Session retain() {
+    while (true) {
+      checkOpen();
+      Session session = current.get();
+      if (session != null && session.retain()) {
+        return session;
+      }
+      Session next = new Session(settings, rpc, workers);
+      if (next.retain() && current.compareAndSet(session, next)) {
+        start(next);
+        return next;
+      }
+    }
+  }
+
+  /** Runs a blocking call on one of the client's threads, where no interrupt can reach it. */
+  Json query(Query query) throws RpcException, InterruptedException {
+    checkOpen();
+    Outcome<Call.Reply> outcome = new Outcome<>();
+    Runnable stop = () -> outcome.set(new Call.Reply(Json.EMPTY, RpcException.sessionLost()));
+    closing.onSet(stop);
+    try {
+      workers.runShort(() -> outcome.set(answer(query, outcome::isSet)));
+      Call.Reply reply = Objects.requireNonNull(outcome.await(Clock.FOREVER));
+      RpcException error = reply.error();
+      if (error != null) {
+        checkOpen();
+        throw error;
+      }
+      return reply.message();
+    } finally {
+      closing.remove(stop);
+      stop.run();
+    }
+  }
+
+  private static Call.Reply answer(Query query, BooleanSupplier cancelled) {
+    try {
+      return new Call.Reply(query.run(cancelled), null);
+    } catch (RpcException e) {
+      return new Call.Reply(Json.EMPTY, e);
+    } catch (RuntimeException | Error e) {
+      return new Call.Reply(Json.EMPTY, RpcException.unavailable(e.toString(), e));
+    }
+  }
+
+  private void start(Session session) {
+    unfinished.add(session);
+    session.finished.onSet(() -> unfinished.remove(session));
+    boolean started = false;
+    try {
+      checkOpen(); // closing may not have seen this session
+      workers.start("session", session::run);
+      started = true;
+    } finally {
+      if (!started) {
+        session.lease.end(Loss.CLOSED);
+        session.finished.set(true);
+      }
+    }
+  }
+
+  private boolean hasNoSession() {
+    Session session = current.get();
+    return session == null || session.lease.remaining() == 0;
+  }
+
+  private void awaitAll(List<Session> sessions, Predicate<Session> condition, long timeout) {
+    long deadline = Clock.now() + timeout;
+    while (!sessions.stream().allMatch(condition) && Clock.now() < deadline) {
+      closed.awaitUninterruptibly(POLL);
+    }
+  }
+}

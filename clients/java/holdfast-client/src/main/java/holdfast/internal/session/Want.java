@@ -1,0 +1,106 @@
+package holdfast.internal.session;
+
+import holdfast.InvalidException;
+import holdfast.LockNames;
+import holdfast.LockOptions;
+import holdfast.internal.Checks;
+import holdfast.internal.rpc.Json;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * One lock that a caller asks for.
+ *
+ * @param name the lock's name
+ * @param options its options, apart from the wait
+ */
+public record Want(String name, LockOptions options) {
+  private static final int MAX_SET_SIZE = 1000;
+
+  /** Validates the request before anything is sent. */
+  public Want {
+    LockNames.validate(name);
+    if (options.isRetryFailed() && options.getOncePer().isZero() && options.getOnceFor().isEmpty()) {
+      throw new InvalidException("retryFailed requires oncePer or onceFor");
+    }
+  }
+
+  /** Returns the members of a set in the order of acquisition. */
+  public static List<Want> ofSet(Map<String, LockOptions> members) {
+    if (members.isEmpty() || members.size() > MAX_SET_SIZE) {
+      throw new InvalidException(
+          "the lock set has " + members.size() + " names: want 1 to " + MAX_SET_SIZE);
+    }
+    List<Want> wants = new ArrayList<>();
+    for (String name : LockNames.order(members.keySet())) {
+      Want want = new Want(name, members.getOrDefault(name, LockOptions.defaults()));
+      if (want.isRun()) {
+        throw new InvalidException(
+            "lock "
+                + Checks.quote(name)
+                + " has oncePer or onceFor, which a lock set does not allow: a set that fails would"
+                + " use up the run");
+      }
+      wants.add(want);
+    }
+    return wants;
+  }
+
+  /** Returns whether the options have more than a wait and gates. */
+  public static boolean hasLockOptions(LockOptions options) {
+    return !optionFields(options).isEmpty();
+  }
+
+  /** Returns whether a grant uses up a period or a key. */
+  boolean isRun() {
+    return hasPeriod() || options.getOnceFor().isPresent();
+  }
+
+  boolean hasPeriod() {
+    return !options.getOncePer().isZero();
+  }
+
+  boolean hasLockDelay() {
+    return !options.getLockDelay().isZero();
+  }
+
+  /** Returns the fields of an AcquireRequest, in the order that the server parses fastest. */
+  String fields(Lanes.Lane lane, boolean waits) {
+    String wait = waits ? ",\"waitForever\":true" : "";
+    return lane.field() + ",\"lock\":" + Json.quote(name) + wait + optionFields(options);
+  }
+
+  private static String optionFields(LockOptions options) {
+    StringBuilder json = new StringBuilder();
+    flag(json, "shared", options.isShared());
+    if (options.getLimit() > 1) {
+      json.append(",\"limit\":").append(options.getLimit());
+    }
+    options.getValue().ifPresent(value -> text(json, "value", Base64.getEncoder().encodeToString(value)));
+    millis(json, "lockDelayMs", options.getLockDelay());
+    millis(json, "oncePerMs", options.getOncePer());
+    options.getOnceFor().ifPresent(key -> text(json, "onceFor", key));
+    flag(json, "retryFailed", options.isRetryFailed());
+    millis(json, "maxHoldMs", options.getMaxHold());
+    return json.toString();
+  }
+
+  private static void flag(StringBuilder json, String field, boolean value) {
+    if (value) {
+      json.append(",\"").append(field).append("\":true");
+    }
+  }
+
+  private static void text(StringBuilder json, String field, String value) {
+    json.append(",\"").append(field).append("\":").append(Json.quote(value));
+  }
+
+  private static void millis(StringBuilder json, String field, Duration value) {
+    if (!value.isZero()) {
+      json.append(",\"").append(field).append("\":").append(value.toMillis());
+    }
+  }
+}
