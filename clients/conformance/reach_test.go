@@ -68,7 +68,7 @@ func (s *stage) addMember(p *proxy) *localcluster.Node {
 	if p != nil {
 		p.addFront(n)
 	}
-	n.Flags = append(n.Flags, "--join", strings.Join(peers, ","))
+	n.Flags = append(n.Flags, "--log-level", "info", "--join", strings.Join(peers, ","))
 	check(s, n.Start())
 	var words []string // the name, ID and peer address that the node's log asks for
 	s.until("the new node to print its ID", func() bool {
