@@ -4,8 +4,11 @@ Usage: adapter.py sync|async TTL_MS LABEL
 """
 
 import asyncio
+import concurrent.futures
 import functools
+import gc
 import json
+import os
 import queue
 import signal
 import sys
@@ -15,6 +18,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import holdfast
+import holdfast.testing
 
 Message = dict[str, Any]
 
@@ -30,8 +34,10 @@ SETTINGS = {
     "onceFor": "once_for",
     "retryFailed": "retry_failed",
 }
+HOGS = 32  # the largest size of a default executor
 
 output_lock = threading.Lock()
+double = holdfast.testing.Service()
 
 
 class WorkFailed(Exception):
@@ -47,6 +53,8 @@ def emit(event: str, id: int, error: BaseException | None = None, **more: Any) -
         more.update(detail=error.cause)
     elif isinstance(error, holdfast.Refused):
         more.update(detail=error.kind)
+    elif isinstance(error, holdfast.Busy) and error.holder:
+        more.update(holders=[error.holder.label])
     with output_lock:
         print(json.dumps({"event": event, "id": id, **more}), flush=True)
 
@@ -58,6 +66,17 @@ def commands() -> Iterator[Message]:
         if command["op"] == "close":
             return
         yield command
+
+
+def emit_inspected(id: int, info: holdfast.LockInfo) -> None:
+    emit(
+        "inspected",
+        id,
+        holders=[holder.label for holder in info.holders],
+        tokens=[holder.token for holder in info.holders],
+        value=(info.value or b"").decode(),
+        waiters=info.waiters,
+    )
 
 
 @functools.cache
@@ -82,27 +101,53 @@ class Request:
         self.gates = [open_gate(url) for url in command.get("arm", [])]
         self.held: Any = None
 
-    def lock(self, client: holdfast.Client) -> Any:
-        command = self.command
+    def options(self) -> Message:
         options: Message = {"arm": self.gates}
-        for field, value in command.items():
+        for field, value in self.command.items():
             if field in DURATIONS:
                 options[DURATIONS[field]] = value / 1000
             elif field in SETTINGS:
                 options[SETTINGS[field]] = value
             elif field == "value":
                 options["value"] = value.encode()
-        if "locks" in command:
-            return client.lock_all(command["locks"], **options)
-        return client.lock(command["lock"], **options)
+        return options
+
+    def lock(self, client: holdfast.Client) -> Any:
+        if "locks" in self.command:
+            return client.lock_all(self.command["locks"], **self.options())
+        return client.lock(self.command["lock"], **self.options())
+
+    def join(self, client: holdfast.Client) -> holdfast.Campaign:
+        return client.campaign(self.command["lock"], **self.options())
 
     def enter(self, held: Any) -> None:
         self.held = held
-        grants = [held[name] for name in self.command.get("locks", [])] or [held]
-        emit("granted", self.id, tokens=[str(grant.token) for grant in grants])
+        if "locks" in self.command:
+            tokens = [held[name].token for name in self.command["locks"]]
+            emit("granted", self.id, tokens=tokens)
+        else:
+            number = str(held.token_number)
+            emit("granted", self.id, tokens=[held.token], tokenNumber=number)
 
     def exit(self, error: BaseException | None) -> None:
         emit("failed" if self.held is None else "released", self.id, error)
+
+    def exit_handle(self) -> None:
+        """Report the release of a handle like the end of a block."""
+        loss = self.loss()
+        self.exit(loss if loss and loss.cause != "released" else None)
+
+    def report_losses(self) -> None:
+        id = self.id
+        self.held.on_lost(lambda error: emit("lost", id, error))
+
+    def drop(self) -> None:
+        self.held = None
+        gc.collect()
+        emit("dropped", self.id)
+
+    def lose(self) -> None:
+        double.lose(self.held.name, self.held.token)
 
     def loss(self) -> holdfast.LockLost | None:
         try:
@@ -117,9 +162,13 @@ class Request:
             self.check(command.get("operation"))
         elif command["op"] == "write":
             self.write(command)
+        elif command["op"] == "lose":
+            self.lose()
+        elif command["op"] == "drop":
+            self.drop()
         elif command.get("fail"):
             raise WorkFailed
-        return bool(command["op"] != "release")
+        return command["op"] not in ("release", "drop", "end-term")
 
     def check(self, operation: str | None) -> None:
         emit(
@@ -147,6 +196,7 @@ class SyncAdapter:
 
     def __init__(self, client: holdfast.Client) -> None:
         self.client = client
+        self.campaigns: dict[int, holdfast.Campaign] = {}
         self.inboxes: dict[int, queue.SimpleQueue[Message]] = {}
         self.for_main: queue.SimpleQueue[Request | None] = queue.SimpleQueue()
         self.acquiring: int | None = None
@@ -160,18 +210,84 @@ class SyncAdapter:
 
     def read(self) -> None:
         for command in commands():
-            if command["op"] == "acquire":
-                request = Request(command)
-                self.inboxes[request.id] = queue.SimpleQueue()
-                if command.get("abandonable"):
-                    self.for_main.put(request)
-                else:
-                    threading.Thread(target=self.hold, args=[request]).start()
-            elif command["op"] == "abandon":
-                self.abandon(command["id"])
+            op, id = command["op"], command["id"]
+            if op in ("acquire", "campaign"):
+                self.begin(Request(command))
+            elif op == "abandon":
+                self.abandon(id)
+            elif op in ("inspect", "hog", "shutdown"):
+                threading.Thread(target=getattr(self, op), args=[command]).start()
             else:
-                self.inboxes[command["id"]].put(command)
+                if op == "release" and id in self.campaigns:
+                    self.campaigns[id].stop()
+                self.inboxes[id].put(command)
         self.for_main.put(None)
+
+    def begin(self, request: Request) -> None:
+        self.inboxes[request.id] = queue.SimpleQueue()
+        if request.command["op"] == "campaign":
+            self.campaigns[request.id] = request.join(self.client)
+            threading.Thread(target=self.campaign, args=[request]).start()
+        elif request.command.get("handle"):
+            threading.Thread(target=self.acquire_handle, args=[request]).start()
+        elif request.command.get("abandonable"):
+            self.for_main.put(request)
+        else:
+            threading.Thread(target=self.hold, args=[request]).start()
+
+    def inspect(self, command: Message) -> None:
+        try:
+            emit_inspected(command["id"], self.client.inspect(command["lock"]))
+        except holdfast.HoldfastError as error:
+            emit("inspected", command["id"], error)
+
+    def hog(self, command: Message) -> None:
+        with concurrent.futures.ThreadPoolExecutor(HOGS) as pool:
+            for _ in range(HOGS):
+                pool.submit(time.sleep, command["waitMs"] / 1000)
+            emit("hogged", command["id"])
+
+    def shutdown(self, command: Message) -> None:
+        self.client.close()
+        emit("closed", command["id"])
+
+    def campaign(self, request: Request) -> None:
+        inbox = self.inboxes[request.id]
+
+        def end_term(error: holdfast.LockLost) -> None:
+            emit("lost", request.id, error)
+            inbox.put({"op": "end-term"})
+
+        try:
+            for grant in self.campaigns[request.id]:
+                request.enter(grant)
+                grant.on_lost(end_term)
+                while request.serve(inbox.get()):
+                    pass
+        except Exception as error:
+            request.exit(error)
+        else:
+            emit("released", request.id)
+
+    def acquire_handle(self, request: Request) -> None:
+        try:
+            name = request.command["lock"]
+            request.enter(self.client.acquire(name, **request.options()))
+        except Exception as error:
+            return request.exit(error)
+        request.report_losses()
+        threading.Thread(target=self.release_handle, args=[request]).start()
+
+    def release_handle(self, request: Request) -> None:
+        try:
+            while request.serve(self.inboxes[request.id].get()):
+                pass
+        except WorkFailed as error:
+            request.held.release(failed=True)
+            return request.exit(error)
+        if request.held:
+            request.held.release()
+            request.exit_handle()
 
     def abandon(self, id: int) -> None:
         self.abandoned = id
@@ -196,7 +312,7 @@ class SyncAdapter:
                     if on_main:
                         self.acquiring = None
                     request.enter(held)
-                    held.on_lost(lambda *_: emit("lost", request.id, request.loss()))
+                    request.report_losses()
                     while request.serve(self.inboxes[request.id].get()):
                         pass
             finally:
@@ -223,44 +339,116 @@ async def serve_async(request: Request, inbox: asyncio.Queue[Message]) -> None:
         raise cancellation
 
 
-async def hold_async(
-    client: holdfast.Client, request: Request, inbox: asyncio.Queue[Message]
-) -> None:
-    try:
-        async with request.lock(client) as held:
-            request.enter(held)
-            await serve_async(request, inbox)
-    except (Exception, asyncio.CancelledError) as error:
-        request.exit(error)
-    else:
-        request.exit(None)
+class AsyncAdapter:
+    """Runs each block in a task. Cancelling the task abandons it."""
 
+    def __init__(self, client: holdfast.Client) -> None:
+        self.client = client
+        self.inboxes: dict[int, asyncio.Queue[Message]] = {}
+        self.campaigns: dict[int, holdfast.Campaign] = {}
+        self.tasks: dict[int, asyncio.Task[None]] = {}
 
-async def run_async(client: holdfast.Client) -> None:
-    """Run each block in a task. Cancelling the task abandons it."""
-    inboxes: dict[int, asyncio.Queue[Message]] = {}
-    tasks: dict[int, asyncio.Task[None]] = {}
-    lines = commands()
-    while command := await asyncio.to_thread(lambda: next(lines, None)):
-        id = command["id"]
-        if command["op"] == "acquire":
-            inboxes[id] = asyncio.Queue()
-            block = hold_async(client, Request(command), inboxes[id])
-            tasks[id] = asyncio.create_task(block)
+    async def run(self) -> None:
+        loop, lines = asyncio.get_running_loop(), commands()
+        with concurrent.futures.ThreadPoolExecutor(1) as reader:
+            while command := await loop.run_in_executor(reader, next, lines, {}):
+                await self.dispatch(command)
+
+    async def dispatch(self, command: Message) -> None:
+        op, id = command["op"], command["id"]
+        if op in ("acquire", "campaign", "inspect", "hog", "shutdown"):
+            self.inboxes[id] = asyncio.Queue()
+            method = "handle" if command.get("handle") else op
+            self.tasks[id] = asyncio.create_task(getattr(self, method)(command))
             await asyncio.sleep(0)  # a task that has not started would report nothing
-        elif command["op"] == "abandon":
-            tasks[id].cancel()
+        elif op == "abandon":
+            self.tasks[id].cancel()
         else:
-            inboxes[id].put_nowait(command)
+            if op == "release" and id in self.campaigns:
+                self.campaigns[id].stop()
+            self.inboxes[id].put_nowait(command)
+
+    async def acquire(self, command: Message) -> None:
+        request = Request(command)
+        try:
+            async with request.lock(self.client) as held:
+                request.enter(held)
+                await serve_async(request, self.inboxes[request.id])
+        except (Exception, asyncio.CancelledError) as error:
+            request.exit(error)
+        else:
+            request.exit(None)
+
+    async def handle(self, command: Message) -> None:
+        request = Request(command)
+        try:
+            options = request.options()
+            request.enter(await self.client.acquire_async(command["lock"], **options))
+            request.report_losses()
+            while request.serve(await self.inboxes[request.id].get()):
+                pass
+        except (Exception, asyncio.CancelledError) as error:
+            if request.held:
+                await request.held.release_async(failed=True)
+            return request.exit(error)
+        if request.held:
+            await request.held.release_async()
+            request.exit_handle()
+
+    async def campaign(self, command: Message) -> None:
+        request = Request(command)
+        inbox = self.inboxes[request.id]
+        self.campaigns[request.id] = request.join(self.client)
+
+        async def end_term(grant: holdfast.Grant) -> None:
+            if await grant.wait_lost_async():
+                emit("lost", request.id, request.loss())
+                inbox.put_nowait({"op": "end-term"})
+
+        try:
+            async for grant in self.campaigns[request.id]:
+                request.enter(grant)
+                watcher = asyncio.create_task(end_term(grant))
+                while request.serve(await inbox.get()):
+                    pass
+                watcher.cancel()
+        except Exception as error:
+            request.exit(error)
+        else:
+            emit("released", request.id)
+
+    async def inspect(self, command: Message) -> None:
+        try:
+            info = await self.client.inspect_async(command["lock"])
+            emit_inspected(command["id"], info)
+        except holdfast.HoldfastError as error:
+            emit("inspected", command["id"], error)
+
+    async def hog(self, command: Message) -> None:
+        loop = asyncio.get_running_loop()
+        end = time.monotonic() + command["waitMs"] / 1000
+        for _ in range(HOGS):
+            loop.run_in_executor(None, sleep_until, end)
+        emit("hogged", command["id"])
+
+    async def shutdown(self, command: Message) -> None:
+        await self.client.close_async()
+        emit("closed", command["id"])
+
+
+def sleep_until(end: float) -> None:
+    time.sleep(max(end - time.monotonic(), 0))
 
 
 def main() -> None:
     mode, ttl_ms, label = sys.argv[1:]
-    client = holdfast.Client(ttl=int(ttl_ms) / 1000, label=label)
+    uses_double = os.environ.get("HOLDFAST_TEST_DOUBLE") == "1"
+    connect: Any = double.client if uses_double else holdfast.Client
+    client = connect(ttl=int(ttl_ms) / 1000, label=label)
     if mode == "sync":
         SyncAdapter(client).run()
     else:
-        asyncio.run(run_async(client))
+        asyncio.run(AsyncAdapter(client).run())
     client.close()
 
 

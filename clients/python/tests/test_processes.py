@@ -147,14 +147,14 @@ def test_a_signal_handler_can_close_the_client(server, name):
     assert server.is_free(name)
 
 
-def test_green_threads_are_refused():
+def test_eventlet_is_refused():
     code = """
     import sys, types
-    monkey = types.SimpleNamespace(is_module_patched=lambda name: name == "socket")
-    sys.modules["gevent.monkey"] = monkey
+    patcher = types.SimpleNamespace(is_monkey_patched=lambda name: name == "socket")
+    sys.modules["eventlet.patcher"] = patcher
     try:
         holdfast.Client()
     except holdfast.Invalid as error:
         print(error)
     """
-    assert "gevent has patched" in finish(start_python(code))[0]
+    assert "eventlet has patched" in finish(start_python(code))[0]

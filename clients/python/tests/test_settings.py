@@ -22,6 +22,8 @@ ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"]
         ("['a:1', 'b:2']", "a:1,b:2"),
         ("HTTP://a:1/,tcp://[::1]:2", "a:1,[::1]:2"),
         ("[::1]:7433", "[::1]:7433"),
+        ("a, [::1]", "a:7433,[::1]:7433"),
+        ("[::1]", "[::1]:7433"),
         (" \r", "127.0.0.1:7433"),
     ],
 )
@@ -33,7 +35,7 @@ def test_address_spellings(monkeypatch, text, parsed):
 @pytest.mark.parametrize(
     "options, message",
     [
-        ({"servers": "localhost"}, "no port"),
+        ({"servers": "7433"}, "no host"),
         ({"servers": "https://localhost"}, "no port"),
         ({"servers": ":7433"}, "no host"),
         ({"servers": "a..b:1"}, "invalid host"),
@@ -85,6 +87,8 @@ def test_invalid_settings(options, message):
         ({"once_for": 20270101}, "want str"),
         ({"once_for": "monday\n"}, "once_for .* control character"),
         ({"once_for": "monday", "shared": True}, "once_for excludes"),
+        ({"remember": 60}, "requires once_for"),
+        ({"once_for": "monday", "remember": 0.5}, "remember"),
         ({"retry_failed": True}, "requires once_per"),
         ({"arm": object()}, "list of gates"),
         ({"arm": [None]}, "not a gate"),

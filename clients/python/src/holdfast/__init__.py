@@ -10,8 +10,10 @@ another check of `grant.token` at the resource, stops its writes.
 """
 
 from ._block import Block
+from ._campaign import Campaign
 from ._client import Client
 from ._grant import Grant, LockSet, Member
+from ._info import Holder, LockInfo
 from ._want import Gate, Want
 from .errors import (
     Busy,
@@ -27,18 +29,23 @@ from .errors import (
     Unavailable,
 )
 
+__version__ = "0.4.0"
+
 __all__ = [
     "Block",
     "Busy",
+    "Campaign",
     "Client",
     "Closed",
     "Denied",
     "Gate",
     "Grant",
     "HeldByYou",
+    "Holder",
     "HoldfastError",
     "Invalid",
     "Limit",
+    "LockInfo",
     "LockLost",
     "LockSet",
     "Member",

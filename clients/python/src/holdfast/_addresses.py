@@ -9,6 +9,7 @@ from ._input import clean, is_blank
 from .errors import Invalid
 
 _MAX_ADDRESSES = 64
+_DEFAULT_PORT = 7433
 _SCHEME_USES_TLS = {
     "tcp": None,
     "grpc": None,
@@ -67,6 +68,14 @@ def parse(
     return addresses, schemes.pop() if schemes else None
 
 
+def parse_advertised(text: str) -> Address | None:
+    """Return an address that a server has named, or None if it is not valid."""
+    try:
+        return _parse_one(text)[0]
+    except ValueError:
+        return None
+
+
 def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
     if not isinstance(servers, str):
         try:
@@ -74,7 +83,8 @@ def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
         except TypeError:
             raise Invalid(f'{setting}: want "host:port", or a list of such') from None
     text = clean(servers)
-    if text.startswith("[") and text.endswith("]"):
+    is_ipv6 = re.fullmatch(r"\[[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*\]", text)
+    if text.startswith("[") and text.endswith("]") and not is_ipv6:
         text = text[1:-1]
     text = "".join(" " if is_blank(char) or char in ",;" else char for char in text)
     return [item for item in map(clean, text.split()) if item]
@@ -87,6 +97,8 @@ def _parse_one(item: str) -> tuple[Address, bool | None]:
     rest = rest.rstrip("/")
     if re.search("[/?#@]", rest):
         raise ValueError("has a path, a query or credentials")
+    if not is_url and (":" not in rest or rest.endswith("]")):
+        rest = f"{rest}:{_DEFAULT_PORT}"  # in a URL, 80 or 443 could be meant
     match = _HOST_PORT.fullmatch(rest)
     if not match:
         raise ValueError("has an invalid host" if ":" in rest else "has no port")
@@ -95,6 +107,8 @@ def _parse_one(item: str) -> tuple[Address, bool | None]:
         raise ValueError("has no host")
     if not re.fullmatch("[0-9]{1,5}", port) or not 0 < int(port) < 65536:
         raise ValueError("has no port from 1 to 65535")
+    if host.isdigit():
+        raise ValueError("has no host")
     try:
         if match[1]:
             ipaddress.ip_address(host)

@@ -1,29 +1,43 @@
-"""Connects callers to the private loop: `with`, `async with` and plain calls."""
+"""Holds a lock for a `with` or `async with` block, or for a decorated function."""
 
 import asyncio
-import concurrent.futures
 import contextlib
+import functools
 import inspect
-import threading
-from collections.abc import Callable
-from types import TracebackType
-from typing import Any, Generic, TypeVar
+import sys
+from collections.abc import Callable, Coroutine
+from types import FrameType, TracebackType
+from typing import Any, Generic, TypeVar, cast
 
+from . import _process
+from ._acquisition import Acquisition, H
 from ._grant import Grant, LockSet
-from ._lease import Owner
 from ._process import ProcessState
-from ._request import Request
+from ._scope import Scope, calling_frame
+from ._signals import TaskSignal
+from ._statement import Statement, per_statement
 from ._want import Want
 from .errors import Invalid
 
-H = TypeVar("H", Grant, LockSet)
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class _Entry:
+    """A block that is running."""
+
+    __slots__ = ("held", "scope", "interrupter")
+
+    def __init__(self, held: Grant | LockSet, scope: Scope) -> None:
+        self.held = held
+        self.scope = scope
+        self.interrupter: _Interrupter | None = None
 
 
 class Block(Generic[H]):
     """Holds a lock or a lock set for the length of a `with` or `async with` block.
 
     Nothing is acquired before the block is entered. Threads and tasks may share
-    one instance.
+    one instance. As a decorator, it holds the lock during each call.
     """
 
     def __init__(
@@ -37,148 +51,224 @@ class Block(Generic[H]):
         self._handle: type[H] = handle
         self._wants = wants
         self._wait = wait
-        self._entered: list[tuple[Owner, H, _Interrupter | None]] = []
+        self._starting: dict[int, Statement] = {}  # by the ID of their frames
+        self._running: dict[_Entry, None] = {}
 
     def __enter__(self) -> H:
-        held = self._acquire()
-        self._entered.append((_caller(), held, None))
-        return held
+        scope, entry = Scope(calling_frame(), in_task=False), None
+        acquisition = self._prepare(scope)
+        try:
+            held = acquisition.run()
+            entry = _Entry(held, scope)
+            self._register(entry)
+            return held
+        except BaseException as error:
+            self._unregister(entry)
+            acquisition.abandon(error)
+            raise
 
+    @per_statement("_leave")
     def __exit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        held, _ = self._leave()
-        held.release(failed=error is not None)
-        _report_loss(held, error)
+        self._leave(None, kind, error, traceback)
 
     async def __aenter__(self) -> H:
-        held = await self._acquire_async()
-        caller = _caller()
-        assert caller.task
-        interrupter = _Interrupter(caller.task)
-        held._lease.watch(held._holds, lambda: interrupter.wake(held))
-        self._entered.append((caller, held, interrupter))
-        return held
+        scope, entry = Scope(calling_frame(), in_task=True), None
+        acquisition = self._prepare(scope)
+        try:
+            held = await acquisition.run_async()
+            entry = _Entry(held, scope)
+            entry.interrupter = _Interrupter(held)
+            self._register(entry)
+            return held
+        except BaseException as error:
+            self._unregister(entry)
+            await acquisition.abandon_async(error)
+            raise
 
+    @per_statement("_leave_async")
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        held, interrupter = self._leave()
-        interrupted = interrupter is not None and interrupter.stop()
-        await held.release_async(failed=error is not None)
-        if interrupted and isinstance(error, asyncio.CancelledError):
-            if lost := held._lost():
-                raise lost from error
-        _report_loss(held, error)
+        await self._leave_async(None, kind, error, traceback)
+
+    def __call__(self, function: F) -> F:
+        """Return a function that holds the lock while it calls `function`."""
+        if not callable(function):
+            raise Invalid(f"a lock decorates a function, not {function!r:.80}")
+        tests = (inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+        if any(is_generator(function) for is_generator in tests):
+            raise Invalid("a lock cannot decorate a generator: use with inside it")
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            with self:
+                result = function(*args, **kwargs)
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise Invalid(
+                        "the function returned a coroutine, which would run without "
+                        "the lock: decorate the async function itself"
+                    )
+                return result
+
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            async with self:
+                return await function(*args, **kwargs)
+
+        is_async = inspect.iscoroutinefunction(function)
+        return cast(F, functools.wraps(function)(call_async if is_async else call))
 
     def __bool__(self) -> bool:
         raise Invalid("the lock is not acquired yet: use it in a with statement")
 
-    def _leave(self) -> "tuple[H, _Interrupter | None]":
-        caller = _caller()
-        entries = list(self._entered)
-        # A generator or an ExitStack may leave the block from elsewhere.
-        entry = next((e for e in reversed(entries) if e[0] == caller), entries[-1])
-        self._entered.remove(entry)
-        return entry[1], entry[2]
+    def _prepare(self, scope: Scope | None) -> Acquisition[H]:
+        return Acquisition(self._state(), self._handle, self._wants, self._wait, scope)
 
     def _acquire(self) -> H:
-        state = self._state()
-        request = Request(state, self._wants, self._wait, _caller(), True)
-        held: H | None = None
+        acquisition = self._prepare(None)
         try:
-            state.runtime.submit(request.run).result()
-            held = self._handle(request.session, request.holds)
-            self._arm(held)
-            return held
+            return acquisition.run()
         except BaseException as error:
-            cleanup = _abandon(state, request, held)
-            if held is not None and isinstance(error, Exception):
-                cleanup.result()
+            acquisition.abandon(error)
             raise
 
     async def _acquire_async(self) -> H:
-        state = self._state()
-        request = Request(state, self._wants, self._wait, _caller(), False)
-        held: H | None = None
+        acquisition = self._prepare(None)
         try:
-            await asyncio.wrap_future(state.runtime.submit(request.run))
-            held = self._handle(request.session, request.holds)
-            if any(want.gates for want in self._wants):
-                await asyncio.to_thread(self._arm, held)
-            held.check()
-            return held
+            return await acquisition.run_async()
         except BaseException as error:
-            cleanup = _abandon(state, request, held)
-            if held is not None and isinstance(error, Exception):
-                await asyncio.wrap_future(cleanup)
+            await acquisition.abandon_async(error)
             raise
 
-    def _arm(self, held: H) -> None:
-        for want in self._wants:
-            for gate in want.gates:
-                held.check()
-                member = held[want.name] if isinstance(held, LockSet) else held
-                try:
-                    arm: Callable[..., object] = gate.arm
-                    if inspect.isawaitable(arm(member)):
-                        raise Invalid("a gate's arm method must not be async")
-                except Exception as error:
-                    error.add_note(
-                        f"while arming {type(gate).__name__} for lock {want.name!r}; "
-                        "the lock was released"
-                    )
-                    raise
-        held.check()
+    def _register(self, entry: _Entry) -> None:
+        self._running[entry] = None
+        for site in entry.scope.sites[:1]:
+            if statement := self._starting.pop(site.frame_id, None):
+                statement.entered(entry, site, self._on_skipped_exit)
+
+    def _unregister(self, entry: _Entry | None) -> None:
+        if entry:
+            self._running.pop(entry, None)
+            if entry.interrupter:
+                entry.interrupter.stop()
+
+    def _on_skipped_exit(self, entry: _Entry) -> None:
+        if entry in self._running:
+            entry.held._begin_release(True, None)
+            self._unregister(entry)
+
+    def _find_entry(self, statement: Statement | None) -> _Entry:
+        """Return the entry that is being left, also by an ExitStack or by hand."""
+        if statement and statement.entry in self._running:
+            return cast(_Entry, statement.entry)
+        entries = list(self._running)
+        if not entries:
+            raise Invalid("the block is left without having been entered")
+        leaving: FrameType | None = sys._getframe()
+        while leaving and leaving.f_globals is globals():
+            leaving = leaving.f_back
+        scope = Scope(leaving, in_task=True)
+        # In case of doubt the oldest wins, which cannot be the successor of another.
+        return max(entries, key=lambda entry: entry.scope.similarity(scope))
+
+    def _leave(
+        self,
+        statement: Statement | None,
+        kind: object,
+        error: BaseException | None,
+        traceback: object,
+    ) -> None:
+        entry = None
+        try:
+            entry = self._find_entry(statement)
+            exits = isinstance(error, (KeyboardInterrupt, SystemExit))
+            entry.held._release(_has_failed(error), exits or _process.exiting)
+        except BaseException:
+            if self._running:
+                entry = entry or self._find_entry(statement)
+                entry.held._begin_release(_has_failed(error), None)
+            raise
+        finally:
+            self._unregister(entry)
+        if statement:
+            statement.finish()
+        _report_loss(entry.held, error)
+
+    def _leave_async(
+        self,
+        statement: Statement | None,
+        kind: object,
+        error: BaseException | None,
+        traceback: object,
+    ) -> Coroutine[Any, Any, None]:
+        """Begin the release at once, because the statement's object is about to go."""
+        entry = self._find_entry(statement)
+        signal = TaskSignal() if asyncio._get_running_loop() else None
+        if not entry.held._begin_release(_has_failed(error), signal):
+            signal = None
+        interrupted = entry.interrupter is not None and entry.interrupter.stop()
+        self._unregister(entry)
+        if statement:
+            statement.finish()
+        return _await_release(entry.held, signal, error, interrupted)
 
 
 class _Interrupter:
     """Cancels a task when its lock is lost, in the manner of `asyncio.timeout`."""
 
-    def __init__(self, task: asyncio.Task[Any]) -> None:
+    def __init__(self, held: Grant | LockSet) -> None:
+        task = asyncio.current_task()
+        assert task
         self._task = task
+        self._held: Grant | LockSet | None = held
         self._earlier_requests = task.cancelling()
-        self._active = True
         self._fired = False
-
-    def wake(self, held: Grant | LockSet) -> None:
-        """Report, from any thread, that a hold has ended."""
-        if self._active:
-            with contextlib.suppress(RuntimeError):  # the task's loop is closed
-                self._task.get_loop().call_soon_threadsafe(self._fire, held)
+        held._watch(self._wake)
 
     def stop(self) -> bool:
         """Stop watching. Return whether only the loss has cancelled the task."""
-        self._active = False
+        held, self._held = self._held, None
+        if held is None:
+            return False
+        held._unwatch(self._wake)
         return self._fired and self._task.uncancel() <= self._earlier_requests
 
-    def _fire(self, held: Grant | LockSet) -> None:
-        if self._active and not self._fired and held._lost():
+    def _wake(self) -> None:
+        if self._held is not None and self._held._lost():
+            with contextlib.suppress(RuntimeError):  # the task's loop is closed
+                self._task.get_loop().call_soon_threadsafe(self._fire)
+
+    def _fire(self) -> None:
+        if self._held is not None and not self._fired:
             self._fired = self._task.cancel()
 
 
-def _abandon(
-    state: ProcessState, request: Request, held: Grant | LockSet | None
-) -> concurrent.futures.Future[None]:
-    """Undo a request whose caller gets an exception instead of the grant."""
-    cleanup = state.runtime.submit(request.abandon)
-    if held is not None:
-        held._release = cleanup
-    return cleanup
+async def _await_release(
+    held: Grant | LockSet,
+    signal: TaskSignal | None,
+    error: BaseException | None,
+    interrupted: bool,
+) -> None:
+    if signal:
+        await signal.future
+    if interrupted and isinstance(error, asyncio.CancelledError):
+        if lost := held._lost():
+            raise lost from error
+    _report_loss(held, error)
 
 
-def _caller() -> Owner:
-    try:
-        task = asyncio.current_task()
-    except RuntimeError:
-        task = None
-    return Owner(threading.current_thread(), task)
+def _has_failed(error: BaseException | None) -> bool:
+    """Report whether work that ends with this exception, or with none, has failed."""
+    if isinstance(error, SystemExit):
+        return error.code not in (0, None)
+    return error is not None
 
 
 def _report_loss(held: Grant | LockSet, error: BaseException | None) -> None:

@@ -1,21 +1,31 @@
 """The public client."""
 
-import asyncio
+import functools
 import inspect
 import math
 import ssl as _ssl
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Self
 
-from . import _settings
+from . import _settings, names
 from ._block import Block
+from ._callbacks import await_callbacks
+from ._campaign import Campaign
 from ._grant import Grant, LockSet
+from ._info import LockInfo, lock_info_of
 from ._input import StrPath
-from ._process import ProcessState
-from ._runtime import await_cleanup, process_identity, refuse_green_threads
+from ._native import process_identity, refuse_eventlet
+from ._network import Network
+from ._process import ProcessState, Query
+from ._scope import Stack
+from ._signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._time import Duration, seconds
+from ._transport import Transport, members
 from ._want import Gate, Want, check_function, merge
-from .errors import Busy, Closed, Invalid
+from ._worker import Worker
+from .errors import Busy, Closed, HoldfastError, Invalid
+
+_INSPECT_SECONDS = 10.0
 
 
 class Client:
@@ -29,10 +39,11 @@ class Client:
             Default: HOLDFAST_SERVER, or 127.0.0.1:7433.
         ttl: How long locks outlive the last contact with this process.
         label: Describes this holder to operators and to other clients.
+            Default: the program's name and the process ID.
         ssl: TLS settings. Default: HOLDFAST_CA, HOLDFAST_CERT and HOLDFAST_KEY.
         auth_token_file: A file with a bearer token. Default:
             HOLDFAST_AUTH_TOKEN_FILE, or HOLDFAST_OPERATOR_TOKEN_FILE.
-        max_waits: The limit on concurrent waits. Each occupies a connection.
+        max_waits: A limit on concurrent waits. By default there is none.
     """
 
     def __init__(
@@ -43,16 +54,11 @@ class Client:
         label: str = "",
         ssl: _ssl.SSLContext | None = None,
         auth_token_file: StrPath | None = None,
-        max_waits: int = 256,
+        max_waits: int | None = None,
     ) -> None:
-        refuse_green_threads()
-        self._settings = _settings.load(
-            servers, ttl, label, ssl, auth_token_file, max_waits
-        )
-        self._contents = self._settings.files.read()
-        # Inherited entries stay, so that a child finalizes nothing of its parent's.
-        self._states: dict[tuple[int, int], ProcessState] = {}
-        self._state()
+        settings = _settings.load(servers, ttl, label, ssl, auth_token_file, max_waits)
+        contents = settings.files.read()
+        self._start(settings, functools.partial(Network, settings, contents))
 
     def lock(
         self,
@@ -65,6 +71,7 @@ class Client:
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
         once_for: str | None = None,
+        remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -72,7 +79,8 @@ class Client:
         """Hold a lock for the length of a `with` or `async with` block.
 
         If the lock is lost, leaving the block raises `LockLost`. An `async with`
-        block is also cancelled. Durations are seconds or `timedelta`.
+        block is also cancelled. The result can also decorate a function, plain or
+        async. Durations are seconds or `timedelta`.
 
         Args:
             name: The lock's name, of 1 to 512 bytes.
@@ -83,7 +91,8 @@ class Client:
             lock_delay: Keep the lock closed this long if the lease expires.
             once_per: Close the lock for 90% of this period; see `run_once`.
             once_for: Run once for this key, such as a date; then raise `Closed`.
-            retry_failed: With either of these, a block that raises may run again.
+            remember: How long the key of `once_for` is kept. Default: 45 days.
+            retry_failed: With a period or a key, a block that raises may run again.
             max_hold: Revoke the grant after this long.
             arm: Gates to arm, in order, before the block starts.
         """
@@ -95,6 +104,7 @@ class Client:
             lock_delay=lock_delay,
             once_per=once_per,
             once_for=once_for,
+            remember=remember,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -127,6 +137,7 @@ class Client:
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
         once_for: str | None = None,
+        remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -141,6 +152,7 @@ class Client:
             lock_delay=lock_delay,
             once_per=once_per,
             once_for=once_for,
+            remember=remember,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -157,6 +169,7 @@ class Client:
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
         once_for: str | None = None,
+        remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -171,6 +184,7 @@ class Client:
             lock_delay=lock_delay,
             once_per=once_per,
             once_for=once_for,
+            remember=remember,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -191,16 +205,7 @@ class Client:
         Return whether it ran. Exceptions of `work` propagate.
         """
         check_function("work", work)
-        _check_takes_grant(work)
-        seconds("period", period, 0.001, math.inf)
-        block = self.lock(
-            name,
-            wait=0,
-            once_per=period,
-            retry_failed=retry_failed,
-            max_hold=max_hold,
-            arm=arm,
-        )
+        block = self._once(name, period, work, retry_failed, max_hold, arm)
         started = False
         try:
             with block as grant:
@@ -212,18 +217,83 @@ class Client:
                 raise
         return started
 
-    def close(self) -> None:
-        """End the session, which frees its locks. Stop the work first.
+    async def run_once_async(
+        self,
+        name: str,
+        period: Duration,
+        work: Callable[[Grant], Awaitable[object]],
+        *,
+        retry_failed: bool = False,
+        max_hold: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> bool:
+        """Like `run_once`, for an async function. A loss cancels it."""
+        if not callable(work):
+            raise Invalid(f"work is {work!r:.80}: want an async function")
+        block = self._once(name, period, work, retry_failed, max_hold, arm)
+        started = False
+        try:
+            async with block as grant:
+                started = True
+                if inspect.isawaitable(result := work(grant)):
+                    await result
+        except (Busy, Closed):
+            if started:
+                raise
+        return started
 
-        Grants that are still held are lost, and waits raise `Invalid`.
+    def campaign(
+        self,
+        name: str,
+        *,
+        value: bytes | str | None = None,
+        lock_delay: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> Campaign:
+        """Join the election `name`, with `for` or `async for`.
+
+            for grant in client.campaign("scheduler"):
+                while not grant.wait_lost(1):
+                    schedule(grant)
+
+        The body runs while this candidate is the primary. When it ends, the lock is
+        released and the candidate queues again; outages only delay that. `break`,
+        an exception, `Campaign.stop` and `close` end the loop. The options are
+        those of `lock`.
         """
-        if future := self._state().close():
-            await_cleanup(future, self._settings.patience)
+        want = Want(name, value=value, lock_delay=lock_delay, arm=arm)
+        return Campaign(self._state, want)
 
-    async def close_async(self) -> None:
+    def inspect(self, name: str) -> LockInfo:
+        """Return the lock's holders, value and number of waiters."""
+        signal = blocking_signal()
+        query = self._get_lock(name, signal)
+        signal.wait()
+        return _lock_info(name, query)
+
+    async def inspect_async(self, name: str) -> LockInfo:
+        """Like `inspect`, without blocking the event loop."""
+        signal = TaskSignal()
+        query = self._get_lock(name, signal)
+        await signal.future
+        return _lock_info(name, query)
+
+    def close(self, *, grace: Duration = 10) -> None:
+        """End the session, which frees its locks.
+
+        Waits raise `Invalid`, and grants are lost. Blocks that run in other threads
+        or tasks keep their locks until they end, for at most `grace` seconds.
+        """
+        signal = blocking_signal()
+        if self._begin_close(Stack(blocks_thread=True), grace, signal) and can_wait():
+            signal.wait()
+            await_callbacks(0.5)
+
+    async def close_async(self, *, grace: Duration = 10) -> None:
         """Like `close`, without blocking the event loop."""
-        if future := self._state().close():
-            await asyncio.wrap_future(future)
+        signal = TaskSignal()
+        if self._begin_close(Stack(blocks_thread=False), grace, signal):
+            await signal.future
 
     def __enter__(self) -> Self:
         return self
@@ -238,17 +308,74 @@ class Client:
         await self.close_async()
 
     def __repr__(self) -> str:
-        return f"<holdfast.Client of {','.join(map(str, self._settings.addresses))}>"
+        servers = ",".join(map(str, self._settings.addresses))
+        return f"<holdfast.Client of {servers or 'a test double'}>"
 
     def __reduce__(self) -> str:
         raise TypeError("a client cannot be pickled: create one in the other process")
+
+    def _start(
+        self, settings: _settings.Settings, connect: Callable[[Worker], Transport]
+    ) -> None:
+        self._settings = settings
+        self._connect = connect
+        # Inherited entries stay, so that a child finalizes nothing of its parent's.
+        self._states: dict[tuple[int, int], ProcessState] = {}
+        self._state()
 
     def _state(self) -> ProcessState:
         identity = process_identity()
         if state := self._states.get(identity):
             return state
-        state = ProcessState(self._settings, self._contents)
+        refuse_eventlet()
+        state = ProcessState(self._settings, self._connect)
         return self._states.setdefault(identity, state)
+
+    def _once(
+        self,
+        name: str,
+        period: Duration,
+        work: Callable[[Grant], object],
+        retry_failed: bool,
+        max_hold: Duration | None,
+        arm: Iterable[Gate],
+    ) -> Block[Grant]:
+        _check_takes_grant(work)
+        seconds("period", period, 0.001, math.inf)
+        return self.lock(
+            name,
+            wait=0,
+            once_per=period,
+            retry_failed=retry_failed,
+            max_hold=max_hold,
+            arm=arm,
+        )
+
+    def _get_lock(self, name: str, signal: Signal) -> Query:
+        names.validate(name)
+        state = self._state()
+        query = Query("GetLock", members(lock=name, queueLimit=1), None, signal)
+        state.worker.post(state.query, query, _INSPECT_SECONDS)
+        return query
+
+    def _begin_close(self, caller: Stack, grace: Duration, signal: Signal) -> bool:
+        """Return whether there is anything to wait for."""
+        limit, state = seconds("grace", grace, 0, math.inf), self._state()
+        state.closed = True
+        if not state.worker.running:
+            return False
+        state.worker.post(state.close, caller, limit, signal)
+        return True
+
+
+def _lock_info(name: str, query: Query) -> LockInfo:
+    result = query.result
+    if not isinstance(result, HoldfastError):
+        return lock_info_of(name, result.get("lock", {}))
+    if result.kind == "not-found":
+        return LockInfo(name)
+    result.lock = name
+    raise result
 
 
 def _wait_seconds(wait: Duration | None) -> float:

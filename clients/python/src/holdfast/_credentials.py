@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from ._callbacks import warn
 from ._input import SettingFile, trim
-from ._runtime import warn
+from ._native import new_mutex
 from ._time import now
 from .errors import Invalid
 
@@ -74,32 +75,39 @@ class Credentials:
     contents: Contents
     context: ssl.SSLContext | None
 
+    def headers(self) -> list[tuple[str, str]]:
+        """Return the HTTP headers that present the token."""
+        token = self.contents.token
+        return [("Authorization", f"Bearer {token}")] if token else []
+
 
 class Rotation:
     """Chooses between the credentials in use and newer ones from the files.
 
     New credentials replace the old ones only when a server has accepted them,
     so a file that is wrong, or ahead of the server's policy, costs no lock.
+    Only the client's own threads use it.
     """
 
     def __init__(self, files: CredentialFiles, contents: Contents) -> None:
         self._files = files
-        self._accepted = Credentials(contents, files.tls_context(contents))
-        self._newest = self._accepted
+        self.accepted = Credentials(contents, files.tls_context(contents))
+        self._newest = self.accepted
         self._reread_at = 0.0
         self._retry_at = 0.0
         self._reported = ""
+        self._reading = new_mutex()
 
     def preferred(self) -> Credentials:
         """Return the credentials for the next call."""
         if now() >= self._reread_at:
             self._reread()
-        return self._newest if now() >= self._retry_at else self._accepted
+        return self._newest if now() >= self._retry_at else self.accepted
 
     def succeeded(self, used: Credentials) -> None:
         """Record that a server accepted the credentials."""
         if used is self._newest:
-            self._accepted = used
+            self.accepted = used
 
     def failed(self, used: Credentials) -> None:
         """Record a failure, so that the next call uses the other credentials."""
@@ -108,14 +116,18 @@ class Rotation:
     def alternative(self, used: Credentials) -> Credentials | None:
         """Return other credentials to try at once after a rejection."""
         self._reread()
-        return next((c for c in (self._newest, self._accepted) if c is not used), None)
+        return next((c for c in (self._newest, self.accepted) if c is not used), None)
 
     def _reread(self) -> None:
+        with self._reading:
+            self._read_files()
+
+    def _read_files(self) -> None:
         self._reread_at = now() + _REREAD_SECONDS
         try:
             contents = self._files.read()
-            if contents == self._accepted.contents:
-                self._newest = self._accepted
+            if contents == self.accepted.contents:
+                self._newest = self.accepted
             elif contents != self._newest.contents:
                 self._newest = Credentials(contents, self._files.tls_context(contents))
                 self._retry_at = 0.0

@@ -1,86 +1,102 @@
 """The handles that callers get: `Grant`, and `LockSet` with its members."""
 
-import asyncio
-import concurrent.futures
 import functools
 import math
-import threading
+import sys
 import warnings
+import weakref
 from collections.abc import Callable, Iterator
 
-from . import names
-from ._lease import RELEASED, Hold, Loss
+from . import _process, names
+from ._callbacks import run_in_background
+from ._lease import DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
+from ._process import ProcessState, Query
 from ._replies import SessionLost
-from ._runtime import await_cleanup
 from ._session import Session
 from ._settings import check_text
-from ._time import Duration, now, seconds
+from ._signals import Signal, TaskSignal, blocking_signal, can_wait, gevent_hub
+from ._time import Duration, seconds
+from ._transport import members
 from ._want import check_function
-from .errors import HoldfastError, Invalid, LockLost, Unavailable
+from .errors import HoldfastError, Invalid, LockLost
 
 
 class Held:
     """The queries that a lock and a lock set share. Any thread may use them."""
 
-    def __init__(self, session: Session, holds: list[Hold]) -> None:
+    # The set that a member belongs to, which must live as long as the member.
+    _set: "LockSet | None" = None
+
+    def __init__(
+        self, state: ProcessState, session: Session, holds: list[Hold]
+    ) -> None:
+        self._state = state
         self._session = session
         self._lease = session.lease
         self._holds = holds
+        self._listeners: list[_Listener] = []
 
     def check(self) -> None:
         """Raise `LockLost` if the work must stop. It makes no network call."""
-        if error := self._ended():
+        if error := _end_of(self._holds):
             raise error
 
     def remaining(self) -> float:
         """Return the seconds for which the lease is certain, or 0 after a loss."""
         left = self._lease.remaining()  # first, as a renewal may bring a revocation
-        return 0.0 if self._ended() else left
+        return 0.0 if _end_of(self._holds) else left
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lock is lost, and return True.
 
         Return False after `timeout`, or if the lock is released.
         """
-        deadline = math.inf
-        if timeout is not None:
-            deadline = now() + seconds("timeout", timeout, 0, math.inf)
-        if not self._ended():
-            ended = threading.Event()
-            self._lease.watch(self._holds, ended.set)
+        limit = _timeout_seconds(timeout)
+        if not _end_of(self._holds):
+            signal = blocking_signal()
             try:
-                while not ended.is_set() and (left := deadline - now()) > 0:
-                    ended.wait(min(left, threading.TIMEOUT_MAX))
+                self._watch(signal.set)
+                signal.wait(limit)
             finally:
-                self._lease.unwatch(self._holds, ended.set)
+                self._unwatch(signal.set)
+        return self._lost() is not None
+
+    async def wait_lost_async(self, timeout: Duration | None = None) -> bool:
+        """Like `wait_lost`, without blocking the event loop."""
+        limit = _timeout_seconds(timeout)
+        if not _end_of(self._holds):
+            signal = TaskSignal()
+            timer = signal.loop.call_later(limit, signal.set)
+            try:
+                self._watch(signal.set)
+                await signal.future
+            finally:
+                timer.cancel()
+                self._unwatch(signal.set)
         return self._lost() is not None
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
-        """Call `callback(error)` once, on another thread, if the lock is lost."""
+        """Call `callback(error)` once if the lock is lost.
+
+        It runs on another thread, or under gevent in a new greenlet.
+        """
         check_function("callback", callback)
-        first = threading.Lock()
+        listener = _Listener(self._holds, callback)
+        owner = self if self._set is None else self._set
+        owner._listeners.append(listener)
+        self._watch(functools.partial(_notify, weakref.ref(listener)))
+        listener.notify()
 
-        def once(error: LockLost) -> None:
-            if first.acquire(blocking=False):
-                callback(error)
-
+    def _watch(self, wake: Callable[[], object]) -> None:
         for hold in self._holds:
-            self._lease.on_lost(hold, once)
+            hold.watch(wake)
 
-    def _ended(self) -> LockLost | None:
-        """Return the error for a loss, or else for a release."""
-        if self._lease.inherited:
-            return Loss("forked").error(self._holds[0].want.name)
-        self._lease.remaining()
-        ended = [(hold.loss, hold.want.name) for hold in self._holds if hold.loss]
-        if not ended:
-            return None
-        loss, name = min(ended, key=lambda entry: entry[0] is RELEASED)
-        return loss.error(name)
+    def _unwatch(self, wake: Callable[[], object]) -> None:
+        for hold in self._holds:
+            hold.unwatch(wake)
 
     def _lost(self) -> LockLost | None:
-        error = self._ended()
-        return error if error and error.cause != "released" else None
+        return _loss_of(self._holds)
 
     def __reduce__(self) -> str:
         raise TypeError("a grant cannot be copied or pickled: pass its token instead")
@@ -89,7 +105,15 @@ class Held:
 class Releasable(Held):
     """Owns its holds, and gives them up if it is garbage-collected."""
 
-    _release: concurrent.futures.Future[None] | None = None
+    def __init__(
+        self, state: ProcessState, session: Session, holds: list[Hold]
+    ) -> None:
+        super().__init__(state, session, holds)
+        for hold in holds:
+            hold.delivered = True
+        # A release removes this. `__del__` would run for every grant, and would
+        # swallow the exception of any signal handler that interrupts it.
+        holds[0].guard = weakref.ref(self, functools.partial(_drop, session, holds))
 
     def release(self, *, failed: bool = False) -> None:
         """Release the lock. Call it only after the work has stopped.
@@ -99,41 +123,44 @@ class Releasable(Held):
         timeouts, the release continues in the background. `failed` lets a run
         with `retry_failed` be repeated.
         """
-        if future := self._begin_release(failed):
-            await_cleanup(future, self._session.settings.patience)
+        try:
+            self._release(failed, _process.exiting)
+        except BaseException:
+            self._begin_release(failed, None)
+            raise
 
     async def release_async(self, *, failed: bool = False) -> None:
         """Like `release`. The release completes even if the task is cancelled."""
-        if future := self._begin_release(failed):
-            await asyncio.wrap_future(future)
+        try:
+            signal = TaskSignal()
+            if self._begin_release(failed, signal):
+                await signal.future
+        except BaseException:
+            self._begin_release(failed, None)
+            raise
 
-    def _begin_release(self, failed: bool) -> concurrent.futures.Future[None] | None:
+    def _release(self, failed: bool, hurry: bool) -> None:
+        """Release and wait. A process that is exiting is in a `hurry`."""
+        signal = blocking_signal()
+        if self._begin_release(failed, signal) and can_wait():
+            signal.wait(1 if hurry else self._state.settings.patience + 1)
+
+    def _begin_release(self, failed: bool, signal: Signal | None) -> bool:
+        """Return whether the release was begun, so that `signal` will be set."""
         if self._lease.inherited:
-            return None
-        if self._release is None:
-            # The job comes first and ends the holds itself, so that a
-            # KeyboardInterrupt cannot leave them ended but never released.
-            work = functools.partial(_release, self._session, self._holds, failed)
-            self._release = self._session.runtime.submit(work)
-            self._lease.remaining()
-            self._lease.lose(self._holds, RELEASED)
-        return self._release
-
-    def __del__(self) -> None:
-        session, holds = self._session, self._holds
-        if self._release or self._lease.inherited:
-            return
-        if not self._lease.loss:
-            session.runtime.call(functools.partial(_drop, session, holds))
-            message = f"{self!r} was garbage-collected without a release"
-            warnings.warn(message, ResourceWarning, stacklevel=2)
+            return False
+        state, holds = self._state, self._holds
+        # The message comes first, so that an exception cannot leave the holds
+        # ended but never released.
+        message = (self._session, holds, failed, True, signal)
+        state.worker.post_for(signal, state.release, *message)
+        for hold in holds:
+            hold.give_up()
+        return True
 
 
 class Member(Held):
     """One held lock, with its fencing token."""
-
-    # The set that a member belongs to, which must live as long as the member.
-    _set: "LockSet | None" = None
 
     @property
     def name(self) -> str:
@@ -146,6 +173,14 @@ class Member(Held):
         return self._holds[0].token
 
     @property
+    def token_number(self) -> int:
+        """The token's number, which rises from one holder to the next.
+
+        Use it to compare tokens in a store that has no gate.
+        """
+        return int(self.token.partition("@")[0])
+
+    @property
     def headers(self) -> dict[str, str]:
         """The header that carries the token to an HTTP gate."""
         return {"Fencing-Token": self.token}
@@ -153,7 +188,8 @@ class Member(Held):
     @property
     def contended(self) -> bool:
         """Whether others were waiting for the lock at the last keepalive."""
-        return not self._ended() and self._holds[0].number in self._lease.contended
+        contended = self._holds[0].number in self._lease.contended
+        return contended and not _end_of(self._holds)
 
     def idempotency_key(self, operation: str) -> str:
         """Return a key for `operation` that is the same for every holder."""
@@ -168,23 +204,21 @@ class Member(Held):
         """Return a signed token for the gate named `audience`. This call blocks."""
         check_text("audience", audience)
         self.check()
-        session, fields = self._session, {"token": self.token, "audience": audience}
-
-        async def call() -> str:
-            try:
-                async with asyncio.timeout(session.settings.ttl):
-                    return str((await session.call("SignToken", fields))["sequencer"])
-            except TimeoutError:
-                raise Unavailable("the token was not signed in time") from None
-
-        try:
-            return session.runtime.submit(call).result()
-        except HoldfastError as error:
-            if error.kind == "not-held":
-                self._lease.lose(self._holds, Loss("revoked"))
-            if isinstance(error, SessionLost) or error.kind == "not-held":
-                self.check()
-            raise
+        state, signal = self._state, blocking_signal()
+        fields = members(token=self.token, audience=audience)
+        query = Query("SignToken", fields, self._session, signal)
+        state.worker.post(state.query, query, state.settings.ttl)
+        signal.wait()
+        result = query.result
+        if not isinstance(result, HoldfastError):
+            return str(result["sequencer"])
+        if isinstance(result, SessionLost):
+            self._lease.end(SESSION_ENDED)
+        elif result.kind == "not-held":
+            self._holds[0].end(Loss("revoked"))
+            state.worker.post(self._session.announce, self._holds)
+        self.check()
+        raise result
 
     def __repr__(self) -> str:
         return f"<holdfast.{type(self).__name__} of {self.name!r}>"
@@ -201,12 +235,14 @@ class LockSet(Releasable):
     Losing one member is a loss of the set, but frees none of the others.
     """
 
-    def __init__(self, session: Session, holds: list[Hold]) -> None:
-        super().__init__(session, holds)
+    def __init__(
+        self, state: ProcessState, session: Session, holds: list[Hold]
+    ) -> None:
+        super().__init__(state, session, holds)
         self._by_name = {hold.want.name: hold for hold in holds}
 
     def __getitem__(self, name: str) -> Member:
-        member = Member(self._session, [self._by_name[name]])
+        member = Member(self._state, self._session, [self._by_name[name]])
         member._set = self
         return member
 
@@ -223,18 +259,75 @@ class LockSet(Releasable):
         return f"<holdfast.LockSet of {list(self._by_name)!r:.200}>"
 
 
-async def _release(session: Session, holds: list[Hold], failed: bool) -> None:
-    await session.release(session.lease.begin_release(holds), failed, started=True)
+class _Listener:
+    """A callback of `on_lost`.
 
-
-def _drop(session: Session, holds: list[Hold]) -> None:
-    """Release after one TTL, which gives work that still runs time to end.
-
-    The service skips the lock-delay after a release, so that passes here too.
+    Its grant owns it, so a callback that refers to the grant does not hide that
+    the grant was dropped.
     """
-    session.lease.lose(holds, Loss("dropped"))
-    delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
-    asyncio.get_running_loop().call_later(
-        session.settings.ttl + delay,
-        lambda: session.runtime.spawn(_release(session, holds, failed=True)),
-    )
+
+    def __init__(
+        self, holds: list[Hold], callback: Callable[[LockLost], object]
+    ) -> None:
+        self._holds = holds
+        self._callbacks = [callback]  # emptied by the first to report a loss
+        self._hub = gevent_hub()
+
+    def notify(self) -> None:
+        """Start the callback if the lock is lost, unless that has happened."""
+        error = _loss_of(self._holds)
+        if error is None:
+            return
+        try:
+            call = functools.partial(self._callbacks.pop(), error)
+        except IndexError:
+            return
+        if self._hub is None:
+            run_in_background(call)
+        else:
+            spawn = sys.modules["gevent"].spawn
+            self._hub.loop.run_callback_threadsafe(spawn, call)
+
+    def __del__(self) -> None:
+        if not _process.exiting and not self._holds[0].lease.inherited:
+            self.notify()
+
+
+def _notify(reference: "weakref.ref[_Listener]") -> None:
+    if listener := reference():
+        listener.notify()
+
+
+def _end_of(holds: list[Hold]) -> LockLost | None:
+    """Return the error for a loss, or else for a release."""
+    if lost := _loss_of(holds):
+        return lost
+    loss = holds[0].loss()
+    return loss.error(holds[0].want.name) if loss else None
+
+
+def _loss_of(holds: list[Hold]) -> LockLost | None:
+    if holds[0].lease.inherited:
+        return FORKED.error(holds[0].want.name)
+    for hold in holds:
+        loss = hold.loss()
+        if loss and loss is not RELEASED:
+            return loss.error(hold.want.name)
+    return None
+
+
+def _drop(session: Session, holds: list[Hold], _: object) -> None:
+    """Handle a grant that was garbage-collected without a release."""
+    lease = session.lease
+    if _process.exiting or holds[0].given_up or lease.inherited or lease.loss():
+        return
+    for hold in holds:
+        hold.end(DROPPED)
+    session.worker.post(session.drop, holds)
+    name = holds[0].want.name
+    message = f"the grant of {name!r} was garbage-collected without a release"
+    warnings.warn(message, ResourceWarning, stacklevel=2)
+
+
+def _timeout_seconds(timeout: Duration | None) -> float:
+    return math.inf if timeout is None else seconds("timeout", timeout, 0, math.inf)

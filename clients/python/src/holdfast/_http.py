@@ -1,26 +1,31 @@
-"""One persistent HTTP/1.1 connection."""
+"""One HTTP/1.1 connection, with or without TLS."""
 
-import asyncio
 import contextlib
-import functools
-import ipaddress
-import re
 import socket
 import ssl
-import threading
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 import h11
 
 from ._addresses import Address
+from ._native import Socket
+from ._time import now
 
 _MAX_RESPONSE_BYTES = 8 << 20
-_FRAMING_HEADERS = {b"connection", b"transfer-encoding"}
-_PLAIN_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n((?:[A-Za-z-]+: [ -~]*\r\n)*)\r\n")
+_READ_BYTES = 1 << 16
+
+Headers = list[tuple[str, str]]
 
 
 class NotHttp(OSError):
     """The peer answered in another protocol."""
+
+
+class Endpoint(NamedTuple):
+    """One of the IP addresses of a server."""
+
+    address: Address
+    ip: str
 
 
 class Response(NamedTuple):
@@ -31,188 +36,141 @@ class Response(NamedTuple):
     body: bytes
 
 
-class Connection(asyncio.Protocol):
-    """Carries one request at a time."""
+class Connection:
+    """Carries one blocking request at a time. Any thread may abort it.
 
-    _transport: asyncio.Transport
+    TLS runs on memory buffers, because gevent replaces the sockets of `ssl`.
+    """
 
-    def __init__(self, address: Address) -> None:
-        self.route: object = None  # tells the pool which calls may reuse it
-        self._host = str(address)
-        self._idle = True
-        self._parser: h11.Connection | None = None  # of the current response
-        self._response: asyncio.Future[Response] | None = None
-        self._head: h11.Response | None = None
-        self._body = bytearray()
-        self._error: OSError | None = None
+    def __init__(self, endpoint: Endpoint, context: ssl.SSLContext | None) -> None:
+        self.endpoint = endpoint
+        self.context = context
+        self.opened_at = now()
+        family = socket.AF_INET6 if ":" in endpoint.ip else socket.AF_INET
+        self.socket = Socket(family, socket.SOCK_STREAM)
+        self._aborted = False
+        self._parser = h11.Connection(h11.CLIENT)
+        self._tls: ssl.SSLObject | None = None
+        self._tls_in, self._tls_out = ssl.MemoryBIO(), ssl.MemoryBIO()
 
-    @property
-    def reusable(self) -> bool:
-        """Whether the connection is open and has no request in progress."""
-        return self._error is None and self._idle
-
-    async def post(self, path: str, token: str, body: bytes) -> Response:
-        """Send a JSON body. Raise `OSError` if no complete response arrives."""
-        if self._error:
-            raise self._error
-        self._idle, self._parser = False, None
-        self._response = asyncio.get_running_loop().create_future()
-        self._transport.write(_request_head(self._host, path, token, len(body)) + body)
-        return await self._response
-
-    def close(self) -> None:
-        """Close without sending anything more."""
-        self._fail(ConnectionError("the connection was closed"))
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # has TCP_NODELAY
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        if exc is None and self._head:
-            self.data_received(b"")  # ends a body that has no length
-        closed = ConnectionError("the server closed the connection")
-        self._fail(exc if isinstance(exc, OSError) else closed)
-
-    def data_received(self, data: bytes) -> None:
-        if self._response is None or self._response.done():
-            self.close()
+    def connect(self, deadline: float) -> None:
+        """Connect, and complete the TLS handshake."""
+        self._limit(deadline)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket.connect((self.endpoint.ip, self.endpoint.address.port))
+        if self.context is None:
             return
-        if self._parser is None:
-            if plain := _plain_response(data):
-                self._idle = True
-                self._response.set_result(plain)
-                return
-            self._parser = _response_parser()
-        self._parser.receive_data(data)
-        try:
-            self._parse(self._parser, self._response)
-        except h11.RemoteProtocolError as error:
-            if self._head:
-                self._fail(ConnectionError(f"the response is incomplete: {error}"))
-            else:
-                self._fail(NotHttp("the answer is not HTTP"))
-
-    def _parse(
-        self, parser: h11.Connection, response: asyncio.Future[Response]
-    ) -> None:
-        while (event := parser.next_event()) is not h11.NEED_DATA:
-            if isinstance(event, h11.Response):
-                self._head = event
-            elif isinstance(event, h11.Data):
-                self._body += event.data
-                if len(self._body) > _MAX_RESPONSE_BYTES:
-                    self._fail(NotHttp("the response is too large"))
-                    return
-            elif isinstance(event, h11.EndOfMessage) and self._head:
-                head, body = self._head, bytes(self._body)
-                self._head, self._body = None, bytearray()
-                surplus, _ = parser.trailing_data
-                self._idle = parser.their_state is h11.DONE and not surplus
-                headers = dict(head.headers)
-                response.set_result(Response(head.status_code, headers, body))
-                return
-            elif not isinstance(event, h11.InformationalResponse):
-                return
-
-    def _fail(self, error: OSError) -> None:
-        if self._error is None:
-            self._error = error
-            self._transport.abort()
-        if self._response and not self._response.done():
-            self._response.set_exception(self._error)
-
-
-@functools.lru_cache(maxsize=256)
-def _request_head(host: str, path: str, token: str, length: int) -> bytes:
-    """Encode a request's head. A client sends the same few again and again."""
-    headers = [
-        ("Host", host),
-        ("Content-Type", "application/json"),
-        ("Content-Length", str(length)),
-    ]
-    if token:
-        headers.append(("Authorization", f"Bearer {token}"))
-    request = h11.Request(method="POST", target=path, headers=headers)
-    return h11.Connection(h11.CLIENT).send(request) or b""
-
-
-def _plain_response(data: bytes) -> Response | None:
-    """Decode the server's usual answer: a success that arrives in one piece.
-
-    Anything else is left to h11, whose state machine would otherwise take a
-    third of the client's CPU time.
-    """
-    if not (match := _PLAIN_HEAD.match(data)):
-        return None
-    fields = [line.split(b": ", 1) for line in match[1].splitlines()]
-    headers = {name.lower(): value for name, value in fields}
-    body = data.removeprefix(match[0])
-    if len(headers) < len(fields) or headers.keys() & _FRAMING_HEADERS:
-        return None
-    if headers.get(b"content-length") != b"%d" % len(body):
-        return None
-    return Response(200, headers, body)
-
-
-def _response_parser() -> h11.Connection:
-    """Return a parser that expects the response to a POST request."""
-    parser = h11.Connection(h11.CLIENT)
-    parser.send(h11.Request(method="POST", target="/", headers=[("Host", "server")]))
-    parser.send(h11.EndOfMessage())
-    return parser
-
-
-async def connect(
-    address: Address, context: ssl.SSLContext | None, skip: int
-) -> Connection:
-    """Connect to one of the host's IP addresses, starting after `skip` of them."""
-    ips = await _resolve(address.host)
-    start = skip % len(ips)
-    *others, last = ips[start:] + ips[:start]
-
-    async def to(ip: str) -> Connection:
-        _, connection = await asyncio.get_running_loop().create_connection(
-            lambda: Connection(address),
-            ip,
-            address.port,
-            ssl=context,
-            server_hostname=address.host if context else None,
+        self._tls = self.context.wrap_bio(
+            self._tls_in, self._tls_out, server_hostname=self.endpoint.address.host
         )
-        return connection
+        while True:
+            try:
+                return self._tls.do_handshake()  # the next write sends the rest
+            except ssl.SSLWantReadError:
+                self._limit(deadline)
+                self.socket.sendall(self._tls_out.read())
+                self._tls_in.write(self._receive_raw())
 
-    for ip in others:
+    def abort(self) -> None:
+        """End the connection, and with it any request that is in progress."""
+        self._aborted = True
+        with contextlib.suppress(OSError):
+            self.socket.shutdown(socket.SHUT_RDWR)
+
+    def is_reusable(self) -> bool:
+        """Report whether the connection is idle, and not known to be closed."""
+        if self._aborted or self._parser.our_state is not h11.IDLE:
+            return False
+        self.socket.setblocking(False)
         try:
-            return await to(ip)
-        except ssl.SSLError:
-            raise
-        except OSError:
-            continue
-    return await to(last)
-
-
-async def _resolve(host: str) -> list[str]:
-    """Look a host up on a thread of its own.
-
-    The loop's executor refuses work once the main thread has ended, although
-    other threads may still hold locks.
-    """
-    with contextlib.suppress(ValueError):
-        return [str(ipaddress.ip_address(host))]
-    loop = asyncio.get_running_loop()
-    results: asyncio.Queue[list[str] | OSError] = asyncio.Queue()
-
-    def look_up() -> None:
-        result: list[str] | OSError
-        try:
-            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-            result = sorted({str(entry[4][0]) for entry in found})
+            self.socket.recv(1, socket.MSG_PEEK)
         except OSError as error:
-            result = error
-        with contextlib.suppress(RuntimeError):  # the loop has stopped
-            loop.call_soon_threadsafe(results.put_nowait, result)
+            return isinstance(error, BlockingIOError)
+        return False
 
-    threading.Thread(target=look_up, name="holdfast-resolver", daemon=True).start()
-    result = await results.get()
-    if isinstance(result, OSError):
-        raise result
-    return result
+    def request(
+        self, path: str, headers: Headers, body: bytes | None, deadline: float
+    ) -> Response:
+        """POST a JSON body, or else GET. Raise `OSError` without a full response.
+
+        After the status 101, the body has the first bytes of the new protocol.
+        """
+        headers = [("Host", str(self.endpoint.address)), *headers]
+        if body is not None:
+            headers.append(("Content-Type", "application/json"))
+            headers.append(("Content-Length", str(len(body))))
+        method = "GET" if body is None else "POST"
+        head = h11.Request(method=method, target=path, headers=headers)
+        data = (self._parser.send(head) or b"") + (body or b"")
+        if body:
+            self._parser.send(h11.Data(data=body))
+        self._parser.send(h11.EndOfMessage())
+        self._limit(deadline)
+        self.socket.sendall(self.encrypt(data))
+        return self._read_response(deadline)
+
+    def encrypt(self, data: bytes) -> bytes:
+        """Return the bytes to write to the socket in order to send `data`."""
+        if self._tls is None:
+            return data
+        self._tls.write(data)
+        return self._tls_out.read()
+
+    def receive(self) -> bytes:
+        """Read the socket once. The result is empty if a TLS record is incomplete."""
+        data = self._receive_raw()
+        if self._tls is None:
+            return data
+        self._tls_in.write(data)
+        parts = []
+        with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
+            while part := self._tls.read(_READ_BYTES):
+                parts.append(part)
+        return b"".join(parts)
+
+    def _receive_raw(self) -> bytes:
+        if data := self.socket.recv(_READ_BYTES):
+            return data
+        raise ConnectionAbortedError("the server closed the connection")
+
+    def _limit(self, deadline: float) -> None:
+        if self._aborted:
+            raise ConnectionError("the call was aborted")
+        # After a pause of this process, an answer that has arrived still counts.
+        self.socket.settimeout(max(deadline - now(), 0.001))
+
+    def _read_response(self, deadline: float) -> Response:
+        parser, status, headers, body = self._parser, 0, {}, bytearray()
+        while True:
+            try:
+                event = parser.next_event()
+            except h11.RemoteProtocolError as error:
+                if status:
+                    problem = f"the response is incomplete: {error}"
+                    raise ConnectionError(problem) from None
+                raise NotHttp("the answer is not HTTP") from None
+            if event is h11.NEED_DATA:
+                self._feed(deadline, has_head=status != 0)
+            elif isinstance(event, h11.InformationalResponse):
+                if event.status_code == 101:
+                    return Response(101, dict(event.headers), parser.trailing_data[0])
+            elif isinstance(event, h11.Response):
+                status, headers = event.status_code, dict(event.headers)
+            elif isinstance(event, h11.Data):
+                body += event.data
+                if len(body) > _MAX_RESPONSE_BYTES:
+                    raise NotHttp("the response is too large")
+            else:
+                if parser.their_state is h11.DONE and not parser.trailing_data[0]:
+                    parser.start_next_cycle()
+                return Response(status, headers, bytes(body))
+
+    def _feed(self, deadline: float, has_head: bool) -> None:
+        self._limit(deadline)
+        try:
+            if data := self.receive():
+                self._parser.receive_data(data)
+        except ConnectionAbortedError:
+            if not has_head:
+                raise
+            self._parser.receive_data(b"")  # ends a body that has no length

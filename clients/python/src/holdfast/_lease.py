@@ -1,14 +1,16 @@
-"""Decides whether a session's grants are still held. Any thread may ask."""
+"""Decides whether a session's grants are still held.
 
-import asyncio
-import functools
-import threading
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+Any thread may ask, and none takes a mutex. An end is appended to a list whose
+first entry counts, so it is final even if it races with a renewal.
+"""
 
+import math
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ._native import process_identity
 from ._replies import Message
-from ._runtime import logger, process_identity, run_callbacks
+from ._scope import Scope
 from ._time import now
 from ._want import Want
 from .errors import LockLost
@@ -41,184 +43,126 @@ class Loss(NamedTuple):
 
 RELEASED = Loss("released")
 FORKED = Loss("forked")
+CLOSED = Loss("closed")
+DROPPED = Loss("dropped")
+SESSION_ENDED = Loss("session-ended")
 
 
-class Owner(NamedTuple):
-    """The thread and the task that asked for a lock."""
-
-    thread: threading.Thread
-    task: asyncio.Task[Any] | None
-
-
-@dataclass(eq=False)
-class Hold:
-    """The state of one grant. It does not keep the caller's `Grant` alive."""
-
-    want: Want
-    owner: Owner
-    number: str
-    token: str
-    loss: Loss | None = None
-    releasing: bool = False
-    # Wakers run under the lease's mutex when the hold ends, and must not block.
-    wakers: list[Callable[[], object]] = field(default_factory=list)
-    # Callbacks are the application's, and run on another thread after a loss.
-    callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
+def revocations(reply: Message) -> dict[str, Loss]:
+    """Return the revoked grants of a keepalive's response, by number."""
+    return {
+        entry["grant"]: (
+            Loss("max-hold")
+            if entry.get("cause") == "max-hold"
+            else Loss("revoked", entry.get("by", ""))
+        )
+        for entry in reply.get("revoked", ())
+    }
 
 
 class Lease:
-    """A session's deadline and holds. Every query reads the clock; loss is final."""
+    """A session's deadline. Every query reads the clock."""
 
-    def __init__(self, length: float, on_end: Callable[[], None]) -> None:
-        self.loss: Loss | None = None
+    def __init__(self, length: float) -> None:
+        self.revoked: dict[str, Loss] = {}
         self.contended: frozenset[str] = frozenset()
+        self.failure = ""  # of the last renewal
         self._length = length
-        self._on_end = on_end
         self._process = process_identity()
-        self._mutex = threading.RLock()
-        self._deadline = float("inf")  # until the session is open
-        self._failure = ""
-        self._holds: dict[str, Hold] = {}
-        self._by_name: dict[str, list[Hold]] = {}
-        self._early_revocations: dict[str, Loss] = {}
+        self._deadline = math.inf  # until the session is open
+        self._ends: list[Loss] = []
 
     @property
     def inherited(self) -> bool:
-        """Whether this is a forked copy, whose mutex and loop must not be used."""
+        """Whether this is a forked copy, whose worker must not be used."""
         return self._process != process_identity()
 
     def remaining(self) -> float:
         """Return the seconds until the deadline. End the lease if it has passed."""
-        if self.inherited:
-            return 0.0
-        if (left := self._deadline - now()) > 0 and not self.loss:
-            return left  # a busy caller must not keep the mutex from the loop
-        with self._mutex:
-            left = self._deadline - now()
-            if left <= 0:
-                cause = "unreachable" if self._failure else "expired"
-                self.end(Loss(cause, self._failure))
-            return 0.0 if self.loss else left
+        time = now()  # first, so that a pause cannot pair it with an old deadline
+        if time >= self._deadline:
+            self.end(Loss("unreachable" if self.failure else "expired", self.failure))
+        return 0.0 if self._ends else max(self._deadline - now(), 0.0)
 
-    def loss_of(self, hold: Hold) -> Loss | None:
-        """Return why the hold has ended, or None while it is held."""
-        if self.inherited:
-            return FORKED
-        self.remaining()
-        return hold.loss
+    def loss(self) -> Loss | None:
+        """Return why the lease has ended, or None while it lasts."""
+        if now() >= self._deadline:
+            self.remaining()
+        return self._ends[0] if self._ends else None
+
+    def end(self, loss: Loss) -> None:
+        """End the lease, unless it has ended."""
+        if not self._ends:
+            self._ends.append(loss)
 
     def renew(self, sent: float, reply: Message) -> None:
         """Apply the response to a call that left at `sent`."""
-        with self._mutex:
-            if not self.remaining():
-                return
+        if self.loss() is None:
             # Revocations come first, because the new deadline does not cover them.
-            for entry in reply.get("revoked", ()):
-                if entry.get("cause") == "max-hold":
-                    loss = Loss("max-hold")
-                else:
-                    loss = Loss("revoked", entry.get("by", ""))
-                if hold := self._holds.get(entry["grant"]):
-                    self.lose([hold], loss)
-                else:
-                    self._early_revocations[entry["grant"]] = loss
+            self.revoked = revocations(reply)
             self.contended = frozenset(reply.get("contended", ()))
-            self._deadline, self._failure = sent + self._length, ""
+            self._deadline, self.failure = sent + self._length, ""
 
-    def renewal_failed(self, error: Exception) -> None:
-        """Record the cause to report if the deadline passes."""
-        with self._mutex:
-            if self.remaining():
-                self._failure = str(error)
 
-    def forget_early_revocations(self) -> None:
-        """Call this when no response with a grant can be on its way."""
-        self._early_revocations.clear()
+class Hold:
+    """The state of one grant. It does not keep the caller's `Grant` alive."""
 
-    def add(self, hold: Hold) -> bool:
-        """Record a new grant, unless the lease has ended."""
-        with self._mutex:
-            if not self.remaining():
-                return False
-            hold.loss = self._early_revocations.pop(hold.number, None)
-            self._holds[hold.number] = hold
-            self._by_name.setdefault(hold.want.name, []).append(hold)
-            return True
+    def __init__(
+        self, lease: Lease, want: Want, grant: Message, scope: Scope | None
+    ) -> None:
+        self.lease = lease
+        self.want = want
+        self.number: str = grant["number"]
+        self.token: str = grant["token"]
+        self.scope = scope  # None unless a block holds it
+        self.delivered = False  # whether its caller has received it
+        self.given_up = False  # whether its work is known to have stopped
+        self.announced = False  # whether its loss was logged
+        self.guard: object = None  # notices that the caller has dropped the grant
+        self._ends: list[Loss] = []
+        self._watchers: list[Callable[[], object]] = []
 
-    def holds(self, name: str | None = None) -> list[Hold]:
-        """Return the holds whose work may still be running, of one lock or all."""
-        with self._mutex:
-            found = self._by_name.get(name, []) if name else self._holds.values()
-            return [hold for hold in found if not hold.releasing]
-
-    def begin_release(self, holds: Iterable[Hold]) -> list[Hold]:
-        """End the holds for their caller. Return those not released before."""
-        with self._mutex:
-            self.remaining()
-            fresh = [hold for hold in holds if not hold.releasing]
-            for hold in fresh:
-                hold.releasing = True
-            self.lose(fresh, RELEASED)
-            return fresh
-
-    def remove(self, hold: Hold) -> None:
-        """Forget a hold that the service has freed."""
-        with self._mutex:
-            del self._holds[hold.number]
-            self._by_name[hold.want.name].remove(hold)
-            if not self._by_name[hold.want.name]:
-                del self._by_name[hold.want.name]
+    def loss(self) -> Loss | None:
+        """Return why the hold has ended, or None while it is held."""
+        if not self._ends:
+            lease_loss = self.lease.loss()  # first, as a renewal may bring a revocation
+            if loss := self.lease.revoked.get(self.number) or lease_loss:
+                self._ends.append(loss)
+        return self._ends[0] if self._ends else None
 
     def end(self, loss: Loss) -> None:
-        """End the lease and all its holds."""
-        with self._mutex:
-            if self.loss is None:
-                self.loss = loss
-                self.lose(list(self._holds.values()), loss)
-                self._on_end()
+        """End the hold, unless it has ended."""
+        if self.loss() is None:
+            self._ends.append(loss)
 
-    def lose(self, holds: Iterable[Hold], loss: Loss) -> None:
-        """End the holds that are still held, and tell their listeners."""
-        with self._mutex:
-            holds = [hold for hold in holds if hold.loss is None]
-            calls: list[Callable[[], object]] = []
-            for hold in holds:
-                hold.loss = loss
-            for hold in holds:
-                for wake in hold.wakers:
-                    wake()
-                if loss is not RELEASED:
-                    error = loss.error(hold.want.name)
-                    calls += [functools.partial(c, error) for c in hold.callbacks]
-                hold.wakers, hold.callbacks = [], []
-            if holds and loss is not RELEASED:
-                error = loss.error(holds[0].want.name)
-                more = f", and {len(holds) - 1} more" if holds[1:] else ""
-                run_callbacks([lambda: logger.warning("%s%s", error, more)])
-            if calls:
-                run_callbacks(calls)
+    def is_in_use(self) -> bool:
+        """Report whether the application has the grant, and has yet to release it."""
+        return self.delivered and not self.given_up and self.loss() is not DROPPED
 
-    def watch(self, holds: Iterable[Hold], wake: Callable[[], object]) -> None:
-        """Call `wake` when one of the holds ends, or now if one has."""
-        with self._mutex:
-            for hold in holds:
-                if hold.loss:
-                    wake()
-                else:
-                    hold.wakers.append(wake)
+    def give_up(self) -> None:
+        """Record that the owner has released the hold."""
+        self.end(RELEASED)
+        self.given_up, self.guard = True, None
 
-    def unwatch(self, holds: Iterable[Hold], wake: Callable[[], object]) -> None:
+    def correct(self, loss: Loss) -> None:
+        """Record that a release came too late."""
+        if self._ends[0] is RELEASED:
+            self._ends[0] = loss
+
+    def watch(self, wake: Callable[[], object]) -> None:
+        """Call `wake`, which must not block, when the hold ends or if it has."""
+        self._watchers.append(wake)
+        if self.loss():
+            wake()
+
+    def unwatch(self, wake: Callable[[], object]) -> None:
         """Undo `watch`."""
-        with self._mutex:
-            for hold in holds:
-                hold.wakers = [other for other in hold.wakers if other != wake]
+        try:
+            self._watchers.remove(wake)
+        except ValueError:
+            pass
 
-    def on_lost(self, hold: Hold, callback: Callable[[LockLost], object]) -> None:
-        """Run the callback on another thread if the hold is, or will be, lost."""
-        loss: Loss | None = FORKED
-        if not self.inherited:
-            with self._mutex:
-                if (loss := self.loss_of(hold)) is None:
-                    hold.callbacks.append(callback)
-        if loss and loss is not RELEASED:
-            run_callbacks([functools.partial(callback, loss.error(hold.want.name))])
+    def wake_watchers(self) -> None:
+        """Report the end. A watcher may be called more than once."""
+        for wake in self._watchers[:]:
+            wake()

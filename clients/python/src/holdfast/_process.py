@@ -1,78 +1,197 @@
 """The part of a client that belongs to one process."""
 
-import asyncio
 import atexit
-import concurrent.futures
 import weakref
+from collections.abc import Callable
 
-from ._credentials import Contents, Rotation
-from ._lease import Loss
-from ._runtime import Runtime, process_identity
+from ._callbacks import await_callbacks
+from ._lease import CLOSED, Hold
+from ._native import process_identity
+from ._queues import LocalQueues
+from ._replies import SessionLost
+from ._request import Request
+from ._scope import Stack
 from ._session import Session
 from ._settings import Settings
-from ._transport import Transport
-from .errors import Invalid
+from ._signals import Signal, ThreadSignal
+from ._time import now
+from ._transport import Call, Channel, Result, Transport
+from ._worker import Worker
+from .errors import Invalid, Unavailable
 
-EXITING = Loss("closed", "the process is exiting")
+EXIT_SECONDS = 2.0  # the longest that an exit waits for the service
+_READER_IDLE_SECONDS = 2.0
 
 _instances: "weakref.WeakSet[ProcessState]" = weakref.WeakSet()
+exiting = False
+
+
+class Query:
+    """A single call. The caller reads `result` after its signal."""
+
+    def __init__(
+        self, method: str, fields: str, session: Session | None, signal: Signal
+    ) -> None:
+        self.method = method
+        self.fields = fields
+        self.session = session
+        self.signal = signal
+        self.result: Result = {}
+        self.finish: Callable[[Result], None] = lambda result: None
 
 
 class ProcessState:
-    """A loop, its connections and its sessions. A forked child makes its own."""
+    """A worker with its sessions and requests. A forked child makes its own.
 
-    def __init__(self, settings: Settings, contents: Contents) -> None:
+    Its methods run on the worker thread.
+    """
+
+    def __init__(
+        self, settings: Settings, connect: Callable[[Worker], Transport]
+    ) -> None:
         self.settings = settings
         self.identity = process_identity()
-        self._transport = Transport(settings, Rotation(settings.files, contents))
-        self.runtime = Runtime(self._on_idle)
+        self.worker = Worker(self._tick, self._is_busy)
         self.closed = False
-        self.waits = 0
-        self._session: Session | None = None
-        self._unfinished: set[asyncio.Task[None]] = set()
+        self.current: Session | None = None
+        self.requests: dict[Request, None] = {}
+        self.waiting: set[Request] = set()  # only if there is a limit
+        self.queues = LocalQueues()
+        self._transport = connect(self.worker)
+        self._sessions: list[Session] = []
+        self._queries: set[Query] = set()
+        self._reader: Channel | None = None  # for calls without a session
+        self._read_at = 0.0
         _instances.add(self)
 
     def session(self) -> Session:
-        """Return the current session, or start one. Call it on the loop."""
-        if self.closed:
-            raise Invalid("the client is closed")
-        if self._session is None or not self._session.lease.remaining():
-            self._session = Session(self.settings, self.runtime, self._transport)
-            self._unfinished.add(self._session.task)
-            self._session.task.add_done_callback(self._unfinished.discard)
-        return self._session
+        """Return the current session, or start one."""
+        if self.current:
+            self.current.check()  # its requests go first to the next one
+        if self.current is None or self.current.has_ended:
+            self.current = Session(self.settings, self.worker, self._transport)
+            self._sessions.append(self.current)
+        return self.current
 
-    def close(self) -> concurrent.futures.Future[None] | None:
-        """Refuse new requests, and end the session with all that it holds."""
+    def release(
+        self,
+        session: Session,
+        holds: list[Hold],
+        failed: bool,
+        started: bool,
+        signal: Signal | None,
+    ) -> None:
+        """Release the holds. Set `signal` when that is done, or takes too long."""
+        if signal is None:
+            return session.release(holds, failed, started, lambda: None)
+        notify = self.worker.notify
+        timer = self.worker.call_later(self.settings.patience, lambda: notify(signal))
+
+        def done() -> None:
+            timer.cancel()
+            notify(signal)
+
+        session.release(holds, failed, started, done)
+
+    def query(self, query: Query, timeout: float) -> None:
+        """Make a call, and give up after `timeout` seconds."""
+        channel = query.session or self._open_reader()
+
+        def finish(result: Result) -> None:
+            if query in self._queries:
+                self._queries.remove(query)
+                self._read_at = now()
+                timer.cancel()
+                channel.forget(call)
+                query.result = result
+                self.worker.notify(query.signal)
+
+        def give_up() -> None:
+            cause = call.failure or "the service did not answer in time"
+            finish(Unavailable(f"{query.method}: {cause}"))
+
+        call, query.finish = Call(query.method, query.fields, finish), finish
+        self._queries.add(query)
+        timer = self.worker.call_later(timeout, give_up)
+        if self.closed and query.session is None:
+            finish(Invalid("the client is closed"))
+            self._close_reader()
+        else:
+            channel.send(call)
+
+    def close(self, caller: Stack, grace: float, signal: Signal) -> None:
+        """Refuse new requests, end the sessions, and then set `signal`."""
+        self.worker.notify_when_stopped(signal)
         self.closed = True
-        if not self.runtime.running:
-            return None
-        return self.runtime.submit(lambda: self._end(Loss("closed")))
+        # The newest go first, so that none is admitted in the place of another.
+        for request in reversed(list(self.requests)):
+            request.fail(Invalid("the client is closed"))
+        for query in list(self._queries):
+            query.finish(Invalid("the client is closed"))
+        self._close_reader()
+        for session in self._sessions:
+            session.close(caller, grace)
 
-    def exit(self) -> None:
+    def exit(self, signal: Signal) -> None:
         """End the session, unless daemon threads may be working under its locks."""
-        if self.identity == process_identity() and self.runtime.running:
-            self.runtime.submit(lambda: self._end(EXITING)).result()
+        for request in reversed(list(self.requests)):
+            request.abandon(None)  # only a daemon thread can be waiting
+        self._queries.clear()
+        self._close_reader()
+        session = self.current
 
-    def _on_idle(self) -> None:
-        # Through this method, a running loop keeps the state alive for `exit`,
-        # even if the application has discarded the client.
-        self._transport.close_idle()
+        def end() -> None:
+            if session and (session.has_ended or session.holds_by_name):
+                return signal.set()
+            if session:
+                session.end(CLOSED)
+            self.worker.notify_when_stopped(signal)
 
-    async def _end(self, loss: Loss) -> None:
-        session = self._session
-        if session and session.releases:
-            # Ending the session first would turn a successful run into a failed one.
-            await asyncio.wait(session.releases, timeout=self.settings.patience)
-        if session:
-            if loss is EXITING and session.lease.holds():
-                return
-            session.lease.end(loss)
-        if self._unfinished:
-            await asyncio.wait(self._unfinished, timeout=self.settings.patience)
+        if session and not session.finished:
+            session.when_settled(end)
+        else:
+            signal.set()
+
+    def _is_busy(self) -> bool:
+        if self._reader or self.requests:
+            return True
+        for session in self._sessions:
+            if not session.finished:
+                return True
+        return bool(self._queries)
+
+    def _tick(self) -> None:
+        for session in self._sessions[:]:
+            session.tick()
+        self._sessions = [session for session in self._sessions if not session.finished]
+        for query in list(self._queries):
+            if query.session and query.session.has_ended:
+                query.finish(SessionLost("the session has ended"))
+        if self._reader:
+            self._reader.tick()
+            if not self._queries and now() - self._read_at > _READER_IDLE_SECONDS:
+                self._close_reader()
+
+    def _open_reader(self) -> Channel:
+        if self._reader is None:
+            self._reader = self._transport.channel(None, lambda: None)
+        return self._reader
+
+    def _close_reader(self) -> None:
+        if self._reader:
+            self._reader.close()
+            self._reader = None
 
 
 @atexit.register
 def _exit() -> None:
+    global exiting
+    exiting = True
+    deadline, signals = now() + EXIT_SECONDS, []
     for state in list(_instances):
-        state.exit()
+        if state.identity == process_identity() and state.worker.running:
+            signals.append(ThreadSignal())
+            state.worker.post(state.exit, signals[-1])
+    for signal in signals:
+        signal.wait(max(deadline - now(), 0))
+    await_callbacks(0.5)

@@ -10,13 +10,13 @@ from typing import Any
 from . import errors
 from ._addresses import Address
 from ._http import NotHttp, Response
+from ._info import holder_of
 
 Message = dict[str, Any]
 
 _ERRORS: dict[str, type[errors.HoldfastError]] = {
     "busy": errors.Busy,
     "held-by-you": errors.HeldByYou,
-    "closed": errors.Closed,
     "denied": errors.Denied,
     "limit": errors.Limit,
     "invalid": errors.Invalid,
@@ -33,6 +33,12 @@ _KIND_OF_CODE = {
 
 class Retry(errors.Unavailable):
     """One attempt failed. The call must be resent unchanged."""
+
+    leader = ""  # the address of the leader, if a follower has named it
+
+
+class NoAnswer(Retry):
+    """An attempt ran out of time."""
 
 
 class Misconfigured(Retry):
@@ -61,19 +67,30 @@ def decode(address: Address, response: Response) -> Message:
     kind = kind or _KIND_OF_CODE.get(str(message.get("code")), "")
     if not kind:
         raise _foreign(address, response)
-    text = str(message.get("message", kind))
-    unknown = response.headers.get(b"holdfast-error-outcome") == b"unknown"
-    if unknown or kind in ("unavailable", "overloaded"):
-        raise Retry(f"{address}: {text}")
+    outcome = response.headers.get(b"holdfast-error-outcome", b"").decode("latin-1")
+    info = (message.get("details") or [{}])[0].get("debug", {})
+    text = message.get("message", kind)
+    raise error_of(address, {**info, "kind": kind, "outcome": outcome, "message": text})
+
+
+def error_of(server: object, info: Message) -> errors.HoldfastError:
+    """Return the exception for the API's ErrorInfo."""
+    kind = info.get("kind", "internal")
+    text = str(info.get("message", kind))
+    if info.get("outcome") == "unknown" or kind in ("unavailable", "overloaded"):
+        retry = Retry(f"{server}: {text}")
+        retry.leader = info.get("leaderAddress", "")
+        return retry
     if kind == "session-lost":
-        raise SessionLost(text)
+        return SessionLost(text)
+    if kind == "closed":
+        return errors.Closed(text, int(info.get("opensInMs", 0)) / 1000)
     error = _ERRORS.get(kind, errors.HoldfastError)(text)
-    if isinstance(error, errors.Closed):
-        details = message.get("details") or [{}]
-        error.opens_in = int(details[0].get("debug", {}).get("opensInMs", 0)) / 1000
+    if isinstance(error, errors.Busy) and "holder" in info:
+        error.holder = holder_of(info["holder"])
     elif kind not in _ERRORS:
         error.kind = kind
-    raise error
+    return error
 
 
 def _foreign(address: Address, response: Response) -> Retry:
@@ -113,7 +130,7 @@ def network_failure(address: Address, error: OSError) -> Retry:
     if isinstance(error, socket.gaierror) and error.errno != socket.EAI_AGAIN:
         return Misconfigured(f"{address}: the host is unknown ({error.strerror})")
     if isinstance(error, TimeoutError):
-        return Retry(f"{address} did not answer in time")
+        return NoAnswer(f"{address} did not answer in time")
     if error.errno in (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH):
         return Retry(f"{address}: {os.strerror(error.errno)}")
     return Retry(f"{address}: {str(error) or 'the connection was reset'}")

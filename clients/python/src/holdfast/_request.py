@@ -1,255 +1,232 @@
-"""Acquires one lock or a set, on the private loop."""
+"""Acquires one lock or a set, on the worker thread."""
 
-import asyncio
-import contextlib
 import math
-from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
 
-from ._lease import Hold, Loss, Owner
-from ._process import EXITING, ProcessState
-from ._replies import Message, Retry, SessionLost
+from ._ask import Ask
+from ._lease import Hold
+from ._queues import MAX_WAITS
+from ._scope import Scope
 from ._session import Session
-from ._time import backoff, now
+from ._signals import Signal
+from ._time import now
+from ._transport import Result
 from ._want import Want
-from .errors import Busy, Closed, HeldByYou, HoldfastError, Invalid, Limit, Unavailable
+from ._worker import Timer
+from .errors import Busy, Closed, HoldfastError, Invalid, Limit, Unavailable
 
-# A shorter wait would be withdrawn before even a free lock could be granted.
-_MIN_WAIT_SECONDS = 0.05
+if TYPE_CHECKING:
+    from ._process import ProcessState
+
 _MIN_OPEN_SECONDS = 1.0
-_NO_KEYS = "once_for needs cluster version 7: upgrade every member of the service"
-
-
-class _Abandoned(Exception):
-    """The caller has gone."""
-
-
-class _OutOfTime(Exception):
-    """The wait is over, and the request may still be queued."""
+_POLL_SECONDS = 1.0  # between tries, while the session can take no further wait
 
 
 class Request:
-    """One call of `acquire` or `lock_all`. It ends with all holds or none."""
+    """One call of `acquire` or `lock_all`. It ends with all holds or none.
 
-    session: Session
+    The caller creates it, and reads `holds` or `error` after its signal.
+    """
 
     def __init__(
         self,
-        state: ProcessState,
+        state: "ProcessState",
         wants: list[Want],
         wait: float,
-        owner: Owner,
-        blocks_thread: bool,
+        scope: Scope | None,
+        signal: Signal,
     ) -> None:
         self.holds: list[Hold] = []
+        self.error: HoldfastError | None = None
+        self.session: Session | None = None
+        self.try_only: list[str] = []  # locks for which it must not wait
         self._state = state
-        self._settings = state.settings
         self._wants = wants
+        self._want = wants[0]
         self._wait = wait
-        self._deadline = now() + wait
-        self._owner = owner
-        self._blocks_thread = blocks_thread
-        self._abandoned = False
-        self._granted = False
-        self._scope: asyncio.Timeout | None = None
+        self._scope = scope
+        self._signal: Signal | None = signal
+        self._started_at = 0.0
+        self._is_pending = False
+        self._may_wait = wait > 0
+        self._over_limit = False  # whether max_waits keeps it from waiting
+        self._in_queue = False
+        self._ask: Ask | None = None
+        self._is_withdrawing = False
+        self._was_queued = False  # whether the service has confirmed a whole wait
+        self._timer: Timer | None = None
 
-    async def run(self) -> None:
-        """Fill `holds`, or raise and leave nothing held or queued."""
-        try:
-            for want in self._wants:
-                await self._acquire(want)
-                if want is not self._wants[-1]:
-                    self.session.lease.watch(self.holds[-1:], self._wake_from_thread)
-            self._granted = True
-        except Exception as error:
-            if isinstance(error, HoldfastError) and error.lock is None:
-                error.lock = want.name
-            await self._release()
-            raise
+    def start(self) -> None:
+        """Begin to acquire."""
+        state = self._state
+        self._is_pending, self._started_at = True, now()
+        if self._wait and (limit := state.settings.max_waits):
+            self._over_limit = len(state.waiting) >= limit
+            if not self._over_limit:
+                state.waiting.add(self)
+        state.requests[self] = None
+        if state.closed:
+            return self.fail(Invalid("the client is closed"))
+        if 0 < self._wait < math.inf:
+            self._timer = state.worker.call_later(self._wait, self._end_wait)
+        self._begin_lock()
 
-    async def abandon(self) -> None:
-        """Undo the request for a caller that will not use its result."""
-        self._abandoned = True
-        self._wake()
-        if self._granted:
-            await self._release()
-
-    async def _release(self) -> None:
-        if self.holds:
-            holds = self.session.lease.begin_release(self.holds)
-            await self.session.release(holds, failed=True, started=False)
-
-    async def _acquire(self, want: Want) -> None:
-        """Add one hold. If the session is lost meanwhile, ask again in a new one."""
-        pauses = backoff(self._settings.max_backoff)
-        while True:
-            self._check_caller()
-            if not self.holds:
-                self.session = self._state.session()
-            session = self.session
-            session.retain()
-            session.wakers.add(self._wake)
-            try:
-                await self._await_opening()
-                if await self._ask(want):
-                    return self._check_caller()
-            except SessionLost:
-                if session.lease.loss is EXITING:
-                    await asyncio.Event().wait()  # only a daemon thread can be waiting
-            finally:
-                session.wakers.discard(self._wake)
-                session.discharge()
-            async with self._interruptible(next(pauses)):
-                await asyncio.Event().wait()
-
-    async def _await_opening(self) -> None:
-        session = self.session
-        if session.ref:
+    def ask(self) -> None:
+        """Ask for the next lock, as soon as the session is open."""
+        if not self._is_pending or self._ask or self._is_withdrawing:
             return
-        give_up = math.inf
-        if self._wait:
-            give_up = max(self._deadline, now() + _MIN_OPEN_SECONDS)
-        while not session.ref:
-            self._check_caller()
-            if session.lease.loss and (self._state.closed or not session.failure):
-                raise SessionLost()
-            if session.lease.loss or now() >= give_up:
-                error = session.failure or Unavailable(
-                    f"{session.transport.address} did not answer within the wait"
-                )
-                # Several callers may share the failure, so each gets a copy.
-                raise type(error)(*error.args) from error.__cause__
-            async with self._interruptible(give_up - now()):
-                await asyncio.Event().wait()
-
-    async def _ask(self, want: Want) -> bool:
-        """Make one request. Return False if its grant had already ended."""
+        if self.session is None:
+            self.session = self._state.session()
+            self.session.requests[self] = None
         session = self.session
-        may_wait = now() < self._deadline and not self._would_deadlock(want)
-        waits = may_wait and self._state.waits < self._settings.max_waits
-        request = session.lanes.take()
-        message: Message = {"session": session.ref, "request": request, **want.fields}
-        if waits:
-            # The server's own timer would die with the connection.
-            message["waitForever"] = True
-        self._state.waits += waits
-        try:
-            reply = await self._send(message, waits)
-            key = want.fields.get("onceFor")
-            if key and not reply.get("ended") and reply["grant"].get("onceFor") != key:
-                raise Invalid(_NO_KEYS)  # an older leader has ignored the key
-        except (Busy, Closed) as error:
-            session.lanes.free(request)
-            if may_wait and not waits and isinstance(error, Busy):
-                raise Limit(
-                    f"cannot wait for lock {want.name!r}: this client already has "
-                    f"{self._settings.max_waits} waits; raise max_waits"
-                ) from error
-            raise
-        except _OutOfTime:
-            await self._withdraw(request, want)
-            raise Busy(
-                f"lock {want.name!r} was not granted within {self._wait:g} s"
-            ) from None
-        except Exception as error:
-            session.cancel(request)  # an earlier attempt may have been queued
-            if isinstance(error, Invalid) and 'unknown field "onceFor"' in str(error):
-                raise Invalid(_NO_KEYS) from error
-            raise
-        finally:
-            self._state.waits -= waits
-        session.lanes.free(request)
-        if reply.get("ended"):
-            return False
-        grant = reply["grant"]
-        hold = Hold(want, self._owner, grant["number"], grant["token"])
-        if not session.lease.add(hold):
-            raise SessionLost()
-        session.retain()
-        self.holds.append(hold)
-        return True
+        if session.is_open:
+            waits = self._wants_to_wait() and session.waits < MAX_WAITS
+            self._ask = Ask(session, self._want, waits, self._answered)
+            self._ask.start()
 
-    async def _send(self, message: Message, waits: bool) -> Message:
-        """Resend an acquire, unchanged, until it is answered."""
-        session, settings = self.session, self._settings
-        send = session.transport.wait if waits else session.transport.call
-        least = _MIN_WAIT_SECONDS if waits else settings.interval
-        deadline = max(self._deadline, now() + least) if self._wait else math.inf
-        pauses = backoff(settings.max_backoff)
-        failure: Retry | None = None
-        failing_since = math.inf
-        while True:
-            self._check_caller()
-            if not session.lease.remaining():
-                raise SessionLost()
-            if failure and now() >= min(deadline, failing_since + settings.ttl):
-                raise Unavailable(f"acquire {message['lock']!r}: {failure}")
-            if (sent := now()) >= deadline:
-                raise _OutOfTime()
-            previous, failure = failure, None
-            async with self._interruptible(min(deadline - sent, settings.ttl)):
-                try:
-                    return await send("Acquire", message)
-                except SessionLost:
-                    session.lease.end(Loss("session-ended"))
-                    raise
-                except Retry as error:
-                    if not previous or waits and now() - sent > settings.interval:
-                        failing_since = now()
-                    failure = error
-                    await asyncio.sleep(next(pauses))
+    def fail(self, error: HoldfastError) -> None:
+        """Give the caller an error, once the locks that it has are released."""
+        if self._is_pending:
+            error.lock = error.lock or self._want.name
+            self.error = error
+            self.abandon(self._signal)
 
-    async def _withdraw(self, request: Message, want: Want) -> None:
-        cancellation = self.session.cancel(request)
-        await asyncio.wait([cancellation], timeout=self._settings.patience)
-        if not cancellation.done():
-            raise Unavailable(
-                f"acquire {want.name!r}: the service did not answer within the wait"
-            )
+    def abandon(self, signal: Signal | None) -> None:
+        """Undo the request, whatever its state, and then set `signal`."""
+        self._signal = None
+        if ask := self._ask:
+            self._ask = None
+            ask.withdraw()
+        self._finish()
+        if self.holds and self.session:
+            self._state.release(self.session, self.holds, True, False, signal)
+        elif signal:
+            self._state.worker.notify(signal)
 
-    def _would_deadlock(self, want: Want) -> bool:
-        """Report whether an endless wait could be for the caller's own hold."""
-        if self._wait != math.inf:
-            return False
-        own = [h for h in self.session.lease.holds(want.name) if self._owns(h)]
-        if len(own) < want.fields.get("limit", 1):
-            return False
-        if "shared" in want.fields and all("shared" in h.want.fields for h in own):
-            return True  # it can join at once, but must not queue behind a writer
-        raise HeldByYou(
-            f"lock {want.name!r} is already held by this thread or task: "
-            "locks are not reentrant"
-        )
-
-    def _owns(self, hold: Hold) -> bool:
-        if hold.owner.thread is not self._owner.thread:
-            return False
-        return self._blocks_thread or hold.owner.task in (None, self._owner.task)
-
-    def _check_caller(self) -> None:
-        """Raise if the caller has gone, or has lost an earlier member of its set."""
-        if self._abandoned:
-            raise _Abandoned()
+    def session_ended(self) -> None:
+        """Ask again in a new session, unless that cannot help."""
+        session = self.session
+        if session is None or not self._is_pending:
+            return
+        self._ask, self._is_withdrawing = None, False
         if self.holds:
-            self.session.lease.remaining()
-        for hold in self.holds:
-            if hold.loss:
-                raise hold.loss.error(hold.want.name)
+            self._check_members()
+        elif session.failure:
+            self.fail(session.opening_failure())
+        else:
+            del session.requests[self]
+            self.session = None
+            self.ask()
 
-    @contextlib.asynccontextmanager
-    async def _interruptible(self, seconds: float) -> AsyncIterator[None]:
-        """Leave the block silently after `seconds`, or when `_wake` is called."""
-        try:
-            async with asyncio.timeout(min(seconds, 86400)) as self._scope:
-                yield
-        except TimeoutError:
-            pass
-        finally:
-            self._scope = None
+    def _wants_to_wait(self) -> bool:
+        if self._over_limit or self._want.name in self.try_only:
+            return False
+        return self._may_wait
 
-    def _wake(self) -> None:
-        if self._scope and not self._scope.expired():
-            self._scope.reschedule(0)
+    def _begin_lock(self) -> None:
+        self._in_queue = self._wants_to_wait()
+        if not self._in_queue or self._state.queues.enter(self._want.name, self):
+            self.ask()
 
-    def _wake_from_thread(self) -> None:
-        if not self._granted:
-            self._state.runtime.call(self._wake)
+    def _leave_queue(self) -> None:
+        if self._in_queue:
+            self._in_queue = False
+            self._state.queues.leave(self._want.name, self)
+
+    def _finish(self) -> None:
+        if not self._is_pending:
+            return
+        self._is_pending = False
+        del self._state.requests[self]
+        self._state.waiting.discard(self)
+        if self.session:
+            del self.session.requests[self]
+        if self._timer:
+            self._timer.cancel()
+        self._leave_queue()
+
+    def _answered(self, result: Result) -> None:
+        assert self.session and self._ask
+        waited, self._ask = self._ask.waits, None
+        if isinstance(result, HoldfastError):
+            return self._refused(result, waited)
+        if self.session.lease.loss():
+            return self.session.check()
+        if result.get("ended"):
+            return self.ask()
+        hold = self.session.add_hold(self._want, result["grant"], self._scope)
+        self.holds.append(hold)
+        if len(self.holds) < len(self._wants):
+            self._leave_queue()
+            self._want, self._was_queued = self._wants[len(self.holds)], False
+            hold.watch(lambda: self._state.worker.post(self._check_members))
+            return self._begin_lock()
+        self._finish()
+        if signal := self._signal:
+            self._signal = None  # it leads to the caller's task, and so to the grant
+            self._state.worker.notify(signal)
+
+    def _refused(self, error: HoldfastError, waited: bool) -> None:
+        fields = self._want.fields
+        has_run = isinstance(error, Closed) and fields.keys() & {"oncePerMs", "onceFor"}
+        if waited or has_run or not isinstance(error, (Busy, Closed)):
+            self.fail(error)
+        elif self._wants_to_wait():
+            self._state.worker.call_later(_POLL_SECONDS, self.ask)
+        elif self._wait and not self._may_wait:
+            self.fail(self._timed_out(error))
+        elif self._over_limit and isinstance(error, Busy):
+            self.fail(
+                Limit(
+                    f"cannot wait for lock {self._want.name!r}: this client already "
+                    f"has {self._state.settings.max_waits} waits; raise max_waits"
+                )
+            )
+        else:
+            self.fail(error)
+
+    def _check_members(self) -> None:
+        """Fail if an earlier member of the set is lost."""
+        if self._is_pending:
+            for hold in self.holds:
+                if loss := hold.loss():
+                    return self.fail(loss.error(hold.want.name))
+
+    def _end_wait(self) -> None:
+        """Withdraw the wait and try once more, to get the service's own verdict."""
+        self._may_wait = False
+        ask, worker = self._ask, self._state.worker
+        if ask and ask.waits:
+            queued = ask.queued
+
+            def try_once() -> None:
+                self._is_withdrawing, self._was_queued = False, queued
+                self.ask()
+
+            self._ask, self._is_withdrawing = None, True
+            ask.withdraw(try_once)
+        self._leave_queue()
+        self.ask()
+        if self.session and not self.session.is_open:
+            left = self._started_at + _MIN_OPEN_SECONDS - now()
+            self._timer = worker.call_later(left, self._end_opening)
+        else:
+            self._end_opening()
+
+    def _end_opening(self) -> None:
+        if self.session and not self.session.is_open:
+            return self.fail(self.session.opening_failure())
+        patience = self._state.settings.patience
+        self._timer = self._state.worker.call_later(patience, self._give_up)
+
+    def _give_up(self) -> None:
+        if self._was_queued:
+            return self.fail(self._timed_out(None))
+        problem = "the service did not answer within the wait"
+        self.fail(Unavailable(f"acquire {self._want.name!r}: {problem}"))
+
+    def _timed_out(self, refusal: HoldfastError | None) -> Busy:
+        message = f"lock {self._want.name!r} was not granted within {self._wait:g} s"
+        error = Busy(f"{message} ({refusal})" if refusal else message)
+        error.holder = refusal.holder if isinstance(refusal, Busy) else None
+        return error

@@ -1,281 +1,341 @@
-"""One session: its opening, renewal, lanes and end."""
+"""One session: its holds, their release, and its end."""
 
-import asyncio
-import contextlib
-import heapq
-import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
 
-from ._addresses import Address
-from ._lease import RELEASED, Hold, Lease, Loss
-from ._replies import Message, Misconfigured, Retry, SessionLost
-from ._runtime import Runtime, logger
+from ._callbacks import warn
+from ._lanes import Lanes
+from ._lease import CLOSED, DROPPED, RELEASED, SESSION_ENDED, Hold, Lease, Loss
+from ._renewal import Renewal
+from ._replies import Message, SessionLost
+from ._scope import Scope, Stack
 from ._settings import Settings
-from ._time import backoff, now
-from ._transport import Transport
-from .errors import Denied, HoldfastError, Unavailable
+from ._time import now
+from ._transport import Call, Channel, Result, Transport, members
+from ._want import Want
+from ._worker import TICK_SECONDS, Worker
+from .errors import HoldfastError, Unavailable
 
-_OPEN_SECONDS = 5.0
-
-
-class Lanes:
-    """Hands out request IDs. A lane carries one unsettled request at a time."""
-
-    def __init__(self) -> None:
-        self._last: list[int] = []
-        self._free: list[int] = []
-
-    @property
-    def all_free(self) -> bool:
-        """Whether every request is settled."""
-        return len(self._free) == len(self._last)
-
-    def take(self) -> Message:
-        """Return the next ID of the lowest free lane."""
-        if not self._free:
-            self._free.append(len(self._last))
-            self._last.append(0)
-        lane = heapq.heappop(self._free)
-        self._last[lane] += 1
-        return {"lane": lane, "n": str(self._last[lane])}
-
-    def free(self, request: Message) -> None:
-        """Allow the reuse of a lane whose request has its final answer."""
-        heapq.heappush(self._free, request["lane"])
+if TYPE_CHECKING:
+    from ._ask import Ask
+    from ._request import Request
 
 
 class Session:
     """Opens at once, and ends when it is idle, lost or closed.
 
-    Apart from `lease` and `runtime`, it is used on the private loop only.
+    Its methods run on the worker thread. Callers only read `holds_by_name`.
     """
 
     def __init__(
-        self, settings: Settings, runtime: Runtime, transport: Transport
+        self, settings: Settings, worker: Worker, transport: Transport
     ) -> None:
         self.settings = settings
-        self.runtime = runtime
-        self.transport = transport
-        self.lease = Lease(
-            settings.ttl - settings.margin, lambda: runtime.call(self._on_end)
-        )
+        self.worker = worker
+        self.lease = Lease(settings.ttl - settings.margin)
         self.lanes = Lanes()
-        self.ref: Message = {}  # the ID and secret, once the session is open
-        self.failure: HoldfastError | None = None  # of the last attempt to open
-        self.releases: set[asyncio.Task[None]] = set()
-        # Called when the session opens or ends, and when waits must be resent.
-        self.wakers: set[Callable[[], None]] = set()
-        self._users = 0
-        self._idle_timer: asyncio.TimerHandle | None = None
-        self._ended = asyncio.Event()
-        self._calls: set[asyncio.Timeout] = set()
-        self.task = runtime.spawn(self._run())
+        self.waits = 0  # asks that the service may have queued
+        self.without_lane: "dict[Ask, None]" = {}
+        self.requests: "dict[Request, None]" = {}  # in the order of their arrival
+        self.holds_by_name: dict[str, list[Hold]] = {}  # those not being released
+        self.is_open = False
+        self.has_ended = False  # whether the end of the lease has been handled
+        self.finished = False  # whether nothing is left to tell the service
+        self.failure: HoldfastError | None = None  # why it could not be opened
+        self._transport = transport
+        self._channel: Channel | None = None
+        self._releases: dict[Hold, list[Callable[[], None]]] = {}
+        self._cleanups = 0  # releases and withdrawals that are under way
+        self._when_settled: list[Callable[[], None]] = []
+        self._awaited: set[Hold] = set()  # running blocks that delay the closing
+        self._after_blocks: Callable[[], None] | None = None
+        self._used_at = now()
+        self._renewal = Renewal(
+            settings,
+            transport.caller(),
+            self.lease,
+            lambda result: worker.post(self._opened, result),
+            lambda: worker.post(self.check),
+        )
+        try:
+            worker.start_helper(self._renewal.run)
+        except RuntimeError as error:
+            worker.post(self._opened, Unavailable(f"no thread can be started: {error}"))
 
-    def retain(self) -> None:
-        """Keep the session open for a request, a hold or a cancellation."""
-        self._users += 1
-        if self._idle_timer:
-            self._idle_timer.cancel()
-            self._idle_timer = None
+    def holds(self) -> list[Hold]:
+        """Return the holds whose work may still be running."""
+        return [hold for holds in self.holds_by_name.values() for hold in holds]
 
-    def discharge(self) -> None:
-        """Undo `retain`."""
-        self._users -= 1
-        if self._users == 0:
-            self._idle_timer = asyncio.get_running_loop().call_later(
-                self.settings.interval, self.lease.end, Loss("closed")
-            )
+    def opening_failure(self) -> HoldfastError:
+        """Describe why the session is not open."""
+        error = self.failure or self._renewal.failure
+        if error is None:
+            servers = ", ".join(map(str, self.settings.addresses))
+            return Unavailable(f"{servers} did not answer within the wait")
+        return type(error)(*error.args)  # several callers may share the failure
 
-    async def call(self, method: str, fields: Message) -> Message:
-        """Resend an idempotent call until it is answered or the session ends."""
-        pauses = backoff(self.settings.max_backoff)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None) as scope:
-                self._calls.add(scope)
-                try:
-                    while self.lease.remaining():
-                        try:
-                            message = {"session": self.ref, **fields}
-                            return await self.transport.call(method, message)
-                        except Retry:
-                            await asyncio.sleep(next(pauses))
-                        except SessionLost:
-                            self.lease.end(Loss("session-ended"))
-                finally:
-                    self._calls.discard(scope)
-        raise SessionLost("the session has ended")
+    def send(self, call: Call) -> None:
+        """Start a call. It gets no result if the session ends first."""
+        if self._channel and not self.has_ended:
+            self._channel.send(call)
 
-    def cancel(self, request: Message) -> asyncio.Task[None]:
-        """Withdraw a request. Its lane stays taken until that is confirmed."""
+    def forget(self, call: Call) -> None:
+        """Stop resending a call."""
+        if self._channel and not self.has_ended:
+            self._channel.forget(call)
 
-        async def run() -> None:
-            await self._insist("Cancel", {"request": request})
-            self.lanes.free(request)
-            self.discharge()
+    def add_hold(self, want: Want, grant: Message, scope: Scope | None) -> Hold:
+        """Record a new grant."""
+        hold = Hold(self.lease, want, grant, scope)
+        self.holds_by_name.setdefault(want.name, []).append(hold)
+        return hold
 
-        self.retain()
-        return self.runtime.spawn(run())
-
-    async def release(self, holds: list[Hold], failed: bool, started: bool) -> None:
-        """Release the holds, and leave it to the background if that takes long.
+    def release(
+        self, holds: list[Hold], failed: bool, started: bool, then: Callable[[], None]
+    ) -> None:
+        """Release the holds, and call `then` when all are confirmed or cannot be.
 
         Unless the work has `started`, a period or a key is refunded first.
         """
+        left = len(holds)
 
-        async def run(hold: Hold) -> None:
-            if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
-                with contextlib.suppress(HoldfastError):
-                    await self.call("RefundPeriod", {"token": hold.token})
-            fields: Message = {"grant": hold.number}
-            if failed or hold.loss is not RELEASED:
-                fields["failed"] = True
-            await self._insist("Release", fields)
-            self.lease.remove(hold)
-            self.discharge()
+        def one_done() -> None:
+            nonlocal left
+            left -= 1
+            if left == 0:
+                then()
 
-        tasks = [self.runtime.spawn(run(hold)) for hold in holds]
-        for task in tasks:
-            self.releases.add(task)
-            task.add_done_callback(self.releases.discard)
-        if tasks:
-            await asyncio.wait(tasks, timeout=self.settings.patience)
+        for hold in holds:
+            hold.give_up()
+        self.announce(holds)
+        for hold in holds:
+            self._release(hold, failed, started, one_done)
+        if self._after_blocks and not self._awaited:
+            self._after_blocks()
 
-    async def _insist(self, method: str, fields: Message) -> None:
-        """Repeat a call that frees something, whatever the error.
+    def drop(self, holds: list[Hold]) -> None:
+        """Release after one TTL, which gives work that still runs time to end.
 
-        Giving up would leave the lock taken for as long as the session lives.
+        The service skips the lock-delay after a release, so that passes here too.
         """
-        pauses = backoff(self.settings.interval)
-        while True:
-            try:
-                await self.call(method, fields)
-                return
-            except SessionLost:
-                return
-            except HoldfastError as error:
-                if error.kind == "not-held":
-                    return
-            await self._pause(next(pauses))
+        self.lose(holds, DROPPED)
+        self._awaited.difference_update(holds)
+        delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
+        self.worker.call_later(
+            self.settings.ttl + delay,
+            lambda: self.release(holds, True, True, lambda: None),
+        )
 
-    async def _pause(self, seconds: float) -> None:
-        """Sleep, but not beyond the end of the session."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._ended.wait()
+    def lose(self, holds: list[Hold], loss: Loss) -> None:
+        """End the holds that are still held, and tell their listeners."""
+        for hold in holds:
+            hold.end(loss)
+        self.announce(holds)
 
-    def _wake(self) -> None:
-        for wake in list(self.wakers):
-            wake()
+    def announce(self, holds: Iterable[Hold]) -> None:
+        """Wake the listeners of the holds that have ended, and log the losses."""
+        lost = []
+        for hold in holds:
+            if (loss := hold.loss()) and not hold.announced:
+                hold.wake_watchers()
+                if loss is not RELEASED:
+                    hold.announced = True
+                    lost.append((hold.want.name, loss))
+        if lost:
+            name, loss = lost[0]
+            more = f", and {len(lost) - 1} more" if lost[1:] else ""
+            warn(f"{loss.error(name)}{more}")
 
-    def _on_end(self) -> None:
-        self._ended.set()
-        self._wake()
-        while self._calls:
-            self._calls.pop().reschedule(0)
+    def insist(
+        self, method: str, fields: str, then: Callable[[Message], None], tries: int = 0
+    ) -> None:
+        """Repeat a call that frees something, whatever the error."""
 
-    async def _run(self) -> None:
-        try:
-            sent = await self._open()
-        except Exception as error:
-            self.failure = (
-                error if isinstance(error, HoldfastError) else Unavailable(repr(error))
-            )
-            self.lease.end(Loss("unreachable", str(error)))
+        def answered(result: Result) -> None:
+            if not isinstance(result, HoldfastError):
+                then(result)
+            elif isinstance(result, SessionLost):
+                self.lost()
+            elif result.kind == "not-held":
+                then({"ended": True})
+            else:
+                pause = min(0.02 * 2 ** min(tries, 20), self.settings.interval)
+                self.worker.call_later(
+                    pause, lambda: self.insist(method, fields, then, tries + 1)
+                )
+
+        self.send(Call(method, fields, answered))
+
+    def begin_cleanup(self) -> None:
+        """Count a release or a withdrawal, which keeps the session open."""
+        self._cleanups += 1
+
+    def end_cleanup(self) -> None:
+        """Undo `begin_cleanup`."""
+        self._cleanups -= 1
+        self._used_at = now()
+        while self._when_settled and self._cleanups == 0:
+            self._when_settled.pop(0)()
+
+    def when_settled(self, function: Callable[[], None]) -> None:
+        """Call a function once no release or withdrawal is under way."""
+        if self._cleanups and not self.has_ended:
+            self._when_settled.append(function)
+        else:
+            function()
+
+    def close(self, caller: Stack, grace: float) -> None:
+        """Tell the running blocks, wait for them, and then end the session."""
+        patience = self.settings.patience
+        if self.has_ended:
+            self.worker.call_later(patience, self._finish)
             return
-        self._wake()
-        renewal = self.runtime.spawn(self._keep_alive(sent))
-        # The loop's timers do not count suspend, so look at least once a second.
-        while left := self.lease.remaining():
-            await self._pause(min(left, 1))
-        renewal.cancel()
-        await self._end()
+        holds = self.holds()
+        own = {hold for hold in holds if hold.scope and caller.encloses(hold.scope)}
+        self.lose(holds, CLOSED)
 
-    async def _open(self) -> float:
-        """Open the session, and return when the successful call was sent."""
-        settings = self.settings
-        request = {
-            "secret": secrets.token_hex(32),
-            "ttlMs": round(settings.ttl * 1000),
-            "label": settings.label,
-            "host": settings.host,
-        }
-        # A silent server must leave time for the others, and for one retry.
-        share = max(1, _OPEN_SECONDS / (len(settings.addresses) + 1))
-        timeout = min(settings.interval, share)
-        failures: dict[Address, Retry] = {}
-        budget = _OPEN_SECONDS
-        pauses = backoff(settings.max_backoff)
-        while budget > 0 and not self.lease.loss:
-            sent, address = now(), self.transport.address
-            try:
-                reply = await self.transport.renew("OpenSession", request, timeout)
-                if "sessionId" not in reply:
-                    raise Unavailable(f"{address} is not a Holdfast server")
-                self.ref = {"id": reply["sessionId"], "secret": request["secret"]}
-                self.failure = None
-                self.lease.renew(sent, reply)
-                return sent
-            except SessionLost:
-                request["secret"] = secrets.token_hex(32)
-            except Retry as error:
-                failures[address] = error
-                causes = "; ".join(map(str, failures.values()))
-                self.failure = Unavailable(f"no server is available: {causes}")
-                lasting = [e for e in failures.values() if isinstance(e, Misconfigured)]
-                if len(lasting) == len(settings.addresses):
-                    kind = Denied if any(e.denied for e in lasting) else Unavailable
-                    raise kind(causes) from error
-            pause = next(pauses)
-            budget -= min(now() - sent, timeout) + pause  # a stall does not count
-            await asyncio.sleep(pause)
-        raise self.failure or Unavailable("no session could be opened in time")
+        def free_locks() -> None:
+            timer.cancel()
+            self._after_blocks = None
+            self.worker.call_later(patience, self._finish)
+            self._free_locks(own)
 
-    async def _keep_alive(self, sent: float) -> None:
-        """Renew the lease. Return when it has ended."""
-        interval, message = self.settings.interval, {"session": self.ref}
-        server: Address | None = self.transport.address
-        pauses = backoff(self.settings.max_backoff)
-        pause = sent + interval - now()
-        while True:
-            await self._pause(pause)
-            if not self.lease.remaining():
-                return
-            sent, address = now(), self.transport.address
-            try:
-                reply = await self.transport.renew("KeepAlive", message, interval)
-            except SessionLost:
-                self.lease.end(Loss("session-ended"))
-                return
-            except HoldfastError as error:
-                self.lease.renewal_failed(error)
-                server, pause = None, next(pauses)
-                continue
-            self.lease.renew(sent, reply)
-            if self.lanes.all_free:
-                self.lease.forget_early_revocations()
-            if address != server:
-                # The previous server may be frozen with a grant's response.
-                self._wake()
-            server, pause = address, sent + interval - now()
-            pauses = backoff(self.settings.max_backoff)
+        self._awaited = {hold for hold in holds if hold.scope} - own
+        self._after_blocks = free_locks
+        timer = self.worker.call_later(grace, free_locks)
+        if not self._awaited:
+            free_locks()
 
-    async def _end(self) -> None:
-        """Tell the service, so that others need not wait for the TTL."""
-        cause = self.lease.loss.cause if self.lease.loss else "closed"
-        if cause == "session-ended":
+    def lost(self) -> None:
+        """Handle the service's answer that the session is unknown."""
+        for hold in self._releases:
+            hold.correct(SESSION_ENDED)
+        self.end(SESSION_ENDED)
+
+    def end(self, loss: Loss) -> None:
+        """End the lease, with all its holds."""
+        self.lease.end(loss)
+        self.check()
+
+    def check(self) -> None:
+        """Act on revocations, and on the end of the lease."""
+        if self.has_ended:
             return
-        if cause != "closed":
-            await asyncio.sleep(self.settings.margin)  # the work is still stopping
-            if any("lockDelayMs" in hold.want.fields for hold in self.lease.holds()):
-                return  # an expiry starts the lock-delay; EndSession would skip it
-        pauses = backoff(self.settings.max_backoff)
-        try:
-            async with asyncio.timeout(self.settings.ttl):
-                while True:
-                    try:
-                        await self.transport.call("EndSession", {"session": self.ref})
-                        return
-                    except Retry:
-                        await asyncio.sleep(next(pauses))
-        except (TimeoutError, HoldfastError) as error:
-            logger.debug("the session is left to expire: %r", error)
+        if loss := self.lease.loss():
+            self._on_end(loss)
+        elif self.lease.revoked:
+            self.announce(self.holds())
+
+    def tick(self) -> None:
+        """Check the lease, the channel, and whether the session is idle."""
+        self.check()
+        if self._channel:
+            self._channel.tick()
+        if self.has_ended:
+            return
+        if (left := self.lease.remaining()) < TICK_SECONDS:
+            self.worker.call_later(left, self.check)
+        if self.requests or self.holds_by_name or self._cleanups:
+            self._used_at = now()
+        elif now() - self._used_at > self.settings.interval:
+            self.end(CLOSED)
+
+    def _opened(self, result: Result) -> None:
+        if isinstance(result, HoldfastError):
+            self.failure = result
+            return self.end(Loss("unreachable", str(result)))
+        if self.has_ended:
+            return
+        self.is_open = self._transport.in_session = True
+        self._channel = self._transport.channel(result, self._renewal.renew_now)
+        for request in list(self.requests):
+            request.ask()
+
+    def _release(
+        self, hold: Hold, failed: bool, started: bool, then: Callable[[], None]
+    ) -> None:
+        if hold in self._releases:
+            return self._releases[hold].append(then)
+        if not self._unlist(hold) or self.has_ended:
+            return then()
+        self._releases[hold] = [then]
+        self.begin_cleanup()
+        fields = f'"grant":"{hold.number}"'
+        if failed or hold.loss() is not RELEASED:
+            fields += ',"failed":true'
+
+        def released(reply: Message) -> None:
+            if reply.get("ended"):
+                hold.correct(Loss("revoked"))
+                self.announce([hold])
+            for function in self._releases.pop(hold):
+                function()
+            self.end_cleanup()
+
+        def release(_: object = None) -> None:
+            self.insist("Release", fields, released)
+
+        if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
+            self.send(Call("RefundPeriod", members(token=hold.token), release))
+        else:
+            release()
+
+    def _unlist(self, hold: Hold) -> bool:
+        """Remove a hold from the running ones. Return False if it was not there."""
+        self._awaited.discard(hold)
+        holds = self.holds_by_name.get(hold.want.name, [])
+        if hold not in holds:
+            return False
+        holds.remove(hold)
+        if not holds:
+            del self.holds_by_name[hold.want.name]
+        return True
+
+    def _free_locks(self, stopped: set[Hold]) -> None:
+        """End the session for `close`. Work that may still run keeps its lock-delay."""
+        holds = self.holds()
+        delayed = {h for h in holds if "lockDelayMs" in h.want.fields} - stopped
+        for hold in holds:
+            if not delayed:
+                self._unlist(hold)  # the end of the session frees it
+            elif hold not in delayed:
+                self._release(hold, True, True, lambda: None)
+        # Ending the session first would turn a successful run into a failed one.
+        self.when_settled(lambda: self.end(CLOSED))
+
+    def _on_end(self, loss: Loss) -> None:
+        self.has_ended = True
+        self._transport.in_session = False
+        self._renewal.stop()
+        if self._channel:
+            self._channel.forget_all()
+        self.announce([*self.holds(), *self._releases])
+        releases, self._releases = self._releases, {}
+        for function in [f for functions in releases.values() for f in functions]:
+            function()
+        for request in list(self.requests):
+            request.session_ended()
+        while self._when_settled:
+            self._when_settled.pop(0)()
+        if loss is SESSION_ENDED or not self.is_open:
+            self._finish()
+        elif loss is CLOSED:
+            self._tell_service()
+        else:  # the work is still stopping
+            self.worker.call_later(self.settings.margin, self._tell_service)
+
+    def _tell_service(self) -> None:
+        """End the session at the service, so that others need not wait for the TTL."""
+        delayed = any("lockDelayMs" in hold.want.fields for hold in self.holds())
+        if delayed or self._channel is None:
+            return self._finish()  # an expiry starts the lock-delay; an end skips it
+        self._channel.send(Call("EndSession", "", lambda _: self._finish()))
+        self.worker.call_later(self.settings.ttl, self._finish)
+
+    def _finish(self) -> None:
+        self.finished = True
+        if not self.has_ended:
+            self.end(CLOSED)
+        if channel := self._channel:
+            self._channel = None
+            channel.close()

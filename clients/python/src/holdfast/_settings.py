@@ -1,8 +1,10 @@
 """Combines a client's arguments with the environment, and validates them."""
 
+import os
 import re
 import socket
 import ssl
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -25,12 +27,18 @@ class Settings:
     ttl: float
     label: str
     host: str
-    max_waits: int
+    max_waits: int | None
+    domain: str  # the service's required domain, or ""
 
     @property
     def interval(self) -> float:
-        """The time between keepalives, and the timeout of one call."""
+        """The time between keepalives."""
         return self.ttl / 6
+
+    def call_timeout(self, timeouts: int) -> float:
+        """The time for one attempt, after `timeouts` attempts that ran out."""
+        first = min(max(self.interval, 0.5), 2.5)
+        return min(first * 1.5 ** min(timeouts, 10), max(self.ttl / 2, 5))
 
     @property
     def margin(self) -> float:
@@ -54,7 +62,7 @@ def load(
     label: str,
     context: ssl.SSLContext | None,
     auth_token_file: StrPath | None,
-    max_waits: int,
+    max_waits: int | None,
 ) -> Settings:
     """Return the settings for the arguments of `Client`."""
     setting = "servers"
@@ -75,12 +83,29 @@ def load(
                 f"refusing to send the token to {address} unencrypted: "
                 "set HOLDFAST_CA or ssl, or use an https address"
             )
-    if type(max_waits) is not int or max_waits < 1:
+    settings = without_servers(ttl, label, max_waits)
+    return replace(settings, addresses=addresses, files=files, domain=_domain())
+
+
+def without_servers(ttl: Duration, label: str, max_waits: int | None) -> Settings:
+    """Return the settings that do not concern the network."""
+    if max_waits is not None and (type(max_waits) is not int or max_waits < 1):
         raise Invalid(f"max_waits is {max_waits!r}: want a whole number from 1")
     check_text("label", label)
     host = socket.gethostname().encode(errors="ignore").decode()
     ttl = round(seconds("ttl", ttl, 1, 86400), 3)
-    return Settings(addresses, files, ttl, label, host, max_waits)
+    return Settings([], CredentialFiles(), ttl, label, host, max_waits, "")
+
+
+def default_label() -> str:
+    """Describe this process by its program and its ID."""
+    directory, program = os.path.split(sys.argv[0] if sys.argv else "")
+    if program == "__main__.py":
+        program = os.path.basename(directory)
+    program = "".join(filter(str.isprintable, program))[:50]
+    if not program or program.startswith("-"):
+        program = "python"
+    return f"{program} (pid {os.getpid()})"
 
 
 def check_text(name: str, text: str) -> None:
@@ -89,6 +114,15 @@ def check_text(name: str, text: str) -> None:
         raise Invalid(f"{name} is {text!r:.80}: want a str without control characters")
     if len(text.encode()) > _MAX_LABEL_BYTES:
         raise Invalid(f"{name} is longer than {_MAX_LABEL_BYTES} bytes")
+
+
+def _domain() -> str:
+    domain = clean(getenv("HOLDFAST_SERVICE_DOMAIN")).lower()
+    if domain and not re.fullmatch("[0-9a-f]{32}", domain):
+        raise Invalid(
+            f"HOLDFAST_SERVICE_DOMAIN is {domain!r:.80}: want 32 hexadecimal digits"
+        )
+    return domain
 
 
 def _variable_file(name: str) -> SettingFile | None:

@@ -1,9 +1,10 @@
 """The lease clock, durations and backoff."""
 
+import functools
 import random
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 
 from .errors import Invalid
@@ -15,14 +16,18 @@ Duration = float | timedelta
 _jitter = random.SystemRandom()
 
 
-def now() -> float:
-    """Return monotonic seconds that include the time spent in suspend."""
+def _clock() -> Callable[[], float]:
+    """Bind the clock now, where libraries such as freezegun cannot replace it."""
     if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        return functools.partial(time.clock_gettime, time.CLOCK_BOOTTIME)
     elif sys.platform == "darwin":
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
+        return functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
     else:
-        return time.monotonic()
+        return functools.partial(time.monotonic)
+
+
+# Returns monotonic seconds that include the time spent in suspend.
+now = _clock()
 
 
 def seconds(name: str, value: Duration, least: float, most: float) -> float:

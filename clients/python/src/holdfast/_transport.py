@@ -1,128 +1,112 @@
-"""Makes single attempts of calls, and moves on to the next server after a failure."""
+"""The interface between the session rules and whatever carries their calls."""
 
-import asyncio
 import json
+from collections.abc import Callable
+from typing import Protocol
 
-from . import _http
-from ._addresses import Address
-from ._credentials import Credentials, Rotation
-from ._replies import Message, Misconfigured, Retry, decode, network_failure
-from ._settings import Settings
-from .errors import Denied
+from ._replies import Message
+from ._time import now
+from .errors import HoldfastError, Unavailable
 
-_MAX_CALLS = 32  # concurrent calls, apart from waits and keepalives
-_MAX_CONNECT_SECONDS = 5.0
+Result = Message | HoldfastError
 
-_encode = json.JSONEncoder(separators=(",", ":")).encode
+encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
+
+# Giving up on these would leave a lock taken for as long as its session lives.
+_NEVER_GIVE_UP = ("Release", "Cancel", "RefundPeriod")
 
 
-class Transport:
-    """A client's connections. It is used on the private loop only."""
+class Call:
+    """An idempotent request, which a channel resends until it has a final answer."""
 
-    def __init__(self, settings: Settings, rotation: Rotation) -> None:
-        self._settings = settings
-        self._rotation = rotation
-        self._moves = 0
-        self._idle: list[_http.Connection] = []
-        self._reserved: list[_http.Connection] = []
-        self._calls = asyncio.Semaphore(_MAX_CALLS)
+    __slots__ = (
+        "method",
+        "fields",
+        "on_result",
+        "lock",
+        "waits",
+        "queued",
+        "failure",
+        "failing_since",
+        "key",
+    )
 
-    @property
-    def address(self) -> Address:
-        """The server that gets the next call."""
-        addresses = self._settings.addresses
-        return addresses[self._moves % len(addresses)]
+    def __init__(
+        self, method: str, fields: str, on_result: Callable[[Result], None]
+    ) -> None:
+        self.method = method
+        self.fields = fields  # the JSON members of the request, without its session
+        self.on_result = on_result
+        self.lock = ""  # of an acquire
+        self.waits = False  # whether the server may queue it
+        self.queued = False  # whether the server is known to have done so
+        self.failure = ""  # of the last attempt
+        self.failing_since: float | None = None
+        self.key = 0  # the channel's own
 
-    async def call(self, method: str, message: Message) -> Message:
-        """Make a call that the server answers at once."""
-        async with self._calls:
-            return await self._call(
-                method, message, self._idle, self._settings.interval
-            )
+    def mark_queued(self) -> None:
+        """Record that the request is in its lock's queue."""
+        self.queued, self.failing_since = True, None
 
-    async def wait(self, method: str, message: Message) -> Message:
-        """Make a call without a timeout."""
-        return await self._call(method, message, self._idle, None)
+    def gives_up(self, failure: Exception, limit: float) -> Unavailable | None:
+        """Record a failed attempt. Return an error after `limit` seconds of them."""
+        self.failure = str(failure)
+        if self.failing_since is None:
+            self.failing_since = now()
+        if self.method in _NEVER_GIVE_UP or now() - self.failing_since < limit:
+            return None
+        subject = f"acquire {self.lock!r}" if self.lock else self.method
+        return Unavailable(f"{subject}: {failure}")
 
-    async def renew(self, method: str, message: Message, timeout: float) -> Message:
-        """Make a call on the connection that is reserved for the lease."""
-        return await self._call(method, message, self._reserved, timeout)
 
-    def close_idle(self) -> None:
-        """Close the pooled connections, before their loop stops."""
-        for pool in (self._idle, self._reserved):
-            while pool:
-                pool.pop().close()
-        self._calls = asyncio.Semaphore(_MAX_CALLS)  # it binds to one loop
+def members(**fields: object) -> str:
+    """Encode the fields of a `Call`."""
+    return encode(fields)[1:-1]
 
-    async def _call(
-        self,
-        method: str,
-        message: Message,
-        pool: list[_http.Connection],
-        timeout: float | None,
-    ) -> Message:
-        service = "PeriodService" if method == "RefundPeriod" else "LockService"
-        path, body = f"/holdfast.v1.{service}/{method}", _encode(message).encode()
-        moves, address = self._moves, self.address
 
-        async def attempt(credentials: Credentials) -> Message:
-            try:
-                async with asyncio.timeout(timeout):
-                    response = await self._post(pool, address, credentials, path, body)
-                reply = decode(address, response)
-            except OSError as error:
-                self._rotation.failed(credentials)
-                raise network_failure(address, error) from error
-            except (Denied, Misconfigured):
-                self._rotation.failed(credentials)
-                raise
-            self._rotation.succeeded(credentials)
-            return reply
+class Channel(Protocol):
+    """Delivers calls. It is used on the worker thread, and never blocks.
 
-        credentials = self._rotation.preferred()
-        try:
-            try:
-                return await attempt(credentials)
-            except (Denied, Misconfigured):
-                other = self._rotation.alternative(credentials)
-                if other is None:
-                    raise
-            return await attempt(other)
-        except Retry:
-            if self._moves == moves:  # concurrent failures move on only once
-                self._moves += 1
-            raise
+    Acquires of one lock reach the service in the order in which they were sent.
+    A call gets one result, unless it is forgotten or the channel is closed.
+    """
 
-    async def _post(
-        self,
-        pool: list[_http.Connection],
-        address: Address,
-        credentials: Credentials,
-        path: str,
-        body: bytes,
-    ) -> _http.Response:
-        connection = await self._connection(pool, address, credentials)
-        try:
-            return await connection.post(path, credentials.contents.token, body)
-        finally:
-            if connection.reusable and len(pool) < _MAX_CALLS:
-                pool.append(connection)
-            else:
-                connection.close()
+    def send(self, call: Call) -> None:
+        """Start a call."""
 
-    async def _connection(
-        self, pool: list[_http.Connection], address: Address, credentials: Credentials
-    ) -> _http.Connection:
-        # After a failure, older connections may lead to the same frozen server.
-        route = (address, credentials.context, self._moves)
-        while pool:
-            connection = pool.pop()
-            if connection.reusable and connection.route == route:
-                return connection
-            connection.close()
-        rounds = self._moves // len(self._settings.addresses)
-        async with asyncio.timeout(min(self._settings.interval, _MAX_CONNECT_SECONDS)):
-            connection = await _http.connect(address, credentials.context, rounds)
-        connection.route = route
-        return connection
+    def forget(self, call: Call) -> None:
+        """Stop resending a call. It may have taken effect, or may still do so."""
+
+    def forget_all(self) -> None:
+        """Forget all calls."""
+
+    def tick(self) -> None:
+        """Check the time limits."""
+
+    def close(self) -> None:
+        """Forget all calls, and free the connections and threads."""
+
+
+class Caller(Protocol):
+    """Makes single attempts of calls for one thread, on a connection of its own."""
+
+    def call(self, method: str, body: str, timeout: float) -> Message:
+        """Return the response, or raise its error. `Retry` means that none came."""
+
+    def close(self) -> None:
+        """Make the current call and all later ones fail. Any thread may do this."""
+
+
+class Transport(Protocol):
+    """A way to reach a service: the network, or the test double."""
+
+    # Set while a session is alive. Until then, a replaced service may be adopted.
+    in_session: bool
+
+    def caller(self) -> Caller:
+        """Return a caller that shares no connection."""
+
+    def channel(
+        self, session: Message | None, on_reconnect: Callable[[], None]
+    ) -> Channel:
+        """Return a channel for a session's ID and secret, or for calls without one."""

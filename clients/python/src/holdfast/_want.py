@@ -43,6 +43,7 @@ class Want:
         lock_delay: Duration | None = None,
         once_per: Duration | None = None,
         once_for: str | None = None,
+        remember: Duration | None = None,
         retry_failed: bool = False,
         max_hold: Duration | None = None,
         arm: Iterable[Gate] = (),
@@ -58,6 +59,7 @@ class Want:
             "lockDelayMs": _milliseconds("lock_delay", lock_delay, 0),
             "oncePerMs": _milliseconds("once_per", once_per, 0.001),
             "onceFor": _key(once_for),
+            "rememberMs": _milliseconds("remember", remember, 1),
             "retryFailed": _flag("retry_failed", retry_failed),
             "maxHoldMs": _milliseconds("max_hold", max_hold, 0.001),
         }
@@ -65,6 +67,8 @@ class Want:
             raise Invalid("shared and limit exclude each other")
         if once_for and (once_per is not None or shared or limit > 1):
             raise Invalid("once_for excludes once_per, shared and limit")
+        if remember is not None and once_for is None:
+            raise Invalid("remember requires once_for")
         if retry_failed and once_per is None and once_for is None:
             raise Invalid("retry_failed requires once_per or once_for")
         self.name = name
@@ -116,6 +120,8 @@ def check_function(name: str, function: object) -> None:
 
 
 def _gates(arm: Iterable[Gate]) -> list[Gate]:
+    if arm == ():
+        return []
     if isinstance(arm, str) or not isinstance(arm, Iterable):
         raise Invalid(f"arm is {arm!r:.80}: want a list of gates, such as [gate]")
     gates = list(arm)

@@ -1,5 +1,7 @@
 """The exceptions of this package. All of them can be pickled."""
 
+from ._info import Holder
+
 
 class HoldfastError(Exception):
     """The base class. `kind` names the error, and `lock` its lock if known."""
@@ -9,9 +11,13 @@ class HoldfastError(Exception):
 
 
 class Busy(HoldfastError):
-    """The lock is held, and was not granted within the wait."""
+    """The lock is held, and was not granted within the wait.
+
+    `holder` is one of its holders, if the service has named one.
+    """
 
     kind = "busy"
+    holder: Holder | None = None
 
 
 class HeldByYou(Busy):
@@ -28,6 +34,13 @@ class Closed(HoldfastError):
 
     kind = "closed"
     opens_in = 0.0
+
+    def __init__(self, message: str = "", opens_in: float = 0.0) -> None:
+        super().__init__(message, opens_in)
+        self.opens_in = opens_in
+
+    def __str__(self) -> str:
+        return str(self.args[0])
 
 
 class Unavailable(HoldfastError):
@@ -64,9 +77,13 @@ class LockLost(HoldfastError):
     kind = "lost"
 
     def __init__(self, message: str, cause: str = "", lock: str | None = None) -> None:
-        super().__init__(message)
+        # Task queues such as Celery rebuild an exception from its arguments alone.
+        super().__init__(message, cause, lock)
         self.cause = cause
         self.lock = lock
+
+    def __str__(self) -> str:
+        return str(self.args[0])
 
 
 class Refused(HoldfastError):

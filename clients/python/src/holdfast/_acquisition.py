@@ -1,0 +1,174 @@
+"""The caller's side of a request: it waits, arms the gates, or gives up."""
+
+import asyncio
+import inspect
+import math
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from ._grant import Grant, LockSet, Member
+from ._process import ProcessState
+from ._request import Request
+from ._scope import Scope, Stack
+from ._signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._want import Gate, Want
+from .errors import HeldByYou, Invalid, Unavailable
+
+H = TypeVar("H", Grant, LockSet)
+
+
+class Acquisition(Generic[H]):
+    """One attempt to get a handle.
+
+    Whoever calls `run` must call `abandon` if an exception keeps the handle from
+    reaching the application.
+    """
+
+    def __init__(
+        self,
+        state: ProcessState,
+        handle: type[H],
+        wants: list[Want],
+        wait: float,
+        scope: Scope | None,
+    ) -> None:
+        self.held: H | None = None
+        self.scope = scope
+        self._state = state
+        self._handle: type[H] = handle
+        self._wants = wants
+        self._wait = wait
+        self._request: Request | None = None
+        self._interrupted = False
+
+    def run(self) -> H:
+        """Acquire and arm, blocking this thread or greenlet."""
+        if not can_wait():
+            raise Unavailable("a lock cannot be acquired in a finalizer at this point")
+        signal = blocking_signal()
+        request = self._start(signal)
+        signal.wait()
+        held = self._take(request)
+        for want in self._wants:
+            for gate in want.gates:
+                with _Arming(held, want, gate) as member:
+                    _arm(gate, member)
+        held.check()
+        return held
+
+    async def run_async(self) -> H:
+        """Acquire and arm, without blocking the event loop."""
+        signal = TaskSignal()
+        request = self._start(signal)
+        await signal.future
+        held = self._take(request)
+        for want in self._wants:
+            for gate in want.gates:
+                with _Arming(held, want, gate) as member:
+                    if arm_async := getattr(gate, "arm_async", None):
+                        await arm_async(member)
+                    else:
+                        await asyncio.to_thread(_arm, gate, member)
+        held.check()
+        return held
+
+    def abandon(self, error: BaseException) -> None:
+        """Undo the request. After an ordinary error, wait until its locks are free."""
+        signal = blocking_signal()
+        if self._begin_abandon(signal, error) and can_wait():
+            signal.wait(self._state.settings.patience + 1)
+
+    async def abandon_async(self, error: BaseException) -> None:
+        """Like `abandon`, without blocking the event loop."""
+        if self.held is None or not isinstance(error, Exception):
+            self._begin_abandon(None, error)
+        elif self._begin_abandon(signal := TaskSignal(), error):
+            await signal.future
+
+    def interrupt(self) -> None:
+        """Make a wait fail, from any thread."""
+        self._interrupted = True
+        if request := self._request:
+            self._state.worker.post(request.fail, Invalid("the wait was interrupted"))
+
+    def _begin_abandon(self, signal: Signal | None, error: BaseException) -> bool:
+        if self._request is None:
+            return False
+        self._state.worker.post(self._request.abandon, signal)
+        if self.held is None:
+            return False
+        for hold in self.held._holds:
+            hold.give_up()
+        return isinstance(error, Exception)
+
+    def _start(self, signal: Signal) -> Request:
+        state = self._state
+        request = Request(state, self._wants, self._wait, self.scope, signal)
+        if self._wait == math.inf:
+            self._check_nesting(request, not isinstance(signal, TaskSignal))
+        self._request = request
+        state.worker.post_for(signal, request.start)
+        if self._interrupted:
+            self.interrupt()
+        return request
+
+    def _take(self, request: Request) -> H:
+        if request.error:
+            try:
+                raise request.error
+            finally:
+                # Its traceback would keep the caller's variables alive.
+                request.error = self._request = None
+        assert request.session
+        self.held = self._handle(self._state, request.session, request.holds)
+        return self.held
+
+    def _check_nesting(self, request: Request, blocks_thread: bool) -> None:
+        """Raise `HeldByYou` if an endless wait would be for the caller's own hold."""
+        session, stack = self._state.current, None
+        for want in self._wants:
+            holds = session and session.holds_by_name.get(want.name)
+            limit = want.fields.get("limit", 1)
+            if not session or not holds or len(holds) < limit or session.lease.loss():
+                continue
+            stack = stack or Stack(blocks_thread)
+            running = [hold for hold in holds[:] if hold.is_in_use()]
+            own = [hold for hold in running if stack.prevents_release(hold.scope)]
+            if len(own) < limit:
+                continue
+            if "shared" in want.fields and all("shared" in h.want.fields for h in own):
+                # It can join at once, but must not queue behind a writer.
+                request.try_only.append(want.name)
+                continue
+            error = HeldByYou(
+                f"lock {want.name!r} is already held by the code that is asking for "
+                "it: locks are not reentrant"
+            )
+            error.lock = want.name
+            raise error
+
+
+class _Arming:
+    """Checks the lease before a gate is armed, and names the gate in its error."""
+
+    def __init__(self, held: Grant | LockSet, want: Want, gate: Gate) -> None:
+        self._held = held
+        self._name = want.name
+        self._gate = gate
+
+    def __enter__(self) -> Member:
+        self._held.check()
+        return self._held[self._name] if isinstance(self._held, LockSet) else self._held
+
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
+        if isinstance(error, Exception):
+            error.add_note(
+                f"while arming {type(self._gate).__name__} for lock {self._name!r}; "
+                "the lock was released"
+            )
+
+
+def _arm(gate: Gate, member: Member) -> None:
+    arm: Callable[..., object] = gate.arm
+    if inspect.isawaitable(arm(member)):
+        raise Invalid("a gate's arm method must not be async")

@@ -1,0 +1,59 @@
+"""Runs the application's callbacks and log handlers where they can delay nothing."""
+
+import logging
+import threading
+from collections.abc import Callable
+
+from ._native import process_identity, start_thread, uses_gevent
+from ._time import now
+
+logger = logging.getLogger("holdfast")
+
+_running: dict[threading.Thread, tuple[int, int]] = {}  # with their process
+
+
+def run_in_background(*callbacks: Callable[[], object]) -> None:
+    """Run the callbacks, in order, on a new thread."""
+
+    def run() -> None:
+        for callback in callbacks:
+            try:
+                callback()
+            except Exception:
+                logger.exception("a callback of on_lost failed")
+
+    def run_and_leave() -> None:
+        try:
+            run()
+        finally:
+            _running.pop(thread, None)
+
+    try:
+        if uses_gevent():
+            start_thread(run)
+            return
+        thread = threading.Thread(
+            target=run_and_leave, name="holdfast-callback", daemon=True
+        )
+        _running[thread] = process_identity()
+        try:
+            thread.start()
+        except RuntimeError:
+            del _running[thread]
+            raise
+    except RuntimeError:  # the interpreter is exiting, or is out of threads
+        run()
+
+
+def warn(message: str, error: BaseException | None = None) -> None:
+    """Log from another thread, because a log handler can block."""
+    run_in_background(lambda: logger.warning("%s", message, exc_info=error))
+
+
+def await_callbacks(timeout: float) -> None:
+    """Give the callbacks that are running some time to finish."""
+    deadline = now() + timeout
+    for thread, process in _running.copy().items():
+        if process == process_identity() and thread.is_alive():
+            if thread.ident != threading.get_ident():
+                thread.join(max(deadline - now(), 0))

@@ -1,0 +1,197 @@
+"""The rules of a lock service, in memory, for `holdfast.testing`."""
+
+import itertools
+import time
+import urllib.parse
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from ._replies import Message, error_of
+from ._time import now
+from ._transport import Result
+
+# All doubles share a domain, and their numbers follow the time of day. So a gate
+# in a test database accepts the tokens of later tests and later runs.
+_DOMAIN = "7e57" * 8
+_INCARNATION = "7e57" * 4
+_REMEMBER_MS = 45 * 86_400_000
+_numbers = itertools.count(time.time_ns() // 1000)
+
+
+@dataclass(eq=False)
+class Session:
+    """A client's session. It never expires, as its client is in this process."""
+
+    id: str
+    label: str
+    host: str
+    claims: dict[str, "Claim"] = field(default_factory=dict)  # the last of each lane
+    grants: dict[str, "Claim"] = field(default_factory=dict)  # by number
+    revoked: dict[str, Message] = field(default_factory=dict)  # by number
+
+
+@dataclass(eq=False)
+class Claim:
+    """An acquire, and then its grant."""
+
+    session: Session
+    request: Message
+    answer: Callable[[Result], None]
+    number: str = ""
+    token: str = ""
+    slot: int = 0
+    granted_at: float = 0.0
+
+    @property
+    def shared(self) -> bool:
+        """Whether it asks for shared mode."""
+        return bool(self.request.get("shared"))
+
+    def seconds(self, option: str) -> float:
+        """Return an option that is given in milliseconds."""
+        return int(self.request.get(option, 0)) / 1000
+
+    def answer_with_grant(self) -> None:
+        """Send the API's AcquireResponse."""
+        grant = {"number": self.number, "token": self.token}
+        self.answer({"grant": {**grant, "onceFor": self.request.get("onceFor")}})
+
+    def describe(self) -> Message:
+        """Return the API's Holder."""
+        return {
+            "label": self.session.label,
+            "host": self.session.host,
+            "token": self.token,
+            "tokenNumber": self.token.partition("@")[0],
+            "shared": self.shared,
+            "heldMs": int((now() - self.granted_at) * 1000),
+        }
+
+
+class Lock:
+    """The holders, queue, periods and runs of one name."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.holders: list[Claim] = []
+        self.queue: dict[Claim, None] = {}
+        self._limit = 1
+        self._period_ends = 0.0
+        self._delay_ends = 0.0
+        self._runs: dict[str, tuple[bool, float]] = {}  # success, and when to forget
+
+    def acquire(self, claim: Claim) -> bool:
+        """Grant, refuse or queue a claim. Return whether it was queued."""
+        limit = claim.request.get("limit", 1)
+        if not self.holders and not self.queue:
+            self._limit = limit
+        if limit != self._limit:
+            self._refuse(claim, "limit", f"it is in use with {self._limit} permits")
+        elif self._refuse_closed(claim):
+            pass
+        elif not self.queue and self._has_room(claim):
+            self._grant(claim)
+        elif claim.request.get("waitForever"):
+            self.queue[claim] = None
+            return True
+        elif now() < self._delay_ends:
+            self._refuse(claim, "closed", "a lock-delay closes it")
+        else:
+            own = any(holder.session is claim.session for holder in self.holders)
+            self._refuse(claim, "held-by-you" if own else "busy", "it is held")
+        return False
+
+    def release(self, claim: Claim, succeeded: bool, confirmed: bool) -> None:
+        """End a grant. Unless its holder has `confirmed` that, a lock-delay starts."""
+        self.holders.remove(claim)
+        del claim.session.grants[claim.number]
+        if not confirmed:
+            delay_ends = now() + claim.seconds("lockDelayMs")
+            self._delay_ends = max(self._delay_ends, delay_ends)
+        if succeeded and claim.request.get("retryFailed"):
+            self._start_period(claim)
+        if key := claim.request.get("onceFor"):
+            remember = claim.request.get("rememberMs", _REMEMBER_MS) / 1000
+            self._runs[key] = (succeeded, now() + remember)
+        self.advance()
+
+    def refund(self, claim: Claim) -> None:
+        """Undo what a grant has used up."""
+        if claim.request.pop("oncePerMs", None):
+            self._period_ends = 0.0
+        claim.request.pop("onceFor", None)
+
+    def advance(self) -> None:
+        """Answer the claims at the head of the queue."""
+        while self.queue:
+            claim = next(iter(self.queue))
+            if not self._refuse_closed(claim):
+                if not self._has_room(claim):
+                    return
+                self._grant(claim)
+            del self.queue[claim]
+
+    def describe(self) -> Message:
+        """Return the API's Lock."""
+        lock: Message = {
+            "holders": [holder.describe() for holder in self.holders],
+            "waiters": len(self.queue),
+            "opensInMs": self._opens_in_ms(),
+        }
+        for holder in self.holders:
+            if "value" in holder.request:
+                lock["value"] = holder.request["value"]
+        return lock
+
+    def _opens_in_ms(self) -> int:
+        return max(int((max(self._period_ends, self._delay_ends) - now()) * 1000), 0)
+
+    def _has_room(self, claim: Claim) -> bool:
+        if now() < self._delay_ends:
+            return False
+        if claim.shared or any(holder.shared for holder in self.holders):
+            return all(claim.shared and holder.shared for holder in self.holders)
+        return len(self.holders) < self._limit
+
+    def _refuse_closed(self, claim: Claim) -> bool:
+        if now() < self._period_ends:
+            self._refuse(claim, "closed", "it has run in this period")
+            return True
+        key, retries = claim.request.get("onceFor"), claim.request.get("retryFailed")
+        if key is None:
+            return False
+        succeeded, forget_at = self._runs.get(key, (False, 0.0))
+        remembered = now() < forget_at
+        running = any(h.request.get("onceFor") == key for h in self.holders)
+        if (remembered and succeeded) or (not retries and (remembered or running)):
+            self._refuse(claim, "closed", f"it has run for {key!r}")
+            return True
+        return False
+
+    def _start_period(self, claim: Claim) -> None:
+        ends = claim.granted_at + 0.9 * claim.seconds("oncePerMs")
+        self._period_ends = max(self._period_ends, ends)
+
+    def _grant(self, claim: Claim) -> None:
+        claim.number, claim.granted_at = str(next(_numbers)), now()
+        if claim.shared and self.holders:
+            claim.token = self.holders[0].token
+        else:
+            taken = {holder.slot for holder in self.holders}
+            claim.slot = next(slot for slot in itertools.count() if slot not in taken)
+            mode = f"{'s' if claim.shared else 'x'}{claim.slot}"
+            name = urllib.parse.quote(self.name)
+            claim.token = f"{claim.number}@{_DOMAIN}.{_INCARNATION}.{mode}.{name}"
+        self.holders.append(claim)
+        claim.session.grants[claim.number] = claim
+        if not claim.request.get("retryFailed"):
+            self._start_period(claim)
+        claim.answer_with_grant()
+
+    def _refuse(self, claim: Claim, kind: str, reason: str) -> None:
+        info: Message = {"kind": kind, "opensInMs": self._opens_in_ms()}
+        info["message"] = f"lock {self.name!r}: {reason}"
+        if self.holders:
+            info["holder"] = self.holders[0].describe()
+            info["message"] += f"; held by {self.holders[0].session.label!r}"
+        claim.answer(error_of("the test double", info))
