@@ -21,6 +21,9 @@
   <modules>
     <module>test-support</module>
     <module>holdfast-client</module>
+    <module>holdfast-spring</module>
+    <module>holdfast-shedlock</module>
+    <module>ormtest</module>
   </modules>
 
   <properties>
@@ -148,6 +151,20 @@
   </build>
 
   <profiles>
+    <!-- These modules exist only for their tests. -->
+    <profile>
+      <id>applications</id>
+      <activation>
+        <property>
+          <name>!maven.test.skip</name>
+        </property>
+      </activation>
+      <modules>
+        <module>boot-app</module>
+        <module>page-test</module>
+      </modules>
+    </profile>
+
     <!-- Static checks: mvn -Pcheck test-compile. To format the code: mvn spotless:apply. -->
     <profile>
       <id>check</id>

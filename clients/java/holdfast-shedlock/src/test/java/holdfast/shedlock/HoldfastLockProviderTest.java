@@ -1,0 +1,179 @@
+package holdfast.shedlock;
+
+import static holdfast.testsupport.TestServer.until;
+import static java.time.Duration.ZERO;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.HoldfastClient;
+import holdfast.LockLostException;
+import holdfast.LossReason;
+import holdfast.UnavailableException;
+import holdfast.testsupport.TestServer;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+class HoldfastLockProviderTest {
+  private static final Duration HOUR = Duration.ofHours(1);
+  private static final Duration SECOND = Duration.ofSeconds(1);
+
+  private final String name = TestServer.uniqueName();
+  private final HoldfastClient client = connect(TestServer.shared());
+  private final HoldfastClient otherClient = connect(TestServer.shared());
+  private final LockProvider provider = new HoldfastLockProvider(client);
+  private final LockProvider other = new HoldfastLockProvider(otherClient);
+
+  @AfterEach
+  void close() {
+    client.close();
+    otherClient.close();
+    assertEquals(List.of(), Grant.allCurrent());
+  }
+
+  @Test
+  void jobHasACurrentGrantThatHasArmedItsGates() {
+    List<Grant> armed = new ArrayList<>();
+    Gate gate = armed::add;
+    var arming = new HoldfastLockProvider(client, lock -> lock.equals(name) ? List.of(gate) : null);
+
+    SimpleLock lock = arming.lock(limits(HOUR, ZERO)).orElseThrow();
+
+    assertEquals(armed.get(0).token(), Grant.current(name).token());
+    assertFalse(isFree(provider));
+    assertFalse(isFree(other));
+    lock.unlock();
+    assertTrue(isFree(other));
+  }
+
+  @Test
+  void unlockOnAnotherThreadEndsTheCurrentGrant() {
+    SimpleLock lock = provider.lock(limits(HOUR, ZERO)).orElseThrow();
+    CompletableFuture.runAsync(lock::unlock).join();
+    assertEquals(List.of(), Grant.allCurrent());
+    assertTrue(isFree(other));
+  }
+
+  @Test
+  void minimumOutlivesTheProcess() {
+    provider.lock(limits(HOUR, HOUR)).orElseThrow().unlock();
+    client.close();
+    assertFalse(isFree(other));
+  }
+
+  // A once-per period closes a lock for only nine tenths of its length.
+  @Test
+  void lockStaysClosedForTheWholeMinimum() {
+    Duration minimum = Duration.ofSeconds(2);
+    assertTrue(isFree(provider)); // connects
+    assertTrue(isFree(other));
+    long start = System.nanoTime();
+    provider.lock(limits(HOUR, minimum)).orElseThrow().unlock();
+    until("the minimum to pass", () -> isFree(other));
+    assertTrue(System.nanoTime() - start >= minimum.toNanos());
+  }
+
+  @Test
+  void gateThatFailsUsesUpNoMinimum() {
+    RuntimeException failure = new IllegalStateException("no database");
+    Gate gate =
+        grant -> {
+          throw failure;
+        };
+    var arming = new HoldfastLockProvider(client, lock -> List.of(gate));
+    assertSame(
+        failure, assertThrows(RuntimeException.class, () -> arming.lock(limits(HOUR, HOUR))));
+    assertTrue(isFree(other));
+  }
+
+  @Test
+  void maximumLosesAndFreesTheLockButLeavesTheGrantCurrent() {
+    SimpleLock lock = provider.lock(limits(Duration.ofMillis(1), ZERO)).orElseThrow();
+    Grant grant = Grant.current(name);
+
+    until("the maximum to pass", () -> isFree(other));
+
+    assertSame(grant, Grant.current(name));
+    assertEquals(LossReason.MAX_HOLD, assertThrows(LockLostException.class, grant::check).reason());
+    lock.unlock();
+  }
+
+  @Test
+  void extensionReplacesTheMaximum() throws InterruptedException {
+    SimpleLock lock = provider.lock(limits(HOUR, ZERO)).orElseThrow();
+    Grant grant = Grant.current(name);
+    lock = lock.extend(SECOND.multipliedBy(3), ZERO).orElseThrow();
+    lock = lock.extend(HOUR, ZERO).orElseThrow();
+
+    assertFalse(grant.awaitLoss(Duration.ofMillis(3200)));
+    lock.unlock();
+  }
+
+  @Test
+  void extensionWithAMinimumDelaysTheRelease() {
+    SimpleLock lock = provider.lock(limits(HOUR, ZERO)).orElseThrow();
+    long start = System.nanoTime();
+    lock.extend(HOUR, SECOND).orElseThrow().unlock();
+    until("the minimum to pass", () -> isFree(other));
+    assertTrue(System.nanoTime() - start >= SECOND.toNanos());
+  }
+
+  @Test
+  void lostLockCannotBeExtendedButCanStillBeUnlocked() {
+    SimpleLock lock = provider.lock(limits(Duration.ofMillis(1), ZERO)).orElseThrow();
+    until("the loss", () -> !Grant.current(name).isHeld());
+
+    assertEquals(Optional.empty(), lock.extend(HOUR, ZERO));
+
+    lock.unlock();
+  }
+
+  @Test
+  void interruptThrowsAndKeepsTheFlag() {
+    Thread.currentThread().interrupt();
+    assertThrows(LockException.class, () -> provider.lock(limits(HOUR, ZERO)));
+    assertTrue(Thread.interrupted());
+  }
+
+  @Test
+  void outageThrowsInsteadOfLookingBusy() {
+    try (TestServer server = TestServer.start();
+        HoldfastClient cutOff = connect(server, SECOND)) {
+      server.pause();
+      var unreachable = new HoldfastLockProvider(cutOff);
+      assertThrows(UnavailableException.class, () -> unreachable.lock(limits(HOUR, ZERO)));
+    }
+  }
+
+  private boolean isFree(LockProvider asking) {
+    Optional<SimpleLock> lock = asking.lock(limits(HOUR, ZERO));
+    lock.ifPresent(SimpleLock::unlock);
+    return lock.isPresent();
+  }
+
+  private LockConfiguration limits(Duration atMost, Duration atLeast) {
+    return new LockConfiguration(Instant.now(), name, atMost, atLeast);
+  }
+
+  private static HoldfastClient connect(TestServer server) {
+    return connect(server, HOUR);
+  }
+
+  private static HoldfastClient connect(TestServer server, Duration ttl) {
+    return HoldfastClient.builder().environment(server.environment()).ttl(ttl).build();
+  }
+}

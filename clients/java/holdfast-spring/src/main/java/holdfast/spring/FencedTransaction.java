@@ -1,0 +1,164 @@
+package holdfast.spring;
+
+import holdfast.Grant;
+import holdfast.HoldfastException;
+import holdfast.InvalidException;
+import holdfast.RefusedException;
+import holdfast.jdbc.PostgresGate;
+import holdfast.jdbc.TransactionFence;
+import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Map;
+import java.util.Optional;
+import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+import org.springframework.jdbc.UncategorizedSQLException;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionSystemException;
+import org.springframework.transaction.support.AbstractTransactionStatus;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * Follows one fenced transaction through the callbacks of its manager.
+ *
+ * <p>Spring cleans up after an exception from the callbacks around a commit or a rollback, and
+ * passes it to the caller. After one from {@code afterBegin} it would keep the connection forever,
+ * so a failure at the start is reported at the end.
+ */
+final class FencedTransaction implements AutoCloseable {
+  private @Nullable TransactionFence fence;
+  private @Nullable RuntimeException failure;
+  private boolean commitRequested;
+  private boolean rollbackOnly;
+  private boolean markedByCaller;
+
+  private FencedTransaction() {}
+
+  /** Carries the tokens. It never throws, and returns nothing if the transaction cannot write. */
+  static Optional<FencedTransaction> begin(
+      TransactionExecution transaction, DataSource dataSource, Map<Grant, PostgresGate> grants) {
+    FencedTransaction fenced = new FencedTransaction();
+    try {
+      Connection connection = connectionOf(dataSource);
+      if (transaction.isReadOnly() && isReadOnly(connection)) {
+        return Optional.empty();
+      }
+      fenced.carry(connection, grants);
+    } catch (SQLException e) {
+      fenced.failure = new UncategorizedSQLException("carrying the fencing token", null, e);
+    } catch (RuntimeException e) {
+      fenced.failure = e;
+    }
+    fenced.closeOnCompletion();
+    return Optional.of(fenced);
+  }
+
+  void beforeCommit() {
+    commitRequested = true;
+    if (failure == null && fence != null) {
+      try {
+        fence.beforeCommit();
+      } catch (HoldfastException e) {
+        failure = e;
+      }
+    }
+    if (failure != null) {
+      throw failure;
+    }
+  }
+
+  void afterCommit(@Nullable Throwable commitFailure) {
+    if (commitFailure != null) {
+      throwIfExplained(commitFailure);
+    } else if (fence != null) {
+      fence.afterCommit();
+    }
+  }
+
+  void beforeRollback(TransactionExecution transaction) {
+    rollbackOnly = transaction.isRollbackOnly();
+    markedByCaller =
+        transaction instanceof AbstractTransactionStatus status && status.isLocalRollbackOnly();
+  }
+
+  void afterRollback(@Nullable Throwable rollbackFailure) {
+    if (commitRequested) {
+      // The commit has failed. Spring would let a failed rollback replace the reason.
+      if (failure != null) {
+        throw failure;
+      }
+      throwIfExplained(null);
+      return;
+    }
+    RuntimeException cause = failure;
+    if (cause == null && fence != null && (rollbackOnly || rollbackFailure != null)) {
+      cause = fence.explain(null).orElse(null);
+    }
+    if (cause == null && markedByCaller) {
+      cause = new RefusedException("aborted", "the transaction was marked as rollback-only");
+    }
+    if (cause != null) {
+      // Spring attaches the work's own exception, if there is one, only to this type.
+      throw new TransactionSystemException(String.valueOf(cause.getMessage()), cause);
+    }
+  }
+
+  @Override
+  public void close() {
+    if (fence != null) {
+      fence.close();
+    }
+  }
+
+  private void carry(Connection connection, Map<Grant, PostgresGate> grants) throws SQLException {
+    for (Map.Entry<Grant, PostgresGate> entry : grants.entrySet()) {
+      if (fence == null) {
+        fence = entry.getValue().fence(connection, entry.getKey());
+      } else {
+        entry.getValue().carry(connection, entry.getKey());
+      }
+    }
+  }
+
+  private void throwIfExplained(@Nullable Throwable error) {
+    Optional<HoldfastException> cause = fence == null ? Optional.empty() : fence.explain(error);
+    if (cause.isPresent()) {
+      throw cause.get();
+    }
+  }
+
+  /** Listeners are not called if another callback throws a TransactionException. */
+  private void closeOnCompletion() {
+    if (TransactionSynchronizationManager.isSynchronizationActive()) {
+      TransactionSynchronizationManager.registerSynchronization(
+          new TransactionSynchronization() {
+            @Override
+            public void afterCompletion(int status) {
+              close();
+            }
+          });
+    }
+  }
+
+  private static Connection connectionOf(DataSource dataSource) {
+    if (TransactionSynchronizationManager.getResource(dataSource)
+        instanceof ConnectionHolder holder) {
+      return holder.getConnection();
+    }
+    throw new InvalidException(
+        "the transaction has no connection of the gate's DataSource: "
+            + "give the PostgresGate and the transaction manager the same one");
+  }
+
+  /** Spring's flag is only a hint, which the driver may ignore. */
+  private static boolean isReadOnly(Connection connection) throws SQLException {
+    try (Statement query = connection.createStatement();
+        ResultSet row = query.executeQuery("SHOW transaction_read_only")) {
+      return row.next() && row.getString(1).equals("on");
+    }
+  }
+}

@@ -1,0 +1,228 @@
+package holdfast.spring;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.Held;
+import holdfast.InvalidException;
+import holdfast.LockSet;
+import holdfast.RefusedException;
+import holdfast.jdbc.PostgresGate;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.WeakHashMap;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+import org.springframework.beans.BeanWrapper;
+import org.springframework.beans.PropertyAccessorFactory;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.BeanFactoryAware;
+import org.springframework.beans.factory.BeanFactoryUtils;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.transaction.ConfigurableTransactionManager;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * Makes Spring's transactions carry the tokens of the thread's {@linkplain Grant#current current}
+ * grants that have armed a gate of the same data source. Other transactions are not affected.
+ *
+ * <pre>{@code
+ * @Bean
+ * FencedTransactions fencing(PostgresGate gate) {
+ *   return new FencedTransactions(gate);
+ * }
+ * }</pre>
+ *
+ * <p>As a bean, it adds itself to the transaction managers of the gate's data source. Otherwise,
+ * pass it to the manager's {@code addListener}. It needs Spring 6.1 or later.
+ *
+ * <p>A fenced transaction returns normally only if it was committed under current tokens. Spring
+ * may wrap the error, so use {@link RefusedException#find}. Statements outside a transaction are
+ * not fenced.
+ */
+public final class FencedTransactions
+    implements TransactionExecutionListener, BeanFactoryAware, SmartInitializingSingleton {
+  private final PostgresGate gate;
+  private final ThreadLocal<List<Grant>> explicitGrants = ThreadLocal.withInitial(List::of);
+
+  // Weak, because Spring reports no end of a transaction after some failures of other callbacks.
+  private final Map<TransactionExecution, FencedTransaction> running =
+      Collections.synchronizedMap(new WeakHashMap<>());
+
+  private @Nullable ListableBeanFactory beans;
+
+  /** Creates the listener. From now on, the gate refuses to be armed inside a transaction. */
+  public FencedTransactions(PostgresGate gate) {
+    this.gate = requireNonNull(gate, "gate");
+    gate.addPrecondition(this::requireNoTransaction);
+  }
+
+  /**
+   * Fences the transactions that the work begins on this thread. Use it for a grant that is not
+   * current here: one from {@code acquire}, a lock set, or a grant of another thread.
+   *
+   * @throws InvalidException inside a transaction, which would not be fenced
+   */
+  public void run(Held held, Runnable work) {
+    requireNonNull(work, "work");
+    call(
+        held,
+        () -> {
+          work.run();
+          return true;
+        });
+  }
+
+  /** Like {@link #run}, and returns the work's result. */
+  public <T extends @Nullable Object> T call(Held held, Supplier<T> work) {
+    requireNoTransaction();
+    held.check();
+    List<Grant> enclosing = explicitGrants.get();
+    List<Grant> all = new ArrayList<>(enclosing);
+    all.addAll(held instanceof LockSet set ? set.grants() : List.of((Grant) held));
+    explicitGrants.set(all);
+    try {
+      return work.get();
+    } finally {
+      explicitGrants.set(enclosing);
+    }
+  }
+
+  @Override
+  public void setBeanFactory(BeanFactory beanFactory) {
+    beans = (ListableBeanFactory) beanFactory;
+  }
+
+  /**
+   * Listens to exactly the managers of the gate's data source. Spring Boot adds listeners only to
+   * the manager that it creates itself, and does so whatever their data source.
+   *
+   * @throws InvalidException if there is no such manager
+   */
+  @Override
+  public void afterSingletonsInstantiated() {
+    Map<String, TransactionManager> managers =
+        BeanFactoryUtils.beansOfTypeIncludingAncestors(
+            requireNonNull(beans), TransactionManager.class);
+    boolean found = false;
+    for (TransactionManager manager : managers.values()) {
+      if (manager instanceof ConfigurableTransactionManager configurable) {
+        var listeners = new ArrayList<>(configurable.getTransactionExecutionListeners());
+        listeners.remove(this);
+        if (usesGatesDataSource(manager)) {
+          listeners.add(this);
+          found = true;
+        }
+        configurable.setTransactionExecutionListeners(listeners);
+      }
+    }
+    if (!found) {
+      throw new InvalidException(
+          "no transaction manager uses the gate's DataSource, so nothing would be fenced: "
+              + "create the PostgresGate with the DataSource of one of "
+              + managers.keySet());
+    }
+  }
+
+  @Override
+  public void beforeBegin(TransactionExecution transaction) {
+    if (transaction.isNewTransaction()) {
+      grantsToCarry().keySet().forEach(Grant::check);
+    }
+  }
+
+  @Override
+  public void afterBegin(TransactionExecution transaction, @Nullable Throwable beginFailure) {
+    if (beginFailure != null || !transaction.isNewTransaction()) {
+      return;
+    }
+    Map<Grant, PostgresGate> grants = grantsToCarry();
+    if (!grants.isEmpty()) {
+      FencedTransaction.begin(transaction, gate.dataSource(), grants)
+          .ifPresent(fenced -> running.put(transaction, fenced));
+    }
+  }
+
+  @Override
+  public void beforeCommit(TransactionExecution transaction) {
+    FencedTransaction fenced = running.get(transaction);
+    if (fenced != null) {
+      fenced.beforeCommit();
+    }
+  }
+
+  @Override
+  public void afterCommit(TransactionExecution transaction, @Nullable Throwable commitFailure) {
+    try (FencedTransaction fenced = running.remove(transaction)) {
+      if (fenced != null) {
+        fenced.afterCommit(commitFailure);
+      }
+    }
+  }
+
+  @Override
+  public void beforeRollback(TransactionExecution transaction) {
+    FencedTransaction fenced = running.get(transaction);
+    if (fenced != null) {
+      fenced.beforeRollback(transaction);
+    }
+  }
+
+  @Override
+  public void afterRollback(TransactionExecution transaction, @Nullable Throwable rollbackFailure) {
+    try (FencedTransaction fenced = running.remove(transaction)) {
+      if (fenced != null) {
+        fenced.afterRollback(rollbackFailure);
+      }
+    }
+  }
+
+  /** Returns the grants in the order of carrying, each with the gate that has its idle limit. */
+  private Map<Grant, PostgresGate> grantsToCarry() {
+    Map<Grant, PostgresGate> grants = new LinkedHashMap<>();
+    for (Grant grant : Grant.allCurrent()) {
+      armedGate(grant).ifPresent(armed -> grants.put(grant, armed));
+    }
+    for (Grant grant : explicitGrants.get()) {
+      grants.remove(grant);
+      grants.put(grant, armedGate(grant).orElse(gate));
+    }
+    return grants;
+  }
+
+  private Optional<PostgresGate> armedGate(Grant grant) {
+    for (Gate armed : grant.gates()) {
+      if (armed instanceof PostgresGate postgres
+          && postgres.dataSource().equals(gate.dataSource())) {
+        return Optional.of(postgres);
+      }
+    }
+    return Optional.empty();
+  }
+
+  /** The managers for JDBC, JPA and Hibernate have this property, but no interface for it. */
+  private boolean usesGatesDataSource(TransactionManager manager) {
+    BeanWrapper properties = PropertyAccessorFactory.forBeanPropertyAccess(manager);
+    return properties.isReadableProperty("dataSource")
+        && gate.dataSource().equals(properties.getPropertyValue("dataSource"));
+  }
+
+  private void requireNoTransaction() {
+    if (TransactionSynchronizationManager.isActualTransactionActive()
+        && TransactionSynchronizationManager.hasResource(gate.dataSource())) {
+      throw new InvalidException(
+          "a lock that is taken inside a transaction is released before the commit: take it "
+              + "outside the transaction. If one method has both @SchedulerLock and "
+              + "@Transactional, use @EnableSchedulerLock(order = 0) to put the lock first");
+    }
+  }
+}

@@ -1,0 +1,5 @@
+/** Fences Spring's transactions. See {@link holdfast.spring.FencedTransactions}. */
+@NullMarked
+package holdfast.spring;
+
+import org.jspecify.annotations.NullMarked;

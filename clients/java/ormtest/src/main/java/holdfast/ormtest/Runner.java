@@ -1,0 +1,195 @@
+package holdfast.ormtest;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.Objects.requireNonNull;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import com.zaxxer.hikari.HikariDataSource;
+import holdfast.Grant;
+import holdfast.HoldfastClient;
+import holdfast.InvalidException;
+import holdfast.LockLostException;
+import holdfast.OutcomeUnknownException;
+import holdfast.RefusedException;
+import holdfast.jdbc.PostgresGate;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.UncheckedIOException;
+import java.net.URI;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.StringJoiner;
+import javax.sql.DataSource;
+import org.springframework.transaction.TransactionSystemException;
+
+/** Executes the commands of its standard input with the library that its argument names. */
+public final class Runner {
+  private static final ObjectMapper JSON = new ObjectMapper();
+
+  private final BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+  private final Map<String, Grant> grants = new HashMap<>();
+  private final Map<String, Database> databases = new HashMap<>();
+  private final String row;
+  private final JsonNode urls;
+  private final HoldfastClient client =
+      HoldfastClient.builder().ttl(Duration.ofSeconds(60)).closeTimeout(Duration.ZERO).build();
+
+  private Runner(String row, JsonNode urls) {
+    this.row = row;
+    this.urls = urls;
+  }
+
+  /** Serves commands until the end of the input. */
+  public static void main(String[] arguments) throws IOException {
+    new Runner(arguments[0], JSON.readTree(System.getenv("ORMTEST_DATABASES"))).serve();
+  }
+
+  private void serve() throws IOException {
+    try (client) {
+      for (String line = input.readLine(); line != null; line = input.readLine()) {
+        ObjectNode answer = JSON.createObjectNode();
+        try {
+          execute(JSON.readTree(line), answer);
+        } catch (Exception e) {
+          answer.putObject("error").put("kind", kindOf(e)).put("message", describe(e));
+        }
+        System.out.println(answer);
+      }
+    }
+  }
+
+  private void execute(JsonNode command, ObjectNode answer) throws Exception {
+    String action = command.path("do").asText();
+    String lock = command.path("lock").asText();
+    switch (action) {
+      case "acquire" -> {
+        Grant grant = client.acquire(lock);
+        grants.put(lock, grant);
+        answer.put("token", grant.token());
+      }
+      case "release" -> requireNonNull(grants.remove(lock), lock).close();
+      default -> useDatabase(action, command);
+    }
+  }
+
+  private void useDatabase(String action, JsonNode command) throws Exception {
+    Database database = databases.computeIfAbsent(command.path("database").asText(), this::open);
+    Duration idleLimit = Duration.ofMillis(command.path("idleMs").asLong(60_000));
+    PostgresGate gate = new PostgresGate(database.pool()).withIdleLimit(idleLimit);
+    Session.Steps steps = stepsOf(command, gate);
+    switch (action) {
+      case "arm" -> gate.arm(grantOf(command));
+      case "block" -> database.library().block(gate, grantOf(command), steps);
+      case "lock-inside" ->
+          database.library().lockInside(client, command.path("lock").asText(), steps);
+      case "no-transaction" -> {
+        try (Connection connection = database.pool().getConnection()) {
+          gate.carry(connection, grantOf(command));
+          steps.run(new JdbcSession(connection));
+        }
+      }
+      default -> throw new IllegalArgumentException("unknown command " + command);
+    }
+  }
+
+  private Session.Steps stepsOf(JsonNode parent, PostgresGate gate) {
+    return session -> {
+      for (JsonNode step : parent.path("steps")) {
+        run(step, session, gate);
+      }
+    };
+  }
+
+  private void run(JsonNode step, Session session, PostgresGate gate) throws SQLException {
+    switch (step.path("do").asText()) {
+      case "write" -> session.write(step.path("table").asText(), step.path("id").asText());
+      case "sql" -> session.execute(step.path("text").asText());
+      case "pause" -> pause();
+      case "fail" -> throw new ApplicationException();
+      case "savepoint" -> session.savepoint(stepsOf(step, gate));
+      case "carry" -> gate.carry(session.connection(), grantOf(step));
+      case "try" -> {
+        try {
+          stepsOf(step, gate).run(session);
+        } catch (SQLException | RuntimeException e) {
+          System.err.println("ignoring " + e);
+        }
+      }
+      default -> throw new IllegalArgumentException("unknown step " + step);
+    }
+  }
+
+  private void pause() {
+    System.out.println("{\"paused\":true}");
+    try {
+      requireNonNull(input.readLine(), "the input ended during a pause");
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+
+  private Grant grantOf(JsonNode command) {
+    String lock = command.path("lock").asText();
+    return requireNonNull(grants.get(lock), lock);
+  }
+
+  private Database open(String name) {
+    URI url = URI.create(urls.path(name).asText());
+    HikariDataSource pool = new HikariDataSource();
+    pool.setJdbcUrl("jdbc:postgresql://" + url.getHost() + ":" + url.getPort() + url.getPath());
+    pool.setUsername(url.getUserInfo());
+    pool.setMaximumPoolSize(2);
+    if (name.equals("pooler")) {
+      pool.addDataSourceProperty("prepareThreshold", "0");
+    }
+    Library library =
+        switch (row) {
+          case "jdbc" -> new PlainJdbc(pool);
+          case "jdbctemplate" -> new SpringJdbc(pool);
+          case "jpa" -> new SpringJpa(pool);
+          default -> throw new IllegalArgumentException("unknown row " + row);
+        };
+    return new Database(pool, library);
+  }
+
+  private static String kindOf(Throwable error) {
+    // When a rollback fails, Spring throws this type and attaches the work's exception.
+    if (error instanceof TransactionSystemException failed
+        && failed.getApplicationException() instanceof ApplicationException) {
+      return "application";
+    }
+    if (error instanceof ApplicationException) {
+      return "application";
+    }
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      if (cause instanceof InvalidException) {
+        return "usage";
+      } else if (cause instanceof OutcomeUnknownException) {
+        return "unknown";
+      } else if (cause instanceof LockLostException) {
+        return "lost";
+      }
+    }
+    return RefusedException.find(error).map(RefusedException::kind).orElse("other");
+  }
+
+  private static String describe(Throwable error) {
+    StringJoiner text = new StringJoiner(": ");
+    for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+      text.add(cause.toString());
+    }
+    return text.toString();
+  }
+
+  private record Database(DataSource pool, Library library) {}
+
+  private static final class ApplicationException extends RuntimeException {
+    private static final long serialVersionUID = 1L;
+  }
+}

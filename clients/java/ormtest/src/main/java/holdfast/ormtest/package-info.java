@@ -1,0 +1,5 @@
+/** The Java runner of the table of PostgreSQL cases. clients/ormtest/doc.go has its protocol. */
+@NullMarked
+package holdfast.ormtest;
+
+import org.jspecify.annotations.NullMarked;

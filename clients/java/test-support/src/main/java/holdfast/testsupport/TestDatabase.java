@@ -1,0 +1,124 @@
+package holdfast.testsupport;
+
+import java.net.URI;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.UUID;
+
+/**
+ * A new database on the PostgreSQL server that HOLDFAST_TEST_POSTGRES names. Its table invoice has
+ * one row and a guard, and its table audit has neither. Tokens come from {@link TestServer#shared}.
+ */
+public final class TestDatabase implements AutoCloseable {
+  /** A statement that makes the commit of its transaction lose the connection. */
+  public static final String DISCONNECT_AT_COMMIT = "INSERT INTO disconnect VALUES (1)";
+
+  private static final String SCHEMA =
+      """
+      CREATE TABLE invoice (id int PRIMARY KEY, paid boolean NOT NULL, note text NOT NULL);
+      INSERT INTO invoice VALUES (7, false, '');
+      CREATE TABLE audit (entry text PRIMARY KEY);
+      CREATE TABLE disconnect (id int);
+      CREATE FUNCTION disconnect() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60); RETURN NULL; END';
+      CREATE CONSTRAINT TRIGGER disconnect AFTER INSERT ON disconnect
+        DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION disconnect()""";
+
+  private final URI server = URI.create(TestServer.resource("POSTGRES"));
+  private final String name = "test_" + UUID.randomUUID().toString().replace("-", "");
+
+  private TestDatabase() {}
+
+  /** Creates a database without a gate. */
+  public static TestDatabase create() {
+    TestDatabase database = new TestDatabase();
+    run(database.jdbcUrl("postgres"), "CREATE DATABASE " + database.name);
+    database.execute(SCHEMA);
+    return database;
+  }
+
+  /** Creates a database whose table invoice is guarded by this lock. */
+  public static TestDatabase guardedBy(String lock) {
+    TestDatabase database = create();
+    database.install("--table", "invoice", "--lock", lock);
+    return database;
+  }
+
+  /** Runs {@code holdfast gate sql install} with these flags. */
+  public void install(String... flags) {
+    List<String> arguments = new ArrayList<>(List.of("gate", "sql", "install", "--dsn", dsn()));
+    arguments.addAll(List.of(flags));
+    TestServer.shared().cli(arguments.toArray(String[]::new));
+  }
+
+  /** Revokes a grant and arms the gate against it. Its client learns that at its next renewal. */
+  public void supersede(String lock, String token) {
+    TestServer.shared()
+        .cli("lock", "revoke", lock, "--token", token, "--now", "--arm", "postgres=" + dsn());
+  }
+
+  /** Waits until the server has ended every open transaction. */
+  public void awaitNoTransaction() {
+    String open =
+        "SELECT pid FROM pg_stat_activity WHERE datname = current_database()"
+            + " AND state LIKE 'idle in transaction%'";
+    TestServer.until("the transaction to end", () -> execute(open).isEmpty());
+  }
+
+  /** Returns the address for the CLI. */
+  public String dsn() {
+    return "postgres://" + server.getRawAuthority() + "/" + name + "?sslmode=disable";
+  }
+
+  /** Returns the address for the driver, with the user. */
+  public String jdbcUrl() {
+    return jdbcUrl(name);
+  }
+
+  private String jdbcUrl(String database) {
+    return "jdbc:postgresql://%s:%d/%s?sslmode=disable&user=%s"
+        .formatted(server.getHost(), server.getPort(), database, server.getUserInfo());
+  }
+
+  /** Runs SQL on a connection of its own, and returns the first column of its result. */
+  public List<String> execute(String sql) {
+    return run(jdbcUrl(), sql);
+  }
+
+  /** Returns the rows of the table audit in order, and deletes them. */
+  public List<String> takeAudit() {
+    return execute("WITH taken AS (DELETE FROM audit RETURNING entry) TABLE taken ORDER BY 1");
+  }
+
+  /** Returns the note of the invoice. */
+  public String note() {
+    return execute("SELECT note FROM invoice").get(0);
+  }
+
+  /** Drops the database. */
+  @Override
+  public void close() {
+    run(jdbcUrl("postgres"), "DROP DATABASE " + name + " WITH (FORCE)");
+  }
+
+  private static List<String> run(String url, String sql) {
+    List<String> column = new ArrayList<>();
+    try (Connection connection = DriverManager.getConnection(url);
+        Statement statement = connection.createStatement()) {
+      if (statement.execute(sql)) {
+        ResultSet rows = statement.getResultSet();
+        while (rows.next()) {
+          column.add(rows.getString(1));
+        }
+      }
+    } catch (SQLException e) {
+      throw new AssertionError(sql, e);
+    }
+    return column;
+  }
+}
