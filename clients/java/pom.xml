@@ -24,6 +24,7 @@
     <module>holdfast-spring</module>
     <module>holdfast-shedlock</module>
     <module>ormtest</module>
+    <module>conformance</module>
   </modules>
 
   <properties>

@@ -16,7 +16,7 @@ import org.jspecify.annotations.Nullable;
  * calls, and after every change resends the unsettled calls in their order.
  */
 public final class Channel {
-  private static final long UPGRADE_INTERVAL = 60 * Clock.SECOND;
+  private static final long FALLBACK_INTERVAL = 10 * Clock.SECOND;
 
   /** What a channel tells its session. The methods must not block. */
   public interface Listener {
@@ -139,12 +139,9 @@ public final class Channel {
       return false;
     }
     long now = Clock.now();
-    boolean wasWaiting = call.waits && now - call.sentAt > rpc.settings.interval();
-    if (call.failingSince == 0 || wasWaiting) {
+    if (call.failingSince == 0) {
       call.failingSince = now;
-      call.failures = 0;
     }
-    call.sentAt = now;
     call.failures = call.failures + 1;
     call.lastFailure = error;
     // Giving up on a call that frees a lock would leave it taken for as long as the session lives.
@@ -205,10 +202,10 @@ public final class Channel {
         install(new UnaryCarrier(this, rpc, workers, session));
       }
       rpc.learnMembers(closed::isSet);
-      return UPGRADE_INTERVAL;
+      return FALLBACK_INTERVAL;
     } catch (RpcException e) {
       if (carrier != null) {
-        return UPGRADE_INTERVAL; // the fallback is in use, and handles failures by itself
+        return FALLBACK_INTERVAL; // the fallback is in use, and handles failures by itself
       }
       if (e.isSessionLost()) {
         listener.sessionLost();

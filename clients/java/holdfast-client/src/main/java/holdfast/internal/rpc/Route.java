@@ -1,5 +1,6 @@
 package holdfast.internal.rpc;
 
+import holdfast.internal.Clock;
 import holdfast.internal.config.Address;
 import java.net.InetAddress;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -30,5 +31,9 @@ final class Route {
   Route(Address address, boolean doubtful) {
     this.address = address;
     this.doubtful = doubtful;
+  }
+
+  boolean wasHeardWithin(long nanos) {
+    return heardAt != 0 && Clock.now() - heardAt < nanos;
   }
 }

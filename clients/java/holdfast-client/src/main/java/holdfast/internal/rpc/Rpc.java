@@ -32,7 +32,7 @@ public final class Rpc {
   private static final long MAX_CALL_TIMEOUT = 10 * Clock.SECOND;
   private static final long SEARCH_TIME = 5 * Clock.SECOND;
   private static final long ADOPTION_DELAY = 3 * Clock.SECOND;
-  private static final long UPGRADE_PAUSE = 30 * Clock.SECOND;
+  private static final long UPGRADE_PAUSE = 60 * Clock.SECOND;
   private static final String PROTOCOL = "holdfast-frames/1";
 
   final Settings settings;
@@ -121,6 +121,7 @@ public final class Rpc {
       Consumer<RpcException> progress)
       throws RpcException {
     Map<Address, RpcException> failures = new LinkedHashMap<>();
+    servers.prefetch();
     long spent = 0;
     for (int attempt = 1, timeouts = 0; ; attempt++) {
       Address address = servers.current().address;
@@ -275,7 +276,7 @@ public final class Rpc {
       throws RpcException {
     HttpConnection idle = from.take(route, credentials);
     while (true) {
-      HttpConnection connection = idle != null ? idle : connect(route, credentials);
+      HttpConnection connection = idle != null ? idle : connectForCall(route, credentials);
       try {
         Watch watch = new CallWatch(route, credentials, timeout, cancelled);
         return decode(route, connection.post(method.path, identity.header(), body, watch));
@@ -293,18 +294,26 @@ public final class Rpc {
 
   /** Opens a connection, and checks that it leads to this client's service. */
   private HttpConnection connect(Route route, Credentials credentials) throws RpcException {
-    HttpConnection connection;
-    try {
-      connection = dialer.connect(route, credentials, probeTimeout());
-    } catch (IOException e) {
-      throw unreachable(route, RpcException.ofNetwork(route.address, e));
-    }
+    HttpConnection connection = dial(route, credentials);
     try {
       checkStatus(connection);
       return connection;
     } catch (RpcException e) {
       connection.close();
       throw e;
+    }
+  }
+
+  /** Spares a burst of connections their checks. Every call names the incarnation anyway. */
+  private HttpConnection connectForCall(Route route, Credentials credentials) throws RpcException {
+    return route.wasHeardWithin(PROBE_AFTER) ? dial(route, credentials) : connect(route, credentials);
+  }
+
+  private HttpConnection dial(Route route, Credentials credentials) throws RpcException {
+    try {
+      return dialer.connect(route, credentials, probeTimeout());
+    } catch (IOException e) {
+      throw unreachable(route, RpcException.ofNetwork(route.address, e));
     }
   }
 
@@ -324,10 +333,10 @@ public final class Rpc {
   }
 
   private RpcException unreachable(Route route, RpcException error) {
-    if (error.isTimeout()) {
-      servers.timedOut(route);
-    } else {
+    if (!error.isTimeout()) {
       servers.unreachable(route);
+    } else if (!route.wasHeardWithin(PROBE_TIMEOUT) ) {
+      servers.timedOut(route);
     }
     return error;
   }
@@ -402,7 +411,7 @@ public final class Rpc {
         throw new InterruptedIOException("the call was cancelled");
       }
       quiet += nanos;
-      if (quiet >= PROBE_AFTER && Clock.now() - route.heardAt >= PROBE_AFTER) {
+      if (quiet >= PROBE_AFTER && !route.wasHeardWithin(PROBE_AFTER)) {
         probe(route, credentials);
       }
       if (route.silent) {

@@ -123,6 +123,11 @@ final class Servers {
     for (String member : members.subList(0, Math.min(members.size(), MAX_MEMBERS))) {
       parse(member).filter(address -> !all.contains(address)).ifPresent(all::add);
     }
+    prefetch();
+  }
+
+  /** Resolves all names while DNS works. */
+  synchronized void prefetch() {
     all.forEach(resolver::prefetch);
   }
 

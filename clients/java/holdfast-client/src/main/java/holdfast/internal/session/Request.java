@@ -21,6 +21,7 @@ import org.jspecify.annotations.Nullable;
 /** Asks for one lock, on the caller's thread. Unless it returns a hold, it leaves nothing behind. */
 final class Request {
   private static final long MIN_OPEN_WAIT = 2 * Clock.SECOND;
+  private static final long MAX_OPEN_WAIT = 30 * Clock.SECOND;
   private static final long POLL = 500 * Clock.MILLISECOND;
   private static final int ONCE_FOR_VERSION = 7;
   private static final String NO_KEYS =
@@ -32,6 +33,7 @@ final class Request {
   private final List<Hold> earlier;
   private final boolean noWait;
   private final long deadline;
+  private final long startedAt = Clock.now();
 
   /** The session has ended, or the grant had ended before it arrived. */
   private static final class AskAgain extends Exception {
@@ -86,11 +88,13 @@ final class Request {
     }
     sessions.checkOpen();
     RpcException failure = session.openFailure;
+    // A server that is only slow gets more time, if the caller has it.
+    boolean patient = !noWait && Clock.now() < Math.min(deadline, startedAt + MAX_OPEN_WAIT);
+    if (open != null && (failure == null || (failure.isTimeout() && patient))) {
+      throw new AskAgain();
+    }
     if (failure != null) {
       throw failure.toPublic(want.name());
-    }
-    if (open != null) {
-      throw new AskAgain();
     }
     throw unavailable("no server answered within the wait");
   }
@@ -117,7 +121,7 @@ final class Request {
     if (noWait) {
       return tryOnce(session, Clock.FOREVER);
     }
-    // Cancelling a granted request would use up its period, so wait only if the lock is busy.
+    // On older servers, cancelling a granted request uses up its period. So wait only if needed.
     if (want.hasPeriod() && Clock.now() < deadline) {
       try {
         return tryOnce(session, Math.max(deadline, Clock.now() + settings.patience()));
@@ -251,8 +255,9 @@ final class Request {
         return session.cancel(lane);
       }
     }
-    // Only the grant's token can refund a period, so the request is left to get its answer.
+    // Older servers refund a period only for the grant's token, so the answer gets a moment.
     if (session.retain()) {
+      session.workers.runLater(Clock.SECOND, call::abandon);
       call.reply().onSet(() -> refund(session, lane, Objects.requireNonNull(call.reply().get())));
     }
     return null;
