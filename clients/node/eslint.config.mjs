@@ -17,6 +17,11 @@ export default defineConfig(
     },
   },
   {
+    files: ["**/*.cjs"],
+    languageOptions: { sourceType: "commonjs" },
+    rules: { "@typescript-eslint/no-require-imports": "off" },
+  },
+  {
     languageOptions: {
       globals: Object.fromEntries(
         ["AbortController", "AbortSignal", "Buffer", "URL", "console", "fetch", "process"].map((name) => [name, "readonly"]),

@@ -20,7 +20,7 @@ test("HOLDFAST_SERVER accepts the CLI's spellings", async (t) => {
     await client.withLock("spelling", (grant) => grant.check());
     await client.close();
   }
-  process.env.HOLDFAST_SERVER = "localhost";
+  process.env.HOLDFAST_SERVER = "http://localhost";
   assert.throws(() => new Client(), { message: /^HOLDFAST_SERVER: .*no port/ });
   assert.doesNotThrow(() => new Client({ servers: "[::1]:7433", authToken: "secret" }));
 });

@@ -7,6 +7,8 @@ export interface Address {
   readonly port: number;
 }
 
+const defaultPort = 7433;
+
 type Scheme = "http" | "https" | undefined;
 
 const schemes = new Map<string, Scheme>([
@@ -20,7 +22,7 @@ const schemes = new Map<string, Scheme>([
 /** Parses a list of addresses or URLs, and returns the scheme that they ask for, if any. */
 export function parseAddresses(list: string): { addresses: Address[]; scheme: Scheme } {
   const items = clean(list)
-    .replace(/^\[(.*)\]$/s, "$1")
+    .replace(/^\[(.*)\]$/s, (whole, inner: string) => (isIPv6(inner) ? whole : inner))
     .split(/[,;\s\p{Cf}]+/u)
     .map(clean)
     .filter((item) => item !== "");
@@ -42,10 +44,12 @@ function parseItem(item: string): { address: Address; scheme: Scheme } {
   if (!schemes.has(name.toLowerCase())) {
     throw new Error(`unknown scheme ${JSON.stringify(name)}: want host:port, or an http or https URL`);
   }
-  const [, ipv6, hostname, digits] = /^(?:\[(.+)\]|([\p{L}\p{N}_.-]+)):(\d+)$/u.exec(rest) ?? [];
+  // A URL needs its port, because its scheme suggests another default. A number alone is a port without its host.
+  const bareHost = rest === item && /^(?:\[.+\]|[^:]+)$/.test(rest) && !/^\d+$/.test(rest);
+  const [, ipv6, hostname, digits] = /^(?:\[(.+)\]|([\p{L}\p{N}_.-]+)):(\d+)$/u.exec(bareHost ? `${rest}:${defaultPort}` : rest) ?? [];
   const host = ipv6 !== undefined && isIPv6(ipv6) ? ipv6 : hostname;
   if (host === undefined) {
-    const problem = /:\d+$/.test(rest) ? "has no valid host" : "has no port";
+    const problem = bareHost || /:\d+$/.test(rest) ? "has no valid host" : "has no port";
     throw new Error(`${JSON.stringify(item)} ${problem}: want host:port, such as 127.0.0.1:7433 or [::1]:7433`);
   }
   const port = Number(digits);

@@ -34,6 +34,8 @@ export interface FrameListener<Tag> {
   answered(tag: Tag, response: object): void;
   refused(tag: Tag, error: CallError): void;
   members(addresses: string[]): void;
+  /** The first frame has arrived. */
+  heard(): void;
   /** Called before each write. */
   writing(): void;
   /** The connection has failed, and is closed. */
@@ -57,6 +59,7 @@ export class FrameConnection<Tag> {
   #lastId = 0;
   #output = "";
   #input = "";
+  #heard = false;
   #closed = false;
   #stopTicking: (() => void) | undefined;
   /** How many frames are due, and for how long none of them has been answered. */
@@ -130,6 +133,8 @@ export class FrameConnection<Tag> {
   }
 
   #receive(frame: ServerFrame): void {
+    if (!this.#heard) this.#listener.heard();
+    this.#heard = true;
     if (frame.members) return this.#listener.members(frame.members.addresses ?? []);
     const id = Number(frame.id ?? 0);
     const error = frame.error && frameFailure(this.#name, frame.error);

@@ -127,6 +127,10 @@ export class FramesChannel implements Channel, FrameListener<Request> {
     request.failed(error);
   }
 
+  heard(): void {
+    this.#upgrader.framesWork();
+  }
+
   members(addresses: string[]): void {
     this.#service.servers.setMembers(addresses);
   }

@@ -9,6 +9,8 @@ import { sleep } from "../timers.js";
 
 const maxConnections = 256;
 const watchIntervalMs = 750;
+const firstResendMs = 4000;
+const maxResendMs = 60_000;
 /** A wait that lasted this long had reached the queue, so the failures before it no longer count. */
 const establishedWaitMs = 1000;
 
@@ -31,8 +33,11 @@ export class UnaryWaits {
   }
 
   async wait(request: RequestOf<"Acquire">, cancellation: Cancellation): Promise<ResponseOf<"Acquire">> {
-    const send = (): Promise<ResponseOf<"Acquire"> | undefined> => this.#connections.run(cancellation, () => this.#attempt(request, cancellation));
-    for (;;) {
+    const maxMs = Math.min(this.#service.timing.ttlMs, maxResendMs);
+    // The request is sent again at growing intervals, in case its connection is dead.
+    for (let timeoutMs = Math.min(firstResendMs, maxMs); ; timeoutMs = Math.min(2 * timeoutMs, maxMs)) {
+      const send = (): Promise<ResponseOf<"Acquire"> | undefined> =>
+        this.#connections.run(cancellation, () => this.#attempt(request, timeoutMs, cancellation));
       const response = await this.#service.retry(send, { cancellation, patienceMs: this.#service.timing.ttlMs });
       if (response) return response;
     }
@@ -45,9 +50,9 @@ export class UnaryWaits {
     }
   }
 
-  /** Returns nothing if the request should simply be sent again. That happens once per TTL, in case its connection is dead. */
-  async #attempt(request: RequestOf<"Acquire">, cancellation: Cancellation): Promise<ResponseOf<"Acquire"> | undefined> {
-    const { servers, http, timing } = this.#service;
+  /** Returns nothing if the request should simply be sent again. */
+  async #attempt(request: RequestOf<"Acquire">, timeoutMs: number, cancellation: Cancellation): Promise<ResponseOf<"Acquire"> | undefined> {
+    const { servers, http } = this.#service;
     const endpoint = await servers.find(cancellation);
     const interruption = new Cancellation();
     const unfollow = interruption.follow(cancellation);
@@ -55,7 +60,7 @@ export class UnaryWaits {
     this.#open.set(interruption, endpoint);
     if (!this.#watching) this.#watch().catch(() => {});
     try {
-      return await http.call("Acquire", request, servers.attempt(endpoint, timing.ttlMs, interruption));
+      return await http.call("Acquire", request, servers.attempt(endpoint, timeoutMs, interruption));
     } catch (error) {
       cancellation.throwIfCancelled();
       if (interruption.cancelled || failedAs(error, "timeout")) return undefined;

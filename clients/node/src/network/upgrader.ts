@@ -18,6 +18,7 @@ export class Upgrader {
   #retryAt = 0;
   #refusals = 0;
   #unanswered = 0;
+  #proven = false;
   #unreachable: { address: string; until: number } | undefined;
 
   constructor(service: Service) {
@@ -39,7 +40,8 @@ export class Upgrader {
       const endpoint = await this.#find(cancellation);
       try {
         const upgraded = await this.#timeout.apply((timeoutMs) => http.upgrade(servers.attempt(endpoint, timeoutMs, cancellation), unreached));
-        this.#refusals = this.#unanswered = 0;
+        // A proxy may pass the upgrade and not the frames, so the first one counts only once they have worked.
+        this.#unanswered = this.#proven ? 0 : this.#unanswered + 1;
         return { ...upgraded, endpoint };
       } catch (error) {
         const leader = failedAs(error, "unavailable") ? error.info.leaderAddress : undefined;
@@ -49,6 +51,12 @@ export class Upgrader {
         followed.add(leader);
       }
     }
+  }
+
+  /** Records that the service has answered a frame. */
+  framesWork(): void {
+    this.#proven = true;
+    this.#refusals = this.#unanswered = 0;
   }
 
   /** Returns a server that has answered a unary call since the last failure. */
@@ -77,6 +85,7 @@ export class Upgrader {
   }
 
   #refused(error: CallError): CallError {
+    this.#proven = false;
     this.#retryAt = monotonicMs() + memoryMs * 2 ** Math.min(this.#refusals++, 5);
     return error;
   }

@@ -81,8 +81,14 @@ export function givenUp(errors: readonly CallError[]): CallError {
 
 /** Returns the error that a frame from `address` reports. */
 export function frameFailure(address: string, info: ErrorInfo): CallError {
-  const { kind = "unavailable", message = kind } = info;
-  return new CallError(kind, retryable.has(kind) ? `${address}: ${message}` : message, info);
+  const { kind = "unavailable", message = kind, holder } = info;
+  if (retryable.has(kind)) return new CallError(kind, `${address}: ${message}`, info);
+  return new CallError(kind, holder ? `${message}; ${heldBy(holder)}` : message, info);
+}
+
+/** Names a holder for a message. */
+export function heldBy({ label = "", host }: { label?: string; host?: string }): string {
+  return `held by ${JSON.stringify(label)}${host ? ` on ${host}` : ""}`;
 }
 
 /** Classifies an error of the connection to `address`. */

@@ -76,15 +76,15 @@ export class Service {
     let failingMs = 0;
     for (let failures = 1; ; failures++) {
       const start = monotonicMs();
-      const longestMs = 2 * this.#timeout.ms;
+      const timeoutMs = this.#timeout.ms;
       try {
         return await send();
       } catch (error) {
         if (!(error instanceof CallError && error.retryable)) throw error;
         recent = [...recent, error].slice(-reportedFailures);
       }
-      // An attempt that took longer was held up in this process, which says nothing about the service.
-      failingMs += Math.min(monotonicMs() - start, longestMs);
+      // A slow server gets its chance with the longer timeout. A much longer attempt was held up in this process.
+      if (this.#timeout.ms <= timeoutMs) failingMs += Math.min(monotonicMs() - start, 2 * timeoutMs);
       const hopeless = failFast && recent.every((error) => error.misconfigured);
       if (failures >= this.servers.configured.length && hopeless) throw givenUp(recent);
       if (failures > 1 && failingMs >= patienceMs) throw givenUp(recent);

@@ -1,7 +1,7 @@
 import type { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { BusyError, LimitError, UnavailableError } from "../errors.js";
-import { CallError, failedAs } from "../rpc/call-error.js";
+import { CallError, failedAs, heldBy } from "../rpc/call-error.js";
 import type { LockMessage, LockTerms } from "../rpc/messages.js";
 import { setImmediate } from "../runtime.js";
 import { processHold, startTimeout, within } from "../timers.js";
@@ -170,7 +170,7 @@ class Acquisition implements Caller {
     if (confirmed && busy) {
       const first = state?.holders?.[0];
       const holder = first && { label: first.label ?? "", host: first.host ?? "" };
-      return new BusyError(holder ? `${message}: it is held by ${JSON.stringify(holder.label)} on ${holder.host}` : message, { lock, holder });
+      return new BusyError(holder ? `${message}; ${heldBy(holder)}` : message, { lock, holder });
     }
     const cause = session.renewalError ?? "it has not confirmed that the lock is busy";
     return new UnavailableError(`${message}, and the Holdfast service is unavailable: ${cause}`, { lock });

@@ -1,9 +1,13 @@
 import { CallError } from "../rpc/call-error.js";
 import type { LockTerms, RequestId, ResponseOf } from "../rpc/messages.js";
+import { startTimeout } from "../timers.js";
 import type { Request } from "../transport.js";
 import type { Admissible } from "./admission.js";
 import type { Holding } from "./holding.js";
 import type { Session } from "./session.js";
+
+/** How long a withdrawn once-per request waits for a grant that may be on its way. */
+const refundWaitMs = 750;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
@@ -67,10 +71,13 @@ export class Attempt implements Request<"Acquire">, Admissible {
     this.caller = undefined;
     if (this.#state === "settled") return Promise.resolve(true);
     const settled = new Promise<boolean>((resolve) => (this.#onSettled = resolve));
-    // Cancelling a grant uses up its period. A grant that arrives can be refunded instead.
-    const careful = this.terms.oncePerMs !== undefined && !this.heldBack;
-    if (careful) this.reconfirm();
-    if (!careful || this.placed) this.#cancel();
+    // On older servers, cancelling a grant uses up its period. A grant that arrives can be refunded instead.
+    if (this.terms.oncePerMs !== undefined && !this.heldBack && !this.#resent) {
+      this.reconfirm();
+      void settled.then(startTimeout(refundWaitMs, () => this.#cancel()));
+    } else {
+      this.#cancel();
+    }
     return settled;
   }
 
@@ -101,7 +108,6 @@ export class Attempt implements Request<"Acquire">, Admissible {
   failed(error: CallError): void {
     if (error.kind === "session-lost") return this.session.apply({ type: "ended" });
     if (["busy", "held-by-you", "closed", "cancelled"].includes(error.kind)) this.#settle(true);
-    else if (this.caller && this.terms.oncePerMs !== undefined && error.retryable) this.session.link.send(this); // for the refund
     else this.#cancel(); // Even after a refusal, an earlier copy of this request may be queued or granted.
     this.caller?.refused(/unknown field "(onceFor|rememberMs)"/.test(error.message) ? noKeysError() : error);
   }

@@ -1,6 +1,6 @@
 import { monotonicMs } from "../clock.js";
 import { Queue } from "../queue.js";
-import { CallError } from "../rpc/call-error.js";
+import { CallError, heldBy } from "../rpc/call-error.js";
 import type { GrantMessage, HolderMessage, LockMessage, LockTerms, Revocation } from "../rpc/messages.js";
 import { startTestTimer } from "./timers.js";
 
@@ -124,7 +124,7 @@ export class MemoryLock {
   #busy({ owner }: Claim): CallError {
     const owners = Array.from(this.holds.keys(), (claim) => claim.owner);
     const { label, host } = owners.includes(owner) ? owner : (owners[0] ?? owner);
-    const message = `lock ${JSON.stringify(this.#name)} is held by ${JSON.stringify(label)} on ${host}`;
+    const message = `lock ${JSON.stringify(this.#name)} is ${heldBy({ label, host })}`;
     return new CallError(owners.includes(owner) ? "held-by-you" : "busy", message, { holder: { label, host } });
   }
 

@@ -14,16 +14,20 @@ function build() {
 
 /** A real single-node lock service. */
 export class Server {
-  static async start(...flags) {
+  static start(...flags) {
+    return Server.startProgram(binary, ...flags);
+  }
+
+  static async startProgram(program, ...flags) {
     const args = ["serve", "--listen", "127.0.0.1:0", "--data", temporaryDirectory({ inMemory: true }), ...flags];
-    const { match, child, stop } = await start(binary, args, /serving on (127\.0\.0\.\d:\d+),/);
+    const { match, child, stop } = await start(program, args, /serving on (127\.0\.0\.\d:\d+),/);
     return Object.assign(new Server(), { address: match[1], child, stop });
   }
 
   /** Returns a client that is closed after the test. By default its lease outlasts any stall of the machine. */
   client(t, options = {}) {
     const client = new Client({ servers: this.address, ttlMs: 120_000, ...options });
-    t.after(() => client.close());
+    t.after(() => client.close({ graceMs: 0 }));
     return client;
   }
 

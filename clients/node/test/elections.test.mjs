@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "holdfast-client";
+import { start, until, unusedAddress } from "./support/processes.mjs";
+import { Server, binary } from "./support/server.mjs";
+import { warning } from "./support/warnings.mjs";
+
+const server = await Server.start();
+after(() => server.stop());
+
+const untilStopped = (grant) => sleep(3_600_000, undefined, { signal: grant.signal });
+
+describe("lead", { concurrency: true }, () => {
+  test("it shares an election with holdfast elect", async (t) => {
+    const args = ["elect", "shared", "--server", server.address, "--ttl", "2m", "--value", "go:80", "--", "sh", "-c", "echo primary; exec sleep 600"];
+    const rival = await start(binary, args, /primary/, { stopSignal: "SIGTERM" });
+    const client = server.client(t, { label: "node candidate" });
+    await until("the primary's value", async () => (await client.inspect("shared")).value === "go:80");
+    const shown = client.lead("shared", () => server.cli("elect", "shared", "--show"), { value: "node:80" });
+    await server.untilWaiters("shared", 1);
+    await rival.stop();
+    assert.match(await shown, /node:80/);
+    await server.untilFree("shared");
+  });
+
+  test("it campaigns again after a loss, and holds the lock until resigned work has settled", async (t) => {
+    const controller = new AbortController();
+    const numbers = [];
+    const work = async (grant) => {
+      if (numbers.push(grant.tokenNumber) === 1) await server.revoke("again");
+      else controller.abort();
+      await untilStopped(grant).finally(async () => assert.equal((await server.lock("again")).holders.length, 1));
+    };
+    assert.equal(await server.client(t, { ttlMs: 30_000 }).lead("again", { signal: controller.signal }, work), undefined);
+    assert.ok(numbers.length === 2 && numbers[1] > numbers[0]);
+    await server.untilFree("again");
+  });
+
+  test("it rejects with an error of the work, and resolves when its client is closed", async (t) => {
+    const client = server.client(t);
+    const failure = new Error("failed");
+    await assert.rejects(client.lead("ends", () => Promise.reject(failure)), failure);
+    const campaigns = [client.lead("ends", untilStopped), client.lead("ends", untilStopped)];
+    await server.untilWaiters("ends", 1);
+    await client.close();
+    assert.deepEqual(await Promise.all(campaigns), [undefined, undefined]);
+    await assert.rejects(client.lead("ends", assert.fail), { code: "invalid" });
+  });
+
+  test("it outlasts an outage", async (t) => {
+    const servers = await unusedAddress();
+    const client = new Client({ servers, ttlMs: 120_000 });
+    const logged = warning(/campaign for "late" continues/);
+    const result = client.lead("late", () => "primary");
+    await logged;
+    const late = await Server.start("--listen", servers);
+    t.after(() => client.close().then(late.stop));
+    assert.equal(await result, "primary");
+  });
+});
+
+test("inspect describes a lock, and tryAcquire returns null while it is taken", async (t) => {
+  const client = server.client(t, { label: "owner" });
+  assert.deepEqual(await client.inspect("seen"), { lock: "seen", holders: [], value: undefined, valueBytes: undefined, waiters: 0, opensInMs: 0 });
+  const grant = await client.tryAcquire("seen", { value: "grün", oncePerMs: 3_600_000 });
+  const { holders, value, valueBytes, opensInMs } = await client.inspect("seen");
+  assert.deepEqual([holders[0].label, holders[0].token, holders[0].tokenNumber], ["owner", grant.token, grant.tokenNumber]);
+  assert.equal(grant.tokenNumber, BigInt((await server.lock("seen")).holders[0].tokenNumber));
+  assert.deepEqual([value, valueBytes.length, opensInMs > 0], ["grün", 5, true]);
+  assert.equal(await client.tryAcquire("seen"), null);
+  await grant.release();
+  assert.equal(await client.tryAcquire("seen"), null);
+});
+
+test("a key runs again after rememberMs", async (t) => {
+  const client = server.client(t);
+  const options = { onceFor: "monday", rememberMs: 1000 };
+  await client.withLock("forgotten", options, () => {});
+  await until("the key to be forgotten", () => client.withLock("forgotten", options, () => true).catch((error) => assert.equal(error.code, "closed")));
+});

@@ -1,0 +1,56 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { BusyError, Client, LockLostError } from "holdfast-client";
+import { TestService } from "holdfast-client/testing";
+
+test("its clients are real ones, which contend and ignore the environment", async (t) => {
+  process.env.HOLDFAST_CA = "/no/such/file";
+  t.after(() => delete process.env.HOLDFAST_CA);
+  const service = new TestService();
+  const [first, second] = [service.client({ label: "first" }), service.client()];
+  assert.ok(first instanceof Client);
+  const grant = await first.acquire("it's grün", { value: "here" });
+  assert.match(grant.token, /^1@[0-9a-f]{32}\.[0-9a-f]{16}\.x0\.it%27s%20gr%C3%BCn$/);
+  for (const waitMs of [0, 5]) {
+    await assert.rejects(second.acquire(grant.lock, { waitMs }), (error) => error instanceof BusyError && error.holder.label === "first");
+  }
+  const next = second.withLock(grant.lock, (held) => held.tokenNumber);
+  const { value, waiters } = await second.inspect(grant.lock);
+  assert.deepEqual([value, waiters, grant.contended], ["here", 1, true]);
+  await first.close();
+  assert.equal(await next, 2n);
+  assert.ok(await new TestService().client().tryAcquire(grant.lock));
+});
+
+test("a lost lock is known at once", async () => {
+  const service = new TestService();
+  const work = (grant) => {
+    const { signal } = grant;
+    service.lose("import");
+    assert.ok(signal.aborted);
+  };
+  await assert.rejects(service.client().withLock("import", work), (error) => error instanceof LockLostError && error.reason === "revoked");
+  assert.throws(() => service.lose("import"), { code: "invalid", message: /not held/ });
+});
+
+test("waits, periods, keys, delays and maximum holds follow fake timers, and leases do not", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+  const service = new TestService();
+  const client = service.client();
+  const hourMs = 3_600_000;
+  const [held, limited] = [await client.acquire("held"), await client.acquire("limited", { maxHoldMs: hourMs })];
+  service.lose(await client.acquire("delayed", { lockDelayMs: hourMs }));
+  const wait = assert.rejects(client.acquire("held", { waitMs: hourMs }), { code: "busy" });
+  const attempt = async () => [
+    await client.runOnce("period", { periodMs: hourMs }, () => {}),
+    await client.withLock("key", { onceFor: "monday", rememberMs: hourMs }, () => true).catch(() => false),
+    (await client.tryAcquire("delayed")) !== null,
+  ];
+  assert.deepEqual(await attempt(), [true, true, false]);
+  assert.deepEqual(await attempt(), [false, false, false]);
+  t.mock.timers.tick(hourMs);
+  await wait;
+  assert.deepEqual(await attempt(), [true, true, true]);
+  assert.throws(() => limited.check(), { reason: "max-hold" });
+  await held.release();
+});
