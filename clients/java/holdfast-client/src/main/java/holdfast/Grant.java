@@ -8,8 +8,8 @@ import java.util.Map;
 /**
  * One acquisition of a lock, with its fencing token. It belongs to no thread.
  *
- * <p>A grant that is garbage-collected without a release is logged, and stays held until the
- * client is closed: its work may still be running.
+ * <p>A grant that is garbage-collected without a release is logged, and stays held until the client
+ * is closed: its work may still be running.
  */
 public interface Grant extends Held {
   /**
@@ -68,8 +68,8 @@ public interface Grant extends Held {
   void expireAfter(Duration limit);
 
   /**
-   * Ends the grant for its holder now, but keeps others out for the delay. This call does not
-   * wait. A grant that has been lost is released at once.
+   * Ends the grant for its holder now, but keeps others out for the delay. This call does not wait.
+   * A grant that has been lost is released at once.
    */
   void releaseAfter(Duration delay);
 

@@ -138,12 +138,12 @@ public interface HoldfastClient extends AutoCloseable {
       throws E, InterruptedException;
 
   /**
-   * Joins an election, and runs the work whenever this client is the primary. The options' value
-   * is published for the length of each term.
+   * Joins an election, and runs the work whenever this client is the primary. The options' value is
+   * published for the length of each term.
    *
-   * <p>The work must stop when its grant is lost. The client then campaigns again, as it does
-   * after an outage. If the work ends while the grant is held, the client resigns and this call
-   * ends in the same way. It also returns when the client is closed.
+   * <p>The work must stop when its grant is lost. The client then campaigns again, as it does after
+   * an outage. If the work ends while the grant is held, the client resigns and this call ends in
+   * the same way. It also returns when the client is closed.
    */
   <E extends Exception> void campaign(String name, LockOptions options, LockedTask<E> work)
       throws E, InterruptedException;
@@ -182,8 +182,8 @@ public interface HoldfastClient extends AutoCloseable {
     private Builder() {}
 
     /**
-     * Sets the addresses, as {@code host:port}. An entry may hold several, separated by commas.
-     * The default is {@code HOLDFAST_SERVER}, or {@code 127.0.0.1:7433}.
+     * Sets the addresses, as {@code host:port}. An entry may hold several, separated by commas. The
+     * default is {@code HOLDFAST_SERVER}, or {@code 127.0.0.1:7433}.
      */
     public Builder servers(String... servers) {
       return servers(List.of(servers));

@@ -5,6 +5,7 @@ import static java.util.Objects.requireNonNull;
 
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
+import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -13,11 +14,10 @@ import java.net.URLEncoder;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
-import java.time.Duration;
-import java.util.Optional;
-import holdfast.internal.Outcome;
 import java.nio.ByteBuffer;
+import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Flow;
 import org.jspecify.annotations.Nullable;
 

@@ -30,7 +30,8 @@ final class Campaign {
     if (options.getWait().map(Clock::nanos).orElse(Clock.FOREVER) != Clock.FOREVER
         || options.getOnceFor().isPresent()
         || !options.getOncePer().isZero()) {
-      throw new InvalidException("an election allows no limit on the wait, no oncePer and no onceFor");
+      throw new InvalidException(
+          "an election allows no limit on the wait, no oncePer and no onceFor");
     }
     this.sessions = sessions;
     this.acquirer = acquirer;
@@ -61,7 +62,8 @@ final class Campaign {
         }
         if (!Objects.equals(e.kind(), reported)) {
           reported = e.kind();
-          sessions.warn("still campaigning for " + Checks.quote(want.name()) + ": " + e.getMessage());
+          sessions.warn(
+              "still campaigning for " + Checks.quote(want.name()) + ": " + e.getMessage());
         }
         sessions.pause(Backoff.after(failures, LONGEST_PAUSE));
       }

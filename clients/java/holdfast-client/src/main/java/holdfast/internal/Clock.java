@@ -6,6 +6,7 @@ import java.io.FileInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.time.Duration;
+import java.util.Objects;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.LongSupplier;
@@ -65,7 +66,7 @@ public final class Clock {
   }
 
   long read() {
-    Offsets known = offsets.get();
+    Offsets known = Objects.requireNonNull(offsets.get());
     long monotonic = monotonicNanos.getAsLong();
     if (Math.abs(wallMillis.getAsLong() * MILLISECOND - monotonic - known.wall()) > TOLERANCE) {
       known = offsets.updateAndGet(this::advance);

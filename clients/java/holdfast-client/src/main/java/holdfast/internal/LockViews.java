@@ -117,7 +117,8 @@ final class LockViews {
         reenter(entry);
         return true;
       }
-      DefaultGrant grant = wait == Clock.FOREVER ? acquirer.acquire(want, wait) : acquirer.tryAcquire(want, wait);
+      DefaultGrant grant =
+          wait == Clock.FOREVER ? acquirer.acquire(want, wait) : acquirer.tryAcquire(want, wait);
       if (grant != null) {
         entries.put(owner(), new Entry(grant));
       }

@@ -40,7 +40,8 @@ public final class TestServer implements AutoCloseable {
       }
       process = builder.redirectErrorStream(true).redirectOutput(log.toFile()).start();
       Runtime.getRuntime().addShutdownHook(exitHook);
-      until("the server to listen", () -> !process.isAlive() || LISTENING.matcher(read(log)).find());
+      until(
+          "the server to listen", () -> !process.isAlive() || LISTENING.matcher(read(log)).find());
       Matcher listening = LISTENING.matcher(read(log));
       if (!listening.find()) {
         throw new AssertionError("the server did not start: " + read(log));

@@ -33,7 +33,9 @@ public record Address(String host, int port) {
       throw new IllegalArgumentException("has an invalid host");
     }
     String port = match.group(3) == null ? Integer.toString(DEFAULT_PORT) : match.group(3);
-    if (!port.matches("[0-9]{1,5}") || Integer.parseInt(port) < 1 || Integer.parseInt(port) > 65535) {
+    if (!port.matches("[0-9]{1,5}")
+        || Integer.parseInt(port) < 1
+        || Integer.parseInt(port) > 65535) {
       throw new IllegalArgumentException("has no port from 1 to 65535");
     }
     String host = match.group(1) != null ? checkIpv6(match.group(1)) : checkName(match.group(2));
@@ -48,7 +50,9 @@ public record Address(String host, int port) {
   /** Returns whether the address certainly stays on this machine. */
   public boolean isLoopback() {
     try {
-      return isLiteral() ? InetAddress.getByName(host).isLoopbackAddress() : host.equals("localhost");
+      return isLiteral()
+          ? InetAddress.getByName(host).isLoopbackAddress()
+          : host.equals("localhost");
     } catch (UnknownHostException e) {
       return false;
     }

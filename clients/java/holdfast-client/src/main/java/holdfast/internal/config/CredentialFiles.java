@@ -70,7 +70,9 @@ public final class CredentialFiles {
 
   Credentials parse(Contents contents) {
     return new Credentials(
-        contents, token == null ? "" : parseToken(contents.token()), tls ? sockets(contents) : null);
+        contents,
+        token == null ? "" : parseToken(contents.token()),
+        tls ? sockets(contents) : null);
   }
 
   private static @Nullable SettingFile variable(Input input, String name) {

@@ -64,7 +64,8 @@ final class Input {
       }
       String path = VARIABLE.matcher(clean(written)).replaceAll(match -> expand(name, match));
       if (path.startsWith("~/")) {
-        path = environment.getOrDefault("HOME", System.getProperty("user.home")) + path.substring(1);
+        path =
+            environment.getOrDefault("HOME", System.getProperty("user.home")) + path.substring(1);
       }
       return Path.of(path);
     } catch (InvalidPathException e) {

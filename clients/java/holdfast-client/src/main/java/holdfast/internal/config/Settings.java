@@ -108,7 +108,10 @@ public record Settings(
   /** Returns the main class or jar without the arguments, which may be secret, and the PID. */
   private static String programName() {
     String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0];
-    return displayable(program.replaceFirst(".*[/\\\\]", "")) + "[" + ProcessHandle.current().pid() + "]";
+    return displayable(program.replaceFirst(".*[/\\\\]", ""))
+        + "["
+        + ProcessHandle.current().pid()
+        + "]";
   }
 
   // InetAddress.getLocalHost would query DNS.

@@ -1,6 +1,7 @@
 package holdfast.internal.rpc;
 
 import holdfast.internal.Outcome;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
 
@@ -19,7 +20,7 @@ public final class Call {
   // The state of the attempts, which one carrier at a time changes.
   volatile long sentAt;
   volatile long failingSince;
-  volatile int failures;
+  final AtomicInteger failures = new AtomicInteger();
   volatile boolean acknowledged;
   volatile boolean reauthenticated;
   volatile boolean queued;

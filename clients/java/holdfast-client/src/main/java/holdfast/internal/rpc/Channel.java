@@ -17,6 +17,7 @@ import org.jspecify.annotations.Nullable;
  */
 public final class Channel {
   private static final long FALLBACK_INTERVAL = 10 * Clock.SECOND;
+  private static final int MAX_FRUITLESS_CONNECTIONS = 5;
 
   /** What a channel tells its session. The methods must not block. */
   public interface Listener {
@@ -41,6 +42,7 @@ public final class Channel {
   // The state of the channel's own thread.
   private long attaches;
   private int failures;
+  private int fruitless;
 
   /** Creates a channel, which sends nothing until it is started. */
   public Channel(Rpc rpc, Workers workers, SessionRef session, Listener listener) {
@@ -99,7 +101,7 @@ public final class Channel {
     for (Call call : pending.values()) {
       if (call.isPendingOn(sender)
           && !call.acknowledged
-          && now - call.sentAt > rpc.callTimeout(call.failures)) {
+          && now - call.sentAt > rpc.callTimeout(call.failures.get())) {
         return true;
       }
     }
@@ -110,7 +112,7 @@ public final class Channel {
     call.queued = true;
     call.acknowledged = true;
     call.failingSince = 0;
-    call.failures = 0;
+    call.failures.set(0);
   }
 
   void succeeded(Call call, Json response) {
@@ -122,7 +124,7 @@ public final class Channel {
     if (call.isPendingOn(sender) && shouldResend(call, error)) {
       long longest = error.isTransient() ? rpc.settings.maxBackoff() : rpc.settings.interval();
       workers.runLater(
-          Backoff.after(call.failures, longest),
+          Backoff.after(call.failures.get(), longest),
           () -> {
             if (call.isPendingOn(sender)) {
               sender.send(call);
@@ -142,13 +144,12 @@ public final class Channel {
     if (call.failingSince == 0) {
       call.failingSince = now;
     }
-    call.failures = call.failures + 1;
+    call.failures.incrementAndGet();
     call.lastFailure = error;
     // Giving up on a call that frees a lock would leave it taken for as long as the session lives.
-    boolean resend =
-        call.method == Method.RELEASE || call.method == Method.CANCEL
-            ? !error.kind().equals("not-held")
-            : error.isTransient() && now - call.failingSince < rpc.settings.ttl();
+    boolean frees = call.method == Method.RELEASE || call.method == Method.CANCEL;
+    boolean inTime = now - call.failingSince < rpc.settings.ttl();
+    boolean resend = frees ? !error.kind().equals("not-held") : (error.isTransient() && inTime);
     if (!resend) {
       settle(call, error);
     }
@@ -193,11 +194,13 @@ public final class Channel {
   /** Makes one attempt at the multiplexed connection, and returns the pause before the next. */
   private long connectAndServe() {
     try {
-      HttpConnection connection = rpc.upgrade();
+      // A path that accepts the upgrade, but keeps breaking it, may still carry single calls.
+      HttpConnection connection = fruitless < MAX_FRUITLESS_CONNECTIONS ? rpc.upgrade() : null;
       if (connection != null) {
         serve(connection);
         return 0;
       }
+      fruitless = 0;
       if (carrier == null) {
         install(new UnaryCarrier(this, rpc, workers, session));
       }
@@ -234,6 +237,9 @@ public final class Channel {
       closed.remove(close);
       if (frames.isProven()) {
         failures = 0;
+        fruitless = 0;
+      } else if (hasPending()) {
+        fruitless++;
       }
     }
   }

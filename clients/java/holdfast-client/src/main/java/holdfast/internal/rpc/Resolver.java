@@ -119,7 +119,8 @@ final class Resolver {
       }
     }
 
-    private synchronized void finish(List<InetAddress> found, @Nullable UnknownHostException error) {
+    private synchronized void finish(
+        List<InetAddress> found, @Nullable UnknownHostException error) {
       running = false;
       failure = error;
       if (!found.isEmpty()) {

@@ -14,6 +14,7 @@ import java.net.SocketTimeoutException;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -45,7 +46,7 @@ public final class Rpc {
   private volatile long upgradeAt;
 
   @FunctionalInterface
-  private interface Attempt<T extends @Nullable Object> {
+  private interface Attempt<T> {
     T run(Credentials credentials) throws RpcException;
   }
 
@@ -177,7 +178,14 @@ public final class Rpc {
       // The policy may deny this call, which says nothing about the server or the credentials.
       Credentials credentials = rotation.preferred();
       List<Json> members =
-          post(servers.current(), credentials, Method.CLUSTER_STATUS, "{}", pool, callTimeout(0), cancelled)
+          post(
+                  servers.current(),
+                  credentials,
+                  Method.CLUSTER_STATUS,
+                  "{}",
+                  pool,
+                  callTimeout(0),
+                  cancelled)
               .objects("members");
       if (members.size() > 1) {
         servers.setMembers(members.stream().map(member -> member.text("clientAddress")).toList());
@@ -194,7 +202,8 @@ public final class Rpc {
     }
     Route route = servers.current();
     HttpConnection connection =
-        this.<@Nullable HttpConnection>withCredentials(credentials -> upgrade(route, credentials));
+        withCredentials(credentials -> Optional.ofNullable(upgrade(route, credentials)))
+            .orElse(null);
     if (connection == null) {
       upgradeAt = Clock.now() + UPGRADE_PAUSE;
     }
@@ -205,13 +214,16 @@ public final class Rpc {
       throws RpcException {
     String leader = unreached;
     String headers =
-        "Connection: Upgrade\r\nUpgrade: " + PROTOCOL + "\r\nHoldfast-Members: 1\r\n"
+        "Connection: Upgrade\r\nUpgrade: "
+            + PROTOCOL
+            + "\r\nHoldfast-Members: 1\r\n"
             + (leader.isEmpty() ? "" : "Holdfast-Unreached: " + leader + "\r\n");
     HttpConnection connection = connect(route, credentials);
     HttpConnection.Response response;
     try {
       response =
-          connection.get("/v1/frames", headers + identity.header(), Watch.limit(2 * probeTimeout()));
+          connection.get(
+              "/v1/frames", headers + identity.header(), Watch.limit(2 * probeTimeout()));
     } catch (IOException e) {
       connection.close();
       // If the server still answers other calls, a proxy does not pass the upgrade on.
@@ -244,7 +256,7 @@ public final class Rpc {
   }
 
   /** Runs an attempt, and after a rejection runs it again if the files have other credentials. */
-  private <T extends @Nullable Object> T withCredentials(Attempt<T> attempt) throws RpcException {
+  private <T> T withCredentials(Attempt<T> attempt) throws RpcException {
     Credentials credentials = rotation.preferred();
     for (boolean first = true; ; first = false) {
       try {
@@ -306,7 +318,9 @@ public final class Rpc {
 
   /** Spares a burst of connections their checks. Every call names the incarnation anyway. */
   private HttpConnection connectForCall(Route route, Credentials credentials) throws RpcException {
-    return route.wasHeardWithin(PROBE_AFTER) ? dial(route, credentials) : connect(route, credentials);
+    return route.wasHeardWithin(PROBE_AFTER)
+        ? dial(route, credentials)
+        : connect(route, credentials);
   }
 
   private HttpConnection dial(Route route, Credentials credentials) throws RpcException {
@@ -335,7 +349,7 @@ public final class Rpc {
   private RpcException unreachable(Route route, RpcException error) {
     if (!error.isTimeout()) {
       servers.unreachable(route);
-    } else if (!route.wasHeardWithin(PROBE_TIMEOUT) ) {
+    } else if (!route.wasHeardWithin(PROBE_TIMEOUT)) {
       servers.timedOut(route);
     }
     return error;

@@ -37,10 +37,14 @@ public final class RpcException extends Exception {
   // Errors from the RPC layer have only a code.
   private static final Map<String, String> KIND_OF_CODE =
       Map.of(
-          "invalid_argument", "invalid",
-          "unimplemented", "unsupported",
-          "permission_denied", DENIED,
-          "unauthenticated", DENIED);
+          "invalid_argument",
+          "invalid",
+          "unimplemented",
+          "unsupported",
+          "permission_denied",
+          DENIED,
+          "unauthenticated",
+          DENIED);
 
   private enum Nature {
     /** The service's final answer. */
@@ -182,7 +186,7 @@ public final class RpcException extends Exception {
     String message = getMessage();
     Holder holder = info.has("holder") ? holderOf(info.object("holder")) : null;
     return switch (kind) {
-      case "busy" -> new BusyException(message, lock, holder);
+      case "busy" -> new BusyException(message + describe(holder), lock, holder);
       case "held-by-you" -> new HeldByYouException(message, lock, holder);
       case "closed" ->
           new ClosedException(message, lock, Duration.ofMillis(info.number("opensInMs")));
@@ -192,6 +196,15 @@ public final class RpcException extends Exception {
       case UNAVAILABLE -> new UnavailableException(message, getCause());
       default -> new HoldfastException(kind, message, getCause());
     };
+  }
+
+  /** Returns the end of a message that names a holder, or "". */
+  public static String describe(@Nullable Holder holder) {
+    if (holder == null) {
+      return "";
+    }
+    String place = holder.host().isEmpty() ? "" : " on " + holder.host();
+    return " (holder: " + Checks.quote(holder.label()) + place + ")";
   }
 
   private static RpcException ofService(
@@ -214,7 +227,8 @@ public final class RpcException extends Exception {
     if (text.contains("HTTPS")) {
       return misconfigured(address + " requires TLS: set HOLDFAST_CA or sslContext", false, null);
     }
-    return misconfigured(answer + ": is it a Holdfast server?", status == 401 || status == 403, null);
+    return misconfigured(
+        answer + ": is it a Holdfast server?", status == 401 || status == 403, null);
   }
 
   private static RpcException ofTls(Address address, IOException error, String reason) {

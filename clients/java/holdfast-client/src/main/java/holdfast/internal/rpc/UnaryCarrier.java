@@ -38,7 +38,7 @@ final class UnaryCarrier implements Carrier {
       if (call.waits) {
         await(call);
       } else if (call.isPendingOn(this)) {
-        post(call, rpc.callTimeout(call.failures), () -> !call.isPendingOn(this));
+        post(call, rpc.callTimeout(call.failures.get()), () -> !call.isPendingOn(this));
       }
     } catch (RpcException e) {
       channel.failed(call, this, e);

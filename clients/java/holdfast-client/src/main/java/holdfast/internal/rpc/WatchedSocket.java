@@ -58,7 +58,8 @@ final class WatchedSocket extends Socket {
   }
 
   @Override
-  @SuppressWarnings("UnsynchronizedOverridesSynchronized") // another thread may close it at any time
+  @SuppressWarnings(
+      "UnsynchronizedOverridesSynchronized") // another thread may close it at any time
   public void close() {
     open.remove(this);
     try {

@@ -137,18 +137,21 @@ abstract class AbstractHeld implements Held {
   }
 
   private void release(boolean failed) {
-    boolean waits = false;
-    for (Hold hold : holds) {
-      // A hold that is finished but not yet releasing has a delayed release, which stands.
-      if (!hold.finished) {
-        hold.session.finish(hold);
-        hold.session.release(hold, failed);
+    try {
+      boolean waits = false;
+      for (Hold hold : holds) {
+        // A hold that is finished but not yet releasing has a delayed release, which stands.
+        if (!hold.finished) {
+          hold.session.finish(hold);
+          hold.session.release(hold, failed);
+        }
+        waits |= hold.releasing.get();
       }
-      waits |= hold.releasing.get();
-    }
-    Reference.reachabilityFence(this);
-    if (waits) {
-      awaitFreed(holds);
+      if (waits) {
+        awaitFreed(holds);
+      }
+    } finally {
+      Reference.reachabilityFence(this); // or the handle could be reported as dropped
     }
   }
 }

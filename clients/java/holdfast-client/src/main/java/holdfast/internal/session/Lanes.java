@@ -19,7 +19,9 @@ final class Lanes {
   /** Returns the next ID of a free lane. A lane is added only if all are in use. */
   Lane take() {
     Lane last = free.poll();
-    return last == null ? new Lane(count.getAndIncrement(), 1) : new Lane(last.number(), last.n() + 1);
+    return last == null
+        ? new Lane(count.getAndIncrement(), 1)
+        : new Lane(last.number(), last.n() + 1);
   }
 
   /** Allows the reuse of a lane whose request has its final answer. */

@@ -9,6 +9,7 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.concurrent.atomic.AtomicReference;
@@ -43,7 +44,7 @@ final class Lease {
   /** Returns the nanoseconds until the deadline, or 0. It ends the lease if that has passed. */
   long remaining() {
     while (true) {
-      Term current = term.get();
+      Term current = term();
       if (current.loss() != null) {
         return 0;
       }
@@ -79,7 +80,7 @@ final class Lease {
           }
         });
     contended = Set.copyOf(response.texts("contended"));
-    Term current = term.get();
+    Term current = term();
     if (remaining() > 0 && term.compareAndSet(current, new Term(sentAt + length, null))) {
       failure = "";
     }
@@ -95,7 +96,7 @@ final class Lease {
   /** Ends the lease and all its holds, unless it has ended. */
   void end(Loss loss) {
     while (remaining() > 0) {
-      Term current = term.get();
+      Term current = term();
       if (current.loss() == null) {
         end(current, loss);
       }
@@ -125,7 +126,7 @@ final class Lease {
 
   /** Passes the lease's end on to a hold that may not have been told yet. */
   void endHold(Hold hold) {
-    Loss loss = term.get().loss();
+    Loss loss = term().loss();
     if (loss != null) {
       lose(hold, loss);
     }
@@ -154,6 +155,10 @@ final class Lease {
   void report(Hold hold, Loss loss, int others) {
     String message = loss.toException(hold.want.name()).getMessage();
     warn.accept(message + (others > 0 ? ", and " + others + " more" : ""));
+  }
+
+  private Term term() {
+    return Objects.requireNonNull(term.get());
   }
 
   private void end(Term expected, Loss loss) {

@@ -3,6 +3,7 @@ package holdfast.internal.session;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import holdfast.BusyException;
+import holdfast.Holder;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.UnavailableException;
@@ -18,7 +19,9 @@ import java.util.List;
 import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 
-/** Asks for one lock, on the caller's thread. Unless it returns a hold, it leaves nothing behind. */
+/**
+ * Asks for one lock, on the caller's thread. Unless it returns a hold, it leaves nothing behind.
+ */
 final class Request {
   private static final long MIN_OPEN_WAIT = 2 * Clock.SECOND;
   private static final long MAX_OPEN_WAIT = 30 * Clock.SECOND;
@@ -100,7 +103,8 @@ final class Request {
   }
 
   private void checkOnceForSupport() throws InterruptedException {
-    if (want.options().getOnceFor().isEmpty() || sessions.rpc.clusterVersion() >= ONCE_FOR_VERSION) {
+    if (want.options().getOnceFor().isEmpty()
+        || sessions.rpc.clusterVersion() >= ONCE_FOR_VERSION) {
       return;
     }
     try {
@@ -191,13 +195,19 @@ final class Request {
     // Only the service can say that the lock is busy, and its answer names the holder.
     try {
       return tryOnce(session, giveUpAt);
+    } catch (BusyException e) {
+      throw timedOut(e.holder().orElse(null));
     } catch (UnavailableException e) {
       if (!call.wasQueued() || session.lease.remaining() == 0) {
         throw e;
       }
-      String message = "lock " + Checks.quote(want.name()) + " was not granted within the wait";
-      throw new BusyException(message, want.name(), null);
+      throw timedOut(null);
     }
+  }
+
+  private BusyException timedOut(@Nullable Holder holder) {
+    String message = "lock " + Checks.quote(want.name()) + " was not granted within the wait";
+    return new BusyException(message + RpcException.describe(holder), want.name(), holder);
   }
 
   /** Returns the reply, or null if it has not arrived in time. */

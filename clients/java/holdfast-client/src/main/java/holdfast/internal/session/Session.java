@@ -160,7 +160,8 @@ final class Session {
     boolean lost = end != null && !end.isRelease();
     String fields = "\"grant\":\"" + Long.toUnsignedString(hold.number) + "\"";
     Outcome<Call.Reply> reply =
-        submit(Method.RELEASE, failed || lost ? fields + ",\"failed\":true" : fields, false).reply();
+        submit(Method.RELEASE, failed || lost ? fields + ",\"failed\":true" : fields, false)
+            .reply();
     boolean wasAlive = !lease.ended.isSet();
     reply.onSet(
         () -> {
@@ -236,9 +237,15 @@ final class Session {
       new SecureRandom().nextBytes(random);
       String secret = HexFormat.of().formatHex(random);
       String body =
-          "{\"secret\":\"" + secret + "\",\"ttlMs\":" + settings.ttl() / Clock.MILLISECOND
-              + ",\"label\":" + Json.quote(settings.label())
-              + ",\"host\":" + Json.quote(settings.host()) + "}";
+          "{\"secret\":\""
+              + secret
+              + "\",\"ttlMs\":"
+              + settings.ttl() / Clock.MILLISECOND
+              + ",\"label\":"
+              + Json.quote(settings.label())
+              + ",\"host\":"
+              + Json.quote(settings.host())
+              + "}";
       try {
         Rpc.Answer answer =
             rpc.search(
@@ -290,7 +297,8 @@ final class Session {
     while (!lease.ended.isSet()) {
       try {
         // Parking does not count suspend, so the deadline is checked at every tick.
-        lease.ended.awaitUninterruptibly(Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
+        lease.ended.awaitUninterruptibly(
+            Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
         reportDropped();
         if (Clock.now() - lastUsedAt > settings.interval() && users.compareAndSet(0, RETIRED)) {
           lease.end(Loss.CLOSED);

@@ -70,14 +70,21 @@ public final class Sessions {
     String body = "{\"lock\":" + Json.quote(name) + ",\"queueLimit\":1}";
     return query(
         cancelled ->
-            rpc.search(Method.GET_LOCK, body, rpc.sharedPool(), cancelled, this::hasNoSession, error -> {})
+            rpc.search(
+                    Method.GET_LOCK,
+                    body,
+                    rpc.sharedPool(),
+                    cancelled,
+                    this::hasNoSession,
+                    error -> {})
                 .message());
   }
 
   /** Tells the holders, waits for them, ends the session and stops all threads. */
   public void close() {
     if (!closing.set(true)) {
-      closed.awaitUninterruptibly(settings.closeTimeout() + 2 * settings.patience() + THREAD_PATIENCE);
+      closed.awaitUninterruptibly(
+          settings.closeTimeout() + 2 * settings.patience() + THREAD_PATIENCE);
       return;
     }
     try {

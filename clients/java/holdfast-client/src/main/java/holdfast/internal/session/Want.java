@@ -23,7 +23,9 @@ public record Want(String name, LockOptions options) {
   /** Validates the request before anything is sent. */
   public Want {
     LockNames.validate(name);
-    if (options.isRetryFailed() && options.getOncePer().isZero() && options.getOnceFor().isEmpty()) {
+    if (options.isRetryFailed()
+        && options.getOncePer().isZero()
+        && options.getOnceFor().isEmpty()) {
       throw new InvalidException("retryFailed requires oncePer or onceFor");
     }
   }
@@ -79,7 +81,9 @@ public record Want(String name, LockOptions options) {
     if (options.getLimit() > 1) {
       json.append(",\"limit\":").append(options.getLimit());
     }
-    options.getValue().ifPresent(value -> text(json, "value", Base64.getEncoder().encodeToString(value)));
+    options
+        .getValue()
+        .ifPresent(value -> text(json, "value", Base64.getEncoder().encodeToString(value)));
     millis(json, "lockDelayMs", options.getLockDelay());
     millis(json, "oncePerMs", options.getOncePer());
     options.getOnceFor().ifPresent(key -> text(json, "onceFor", key));

@@ -1,0 +1,151 @@
+package holdfast;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.sql.BatchUpdateException;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class ArgumentsTest extends ClientFixture {
+  private static final String ORIGIN = "@" + "a".repeat(32) + "." + "b".repeat(16);
+
+  @ParameterizedTest
+  @CsvSource(
+      delimiter = '|',
+      quoteCharacter = '`',
+      textBlock =
+          """
+          ``                          | [127.0.0.1:7433]
+          db                          | [db:7433]
+          [::1]                       | [[::1]:7433]
+          "a:1; B:2 ,[::1]:3,"        | [a:1, b:2, [::1]:3]
+          ["a:1", 'http://b:2/']      | [a:1, b:2]
+          https://grün.test:443       | [xn--grn-ioa.test:443]
+          """)
+  void addressesAreReadAsByTheCli(String written, String addresses) {
+    HoldfastClient made = connect(builder().environment(Map.of("HOLDFAST_SERVER", written)));
+    assertEquals("HoldfastClient" + addresses, made.toString());
+  }
+
+  @ParameterizedTest
+  @CsvSource(
+      delimiter = '|',
+      textBlock =
+          """
+          HOLDFAST_SERVER          | a:0                     | no port
+          HOLDFAST_SERVER          | :7433                   | no host
+          HOLDFAST_SERVER          | 7433                    | invalid host
+          HOLDFAST_SERVER          | [zz::1]:1               | invalid host
+          HOLDFAST_SERVER          | a:1,a:1                 | twice
+          HOLDFAST_SERVER          | redis://a:1             | unknown scheme
+          HOLDFAST_SERVER          | http://u:secret@a:1     | credentials
+          HOLDFAST_SERVER          | http://a:1,https://b:1  | mixes
+          HOLDFAST_CA              | /missing/ca.pem         | cannot be read
+          HOLDFAST_CA              | $UNSET/ca.pem           | is not set
+          HOLDFAST_CERT            | cert.pem                | must be set together
+          HOLDFAST_SERVICE_DOMAIN  | abc                     | 32 hexadecimal digits
+          """)
+  void wrongSettingsFailAtOnce(String variable, String value, String cause) {
+    HoldfastClient.Builder builder = builder().environment(Map.of(variable, value));
+    String message = assertThrows(InvalidException.class, builder::build).getMessage();
+    assertTrue(message.contains(variable) && message.contains(cause), message);
+    assertFalse(message.contains("secret"), message);
+  }
+
+  @Test
+  void tokenFilesAreCheckedAndNeverShown(@TempDir Path directory) throws Exception {
+    Path file = directory.resolve("token");
+    HoldfastClient.Builder builder = builder().authTokenFile(file);
+    for (String text : List.of("", "secret\nsecret2", "sec ret", "name:")) {
+      Files.writeString(file, text);
+      assertFalse(
+          assertThrows(InvalidException.class, builder::build).getMessage().contains("sec"));
+    }
+    Files.writeString(file, "# mine\r\nname:secret\r\n", StandardCharsets.UTF_16);
+    connect(builder);
+    assertInvalid("unencrypted", builder.servers("remote.test:7433")::build);
+  }
+
+  @Test
+  void wrongOptionsFailBeforeAnyCall() {
+    assertInvalid("ttl", builder().ttl(Duration.ofMillis(15))::build);
+    assertInvalid("label", builder().label("a\nb")::build);
+    assertInvalid("wait", () -> LockOptions.waitAtMost(Duration.ofSeconds(-1)));
+    assertInvalid("limit", () -> DEFAULTS.limit(0));
+    assertInvalid("exclude", () -> DEFAULTS.limit(2).shared());
+    assertInvalid("excludes", () -> DEFAULTS.onceFor("a").oncePer(HOUR));
+    assertInvalid("maxHold", () -> DEFAULTS.maxHold(Duration.ofNanos(1)));
+    assertInvalid("4096", () -> DEFAULTS.value(new byte[4097]));
+    assertInvalid("not valid Unicode", () -> client.acquire("a\uD800"));
+    assertInvalid("retryFailed", () -> client.acquire(name, DEFAULTS.retryFailed()));
+    assertInvalid("0 names", () -> client.acquireAll(List.of(), DEFAULTS));
+    assertInvalid("oncePer", () -> client.acquireAll(List.of(name), DEFAULTS.oncePer(HOUR)));
+    assertInvalid(
+        "own wait", () -> client.acquireAll(Map.of(name, LockOptions.noWait()), DEFAULTS));
+    assertInvalid(
+        "only a wait", () -> client.acquireAll(Map.of(name, DEFAULTS), DEFAULTS.shared()));
+    assertInvalid("election", () -> client.campaign(name, LockOptions.noWait(), Grant::check));
+  }
+
+  @Test
+  void theServersTokensAreParsed() throws Exception {
+    String lock = name + " ü+*~%😀";
+    try (Grant grant = client.acquire(lock, LockOptions.waitForever().limit(2))) {
+      Token token = Token.parse(grant.token());
+      assertEquals(lock, token.lock());
+      assertEquals(grant.token(), token.toString());
+      assertInvalid("fencing token", () -> grant.idempotencyKey("pay " + token));
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "0%s.x0.a",
+        "01%s.x0.a",
+        "9223372036854775808%s.x0.a",
+        "1%s.x4294967296.a",
+        "1%s.q0.a",
+        "1%s.x0.",
+        "1%s.x0.a+b",
+        "1%s.x0.%%61",
+        "1%s.x0.%%FF",
+        "1%s.x0.%%0A",
+        "1%s.x0.%%",
+        "1%s.x0.a\n"
+      })
+  void onlyCanonicalTokensAreParsed(String format) {
+    assertEquals(1, Token.parse("1" + ORIGIN + ".x0.a").number());
+    String text = String.format(format, ORIGIN);
+    assertEquals("malformed", assertThrows(RefusedException.class, () -> Token.parse(text)).kind());
+  }
+
+  @Test
+  void refusalsAreFoundBehindWrappers() {
+    SQLException batch = new BatchUpdateException();
+    RuntimeException wrapper = new RuntimeException(batch);
+    batch.initCause(wrapper);
+    assertTrue(RefusedException.find(wrapper).isEmpty());
+    batch.setNextException(new SQLException("old token", "ZHF15"));
+    assertEquals("stale", RefusedException.find(wrapper).orElseThrow().kind());
+  }
+
+  private static void assertInvalid(String cause, Executable call) {
+    String message = assertThrows(InvalidException.class, call).getMessage();
+    assertTrue(message.contains(cause), message);
+  }
+}

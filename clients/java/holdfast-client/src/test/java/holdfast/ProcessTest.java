@@ -1,0 +1,88 @@
+package holdfast;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.jdbc.PostgresGate;
+import holdfast.testsupport.TestDatabase;
+import holdfast.testsupport.TestServer;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** Tests that disturb a whole JVM. Each runs one of the {@link Programs}. */
+class ProcessTest extends ClientFixture {
+  private Process process;
+  private BufferedReader output;
+
+  @AfterEach
+  void stopProgram() {
+    process.destroyForcibly();
+  }
+
+  @Test
+  void aRealCollectionOutlastsTheLeaseAndOnlyTheGateStopsTheLateWrite() throws Exception {
+    try (TestDatabase database = TestDatabase.guardedBy(name)) {
+      PGSimpleDataSource source = new PGSimpleDataSource();
+      source.setUrl(database.jdbcUrl());
+      start(List.of("-Xmx3g", "-Xms3g", "-Xmn2500m"), "collect", database.jdbcUrl());
+      assertEquals("lost", output.readLine());
+      try (Grant next = other.acquire(name, DEFAULTS.arm(new PostgresGate(source)))) {
+        process.getOutputStream().close();
+        assertEquals("without the gate: written", output.readLine());
+        assertEquals("with the gate: ZHF15", output.readLine());
+      }
+      assertEquals(List.of("late"), database.takeAudit());
+    }
+  }
+
+  @Test
+  void renewalSurvivesAFullHeap() throws Exception {
+    start(List.of("-Xmx24m"), "exhaust");
+    assertEquals("held: true", output.readLine());
+  }
+
+  @Test
+  void renewalGoesOnWhileTheSharedPoolsAreBusy() throws Exception {
+    start(
+        List.of(
+            "-Djdk.virtualThreadScheduler.parallelism=1",
+            "-Djava.util.concurrent.ForkJoinPool.common.parallelism=2"),
+        "hog");
+    assertEquals("held: true", output.readLine());
+  }
+
+  @Test
+  void closingLeavesNoThread() throws Exception {
+    start(List.of(), "close");
+    assertEquals("threads: []", output.readLine());
+    awaitFree(name);
+  }
+
+  @Test
+  void aProcessExitsByItselfAndLeavesItsLocksToExpire() throws Exception {
+    start(List.of(), "exit");
+    assertTrue(process.waitFor(TestServer.PATIENCE.toSeconds(), SECONDS));
+    assertEquals(0, process.exitValue());
+    assertEquals(1, state(name).holders().size());
+  }
+
+  private void start(List<String> flags, String program, String... arguments) throws IOException {
+    List<String> command = new ArrayList<>();
+    command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
+    command.addAll(List.of("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
+    command.addAll(flags);
+    command.addAll(List.of("-cp", System.getProperty("java.class.path")));
+    command.addAll(List.of(Programs.class.getName(), program, server.address(), name));
+    command.addAll(List.of(arguments));
+    process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+    output = process.inputReader(UTF_8);
+  }
+}

@@ -1,0 +1,182 @@
+package holdfast;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.locks.LockSupport;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** The programs of {@link ProcessTest}. The arguments are a name, the server and the lock. */
+final class Programs {
+  private static final Duration TTL = Duration.ofSeconds(12);
+
+  private static volatile Object ballast;
+  private static String server;
+  private static String lock;
+
+  private Programs() {}
+
+  private static final class Node {
+    @SuppressWarnings("unused") // only the collector reads it
+    Node next;
+  }
+
+  public static void main(String[] arguments) throws Exception {
+    server = arguments[1];
+    lock = arguments[2];
+    switch (arguments[0]) {
+      case "collect" -> writeAfterACollection(arguments[3]);
+      case "exhaust" -> exhaustTheHeap();
+      case "hog" -> occupyTheSharedPools();
+      case "close" -> closeUnderLoad();
+      default -> ballast = connect(Duration.ofHours(1)).acquire(lock);
+    }
+  }
+
+  private static HoldfastClient connect(Duration ttl) {
+    return HoldfastClient.builder()
+        .environment(Map.of("HOLDFAST_SERVER", server))
+        .ttl(ttl)
+        .closeTimeout(Duration.ZERO)
+        .build();
+  }
+
+  private static void writeAfterACollection(String database) throws Exception {
+    PGSimpleDataSource source = new PGSimpleDataSource();
+    source.setUrl(database);
+    Duration ttl = Duration.ofSeconds(1);
+    HoldfastClient client = connect(ttl);
+    Grant grant = null;
+    String verdict = null;
+    int nodes = 1 << 23;
+    fillHeap(nodes);
+    while (verdict == null) {
+      if (grant != null) {
+        grant.release();
+      }
+      try {
+        grant = client.acquire(lock);
+      } catch (LockLostException | UnavailableException e) {
+        continue; // a busy machine can exceed this TTL without any collection
+      }
+      Duration left = grant.remaining();
+      long start = System.nanoTime();
+      System.gc();
+      boolean held = grant.isHeld();
+      if (System.nanoTime() - start < 2 * ttl.toNanos()) {
+        nodes *= 2;
+        fillHeap(nodes);
+      } else if (left.compareTo(ttl.dividedBy(2)) > 0) {
+        verdict = held ? "still held" : "lost";
+      }
+    }
+    ballast = null;
+    System.out.println(verdict);
+    System.in.readAllBytes(); // until the next holder has armed the gate
+    writeLate(source, grant.token());
+  }
+
+  /** Links objects far apart, so that marking them misses the processor's caches. */
+  private static void fillHeap(int count) {
+    ballast = null;
+    Node[] nodes = new Node[count];
+    for (int i = 0; i < count; i++) {
+      nodes[i] = new Node();
+    }
+    for (int i = 0; i < count; i++) {
+      nodes[i].next = nodes[(i * 1_664_525 + 1_013_904_223) & (count - 1)];
+    }
+    ballast = nodes[0];
+  }
+
+  /** Writes as a program does that checked its grant just before the pause. */
+  private static void writeLate(PGSimpleDataSource source, String token) throws SQLException {
+    try (Connection connection = source.getConnection();
+        Statement write = connection.createStatement();
+        PreparedStatement carry =
+            connection.prepareStatement("SELECT holdfast.holdfast_carry(?, interval '1 min')")) {
+      write.execute("INSERT INTO audit VALUES ('late')");
+      System.out.println("without the gate: written");
+      connection.setAutoCommit(false);
+      carry.setString(1, token);
+      try {
+        carry.execute();
+        write.execute("UPDATE invoice SET note = 'late'");
+        connection.commit();
+        System.out.println("with the gate: written");
+      } catch (SQLException e) {
+        System.out.println("with the gate: " + e.getSQLState());
+      }
+    }
+  }
+
+  private static void exhaustTheHeap() throws Exception {
+    HoldfastClient client = connect(TTL);
+    Grant grant = client.acquire(lock);
+    Thread.sleep(TTL.toMillis() / 5); // one renewal loads its classes
+    long end = System.nanoTime() + TTL.toNanos() / 4; // and another falls into this time
+    for (int size = 1 << 16; System.nanoTime() < end; ) {
+      try {
+        Object[] block = new Object[size];
+        block[0] = ballast;
+        ballast = block;
+      } catch (OutOfMemoryError e) {
+        size = Math.max(size / 4, 1);
+      }
+    }
+    ballast = null;
+    boolean lost = grant.awaitLoss(TTL.multipliedBy(3).dividedBy(4));
+    client.acquire(lock + "/after").close();
+    System.out.println("held: " + !lost);
+  }
+
+  private static void occupyTheSharedPools() throws Exception {
+    Grant grant = connect(TTL).acquire(lock);
+    for (int i = 0; i < ForkJoinPool.getCommonPoolParallelism(); i++) {
+      ForkJoinPool.commonPool().execute(Programs::block);
+    }
+    if (Runtime.version().feature() >= 21) {
+      Runnable pin = () -> ballast = new Pin();
+      Thread.class.getMethod("startVirtualThread", Runnable.class).invoke(null, pin);
+    }
+    System.out.println("held: " + !grant.awaitLoss(TTL));
+  }
+
+  private static void block() {
+    while (true) {
+      LockSupport.park();
+    }
+  }
+
+  /** A virtual thread keeps its carrier while it runs a class's initializer. */
+  private static final class Pin {
+    static {
+      block();
+    }
+  }
+
+  private static void closeUnderLoad() throws Exception {
+    HoldfastClient client = connect(Duration.ofHours(1));
+    Grant grant = client.acquire(lock);
+    grant.expireAfter(Duration.ofHours(1));
+    Thread waiter = new Thread(client.asLock(lock)::lock);
+    waiter.setUncaughtExceptionHandler((thread, refusal) -> {});
+    waiter.start();
+    while (client.inspect(lock).waiters() == 0) {
+      Thread.sleep(20);
+    }
+    client.close();
+    waiter.join();
+    List<String> threads =
+        Thread.getAllStackTraces().keySet().stream()
+            .map(Thread::getName)
+            .filter(name -> name.startsWith("holdfast"))
+            .toList();
+    System.out.println("threads: " + threads);
+  }
+}

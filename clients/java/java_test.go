@@ -1,0 +1,54 @@
+//go:build integration
+
+// Package java_test runs the Java modules' tests against real servers.
+package java_test
+
+import (
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
+)
+
+var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdfast-client -am test"`)
+
+func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
+
+// TestMaven starts PostgreSQL, and runs Maven on the JDK that JAVA_HOME names.
+func TestMaven(t *testing.T) {
+	noteSources(t)
+	env := []string{
+		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
+		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
+	}
+	// Other suites then find the build current, and do not run Maven at the same time.
+	run(t, nil, "./build")
+	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress"}, strings.Fields(*goals)...)...)
+}
+
+func run(t *testing.T, env []string, args ...string) {
+	program := proc.Program{Args: args, Env: env}
+	testutil.Check(t, program.Start())
+	if err := program.Process().Wait(); err != nil {
+		t.Fatalf("%s: %v\n%s", args[0], err, program.Output())
+	}
+	t.Log(program.Output())
+}
+
+// noteSources lists the source directories. The test cache records that, and so does not
+// reuse a result after they have changed.
+func noteSources(t *testing.T) {
+	testutil.Check(t, filepath.WalkDir(".", func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Name() == "target" {
+			return fs.SkipDir
+		}
+		return err
+	}))
+}
