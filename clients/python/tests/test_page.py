@@ -5,25 +5,35 @@ import os
 import re
 import shutil
 import sqlite3
-import subprocess
 import sys
 import sysconfig
+import tomllib
 from pathlib import Path
 
+import page
 import psycopg
 import pytest
-from support import PACKAGE, PATIENCE, REPOSITORY, cli, resource
+from page import run
+from support import PACKAGE, REPOSITORY, cli, resource
 
-PAGE = (REPOSITORY / "docs/python.md").read_text()
-EXAMPLES = re.findall(r"```python\n(.*?)```", PAGE, re.S)
+import holdfast
+
 # The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
-
-
-def run(*args):
-    done = subprocess.run(args, capture_output=True, text=True, timeout=PATIENCE)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+# A stall of the machine must not end a transaction.
+BEFORE = """
+from holdfast.gates import PostgresGate
+PostgresGate.__init__.__kwdefaults__["idle"] = 600
+"""
+# The page only defines its endless candidate.
+AFTER = """
+import threading, time
+threading.Thread(target=run_scheduler).start()
+while not (info := client.inspect("scheduler")).holder:
+    time.sleep(0.01)
+print("elected", info.value)
+client.close()
+"""
 
 
 def install(source):
@@ -35,6 +45,8 @@ def install(source):
     installed = Path(where.strip()).parent
     assert installed.is_relative_to(Path("env").resolve())
     assert (installed / "py.typed").exists()
+    (metadata,) = installed.parent.glob("holdfast_client-*/METADATA")
+    assert "License-Expression: Apache-2.0" in metadata.read_text()
 
 
 @pytest.fixture
@@ -50,7 +62,25 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
     for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "t"]):
         run(*git, *command)
     install(f"git+{checkout.as_uri()}#subdirectory=clients/python")
-    assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", EXAMPLES[0]))
+    assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", page.SCRIPT[0]))
+
+
+def test_the_version_is_that_of_the_distribution():
+    project = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]
+    assert holdfast.__version__ == project["version"]
+
+
+def test_the_gates_import_no_framework(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+    code = "import sys; from holdfast.gates import PostgresGate; print(*sys.modules)"
+    loaded = run(sys.executable, "-c", code).split()
+    assert not {"asyncpg", "django", "psycopg", "sqlalchemy"}.intersection(loaded)
+
+
+def test_the_example_of_a_lost_lock(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+    example = REPOSITORY / "examples/python/test_lost_lock.py"
+    assert "Ran 1 test" in run(sys.executable, example)
 
 
 def test_the_wheel_runs_every_example(
@@ -62,13 +92,14 @@ def test_the_wheel_runs_every_example(
 
     shop, bodies = http_gate("invoices")
     monkeypatch.setenv("SHOP_URL", shop)
-    monkeypatch.setenv("DATABASE_URL", database)
+    monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
     monkeypatch.setenv("REDIS_URL", resource("REDIS"))
     monkeypatch.setenv("S3_URL", resource("S3"))
     os.symlink(resource("BINARY"), "env/bin/holdfast")
     monkeypatch.setenv("PATH", str(tmp_path / "env/bin"), prepend=os.pathsep)
-    for command in re.findall(r"```sh\n(holdfast .*?)```", PAGE, re.S):
-        run("sh", "-ec", command)
+    for command in page.COMMANDS:
+        if "--dsn" in command:  # the other one belongs to the Django project
+            run("sh", "-ec", command)
     for place in (
         ("file", "--path", "summary.json"),
         ("sqlite", "--path", "shop.db"),
@@ -79,16 +110,20 @@ def test_the_wheel_runs_every_example(
     with contextlib.closing(sqlite3.connect("shop.db")) as db:
         db.execute("CREATE TABLE invoice AS SELECT 7 AS id, FALSE AS paid")
 
-    # The first two lines keep a stall of the machine from ending a transaction.
-    output = run(
-        *("env/bin/python", "-Ic"),
-        "from holdfast.gates import PostgresGate\n"
-        "PostgresGate.__init__.__kwdefaults__['idle'] = 600\n" + "\n".join(EXAMPLES),
-    )
-    for line in ("billing with", "exporting page 2", """b'{"tea": 3}'"""):
+    output = run("env/bin/python", "-Ic", "\n".join([BEFORE, *page.SCRIPT, AFTER]))
+    for line in (
+        "billing with",
+        "building the reports",
+        "exporting page 2",
+        "no primary None",
+        """b'{"tea": 3}'""",
+        "stopped: revoked",
+        "elected b'10.0.0.7:8000'",
+    ):
         assert line in output
     assert bodies == [b"paid=true"]
     assert Path("summary.json").read_text() == '{"open": 3}'
     with psycopg.connect(database) as connection:
-        query = "SELECT balance, paid FROM account, invoice ORDER BY account.id"
-        assert connection.execute(query).fetchall() == [(70, True), (130, True)]
+        query = "SELECT balance, paid, note FROM account, invoice ORDER BY account.id"
+        rows = connection.execute(query).fetchall()
+    assert rows == [(70, True, "paid"), (130, True, "paid")]

@@ -1,0 +1,116 @@
+"""Runs Django, Celery and FastAPI applications that follow docs/python.md."""
+
+import asyncio
+import contextlib
+import os
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import textwrap
+
+import celery
+import httpx
+import page
+import psycopg
+import pytest
+from support import PACKAGE, PATIENCE, resource
+
+import holdfast
+
+
+@pytest.fixture(autouse=True)
+def variables(database, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
+    monkeypatch.setenv("PYTHONPATH", os.pathsep.join([".", str(PACKAGE / "src")]))
+
+
+@pytest.fixture
+def project(monkeypatch, tmp_path):
+    """The Django project, with everything that the page tells its reader to add."""
+    shutil.copytree(PACKAGE / "tests/django_project", tmp_path, dirs_exist_ok=True)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    for name in page.FILES:
+        if name.startswith("shop/"):
+            page.write_example(name)
+    loaddata = page.FILES["shop/management/commands/loaddata.py"]
+    flush = loaddata.replace("loaddata", "flush")
+    page.write("shop/management/commands/flush.py", flush)
+    with open("shop/migrations/0003_note_not_null.py", "a") as migration:
+        migration.write(textwrap.indent(page.MIGRATION_METHOD, "    "))
+    run_command_with("--print")
+
+
+def run_command_with(flag):
+    (command,) = (command for command in page.COMMANDS if flag in command)
+    page.run("sh", "-ec", '"$0"' + command.removeprefix("holdfast"), resource("BINARY"))
+
+
+def manage(*args):
+    return page.run(sys.executable, "-m", "django", *args)
+
+
+def rows(database, query):
+    with psycopg.connect(database) as connection:
+        return connection.execute(query).fetchall()
+
+
+@contextlib.contextmanager
+def background(*args, **options):
+    """Run a Python module, and afterwards kill it together with its children."""
+    command = [sys.executable, "-m", *args]
+    with subprocess.Popen(command, start_new_session=True, **options) as process:
+        try:
+            yield
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def test_django_runs_its_tests(project):
+    assert "Ran 18 tests" in manage("test", "--noinput")
+
+
+def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):
+    manage("migrate")
+    manage("loaddata", "invoices")
+    query = "SELECT id, paid, note FROM shop_invoice ORDER BY id"
+    assert rows(database, query) == [(1, 0, "none"), (7, 0, "loaded")]
+    with pytest.raises(psycopg.Error, match="no fencing token"):
+        rows(database, "DELETE FROM shop_invoice")
+
+    queue, url = secrets.token_hex(4), resource("REDIS")
+    monkeypatch.setenv("QUEUE", queue)
+    monkeypatch.setenv("REDIS_URL", url)
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE")  # this process only sends tasks
+    worker = ("worker", "--concurrency=2", "--without-mingle", "--without-gossip")
+    environment = {**os.environ, "DJANGO_SETTINGS_MODULE": "settings"}
+    with (
+        background("celery", "--app=shop.tasks", *worker, env=environment),
+        celery.Celery(broker=url, backend=url, set_as_current=False) as app,
+    ):
+        results = [app.send_task("pay", [7], queue=queue) for _ in range(10)]
+        assert sorted(r.get(PATIENCE) for r in results) == list(range(1, 11))
+        lost = app.send_task("lose", queue=queue).get(PATIENCE, propagate=False)
+    assert isinstance(lost, holdfast.LockLost) and lost.cause == "released"
+    assert rows(database, query)[1] == (7, 10, "loaded")
+
+
+def test_fastapi_serves_200_concurrent_requests(database):
+    async def deposit_all(url):
+        limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
+        async with httpx.AsyncClient(timeout=PATIENCE, limits=limits) as http:
+            return await asyncio.gather(*(http.post(url) for _ in range(200)))
+
+    run_command_with("--lock-template")
+    page.write_example("api.py")
+    with socket.create_server(("127.0.0.1", 0), backlog=256) as listener:
+        descriptor, port = listener.fileno(), listener.getsockname()[1]
+        server = ("uvicorn", "api:app", f"--fd={descriptor}", "--no-access-log")
+        with background(*server, pass_fds=[descriptor]):
+            url = f"http://127.0.0.1:{port}/accounts/7/deposit"
+            responses = asyncio.run(deposit_all(url))
+    assert {response.status_code for response in responses} == {200}
+    assert sorted(response.json() for response in responses) == list(range(101, 301))
+    assert rows(database, "SELECT balance FROM account WHERE id = 7") == [(300,)]
