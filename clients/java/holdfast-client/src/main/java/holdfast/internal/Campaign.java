@@ -39,11 +39,16 @@ final class Campaign {
   }
 
   <E extends Exception> void run(LockedTask<E> work) throws E, InterruptedException {
+    int shortTerms = 0;
     for (DefaultGrant grant = win(); grant != null; grant = win()) {
       hasLed = true;
+      long start = Clock.now();
       if (!serveTerm(grant, work)) {
         return;
       }
+      // Work that a gate refuses in every term must not make the loop spin.
+      shortTerms = Clock.now() - start < LONGEST_PAUSE ? shortTerms + 1 : 0;
+      sessions.pause(Backoff.after(shortTerms, LONGEST_PAUSE));
     }
   }
 

@@ -68,8 +68,8 @@ final class Servers {
     }
     // Members may be out of reach, as behind a load balancer, so the configured servers go first.
     List<Address> configured = settings.addresses();
-    boolean stay =
-        ++failuresInARow <= configured.size() && !configured.stream().allMatch(this::isAvoided);
+    boolean preferred = ++failuresInARow <= configured.size() || route.doubtful;
+    boolean stay = preferred && !configured.stream().allMatch(this::isAvoided);
     List<Address> candidates = stay ? configured : all;
     int next = candidates.indexOf(route.address) + 1;
     for (int i = 0; i < candidates.size(); i++) {
@@ -139,7 +139,8 @@ final class Servers {
   }
 
   private void moveTo(Address address) {
-    current = new Route(address, !reached.contains(address));
+    // An avoided address is the last resort, and gets the full timeout.
+    current = new Route(address, !reached.contains(address) && !isAvoided(address));
   }
 
   private boolean isAvoided(Address address) {
