@@ -74,6 +74,15 @@ func TestEveryFieldSurvives(t *testing.T) {
 			fill(random, s.ProtoReflect())
 			req.Frames, res.Frames = append(req.Frames, c), append(res.Frames, s)
 		}
+		renewals := &pb.KeepAlivesResponse{}
+		for range random.IntN(20) {
+			p := new(pb.SessionPulse)
+			if fill(random, p.ProtoReflect()); p.Alive != nil && random.IntN(4) == 0 {
+				p.Alive.Contended = []uint64{1}
+			}
+			renewals.Pulses = append(renewals.Pulses, p)
+		}
+		res.Frames = append(res.Frames, &pb.ServerFrame{Id: 3, Body: &pb.ServerFrame_KeepAlives{KeepAlives: renewals}})
 		roundTrip(t, &pipe, req, w.WriteRequest, r.ReadRequest)
 		roundTrip(t, &pipe, res, w.WriteResponse, r.ReadResponse)
 	}

@@ -10,8 +10,8 @@ import (
 	pb "holdfast/wire/holdfastv1"
 )
 
-// Acquires, releases and their responses are encoded and decoded by hand, because
-// package proto handles a oneof by reflection. It handles all other frames.
+// Acquires, releases and their responses are encoded and decoded by hand, because package proto
+// uses reflection. Responses to keepalives are also encoded by hand.
 // TestEveryFieldSurvives fails when one of these messages gains a field.
 
 // WriteRequest writes a client's message.
@@ -90,7 +90,30 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 	if m := f.GetRelease(); m != nil && !m.Ended {
 		return endMessage(beginMessage(appendUint(b, 1, f.Id), 8)), nil
 	}
+	if m := f.GetKeepAlives(); m != nil {
+		return appendKeepAlives(appendUint(b, 1, f.Id), m)
+	}
 	return proto.MarshalOptions{}.MarshalAppend(b, f)
+}
+
+func appendKeepAlives(b []byte, m *pb.KeepAlivesResponse) (_ []byte, err error) {
+	b, response := beginMessage(b, 5)
+	for _, p := range m.Pulses {
+		var pulse, alive int
+		if b, pulse = beginMessage(b, 1); IsPlainRenewal(p) {
+			b, alive = beginMessage(appendUint(b, 1, p.SessionId), 2)
+			b = endMessage(appendUint(b, 1, p.Alive.TtlMs), alive)
+		} else if b, err = (proto.MarshalOptions{}).MarshalAppend(b, p); err != nil {
+			return nil, err
+		}
+		b = endMessage(b, pulse)
+	}
+	return endMessage(b, response), nil
+}
+
+// IsPlainRenewal reports whether p has nothing but its session's ID and TTL.
+func IsPlainRenewal(p *pb.SessionPulse) bool {
+	return p.Error == nil && p.Alive != nil && len(p.Alive.Revoked)+len(p.Alive.Contended) == 0
 }
 
 // A tag is one byte for field numbers below 16.

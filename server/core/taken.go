@@ -8,6 +8,10 @@ type Taken struct {
 	Held bool
 }
 
+// HasNotices reports whether [State.TakenBack] or [State.Contended] may return anything for
+// any session.
+func (s *State) HasNotices() bool { return s.waits.Len()+s.timed.Len()+s.tombs.Len() > 0 }
+
 // TakenBack returns what a session must be told that it loses or lost: its
 // grants that are marked as revoked, then its tombstones, each by number. It
 // looks at no more grants than the session holds, so every keepalive can ask.

@@ -3,6 +3,7 @@ package lease
 import (
 	"time"
 
+	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -207,6 +208,15 @@ func (m *Machine) cleared(s *session) {
 		m.ordinary(s, w)
 	}
 	m.place(s)
+}
+
+// TTL returns the TTL of a session, or false if this leader does not know it.
+func (m *Machine) TTL(id core.SessionID) (time.Duration, bool) {
+	s := m.sessions[id]
+	if !m.leading || s == nil || planted.On("B15-old-ttl-kept") { // that bug must not reach the client too
+		return 0, false
+	}
+	return s.ttl, true
 }
 
 // Heard is how long ago this leader last heard of a session; false if it has

@@ -18,7 +18,7 @@ type contact struct {
 // View is an immutable record of when each session was last heard. Any
 // goroutine may read it while the machine continues.
 type View struct {
-	contacts    *btree.BTreeG[contact] // nil if the machine did not lead
+	contact     func(core.SessionID) (_ contact, heard bool) // nil if the machine did not lead
 	now         Instant
 	clock, base core.Clock
 }
@@ -35,7 +35,25 @@ func (m *Machine) View(now Instant) View {
 			m.indexContact(s)
 		}
 	}
-	return View{m.contacts.Clone(), now, m.time.at(now), m.time.base}
+	contacts := m.contacts.Clone()
+	return View{func(id core.SessionID) (contact, bool) { return contacts.Get(contact{id: id}) }, now, m.time.at(now), m.time.base}
+}
+
+// Peek returns a view that is valid only until the machine's next change. Unlike
+// [Machine.View] it needs no index, which every later keepalive would have to update.
+func (m *Machine) Peek(now Instant) View {
+	if !m.leading {
+		return View{}
+	}
+	return View{m.contact, now, m.time.at(now), m.time.base}
+}
+
+func (m *Machine) contact(id core.SessionID) (_ contact, heard bool) {
+	s := m.sessions[id]
+	if s == nil || !s.heard {
+		return contact{}, false
+	}
+	return contact{s.id, s.heardAt, s.heardClock}, true
 }
 
 func (m *Machine) indexContact(s *session) {
@@ -46,10 +64,10 @@ func (m *Machine) indexContact(s *session) {
 
 // Heard is [Machine.Heard] at the instant of the view.
 func (v View) Heard(id core.SessionID) (ago time.Duration, ok bool) {
-	if v.contacts == nil {
+	if v.contact == nil {
 		return 0, false
 	}
-	c, ok := v.contacts.Get(contact{id: id})
+	c, ok := v.contact(id)
 	if !ok {
 		return 0, false
 	}
@@ -60,13 +78,13 @@ func (v View) Heard(id core.SessionID) (ago time.Duration, ok bool) {
 // unknown session, and the full TTL if the machine did not lead.
 func (v View) TTLLeft(st *core.State, id core.SessionID) time.Duration {
 	t, ok := st.SessionTiming(id)
-	if !ok || v.contacts == nil {
+	if !ok || v.contact == nil {
 		return t.TTL
 	}
 	from := v.base
 	if t.Suspected {
 		from = t.Since
-	} else if c, heard := v.contacts.Get(contact{id: id}); heard {
+	} else if c, heard := v.contact(id); heard {
 		from = c.clock
 	}
 	return min(max(time.Duration(from-v.clock)+t.TTL, 0), t.TTL)

@@ -54,13 +54,15 @@ func (l *Loop) turnLease(now time.Duration) {
 // response for a large session is built once per call.
 func (l *Loop) answerKeepalives(answers []lease.Answer) {
 	const largeSession = 64
-	cache := map[core.SessionID]Pulse{}
+	cache, notices := map[core.SessionID]Pulse{}, len(answers) > 0 && l.State().HasNotices()
 	for _, a := range answers {
 		k := l.leases.keepalives[a.Handle]
 		delete(l.leases.keepalives, a.Handle)
 		l.cfg.Observer.Progress()
-		switch a.Status {
-		case lease.Alive:
+		switch ttl, known := l.lease.TTL(k.session); {
+		case a.Status == lease.Alive && known && !notices: // saves searching the state
+			k.reply(Pulse{TTL: ttl})
+		case a.Status == lease.Alive:
 			p, ok := cache[k.session]
 			if !ok {
 				p = l.keepaliveResponse(k.session)
@@ -69,7 +71,7 @@ func (l *Loop) answerKeepalives(answers []lease.Answer) {
 				}
 			}
 			k.reply(p)
-		case lease.Lost:
+		case a.Status == lease.Lost:
 			k.reply(Pulse{Err: ErrSessionLost})
 		default:
 			k.reply(Pulse{Err: l.notLeader()})

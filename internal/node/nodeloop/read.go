@@ -106,10 +106,10 @@ func (l *Loop) serveReads() {
 func (l *Loop) serveRead(read *Read) {
 	l.cfg.Observer.Progress()
 	st, now := l.State(), l.now()
+	leases := l.lease.Peek(now)
 	if read.Detach {
-		st = st.Clone()
+		st, leases = st.Clone(), l.lease.View(now)
 	}
-	leases := l.lease.View(now)
 	r := Reading{
 		State:   st,
 		Term:    l.replica.Role().Term,

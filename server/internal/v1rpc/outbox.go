@@ -1,12 +1,14 @@
 package v1rpc
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/fence"
+	"holdfast/internal/sessionconn"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
@@ -113,7 +115,7 @@ func (o *outbox) putRelease(id uint64) bool {
 
 // putKeepAlive batches a response with the others that wait for the same frame.
 func (o *outbox) putKeepAlive(frame uint64, p *pb.SessionPulse) bool {
-	size := proto.Size(p)
+	size := sizeBound(p)
 	return o.add(size, func() {
 		batch := o.batches[frame]
 		if batch == nil {
@@ -179,12 +181,15 @@ func chunkLen[M proto.Message](items []M) int {
 	return len(items)
 }
 
-// The most that a frame and a grant take when encoded, without their strings.
-const frameBytes, grantBytes = 16, 56
+// The most that a frame, a grant and a plain renewal take when encoded, without their strings.
+const frameBytes, grantBytes, renewalBytes = 16, 56, 26
 
 // sizeBound returns at least the encoded size of m. It avoids reflection for the
 // most common frames.
 func sizeBound(m proto.Message) int {
+	if p, ok := m.(*pb.SessionPulse); ok && sessionconn.IsPlainRenewal(p) {
+		return renewalBytes
+	}
 	f, _ := m.(*pb.ServerFrame)
 	switch b := f.GetBody().(type) {
 	case *pb.ServerFrame_Acquire:
@@ -192,6 +197,12 @@ func sizeBound(m proto.Message) int {
 		return frameBytes + grantBytes + len(g.GetToken()) + len(g.GetLock())
 	case *pb.ServerFrame_Release:
 		return frameBytes
+	case *pb.ServerFrame_KeepAlives:
+		size := 2 * frameBytes
+		for _, p := range b.KeepAlives.Pulses {
+			size += sizeBound(p) + binary.MaxVarintLen32
+		}
+		return size
 	}
 	return proto.Size(m)
 }
