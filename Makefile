@@ -37,6 +37,9 @@ venv: ## create or refresh clients/python/.venv, which has Python's tests and to
 
 NODE_CLIENT_DEPS = internal/tools/require-node && internal/tools/require 'the Node.js client' npm=npm && internal/tools/web/install clients/node
 
+JAVA_NEEDS := javac=default-jdk-headless mvn=maven
+MAVEN = mvn --batch-mode --quiet --file clients/java/pom.xml
+
 dist: ## write archives, .deb packages, the wheel and the npm tarball to dist/ (TARGETS=linux/amd64 selects platforms)
 	@$(if $(filter linux/%,$(TARGETS)),internal/tools/require 'make dist' dpkg-deb=dpkg)
 	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require-venv))
@@ -183,11 +186,13 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
 	$(GO) run ./bench/gates
 
-bench-clients: bench-programs ## compare the Python and Node.js clients with those languages' etcd clients (1 minute)
+bench-clients: bench-programs ## compare the Python, Node.js and Java clients with those languages' usual locks (5 minutes; CLIENTFLAGS=-help)
+	@internal/tools/require 'make bench-clients' redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
 	@internal/tools/require-venv
-	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS)
+	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS) && internal/tools/web/install bench/clients
 	npm --prefix clients/node run --silent build -- --no-types
-	$(GO) run ./bench/clients
+	$(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package
+	$(GO) run ./bench/clients $(CLIENTFLAGS)
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20

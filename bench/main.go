@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/bench/internal/report"
+	"holdfast/bench/internal/systems"
 	"holdfast/bench/internal/testbed"
 )
 
@@ -25,9 +26,6 @@ func main() {
 		os.Exit(1)
 	}
 }
-
-// debianClassPath is where Debian installs ZooKeeper.
-const debianClassPath = "/usr/share/java/zookeeper.jar:/usr/share/java/zookeeper-jute.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-simple.jar"
 
 // settings holds the flags.
 type settings struct {
@@ -54,7 +52,7 @@ func parseFlags(args []string, stderr io.Writer) (s settings, err error) {
 	flags.BoolVar(&s.reportOnly, "report", false, "print and render the saved results without measuring")
 	flags.StringVar(&s.holdfast, "holdfast", "bin/holdfast", "Holdfast `binary`")
 	flags.StringVar(&s.etcd, "etcd", "bin/etcd", "etcd `binary`")
-	flags.StringVar(&s.zookeeper, "zookeeper", debianClassPath, "ZooKeeper's Java class `path`")
+	flags.StringVar(&s.zookeeper, "zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
 	flags.Usage = func() {
 		fmt.Fprintln(stderr, "Usage: bench [flags]")
 		flags.PrintDefaults()

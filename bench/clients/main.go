@@ -1,10 +1,12 @@
-// Command clients compares the Python and Node.js clients with the same language's etcd
-// client. One worker acquires and releases a free lock in a loop, at the leader of three
-// members that sync to disk. Every client has its default settings. The rounds alternate
-// between the clients, and the table shows their medians. New processes then hold one
-// lock each, for the idle columns.
+// Command clients compares the Python, Node.js and Java clients with the usual locks of the
+// same language: on one node with a Redis lock, and on three with etcd or ZooKeeper. Each
+// caller acquires and releases a lock of its own in a loop, at the leader. Every server
+// syncs to disk, and every client has its default settings. The rounds alternate between
+// the two clients, and the table shows their medians. For the idle table, new processes
+// hold one lock each.
 //
 //	make bench-clients
+//	make bench-clients CLIENTFLAGS='-only Node'
 //
 // It runs in the repository root, and needs Linux.
 package main
@@ -18,7 +20,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -31,44 +33,18 @@ import (
 var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
+	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
+	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
 	duration        = flag.Duration("duration", time.Second, "length of a round, for each client")
-	idleTime        = flag.Duration("idle", 10*time.Second, "length of the idle measurement")
+	idleTime        = flag.Duration("idle", 10*time.Second, "length of the idle measurement, which starts after three times as long; 0 omits it")
 )
-
-// A client is one row of the table.
-type client struct {
-	name     string
-	command  []string // starts the worker
-	baseline *client  // the etcd client to compare with; nil for those themselves
-
-	addr  string
-	rates []float64 // pairs per second, in each round
-	cpu   float64   // while idle, in percent of a core
-	bytes int64     // resident, while idle
-}
-
-func (c *client) median() float64 { return slices.Sorted(slices.Values(c.rates))[len(c.rates)/2] }
-
-func allClients(interpreter string) []*client {
-	python := func(mode string) []string { return []string{interpreter, "bench/clients/worker.py", mode} }
-	node := func(mode string) []string { return []string{"node", "bench/clients/worker.mjs", mode} }
-	pythonEtcd := &client{name: "Python, `etcd3` on etcd", command: python("etcd")}
-	nodeEtcd := &client{name: "Node.js, `etcd3` on etcd", command: node("etcd")}
-	return []*client{
-		{name: "Python, `with`", command: python("sync"), baseline: pythonEtcd},
-		{name: "Python, `async with`", command: python("async"), baseline: pythonEtcd},
-		pythonEtcd,
-		{name: "Node.js, `withLock`", command: node("holdfast"), baseline: nodeEtcd},
-		nodeEtcd,
-	}
-}
 
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
-	if *rounds < 1 || *duration <= 0 || *idleTime <= 0 {
-		log.Fatal("-rounds, -duration and -idle must be above 0")
+	if *rounds < 1 || *duration <= 0 || *idleTime < 0 {
+		log.Fatal("-rounds and -duration must be above 0, and -idle must not be negative")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Stdout)
@@ -83,87 +59,42 @@ func run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	var leaders []string
-	for _, server := range []localcluster.Server{systems.Holdfast{Binary: *holdfastProgram}, systems.Etcd{Binary: *etcdProgram}} {
-		c, err := testbed.Start(ctx, server, testbed.Config{Size: 3}, "")
+	selected := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return !strings.Contains(c.name, *only) })
+	if len(selected) == 0 {
+		return fmt.Errorf("no row's name contains %q", *only)
+	}
+	var idleRows strings.Builder
+	fmt.Fprintln(out, "| Client | Pairs/s | Range | Peer | Its pairs/s | Ratio | Server CPU per pair (µs) | The peer's |\n|---|--:|--:|---|--:|--:|--:|--:|")
+	for _, c := range selected {
+		own, other, err := compare(ctx, c)
 		if err != nil {
-			return err
+			return fmt.Errorf("%s: %w", c.name, err)
 		}
-		defer c.Close()
-		leader, _, err := c.Elected(ctx)
-		if err != nil {
-			return err
-		}
-		leaders = append(leaders, leader.Client)
-	}
-	clients := allClients(python)
-	for _, c := range clients {
-		if c.addr = leaders[0]; c.baseline == nil {
-			c.addr = leaders[1]
+		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s | %.0f | %.2f× | %.0f | %.0f |\n", c.name, own.median(), slices.Min(own.rates), slices.Max(own.rates),
+			c.peerName, other.median(), own.median()/other.median(), own.microsPerPair(), other.microsPerPair())
+		if own.idleBytes > 0 {
+			fmt.Fprintf(&idleRows, "| %s | %.3f%% | %d MB | %s | %.3f%% | %d MB |\n", c.name, own.idleCPU, own.idleBytes/1e6, c.peerName, other.idleCPU, other.idleBytes/1e6)
 		}
 	}
-	if err := withWorkers(ctx, clients, measurePairs); err != nil {
-		return err
-	}
-	if err := withWorkers(ctx, clients, measureIdle); err != nil {
-		return err
-	}
-	fmt.Fprintln(out, "| Client | Pairs per second | Range | Against etcd | Idle CPU | Idle memory |\n|---|--:|--:|--:|--:|--:|")
-	for _, c := range clients {
-		ratio := ""
-		if c.baseline != nil {
-			ratio = fmt.Sprintf("%.2f ×", c.median()/c.baseline.median())
-		}
-		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s | %.3f%% | %.0f MB |\n",
-			c.name, c.median(), slices.Min(c.rates), slices.Max(c.rates), ratio, c.cpu, float64(c.bytes)/1e6)
+	if idleRows.Len() > 0 {
+		fmt.Fprintf(out, "\n| Client | Idle CPU | Idle memory | Peer | Its CPU | Its memory |\n|---|--:|--:|---|--:|--:|\n%s", &idleRows)
 	}
 	return nil
 }
 
-func measurePairs(_ context.Context, workers []*worker) error {
-	for round := range 1 + *rounds {
-		for _, w := range workers {
-			reply, err := w.ask(fmt.Sprint(duration.Seconds()))
-			if err != nil {
-				return err
-			}
-			rate, err := strconv.ParseFloat(reply, 64)
-			if err != nil {
-				return err
-			}
-			if round > 0 { // the first warms up
-				w.rates = append(w.rates, rate)
-			}
+// compare measures the two clients of a comparison, each on servers of its own.
+func compare(ctx context.Context, c comparison) (own, other *client, err error) {
+	own, other = &client{mode: c.mode}, &client{mode: c.peerMode}
+	for side, server := range map[*client]localcluster.Server{own: systems.Holdfast{Binary: *holdfastProgram}, other: c.peer.server} {
+		if side.servers, err = testbed.Start(ctx, server, testbed.Config{Size: c.peer.nodes}, ""); err != nil {
+			return nil, nil, err
 		}
+		defer side.servers.Close()
 	}
-	return nil
-}
-
-func measureIdle(ctx context.Context, workers []*worker) error {
-	for _, w := range workers {
-		if _, err := w.ask("hold"); err != nil {
-			return err
-		}
+	clients := []*client{own, other}
+	err = withWorkers(ctx, c, clients, func(workers []*worker) error { return measurePairs(workers, c.warmup) })
+	if err == nil && c.idle && *idleTime > 0 {
+		err = withWorkers(ctx, c, clients, func(workers []*worker) error { return measureIdle(ctx, workers) })
 	}
-	if err := testbed.Wait(ctx, *idleTime*3/10); err != nil { // until the first keepalive has loaded its code
-		return err
-	}
-	began, before := time.Now(), make([]time.Duration, len(workers))
-	for i, w := range workers {
-		before[i] = w.cpuTime()
-	}
-	if err := testbed.Wait(ctx, *idleTime); err != nil {
-		return err
-	}
-	for i, w := range workers {
-		usage, err := testbed.ReadUsage(w.process.PID())
-		if err != nil {
-			return err
-		}
-		w.cpu, w.bytes = 100*float64(w.cpuTime()-before[i])/float64(time.Since(began)), usage.Resident
-		if _, err := w.ask("release"); err != nil {
-			return err
-		}
-	}
-	return nil
+	return own, other, err
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +16,8 @@ import (
 )
 
 // A worker is a process of one client. It answers each line of input with one of output:
-// a number of seconds with its pairs per second, and "hold" and "release" with "ok".
+// a number of seconds with the pairs that it made in that time, and "hold" and
+// "release" with "ok".
 type worker struct {
 	*client
 	process *proc.Process
@@ -24,10 +26,14 @@ type worker struct {
 }
 
 // withWorkers starts a worker for each client, and kills them when measure returns.
-func withWorkers(ctx context.Context, clients []*client, measure func(context.Context, []*worker) error) error {
+func withWorkers(ctx context.Context, row comparison, clients []*client, measure func([]*worker) error) error {
 	var workers []*worker
-	for i, c := range clients {
-		args := slices.Concat(c.command, []string{c.addr, fmt.Sprint("lock", i)})
+	for _, c := range clients {
+		leader, _, err := c.servers.Elected(ctx)
+		if err != nil {
+			return err
+		}
+		args := slices.Concat(row.program, []string{c.mode, leader.Client, "lock-" + rand.Text()[:4], fmt.Sprint(row.callers)})
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Env = append(proc.Environ(), "PYTHONPATH=clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
 		cmd.Stderr = os.Stderr
@@ -40,12 +46,12 @@ func withWorkers(ctx context.Context, clients []*client, measure func(context.Co
 		defer process.Kill()
 		workers = append(workers, &worker{c, process, input, bufio.NewScanner(output)})
 	}
-	return measure(ctx, workers)
+	return measure(workers)
 }
 
 func (w *worker) ask(line string) (string, error) {
 	if _, err := fmt.Fprintln(w.input, line); err != nil || !w.output.Scan() {
-		return "", fmt.Errorf("%s: the worker exited: %v", w.name, w.process.Wait())
+		return "", fmt.Errorf("%s: the worker exited: %v", w.mode, w.process.Wait())
 	}
 	return w.output.Text(), nil
 }

@@ -1,51 +1,69 @@
-// Acquires and releases a lock for the benchmark. See worker.go.
-// Usage: node worker.mjs holdfast|etcd HOST:PORT LOCK
+// Acquires and releases locks for the benchmark. See worker.go.
+// Usage: node worker.mjs holdfast|redis|etcd HOST:PORT LOCK CALLERS
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
-/** @typedef {(work: () => unknown) => Promise<unknown>} WithLock */
+/** @typedef {(name: string, work: () => unknown) => Promise<unknown>} WithLock */
 
 /**
  * Loads only the client under test, whose memory is measured.
- * @param {string[]} args
+ * @param {string} mode
+ * @param {string} address
  * @returns {WithLock}
  */
-function connect([mode, address = "", name = ""]) {
+function connect(mode, address) {
   if (mode === "etcd") {
     /** @type {typeof import("etcd3")} */
     const { Etcd3 } = createRequire(new URL("../../internal/compat/etcdclients/testdata/", import.meta.url))("etcd3");
     const client = new Etcd3({ hosts: address });
-    return (work) => client.lock(name).do(work);
+    return (name, work) => client.lock(name).do(work);
+  }
+  if (mode === "redis") {
+    const require = createRequire(import.meta.url);
+    const Redis = require("ioredis");
+    const { default: Redlock } = require("redlock");
+    const redlock = new Redlock([new Redis(`redis://${address}`)]);
+    // Unlike using(), this does not renew the lock, and so is redlock's faster way.
+    return async (name, work) => {
+      const lock = await redlock.acquire([name], 15_000);
+      await work();
+      await lock.release();
+    };
   }
   /** @type {typeof import("holdfast-client")} */
   const { Client } = createRequire(new URL("../../clients/node/", import.meta.url))("holdfast-client");
   const client = new Client({ servers: address });
-  return (work) => client.withLock(name, {}, work);
+  return (name, work) => client.withLock(name, {}, work);
 }
 
 /**
  * @param {WithLock} withLock
+ * @param {string[]} names one for each task
  * @param {number} seconds
  */
-async function pairsPerSecond(withLock, seconds) {
-  const began = performance.now();
+async function countPairs(withLock, names, seconds) {
+  const end = performance.now() + seconds * 1000;
   let pairs = 0;
-  while (performance.now() - began < seconds * 1000) {
-    await withLock(() => pairs++);
-  }
-  return (pairs * 1000) / (performance.now() - began);
+  await Promise.all(names.map(async (name) => {
+    while (performance.now() < end) {
+      await withLock(name, () => pairs++);
+    }
+  }));
+  return pairs;
 }
 
-const withLock = connect(process.argv.slice(2));
+const [mode = "", address = "", prefix = "", callers = ""] = process.argv.slice(2);
+const withLock = connect(mode, address);
+const names = Array.from({ length: Number(callers) }, (_, i) => `${prefix}-${i}`);
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 for await (const line of lines) {
   if (line === "hold") {
-    await withLock(() => {
+    await withLock(prefix, () => {
       console.log("ok");
       return lines.next();
     });
     console.log("ok");
   } else {
-    console.log(String(await pairsPerSecond(withLock, Number(line))));
+    console.log(String(await countPairs(withLock, names, Number(line))));
   }
 }

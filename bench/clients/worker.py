@@ -1,73 +1,92 @@
-"""Acquire and release a lock for the benchmark. See worker.go.
+"""Acquire and release locks for the benchmark. See worker.go.
 
-Usage: worker.py sync|async|etcd HOST:PORT LOCK
+Usage: worker.py MODE HOST:PORT LOCK CALLERS
+MODE is holdfast, redis or etcd. The first two may end with -async.
 """
 
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
+Lock = Callable[[], Any]
 
-def connect(mode: str, address: str) -> Any:
+
+def connect(mode: str, address: str) -> Callable[[str], Any]:
     """Import only the client under test, whose memory is measured."""
+    host, port = address.split(":")
     if mode == "etcd":
         import etcd3  # type: ignore
 
-        host, port = address.split(":")
-        return etcd3.client(host, int(port))
+        return partial(etcd3.client(host, int(port)).lock)
+    if mode.startswith("redis"):
+        import redis.asyncio
+
+        kind = redis.asyncio.Redis if mode.endswith("-async") else redis.Redis
+        # Without a timeout, the lock of a dead holder would never be freed.
+        return partial(kind(host=host, port=int(port)).lock, timeout=15)
     import holdfast
 
-    return holdfast.Client(address)
+    return holdfast.Client(address).lock
 
 
-def pairs_per_second(lock: Callable[[], Any], seconds: float) -> float:
-    pairs, began = 0, time.monotonic()
-    while (elapsed := time.monotonic() - began) < seconds:
+def count_pairs(lock: Lock, end: float) -> int:
+    pairs = 0
+    while time.monotonic() < end:
         with lock():
             pairs += 1
-    return pairs / elapsed
+    return pairs
 
 
-async def async_pairs_per_second(lock: Callable[[], Any], seconds: float) -> float:
-    pairs, began = 0, time.monotonic()
-    while (elapsed := time.monotonic() - began) < seconds:
+async def count_pairs_async(lock: Lock, end: float) -> int:
+    pairs = 0
+    while time.monotonic() < end:
         async with lock():
             pairs += 1
-    return pairs / elapsed
+    return pairs
 
 
-def serve(lock: Callable[[], Any]) -> None:
+def serve(locks: list[Lock]) -> None:
+    from concurrent.futures import ThreadPoolExecutor
+
+    threads = ThreadPoolExecutor(len(locks))
     for line in sys.stdin:
         if line == "hold\n":
-            with lock():
+            with locks[0]():
                 print("ok", flush=True)
                 sys.stdin.readline()
             print("ok", flush=True)
         else:
-            print(pairs_per_second(lock, float(line)), flush=True)
+            count = partial(count_pairs, end=time.monotonic() + float(line))
+            print(sum(threads.map(count, locks)), flush=True)
 
 
-async def serve_async(lock: Callable[[], Any]) -> None:
+async def serve_async(locks: list[Lock]) -> None:
+    import asyncio
+
     for line in sys.stdin:
         if line == "hold\n":
-            async with lock():
+            async with locks[0]():
                 print("ok", flush=True)
                 sys.stdin.readline()
             print("ok", flush=True)
         else:
-            print(await async_pairs_per_second(lock, float(line)), flush=True)
+            end = time.monotonic() + float(line)
+            counts = (count_pairs_async(lock, end) for lock in locks)
+            print(sum(await asyncio.gather(*counts)), flush=True)
 
 
 def main() -> None:
-    mode, address, name = sys.argv[1:]
-    client = connect(mode, address)
-    if mode == "async":
+    mode, address, name, callers = sys.argv[1:]
+    lock = connect(mode, address)
+    locks: list[Lock] = [partial(lock, f"{name}-{i}") for i in range(int(callers))]
+    if mode.endswith("-async"):
         import asyncio
 
-        asyncio.run(serve_async(lambda: client.lock(name)))
+        asyncio.run(serve_async(locks))
     else:
-        serve(lambda: client.lock(name))
+        serve(locks)
 
 
 if __name__ == "__main__":

@@ -166,6 +166,14 @@
       </modules>
     </profile>
 
+    <!-- The worker of make bench-clients, with the locks that it is compared with. -->
+    <profile>
+      <id>bench</id>
+      <modules>
+        <module>bench</module>
+      </modules>
+    </profile>
+
     <!-- Static checks: mvn -Pcheck test-compile. To format the code: mvn spotless:apply. -->
     <profile>
       <id>check</id>

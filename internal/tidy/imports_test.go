@@ -104,7 +104,7 @@ var allowedImports = map[string][]string{
 var allowedInTests = map[string][]string{
 	"":                  {"engine/memlock", "gate"},
 	"adaptor":           {"server", "gate"},
-	"clients":           {"engine/cluster", "gate", "server", "wire"},
+	"clients":           {"elect", "engine/cluster", "gate", "internal/sessionconn", "server", "wire"},
 	"cmd/holdfast":      allowedImports["internal/cli"],
 	"deploy":            {"engine/cluster", "server/tlsfiles"},
 	"driver/drivertest": {"engine/memlock"},

@@ -18,6 +18,9 @@ import (
 	"holdfast/internal/harness/localcluster"
 )
 
+// DebianZooKeeper is the class path of Debian's ZooKeeper.
+const DebianZooKeeper = "/usr/share/java/zookeeper.jar:/usr/share/java/zookeeper-jute.jar:/usr/share/java/slf4j-api.jar:/usr/share/java/slf4j-simple.jar"
+
 // ZooKeeper runs ZooKeeper with the timing of its sample configuration and the
 // JVM's defaults. It does not support TLS or delayed links.
 type ZooKeeper struct{ ClassPath string }

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"holdfast/bench/internal/load"
+	"holdfast/bench/internal/testbed"
+)
+
+// A client is one side of a comparison, with its results.
+type client struct {
+	mode    string
+	servers *testbed.Cluster
+
+	rates     []float64 // pairs per second, in each round
+	pairs     int       // in all rounds
+	serverCPU time.Duration
+	idleCPU   float64 // in percent of a core
+	idleBytes int64   // resident
+}
+
+func (c *client) median() float64 { return slices.Sorted(slices.Values(c.rates))[len(c.rates)/2] }
+
+func (c *client) microsPerPair() float64 {
+	return float64(c.serverCPU.Microseconds()) / float64(c.pairs)
+}
+
+func measurePairs(workers []*worker, warmup time.Duration) error {
+	for _, w := range workers {
+		if _, err := w.countPairs(warmup); err != nil {
+			return err
+		}
+	}
+	for range *rounds {
+		for _, w := range workers {
+			_, cpu, err := load.CPU(w.servers.PIDs(), func() error {
+				began := time.Now()
+				pairs, err := w.countPairs(*duration)
+				w.rates, w.pairs = append(w.rates, float64(pairs)/time.Since(began).Seconds()), w.pairs+pairs
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			w.serverCPU += cpu
+		}
+	}
+	return nil
+}
+
+func (w *worker) countPairs(d time.Duration) (int, error) {
+	reply, err := w.ask(fmt.Sprint(d.Seconds()))
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(reply)
+}
+
+func measureIdle(ctx context.Context, workers []*worker) error {
+	for _, w := range workers {
+		if _, err := w.ask("hold"); err != nil {
+			return err
+		}
+	}
+	// A new process goes on compiling and collecting garbage for a while.
+	if err := testbed.Wait(ctx, 3**idleTime); err != nil {
+		return err
+	}
+	began, before := time.Now(), make([]time.Duration, len(workers))
+	for i, w := range workers {
+		before[i] = w.cpuTime()
+	}
+	if err := testbed.Wait(ctx, *idleTime); err != nil {
+		return err
+	}
+	for i, w := range workers {
+		usage, err := testbed.ReadUsage(w.process.PID())
+		if err != nil {
+			return err
+		}
+		w.idleCPU, w.idleBytes = 100*float64(w.cpuTime()-before[i])/float64(time.Since(began)), usage.Resident
+		if _, err := w.ask("release"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
