@@ -16,7 +16,7 @@ STEADYTIME ?= 90m
 ENGINES ?= $(notdir $(wildcard engine/*))
 DIST    ?= dist
 TARGETS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-CLIENTS ?= python node
+CLIENTS ?= python node java
 MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
@@ -40,10 +40,11 @@ NODE_CLIENT_DEPS = internal/tools/require-node && internal/tools/require 'the No
 JAVA_NEEDS := javac=default-jdk-headless mvn=maven
 MAVEN = mvn --batch-mode --quiet --file clients/java/pom.xml
 
-dist: ## write archives, .deb packages, the wheel and the npm tarball to dist/ (TARGETS=linux/amd64 selects platforms)
+dist: ## write archives, .deb packages, the client packages to dist/ (TARGETS=linux/amd64 selects platforms)
 	@$(if $(filter linux/%,$(TARGETS)),internal/tools/require 'make dist' dpkg-deb=dpkg)
 	@$(if $(filter python,$(CLIENTS)),$(if $(PYTHON),,internal/tools/require-venv))
 	@$(if $(filter node,$(CLIENTS)),$(NODE_CLIENT_DEPS))
+	@$(if $(filter java,$(CLIENTS)),internal/tools/require 'the Java client' $(JAVA_NEEDS))
 	@GO='$(GO)' CLIENTS='$(CLIENTS)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)
 
 module: ## write a copy that go get can fetch to dist/module: make module MODULE=host/path

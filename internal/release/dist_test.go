@@ -100,7 +100,7 @@ func TestDist(t *testing.T) {
 
 	t.Run("archive", func(t *testing.T) {
 		files := t.TempDir()
-		sh(t, dir, `tar -xf *.tar.gz --strip-components 1 -C "$1"`, files)
+		sh(t, dir, `tar -xf holdfast_*.tar.gz --strip-components 1 -C "$1"`, files)
 		contains(t, sh(t, files, "./holdfast version"), "v1.2.3-rc1")
 		contains(t, sh(t, files, "grep '^==>' THIRD_PARTY_LICENSES"), "go.etcd.io/raft")
 		if strings.Contains(sh(t, files, "go version -m holdfast"), "md2man") {
@@ -109,6 +109,14 @@ func TestDist(t *testing.T) {
 		checkLinks(t, files)
 		drill(t, filepath.Join(files, "holdfast"))
 		useClients(t, dir, serve(t, filepath.Join(files, "holdfast")))
+	})
+	t.Run("maven", func(t *testing.T) {
+		files := t.TempDir()
+		contains(t, sh(t, dir, `tar -xf holdfast-maven-*.tar.gz --strip-components 2 -C "$1"; cd "$1"; echo *`, files), "holdfast-client holdfast-parent holdfast-shedlock holdfast-spring")
+		classes := sh(t, files, "jar --list --file holdfast-client/*/*[0-9].jar")
+		if contains(t, classes, "holdfast/HoldfastClient.class", "META-INF/LICENSE"); strings.Contains(classes, "\ncom/fasterxml/") {
+			t.Error("the client's copy of Jackson is not relocated")
+		}
 	})
 	t.Run("deb", func(t *testing.T) {
 		files := t.TempDir()

@@ -13,6 +13,7 @@ func TestVersionsAgree(t *testing.T) {
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/node/package.json", `"version": "(.*)"`},
 		{"clients/node/package-lock.json", `"name": "holdfast-client",\s+"version": "(.*)"`},
+		{"clients/java/pom.xml", `holdfast-parent</artifactId>\s+<version>(.*)</version>`},
 		{"deploy/helm/holdfast/Chart.yaml", `(?m)^(?:version: |appVersion: v)(.*)`},
 		{"docs/operations.md", `\| (\S+) \| This tree \|`},
 		{"docs/typescript.md", `holdfast-client-([\d.]+)\.tgz`},
