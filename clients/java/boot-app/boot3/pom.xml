@@ -21,6 +21,12 @@
         <type>pom</type>
         <scope>import</scope>
       </dependency>
+      <!-- Boot's own version, which the parent would replace. -->
+      <dependency>
+        <groupId>com.zaxxer</groupId>
+        <artifactId>HikariCP</artifactId>
+        <version>6.3.3</version>
+      </dependency>
     </dependencies>
   </dependencyManagement>
 

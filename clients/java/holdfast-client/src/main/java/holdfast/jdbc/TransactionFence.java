@@ -173,7 +173,10 @@ public final class TransactionFence implements AutoCloseable {
       if (connection.isClosed()) {
         return !driverConnection.isClosed();
       }
-      connection.rollback();
+      // Hibernate turns autocommit on again as soon as it has ended a transaction.
+      if (!connection.getAutoCommit()) {
+        connection.rollback();
+      }
       return true;
     } catch (SQLException e) {
       LOGGER.log(DEBUG, "could not roll back", e);

@@ -1,0 +1,152 @@
+package holdfast.jdbc;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.DeniedException;
+import holdfast.Grant;
+import holdfast.InvalidException;
+import holdfast.UnavailableException;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
+
+class ArmTest extends GateFixture {
+  @Test
+  void poolWithoutAutocommitKeepsTheSettingsOfItsOpenTransaction() throws Exception {
+    pool.setAutoCommit(false);
+    pool.setConnectionInitSql("SET application_name = 'from the pool'");
+    try (Grant grant = acquire()) {
+      gate.transaction(
+          grant, c -> execute(c, "UPDATE invoice SET note = current_setting('application_name')"));
+    }
+    assertEquals("from the pool", database.note());
+  }
+
+  @Test
+  void lentConnectionGoesBackUnchanged() throws Exception {
+    try (Connection connection = DriverManager.getConnection(database.jdbcUrl())) {
+      PostgresGate lending = new PostgresGate(lend(connection)).withIdleLimit(gate.idleLimit());
+      try (Grant grant = acquire(lending)) {
+        lending.transaction(grant, c -> execute(c, GUARDED_WRITE));
+      }
+      assertTrue(connection.getAutoCommit());
+      assertEquals(0, connection.getNetworkTimeout());
+    }
+  }
+
+  @Test
+  void openTransactionOfALentConnectionIsLeftAlone() throws Exception {
+    try (Connection connection = DriverManager.getConnection(database.jdbcUrl())) {
+      connection.setAutoCommit(false);
+      audit(connection, "outer");
+
+      var error =
+          assertThrows(InvalidException.class, () -> acquire(new PostgresGate(lend(connection))));
+
+      assertMentions("outside the transaction", error);
+      assertEquals(List.of(), database.takeAudit());
+      connection.commit();
+      assertEquals(List.of("outer"), database.takeAudit());
+    }
+  }
+
+  @Test
+  void lockInsideAFencedBlockIsRefusedInsteadOfWaiting() throws Exception {
+    try (Grant grant = acquire()) {
+      var error =
+          assertThrows(InvalidException.class, () -> gate.transaction(grant, c -> acquire()));
+      assertMentions("inside a transaction", error);
+    }
+    acquire().close();
+  }
+
+  @Test
+  void olderCommitThatDoesNotEndBlocksArming() throws Exception {
+    try (Connection old = DriverManager.getConnection(database.jdbcUrl())) {
+      try (Grant grant = acquire()) {
+        old.setAutoCommit(false);
+        gate.carry(old, grant);
+        execute(old, "SET CONSTRAINTS ALL IMMEDIATE"); // runs the check of the commit
+      }
+      assertRefused("undrained", this::acquire);
+    }
+    acquire().close();
+  }
+
+  @Test
+  void schemaNameStaysText() throws Exception {
+    String schema = "Gate \"?\" {key}; --";
+    var missing =
+        assertThrows(InvalidException.class, () -> acquire(new PostgresGate(pool, schema)));
+    assertMentions("holdfast gate sql install", missing);
+
+    database.install("--schema", "other_gate", "--table", "audit", "--lock", lock);
+    PostgresGate other = new PostgresGate(pool, "other_gate").withIdleLimit(gate.idleLimit());
+    try (Grant grant = acquire(other)) {
+      other.transaction(grant, c -> audit(c, "written"));
+    }
+    assertEquals(List.of("written"), database.takeAudit());
+  }
+
+  @Test
+  void missingPrivilegeIsDenied() {
+    pool.setConnectionInitSql("SET ROLE pg_monitor");
+    assertMentions("permission denied", assertThrows(DeniedException.class, this::acquire));
+  }
+
+  @Test
+  void closedPoolIsUnavailableAndTheLockIsReleased() throws Exception {
+    pool.close();
+    assertMentions("closed", assertThrows(UnavailableException.class, this::acquire));
+    assertTrue(client.tryAcquire(lock).isPresent());
+  }
+
+  @Test
+  void interruptWhileWaitingForAConnectionIsReported() throws Exception {
+    try (Grant grant = client.acquire(lock);
+        Connection onlyConnection = pool.getConnection()) {
+      Thread.currentThread().interrupt();
+      assertThrows(InterruptedException.class, () -> gate.arm(grant));
+      assertFalse(Thread.interrupted());
+    }
+  }
+
+  @Test
+  void badArgumentsFailAtOnce() {
+    assertThrows(NullPointerException.class, () -> new PostgresGate(null));
+    assertThrows(InvalidException.class, () -> new PostgresGate(pool, ""));
+    assertThrows(InvalidException.class, () -> new PostgresGate(pool, "a\0b"));
+    assertThrows(InvalidException.class, () -> gate.withIdleLimit(Duration.ZERO));
+  }
+
+  /** Returns a source of this one connection, as frameworks have for the current transaction. */
+  private static DataSource lend(Connection connection) {
+    Connection unclosable =
+        proxy(
+            Connection.class,
+            (proxy, method, arguments) ->
+                method.getName().equals("close") ? null : method.invoke(connection, arguments));
+    return proxy(
+        DataSource.class,
+        (proxy, method, arguments) ->
+            switch (method.getName()) {
+              case "getConnection" -> unclosable;
+              case "equals" -> proxy == arguments[0];
+              default -> throw new SQLException(method.getName());
+            });
+  }
+
+  private static <T> T proxy(Class<T> type, InvocationHandler handler) {
+    return type.cast(
+        Proxy.newProxyInstance(ArmTest.class.getClassLoader(), new Class<?>[] {type}, handler));
+  }
+}
