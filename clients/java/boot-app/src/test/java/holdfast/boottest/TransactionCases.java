@@ -34,7 +34,7 @@ import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The same cases for each transaction manager. The cases of clients/ormtest add to them. */
+/** Cases for each transaction manager, since they report failures in different ways. */
 abstract class TransactionCases {
   private final Jobs jobs = bean(Jobs.class);
   private final HoldfastClient client = bean(HoldfastClient.class);

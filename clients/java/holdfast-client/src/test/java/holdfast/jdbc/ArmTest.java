@@ -94,7 +94,7 @@ class ArmTest extends GateFixture {
     try (Grant grant = acquire(other)) {
       other.transaction(grant, c -> audit(c, "written"));
     }
-    assertEquals(List.of("written"), database.takeAudit());
+    assertEquals(List.of("written"), database.execute("TABLE audit"));
   }
 
   @Test

@@ -17,8 +17,11 @@ import java.sql.Statement;
 import java.time.Duration;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.parallel.Execution;
+import org.junit.jupiter.api.parallel.ExecutionMode;
 
 /** A guarded database for each test, with a pool of one connection. */
+@Execution(ExecutionMode.CONCURRENT)
 abstract class GateFixture {
   static final String GUARDED_WRITE = "UPDATE invoice SET note = note || 'x'";
 
