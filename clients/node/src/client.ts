@@ -8,7 +8,7 @@ import { type LockState, lockStateOf } from "./inspection.js";
 import { LockSet } from "./lock-set.js";
 import { NetworkTransport } from "./network/network-transport.js";
 import type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, Plan, RunOnceOptions } from "./options.js";
-import { planHandle, planLead, planLock, planOnce, planSet } from "./options.js";
+import { noOptions, planHandle, planLead, planLock, planOnce, planSet } from "./options.js";
 import { CallError } from "./rpc/call-error.js";
 import { WaitBudget, acquire } from "./session/acquisition.js";
 import { type Holding, releaseHoldings } from "./session/holding.js";
@@ -72,7 +72,7 @@ export class Client implements AsyncDisposable {
   }
 
   /** Acquires a lock. The caller must release the grant, or declare it with `await using`. */
-  async acquire(name: string, options: AcquireOptions = {}): Promise<Grant> {
+  async acquire(name: string, options: AcquireOptions = noOptions): Promise<Grant> {
     return this.#acquireHandle(planHandle(name, options), toGrant);
   }
 
@@ -210,24 +210,25 @@ export class Client implements AsyncDisposable {
 
   /** Acquires the locks in order and arms their gates. After any failure, it releases them all. */
   async #acquire({ wants, waitMs, signal }: Plan): Promise<Holding[]> {
-    const cancellation = new Cancellation();
-    const cleanups = [cancellation.follow(this.#closed)];
+    const armed = wants.some(({ gates }) => gates.length > 0);
+    // A lock that is lost while the call goes on interrupts it.
+    const goesOn = armed || wants.length > 1;
+    const cancellation = goesOn || signal ? new Cancellation() : this.#closed;
+    const cleanups = cancellation === this.#closed ? [] : [cancellation.follow(this.#closed)];
     if (signal) cleanups.push(cancellation.follow(Cancellation.of(signal)));
     const budget = new WaitBudget(waitMs);
-    const armed = wants.some(({ gates }) => gates.length > 0);
     const holdings: Holding[] = [];
     try {
       for (const { terms } of wants) {
         const holding = await acquire(this.#sessions, terms, budget, cancellation);
         holdings.push(holding);
-        if (armed || wants.length > 1) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
+        if (goesOn) cleanups.push(holding.observe(() => cancellation.cancel(holding.error())));
       }
       if (armed) await arm(wants, holdings, cancellation);
       cancellation.throwIfCancelled();
       for (const holding of holdings) holding.check();
       return holdings;
     } catch (error) {
-      cancellation.cancel(error);
       await releaseHoldings(holdings, "unused");
       throw error;
     } finally {
@@ -260,7 +261,7 @@ async function arm(wants: Plan["wants"], holdings: readonly Holding[], cancellat
 }
 
 function optionsAndWork<Options, W>(args: [W] | [Options, W]): [Options | Record<string, never>, W] {
-  const [options = {}, work] = args.length === 2 ? args : [undefined, args[0]];
+  const [options = noOptions, work] = args.length === 2 ? args : [undefined, args[0]];
   checkFunction("the callback, which is the last argument,", work);
   return [options, work];
 }

@@ -81,8 +81,12 @@ const holdKeys = ["arm", "shared", "limit", "value", "lockDelayMs", "maxHoldMs"]
 const setKeys = ["waitMs", "signal", ...holdKeys];
 const lockKeys = [...setKeys, "oncePerMs", "onceFor", "rememberMs", "retryFailed"];
 
+/** Stands for omitted options, which need no checks. */
+export const noOptions: Record<string, never> = Object.freeze({});
+
 /** Validates the arguments for a single lock. */
 export function planLock(name: string, options: LockOptions): Plan {
+  if (options === noOptions) return { wants: [{ terms: { lock: checkLockName(name) }, gates: [] }], waitMs: Infinity, signal: undefined };
   checkKeys("options", options, lockKeys);
   return plan([parseWant(name, options)], options);
 }

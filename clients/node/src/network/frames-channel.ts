@@ -16,6 +16,8 @@ import type { Upgrader } from "./upgrader.js";
 const frameKeys = { Acquire: "acquire", Cancel: "cancel", Release: "release" };
 /** A request is given up only after this many failures, because a blocked event loop can stretch a few. */
 const minFailures = 3;
+/** After a connection that lasted this long, the next one is tried at once. */
+const establishedMs = 1000;
 
 /** What a {@link FramesChannel} tells its owner. */
 export interface FramesOwner {
@@ -54,7 +56,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
   readonly #deferred = new Set<Request>();
   /** Those that were denied once, and are sent again with other credentials. */
   readonly #denied = new WeakSet<Request>();
-  #open: { connection: FrameConnection<Request>; endpoint: Endpoint; credentials: Credentials } | undefined;
+  #open: { connection: FrameConnection<Request>; endpoint: Endpoint; credentials: Credentials; since: number } | undefined;
   /** Stops the pause before the next connection, or before the deferred requests. */
   #stopPause: (() => void) | undefined;
   #connectionFailures = 0;
@@ -149,6 +151,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
       return this.#owner.unsupported(pending);
     }
     if (this.#open) this.#service.servers.failed(this.#open.endpoint, error);
+    if (this.#open && monotonicMs() - this.#open.since > establishedMs) this.#connectionFailures = 0;
     this.#reconnect(backoffMs(this.#connectionFailures++, this.#service.timing.maxBackoffMs));
     for (const request of [...this.#pending]) this.#countFailure(request, error);
     if (this.#connectionFailures >= minFailures) this.#owner.connected();
@@ -165,7 +168,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
     const { socket, endpoint, credentials } = upgraded;
     if (this.#closed.cancelled) return void socket.destroy();
     const connection = new FrameConnection(socket, formatAddress(endpoint), this.#timeout, this);
-    this.#open = { connection, endpoint, credentials };
+    this.#open = { connection, endpoint, credentials, since: monotonicMs() };
     connection.send(this.#attachment.nextFrame());
     for (const request of this.#pending) this.#write(request);
     this.#owner.connected();

@@ -30,6 +30,8 @@ export class Service {
   readonly http: HttpClient;
   readonly servers: Servers;
   readonly #timeout: AdaptiveTimeout;
+  /** Quick reads must not shorten the timeout of calls that wait for a slow disk. */
+  readonly #readTimeout: AdaptiveTimeout;
   readonly #calls = new Semaphore(maxConcurrentCalls);
 
   constructor(
@@ -39,6 +41,7 @@ export class Service {
     this.http = new HttpClient(new RotatingCredentials(credentials, warn));
     this.servers = new Servers(this.http, timing, { configured: addresses, pinnedDomain: serviceDomain });
     this.#timeout = new AdaptiveTimeout(timing);
+    this.#readTimeout = new AdaptiveTimeout(timing);
   }
 
   /** Makes a call that the service answers at once. Without a session, it gives up as soon as opening one would. */
@@ -62,8 +65,9 @@ export class Service {
   /** Makes one attempt of a call, and leaves the server if it fails. */
   async callOnce<M extends Method>(method: M, request: RequestOf<M>, cancellation: Cancellation): Promise<ResponseOf<M>> {
     const endpoint = await this.servers.find(cancellation);
+    const timeout = method === "GetLock" || method === "ClusterStatus" ? this.#readTimeout : this.#timeout;
     try {
-      return await this.#timeout.apply((timeoutMs) => this.http.call(method, request, this.servers.attempt(endpoint, timeoutMs, cancellation)));
+      return await timeout.apply((timeoutMs) => this.http.call(method, request, this.servers.attempt(endpoint, timeoutMs, cancellation)));
     } catch (error) {
       this.servers.failed(endpoint, error);
       throw error;

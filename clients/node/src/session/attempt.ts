@@ -90,7 +90,8 @@ export class Attempt implements Request<"Acquire">, Admissible {
   answered({ grant, ended }: ResponseOf<"Acquire">): void {
     // An older leader ignores a key that a newer member forwards to it.
     if (!ended && grant.onceFor !== this.terms.onceFor) return this.failed(noKeysError());
-    if (this.session.remainingMs() === 0) return; // The end of the session has told the caller.
+    // Reading the lease can end the session, or run a listener that cancels this attempt.
+    if (this.session.remainingMs() === 0 || this.#state !== "open") return;
     const holding = this.session.hold(this.terms, grant);
     if (this.caller && !ended && !holding.lost) {
       this.#settle(true);

@@ -15,10 +15,11 @@ const warned = new Set<string>();
  * from another task's would need async hooks, which slow down every promise of the process.
  */
 export class NestingWatch {
-  readonly #held = new Map<string, { holding: Holding; watched: boolean }>();
+  /** By lock: its latest grant, and the requests for it that a timer is watching. */
+  readonly #held = new Map<string, { holding: Holding; watched?: Attempt[] | undefined }>();
 
   add(holding: Holding): void {
-    if (holding.terms.limit === undefined) this.#held.set(holding.terms.lock, { holding, watched: false });
+    if (holding.terms.limit === undefined) this.#held.set(holding.terms.lock, { holding });
   }
 
   remove(holding: Holding): void {
@@ -27,11 +28,12 @@ export class NestingWatch {
 
   watch(attempt: Attempt): void {
     const held = this.#held.get(attempt.lock);
-    if (!held || held.watched || !attempt.waits || !conflict(held.holding.terms, attempt.terms)) return;
-    held.watched = true;
+    if (!held || !attempt.waits || !conflict(held.holding.terms, attempt.terms)) return;
+    if (held.watched) return void held.watched.push(attempt);
+    held.watched = [attempt];
     const check = (): void => {
-      held.watched = false;
-      if (attempt.caller) warnOnce(attempt.lock);
+      if (held.watched?.some(({ caller }) => caller)) warnOnce(attempt.lock);
+      held.watched = undefined;
     };
     held.holding.ended.subscribe(startTimer(warnAfterMs, check, { ref: false }));
   }
@@ -45,7 +47,7 @@ function warnOnce(lock: string): void {
   if (warned.has(lock) || warned.size >= maxWarnings) return;
   warned.add(lock);
   warn(
-    `a request has waited ${warnAfterMs / 1000} s for lock ${JSON.stringify(lock)}, which the same client holds. ` +
-      "Locks are not reentrant: if the request is nested in the holder's work, it waits for itself",
+    `requests have waited ${warnAfterMs / 1000} s for lock ${JSON.stringify(lock)}, which the same client holds. ` +
+      "Locks are not reentrant: if a request is nested in the holder's work, it waits for itself",
   );
 }

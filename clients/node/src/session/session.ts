@@ -189,6 +189,7 @@ export class Session implements SessionListener, Load {
     this.#closing.cancel();
     await within(waitMs, this.finished);
     this.#abandoned.cancel();
+    await this.#opening;
   }
 
   connected(): void {
