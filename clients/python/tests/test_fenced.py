@@ -23,6 +23,7 @@ from support import cli
 import holdfast
 import holdfast.testing
 from holdfast.gates import PostgresGate
+from holdfast.gates._pg import schema
 
 NOTE = "UPDATE invoice SET note = note || 'x'"
 UNGUARDED = "UPDATE account SET balance = 0"
@@ -237,3 +238,26 @@ def test_a_loss_cancels_the_transaction_and_frees_the_pool(url, name):
     service = holdfast.testing.Service()
     with service.client() as client:
         assert asyncio.run(main()) == ""
+
+
+def test_blocked_arming_gives_up_and_frees_the_pool(url, client, name, monkeypatch):
+    async def arm(source, grant):
+        gate = new_gate(source)
+        with psycopg.connect(url) as blocker, monkeypatch.context() as patch:
+            blocker.execute("LOCK holdfast.holdfast_gate_intent")
+            patch.setattr(schema, "_ARM_SECONDS", 0.1)
+            with pytest.raises(holdfast.Refused, match="undrained"):
+                await gate.arm_async(grant)
+        await gate.arm_async(grant)
+
+    async def main(grant):
+        async with asyncpg.create_pool(url, min_size=1, max_size=1) as pool:
+            await arm(pool, grant)
+        for driver in ("asyncpg", "psycopg"):
+            engine = create_async_engine(url.replace("://", f"+{driver}://"))
+            await arm(engine, grant)
+            await engine.dispose()
+        await arm(lambda: psycopg.connect(url), grant)
+
+    with client.lock(name) as grant:
+        asyncio.run(main(grant))

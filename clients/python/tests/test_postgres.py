@@ -142,11 +142,12 @@ def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, serve
 
     install(database, "account", "--lock-template", "account/{id}")
     gate = PostgresGate(lambda: driver.connect(database), idle=600)
-    with client.lock_all(["account/9", "account/7"], arm=[gate]) as locks:
-        transfer()
-        overtake(server, other, gate, "account/9")  # guards no write of the block
-        with pytest.raises(holdfast.Refused, match="stale"):
+    with pytest.raises(holdfast.LockLost):  # the release reveals the revocation
+        with client.lock_all(["account/9", "account/7"], arm=[gate]) as locks:
             transfer()
+            overtake(server, other, gate, "account/9")  # guards no write of the block
+            with pytest.raises(holdfast.Refused, match="stale"):
+                transfer()
     assert sql("SELECT balance FROM account ORDER BY id") == [70, 100]
 
 
