@@ -115,7 +115,9 @@ test("functions that do not commit one transaction of their own are refused", as
   const orm = await open(t, "knex");
   const knex = orm.db;
   const token = await armedToken(t, orm.gate());
-  const attempt = (functions) => orm.gate({ ...patient, ...functions }).transaction(token, (tx) => orm.write(tx, "plain", "a"));
+  const attempt = ({ transaction = (work) => knex.transaction(work), query = (text, tx) => (tx ?? knex).raw(text) }, options) =>
+    new OrmGate(transaction, { query, pool: null, ...patient }).transaction(token, (tx) => orm.write(tx, "plain", "a"), options);
+  await assert.rejects(attempt({}, { isolationLevel: "serializable" }), { code: "invalid", message: /ignore the options/ });
   await assert.rejects(attempt({ transaction: (work) => work(knex) }), { code: "invalid", message: /not a pool/ });
   await assert.rejects(attempt({ query: (text) => knex.raw(text) }), { code: "invalid", message: /not a pool/ });
   await assert.rejects(attempt({ query: async (text, tx) => void (await tx.raw(text)) }), { code: "invalid", message: /no rows/ });
@@ -130,9 +132,10 @@ test("functions that do not commit one transaction of their own are refused", as
 });
 
 test("wrong options are refused at once", () => {
-  const options = { transaction() {}, query() {}, pool: null };
-  for (const wrong of [{ pool: undefined }, { pool: {} }, { query: "SELECT" }, { transaction: null }, { schema: "" }, { idleTimeoutMs: 0 }, { idle: 1 }]) {
-    assert.throws(() => new OrmGate({ ...options, ...wrong }), { code: "invalid", message: new RegExp(Object.keys(wrong)[0]) });
+  const options = { query() {}, pool: null };
+  assert.throws(() => new OrmGate(options), { code: "invalid", message: /first argument/ });
+  for (const wrong of [{ pool: undefined }, { pool: {} }, { query: "SELECT" }, { schema: "" }, { idleTimeoutMs: 0 }, { idle: 1 }]) {
+    assert.throws(() => new OrmGate(() => {}, { ...options, ...wrong }), { code: "invalid", message: new RegExp(Object.keys(wrong)[0]) });
   }
 });
 

@@ -165,7 +165,7 @@ test("a carried token outlasts a savepoint", async (t) => {
     const account = await client.acquire("account/8", { arm });
     await nested(account);
     await assert.rejects(nested(account.token, () => supersede(t, "account/8")), { kind: "stale" });
-    await account.release();
+    await assert.rejects(account.release(), { code: "lock-lost" });
     await assert.rejects(nested(account), { kind: "aborted", message: /carry failed/ });
   }
   assert.equal(await notes(), 2);

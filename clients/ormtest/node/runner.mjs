@@ -5,7 +5,7 @@ import { Client, HoldfastError, RefusedError } from "./holdfast.mjs";
 
 const { open } = await import(`./rows/${process.argv[2]}.mjs`);
 const urls = JSON.parse(process.env.ORMTEST_DATABASES);
-const client = new Client({ servers: process.env.HOLDFAST_ENDPOINTS, ttlMs: 60_000 });
+const client = new Client({ ttlMs: 60_000 });
 const input = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 const grants = new Map();
 const databases = new Map();
@@ -99,7 +99,7 @@ const commands = {
 
 function describe(error) {
   const messages = [];
-  for (let layer = error; layer; layer = layer.cause) messages.push(layer.message);
+  for (let layer = error; layer; layer = layer.cause ?? layer.original) messages.push(layer.message);
   return { kind: kindOf(error), message: messages.join(": ") };
 }
 

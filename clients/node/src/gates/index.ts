@@ -4,7 +4,7 @@ export type { HttpGateOptions } from "./http.js";
 export type { PostgresGateOptions } from "./postgres/database.js";
 export { refusalOf } from "./postgres/driver-errors.js";
 export { OrmGate } from "./postgres/orm-gate.js";
-export type { OrmGateOptions } from "./postgres/orm-gate.js";
+export type { OrmGateOptions, OrmTransaction } from "./postgres/orm-gate.js";
 export type { PostgresConnection, PostgresPool } from "./postgres/pg-connection.js";
 export { PostgresGate } from "./postgres/pg-gate.js";
 export type { SqlExecutor, TransactionOptions } from "./postgres/pg-gate.js";

@@ -8,8 +8,7 @@ export function open({ url, connections }) {
   return {
     db,
     gate: (options) =>
-      new OrmGate({
-        transaction: db.transaction.bind(db),
+      new OrmGate(db.transaction.bind(db), {
         query: (text, tx) => (tx ?? db).execute(sql.raw(text)),
         pool: db.$client,
         ...options,

@@ -8,8 +8,7 @@ export function open({ url, connections }) {
   return {
     db: knex,
     gate: (options) =>
-      new OrmGate({
-        transaction: (work) => knex.transaction(work),
+      new OrmGate((work) => knex.transaction(work), {
         query: (text, tx) => (tx ?? knex).raw(text),
         pool: null,
         ...options,

@@ -8,8 +8,7 @@ export function open({ url, connections }) {
   return {
     db,
     gate: (options) =>
-      new OrmGate({
-        transaction: (work) => db.transaction().execute(work),
+      new OrmGate((work) => db.transaction().execute(work), {
         query: (text, tx) => sql.raw(text).execute(tx ?? db),
         pool,
         ...options,

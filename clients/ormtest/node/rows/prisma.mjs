@@ -1,23 +1,23 @@
 import { PrismaPg } from "@prisma/adapter-pg";
 import { PrismaClient } from "@prisma/client";
+import pg from "pg";
 import { OrmGate } from "../holdfast.mjs";
 
 export function open({ url, connections }) {
-  const adapter = new PrismaPg({ connectionString: url, max: connections });
+  const pool = new pg.Pool({ connectionString: url, max: connections });
   // Prisma's own limits, of 2 and 5 seconds, are too short for a busy machine.
-  const prisma = new PrismaClient({ adapter, transactionOptions: { maxWait: 120_000, timeout: 120_000 } });
+  const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 120_000, timeout: 120_000 } });
   return {
     db: prisma,
     gate: (options) =>
-      new OrmGate({
-        transaction: prisma.$transaction.bind(prisma),
+      new OrmGate(prisma.$transaction.bind(prisma), {
         query: (text, tx) => (tx ?? prisma).$queryRawUnsafe(text),
-        pool: null,
+        pool,
         ...options,
       }),
     transaction: (work) => prisma.$transaction(work),
     write: (tx, table, id) => tx[table].create({ data: { id } }),
     sql: (tx, text) => tx.$executeRawUnsafe(text),
-    close: () => prisma.$disconnect(),
+    close: () => prisma.$disconnect().then(() => pool.end()),
   };
 }

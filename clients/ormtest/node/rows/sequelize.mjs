@@ -9,8 +9,7 @@ export function open({ url, connections }) {
   return {
     db: sequelize,
     gate: (options) =>
-      new OrmGate({
-        transaction: (work) => sequelize.transaction(work),
+      new OrmGate((work) => sequelize.transaction(work), {
         query: (text, transaction) => sequelize.query(text, { transaction }),
         pool: null,
         ...options,

@@ -4,8 +4,8 @@ import { HoldfastError, InvalidError, OutcomeUnknownError, RefusedError, Unavail
 import { backoffMs, sleep, within } from "../../timers.js";
 import { checkDuration } from "../../validate.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
-import { asRefusal, conflictStates, driverMessage, otherTransactionState, sqlState } from "./driver-errors.js";
-import { type ObservedPool, explainSilence, protectPool } from "./pool.js";
+import { asRefusal, conflictStates, driverMessage, otherTransactionState, retryDisconnects, sqlState } from "./driver-errors.js";
+import { type ObservedPool, explainSilence, observePool } from "./pool.js";
 import { type ReplicationFacts, type ServerFacts, Statements, answerColumn, lockInsideState } from "./statements.js";
 
 /** The options of both PostgreSQL gates. */
@@ -49,12 +49,12 @@ export class Database {
   /** When each held token was first armed, in microseconds of the server's clock. */
   readonly #armedAt = new Map<string, string>();
 
-  /** @param query - Runs a statement outside any transaction. */
+  /** @param query - Runs a statement outside any transaction. All of these can be repeated. */
   constructor(query: Query, pool: ObservedPool | undefined, { schema = "holdfast", idleTimeoutMs }: PostgresGateOptions) {
     this.statements = new Statements(schema, checkDuration("idleTimeoutMs", idleTimeoutMs, 1, 2 ** 31 - 1) ?? 1500);
-    this.#query = query;
+    this.#query = (sql) => retryDisconnects(() => query(sql));
     this.#pool = pool;
-    if (pool) protectPool(pool);
+    if (pool) observePool(pool);
   }
 
   explainSilence(): string {

@@ -31,7 +31,7 @@ const stateFormat = /^(?!E|P[1-9])[0-9A-Z]{5}$/;
 const disconnectStates = /^(08|25P0[34]|57P0)/;
 const disconnectCodes = /^(ECONNRESET|EPIPE|ETIMEDOUT|CONNECTION_(CLOSED|ENDED|DESTROYED)|P1017)$/;
 /** `pg` gives these errors no code. */
-const disconnectMessages = /Connection terminated|is not queryable|^ConnectionClosed$/;
+const disconnectMessages = /Connection terminated(?! due to)|is not queryable|^ConnectionClosed$/;
 /** Errors can refer to each other in a cycle. */
 const maxDepth = 8;
 
@@ -71,6 +71,20 @@ export function driverMessage(error: unknown): string {
 export function isDisconnect(error: unknown): boolean {
   const matches = (layer: object): boolean => disconnectCodes.test(stringProperty(layer, "code") ?? "") || disconnectMessages.test(messageOf(layer));
   return disconnectStates.test(sqlState(error)) || layersOf(error).some(matches);
+}
+
+/**
+ * Repeats an attempt that failed like a closed connection, twice at most. A pool may hand out a dead
+ * connection, and postgres.js 3 gives a closed connection's error to the first statement on its successor.
+ */
+export async function retryDisconnects<T>(attempt: () => PromiseLike<T>, isSafe = (): boolean => true): Promise<T> {
+  for (let retries = 0; ; retries++) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (retries === 2 || !isDisconnect(error) || !isSafe()) throw error;
+    }
+  }
 }
 
 /** Translates a driver's or ORM's error, if it is a refusal. */

@@ -2,11 +2,13 @@ import { EventEmitter } from "node:events";
 import { Cancellation } from "../../cancellation.js";
 import { InvalidError } from "../../errors.js";
 import { sleep } from "../../timers.js";
+import { isDisconnect } from "./driver-errors.js";
 
 type Callable = (...args: unknown[]) => unknown;
 
 /** The methods that run a callback in a savepoint, and pass it a handle of its own. */
 const nestingMethods = new Set<unknown>(["savepoint", "transaction", "begin"]);
+const promiseMethods = new Set<unknown>(["then", "catch", "finally"]);
 /** An object with one of these methods is a statement that has not run yet, or is being built. */
 const statementMethods = ["then", "execute", "values", "set", "from", "select"];
 
@@ -21,6 +23,12 @@ export class HandleGuard {
   readonly #proxies = new WeakMap<object, object>();
   readonly #ended = new Cancellation();
   #sealed = false;
+  #disconnect: Error | undefined;
+
+  /** The error of a statement that found the connection closed. */
+  get disconnect(): Error | undefined {
+    return this.#disconnect;
+  }
 
   /** Whether the library has ended the transaction. */
   get ended(): boolean {
@@ -82,16 +90,35 @@ export class HandleGuard {
     // A proxy, unlike a closure, keeps the method's own properties.
     return new Proxy(method, {
       apply: (_, __, args: unknown[]) => {
-        if (this.#sealed) return refuse(key, args);
+        if (this.#sealed) return promiseMethods.has(key) ? callMethod(this.#refusal(), key, args) : this.#refusal();
+        if (promiseMethods.has(key) && "then" in target) return callMethod(this.#watch(target as PromiseLike<unknown>), key, args);
         return nestingMethods.has(key) && typeof args.at(-1) === "function" ? this.#nest(method, target, args) : this.#call(method, target, args);
       },
     });
   }
 
   #call(method: Callable, self: unknown, args: unknown[]): unknown {
-    if (this.#sealed) return refusedStatement;
+    if (this.#sealed) return this.#refusal();
     const result = Reflect.apply(method, self, args.map(unwrap));
+    if (isPlainPromise(result)) return this.#watch(result);
     return isStatement(result) ? this.wrap(result) : result;
+  }
+
+  /** Runs a statement, and refuses later ones if the connection has closed. They would leave postgres.js 3 unable to reconnect. */
+  async #watch(statement: PromiseLike<unknown>): Promise<unknown> {
+    try {
+      return await new Promise((resolve, reject) => void statement.then(resolve, reject));
+    } catch (error) {
+      if (isDisconnect(error)) {
+        this.#disconnect ??= error as Error;
+        this.seal();
+      }
+      throw error;
+    }
+  }
+
+  #refusal(): object {
+    return refusedStatement(this.#disconnect ?? endedError());
   }
 
   #nest(method: Callable, self: unknown, args: unknown[]): Promise<unknown> {
@@ -110,24 +137,31 @@ export function nextTurn(): Promise<void> {
 /** Runs the statements of an array, which postgres.js accepts as the result of a callback. */
 export function awaitAll<T>(result: T): T | Promise<T> {
   const hasStatements = Array.isArray(result) && result.some((item) => unwrap(item) !== item);
-  return hasStatements ? (Promise.all(result) as Promise<T>) : result;
+  return hasStatements ? Promise.all(result) : result;
 }
 
 export function endedError(): InvalidError {
   return new InvalidError("the fenced transaction has ended, so this statement was not sent: await every statement inside the callback");
 }
 
-/** Stands in for any chain of calls that builds a statement. Awaiting it rejects. */
-const refusedStatement: object = new Proxy(() => {}, {
-  apply: () => refusedStatement,
-  get: (_, key) => (typeof key === "symbol" ? undefined : (...args: unknown[]) => refuse(key, args)),
-});
+/** Returns a stand-in for any chain of calls that builds a statement. Awaiting it rejects, which callers expect rather than a throw. */
+function refusedStatement(error: Error): object {
+  const statement: object = new Proxy(() => {}, {
+    apply: () => statement,
+    get: (_, key) => {
+      if (promiseMethods.has(key)) return (...args: unknown[]) => callMethod(Promise.reject(error), key, args);
+      return typeof key === "symbol" ? undefined : statement;
+    },
+  });
+  return statement;
+}
 
-/** Answers a late call. It does not throw, because callers expect a rejection. */
-function refuse(method: string | symbol, args: unknown[]): unknown {
-  if (method !== "then" && method !== "catch" && method !== "finally") return refusedStatement;
-  const rejected = Promise.reject(endedError());
-  return Reflect.apply(Reflect.get(rejected, method) as Callable, rejected, args);
+function callMethod(target: object, key: string | symbol, args: unknown[]): unknown {
+  return Reflect.apply(Reflect.get(target, key) as Callable, target, args);
+}
+
+function isPlainPromise(value: unknown): value is Promise<unknown> {
+  return isObject(value) && value.constructor?.name === "Promise";
 }
 
 function isObject(value: unknown): value is object {
@@ -135,8 +169,7 @@ function isObject(value: unknown): value is object {
 }
 
 function isStatement(value: unknown): boolean {
-  // A plain promise belongs to a statement that is already running.
-  if (!isObject(value) || Symbol.iterator in value || value.constructor?.name === "Promise") return false;
+  if (!isObject(value) || Symbol.iterator in value) return false;
   return statementMethods.some((name) => typeof Reflect.get(value, name) === "function");
 }
 

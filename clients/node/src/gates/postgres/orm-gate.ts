@@ -2,36 +2,42 @@ import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
 import type { Fenced, Gate } from "../gate.js";
 import { Database, type PostgresGateOptions } from "./database.js";
-import type { ObservedPool } from "./pool.js";
+import { type ObservedPool, OrmCheckout } from "./pool.js";
 import { type Driver, FencedTransaction } from "./transaction.js";
 
-/** The functions of an ORM from which an {@link OrmGate} is built, and its options. */
-export interface OrmGateOptions<Tx, Options = never> extends PostgresGateOptions {
-  /** Runs `work` in a new transaction, and commits if it resolves. `options` are those of `gate.transaction`. */
-  transaction: (work: (tx: Tx) => Promise<void>, options?: Options) => PromiseLike<unknown>;
+/** Runs `work` in a new transaction of an ORM, and commits if it resolves. `options` are those of `gate.transaction`. */
+export type OrmTransaction<Tx, Options> = <T>(work: (tx: Tx) => Promise<T>, options?: Options) => PromiseLike<unknown>;
+
+/** The options of an {@link OrmGate}. */
+export interface OrmGateOptions<Tx> extends PostgresGateOptions {
   /** Runs a statement in `tx`, or outside any transaction if `tx` is undefined. It returns the ORM's result. */
   query: (sql: string, tx: Tx | undefined) => PromiseLike<unknown>;
   /**
    * The `pg.Pool` that you gave the ORM, or `null` if the ORM makes its own connections.
-   * The gate listens for its errors, which would otherwise crash the process.
+   * The gate keeps closed connections from crashing the process or filling the pool.
    */
   pool: ObservedPool | null;
 }
 
 /** Has PostgreSQL check fencing tokens when an ORM commits. The database needs `holdfast gate sql install`. */
 export class OrmGate<Tx, Options = never> implements Gate {
-  readonly #orm: OrmGateOptions<Tx, Options>;
+  readonly #transaction: OrmTransaction<Tx, Options>;
+  readonly #query: OrmGateOptions<Tx>["query"];
   readonly #database: Database;
+  readonly #hasPool: boolean;
 
-  constructor(options: OrmGateOptions<Tx, Options>) {
-    checkKeys("options", options, ["transaction", "query", "pool", "schema", "idleTimeoutMs"]);
-    const { transaction, query, pool } = options;
-    checkFunction("transaction", transaction);
+  // As a separate argument, the function lets TypeScript infer Tx before it checks `query`.
+  constructor(transaction: OrmTransaction<Tx, Options>, options: OrmGateOptions<Tx>) {
+    checkFunction("the ORM's transaction function, which is the first argument,", transaction);
+    checkKeys("options", options, ["query", "pool", "schema", "idleTimeoutMs"]);
+    const { query, pool } = options;
     checkFunction("query", query);
     if (pool !== null && (typeof pool?.on !== "function" || typeof pool.totalCount !== "number")) {
       throw invalid("pool", pool, "the pg.Pool that the ORM uses, or null if the ORM makes its own connections");
     }
-    this.#orm = { transaction, query, pool };
+    this.#transaction = transaction;
+    this.#query = query;
+    this.#hasPool = pool !== null;
     this.#database = new Database((sql) => query(sql, undefined), pool ?? undefined, options);
   }
 
@@ -50,9 +56,16 @@ export class OrmGate<Tx, Options = never> implements Gate {
    */
   async transaction<T>(fenced: Fenced | Iterable<Fenced>, work: (tx: Tx) => T | PromiseLike<T>, options?: Options): Promise<T> {
     checkFunction("the callback", work);
-    const { transaction, query } = this.#orm;
-    // Some ORMs choose an overload by the number of arguments.
-    const driver: Driver<Tx> = { query, transaction: (body) => (options === undefined ? transaction(body) : transaction(body, options)) };
+    const [transaction, query] = [this.#transaction, this.#query];
+    if (options !== undefined && transaction.length === 1) {
+      throw new InvalidError("the gate's transaction function would ignore the options: give it a second parameter, without a default value");
+    }
+    const driver: Driver<Tx> = {
+      query,
+      // Some ORMs choose an overload by the number of arguments.
+      transaction: (body) => (options === undefined ? transaction(body) : transaction(body, options)),
+      checkout: this.#hasPool ? new OrmCheckout() : undefined,
+    };
     return new FencedTransaction(this.#database, driver, fenced).run(work);
   }
 

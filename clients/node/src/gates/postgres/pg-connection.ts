@@ -1,7 +1,6 @@
-import { randomUUID } from "node:crypto";
 import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../../errors.js";
-import type { Query } from "./database.js";
 import { isDisconnect, sqlState } from "./driver-errors.js";
+import { observeClient } from "./pool.js";
 
 /** The part of `pg.PoolClient` that the gate uses. */
 export interface PostgresConnection {
@@ -18,24 +17,9 @@ export interface PostgresPool<Connection extends PostgresConnection> {
   connect(callback: never): void;
 }
 
-/** The messages that {@link connectionBehind} is sending, and the checked-out connection that received each. */
-const receivers = new Map<string, PostgresConnection | undefined>();
-
-/** Returns the checked-out connection that a function reaches, by sending a message through it. */
-export async function connectionBehind(query: Query): Promise<PostgresConnection | undefined> {
-  const message = `holdfast ${randomUUID()}`;
-  receivers.set(message, undefined);
-  try {
-    await query(`DO 'BEGIN RAISE INFO ''${message}''; END'`); // client_min_messages does not filter INFO
-    return receivers.get(message);
-  } finally {
-    receivers.delete(message);
-  }
-}
-
 /** A connection that is checked out of its pool, and what has happened to it meanwhile. */
 export class Checkout<Connection extends PostgresConnection> {
-  /** The first error of the connection itself. Without a listener, it would crash the process. */
+  /** The first error of the connection itself. */
   #failure: unknown;
   /** Whether the server stopped waiting for its synchronous standbys. It reports that only in a warning. */
   #unreplicated = false;
@@ -47,11 +31,10 @@ export class Checkout<Connection extends PostgresConnection> {
   readonly #onNotice = (notice: unknown): void => {
     // The routine's name does not depend on the server's language.
     if (stringProperty(notice, "routine") === "SyncRepWaitForLSN") this.#unreplicated = true;
-    const message = stringProperty(notice, "message") ?? "";
-    if (receivers.has(message)) receivers.set(message, this.connection);
   };
 
   private constructor(readonly connection: Connection) {
+    observeClient(connection);
     connection.on("error", this.#onError);
     connection.on("notice", this.#onNotice);
   }
@@ -72,10 +55,9 @@ export class Checkout<Connection extends PostgresConnection> {
     try {
       return await work(checkout);
     } finally {
-      const failed = checkout.#failure !== undefined;
       connection.removeListener("notice", checkout.#onNotice);
-      if (!failed) connection.removeListener("error", checkout.#onError);
-      connection.release(failed);
+      connection.removeListener("error", checkout.#onError);
+      connection.release(checkout.#failure !== undefined);
     }
   }
 

@@ -2,8 +2,8 @@ import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
 import { type Fenced, type Gate, listOf, tokenOf } from "../gate.js";
 import { Database, type PostgresGateOptions, type Query } from "./database.js";
-import { Checkout, type PostgresConnection, type PostgresPool, connectionBehind } from "./pg-connection.js";
-import { type ObservedPool, ignoreErrorEvents } from "./pool.js";
+import { Checkout, type PostgresConnection, type PostgresPool } from "./pg-connection.js";
+import { type ObservedClient, type ObservedPool, clientBehind, observeClient } from "./pool.js";
 import { type Driver, FencedTransaction, soleLock } from "./transaction.js";
 
 /** The options of a transaction. */
@@ -18,7 +18,7 @@ export type SqlExecutor = { query(sql: string): PromiseLike<unknown> } | ((sql: 
 const isolationLevels = ["read committed", "repeatable read", "serializable"];
 
 /** The handle of each connection on which a callback of `transaction` is running. */
-const handles = new Map<PostgresConnection, PostgresConnection>();
+const handles = new Map<ObservedClient, PostgresConnection>();
 
 /** Has PostgreSQL check fencing tokens when `pg` commits. The database needs `holdfast gate sql install`. */
 export class PostgresGate<Connection extends PostgresConnection = PostgresConnection> implements Gate {
@@ -91,13 +91,13 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     if (transaction) return transaction.carry(this.#database, fenced);
     const grants = listOf(fenced);
     const tokens = grants.map((grant) => tokenOf(grant).token);
-    if ("connectionParameters" in tx) ignoreErrorEvents(tx);
+    if ("connectionParameters" in tx) observeClient(tx as unknown as ObservedClient);
     await this.#database.carry(query, tokens, soleLock(grants));
   }
 }
 
 async function transactionBehind(query: Query): Promise<FencedTransaction<unknown> | undefined> {
-  const connection = handles.size > 0 ? await connectionBehind(query) : undefined;
+  const connection = handles.size > 0 ? await clientBehind(query) : undefined;
   return connection && FencedTransaction.of(handles.get(connection));
 }
 

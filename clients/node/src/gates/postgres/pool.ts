@@ -1,29 +1,88 @@
+import { randomUUID } from "node:crypto";
+import { stringProperty } from "../../errors.js";
+import type { Query } from "./database.js";
+
 /** The part of a `pg.Pool` that the gate observes. */
 export interface ObservedPool {
-  on(event: "acquire" | "error", listener: (event: unknown) => void): unknown;
+  on(event: "acquire" | "error", listener: (client: unknown) => void): unknown;
   readonly totalCount?: number;
   readonly waitingCount?: number;
 }
 
-const protectedEmitters = new WeakSet<object>();
-
-/**
- * Keeps an `error` event of a `pg` client or pool from crashing the process. The gate's idle
- * limit causes such events. Statements on that connection still fail, and the pool discards it.
- *
- * @returns Whether it added a listener.
- */
-export function ignoreErrorEvents(emitter: unknown): boolean {
-  const target = emitter as Partial<ObservedPool> | undefined;
-  if (typeof target?.on !== "function" || protectedEmitters.has(target)) return false;
-  protectedEmitters.add(target);
-  target.on("error", () => {});
-  return true;
+/** The part of a `pg` client that the gate observes. */
+export interface ObservedClient {
+  on(event: "error" | "notice", listener: (event: unknown) => void): unknown;
+  release(destroy?: boolean): void;
 }
 
-/** Applies {@link ignoreErrorEvents} to a pool, and to every client that it hands out, also to an ORM. */
-export function protectPool(pool: ObservedPool): void {
-  if (ignoreErrorEvents(pool)) pool.on("acquire", ignoreErrorEvents);
+const observed = new WeakSet<object>();
+/** The messages that {@link clientBehind} is sending, and the client that received each. */
+const receivers = new Map<string, ObservedClient | undefined>();
+/** The number of each client's latest checkout, counted over all pools. */
+const checkoutNumbers = new WeakMap<object, number>();
+let checkouts = 0;
+
+/**
+ * Keeps a client's `error` events, which the gate's idle limit causes, from crashing the process.
+ * Its statements still fail, and its pool discards it. It also lets {@link clientBehind} find the client.
+ */
+export function observeClient(client: ObservedClient): void {
+  if (observed.has(client)) return;
+  observed.add(client);
+  client.on("error", () => {});
+  client.on("notice", (notice) => {
+    const message = stringProperty(notice, "message") ?? "";
+    if (receivers.has(message)) receivers.set(message, client);
+  });
+}
+
+/** Observes every client that a pool hands out, also to an ORM. */
+export function observePool(pool: ObservedPool): void {
+  if (observed.has(pool)) return;
+  observed.add(pool);
+  pool.on("error", () => {}); // A closed connection may report that after its return to the pool.
+  pool.on("acquire", (client) => {
+    checkoutNumbers.set(client as ObservedClient, ++checkouts);
+    observeClient(client as ObservedClient);
+  });
+}
+
+/** Returns the observed client that a function reaches, by sending a message through it. */
+export async function clientBehind(query: Query): Promise<ObservedClient | undefined> {
+  const message = `holdfast ${randomUUID()}`;
+  receivers.set(message, undefined);
+  try {
+    await query(`DO 'BEGIN RAISE INFO ''${message}''; END'`); // client_min_messages does not filter INFO
+    return receivers.get(message);
+  } finally {
+    receivers.delete(message);
+  }
+}
+
+/** The client that an ORM checks out for one transaction. Prisma 6 keeps it forever if the commit or rollback fails. */
+export class OrmCheckout {
+  readonly #earlierCheckouts = checkouts;
+  #discard: (() => void) | undefined;
+
+  /** Finds the client through the transaction's `query`. */
+  async identify(query: Query): Promise<void> {
+    const client = await clientBehind(query);
+    if (!client || (checkoutNumbers.get(client) ?? 0) <= this.#earlierCheckouts) return;
+    const release = client.release.bind(client); // The pool makes a new function for each checkout.
+    this.#discard = () => {
+      release(true);
+      client.release = () => {};
+    };
+  }
+
+  /** Removes the client from its pool, unless the ORM has returned it. */
+  discardIfKept(): void {
+    try {
+      this.#discard?.();
+    } catch {
+      // The pool refuses a second release.
+    }
+  }
 }
 
 /** Says why a statement has not been answered. */

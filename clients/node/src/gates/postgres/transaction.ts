@@ -4,8 +4,9 @@ import { startTimer } from "../../timers.js";
 import { type Fenced, leaseMs, listOf, tokenOf } from "../gate.js";
 import { type Database, type Query, ask } from "./database.js";
 import { abortedState, asRefusal, conflictStates, driverMessage, idleTimeoutState } from "./driver-errors.js";
-import { isDisconnect, otherTransactionState, sqlState, staleState } from "./driver-errors.js";
+import { isDisconnect, otherTransactionState, retryDisconnects, sqlState, staleState } from "./driver-errors.js";
 import { HandleGuard, awaitAll, endedError, nextTurn } from "./handle.js";
+import type { OrmCheckout } from "./pool.js";
 import type { CommitFacts, TransactionFacts } from "./statements.js";
 
 /** How a library runs transactions. */
@@ -15,6 +16,8 @@ export interface Driver<Tx> {
   query(sql: string, tx: Tx): PromiseLike<unknown>;
   /** Whether `query` accepts several statements at once, and `transaction` checks the commit's result and warnings. */
   direct?: boolean;
+  /** Present if the library takes its connections from an observed pool. */
+  checkout?: OrmCheckout | undefined;
 }
 
 /** Errors about the connection or the server, after which a commit may have happened. */
@@ -64,6 +67,7 @@ export class FencedTransaction<Tx> {
       });
       if (this.#failure) throw this.#failure.error;
     } catch (error) {
+      this.#driver.checkout?.discardIfKept();
       throw await this.#explain(error);
     }
     if (this.#phase !== "committing") throw this.#endedEarly();
@@ -99,7 +103,8 @@ export class FencedTransaction<Tx> {
       await this.#guard.unlessEnded(() => this.#body(tx, work));
     };
     try {
-      await starved.race(this.#driver.transaction(body));
+      const hasNotBegun = (): boolean => this.#phase === "connecting" && !starved.cancelled;
+      await starved.race(retryDisconnects(() => this.#driver.transaction(body), hasNotBegun));
     } finally {
       stopTimer();
       this.#guard.end();
@@ -132,11 +137,13 @@ export class FencedTransaction<Tx> {
 
   async #open(query: Query): Promise<TransactionFacts> {
     const { statements } = this.#database;
-    const first = [statements.requireOutermost, statements.carry(this.#tokens)];
+    const [carry, describe] = [statements.carry(this.#tokens), statements.describeTransaction()];
     try {
-      if (this.#driver.direct) return await ask(query, [...first, statements.describeTransaction()].join("; "));
-      for (const sql of first) await query(sql);
-      return await ask(query, statements.describeTransaction());
+      if (this.#driver.direct) return await ask(query, `${statements.requireOutermost}; ${carry}; ${describe}`);
+      await query(statements.requireOutermost);
+      await this.#driver.checkout?.identify(query);
+      await query(carry);
+      return await ask(query, describe);
     } catch (error) {
       throw this.#database.explain(error, this.#lock);
     }
@@ -144,6 +151,7 @@ export class FencedTransaction<Tx> {
 
   /** Throws unless the transaction is still the gate's, and its commit will check every token. */
   async #verify(query: Query, xid: string): Promise<TransactionFacts> {
+    if (this.#guard.disconnect) throw this.#guard.disconnect;
     this.#grants.forEach(tokenOf); // Commit nothing under a lock that is known to be lost.
     if (this.#carryFailure !== undefined) {
       const message = `carry failed, and the callback caught its error: ${messageOf(this.#carryFailure)}`;
