@@ -1,0 +1,94 @@
+// Checks the types of every example in docs/typescript.md, and runs it.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { transformSync } from "esbuild";
+import { startHttpGate } from "./support/http-gate.mjs";
+import { installOrms, ormDir } from "./support/orms.mjs";
+import { startPostgres } from "./support/postgres.mjs";
+import { packageDir, run } from "./support/processes.mjs";
+import { Project, createExampleTables, examplesOf, patient } from "./support/project.mjs";
+import { Server } from "./support/server.mjs";
+
+const [server, postgres, project] = await Promise.all([Server.start(), startPostgres(), new Project().installTarball(), installOrms()]);
+after(() => Promise.all([server.stop(), postgres.stop()]));
+await createExampleTables(postgres);
+const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
+
+/** What the reader has before each ORM's example, and a use of its gate that needs the right type of `tx`. */
+const orms = {
+  drizzle: [
+    `import { sql } from "drizzle-orm"; import { drizzle } from "drizzle-orm/node-postgres"; const db = drizzle("");`,
+    "(tx) => tx.setTransaction({})",
+  ],
+  kysely: [
+    `import { Kysely, type Transaction, sql } from "kysely"; import type pg from "pg";
+    interface Database { invoice: { paid: boolean } } declare const db: Kysely<Database>, pool: pg.Pool;`,
+    `(tx) => tx.updateTable("invoice").set({ paid: true }).execute()`,
+  ],
+  knex: [`import type { Knex } from "knex"; declare const knex: Knex;`, `(tx) => tx("invoice").update({ paid: true })`],
+  sequelize: [`import type { Sequelize, Transaction } from "sequelize"; declare const sequelize: Sequelize;`, "(tx) => tx.LOCK"],
+  postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
+};
+
+const [first, ...others] = examplesOf("docs/typescript.md");
+const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
+/** The examples that begin with a title stand alone. The others continue the first. */
+const continuations = others.filter((code) => !code.startsWith("// "));
+
+const pgProgram = `
+  import { Client, PostgresGate } from "holdfast-client";
+  import pg from "pg";
+  const [client, pool] = [new Client(), new pg.Pool({ connectionString: process.env.DATABASE_URL })];
+  ${patient(titled("pg"))}
+  await pool.end();`;
+
+/** The first example and its continuations, each in a block of its own. */
+function program() {
+  const imports = /^import .*\n/gm;
+  const [setup, ending] = patient(first).split(/^(?=await pool\.end)/m);
+  const blocks = continuations.map((code) => `{\n${code.replace(imports, "")}}\n`);
+  return [...new Set(continuations.flatMap((code) => code.match(imports) ?? [])), setup, ...blocks, ending].join("");
+}
+
+const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" }).code;
+
+test("the examples have correct types, in both module systems", async () => {
+  const files = {
+    "examples.mts": program(),
+    "pg.mts": pgProgram,
+    "testing.mts": titled("import.test"),
+    "commonjs.cts": `import { Client } from "holdfast-client";\nexport const token: Promise<string> = new Client().withLock("a", (grant) => grant.token);`,
+  };
+  for (const [name, [setup, work]] of Object.entries(orms)) {
+    files[`${name}.mts`] = `import { OrmGate } from "holdfast-client"; ${setup}\n${titled(name)}\nawait gate.transaction("", ${work});`;
+  }
+  for (const [name, text] of Object.entries(files)) project.write(name, text);
+  const options = ["--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--lib", "es2022"];
+  const tsc = join(packageDir, "node_modules/typescript/bin/tsc");
+  const errors = await run(process.execPath, [tsc, ...options, ...Object.keys(files)], { cwd: project.dir, timeout: 0 }).catch((error) => error.stdout || error);
+  assert.equal(errors, "");
+});
+
+test("the table of PostgreSQL cases builds each gate with the page's lines", () => {
+  for (const [row, example] of [["prisma", first], ...Object.keys(orms).map((name) => [name, titled(name)])]) {
+    const options = /new OrmGate[^(]*(.*\n.*\n.*\n)\}\);/.exec(example)[1];
+    const source = readFileSync(join(ormDir, `rows/${row}.mjs`), "utf8");
+    assert.ok(source.replace(/^ +/gm, "").includes(options.replace(/^ +/gm, "")), `rows/${row}.mjs lacks:\n${options}`);
+  }
+});
+
+test("the examples run", async (t) => {
+  const requests = [];
+  const { url } = await startHttpGate(t, "prices", (request, response) => response.end(String(requests.push(request.url))));
+  const output = await project.run("examples.mjs", compiled(program()), { ...env, SHOP_URL: url });
+  assert.match(output, /^1 paid\n.*billed\n.*the primary is at 10\.0\.0\.7:8080\n/s);
+  assert.deepEqual(requests, ["/prices/7"]);
+  assert.deepEqual((await postgres.pool.query("SELECT balance FROM account ORDER BY id")).rows, [{ balance: 70 }, { balance: 30 }]);
+  await project.run("pg.mjs", compiled(pgProgram), env);
+});
+
+test("the example of the test double passes without a server", async () => {
+  assert.match(await project.run("import.test.mjs", titled("import.test")), /pass 1\n.* fail 0\n/);
+});

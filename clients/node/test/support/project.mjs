@@ -1,0 +1,70 @@
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { ormDir } from "./orms.mjs";
+import { packageDir, run, temporaryDirectory } from "./processes.mjs";
+
+export const repositoryDir = join(packageDir, "../..");
+
+/** Returns the code blocks of a Markdown file. */
+export function examplesOf(path) {
+  const page = readFileSync(join(repositoryDir, path), "utf8");
+  return Array.from(page.matchAll(/^```[jt]s\n(.*?)^```$/gms), ([, code]) => code);
+}
+
+/** Lifts the gate's idle limit and Prisma's timeouts, which a stall of a busy machine can exceed. */
+export function patient(code) {
+  return code
+    .replace("new PostgresGate(pool)", "new PostgresGate(pool, { idleTimeoutMs: 120_000 })")
+    .replace(/new OrmGate.*\{$/m, "$&\n  idleTimeoutMs: 120_000,")
+    .replace("new PrismaClient({", "$& transactionOptions: { maxWait: 120_000, timeout: 120_000 },");
+}
+
+/** A user's project, outside the checkout. */
+export class Project {
+  dir = temporaryDirectory();
+
+  /** Installs the package with one command, from anything that npm accepts. */
+  async install(source) {
+    this.write("package.json", "{}");
+    await run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", source], { cwd: this.dir, timeout: 0 });
+    this.link(packageDir, ["@types/node"]);
+    this.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "@types/pg", "drizzle-orm", "knex", "kysely", "pg", "postgres", "sequelize"]);
+    return this;
+  }
+
+  /** Installs a tarball of the present build, which other tests are using. */
+  async installTarball() {
+    const packed = await run("npm", ["pack", "--json", "--ignore-scripts", "--pack-destination", this.dir], { cwd: packageDir });
+    return this.install(`./${JSON.parse(packed)[0].filename}`);
+  }
+
+  /** Makes packages that are installed elsewhere available. */
+  link(from, names) {
+    for (const name of names) {
+      const path = join(this.dir, "node_modules", name);
+      mkdirSync(dirname(path), { recursive: true });
+      symlinkSync(join(from, "node_modules", name), path);
+    }
+  }
+
+  write(name, text) {
+    writeFileSync(join(this.dir, name), text);
+  }
+
+  /** Runs a script, which must exit by itself. */
+  run(name, text, env) {
+    this.write(name, text);
+    return run(process.execPath, [name], { cwd: this.dir, env: { NODE_TEST_CONTEXT: undefined, ...env } });
+  }
+}
+
+/** Creates the guarded tables that the examples use. */
+export async function createExampleTables(postgres) {
+  await postgres.pool.query(`
+    CREATE TABLE invoice (id int PRIMARY KEY, paid boolean);
+    INSERT INTO invoice VALUES (1, false);
+    CREATE TABLE account (id int PRIMARY KEY, balance int);
+    INSERT INTO account VALUES (7, 100), (9, 0)`);
+  await postgres.install("--table", "invoice", "--lock", "invoices");
+  await postgres.install("--table", "account", "--lock-template", "account/{id}");
+}
