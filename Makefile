@@ -21,7 +21,7 @@ MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -76,12 +76,16 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 deps: ## check for the programs that test-all needs; as root on Debian, install them
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
-	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
+	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client jnativescan=openjdk=25
 	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client
 	@internal/tools/require-venv
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
+	internal/tools/web/install clients/node/test/runtimes
+	clients/ormtest/node/install
+	@internal/tools/require 'the Java client' $(JAVA_NEEDS)
+	clients/java/build
 
 INTEGRATION = $(GO) test -tags integration -vet=off -timeout 60m
 
@@ -108,6 +112,9 @@ test-page:
 test-node: build ## test the TypeScript client
 	cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' && npm run --silent build && npm test
 
+test-java: ## test the Java modules, with Spring Boot applications and the page's examples
+	$(INTEGRATION) -count 1 ./clients/java
+
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
 
@@ -126,6 +133,8 @@ race: ## run test-all with the race detector in the tests of whole programs and 
 compat: venv ## compare the Go, Python and TypeScript APIs, commands, protobuf and metrics with each release
 	@$(NODE_CLIENT_DEPS)
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
+
+CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install)
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
 	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
@@ -147,12 +156,14 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/tools/require-*
+	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8'
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters bench/clients internal/compat/clients
-	'$(VENV)/flake8' --max-line-length 88 clients/conformance bench/clients examples/python internal/compat/clients
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/ormtest/python bench/clients internal/compat/clients
+	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python bench/clients examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
+	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
+	$(MAVEN) -Pcheck,bench test-compile
 	internal/tools/generate --check
 	$(GO) mod verify
 

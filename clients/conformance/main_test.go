@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/jdk"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -40,6 +41,8 @@ type language struct {
 
 var python, errPython = venv.Python()
 
+var recentJDK, errRecentJDK = jdk.Recent("../..")
+
 func findPython() error { return errPython }
 
 var languages = []language{
@@ -55,6 +58,10 @@ func variants() (all []language) {
 	for _, l := range languages {
 		unary, double := l, l
 		unary.name, unary.unary = l.name+"-unary", true
+		if l.name == "java" { // so that the suite runs on two JDKs
+			unary.command = append([]string{"env", "JAVA_HOME=" + recentJDK}, l.command...)
+			unary.prepare = func() error { return errors.Join(errRecentJDK, buildJava()) }
+		}
 		double.name, double.double = l.name+"-double", true
 		if all = append(all, l); l.json {
 			all = append(all, unary)
@@ -87,7 +94,7 @@ var buildJava = sync.OnceValue(func() error {
 // noteSources lists the clients' source directories. The test cache records that, and so
 // does not reuse a result after they have changed.
 var noteSources = sync.OnceValue(func() (err error) {
-	for _, dir := range []string{"adapters", "../python/src", "../node/src", "../java/holdfast-client/src/main"} {
+	for _, dir := range []string{"adapters", "../python/src", "../node/src", "../java/holdfast-client/src/main", "../java/conformance/src"} {
 		err = errors.Join(err, filepath.WalkDir(dir, func(_ string, _ fs.DirEntry, err error) error { return err }))
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/jdk"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -21,7 +22,8 @@ var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdf
 
 func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 
-// TestMaven starts PostgreSQL, and runs Maven on the JDK that JAVA_HOME names.
+// TestMaven starts PostgreSQL, and runs Maven on the JDK that JAVA_HOME names. The tests of
+// threads and processes then run again on a JDK that has virtual threads.
 func TestMaven(t *testing.T) {
 	noteSources(t)
 	env := []string{
@@ -31,15 +33,24 @@ func TestMaven(t *testing.T) {
 	// Other suites then find the build current, and do not run Maven at the same time.
 	run(t, nil, "./build")
 	run(t, env, append([]string{"mvn", "--batch-mode", "--no-transfer-progress"}, strings.Fields(*goals)...)...)
+	t.Run("recent JDK", func(t *testing.T) {
+		java := filepath.Join(testutil.Must(jdk.Recent("../.."))(t), "bin", "java")
+		out := run(t, env, "mvn", "--batch-mode", "--no-transfer-progress", "--projects", "holdfast-client", "--also-make", "test",
+			"-Djvm="+java, "-Dtest=InterruptTest,ProcessTest", "-Dsurefire.failIfNoSpecifiedTests=false")
+		if !strings.Contains(out, "Skipped: 0\n") {
+			t.Error("not all tests ran")
+		}
+	})
 }
 
-func run(t *testing.T, env []string, args ...string) {
+func run(t *testing.T, env []string, args ...string) string {
 	program := proc.Program{Args: args, Env: env}
 	testutil.Check(t, program.Start())
 	if err := program.Process().Wait(); err != nil {
 		t.Fatalf("%s: %v\n%s", args[0], err, program.Output())
 	}
 	t.Log(program.Output())
+	return program.Output()
 }
 
 // noteSources lists the source directories. The test cache records that, and so does not

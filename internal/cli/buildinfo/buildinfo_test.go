@@ -11,6 +11,9 @@ import (
 func TestVersionsAgree(t *testing.T) {
 	for _, c := range []struct{ file, pattern string }{
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
+		{"clients/python/src/holdfast/__init__.py", `__version__ = "(.*)"`},
+		{"package.json", `"version": "(.*)"`},
+		{"docs/java.md", `<version>(.*)</version>`},
 		{"clients/node/package.json", `"version": "(.*)"`},
 		{"clients/node/package-lock.json", `"name": "holdfast-client",\s+"version": "(.*)"`},
 		{"clients/java/pom.xml", `holdfast-parent</artifactId>\s+<version>(.*)</version>`},
