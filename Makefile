@@ -21,7 +21,7 @@ MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -101,15 +101,17 @@ test-integration: test-runner ## run make check and all other tests, with real s
 	@bin/testrun $(TESTRUN_FLAGS) integration
 	@echo "make test-integration: all passed"
 
-compile-test-programs: build
-	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
+releases: ## build the earlier releases' servers into bin/releases, for the clients' tests
 	$(INTEGRATION) -count 1 -run '^TestReleasesBuild$$' ./internal/compat
+
+compile-test-programs: build releases
+	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
 	$(GO) list -export -test -deps -tags integration,portable ./cmd/holdfast >/dev/null
 
 test-page:
 	node --test $$(find lab/page_test -name '*.test.js')
 
-test-node: build ## test the TypeScript client
+test-node: build releases ## test the TypeScript client
 	cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' && npm run --silent build && npm test
 
 test-java: ## test the Java modules, with Spring Boot applications and the page's examples

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { until } from "./support/processes.mjs";
 import { startProxy } from "./support/proxy.mjs";
 import { Server } from "./support/server.mjs";
@@ -44,9 +45,8 @@ describe("without frames", { concurrency: true }, () => {
     test(`a proxy that ${behaviour}`, async (t) => exercise(t, server, (await startProxy(server.address, onUpgrade)).address, behaviour));
   }
 
-  // A directory with RELEASE/holdfast for each release, such as bin/releases after `make compat`.
-  const releases = process.env.HOLDFAST_TEST_RELEASES;
-  for (const release of releases ? readdirSync(releases) : []) {
+  const releases = fileURLToPath(new URL("../../../bin/releases", import.meta.url)); // make releases builds them
+  for (const release of readdirSync(releases)) {
     test(`the released server ${release}`, async (t) => {
       const released = await Server.startProgram(join(releases, release, "holdfast"));
       try {
