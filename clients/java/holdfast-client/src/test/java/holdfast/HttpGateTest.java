@@ -38,7 +38,12 @@ class HttpGateTest extends ClientFixture {
           exchange.close();
         });
     // The head of this response arrives, but its body never does.
-    api.createContext("/stalled", exchange -> exchange.sendResponseHeaders(200, 100));
+    api.createContext(
+        "/stalled",
+        exchange -> {
+          exchange.sendResponseHeaders(200, 100);
+          exchange.getResponseBody().flush();
+        });
     api.start();
   }
 
