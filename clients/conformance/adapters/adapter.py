@@ -351,7 +351,8 @@ class AsyncAdapter:
     async def run(self) -> None:
         loop, lines = asyncio.get_running_loop(), commands()
         with concurrent.futures.ThreadPoolExecutor(1) as reader:
-            while command := await loop.run_in_executor(reader, next, lines, {}):
+            read = functools.partial(next, lines, Message())
+            while command := await loop.run_in_executor(reader, read):
                 await self.dispatch(command)
 
     async def dispatch(self, command: Message) -> None:

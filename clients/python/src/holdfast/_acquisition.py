@@ -102,12 +102,11 @@ class Acquisition(Generic[H]):
         return isinstance(error, Exception)
 
     def _start(self, signal: Signal) -> Request:
-        state = self._state
-        request = Request(state, self._wants, self._wait, self.scope, signal)
+        request = Request(self._state, self._wants, self._wait, self.scope, signal)
         if self._wait == math.inf:
             self._check_nesting(request, not isinstance(signal, TaskSignal))
         self._request = request
-        state.worker.post_for(signal, request.start)
+        request.submit()
         if self._interrupted:
             self.interrupt()
         return request

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ._replies import Message, SessionLost
+from ._shortcut import Shortcut
 from ._transport import Call, Result, encode
 from ._want import Want
 from .errors import Busy, Closed, HoldfastError, Invalid
@@ -38,16 +39,20 @@ class Ask:
         """Whether the service is known to have queued the request."""
         return self._call is not None and self._call.queued
 
-    def start(self) -> None:
-        """Send the request, as soon as a lane is free."""
-        session = self._session
-        if session.lanes.exhausted:
+    def start(self, shortcut: Shortcut | None = None) -> None:
+        """Send the request once a lane is free, unless its caller has sent it."""
+        session, want = self._session, self._want
+        if shortcut is None and session.lanes.exhausted:
             session.without_lane[self] = None
             return
-        self._lane, self._request_id = session.lanes.take()
+        lane = shortcut.lane if shortcut else session.lanes.take()
+        self._lane, self._request_id = lane
         session.waits += self.waits
-        self._call = self._new_call()
-        session.send(self._call)
+        fields = acquire_fields(self._request_id, want, self.waits)
+        self._call = call = Call("Acquire", fields, self._answered)
+        call.lock, call.waits = want.name, self.waits
+        call.slot = shortcut.slot if shortcut else None
+        session.send(call)
 
     def withdraw(self, then: Callable[[], None] | None = None) -> None:
         """Undo the request, and call `then` once that is confirmed."""
@@ -59,19 +64,6 @@ class Ask:
             return
         self._session.forget(self._call)
         self._cancel()
-
-    def _new_call(self) -> Call:
-        want = self._want
-        if len(want.fields) == 1:
-            fields = f'{self._request_id},"lock":{encode(want.name)}'
-        else:
-            fields = f"{self._request_id},{encode(want.fields)[1:-1]}"
-        if self.waits:
-            # The server's own timer would die with the connection.
-            fields += ',"waitForever":true'
-        call = Call("Acquire", fields, self._answered)
-        call.lock, call.waits = want.name, self.waits
-        return call
 
     def _answered(self, result: Result) -> None:
         self._call = None
@@ -104,6 +96,16 @@ class Ask:
             first = next(iter(session.without_lane))
             del session.without_lane[first]
             first.start()
+
+
+def acquire_fields(request_id: str, want: Want, waits: bool) -> str:
+    """Return the fields of an acquire."""
+    if len(want.fields) == 1:
+        fields = f'{request_id},"lock":{encode(want.name)}'
+    else:
+        fields = f"{request_id},{encode(want.fields)[1:-1]}"
+    # The server's own timer would die with the connection.
+    return f'{fields},"waitForever":true' if waits else fields
 
 
 def _ignores_key(result: Message | HoldfastError, key: str) -> bool:

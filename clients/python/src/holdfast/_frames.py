@@ -2,13 +2,13 @@
 
 import base64
 import itertools
-import json
 import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from ._caller import NetworkCaller, Upgraded, UpgradeRefused
-from ._replies import Message, NoAnswer, Retry, SessionLost, error_of, network_failure
+from ._frame_stream import FRAME_NAMES, FrameSlot, FrameStream, encode_frame
+from ._replies import Message, NoAnswer, Retry, SessionLost, error_of
 from ._time import backoff, now
 from ._transport import Call, Channel, encode
 from .errors import Denied, HoldfastError
@@ -16,13 +16,6 @@ from .errors import Denied, HoldfastError
 if TYPE_CHECKING:
     from ._network import Network
 
-_FRAME_NAMES = {
-    "Acquire": "acquire",
-    "Release": "release",
-    "Cancel": "cancel",
-    "EndSession": "end",
-}
-_MAX_LINE_BYTES = 8 << 20
 # A connection with calls is probed when it has been quiet for this long, and
 # left if the probe gets no answer. The second time doubles while that recurs.
 _QUIET_SECONDS = 0.6
@@ -30,78 +23,6 @@ _PROBE_SECONDS = 0.8
 # After this many connections without a frame, a proxy is taken to drop them.
 _MAX_MUTE_CONNECTIONS = 4
 _FALLBACK_SECONDS = 60.0
-
-_decode = json.JSONDecoder().decode
-
-
-class FrameStream:
-    """An upgraded connection, which exchanges lines of JSON without blocking."""
-
-    def __init__(
-        self,
-        upgraded: Upgraded,
-        on_frame: Callable[[Message], None],
-        on_failure: Callable[[Retry], None],
-    ) -> None:
-        self._connection, self.credentials, self._partial_line = upgraded
-        self.endpoint = self._connection.endpoint
-        self.socket = self._connection.socket
-        self.socket.setblocking(False)
-        self.lines: list[str] = []  # to be sent
-        self.heard_at = now()
-        self.is_mute = True
-        self._unsent = b""
-        self._on_frame = on_frame
-        self._on_failure = on_failure
-        self._closed = False
-
-    def flush(self) -> bool:
-        """Write the lines. Return whether some have to wait."""
-        try:
-            if self.lines:
-                self._unsent += self._connection.encrypt("".join(self.lines).encode())
-                self.lines.clear()
-            if self._unsent:
-                sent = self.socket.send(self._unsent)
-                self._unsent = self._unsent[sent:]
-        except BlockingIOError:
-            pass
-        except OSError as error:
-            self._fail(network_failure(self.endpoint.address, error))
-        return bool(self._unsent)
-
-    def read(self) -> None:
-        """Handle the frames that have arrived."""
-        try:
-            data = self._connection.receive()
-        except BlockingIOError:
-            return
-        except OSError as error:
-            return self._fail(network_failure(self.endpoint.address, error))
-        self.heard_at = now()
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
-        try:
-            frames = [_decode(line.decode()) for line in lines if line]
-        except ValueError:
-            frames = [None]
-        for frame in frames:
-            if not isinstance(frame, dict):
-                self._fail(Retry(f"{self.endpoint.address} sent a malformed frame"))
-            if self._closed:
-                return
-            self.is_mute = False
-            self._on_frame(frame)
-        if len(self._partial_line) > _MAX_LINE_BYTES:
-            self._fail(Retry(f"{self.endpoint.address} sent an oversized frame"))
-
-    def close(self) -> None:
-        """End the connection."""
-        self._closed = True
-        self._connection.abort()
-
-    def _fail(self, error: Retry) -> None:
-        if not self._closed:
-            self._on_failure(error)
 
 
 class FrameChannel:
@@ -141,8 +62,13 @@ class FrameChannel:
 
     def send(self, call: Call) -> None:
         """Start a call."""
-        if call.method not in _FRAME_NAMES:
+        if call.method not in FRAME_NAMES:
             return self._unary.send(call)
+        slot = call.slot
+        if isinstance(slot, FrameSlot) and slot.stream is self._stream:
+            call.key = slot.key
+            self._calls[call.key], self._due[call.key] = call, now()
+            return
         if self._stream is None and self._uses_fallback():
             return self._delegate(call)
         call.key = next(self._ids)
@@ -151,6 +77,13 @@ class FrameChannel:
             self._write(self._stream, call)
         elif self._dialer is None:
             self._connect(0, "")
+
+    def reserve(self) -> FrameSlot | None:
+        """Return a slot for a later call, if the connection is idle."""
+        stream = self._stream
+        if stream is None or self._calls or not stream.allows_slots:
+            return None
+        return FrameSlot(stream, next(self._ids), self._reference)
 
     def forget(self, call: Call) -> None:
         """Stop resending a call."""
@@ -209,9 +142,8 @@ class FrameChannel:
         self._unary.send(call)
 
     def _write(self, stream: FrameStream, call: Call) -> None:
-        name = _FRAME_NAMES[call.method]
-        body = f"{self._reference},{call.fields}" if call.fields else self._reference
-        stream.lines.append(f'{{"id":"{call.key}","{name}":{{{body}}}}}\n')
+        line = encode_frame(call.key, call.method, self._reference, call.fields)
+        stream.lines.append(line)
         self._due[call.key] = now()
 
     def _remove(self, call: Call) -> None:
@@ -248,7 +180,7 @@ class FrameChannel:
             self._pauses = backoff(self._settings.max_backoff)
             if now() - self._due.get(key, now()) < self._settings.call_timeout(0):
                 self._timeouts = 0
-        reply = frame.get(_FRAME_NAMES[call.method])
+        reply = frame.get(FRAME_NAMES[call.method])
         if reply is not None:
             self._remove(call)
             call.on_result(reply)

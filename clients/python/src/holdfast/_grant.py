@@ -153,7 +153,12 @@ class Releasable(Held):
         # The message comes first, so that an exception cannot leave the holds
         # ended but never released.
         message = (self._session, holds, failed, True, signal)
-        state.worker.post_for(signal, state.release, *message)
+        is_plain = len(holds) == 1 and not failed and holds[0].loss() is None
+        if is_plain and (shortcut := state.shortcuts.take()):
+            fields = f'"grant":"{holds[0].number}"'
+            shortcut.send("Release", fields, state.release, *message, shortcut)
+        else:
+            state.worker.post_for(signal, state.release, *message)
         for hold in holds:
             hold.give_up()
         return True

@@ -13,6 +13,7 @@ from ._request import Request
 from ._scope import Stack
 from ._session import Session
 from ._settings import Settings
+from ._shortcut import Shortcut, ShortcutOffer
 from ._signals import Signal, ThreadSignal
 from ._time import now
 from ._transport import Call, Channel, Result, Transport
@@ -51,7 +52,8 @@ class ProcessState:
     ) -> None:
         self.settings = settings
         self.identity = process_identity()
-        self.worker = Worker(self._tick, self._is_busy)
+        self.worker = Worker(self)
+        self.shortcuts = ShortcutOffer(self.worker)
         self.closed = False
         self.current: Session | None = None
         self.requests: dict[Request, None] = {}
@@ -80,10 +82,15 @@ class ProcessState:
         failed: bool,
         started: bool,
         signal: Signal | None,
+        shortcut: Shortcut | None = None,
     ) -> None:
         """Release the holds. Set `signal` when that is done, or takes too long."""
+        slot = None
+        if shortcut:
+            shortcut.return_lane()
+            slot = shortcut.slot
         if signal is None:
-            return session.release(holds, failed, started, lambda: None)
+            return session.release(holds, failed, started, lambda: None, slot)
         notify = self.worker.notify
         timer = self.worker.call_later(self.settings.patience, lambda: notify(signal))
 
@@ -91,7 +98,7 @@ class ProcessState:
             timer.cancel()
             notify(signal)
 
-        session.release(holds, failed, started, done)
+        session.release(holds, failed, started, done, slot)
 
     def query(self, query: Query, timeout: float) -> None:
         """Make a call, and give up after `timeout` seconds."""
@@ -152,7 +159,17 @@ class ProcessState:
         else:
             signal.set()
 
-    def _is_busy(self) -> bool:
+    def before_sleep(self) -> None:
+        """Offer a shortcut, unless a new request might have to queue or fail."""
+        if self.current and not (self.requests or self.closed):
+            self.shortcuts.offer(self.current)
+
+    def after_sleep(self) -> None:
+        """Take the shortcut back."""
+        self.shortcuts.retract()
+
+    def is_busy(self) -> bool:
+        """Report whether the worker is still needed."""
         if self._reader or self.requests:
             return True
         for session in self._sessions:
@@ -160,7 +177,8 @@ class ProcessState:
                 return True
         return bool(self._queries)
 
-    def _tick(self) -> None:
+    def tick(self) -> None:
+        """Check the sessions' time limits, and forget what has ended."""
         for session in self._sessions[:]:
             session.tick()
         self._sessions = [session for session in self._sessions if not session.finished]

@@ -87,7 +87,9 @@ def error_of(server: object, info: Message) -> errors.HoldfastError:
         return errors.Closed(text, int(info.get("opensInMs", 0)) / 1000)
     error = _ERRORS.get(kind, errors.HoldfastError)(text)
     if isinstance(error, errors.Busy) and "holder" in info:
-        error.holder = holder_of(info["holder"])
+        error.holder = holder = holder_of(info["holder"])
+        if "held by" not in text:  # only unary errors say so themselves
+            error.args = (f"{text}; held by {holder.label!r} on {holder.host}",)
     elif kind not in _ERRORS:
         error.kind = kind
     return error

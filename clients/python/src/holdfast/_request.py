@@ -3,11 +3,12 @@
 import math
 from typing import TYPE_CHECKING
 
-from ._ask import Ask
+from ._ask import Ask, acquire_fields
 from ._lease import Hold
 from ._queues import MAX_WAITS
 from ._scope import Scope
 from ._session import Session
+from ._shortcut import Shortcut
 from ._signals import Signal
 from ._time import now
 from ._transport import Result
@@ -52,24 +53,20 @@ class Request:
         self._over_limit = False  # whether max_waits keeps it from waiting
         self._in_queue = False
         self._ask: Ask | None = None
+        self._shortcut: Shortcut | None = None  # used for the first ask
         self._is_withdrawing = False
         self._was_queued = False  # whether the service has confirmed a whole wait
         self._timer: Timer | None = None
 
-    def start(self) -> None:
-        """Begin to acquire."""
+    def submit(self) -> None:
+        """Hand the request to the worker. Only this runs on the caller's thread."""
         state = self._state
-        self._is_pending, self._started_at = True, now()
-        if self._wait and (limit := state.settings.max_waits):
-            self._over_limit = len(state.waiting) >= limit
-            if not self._over_limit:
-                state.waiting.add(self)
-        state.requests[self] = None
-        if state.closed:
-            return self.fail(Invalid("the client is closed"))
-        if 0 < self._wait < math.inf:
-            self._timer = state.worker.call_later(self._wait, self._end_wait)
-        self._begin_lock()
+        if state.settings.max_waits is None and (shortcut := state.shortcuts.take()):
+            waits = self._wants_to_wait()
+            fields = acquire_fields(shortcut.lane[1], self._want, waits)
+            shortcut.send("Acquire", fields, self._start, shortcut)
+        else:
+            state.worker.post_for(self._signal, self._start, None)
 
     def ask(self) -> None:
         """Ask for the next lock, as soon as the session is open."""
@@ -78,11 +75,13 @@ class Request:
         if self.session is None:
             self.session = self._state.session()
             self.session.requests[self] = None
-        session = self.session
+        session, shortcut, self._shortcut = self.session, self._shortcut, None
+        if shortcut and shortcut.session is not session:
+            shortcut = None
         if session.is_open:
             waits = self._wants_to_wait() and session.waits < MAX_WAITS
             self._ask = Ask(session, self._want, waits, self._answered)
-            self._ask.start()
+            self._ask.start(shortcut)
 
     def fail(self, error: HoldfastError) -> None:
         """Give the caller an error, once the locks that it has are released."""
@@ -117,6 +116,20 @@ class Request:
             del session.requests[self]
             self.session = None
             self.ask()
+
+    def _start(self, shortcut: Shortcut | None) -> None:
+        state, self._shortcut = self._state, shortcut
+        self._is_pending, self._started_at = True, now()
+        if self._wait and (limit := state.settings.max_waits):
+            self._over_limit = len(state.waiting) >= limit
+            if not self._over_limit:
+                state.waiting.add(self)
+        state.requests[self] = None
+        if state.closed:
+            return self.fail(Invalid("the client is closed"))
+        if 0 < self._wait < math.inf:
+            self._timer = state.worker.call_later(self._wait, self._end_wait)
+        self._begin_lock()
 
     def _wants_to_wait(self) -> bool:
         if self._over_limit or self._want.name in self.try_only:

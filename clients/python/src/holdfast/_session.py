@@ -10,8 +10,9 @@ from ._renewal import Renewal
 from ._replies import Message, SessionLost
 from ._scope import Scope, Stack
 from ._settings import Settings
+from ._shortcut import Shortcut
 from ._time import now
-from ._transport import Call, Channel, Result, Transport, members
+from ._transport import Call, Channel, Result, Slot, Transport, members
 from ._want import Want
 from ._worker import TICK_SECONDS, Worker
 from .errors import HoldfastError, Unavailable
@@ -34,6 +35,7 @@ class Session:
         self.worker = worker
         self.lease = Lease(settings.ttl - settings.margin)
         self.lanes = Lanes()
+        self.spare_lanes: list[tuple[int, str]] = []  # taken for shortcuts
         self.waits = 0  # asks that the service may have queued
         self.without_lane: "dict[Ask, None]" = {}
         self.requests: "dict[Request, None]" = {}  # in the order of their arrival
@@ -84,6 +86,15 @@ class Session:
         if self._channel and not self.has_ended:
             self._channel.forget(call)
 
+    def make_shortcut(self) -> Shortcut | None:
+        """Reserve what a caller needs to send one call itself."""
+        if self.has_ended or self._channel is None or self.lanes.exhausted:
+            return None
+        if slot := self._channel.reserve():
+            lane = self.spare_lanes.pop() if self.spare_lanes else self.lanes.take()
+            return Shortcut(self, slot, lane)
+        return None
+
     def add_hold(self, want: Want, grant: Message, scope: Scope | None) -> Hold:
         """Record a new grant."""
         hold = Hold(self.lease, want, grant, scope)
@@ -91,11 +102,17 @@ class Session:
         return hold
 
     def release(
-        self, holds: list[Hold], failed: bool, started: bool, then: Callable[[], None]
+        self,
+        holds: list[Hold],
+        failed: bool,
+        started: bool,
+        then: Callable[[], None],
+        slot: Slot | None = None,
     ) -> None:
         """Release the holds, and call `then` when all are confirmed or cannot be.
 
-        Unless the work has `started`, a period or a key is refunded first.
+        Unless the work has `started`, a period or a key is refunded first. With
+        a `slot`, the caller has written the release of its only hold.
         """
         left = len(holds)
 
@@ -109,7 +126,7 @@ class Session:
             hold.give_up()
         self.announce(holds)
         for hold in holds:
-            self._release(hold, failed, started, one_done)
+            self._release(hold, failed, started, one_done, slot)
         if self._after_blocks and not self._awaited:
             self._after_blocks()
 
@@ -147,7 +164,12 @@ class Session:
             warn(f"{loss.error(name)}{more}")
 
     def insist(
-        self, method: str, fields: str, then: Callable[[Message], None], tries: int = 0
+        self,
+        method: str,
+        fields: str,
+        then: Callable[[Message], None],
+        slot: Slot | None = None,
+        tries: int = 0,
     ) -> None:
         """Repeat a call that frees something, whatever the error."""
 
@@ -161,10 +183,12 @@ class Session:
             else:
                 pause = min(0.02 * 2 ** min(tries, 20), self.settings.interval)
                 self.worker.call_later(
-                    pause, lambda: self.insist(method, fields, then, tries + 1)
+                    pause, lambda: self.insist(method, fields, then, None, tries + 1)
                 )
 
-        self.send(Call(method, fields, answered))
+        call = Call(method, fields, answered)
+        call.slot = slot
+        self.send(call)
 
     def begin_cleanup(self) -> None:
         """Count a release or a withdrawal, which keeps the session open."""
@@ -252,7 +276,12 @@ class Session:
             request.ask()
 
     def _release(
-        self, hold: Hold, failed: bool, started: bool, then: Callable[[], None]
+        self,
+        hold: Hold,
+        failed: bool,
+        started: bool,
+        then: Callable[[], None],
+        slot: Slot | None = None,
     ) -> None:
         if hold in self._releases:
             return self._releases[hold].append(then)
@@ -273,7 +302,7 @@ class Session:
             self.end_cleanup()
 
         def release(_: object = None) -> None:
-            self.insist("Release", fields, released)
+            self.insist("Release", fields, released, slot)
 
         if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
             self.send(Call("RefundPeriod", members(token=hold.token), release))

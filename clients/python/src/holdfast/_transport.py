@@ -16,6 +16,16 @@ encode = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 _NEVER_GIVE_UP = ("Release", "Cancel", "RefundPeriod")
 
 
+class Slot(Protocol):
+    """A place on a connection for one call, which any thread may write."""
+
+    def write(self, method: str, fields: str) -> None:
+        """Send the call without blocking. The channel deals with any failure."""
+
+    def spoil(self) -> None:
+        """Make the channel send the call again, as it may not have been written."""
+
+
 class Call:
     """An idempotent request, which a channel resends until it has a final answer."""
 
@@ -28,6 +38,7 @@ class Call:
         "queued",
         "failure",
         "failing_since",
+        "slot",
         "key",
     )
 
@@ -42,6 +53,7 @@ class Call:
         self.queued = False  # whether the server is known to have done so
         self.failure = ""  # of the last attempt
         self.failing_since: float | None = None
+        self.slot: Slot | None = None  # if its caller has written it already
         self.key = 0  # the channel's own
 
     def mark_queued(self) -> None:
@@ -73,6 +85,9 @@ class Channel(Protocol):
 
     def send(self, call: Call) -> None:
         """Start a call."""
+
+    def reserve(self) -> Slot | None:
+        """Return a slot for a later call, if the connection is idle and has them."""
 
     def forget(self, call: Call) -> None:
         """Stop resending a call. It may have taken effect, or may still do so."""

@@ -92,6 +92,9 @@ class UnaryChannel:
         else:
             self._start(call)
 
+    def reserve(self) -> None:
+        """Return no slot, because each call needs a connection."""
+
     def forget(self, call: Call) -> None:
         """Stop resending a call, and free its connection."""
         self._stop(call)

@@ -33,6 +33,22 @@ class Stream(Protocol):
         """Handle the bytes that have arrived, if any."""
 
 
+class Owner(Protocol):
+    """The state that a worker serves."""
+
+    def is_busy(self) -> bool:
+        """Report whether the thread is still needed."""
+
+    def tick(self) -> None:
+        """Do what is due. This is called several times a second."""
+
+    def before_sleep(self) -> None:
+        """Prepare for a time in which the worker changes nothing."""
+
+    def after_sleep(self) -> None:
+        """Undo `before_sleep`."""
+
+
 class Timer:
     """A function that the worker calls later, unless it is cancelled."""
 
@@ -49,14 +65,12 @@ class Timer:
 class Worker:
     """Runs posted functions, timers and streams on a thread that exists on demand.
 
-    `tick` is called several times a second, and the thread ends once `busy` is
-    false. Only `post`, `post_for` and `wake` may be called from other threads.
+    Only `post`, `post_for`, `enqueue` and `wake` may be called from other threads.
     """
 
-    def __init__(self, tick: Callable[[], None], busy: Callable[[], bool]) -> None:
+    def __init__(self, owner: Owner) -> None:
         self.streams: list[Stream] = []
-        self._tick = tick
-        self._busy = busy
+        self._owner = owner
         self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._timers: list[tuple[float, int, Timer]] = []
         self._timer_numbers = itertools.count()
@@ -72,6 +86,17 @@ class Worker:
     def running(self) -> bool:
         """Whether the thread exists, or is about to."""
         return self._doorbell is not None or bool(self._inbox)
+
+    @property
+    def has_messages(self) -> bool:
+        """Whether messages are waiting for the worker."""
+        return bool(self._inbox)
+
+    def enqueue(self, function: Callable[..., object], *args: Any) -> None:
+        """Leave a message for the next time that the worker wakes."""
+        self._inbox.append((function, args))
+        if self._doorbell is None:
+            self._start()
 
     def post(self, function: Callable[..., object], *args: Any) -> None:
         """Have the worker call a function soon. Finalizers may use this."""
@@ -167,14 +192,14 @@ class Worker:
                     self._call(function)
             if time >= next_tick:
                 next_tick = time + TICK_SECONDS
-                self._call(self._tick)
+                self._call(self._owner.tick)
                 self._purge_timers()
             blocked = [s.socket for s in self.streams[:] if self._call(s.flush)]
             if self._signals:
                 signals, self._signals = self._signals, []
                 self._call(set_all, signals)
                 del signals
-            if not self._busy() and not self._inbox:
+            if not self._owner.is_busy() and not self._inbox:
                 break
             wake_at = min(next_tick, self._timers[0][0]) if self._timers else next_tick
             self._sleep(bell, blocked, wake_at - time)
@@ -192,10 +217,13 @@ class Worker:
     ) -> None:
         streams = self.streams[:]
         sockets = [bell, *[stream.socket for stream in streams]]
+        self._owner.before_sleep()
         self._sleeping = True
         timeout = 0 if self._inbox else max(timeout, 0)
         ready = _native.wait_for_sockets(sockets, blocked, timeout)
         self._sleeping = False
+        self._owner.after_sleep()
+        self._run_inbox()  # a response may be for a call that is in the inbox
         if bell.fileno() in ready:
             with contextlib.suppress(BlockingIOError):
                 bell.recv(4096)

@@ -235,6 +235,9 @@ class _Channel:
         elif self._core.acquire(self._session_id, request, answer):
             self._worker.post(self._mark_queued, call)
 
+    def reserve(self) -> None:
+        return None
+
     def forget(self, call: Call) -> None:
         self._open.discard(call)
 
