@@ -93,9 +93,7 @@ class Ask:
         session.waits -= self.waits
         session.lanes.free(self._lane)
         if session.without_lane:
-            first = next(iter(session.without_lane))
-            del session.without_lane[first]
-            first.start()
+            session.without_lane.popitem(last=False)[0].start()
 
 
 def acquire_fields(request_id: str, want: Want, waits: bool) -> str:

@@ -19,6 +19,7 @@ T = TypeVar("T")
 _PROTOCOL = "holdfast-frames/1"
 _UPGRADE_SECONDS = 1.5
 _LEADER_SECONDS = 0.5
+_UNREACHABLE_SECONDS = 60.0
 _SERVICE_REFUSALS = (b"unavailable", b"overloaded", b"denied")
 
 
@@ -191,11 +192,13 @@ class NetworkCaller:
 
     def _connect_to_leader(self, credentials: Credentials, leader: str) -> bool:
         address = self._directory.advertised(leader)
-        if address is None:
+        if address is None or now() < self._directory.unreachable.get(address, 0):
             return False
         try:
             connection = self._search(credentials, [address], _LEADER_SECONDS)
         except Retry:
+            if not self._closed:
+                self._directory.unreachable = {address: now() + _UNREACHABLE_SECONDS}
             return False
         self._disconnect(blame=False)
         self._connection = connection

@@ -28,6 +28,8 @@ class Directory:
         self._resolved: dict[Address, list[Endpoint]] = {}
         self._failed_at: dict[Endpoint, float] = {}
         self.resolving: set[Address] = set()
+        # A leader that could not be reached directly, and when to try it again.
+        self.unreachable: dict[Address, float] = {}
         self.preferred: Endpoint | None = None  # the last one that served a call
 
     def addresses(self) -> list[Address]:

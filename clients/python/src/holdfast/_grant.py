@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from . import _process, names
 from ._callbacks import run_in_background
 from ._lease import DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
-from ._process import ProcessState, Query
+from ._process import Alarm, ProcessState, Query
 from ._replies import SessionLost
 from ._session import Session
 from ._settings import check_text
@@ -66,12 +66,12 @@ class Held:
         limit = _timeout_seconds(timeout)
         if not _end_of(self._holds):
             signal = TaskSignal()
-            timer = signal.loop.call_later(limit, signal.set)
+            alarm = Alarm(self._state, limit, signal)
             try:
                 self._watch(signal.set)
                 await signal.future
             finally:
-                timer.cancel()
+                alarm.cancel()
                 self._unwatch(signal.set)
         return self._lost() is not None
 

@@ -38,11 +38,12 @@ class LockInfo:
 
 def holder_of(message: dict[str, Any]) -> Holder:
     """Convert the API's Holder."""
+    token = message.get("token", "")
     return Holder(
         label=message.get("label", ""),
         host=message.get("host", ""),
-        token=message.get("token", ""),
-        token_number=int(message.get("tokenNumber", 0)),
+        token=token,
+        token_number=int(token.partition("@")[0] or 0),
         shared=message.get("shared", False),
         held_for=int(message.get("heldMs", 0)) / 1000,
     )

@@ -62,7 +62,6 @@ class Claim:
             "label": self.session.label,
             "host": self.session.host,
             "token": self.token,
-            "tokenNumber": self.token.partition("@")[0],
             "shared": self.shared,
             "heldMs": int((now() - self.granted_at) * 1000),
         }

@@ -17,7 +17,7 @@ from ._shortcut import Shortcut, ShortcutOffer
 from ._signals import Signal, ThreadSignal
 from ._time import now
 from ._transport import Call, Channel, Result, Transport
-from ._worker import Worker
+from ._worker import Timer, Worker
 from .errors import Invalid, Unavailable
 
 EXIT_SECONDS = 2.0  # the longest that an exit waits for the service
@@ -39,6 +39,27 @@ class Query:
         self.signal = signal
         self.result: Result = {}
         self.finish: Callable[[Result], None] = lambda result: None
+
+
+class Alarm:
+    """Sets a signal after a delay. An event loop's own clock may be frozen."""
+
+    def __init__(self, state: "ProcessState", delay: float, signal: Signal) -> None:
+        self._worker = state.worker
+        self._timer: Timer | None = None
+        self._worker.post(self._start, delay, signal)
+
+    def cancel(self) -> None:
+        """Do not set the signal."""
+        if self._worker.running:
+            self._worker.post(self._stop)
+
+    def _start(self, delay: float, signal: Signal) -> None:
+        self._timer = self._worker.call_later(delay, signal.set)
+
+    def _stop(self) -> None:
+        if self._timer:
+            self._timer.cancel()
 
 
 class ProcessState:

@@ -63,14 +63,22 @@ def decode(address: Address, response: Response) -> Message:
         raise _foreign(address, response)
     if response.status == 200:
         return message
-    kind = response.headers.get(b"holdfast-error-kind", b"").decode("latin-1")
-    kind = kind or _KIND_OF_CODE.get(str(message.get("code")), "")
+    info = _error_info(message)
+    for name in ("kind", "outcome"):  # the first release sends no such headers
+        if value := response.headers.get(f"holdfast-error-{name}".encode()):
+            info[name] = value.decode("latin-1")
+    kind = info.get("kind") or _KIND_OF_CODE.get(str(message.get("code")))
     if not kind:
         raise _foreign(address, response)
-    outcome = response.headers.get(b"holdfast-error-outcome", b"").decode("latin-1")
-    info = (message.get("details") or [{}])[0].get("debug", {})
     text = message.get("message", kind)
-    raise error_of(address, {**info, "kind": kind, "outcome": outcome, "message": text})
+    raise error_of(address, {**info, "kind": kind, "message": text})
+
+
+def _error_info(body: Message) -> Message:
+    match body:
+        case {"details": [{"debug": dict(info)}, *_]}:
+            return info
+    return {}
 
 
 def error_of(server: object, info: Message) -> errors.HoldfastError:

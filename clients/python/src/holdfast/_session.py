@@ -1,5 +1,6 @@
 """One session: its holds, their release, and its end."""
 
+from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
@@ -37,7 +38,7 @@ class Session:
         self.lanes = Lanes()
         self.spare_lanes: list[tuple[int, str]] = []  # taken for shortcuts
         self.waits = 0  # asks that the service may have queued
-        self.without_lane: "dict[Ask, None]" = {}
+        self.without_lane: "OrderedDict[Ask, None]" = OrderedDict()
         self.requests: "dict[Request, None]" = {}  # in the order of their arrival
         self.holds_by_name: dict[str, list[Hold]] = {}  # those not being released
         self.is_open = False

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import itertools
 import math
+import operator
 import sys
 import threading
 from collections.abc import Iterable
@@ -15,6 +17,9 @@ from ._time import now
 # it has missed the moment at which the thread blocked.
 _MAIN_THREAD_SLICE = 0.1
 _OTHER_THREAD_SLICE = 2.0
+
+_is_done = operator.methodcaller("done")
+_resolve = operator.methodcaller("set_result", None)
 
 
 class Signal(Protocol):
@@ -110,11 +115,7 @@ def set_all(signals: Iterable[Signal]) -> None:
         else:
             signal.set()
     for loop, batch in futures.items():
+        # The loop consumes this in C, where no signal handler can cut it short.
+        resolving = map(_resolve, itertools.filterfalse(_is_done, batch))
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(_resolve, batch)
-
-
-def _resolve(futures: list[asyncio.Future[None]]) -> None:
-    for future in futures:
-        if not future.done():
-            future.set_result(None)
+            loop.call_soon_threadsafe(list, resolving)
