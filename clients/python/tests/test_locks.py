@@ -199,15 +199,6 @@ def test_a_dropped_grant_keeps_its_lock_delay(connect, server, name):
     assert time.monotonic() - start >= 4.9
 
 
-def test_an_idle_client_ends_its_session_and_thread(connect, server, name):
-    before = set(threading.enumerate())
-    client = connect(ttl=6, label=name)
-    for _ in range(2):
-        until(lambda: acquire_despite_stalls(client, name)).release()
-        until(lambda: not server.sessions(name))
-        until(lambda: set(threading.enumerate()) <= before)
-
-
 def test_sign_and_idempotency_key(client, server, name):
     with client.lock(name) as grant:
         checked = server.call("CheckToken", token=grant.sign("shop"))

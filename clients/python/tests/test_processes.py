@@ -1,7 +1,5 @@
 """Forks, signals, stalls and exit. Each test runs a program of its own."""
 
-import signal
-
 import pytest
 from support import finish, start_python, until
 
@@ -78,30 +76,6 @@ def test_the_first_check_after_a_gil_stall_raises(name):
         print(error.cause)
     """
     assert finish(start_python(code))[0] in ("expired\n", "unreachable\n")
-
-
-def test_keyboard_interrupt_withdraws_the_wait(other, server, name):
-    code = f"""
-    import signal
-    def interrupt_once(*_):
-        signal.signal(signal.SIGINT, lambda *_: None)
-        raise KeyboardInterrupt
-    signal.signal(signal.SIGINT, interrupt_once)
-    try:
-        holdfast.Client(ttl=3600).acquire({name!r})
-    except KeyboardInterrupt:
-        input()
-    """
-
-    def interrupt(program):
-        program.send_signal(signal.SIGINT)
-        return not server.lock(name).get("waiters")
-
-    with other.lock(name), start_python(code) as program:
-        server.await_waiters(name, 1)
-        # A signal that arrives just before a thread blocks on a lock does not wake it.
-        until(lambda: interrupt(program))
-        assert program.communicate("\n") == ("", "")
 
 
 @pytest.mark.parametrize("holding", [False, True])

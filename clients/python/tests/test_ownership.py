@@ -1,0 +1,184 @@
+"""A grant belongs to its handle or its with statement, not to a thread or task."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import gc
+import queue
+import sys
+
+import pytest
+from support import PATIENCE, finish, start_python, until
+
+import holdfast
+
+
+def test_a_dependency_moves_between_pooled_threads(client, name):
+    """FastAPI runs each half of a generator on whichever thread is free."""
+    total = 0
+
+    @contextlib.contextmanager
+    def dependency():
+        with client.lock(name) as grant:
+            yield grant
+
+    async def request(entering, leaving):
+        nonlocal total
+        run, manager = asyncio.get_running_loop().run_in_executor, dependency()
+        await run(entering, manager.__enter__)
+        seen = total
+        await asyncio.sleep(0)
+        total = seen + 1
+        await run(leaving, manager.__exit__, None, None, None)
+
+    async def main():
+        with concurrent.futures.ThreadPoolExecutor(2) as entering:
+            with concurrent.futures.ThreadPoolExecutor(2) as leaving:
+                await asyncio.gather(*(request(entering, leaving) for _ in range(40)))
+
+    asyncio.run(main())
+    assert total == 40
+
+
+def test_a_thread_may_wait_for_a_handle_that_it_acquired(client, server, name):
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        first = pool.submit(client.acquire, name).result(PATIENCE)
+        second = pool.submit(client.acquire, name)
+        server.await_waiters(name, 1)
+        first.release()
+        second.result(PATIENCE).release()
+
+
+@pytest.mark.parametrize("through_stack", [False, True])
+def test_a_shared_block_releases_only_its_own_grant(
+    client, server, name, pool, through_stack
+):
+    block = client.lock(name)
+
+    def user():
+        if through_stack:
+            with contextlib.ExitStack() as stack:
+                yield stack.enter_context(block)
+        else:
+            with block as grant:
+                yield grant
+
+    revoked, successor = user(), user()
+    next(revoked)
+    server.revoke(name, now=True)
+    grant = pool.submit(next, successor).result(PATIENCE)
+    with pytest.raises(holdfast.LockLost, match="revoked"):
+        pool.submit(next, revoked).result(PATIENCE)
+    grant.check()
+    assert server.lock(name)["holders"][0]["token"] == grant.token
+    assert next(successor, None) is None and server.is_free(name)
+
+
+def test_nesting_is_reported_through_wrappers(client, name, pool):
+    @contextlib.contextmanager
+    def locked():
+        with client.lock(name):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def locked_async():
+        async with client.lock(name):
+            yield
+
+    def nest():
+        with locked(), pytest.raises(holdfast.HeldByYou), locked():
+            pytest.fail("the block ran")
+
+    async def block_the_loop():
+        client.acquire(name)
+
+    async def nest_async():
+        async with locked_async():
+            with pytest.raises(holdfast.HeldByYou):
+                await client.acquire_async(name)
+            with pytest.raises(holdfast.HeldByYou):
+                await asyncio.create_task(block_the_loop())
+
+    pool.submit(nest).result(PATIENCE)
+    pool.submit(asyncio.run, nest_async()).result(PATIENCE)
+
+
+def test_the_only_thread_cannot_wait_for_its_own_handle(name):
+    code = f"""
+    client = holdfast.Client()
+    grant = client.acquire({name!r})
+    try:
+        client.acquire({name!r})
+    except holdfast.HeldByYou:
+        print("refused")
+    grant.release()
+    """
+    assert finish(start_python(code)) == ("refused\n", "")
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+@pytest.mark.parametrize("how", ["raises", "cancelled", "gathered", "callback"])
+def test_a_grant_that_a_task_drops_is_reported(client, name, caplog, how):
+    causes = queue.Queue()
+
+    async def acquire():
+        grant = await client.acquire_async(name)
+        grant.on_lost(lambda error: causes.put(error.cause))
+        return grant
+
+    async def work():
+        if how == "gathered":
+            await asyncio.gather(acquire(), client.acquire_async(""))
+        grant = await acquire()
+        if how == "callback":
+            grant.on_lost(lambda error: grant.release())
+        elif how == "cancelled":
+            asyncio.current_task().cancel()
+            await asyncio.sleep(PATIENCE)
+        raise KeyError
+
+    async def main():
+        await asyncio.gather(work(), return_exceptions=True)
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+
+    asyncio.run(main())
+    until(lambda: gc.collect() >= 0 and not causes.empty())
+    assert causes.get() == "dropped"
+    until(lambda: name in caplog.text and "garbage-collected" in caplog.text)
+
+
+def test_the_release_reveals_a_revocation(client, server, name, caplog):
+    grant = client.acquire(name)
+    server.revoke(name, now=True)
+    grant.release()
+    with pytest.raises(holdfast.LockLost, match="revoked"):
+        grant.check()
+    until(lambda: name in caplog.text)
+
+
+def test_close_waits_for_blocks_and_keeps_a_lock_delay(connect, server, name, pool):
+    client, entered, leave = connect(ttl=12), queue.Queue(), queue.Queue()
+
+    def work():
+        with client.lock(name) as grant:
+            entered.put(grant)
+            leave.get(timeout=PATIENCE)
+
+    delayed = client.acquire(name + " delayed", lock_delay=3600)
+    working = pool.submit(work)
+    grant = entered.get(timeout=PATIENCE)
+    closing = pool.submit(client.close, grace=PATIENCE)
+    assert grant.wait_lost(PATIENCE) and delayed.wait_lost(PATIENCE)
+    assert not server.is_free(name) and not closing.done()
+    leave.put(None)
+    closing.result(PATIENCE)
+    assert working.exception(PATIENCE).cause == "closed" and server.is_free(name)
+    server.expel(server.lock(delayed.name)["holders"][0]["sessionId"])
+    assert server.lock(delayed.name)["closedCause"] == "lock-delay"
+
+
+@pytest.mark.parametrize("code, runs_again", [(0, False), (None, False), (1, True)])
+def test_only_a_failing_exit_allows_a_retry(client, name, code, runs_again):
+    with pytest.raises(SystemExit):
+        client.run_once(name, 3600, lambda grant: sys.exit(code), retry_failed=True)
+    assert client.run_once(name, 3600, lambda grant: None) == runs_again
