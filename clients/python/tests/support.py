@@ -1,11 +1,13 @@
 """Runs the real server and CLI for the tests."""
 
+import contextlib
 import json
 import os
 import re
 import signal
 import subprocess
 import sys
+import tempfile
 import textwrap
 import time
 import urllib.error
@@ -146,3 +148,11 @@ class Server(Daemon):
 
     def expel(self, session_id):
         assert self.call("ExpelSession", sessionId=session_id) == {}
+
+
+@contextlib.contextmanager
+def server_in_memory():
+    """Run a server whose syncs cost nothing, for tests that make many calls."""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        with Server(Path(directory)) as server:
+            yield server.ready()

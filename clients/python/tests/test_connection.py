@@ -4,12 +4,10 @@ import asyncio
 import contextlib
 import os
 import subprocess
-import tempfile
-from pathlib import Path
 
 import pytest
 from proxy import Proxy
-from support import PATIENCE, REPOSITORY, Server, until
+from support import PATIENCE, REPOSITORY, Server, server_in_memory, until
 
 import holdfast
 
@@ -36,12 +34,10 @@ async def serve_in_order(client, server, name, count):
     return served
 
 
-@pytest.fixture
-def fast_server():
-    """A server of its own whose data is in memory, as each handover needs a sync."""
-    with contextlib.ExitStack() as cleanup:
-        directory = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm"))
-        yield cleanup.enter_context(Server(Path(directory))).ready()
+@pytest.fixture(scope="module")
+def fast_server(resources):
+    with server_in_memory() as server:
+        yield server
 
 
 def test_10000_tasks_are_served_in_order(connect, fast_server, name):
@@ -62,7 +58,6 @@ def test_more_timed_waits_than_a_session_has_lanes(connect, fast_server, name):
         assert errors <= {holdfast.Busy, holdfast.Unavailable}
         fast_server.await_waiters(name, 0)
     client.acquire(name, wait=PATIENCE).release()
-    client.close()
 
 
 def test_the_fallback_keeps_the_order_of_many_waits(connect, server, name):

@@ -2,13 +2,12 @@
 
 import asyncio
 import contextlib
-import itertools
 import signal
 import sys
 import time
 
 import pytest
-from support import PACKAGE, PATIENCE, finish, start_python, until
+from support import PACKAGE, PATIENCE, finish, server_in_memory, start_python, until
 
 import holdfast
 
@@ -19,22 +18,29 @@ class Interrupt(BaseException):
     pass
 
 
+@pytest.fixture(scope="module")
+def server(resources):
+    with server_in_memory() as running:
+        yield running
+
+
 @contextlib.contextmanager
-def interrupt_at(step):
-    """Raise at one of the package's calls or lines. The list says where."""
-    steps, where = itertools.count(), []
+def interrupt_at_next(tried, only_record=False):
+    """Raise at the first call or line of the package that has not been tried."""
 
     def trace(frame, event, arg):
         if not frame.f_code.co_filename.startswith(SOURCE):
             return None
-        if event in ("call", "line") and next(steps) == step:
-            where.append(f"{frame.f_code.co_filename}:{frame.f_lineno}")
-            raise Interrupt
+        place = (frame.f_code, frame.f_lasti, event, frame.f_back.f_code)
+        if event in ("call", "line") and place not in tried:
+            tried.add(place)
+            if not only_record:
+                raise Interrupt
         return trace
 
     sys.settrace(trace)
     try:
-        yield where
+        yield
     finally:
         sys.settrace(None)
 
@@ -66,6 +72,7 @@ def use_handle(acquire):
         raise
 
 
+@pytest.mark.filterwarnings("error:the grant of:ResourceWarning")
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("kind", ["block", "async", "set", "handle", "busy", "new"])
 def test_an_exception_at_every_line_leaves_nothing_held(
@@ -89,19 +96,22 @@ def test_an_exception_at_every_line_leaves_nothing_held(
         "new": lambda: use_block(unused.lock(name)),
     }[kind]
     kept = []  # the tracebacks must not be what releases the lock
-    for step in itertools.count():
+    tried, count = set(), -1
+    if kind == "new":  # only the lines that start a client are left
+        with interrupt_at_next(tried, only_record=True):
+            use_block(client.lock(name))
+    while count < len(tried):
+        count = len(tried)
         unused = connect() if kind == "new" else client
         try:
-            with interrupt_at(step) as where:
+            with interrupt_at_next(tried):
                 work()
         except Interrupt as error:
             kept.append(error)
-        if not where:
-            break
         use_block(unused.lock(name, wait=PATIENCE))
         if kind == "new":
             unused.close()
-    assert len(kept) > 50
+    assert len(kept) > 10
     until(lambda: server.is_free(name) and server.is_free(name + " 2"))
     server.await_waiters(anchor.name, 0)
     later = time.monotonic() + anchor.remaining() + 1

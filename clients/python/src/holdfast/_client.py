@@ -143,7 +143,7 @@ class Client:
         arm: Iterable[Gate] = (),
     ) -> Grant:
         """Like `lock`, but return a grant that the caller must keep and release."""
-        return self.lock(
+        block = self.lock(
             name,
             wait=wait,
             shared=shared,
@@ -156,7 +156,8 @@ class Client:
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
-        )._acquire()
+        )
+        return block._acquire()
 
     async def acquire_async(
         self,
@@ -175,7 +176,7 @@ class Client:
         arm: Iterable[Gate] = (),
     ) -> Grant:
         """Like `acquire`. Unlike `async with`, a loss does not cancel the task."""
-        return await self.lock(
+        block = self.lock(
             name,
             wait=wait,
             shared=shared,
@@ -188,7 +189,8 @@ class Client:
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
-        )._acquire_async()
+        )
+        return await block._acquire_async()
 
     def run_once(
         self,
