@@ -149,7 +149,10 @@ public final class Channel {
     // Giving up on a call that frees a lock would leave it taken for as long as the session lives.
     boolean frees = call.method == Method.RELEASE || call.method == Method.CANCEL;
     boolean inTime = now - call.failingSince < rpc.settings.ttl();
-    boolean resend = frees ? !error.kind().equals("not-held") : (error.isTransient() && inTime);
+    // An older server answers a method that it lacks as another kind of server would.
+    boolean unknown = call.method.frame.isEmpty() && error.isMisconfigured();
+    boolean resend =
+        frees ? !error.kind().equals("not-held") : (error.isTransient() && inTime && !unknown);
     if (!resend) {
       settle(call, error);
     }

@@ -91,17 +91,19 @@ public final class RpcException extends Exception {
   static RpcException ofResponse(Address address, HttpConnection.Response response) {
     Json parsed = Json.parse(response.body());
     Json body = parsed != null ? parsed : Json.EMPTY;
-    String kind = response.header("holdfast-error-kind");
+    List<Json> details = body.objects("details");
+    Json info = details.isEmpty() ? Json.EMPTY : details.get(0).object("debug");
+    // The first release names the kind and the outcome only in the body.
+    String kind = response.headers().getOrDefault("holdfast-error-kind", info.text("kind"));
+    String outcome =
+        response.headers().getOrDefault("holdfast-error-outcome", info.text("outcome"));
     if (kind.isEmpty()) {
       kind = KIND_OF_CODE.getOrDefault(body.text("code"), "");
     }
     if (kind.isEmpty()) {
       return ofStranger(address, response);
     }
-    List<Json> details = body.objects("details");
-    Json info = details.isEmpty() ? Json.EMPTY : details.get(0).object("debug");
-    return ofService(
-        address, kind, response.header("holdfast-error-outcome"), body.text("message"), info);
+    return ofService(address, kind, outcome, body.text("message"), info);
   }
 
   /** Describes an attempt that got no response. */
