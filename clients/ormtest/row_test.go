@@ -40,7 +40,7 @@ func newRow(t *testing.T, s *servers, l language, name string) *row {
 	return r
 }
 
-// maxFailures ends a row early, because each failure restarts its runner and may take a minute.
+// maxFailures ends a row early, because each failure restarts its runner and may take minutes.
 const maxFailures = 8
 
 func (r *row) runAll(t *testing.T) {

@@ -16,6 +16,10 @@ import (
 
 const databasesVariable = "ORMTEST_DATABASES"
 
+// answerTimeout only ends a test that has failed. The first command on a database starts
+// the ORM, and Hibernate can take more than a minute for that on a busy machine.
+const answerTimeout = 3 * testwait.Timeout
+
 // The package's documentation describes these messages.
 type (
 	command struct {
@@ -80,7 +84,7 @@ func (r *runner) stop() {
 func (r *runner) ask(t *testing.T, c command) (a answer) {
 	t.Helper()
 	text := must(json.Marshal(c))(t)
-	check(t, r.stdout.SetReadDeadline(time.Now().Add(testwait.Timeout)))
+	check(t, r.stdout.SetReadDeadline(time.Now().Add(answerTimeout)))
 	var line []byte
 	_, err := r.stdin.Write(append(text, '\n'))
 	if err == nil {
