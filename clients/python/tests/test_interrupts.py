@@ -7,7 +7,7 @@ import sys
 import time
 
 import pytest
-from support import PACKAGE, PATIENCE, finish, server_in_memory, start_python, until
+from support import PACKAGE, finish, server_in_memory, start_python, until
 
 import holdfast
 
@@ -108,7 +108,7 @@ def test_an_exception_at_every_line_leaves_nothing_held(
                 work()
         except Interrupt as error:
             kept.append(error)
-        use_block(unused.lock(name, wait=PATIENCE))
+        use_block(unused.lock(name))
         if kind == "new":
             unused.close()
     assert len(kept) > 10

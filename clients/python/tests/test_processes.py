@@ -4,8 +4,9 @@ import pytest
 from support import finish, start_python, until
 
 FORKS = """
-import gc, os, sys, threading, time
+import gc, os, sys, threading, time, warnings
 
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")
 client, other = holdfast.Client(ttl=3600), holdfast.Client(ttl=3600)
 name = os.environ["NAME"]
 

@@ -95,11 +95,9 @@ class Acquisition(Generic[H]):
         if self._request is None:
             return False
         self._state.worker.post(self._request.abandon, signal)
-        if self.held is None:
-            return False
-        for hold in self.held._holds:
-            hold.give_up()
-        return isinstance(error, Exception)
+        for hold in self._request.holds[:]:
+            hold.give_up()  # at once, or the caller's next acquire would seem nested
+        return self.held is not None and isinstance(error, Exception)
 
     def _start(self, signal: Signal) -> Request:
         request = Request(self._state, self._wants, self._wait, self.scope, signal)
