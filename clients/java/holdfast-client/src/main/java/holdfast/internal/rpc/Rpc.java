@@ -424,12 +424,13 @@ public final class Rpc {
       if (cancelled.getAsBoolean()) {
         throw new InterruptedIOException("the call was cancelled");
       }
+      // A failed probe ends the call only after another read, as the answer may have come since.
+      if (route.silent) {
+        throw new SocketTimeoutException();
+      }
       quiet += nanos;
       if (quiet >= PROBE_AFTER && !route.wasHeardWithin(PROBE_AFTER)) {
         probe(route, credentials);
-      }
-      if (route.silent) {
-        throw new SocketTimeoutException();
       }
     }
   }

@@ -26,7 +26,6 @@ final class Servers {
   private final Resolver resolver;
   private final Set<Address> reached = new HashSet<>();
   private final Map<Address, Long> avoidUntil = new HashMap<>();
-  private final Map<String, Long> timedOutAt = new HashMap<>();
   private List<Address> all;
   private volatile Route current;
   private int failuresInARow;
@@ -90,12 +89,10 @@ final class Servers {
   /** Like {@link #unreachable}, and also ends the calls that still wait for the server. */
   synchronized void timedOut(Route route) {
     if (!route.silent && !route.doubtful) {
+      // One timeout points to one server. Several point to the network, or to this machine.
       long now = Clock.now();
-      timedOutAt.values().removeIf(time -> now - time > MEMORY);
-      if (timedOutAt.put(route.address + " " + route.ip, now) != null) {
-        slowdown = now < slowUntil ? Math.min(slowdown + 1, MAX_SLOWDOWN) : 1;
-        slowUntil = now + MEMORY;
-      }
+      slowdown = now < slowUntil ? Math.min(slowdown + 1, MAX_SLOWDOWN) : 0;
+      slowUntil = now + MEMORY;
     }
     route.silent = true;
     unreachable(route);

@@ -41,9 +41,9 @@ class ServersTest {
   }
 
   @Test
-  void timeoutsGrowOnlyWhenAServerRunsOutAgain() {
+  void timeoutsGrowFromTheSecondOne() {
     Servers servers = servers("127.0.0.1:1,127.0.0.1:2", null);
-    for (long timeout : new long[] {1, 1, 2, 4, 8, 8}) {
+    for (long timeout : new long[] {1, 2, 4, 8, 8}) {
       servers.timedOut(servers.current());
       assertEquals(timeout, servers.stretch(1));
     }
