@@ -195,6 +195,7 @@ class Worker:
                 self._call(self._owner.tick)
                 self._purge_timers()
             blocked = [s.socket for s in self.streams[:] if self._call(s.flush)]
+            self._owner.before_sleep()  # first, as a woken caller may run at once
             if self._signals:
                 signals, self._signals = self._signals, []
                 self._call(set_all, signals)
@@ -217,7 +218,6 @@ class Worker:
     ) -> None:
         streams = self.streams[:]
         sockets = [bell, *[stream.socket for stream in streams]]
-        self._owner.before_sleep()
         self._sleeping = True
         timeout = 0 if self._inbox else max(timeout, 0)
         ready = _native.wait_for_sockets(sockets, blocked, timeout)
