@@ -194,8 +194,10 @@ func TestReleaseReportsThatARevokeFreedTheGrant(t *testing.T) {
 			},
 		} {
 			ordinary := &holdfastv1.ReleaseRequest{Session: c.ref, Grant: c.acquire("lock").Number}
-			if release(ordinary) || release(ordinary) {
-				t.Errorf("%s: a release, or its copy, reports a revoke", name)
+			for copies := range 2 {
+				if release(ordinary) {
+					t.Errorf("%s: copy %d of an ordinary release reports a revoke", name, copies)
+				}
 			}
 			g := c.acquire("lock")
 			res, err := w.rpc.RevokeGrant(t.Context(), connect.NewRequest(&holdfastv1.RevokeGrantRequest{Lock: "lock", Grant: g.Number, Now: true}))

@@ -43,7 +43,7 @@ func TestReadmeExample(t *testing.T) {
 
 // TestReadmeJava checks that the README's Java code is from the Java guide, whose code is run.
 func TestReadmeJava(t *testing.T) {
-	pages := markdown(t)
+	pages := tracked(t, "*.md")
 	guide := strings.Join(strings.Fields(pages["docs/java.md"]), " ")
 	_, code, found := strings.Cut(pages["README.md"], "```java\n")
 	if code, _, _ = strings.Cut(code, "```"); !found || !strings.Contains(guide, strings.Join(strings.Fields(code), " ")) {
@@ -135,7 +135,7 @@ var namedTest = regexp.MustCompile("`(Test[A-Za-z0-9_]+)`")
 
 // TestNamedTestsExist checks that every test that a document names is there.
 func TestNamedTestsExist(t *testing.T) {
-	exist := map[string]bool{}
+	exist := map[string]bool{"TestCase": true, "TestService": true} // classes of Django and the TypeScript client
 	for _, s := range tree(t) {
 		for _, decl := range s.file.Decls {
 			if f, ok := decl.(*ast.FuncDecl); ok {
