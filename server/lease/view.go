@@ -18,7 +18,10 @@ type contact struct {
 // View is an immutable record of when each session was last heard. Any
 // goroutine may read it while the machine continues.
 type View struct {
-	contact     func(core.SessionID) (_ contact, heard bool) // nil if the machine did not lead
+	// One of these two is set, unless the machine did not lead.
+	contacts *btree.BTreeG[contact]
+	machine  *Machine // see Peek
+
 	now         Instant
 	clock, base core.Clock
 }
@@ -35,8 +38,7 @@ func (m *Machine) View(now Instant) View {
 			m.indexContact(s)
 		}
 	}
-	contacts := m.contacts.Clone()
-	return View{func(id core.SessionID) (contact, bool) { return contacts.Get(contact{id: id}) }, now, m.time.at(now), m.time.base}
+	return View{m.contacts.Clone(), nil, now, m.time.at(now), m.time.base}
 }
 
 // Peek returns a view that is valid only until the machine's next change. Unlike
@@ -45,11 +47,16 @@ func (m *Machine) Peek(now Instant) View {
 	if !m.leading {
 		return View{}
 	}
-	return View{m.contact, now, m.time.at(now), m.time.base}
+	return View{nil, m, now, m.time.at(now), m.time.base}
 }
 
-func (m *Machine) contact(id core.SessionID) (_ contact, heard bool) {
-	s := m.sessions[id]
+func (v View) leading() bool { return v.contacts != nil || v.machine != nil }
+
+func (v View) contact(id core.SessionID) (_ contact, heard bool) {
+	if v.contacts != nil {
+		return v.contacts.Get(contact{id: id})
+	}
+	s := v.machine.sessions[id]
 	if s == nil || !s.heard {
 		return contact{}, false
 	}
@@ -64,7 +71,7 @@ func (m *Machine) indexContact(s *session) {
 
 // Heard is [Machine.Heard] at the instant of the view.
 func (v View) Heard(id core.SessionID) (ago time.Duration, ok bool) {
-	if v.contact == nil {
+	if !v.leading() {
 		return 0, false
 	}
 	c, ok := v.contact(id)
@@ -78,7 +85,7 @@ func (v View) Heard(id core.SessionID) (ago time.Duration, ok bool) {
 // unknown session, and the full TTL if the machine did not lead.
 func (v View) TTLLeft(st *core.State, id core.SessionID) time.Duration {
 	t, ok := st.SessionTiming(id)
-	if !ok || v.contact == nil {
+	if !ok || !v.leading() {
 		return t.TTL
 	}
 	from := v.base
