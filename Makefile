@@ -200,7 +200,7 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
 	$(GO) run ./bench/gates
 
-bench-clients: bench-programs ## compare the Python, Node.js and Java clients with those languages' usual locks (5 minutes; CLIENTFLAGS=-help)
+bench-clients: bench-programs ## compare the Python, Node.js and Java clients with those languages' usual locks (6 minutes; CLIENTFLAGS=-help)
 	@internal/tools/require 'make bench-clients' redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
 	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS) && internal/tools/web/install bench/clients
