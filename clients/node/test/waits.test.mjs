@@ -10,7 +10,7 @@ after(() => server.stop());
 function check(source, { address } = server) {
   const prelude = `
     import assert from "node:assert/strict";
-    import { block } from "./test/support/processes.mjs";
+    import { block, halt } from "./test/support/processes.mjs";
     const client = new Client({ servers: "${address}", ttlMs: 120_000 });`;
   return runScript(`${prelude} ${source}; console.log("done");`).then((output) => assert.equal(output, "done\n"));
 }
@@ -40,7 +40,7 @@ describe("waits that run out", { concurrency: true }, () => {
         const queued = assert.rejects(client.acquire("held", { waitMs: 8000 }), { code: "unavailable" });
         const start = Date.now();
         while ((await client.inspect("held")).waiters === 0);
-        process.kill(${doomed.child.pid}, "${signal}");
+        halt(${doomed.child.pid}, "${signal}");
         const inTime = Date.now() - start < 7000;
         await assert.rejects(client.runOnce("job", { periodMs: 1000, waitMs: 500 }, assert.fail), { code: "unavailable" });
         await assert.rejects(client.acquire("held", { waitMs: 500 }), { code: "unavailable" });

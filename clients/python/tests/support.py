@@ -96,6 +96,8 @@ class Daemon:
 
     def pause(self):
         self.process.send_signal(signal.SIGSTOP)
+        # Its threads can still answer a call until the last one has stopped.
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)

@@ -1,6 +1,6 @@
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -102,4 +102,16 @@ export function blockUntil(what, condition) {
   for (const deadline = Date.now() + patienceMs; !condition(); block(100)) {
     if (Date.now() > deadline) throw new Error(`timed out waiting for ${what}`);
   }
+}
+
+/** Sends SIGSTOP or SIGKILL, and blocks until it has taken effect. Until then, the process can still answer a call. */
+export function halt(pid, signal) {
+  process.kill(pid, signal);
+  blockUntil(`process ${pid} to halt`, () => {
+    try {
+      return readdirSync(`/proc/${pid}/task`).every((thread) => /\) [TZ] /.test(readFileSync(`/proc/${pid}/task/${thread}/stat`, "utf8")));
+    } catch {
+      return !existsSync(`/proc/${pid}`);
+    }
+  });
 }

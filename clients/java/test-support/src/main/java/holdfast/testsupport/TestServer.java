@@ -133,9 +133,23 @@ public final class TestServer implements AutoCloseable {
     return execute(builder);
   }
 
-  /** Freezes the server. */
+  /** Freezes the server. It can still answer a call until its last thread has stopped. */
   public void pause() {
     signal(process.pid(), "STOP");
+    until("the server to stop", this::isStopped);
+  }
+
+  private boolean isStopped() {
+    try (Stream<Path> threads = Files.list(Path.of("/proc/" + process.pid() + "/task"))) {
+      for (Path thread : threads.toList()) {
+        if (!Files.readString(thread.resolve("stat")).contains(") T ")) {
+          return false;
+        }
+      }
+      return true;
+    } catch (IOException e) {
+      return false; // a thread has just ended
+    }
   }
 
   /** Lets a frozen server continue. */
