@@ -19,9 +19,9 @@ function connect(mode, address) {
     return (name, work) => client.lock(name).do(work);
   }
   if (mode === "redis") {
-    const require = createRequire(import.meta.url);
-    const Redis = require("ioredis");
-    const { default: Redlock } = require("redlock");
+    const load = createRequire(import.meta.url); // only make bench-clients installs these two
+    const Redis = load("ioredis");
+    const { default: Redlock } = load("redlock");
     const redlock = new Redlock([new Redis(`redis://${address}`)]);
     // Unlike using(), this does not renew the lock, and so is redlock's faster way.
     return async (name, work) => {
