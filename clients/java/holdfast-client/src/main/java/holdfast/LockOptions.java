@@ -135,6 +135,13 @@ public final class LockOptions {
     return consistent(changed);
   }
 
+  /** Has the service keep a {@link #onceFor} key this long after its run, instead of 45 days. */
+  public LockOptions remember(Duration remember) {
+    Values changed = values.copy();
+    changed.remember = Checks.between("remember", remember, Duration.ofSeconds(1), MAX_PERIOD);
+    return new LockOptions(changed);
+  }
+
   /** With {@link #onceFor} or {@link #oncePer}, lets work that failed or was lost run again. */
   public LockOptions retryFailed() {
     Values changed = values.copy();
@@ -188,6 +195,11 @@ public final class LockOptions {
     return Optional.ofNullable(values.onceFor);
   }
 
+  /** Returns how long the once-for key is kept, or zero for the default. */
+  public Duration getRemember() {
+    return values.remember;
+  }
+
   /** Returns whether failed work may run again. */
   public boolean isRetryFailed() {
     return values.retryFailed;
@@ -213,6 +225,7 @@ public final class LockOptions {
     Duration lockDelay = Duration.ZERO;
     Duration oncePer = Duration.ZERO;
     @Nullable String onceFor;
+    Duration remember = Duration.ZERO;
     boolean retryFailed;
 
     Values copy() {
@@ -226,6 +239,7 @@ public final class LockOptions {
       copy.lockDelay = lockDelay;
       copy.oncePer = oncePer;
       copy.onceFor = onceFor;
+      copy.remember = remember;
       copy.retryFailed = retryFailed;
       return copy;
     }

@@ -92,6 +92,7 @@ class ArgumentsTest extends ClientFixture {
     assertInvalid("4096", () -> DEFAULTS.value(new byte[4097]));
     assertInvalid("not valid Unicode", () -> client.acquire("a\uD800"));
     assertInvalid("retryFailed", () -> client.acquire(name, DEFAULTS.retryFailed()));
+    assertInvalid("remember", () -> client.acquire(name, DEFAULTS.remember(HOUR)));
     assertInvalid("0 names", () -> client.acquireAll(List.of(), DEFAULTS));
     assertInvalid("oncePer", () -> client.acquireAll(List.of(name), DEFAULTS.oncePer(HOUR)));
     assertInvalid(

@@ -89,6 +89,15 @@ class LockTest extends ClientFixture {
   }
 
   @Test
+  void keyRunsAgainOnceItIsForgotten() throws Exception {
+    LockOptions monday = DEFAULTS.onceFor("monday").remember(Duration.ofSeconds(1));
+    assertTrue(client.tryWithLock(name, monday, Grant::check));
+    assertTrue(client.runOnceFor(name, "tuesday", Grant::check)); // the last success is kept
+    until("the key to be forgotten", () -> !server.cli("lock", "get", name).contains("monday"));
+    assertTrue(client.tryWithLock(name, monday, Grant::check));
+  }
+
+  @Test
   void busyFromInsideTheWorkIsNotASkippedRun() throws Exception {
     try (Grant inner = other.acquire(name + "/inner")) {
       assertThrows(

@@ -28,6 +28,9 @@ public record Want(String name, LockOptions options) {
         && options.getOnceFor().isEmpty()) {
       throw new InvalidException("retryFailed requires oncePer or onceFor");
     }
+    if (!options.getRemember().isZero() && options.getOnceFor().isEmpty()) {
+      throw new InvalidException("remember requires onceFor");
+    }
   }
 
   /** Returns the members of a set in the order of acquisition. */
@@ -87,6 +90,7 @@ public record Want(String name, LockOptions options) {
     millis(json, "lockDelayMs", options.getLockDelay());
     millis(json, "oncePerMs", options.getOncePer());
     options.getOnceFor().ifPresent(key -> text(json, "onceFor", key));
+    millis(json, "rememberMs", options.getRemember());
     flag(json, "retryFailed", options.isRetryFailed());
     millis(json, "maxHoldMs", options.getMaxHold());
     return json.toString();
