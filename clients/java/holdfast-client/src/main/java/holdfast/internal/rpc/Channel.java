@@ -184,12 +184,15 @@ public final class Channel {
   }
 
   private void run() {
+    boolean failed = false;
     while (!closed.isSet()) {
       try {
-        closed.awaitUninterruptibly(connectAndServe());
+        closed.awaitUninterruptibly(failed ? rpc.settings.maxBackoff() : connectAndServe());
+        failed = false;
       } catch (Throwable t) {
-        // Even an OutOfMemoryError must not leave the session without a connection.
-        closed.awaitUninterruptibly(rpc.settings.maxBackoff());
+        // Even an OutOfMemoryError must not leave the session without a connection. The pause
+        // allocates too, so it cannot be made here.
+        failed = true;
       }
     }
   }

@@ -81,8 +81,8 @@ final class FrameCarrier implements Carrier, AutoCloseable {
   @Override
   public void close() {
     closed = true;
-    connection.close();
     LockSupport.unpark(writer);
+    connection.close();
   }
 
   private void writeAll() {
