@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 )
@@ -18,6 +19,7 @@ type result struct {
 	text            string   // everything except the output of tests that passed
 	tests           []timing // top-level tests
 	failed, skipped []string
+	unfinished      []string // tests that were running when their process exited
 	cached          bool
 }
 
@@ -50,6 +52,7 @@ func parseOutput(output []byte) (res result) {
 			}
 		}
 	}
+	res.unfinished = unfinishedTests(events)
 	var text strings.Builder
 	for _, e := range events {
 		if !passed[e.Test] && !strings.HasPrefix(e.Output, "=== ") {
@@ -58,4 +61,16 @@ func parseOutput(output []byte) (res result) {
 	}
 	res.text = text.String()
 	return res
+}
+
+func unfinishedTests(events []event) (running []string) {
+	for _, e := range events {
+		switch e.Action {
+		case "run", "cont":
+			running = append(running, e.Test)
+		case "pause", "pass", "fail", "skip":
+			running = slices.DeleteFunc(running, func(name string) bool { return name == e.Test })
+		}
+	}
+	return running
 }

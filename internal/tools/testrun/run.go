@@ -103,7 +103,11 @@ func (r *report) runCommand(c command) {
 	if err != nil {
 		status = "FAIL"
 		fmt.Fprintf(r.out, "%s%s: %v\n", res.text, strings.Join(c.args, " "), err)
-		r.failed = append(r.failed, strings.Join(append([]string{c.name}, res.failed...), " "))
+		summary := strings.Join(append([]string{c.name}, res.failed...), " ")
+		if len(res.unfinished) > 0 {
+			summary += "; the process exited during " + strings.Join(res.unfinished, " ")
+		}
+		r.failed = append(r.failed, summary)
 	} else if res.cached {
 		status, res.tests = "cached", nil
 	}

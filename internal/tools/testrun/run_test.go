@@ -21,8 +21,9 @@ func sampleModule(t *testing.T) (build, testPackage) {
 			func TestSkips(t *testing.T) { t.SkipNow() }
 			func TestFails(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("the cause") }) }`,
 		"b_test.go": "//go:build integration\n\n" + `package a
-			import ("os/exec"; "testing")
-			func TestCrashes(t *testing.T) { panic(exec.ErrNotFound) }`,
+			import ("os"; "os/exec"; "testing")
+			func TestCrashes(t *testing.T) { panic(exec.ErrNotFound) }
+			func TestExits(t *testing.T) { os.Exit(70) }`,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -55,6 +56,9 @@ func TestReport(t *testing.T) {
 		"crash": {
 			phase{jobs: []job{{tagged.test(pkg, "-run=Crashes")}}}, false, []string{"panic: executable file not found"}, nil,
 		},
+		"silent exit": {
+			phase{jobs: []job{{tagged.test(pkg, "-run=Fails|Exits")}}}, false, []string{"holdfast TestFails; the process exited during TestExits\n"}, nil,
+		},
 		"failed build": {
 			phase{required: true, jobs: []job{{b.compile([]testPackage{{path: "holdfast/missing"}})}}}, false,
 			[]string{"holdfast/missing"}, []string{"later phase"},
@@ -83,7 +87,7 @@ func TestOnlyTestsThatRunProgramsBypassTheCache(t *testing.T) {
 	if slices.Contains(b.test(plain).args, "-count=1") || !slices.Contains(b.test(tagged[0]).args, "-count=1") {
 		t.Errorf("the commands are %q and %q", b.test(plain).args, b.test(tagged[0]).args)
 	}
-	if want := []string{"TestPasses", "TestSkips", "TestFails", "TestCrashes"}; !slices.Equal(tagged[0].tests, want) {
+	if want := []string{"TestPasses", "TestSkips", "TestFails", "TestCrashes", "TestExits"}; !slices.Equal(tagged[0].tests, want) {
 		t.Errorf("the tests are %q", tagged[0].tests)
 	}
 }
