@@ -20,7 +20,7 @@ import (
 // from Carry or from Do. After an error from Carry, the transaction cannot commit.
 //
 // In Do and [Postgres.DoTx], both rules also hold after a rollback to a savepoint. In any
-// other transaction that rollback would undo Carry, so it fails inside a savepoint.
+// other transaction that rollback would undo Carry, so it logs a warning inside a savepoint.
 //
 // If t is not armed, or tx is not a transaction of Do or DoTx, Carry calls the SQL
 // function holdfast_carry, which needs an installed guard. [RefusalKind] classifies the
@@ -79,7 +79,11 @@ func (g *Postgres) carry(ctx context.Context, carried *carriedTokens, t fence.To
 		err = query(ctx, c.text, c.args, new(string))
 	}
 	if err == nil && carried == nil {
-		err = checkOutermost(ctx, query)
+		if err = checkOutermost(ctx, query); errors.Is(err, errInSavepoint) {
+			g.log.WarnContext(ctx, "a rollback to the open savepoint would remove this token's check: call Carry before the savepoint, or use DoTx",
+				"gate", g.guard.Gate, "lock", g.guard.Lock)
+			err = nil
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("gate %s: cannot carry token %d: %w", g.guard.Gate, t.Number, err)

@@ -108,6 +108,8 @@ func finishOpen(ctx context.Context, tx OpenTx, s Script, work func(context.Cont
 // transaction, and one more for each open savepoint.
 const depthSQL = `SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'`
 
+var errInSavepoint = fmt.Errorf("%w: a rollback to the open savepoint would remove the token's check: use the outermost transaction", ErrTransaction)
+
 // checkOutermost fails unless the commit check that the previous statement queued is
 // certain to last until the commit.
 func checkOutermost(ctx context.Context, query RowQuery) error {
@@ -118,7 +120,7 @@ func checkOutermost(ctx context.Context, query RowQuery) error {
 	case depth == 0:
 		return fmt.Errorf("%w: the connection is not in a transaction", ErrTransaction)
 	case depth > 1:
-		return fmt.Errorf("%w: a rollback to the open savepoint would remove the token's check: use the outermost transaction", ErrTransaction)
+		return errInSavepoint
 	}
 	return nil
 }

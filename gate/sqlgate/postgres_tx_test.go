@@ -6,6 +6,8 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,20 +34,38 @@ func runDebit(ctx context.Context, tx *sql.Tx) error {
 	return err
 }
 
-// A rollback to the savepoint removed the check, and a stale holder then committed.
-func TestCarryRefusesASavepointOfTheCallersTransaction(t *testing.T) {
+func TestCarryWarnsInASavepointOfTheCallersTransaction(t *testing.T) {
 	b := newTwoAccounts(t, "sql")
 	to := b.armed("account/2", 5)
-	for before, want := range map[string]error{
-		"SAVEPOINT s": sqlgate.ErrTransaction,
-		"ROLLBACK":    sqlgate.ErrTransaction,
-		"SAVEPOINT s; INSERT INTO ledger (token) VALUES (''); RELEASE s": nil,
+	var log strings.Builder
+	config := b.config()
+	config.Lock, config.Logger = to.Lock, slog.New(slog.NewTextHandler(&log, nil))
+	gate, err := sqlgate.NewPostgres(t.Context(), b.pools[0], config)
+	b.must(err)
+	for before, want := range map[string]struct {
+		err     error
+		warning bool
+	}{
+		"SAVEPOINT s": {warning: true},
+		"ROLLBACK":    {err: sqlgate.ErrTransaction},
+		"SAVEPOINT s; INSERT INTO ledger (token) VALUES (''); RELEASE s": {},
 	} {
+		log.Reset()
 		tx := b.beginWith(before)
-		if err := b.gateOf(to.Lock).Postgres.Carry(t.Context(), tx, to); !errors.Is(err, want) {
-			t.Errorf("after %s, Carry got %v, want %v", before, err, want)
+		if err := gate.Carry(t.Context(), tx, to); !errors.Is(err, want.err) || strings.Contains(log.String(), "savepoint") != want.warning {
+			t.Errorf("after %s, Carry got %v and logged %q, want %+v", before, err, &log, want)
 		}
 		b.must(tx.Rollback())
+	}
+
+	// A savepoint that is released keeps the check.
+	tx := b.beginWith("SAVEPOINT s")
+	b.must(gate.Carry(t.Context(), tx, to))
+	_, err = tx.Exec("RELEASE s")
+	b.must(err)
+	b.armed(to.Lock, 6)
+	if tx.Commit() == nil {
+		t.Error("a stale holder committed")
 	}
 }
 
