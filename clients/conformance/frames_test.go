@@ -67,7 +67,9 @@ func (p *proxy) serveUpgrade(w http.ResponseWriter, r *http.Request, upstream st
 		client.Close()
 		res.Body.Close()
 	})
-	fmt.Fprintf(client, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", sessionconn.LinesProtocol)
+	if sessionconn.Confirm(client, sessionconn.LinesProtocol) != nil {
+		return
+	}
 	l := &relay{proxy: p, request: r, ctx: ctx, cut: cut, client: client, upstream: res.Body.(io.ReadWriter), pending: map[json.Number]chan *response{}}
 	go l.readLines(l.upstream, l.fromServer)
 	l.readLines(buffered, l.fromClient)

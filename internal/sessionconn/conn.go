@@ -58,9 +58,9 @@ func Upgrade(c net.Conn, host, ticket string) error {
 	return err
 }
 
-// Confirm performs the server's side of the handshake on a hijacked connection.
-func Confirm(c net.Conn) error {
-	_, err := io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+Protocol+"\r\n\r\n")
+// Confirm accepts the upgrade of a hijacked connection to [Protocol] or [LinesProtocol].
+func Confirm(c io.Writer, protocol string) error {
+	_, err := io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+protocol+"\r\n\r\n")
 	return err
 }
 

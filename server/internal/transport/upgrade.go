@@ -29,8 +29,8 @@ type Upgraded struct {
 	early []byte // input that came with the request
 }
 
-// Upgrade answers the request with status 101. The caller must close the connection.
-func (r *Request) Upgrade(protocol string) (*Upgraded, error) {
+// Upgrade hijacks the request's connection. The caller must answer on it, and close it.
+func (r *Request) Upgrade() (*Upgraded, error) {
 	c, buffered, err := r.control.Hijack()
 	if err != nil {
 		return nil, err
@@ -39,12 +39,7 @@ func (r *Request) Upgrade(protocol string) (*Upgraded, error) {
 	r.tracker.pending[r] = struct{}{}
 	r.tracker.mu.Unlock()
 	early, _ := buffered.Peek(buffered.Reader.Buffered())
-	u := &Upgraded{adopted: adopted{conn: c, request: r}, early: early}
-	if _, err := io.WriteString(u, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+protocol+"\r\n\r\n"); err != nil {
-		_ = c.Close()
-		return nil, err
-	}
-	return u, nil
+	return &Upgraded{adopted: adopted{conn: c, request: r}, early: early}, nil
 }
 
 // Read implements [io.Reader].

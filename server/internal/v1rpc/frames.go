@@ -26,11 +26,14 @@ func serveFrames(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer st.Close(nil)
-	conn, err := c.request.Upgrade(sessionconn.LinesProtocol)
+	conn, err := c.request.Upgrade()
 	if err != nil {
 		return // the client has left
 	}
 	defer conn.Close()
+	if sessionconn.Confirm(conn, sessionconn.LinesProtocol) != nil {
+		return
+	}
 	hungUp := make(chan struct{})
 	context.AfterFunc(st.Context(), func() {
 		conn.HangUp()

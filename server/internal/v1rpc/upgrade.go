@@ -53,7 +53,7 @@ func (a *API) serveUpgrade(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	conn, err := transport.RequestOf(r.Context()).HandOver()
-	if err == nil && (!u.(*upgradableConn).accept(conn) || sessionconn.Confirm(conn) != nil) {
+	if err == nil && (!u.(*upgradableConn).accept(conn) || sessionconn.Confirm(conn, sessionconn.Protocol) != nil) {
 		_ = conn.Close()
 	}
 }
