@@ -116,7 +116,7 @@ func TestAStreamFillsItsOwnConnectionFirst(t *testing.T) {
 		id := s.opened("p", "a", drawSecret())
 		blocked, release := make(chan struct{}), make(chan struct{})
 		go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
-		<-blocked // the loop
+		<-blocked                                    // the loop
 		const keepalives = 2 * service.MaxUnanswered // as JSON, no more fit on one line
 		ids := make([]uint64, keepalives)
 		for i := range ids {

@@ -231,3 +231,28 @@ func TestDrainWaitsForKeepalivesOfDetachedSessions(t *testing.T) {
 		}
 	})
 }
+
+// B9: frames that a stream has read, but not yet passed to the node, hold up a drain.
+func TestDrainWaitsForAStreamsFrames(t *testing.T) {
+	tongues(t, func(t *testing.T, w *world, open func(*world) *tongue) {
+		a, s := w.open("a", time.Minute), open(w)
+		s.answer(s.say(frameKeepAlive()))
+		blocked, release := make(chan struct{}), make(chan struct{})
+		go w.node.View(t.Context(), true, func(Reading) { close(blocked); <-release })
+		<-blocked // the loop
+		s.say(frameAttach(a.ref, "a", 1))
+		keepalive := s.say(frameKeepAlive(a.ref.GetId()))
+		w.until("the secret is being checked", func() bool { return w.node.Queued() > 0 })
+		done := make(chan struct{})
+		w.tracker.Drain(func() { close(done) })
+		select {
+		case <-done:
+			t.Error("drained before the node had the keepalive")
+		case <-time.After(time.Second):
+		}
+		close(release)
+		s.answer(keepalive)
+		<-done
+		w.until("the drain to succeed", func() bool { return len(w.log.lines("drained all connections after a stall")) > 0 })
+	})
+}

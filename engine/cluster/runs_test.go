@@ -131,3 +131,20 @@ func TestDetachedSessionOutlivesItsClient(t *testing.T) {
 		testutil.Check(t, second.EndDetached(ctx, proof))
 	})
 }
+
+func TestOnceForAsksForTheClusterVersionOnce(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		s := startService(t)
+		c := newClient(t, s.addr, nil)
+		requestsFor := func(o AcquireOptions) float64 {
+			before := s.counter("api_calls_total")
+			testutil.Check(t, must[*holdfast.Grant](t)(c.Acquire(t.Context(), "job", o)).Release(t.Context()))
+			return s.counter("api_calls_total") - before
+		}
+		requestsFor(AcquireOptions{})
+		if first, second := requestsFor(AcquireOptions{OnceFor: "monday"}), requestsFor(AcquireOptions{OnceFor: "tuesday"}); second != first-1 {
+			t.Errorf("the first key took %v requests, and the second %v", first, second)
+		}
+	})
+}
