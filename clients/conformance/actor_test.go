@@ -154,6 +154,15 @@ func (s *stage) startWith(ttl time.Duration, p *proxy, env ...string) *actor {
 	return a
 }
 
+// route returns addresses for a scenario that injects no faults: those of the servers, or
+// those of a proxy, which forces the fallback.
+func (s *stage) route() string {
+	if s.language.unary {
+		return strings.Join(newProxy(s, "127.0.0.1").addrs, ",")
+	}
+	return s.cluster.Endpoints()
+}
+
 // read passes each event to its request.
 func (a *actor) read(output io.Reader, ready chan<- event) {
 	for lines := bufio.NewScanner(output); lines.Scan(); {

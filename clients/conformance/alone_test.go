@@ -42,8 +42,8 @@ func queueAndInspect(s *stage) {
 	next.release()
 }
 
-// modesAlone: shared holders have one token, and permits have their own slots.
-func modesAlone(s *stage) {
+// modes: shared holders have one token, and permits have their own slots.
+func modes(s *stage) {
 	a := s.start(longTTL)
 	first, second := a.hold(command{Shared: true}), a.hold(command{Shared: true})
 	if first.token() != second.token() || first.token().Mode != fence.Shared {
@@ -51,6 +51,7 @@ func modesAlone(s *stage) {
 	}
 	a.begin(command{WaitMs: new(0)}).fails("HeldByYou", "Busy")
 	first.release()
+	s.wantError(second.check(), "")
 	second.release()
 	first, second = a.hold(command{Limit: 2}), a.hold(command{Limit: 2})
 	if first.token().Slot == second.token().Slot {

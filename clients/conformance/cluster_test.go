@@ -26,7 +26,7 @@ func silentFirstAddress(s *stage) {
 	silent.Cut()
 	// A busy machine can also use up that time. A new process has learned nothing.
 	for tries := 1; ; tries++ {
-		r := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+silent.Addr()+","+s.cluster.Endpoints()).begin(command{})
+		r := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+silent.Addr()+","+s.route()).begin(command{})
 		e := r.outcome()
 		if e.Event == "granted" {
 			r.valid()
@@ -95,7 +95,7 @@ func credentials(s *stage) {
 	allow(first)
 
 	cert, key := s.cluster.CA.Files("client")
-	server := []string{"HOLDFAST_SERVER=" + s.cluster.Endpoints(), "HOLDFAST_CA=" + s.cluster.CA.CertFile()}
+	server := []string{"HOLDFAST_SERVER=" + s.route(), "HOLDFAST_CA=" + s.cluster.CA.CertFile()}
 	certificate := []string{"HOLDFAST_CERT=" + cert, "HOLDFAST_KEY=" + key}
 	token := []string{"HOLDFAST_AUTH_TOKEN_FILE=" + writeToken("app", newToken())}
 

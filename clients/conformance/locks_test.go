@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"holdfast/fence"
 )
 
 const hourMs = 3_600_000
@@ -39,25 +37,9 @@ func grantAndBusy(s *stage) {
 	anchor.release()
 }
 
-// modes: shared mode, permits, values and lock-delay reach the server.
-func modes(s *stage) {
+// valueAndLockDelay: both options reach the server.
+func valueAndLockDelay(s *stage) {
 	a := s.start(longTTL)
-	first, second := a.hold(command{Shared: true}), a.hold(command{Shared: true})
-	if first.token() != second.token() || first.token().Mode != fence.Shared {
-		s.Errorf("shared holders have the tokens %v and %v", first.token(), second.token())
-	}
-	first.release()
-	second.valid()
-	second.release()
-
-	first, second = a.hold(command{Limit: 2}), a.hold(command{Limit: 2})
-	if first.token().Slot == second.token().Slot {
-		s.Errorf("permits have the tokens %v and %v", first.token(), second.token())
-	}
-	a.begin(command{Limit: 2, WaitMs: new(0)}).fails("HeldByYou", "Busy")
-	first.release()
-	second.release()
-
 	g := a.hold(command{Value: "db7:5432 grün?>", LockDelayMs: hourMs})
 	if value := string(s.get(s.lock).Value); value != "db7:5432 grün?>" {
 		s.Errorf("the published value is %q", value)

@@ -5,9 +5,11 @@ package conformance
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
+	"log"
 	"maps"
 	"net"
 	"net/http"
@@ -87,7 +89,7 @@ type front struct {
 // newProxy returns a proxy whose addresses have the given name for 127.0.0.1.
 func newProxy(s *stage, host string) *proxy {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &proxy{s: s, host: host, ctx: ctx, transport: &http.Transport{}, rules: map[string]rule{}, ruled: map[string]int{}, ledger: newLedger()}
+	p := &proxy{s: s, host: host, ctx: ctx, transport: &http.Transport{TLSClientConfig: s.cluster.ClientTLS}, rules: map[string]rule{}, ruled: map[string]int{}, ledger: newLedger()}
 	leader := s.leader()
 	for _, n := range slices.Concat([]*localcluster.Node{leader}, s.cluster.Others(leader)) {
 		p.addrs = append(p.addrs, p.addFront(n).addr)
@@ -109,13 +111,21 @@ func newProxy(s *stage, host string) *proxy {
 func (p *proxy) addFront(n *localcluster.Node) *front {
 	f := &front{server: n.Client}
 	f.upstream.Store(new(p.s.cluster.URL(n.Client)))
-	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	f.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == sessionconn.LinesPath {
 			p.serveUpgrade(w, r, *f.upstream.Load())
 		} else {
 			p.serve(w, r, *f.upstream.Load())
 		}
 	}))
+	if client := p.s.cluster.ClientTLS; client == nil {
+		f.Start()
+	} else {
+		certificate := must(tls.LoadX509KeyPair(n.CertFile, n.KeyFile))(p.s)
+		f.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}, ClientCAs: client.RootCAs, ClientAuth: tls.RequireAndVerifyClientCert}
+		f.Config.ErrorLog = log.New(io.Discard, "", 0) // a scenario connects without a certificate
+		f.StartTLS()
+	}
 	f.addr = fmt.Sprint(p.host, ":", f.Listener.Addr().(*net.TCPAddr).Port)
 	p.frontsMu.Lock()
 	defer p.frontsMu.Unlock()

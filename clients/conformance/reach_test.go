@@ -113,7 +113,7 @@ func foreignServer(s *stage) {
 
 // pinnedDomain: a client that is told its service's domain takes no lock from another.
 func pinnedDomain(s *stage) {
-	server := "HOLDFAST_SERVER=" + s.cluster.Endpoints()
+	server := "HOLDFAST_SERVER=" + s.route()
 	other := s.startWith(longTTL, nil, server, "HOLDFAST_SERVICE_DOMAIN="+strings.Repeat("1", 32))
 	if e := other.begin(command{}).outcome(); e.Event != "failed" || !strings.Contains(e.Message, "domain") {
 		s.Errorf("got %+v, want an error that names the domain", e)
@@ -178,12 +178,13 @@ func frozenMemberAndLongTTL(s *stage) {
 	waiter := a.queue(command{})
 	old := s.leader()
 	check(s, old.Process().Pause(s.ctx))
+	began := time.Now()
+	call := a.begin(command{Lock: s.lock + "/other"})
 	s.leader(old)
 	holder.release()
-	began := time.Now()
 	waiter.granted().release()
-	a.hold(command{}).release()
-	s.Logf("grants resumed %v after the new leader's first one", time.Since(began))
+	call.granted().release()
+	s.Logf("grants resumed after %v", time.Since(began))
 }
 
 // silentConnection: the network drops everything on one connection, without a reset.

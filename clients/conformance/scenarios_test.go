@@ -19,19 +19,18 @@ type scenario struct {
 	jsonOnly bool
 	// ownCluster is set if the scenario starts its cluster itself.
 	ownCluster bool
-	// direct is set if the scenario cannot use the proxy, which alone forces the fallback.
-	direct bool
 	// alone is set if the scenario uses nothing but one adapter, and so suits a test double.
 	alone bool
 }
 
 func (c scenario) appliesTo(l language) bool {
-	return (l.json || !c.jsonOnly) && !(l.unary && c.direct) && (c.alone || !l.double)
+	return (l.json || !c.jsonOnly) && (c.alone || !l.double)
 }
 
 var scenarios = []scenario{
 	{name: "Grant", run: grantAndBusy},
-	{name: "Modes", run: modes},
+	{name: "Modes", run: modes, alone: true},
+	{name: "ValueAndLockDelay", run: valueAndLockDelay},
 	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
 	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
@@ -73,13 +72,12 @@ var scenarios = []scenario{
 	{name: "FailedArmRefundsPeriod", run: failedArmRefundsPeriod, jsonOnly: true},
 	{name: "PausedHolder", run: pausedHolder},
 
-	{name: "SilentFirstAddress", run: silentFirstAddress, direct: true},
+	{name: "SilentFirstAddress", run: silentFirstAddress},
 	{name: "KilledLeader", run: killedLeader, ownCluster: true},
 	{name: "FrozenLeader", run: frozenLeader, ownCluster: true},
-	{name: "Credentials", run: credentials, ownCluster: true, direct: true},
+	{name: "Credentials", run: credentials, ownCluster: true},
 
 	{name: "Alone_QueueAndInspect", run: queueAndInspect, jsonOnly: true, alone: true},
-	{name: "Alone_Modes", run: modesAlone, jsonOnly: true, alone: true},
 	{name: "Alone_OnceFor", run: onceForAlone, alone: true},
 	{name: "Alone_Loss", run: lossAlone, jsonOnly: true, alone: true},
 	{name: "Alone_Campaign", run: campaignAlone, jsonOnly: true, alone: true},
@@ -89,7 +87,7 @@ var scenarios = []scenario{
 	{name: "S1_BusyApplication", run: busyApplication, jsonOnly: true},
 	{name: "S2_ReplacedMembers", run: replacedMembers, ownCluster: true},
 	{name: "S2_ForeignServer", run: foreignServer, jsonOnly: true, ownCluster: true},
-	{name: "S2_PinnedDomain", run: pinnedDomain, direct: true},
+	{name: "S2_PinnedDomain", run: pinnedDomain},
 	{name: "S2_DNSOutage", run: dnsOutage, jsonOnly: true, ownCluster: true},
 	{name: "S2_EveryAddressOfAName", run: everyAddressOfAName, jsonOnly: true},
 	{name: "S3_FrozenMemberAndLongTTL", run: frozenMemberAndLongTTL, ownCluster: true},
