@@ -11,7 +11,7 @@ import type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOption
 import { noOptions, planHandle, planLead, planLock, planOnce, planSet } from "./options.js";
 import { CallError } from "./rpc/call-error.js";
 import { WaitBudget, acquire } from "./session/acquisition.js";
-import { type Holding, releaseHoldings } from "./session/holding.js";
+import { type Holding, releaseHoldings, runCallback } from "./session/holding.js";
 import { Sessions } from "./session/sessions.js";
 import { processHold, within } from "./timers.js";
 import { customTransports } from "./transport.js";
@@ -182,10 +182,9 @@ export class Client implements AsyncDisposable {
     this.#running++;
     try {
       const holdings = await this.#acquire(plan);
-      for (const holding of holdings) holding.inCallback = true;
       let result: T;
       try {
-        result = await work(wrap(holdings));
+        result = await runCallback(holdings, work, wrap(holdings));
       } catch (cause) {
         const loss = await releaseHoldings(holdings, "failed");
         throw !loss || loss === cause ? cause : new LockLostError(loss.lock, loss.reason, { detail: loss.detail, cause });

@@ -2,7 +2,7 @@ import type { Cancellation } from "./cancellation.js";
 import { monotonicMs } from "./clock.js";
 import { HoldfastError, LockLostError, messageOf, stringProperty } from "./errors.js";
 import { Grant } from "./grant.js";
-import type { Holding } from "./session/holding.js";
+import { type Holding, runCallback } from "./session/holding.js";
 import { backoffMs, sleep } from "./timers.js";
 import { warn } from "./warning.js";
 
@@ -53,7 +53,7 @@ async function serve<T>(candidacy: Candidacy<T>, holding: Holding): Promise<{ re
   holding.reported = true;
   const unsubscribe = stopped.subscribe(() => holding.lose({ reason: "released" }));
   try {
-    const result = await candidacy.work(new Grant(holding));
+    const result = await runCallback([holding], (grant) => candidacy.work(grant), new Grant(holding));
     return { result, loss: await holding.release("done") };
   } catch (error) {
     const loss = await holding.release("failed");

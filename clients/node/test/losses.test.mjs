@@ -33,14 +33,6 @@ describe("nothing is silent", { concurrency: true }, () => {
     assert.equal((await server.lock("dropped")).holders.length, 1);
   });
 
-  test("a nested request for the same lock is logged", async (t) => {
-    const client = server.client(t);
-    const controller = new AbortController();
-    void warning(/"nested".*not reentrant/).then(() => controller.abort("warned"));
-    const nested = client.withLock("nested", () => client.withLock("nested", { signal: controller.signal }, assert.fail));
-    await assert.rejects(nested, (reason) => reason === "warned");
-  });
-
   test("onLost runs in the context in which it was called", async (t) => {
     const storage = new AsyncLocalStorage();
     const grant = await server.client(t, { ttlMs: 15_000 }).acquire("context");

@@ -58,7 +58,7 @@ class Acquisition implements Caller {
     private readonly sessions: Sessions,
     private readonly terms: LockTerms,
     private readonly budget: WaitBudget,
-    private readonly resolve: (holding: Holding) => void,
+    readonly resolve: (holding: Holding) => void,
     private readonly reject: (reason: unknown) => void,
   ) {}
 

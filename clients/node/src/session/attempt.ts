@@ -11,6 +11,8 @@ const refundWaitMs = 750;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
+  /** The function that resolves the promise which the caller awaits. */
+  readonly resolve: (holding: Holding) => void;
   /** The session is open, so the time for waiting begins to run. */
   connected(): void;
   queued(): void;
@@ -83,6 +85,7 @@ export class Attempt implements Request<"Acquire">, Admissible {
 
   queued(): void {
     this.placed = true;
+    this.session.nesting.start();
     if (this.caller) this.caller.queued();
     else this.#cancel();
   }

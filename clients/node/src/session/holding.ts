@@ -24,8 +24,8 @@ export class Holding {
   readonly token: string;
   /** Whether a loss is certain to be reported in another way than by a warning. */
   reported = false;
-  /** Whether a callback runs under it, whose call rejects after a loss. */
-  inCallback = false;
+  /** The function that awaits the callback which runs under it, if one does. Its call rejects after a loss. */
+  callback: (() => unknown) | undefined;
   #loss: Loss | undefined;
   #error: LockLostError | undefined;
   #observers = 0;
@@ -88,7 +88,7 @@ export class Holding {
   notify(): void {
     if (this.ended.cancelled) return;
     // A callback may run on for long after a loss, except when its client is being closed.
-    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.inCallback && this.#loss?.reason === "closed");
+    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.callback && this.#loss?.reason === "closed");
     if (this.lost && !expected) warn(this.error().message);
     this.ended.cancel();
   }
@@ -135,6 +135,13 @@ export class Holding {
     if (result === "session-lost") return new LockLostError(this.terms.lock, "session-ended");
     return result === "revoked" ? new LockLostError(this.terms.lock, "revoked") : undefined;
   }
+}
+
+/** Runs a callback under the holdings, in a function of its own that a stack trace can identify. */
+export function runCallback<Held, T>(holdings: readonly Holding[], work: (held: Held) => T | PromiseLike<T>, held: Held): Promise<T> {
+  const callback = async (): Promise<T> => await work(held);
+  for (const holding of holdings) holding.callback = callback;
+  return callback();
 }
 
 /** Releases the holdings concurrently, and returns the first loss among them. */

@@ -28,10 +28,10 @@ export class Session implements SessionListener, Load {
   /** Whether requests are being sent. */
   isConnected = false;
   readonly #admission = new Admission(this);
-  readonly #nesting = new NestingWatch();
   /** The unsettled acquires, in the order in which they were made. */
   readonly #attempts = new Set<Attempt>();
   readonly #holdings = new Map<string, Holding>();
+  readonly nesting = new NestingWatch(this.#attempts, this.#holdings);
   /** Revocations of grants whose own response has not arrived. */
   readonly #earlyRevocations = new Map<string, Loss>();
   /** The unanswered releases and cancellations, by the function that reports their result. */
@@ -110,7 +110,6 @@ export class Session implements SessionListener, Load {
 
   submit(attempt: Attempt): void {
     this.#attempts.add(attempt);
-    this.#nesting.watch(attempt);
     this.#admission.add(attempt);
   }
 
@@ -130,14 +129,12 @@ export class Session implements SessionListener, Load {
     const loss = this.#earlyRevocations.get(grant.number);
     if (loss) holding.markEnded(loss);
     this.#holdings.set(grant.number, holding);
-    this.#nesting.add(holding);
     return holding;
   }
 
   /** Releases a grant. An unused one first gives back its period or its key. */
   async release(holding: Holding, outcome: Outcome): Promise<Settlement> {
     this.#releases++;
-    this.#nesting.remove(holding);
     if (outcome === "unused" && (holding.terms.oncePerMs || holding.terms.onceFor)) {
       // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
       await this.transport.call("RefundPeriod", { session: this.ref, token: holding.token }, this.ended).catch(() => {});
