@@ -6,6 +6,7 @@ import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
 import { patienceMs, until } from "./support/processes.mjs";
 import { Server } from "./support/server.mjs";
+import { warning } from "./support/warnings.mjs";
 
 const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
 after(() => Promise.all([server.stop(), postgres.stop()]));
@@ -19,7 +20,7 @@ const plainRows = async () => (await pool.query("SELECT id FROM plain ORDER BY i
 
 async function open(t, row, connections = 2) {
   const module = await import(`${ormDir}/rows/${row}.mjs`);
-  const orm = module.open({ url: postgres.tcpUrl, connections, prepare: true });
+  const orm = await module.open({ url: postgres.tcpUrl, connections, prepare: true });
   t.after(() => orm.close());
   return orm;
 }
@@ -71,7 +72,7 @@ for (const row of ["postgres3", "drizzle-postgres3"]) {
   }
 }
 
-for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "postgres3", "postgres4"]) {
+for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "typeorm", "postgres3", "postgres4"]) {
   test(`${row}: a handle is useless after its transaction, and refusalOf sees through the library's errors`, async (t) => {
     const orm = await open(t, row);
     const gate = orm.gate(patient);
@@ -88,6 +89,18 @@ for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "po
     assert.equal(refusalOf(await failureOf((tx) => orm.sql(tx, "SELECT 1/0"))), undefined);
   });
 }
+
+// TypeORM reported only that its query runner had been released.
+test("typeorm: a closed connection is named as the cause", async (t) => {
+  const orm = await open(t, "typeorm");
+  const gate = orm.gate(patient);
+  const token = await armedToken(t, gate);
+  const released = (tx) => closeTransaction().then(() => until("TypeORM to notice", () => tx.queryRunner.isReleased));
+  for (const work of [released, (tx) => released(tx).then(() => orm.write(tx, "plain", "late"))]) {
+    await assert.rejects(gate.transaction(token, work), { code: "unavailable", message: /idleTimeoutMs/ });
+  }
+  assert.deepEqual(await plainRows(), []);
+});
 
 test("the callback's own errors stay its own", async (t) => {
   const orm = await open(t, "drizzle");
@@ -150,6 +163,58 @@ test("PostgresGate.carry refuses an ORM that is outside a transaction", async (t
     await gate.carry((text) => tx.$executeRawUnsafe(text), token);
     await prisma.write(tx, "guarded", "carried");
   });
+});
+
+for (const row of ["pg", "drizzle", "kysely", "knex", "sequelize", "typeorm"]) {
+  /** Opens an ORM whose pool is not the gate's. Its one connection shows whether a failure leaves it usable. */
+  async function openOwn(t) {
+    const orm = await open(t, row, 1);
+    const gate = (await open(t, "pg")).gate(patient);
+    const token = await armedToken(t, gate);
+    return { orm, gate, carry: (tx) => gate.carry((text) => orm.sql(tx, text), token) };
+  }
+
+  // PostgreSQL answered COMMIT with a rollback, which the ORMs took for success.
+  test(`${row}: after carry, the ORM's own transaction rejects if a refusal was caught`, async (t) => {
+    const { orm, gate, carry } = await openOwn(t);
+    const caught = orm.transaction(async (tx) => {
+      await carry(tx);
+      await orm.write(tx, "plain", "lost");
+      await armedToken(t, gate);
+      await assert.rejects(async () => await orm.write(tx, "guarded", "stale"));
+    });
+    await assert.rejects(caught, (error) => refusalOf(error)?.kind === "aborted");
+    await orm.transaction(async (tx) => void (await orm.write(tx, "plain", "next")));
+    assert.deepEqual(await plainRows(), ["next"]);
+  });
+
+  // The rollback discarded the check that carry had queued, and a superseded holder committed.
+  test(`${row}: carry outlasts a savepoint of the ORM's own transaction, and ends with the transaction`, async (t) => {
+    const { orm, gate, carry } = await openOwn(t);
+    const nested = (id, meanwhile) =>
+      orm.transaction(async (tx) => {
+        await orm.sql(tx, "SAVEPOINT s");
+        await carry(tx);
+        await orm.sql(tx, "ROLLBACK TO s");
+        await orm.write(tx, "plain", id);
+        await meanwhile?.();
+      });
+    await nested("current");
+    await assert.rejects(nested("stale", () => armedToken(t, gate)), (error) => refusalOf(error)?.kind === "stale");
+    await assert.rejects(nested("failed", () => Promise.reject(new Error("failed"))), /failed/);
+    await orm.transaction(async (tx) => void (await orm.write(tx, "plain", "unfenced")));
+    assert.deepEqual(await plainRows(), ["current", "unfenced"]);
+  });
+}
+
+test("carry warns if it cannot check the commit", async (t) => {
+  const orm = await open(t, "postgres3");
+  const gate = new PostgresGate(pool, patient);
+  const token = await armedToken(t, gate);
+  const logged = warning(/carry cannot check the commit.*OrmGate/);
+  await orm.transaction((tx) => gate.carry((text) => orm.sql(tx, text), token).then(() => orm.write(tx, "plain", "a")));
+  await logged;
+  assert.deepEqual(await plainRows(), ["a"]);
 });
 
 // The client that Drizzle hides emitted an error event, for which nothing listened.

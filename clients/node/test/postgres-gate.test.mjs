@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { after, beforeEach, test } from "node:test";
 import { PostgresGate } from "holdfast-client";
+import pg from "pg";
 import { startPostgres } from "./support/postgres.mjs";
 import { blockUntil, patienceMs, until } from "./support/processes.mjs";
 import { Server } from "./support/server.mjs";
@@ -174,8 +175,13 @@ test("a carried token outlasts a savepoint", async (t) => {
 
 test("carry adds the token to a transaction that another library manages", async (t) => {
   const grant = await server.client(t).acquire("counter", { arm });
-  const tx = await pool.connect();
-  t.after(() => tx.release(true));
+  const tx = new pg.Client(postgres.url);
+  await tx.connect();
+  t.after(() => tx.end());
+  void tx.query("BEGIN");
+  await gate.carry(tx, grant);
+  await tx.query("SELECT 1/0").catch(() => {});
+  await assert.rejects(tx.query("COMMIT"), { code: "refused", kind: "aborted" });
   await tx.query("BEGIN");
   await gate.carry((sql) => tx.query(sql), grant);
   await increment(tx);

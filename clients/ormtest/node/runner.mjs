@@ -1,5 +1,5 @@
 // Runs the commands that ../doc.go defines through one library. Each file of rows/ opens
-// a database, and builds its gate with the lines of docs/typescript.md.
+// a database, and builds its gate with the lines of docs/typescript.md or docs/typescript-orms.md.
 import { createInterface } from "node:readline";
 import { Client, HoldfastError, RefusedError } from "./holdfast.mjs";
 
@@ -18,8 +18,8 @@ class ApplicationError extends Error {}
 /** Resolves when the latest pause has ended. */
 let lastPause;
 
-function database(name) {
-  if (!databases.has(name)) databases.set(name, open({ url: urls[name], connections: 2, prepare: !name.includes("pooler") }));
+async function database(name) {
+  if (!databases.has(name)) databases.set(name, await open({ url: urls[name], connections: 2, prepare: !name.includes("pooler") }));
   return databases.get(name);
 }
 
@@ -64,10 +64,10 @@ const commands = {
     grants.set(lock, await client.acquire(lock));
     return { token: grants.get(lock).token };
   },
-  arm: (command) => database(command.database).gate().arm(grants.get(command.lock)),
+  arm: async (command) => (await database(command.database)).gate().arm(grants.get(command.lock)),
   release: ({ lock }) => grants.get(lock).release(),
   async block(command) {
-    const orm = database(command.database);
+    const orm = await database(command.database);
     const gate = orm.gate({ idleTimeoutMs: command.idleMs });
     let work;
     try {
@@ -79,13 +79,13 @@ const commands = {
     }
   },
   async "no-transaction"(command) {
-    const orm = database(command.database);
+    const orm = await database(command.database);
     const gate = orm.gate();
     await gate.carry(orm.db, grants.get(command.lock));
     await runSteps(command.steps, { orm, gate, tx: orm.db });
   },
   async "lock-inside"(command) {
-    const orm = database(command.database);
+    const orm = await database(command.database);
     const gate = orm.gate();
     await orm.transaction(async (tx) => {
       await orm.write(tx, "plain", "outer");

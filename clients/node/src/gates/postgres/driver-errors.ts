@@ -30,8 +30,8 @@ export const conflictStates = /^(40001|40P01|55P03)$/;
 const stateFormat = /^(?!E|P[1-9])[0-9A-Z]{5}$/;
 const disconnectStates = /^(08|25P0[34]|57P0)/;
 const disconnectCodes = /^(ECONNRESET|EPIPE|ETIMEDOUT|CONNECTION_(CLOSED|ENDED|DESTROYED)|P1017)$/;
-/** `pg` gives these errors no code. */
-const disconnectMessages = /Connection terminated(?! due to)|is not queryable|^ConnectionClosed$/;
+/** `pg` and TypeORM give these errors no code. */
+const disconnectMessages = /Connection terminated(?! due to)|is not queryable|^ConnectionClosed$|[Qq]uery runner (was )?already released/;
 /** Errors can refer to each other in a cycle. */
 const maxDepth = 8;
 
@@ -73,6 +73,11 @@ export function isDisconnect(error: unknown): boolean {
   return disconnectStates.test(sqlState(error)) || layersOf(error).some(matches);
 }
 
+/** Reports whether a notice of `pg` says that a commit stopped waiting for its standbys. Unlike the message, the routine is never translated. */
+export function isUnreplicatedNotice(notice: unknown): boolean {
+  return stringProperty(notice, "routine") === "SyncRepWaitForLSN";
+}
+
 /**
  * Repeats an attempt that failed like a closed connection, twice at most. A pool may hand out a dead
  * connection, and postgres.js 3 gives a closed connection's error to the first statement on its successor.
@@ -96,7 +101,7 @@ export function asRefusal(cause: unknown, lock: string | undefined): RefusedErro
 /** Returns the gate's refusal that an error is or was caused by, whichever driver or ORM has wrapped it. */
 export function refusalOf(error: unknown): RefusedError | undefined {
   for (let depth = 0; depth < maxDepth && typeof error === "object" && error !== null; depth++) {
-    const refusal = error instanceof RefusedError ? error : asRefusal(error, undefined);
+    const refusal = layersOf(error).find((layer) => layer instanceof RefusedError) ?? asRefusal(error, undefined);
     if (refusal) return refusal;
     error = (error as Error).cause;
   }

@@ -1,5 +1,5 @@
-import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../../errors.js";
-import { isDisconnect, sqlState } from "./driver-errors.js";
+import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { isDisconnect, isUnreplicatedNotice, sqlState } from "./driver-errors.js";
 import { observeClient } from "./pool.js";
 
 /** The part of `pg.PoolClient` that the gate uses. */
@@ -29,8 +29,7 @@ export class Checkout<Connection extends PostgresConnection> {
   };
 
   readonly #onNotice = (notice: unknown): void => {
-    // The routine's name does not depend on the server's language.
-    if (stringProperty(notice, "routine") === "SyncRepWaitForLSN") this.#unreplicated = true;
+    if (isUnreplicatedNotice(notice)) this.#unreplicated = true;
   };
 
   private constructor(readonly connection: Connection) {

@@ -1,9 +1,11 @@
 import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
+import { warn } from "../../warning.js";
 import { type Fenced, type Gate, listOf, tokenOf } from "../gate.js";
+import { interceptClients, watchCommit } from "./commit-watch.js";
 import { Database, type PostgresGateOptions, type Query } from "./database.js";
 import { Checkout, type PostgresConnection, type PostgresPool } from "./pg-connection.js";
-import { type ObservedClient, type ObservedPool, clientBehind, observeClient } from "./pool.js";
+import { type ObservedClient, type ObservedPool, clientBehind } from "./pool.js";
 import { type Driver, FencedTransaction, soleLock } from "./transaction.js";
 
 /** The options of a transaction. */
@@ -24,6 +26,7 @@ const handles = new Map<ObservedClient, PostgresConnection>();
 export class PostgresGate<Connection extends PostgresConnection = PostgresConnection> implements Gate {
   readonly #pool: PostgresPool<Connection>;
   readonly #database: Database;
+  #warnedOfUnwatchedCommit = false;
 
   /** @param pool - A `pg.Pool`. */
   constructor(pool: PostgresPool<Connection>, options: PostgresGateOptions = {}) {
@@ -79,8 +82,8 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
 
   /**
    * Adds tokens to an open transaction. Its commit checks them all, and the statements that follow
-   * write under the last one. Except in a callback of {@link transaction}, a rollback to an earlier
-   * savepoint undoes the call, and the commit's outcome is yours to check.
+   * write under the last one. If the transaction runs on `pg`, the tokens outlast a rollback to a savepoint,
+   * and the commit throws if it rolls back instead. For that, the first call wraps `pg.Client.prototype.query`.
    *
    * @throws `InvalidError` outside a transaction, and if the gate was armed after the transaction began.
    */
@@ -91,8 +94,16 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     if (transaction) return transaction.carry(this.#database, fenced);
     const grants = listOf(fenced);
     const tokens = grants.map((grant) => tokenOf(grant).token);
-    if ("connectionParameters" in tx) observeClient(tx as unknown as ObservedClient);
-    await this.#database.carry(query, tokens, soleLock(grants));
+    const lock = soleLock(grants);
+    // An ORM that has a pool of its own normally uses the same copy of pg.
+    interceptClients("connectionParameters" in tx ? tx.constructor : Reflect.get(this.#pool, "Client"));
+    const watched = await watchCommit(query, this.#database.statements.carry(tokens), lock, (marked) => this.#database.carry(marked, tokens, lock));
+    if (watched || this.#warnedOfUnwatchedCommit) return;
+    this.#warnedOfUnwatchedCommit = true;
+    warn(
+      "carry cannot check the commit of a transaction that does not use the pool's copy of pg: a caught refusal may look like " +
+        "success, and a rollback to an earlier savepoint removes the token. Use OrmGate",
+    );
   }
 }
 

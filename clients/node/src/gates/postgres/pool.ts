@@ -26,13 +26,13 @@ let checkouts = 0;
  * Keeps a client's `error` events, which the gate's idle limit causes, from crashing the process.
  * Its statements still fail, and its pool discards it. It also lets {@link clientBehind} find the client.
  */
-export function observeClient(client: ObservedClient): void {
+export function observeClient(client: Pick<ObservedClient, "on">): void {
   if (observed.has(client)) return;
   observed.add(client);
   client.on("error", () => {});
   client.on("notice", (notice) => {
     const message = stringProperty(notice, "message") ?? "";
-    if (receivers.has(message)) receivers.set(message, client);
+    if (receivers.has(message)) receivers.set(message, client as ObservedClient);
   });
 }
 
