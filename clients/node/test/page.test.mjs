@@ -1,4 +1,4 @@
-// Checks the types of every example in docs/typescript.md, and runs it.
+// Checks the types of every example in docs/typescript.md and its two subpages, and runs it.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,10 +29,11 @@ const orms = {
   ],
   knex: [`import type { Knex } from "knex"; declare const knex: Knex;`, `(tx) => tx("invoice").update({ paid: true })`],
   sequelize: [`import type { Sequelize, Transaction } from "sequelize"; declare const sequelize: Sequelize;`, "(tx) => tx.LOCK"],
+  typeorm: [`import type { DataSource, EntityManager } from "typeorm"; declare const dataSource: DataSource;`, "(tx) => tx.clear('invoice')"],
   postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
 };
 
-const [first, ...others] = examplesOf("docs/typescript.md");
+const [first, ...others] = ["", "-orms", "-testing"].flatMap((topic) => examplesOf(`docs/typescript${topic}.md`));
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
 /** The examples that begin with a title stand alone. The others continue the first. */
 const continuations = others.filter((code) => !code.startsWith("// "));
