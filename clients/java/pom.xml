@@ -98,6 +98,13 @@
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
           <version>3.5.4</version>
+          <configuration>
+            <!-- JUnit's limit interrupts a test. The other one ends a test that ignores that. -->
+            <systemPropertyVariables>
+              <junit.jupiter.execution.timeout.default>4m</junit.jupiter.execution.timeout.default>
+            </systemPropertyVariables>
+            <forkedProcessTimeoutInSeconds>900</forkedProcessTimeoutInSeconds>
+          </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-jar-plugin</artifactId>

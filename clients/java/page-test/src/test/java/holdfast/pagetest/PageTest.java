@@ -19,6 +19,7 @@ import java.util.Map;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 
 /** Follows docs/java.md as a new user would, in a Maven project outside the checkout. */
@@ -32,6 +33,7 @@ class PageTest {
   private final Map<String, String> environment = new HashMap<>();
 
   @Test
+  @Timeout(value = 10, unit = MINUTES)
   void examplesBuildRunAndExit() throws Exception {
     try (TestDatabase database = TestDatabase.create()) {
       database.execute(
