@@ -60,6 +60,28 @@ class ConnectionTest extends ClientFixture {
     }
   }
 
+  // Each unary wait used to take a thread and a connection, until none of them was served.
+  @Test
+  void unaryWaitsForOneLockQueueInTheClient() throws Exception {
+    try (TestProxy proxy = new TestProxy(server.address(), TestProxy.Upgrade.REFUSES);
+        HoldfastClient proxied = builder().servers(proxy.address()).build()) {
+      List<Background<Long>> waiters = new ArrayList<>();
+      try (Grant held = other.acquire(name)) {
+        for (int i = 0; i < 150; i++) {
+          waiters.add(new Background<>(() -> proxied.withLock(name, DEFAULTS, Grant::tokenNumber)));
+        }
+        awaitWaiters(64);
+        proxied.acquire(name + "/other").close();
+        LockOptions brief = LockOptions.waitAtMost(Duration.ofMillis(100));
+        assertThrows(BusyException.class, () -> proxied.acquire(name, brief));
+        assertEquals(64, state(name).waiters());
+      }
+      for (Background<Long> waiter : waiters) {
+        assertTrue(waiter.result() > 0);
+      }
+    }
+  }
+
   @Test
   void aFrozenServerIsUnavailableAndNeverBusy() throws Exception {
     try (TestServer own = TestServer.start();

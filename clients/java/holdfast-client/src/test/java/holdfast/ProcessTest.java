@@ -17,6 +17,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
 import org.postgresql.ds.PGSimpleDataSource;
 
 /** Tests that disturb a whole JVM. Each runs one of the {@link Programs}. */
@@ -49,6 +51,22 @@ class ProcessTest extends ClientFixture {
   void renewalSurvivesAFullHeap() throws Exception {
     start(List.of("-Xmx24m"), "exhaust");
     assertEquals("held: true", output.readLine());
+  }
+
+  // Each of these steps allocates, and an error used to skip it for good.
+  @ParameterizedTest
+  @EnumSource(names = {"PASSES", "REFUSES"})
+  void cleanUpThatMeetsAFullHeapIsMadeUpFor(TestProxy.Upgrade upgrade) throws Exception {
+    try (TestProxy proxy = new TestProxy(server.address(), upgrade);
+        Grant held = other.acquire(name)) {
+      start(List.of("-Xmx16m"), "clean-up", proxy.address());
+      assertEquals("held: true", output.readLine());
+      assertEquals("listener: true", output.readLine());
+      assertEquals("current: []", output.readLine());
+      awaitFree(name + "/block");
+      awaitFree(name + "/expiring");
+      awaitWaiters(0);
+    }
   }
 
   @Test
@@ -87,6 +105,6 @@ class ProcessTest extends ClientFixture {
     process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
     output = process.inputReader(UTF_8);
     // Reading its output has no timeout, so a program that hangs would hang the test.
-    CompletableFuture.delayedExecutor(5, TimeUnit.MINUTES).execute(process::destroyForcibly);
+    CompletableFuture.delayedExecutor(4, TimeUnit.MINUTES).execute(process::destroyForcibly);
   }
 }

@@ -7,7 +7,10 @@ import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import org.postgresql.ds.PGSimpleDataSource;
 
@@ -32,6 +35,7 @@ final class Programs {
     switch (arguments[0]) {
       case "collect" -> writeAfterACollection(arguments[3]);
       case "exhaust" -> exhaustTheHeap();
+      case "clean-up" -> cleanUpInAFullHeap(arguments[3]);
       case "hog" -> occupyTheSharedPools();
       case "close" -> closeUnderLoad();
       default -> ballast = connect(Duration.ofHours(1)).acquire(lock);
@@ -119,8 +123,16 @@ final class Programs {
     HoldfastClient client = connect(TTL);
     Grant grant = client.acquire(lock);
     Thread.sleep(TTL.toMillis() / 5); // one renewal loads its classes
-    long end = System.nanoTime() + TTL.toNanos() / 4; // and another falls into this time
-    for (int size = 1 << 16; System.nanoTime() < end; ) {
+    keepTheHeapFull(TTL.toNanos() / 4); // and another falls into this time
+    ballast = null;
+    boolean lost = grant.awaitLoss(TTL.multipliedBy(3).dividedBy(4));
+    client.acquire(lock + "/after").close();
+    System.out.println("held: " + !lost);
+  }
+
+  private static void keepTheHeapFull(long nanos) {
+    long end = System.nanoTime() + nanos;
+    for (int size = 1 << 16; size > 1 || System.nanoTime() < end; ) {
       try {
         Object[] block = new Object[size];
         block[0] = ballast;
@@ -129,10 +141,42 @@ final class Programs {
         size = Math.max(size / 4, 1);
       }
     }
+  }
+
+  /** A block ends, a wait is interrupted and a grant expires, all while no memory is left. */
+  private static void cleanUpInAFullHeap(String route) throws Exception {
+    server = route;
+    HoldfastClient client = connect(Duration.ofHours(1));
+    Grant anchor = client.acquire(lock + "/anchor");
+    Grant expiring = client.acquire(lock + "/expiring");
+    CountDownLatch told = new CountDownLatch(1);
+    expiring.onLost(loss -> told.countDown());
+    Thread waiter = new Thread(new FutureTask<>(() -> client.acquire(lock)));
+    waiter.start();
+    while (client.inspect(lock).waiters() == 0) {
+      Thread.sleep(20);
+    }
+    long second = Duration.ofSeconds(1).toNanos();
+    try {
+      client.runWithLock(
+          lock + "/block",
+          LockOptions.noWait(),
+          grant -> {
+            expiring.expireAfter(Duration.ofSeconds(1));
+            keepTheHeapFull(second);
+            waiter.interrupt();
+            keepTheHeapFull(second);
+          });
+    } catch (OutOfMemoryError e) {
+      keepTheHeapFull(second);
+    }
     ballast = null;
-    boolean lost = grant.awaitLoss(TTL.multipliedBy(3).dividedBy(4));
+    boolean called = told.await(60, TimeUnit.SECONDS);
     client.acquire(lock + "/after").close();
-    System.out.println("held: " + !lost);
+    System.out.println("held: " + anchor.isHeld());
+    System.out.println("listener: " + called);
+    System.out.println("current: " + Grant.allCurrent());
+    System.in.readAllBytes();
   }
 
   private static void occupyTheSharedPools() throws Exception {

@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import holdfast.testsupport.TestServer;
 import java.io.InputStream;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.KeyStore;
@@ -16,7 +18,9 @@ import java.util.List;
 import java.util.Map;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509TrustManager;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -115,6 +119,20 @@ class TlsTest extends ClientFixture {
         connect(builder().servers(secure.address()).sslContext(context)).acquire(name)) {
       assertTrue(grant.isHeld());
     }
+  }
+
+  // The caller used to open one session after another, whatever its wait.
+  @Test
+  void anErrorWhileOpeningTheSessionReachesTheCaller() throws Exception {
+    InvocationHandler broken =
+        (proxy, method, arguments) -> {
+          throw new NoClassDefFoundError("the provider is broken");
+        };
+    Class<?>[] type = {X509TrustManager.class};
+    var trust = (TrustManager) Proxy.newProxyInstance(null, type, broken);
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, new TrustManager[] {trust}, null);
+    assertFails("the provider is broken", builder().servers(secure.address()).sslContext(context));
   }
 
   @Test

@@ -94,10 +94,10 @@ final class Campaign {
     try (Grant.Scope scope = grant.enterBlock()) {
       work.run(grant);
     } catch (Exception e) {
+      grant.releaseAsFailed();
       // A gate may refuse the old primary before the client has learned of the loss.
       boolean superseded =
           RefusedException.find(e).filter(refusal -> refusal.kind().equals("stale")).isPresent();
-      grant.releaseAsFailed();
       if (e instanceof InterruptedException || (grant.loss() == null && !superseded)) {
         throw e;
       }
@@ -109,8 +109,10 @@ final class Campaign {
       grant.releaseAsFailed();
       throw e;
     }
-    boolean lost = grant.loss() != null;
-    grant.release();
-    return lost;
+    try {
+      return grant.loss() != null;
+    } finally {
+      grant.release();
+    }
   }
 }

@@ -28,7 +28,9 @@ public final class CurrentGrants {
   public static List<Grant> all() {
     List<Grant> grants = new ArrayList<>();
     for (Binding binding : BINDINGS.get()) {
-      grants.add(binding.grant);
+      if (!binding.closed) {
+        grants.add(binding.grant);
+      }
     }
     return List.copyOf(grants);
   }
@@ -51,6 +53,7 @@ public final class CurrentGrants {
   private static final class Binding implements Grant.Scope {
     private final List<Binding> bindings;
     private final Grant grant;
+    private volatile boolean closed;
 
     Binding(List<Binding> bindings, Grant grant) {
       this.bindings = bindings;
@@ -59,7 +62,12 @@ public final class CurrentGrants {
 
     @Override
     public void close() {
-      bindings.remove(this);
+      closed = true;
+      try {
+        bindings.remove(this);
+      } catch (OutOfMemoryError e) {
+        // The binding no longer counts, and the caller still has to release the grant.
+      }
     }
   }
 }

@@ -94,16 +94,13 @@ public final class DefaultClient implements HoldfastClient {
   public <E extends Exception> boolean tryWithLock(
       String name, LockOptions options, LockedTask<E> work) throws E, InterruptedException {
     requireNonNull(work, "work");
-    DefaultGrant grant = acquirer.tryAcquire(new Want(name, options), waitOf(options, 0));
-    if (grant == null) {
-      return false;
-    }
-    return runBlock(
-        grant,
+    LockedFunction<Boolean, E> block =
         held -> {
           work.run(held);
           return true;
-        });
+        };
+    DefaultGrant grant = acquirer.tryAcquire(new Want(name, options), waitOf(options, 0));
+    return grant != null && runBlock(grant, block);
   }
 
   @Override

@@ -67,7 +67,8 @@ final class LockViews {
 
     @Override
     public void unlock() {
-      Entry entry = entries.get(owner());
+      Owner owner = owner();
+      Entry entry = entries.get(owner);
       if (entry == null) {
         throw new IllegalMonitorStateException(
             "this thread does not hold lock " + Checks.quote(want.name()));
@@ -76,7 +77,7 @@ final class LockViews {
         entry.grant.check();
         return;
       }
-      entries.remove(owner());
+      entries.remove(owner);
       entry.scope.close();
       entry.grant.close();
     }
@@ -120,9 +121,23 @@ final class LockViews {
       DefaultGrant grant =
           wait == Clock.FOREVER ? acquirer.acquire(want, wait) : acquirer.tryAcquire(want, wait);
       if (grant != null) {
-        entries.put(owner(), new Entry(grant));
+        record(grant);
       }
       return grant != null;
+    }
+
+    private void record(DefaultGrant grant) {
+      Entry entry = null;
+      try {
+        entry = new Entry(grant);
+        entries.put(owner(), entry);
+      } catch (Error e) {
+        if (entry != null) {
+          entry.scope.close();
+        }
+        grant.releaseAsFailed();
+        throw e;
+      }
     }
 
     private void reenter(Entry entry) {

@@ -38,7 +38,10 @@ public final class Outcome<T> {
     return true;
   }
 
-  /** Runs a listener once the value is set, possibly at once. It must not block. */
+  /**
+   * Runs a listener once the value is set, possibly at once. It must not block. Its errors are
+   * ignored, so work that must not be skipped has to be a {@link Retries.Step}.
+   */
   public void onSet(Runnable listener) {
     listeners.add(listener);
     if (isSet()) {
@@ -94,7 +97,11 @@ public final class Outcome<T> {
 
   private void runListeners() {
     for (Runnable listener = listeners.poll(); listener != null; listener = listeners.poll()) {
-      listener.run();
+      try {
+        listener.run();
+      } catch (Throwable t) {
+        // The other listeners must still run.
+      }
     }
   }
 }

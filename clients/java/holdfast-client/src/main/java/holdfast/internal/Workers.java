@@ -23,6 +23,7 @@ public final class Workers {
   private static final long IDLE_SECONDS = 5;
 
   private final Queue<Thread> threads = new ConcurrentLinkedQueue<>();
+  private final Retries retries = new Retries();
   private final ThreadPoolExecutor shortCalls;
   private final ThreadPoolExecutor longCalls;
   private final ScheduledThreadPoolExecutor timer;
@@ -56,10 +57,36 @@ public final class Workers {
     timer.setRemoveOnCancelPolicy(true);
   }
 
+  /** Returns the steps that {@link #recover} repeats. */
+  public Retries retries() {
+    return retries;
+  }
+
+  /**
+   * Repeats the steps that have failed, and returns whether none is left. A pool whose last thread
+   * has died in a full heap could not replace it, so this does.
+   */
+  public boolean recover() {
+    revive(timer);
+    revive(shortCalls);
+    return retries.runAll();
+  }
+
+  private static void revive(ThreadPoolExecutor pool) {
+    if (!pool.getQueue().isEmpty()) {
+      pool.prestartCoreThread();
+    }
+  }
+
   /** Runs a task on a new thread. This takes no lock. */
   public Thread start(String name, Runnable task) {
     Thread thread = create(name, task);
-    thread.start();
+    try {
+      thread.start();
+    } catch (OutOfMemoryError e) {
+      threads.remove(thread);
+      throw e;
+    }
     return thread;
   }
 
@@ -73,9 +100,9 @@ public final class Workers {
     longCalls.execute(task);
   }
 
-  /** Runs a task that does not block, after a delay in nanoseconds. */
+  /** Runs a task that does not block, after a delay in nanoseconds, and again if it throws. */
   public Future<?> schedule(long delay, Runnable task) {
-    return timer.schedule(task, delay, NANOSECONDS);
+    return timer.schedule(retries.step(task), delay, NANOSECONDS);
   }
 
   /** Runs a task that does not block after a delay, with no way to cancel it. */
@@ -86,7 +113,8 @@ public final class Workers {
 
   /** Logs a warning on another thread, because the application's log handler may block. */
   public void warn(String message) {
-    start("log", () -> System.getLogger("holdfast").log(Level.WARNING, message));
+    Runnable log = () -> System.getLogger("holdfast").log(Level.WARNING, message);
+    retries.step(() -> start("log", log)).run();
   }
 
   /** Stops the pools, and waits up to a number of nanoseconds for all threads to end. */

@@ -69,6 +69,7 @@ public final class Rotation {
 
   private void reread() {
     rereadAt = Clock.now() + REREAD_INTERVAL;
+    CredentialFiles.Contents previous = lastRead;
     try {
       CredentialFiles.Contents contents = files.read();
       if (!contents.equals(lastRead)) {
@@ -82,6 +83,9 @@ public final class Rotation {
         reported = e.getMessage();
         warn.accept(reported + "; the previous credentials stay in use");
       }
+    } catch (Error e) {
+      lastRead = previous; // so that the files are parsed again
+      throw e;
     }
   }
 }

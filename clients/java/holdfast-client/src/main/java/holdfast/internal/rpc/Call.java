@@ -13,7 +13,10 @@ public final class Call {
   final long id;
   final Method method;
   final String fields;
-  final boolean waits;
+
+  /** The lock in whose queue the call may wait for any time, or null. */
+  final @Nullable String awaitedLock;
+
   final AtomicReference<@Nullable Carrier> carrier = new AtomicReference<>();
   private final Outcome<Reply> reply = new Outcome<>();
 
@@ -34,11 +37,11 @@ public final class Call {
    */
   public record Reply(Json message, @Nullable RpcException error) {}
 
-  Call(long id, Method method, String fields, boolean waits) {
+  Call(long id, Method method, String fields, @Nullable String awaitedLock) {
     this.id = id;
     this.method = method;
     this.fields = fields;
-    this.waits = waits;
+    this.awaitedLock = awaitedLock;
   }
 
   /** Returns the call's result. */

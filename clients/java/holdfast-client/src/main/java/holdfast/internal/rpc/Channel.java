@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -59,26 +60,31 @@ public final class Channel {
   }
 
   /**
-   * Submits a call without blocking.
+   * Submits a call without blocking. If this throws, the call is abandoned.
    *
    * @param fields the JSON fields that follow the session's
-   * @param waits whether the service may take any time to answer
+   * @param awaitedLock the lock in whose queue the call may wait for any time, or null
    */
-  public Call submit(Method method, String fields, boolean waits) {
-    Call call = new Call(ids.getAndIncrement(), method, fields, waits);
-    pending.put(call.id, call);
-    call.reply().onSet(() -> pending.remove(call.id));
-    if (closed.isSet()) {
-      settle(call, RpcException.sessionLost());
-    } else {
-      assign(call);
+  public Call submit(Method method, String fields, @Nullable String awaitedLock) {
+    Call call = new Call(ids.getAndIncrement(), method, fields, awaitedLock);
+    try {
+      call.reply().onSet(() -> pending.remove(call.id));
+      pending.put(call.id, call);
+      if (closed.isSet()) {
+        settle(call, RpcException.sessionLost());
+      } else {
+        assign(call);
+      }
+      return call;
+    } catch (Throwable t) {
+      call.abandon();
+      throw t;
     }
-    return call;
   }
 
   /** Abandons every call that waits for a lock. */
   public void abandonWaits() {
-    pending.values().stream().filter(call -> call.waits).forEach(Call::abandon);
+    pending.values().stream().filter(call -> call.awaitedLock != null).forEach(Call::abandon);
   }
 
   /** Fails all calls, now and later, because the session has ended. */
@@ -184,15 +190,14 @@ public final class Channel {
   }
 
   private void run() {
-    boolean failed = false;
     while (!closed.isSet()) {
       try {
-        closed.awaitUninterruptibly(failed ? rpc.settings.maxBackoff() : connectAndServe());
-        failed = false;
+        closed.awaitUninterruptibly(connectAndServe());
       } catch (Throwable t) {
-        // Even an OutOfMemoryError must not leave the session without a connection. The pause
-        // allocates too, so it cannot be made here.
-        failed = true;
+        // A call may have been left unsent, and the next carrier sends all of them. Nothing here
+        // may allocate, since the error may be an OutOfMemoryError.
+        carrier = null;
+        LockSupport.parkNanos(rpc.settings.maxBackoff());
       }
     }
   }
@@ -203,7 +208,9 @@ public final class Channel {
       // A path that accepts the upgrade, but keeps breaking it, may still carry single calls.
       HttpConnection connection = fruitless < MAX_FRUITLESS_CONNECTIONS ? rpc.upgrade() : null;
       if (connection != null) {
-        serve(connection);
+        try (connection) {
+          serve(connection);
+        }
         return 0;
       }
       fruitless = 0;

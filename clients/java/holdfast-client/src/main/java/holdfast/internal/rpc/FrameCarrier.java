@@ -87,8 +87,8 @@ final class FrameCarrier implements Carrier, AutoCloseable {
 
   private void writeAll() {
     writer = Thread.currentThread();
-    StringBuilder batch = new StringBuilder();
     try (connection) {
+      StringBuilder batch = new StringBuilder();
       while (!closed) {
         batch.setLength(0);
         if (probeWanted.getAndSet(false)) {
@@ -103,7 +103,7 @@ final class FrameCarrier implements Carrier, AutoCloseable {
           connection.write(batch.toString());
         }
       }
-    } catch (IOException | OutOfMemoryError e) {
+    } catch (Throwable t) {
       // The reader finds the connection closed, and the channel sends every call again.
     }
   }

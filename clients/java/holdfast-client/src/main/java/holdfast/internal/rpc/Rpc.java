@@ -310,9 +310,9 @@ public final class Rpc {
     try {
       checkStatus(connection);
       return connection;
-    } catch (RpcException e) {
+    } catch (Throwable t) {
       connection.close();
-      throw e;
+      throw t;
     }
   }
 
@@ -360,8 +360,9 @@ public final class Rpc {
     if (route.silent || !route.probing.compareAndSet(false, true)) {
       return;
     }
-    HttpConnection connection = pool.take(route, credentials);
+    HttpConnection connection = null;
     try {
+      connection = pool.take(route, credentials);
       connection = connection != null ? connection : connect(route, credentials);
       if (!checkStatus(connection).has("leaderId")) {
         route.silent = true;
@@ -369,10 +370,10 @@ public final class Rpc {
     } catch (RpcException e) {
       // A timeout has marked the route as silent. Other failures reach the calls themselves.
     } finally {
+      route.probing.set(false);
       if (connection != null) {
         pool.put(connection);
       }
-      route.probing.set(false);
     }
   }
 

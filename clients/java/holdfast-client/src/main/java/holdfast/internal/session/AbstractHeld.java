@@ -7,6 +7,7 @@ import holdfast.LockLostException;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
+import holdfast.internal.Workers;
 import java.lang.ref.Reference;
 import java.time.Duration;
 import java.util.List;
@@ -111,12 +112,17 @@ abstract class AbstractHeld implements Held {
   // Static, so that the listener does not keep the handle from being reported as dropped.
   private static void watch(
       Hold hold, Consumer<? super LockLostException> listener, AtomicBoolean called) {
+    Workers workers = hold.session.workers;
+    Runnable call =
+        () -> {
+          LockLostException loss = requireNonNull(hold.ended.get()).toException(hold.want.name());
+          workers.start("listener", () -> listener.accept(loss));
+        };
+    Runnable notify = workers.retries().step(call);
     hold.ended.onSet(
         () -> {
-          Loss loss = requireNonNull(hold.ended.get());
-          if (!loss.isRelease() && called.compareAndSet(false, true)) {
-            hold.session.workers.start(
-                "listener", () -> listener.accept(loss.toException(hold.want.name())));
+          if (!requireNonNull(hold.ended.get()).isRelease() && called.compareAndSet(false, true)) {
+            notify.run();
           }
         });
   }
@@ -139,13 +145,14 @@ abstract class AbstractHeld implements Held {
   private void release(boolean failed) {
     try {
       boolean waits = false;
-      for (Hold hold : holds) {
+      for (int i = 0; i < holds.size(); i++) { // an iterator would fail in a full heap
+        Hold hold = holds.get(i);
         // A hold that is finished but not yet releasing has a delayed release, which stands.
         if (!hold.finished) {
-          hold.session.finish(hold);
-          hold.session.release(hold, failed);
+          hold.finish();
+          hold.release.start(failed);
         }
-        waits |= hold.releasing.get();
+        waits |= hold.release.isStarted();
       }
       if (waits) {
         awaitFreed(holds);

@@ -57,7 +57,9 @@ public final class Acquirer {
       }
       return arm(holds);
     } catch (Throwable t) {
-      holds.forEach(hold -> hold.session.releaseUnused(hold));
+      for (int i = 0; i < holds.size(); i++) { // an iterator would fail in a full heap
+        holds.get(i).release.startUnused();
+      }
       if (!(t instanceof InterruptedException)) {
         AbstractHeld.awaitFreed(holds);
       }

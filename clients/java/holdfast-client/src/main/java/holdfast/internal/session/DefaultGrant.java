@@ -67,7 +67,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     Checks.label("audience", audience);
     check();
     String fields = "\"token\":" + Json.quote(token()) + ",\"audience\":" + Json.quote(audience);
-    Call call = session.submit(Method.SIGN_TOKEN, fields, false);
+    Call call = session.submit(Method.SIGN_TOKEN, fields);
     try {
       Call.Reply reply = call.reply().await(session.settings.ttl());
       if (reply == null) {
@@ -110,11 +110,17 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     if (hold.finished) {
       return;
     }
-    session.finish(hold);
-    if (nanos == 0 || loss() != null) {
-      session.release(hold, false);
-    } else {
-      hold.replaceTimer(session.workers.schedule(nanos, () -> session.release(hold, false)));
+    hold.finish();
+    boolean delayed = false;
+    try {
+      if (nanos > 0 && loss() == null) {
+        hold.replaceTimer(session.workers.schedule(nanos, () -> hold.release.start(false)));
+        delayed = true;
+      }
+    } finally {
+      if (!delayed) {
+        hold.release.start(false);
+      }
     }
   }
 
@@ -142,7 +148,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
         () -> {
           // Otherwise the limit has been moved, or the holder has released the grant.
           if (hold.remaining() == 0 && !hold.finished) {
-            session.workers.runLater(lockDelay, () -> session.release(hold, true));
+            session.workers.runLater(lockDelay, () -> hold.release.start(true));
           }
         };
     hold.replaceTimer(session.workers.schedule(delay, expire));

@@ -5,7 +5,6 @@ import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
 import java.lang.ref.Reference;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /** The state of one grant. It does not keep the caller's handle alive. */
@@ -22,8 +21,7 @@ final class Hold {
   /** Set when the release is settled: to the loss that it has found, or else to RELEASED. */
   final Outcome<Loss> freed = new Outcome<>();
 
-  /** Whether the release has been submitted. */
-  final AtomicBoolean releasing = new AtomicBoolean();
+  final Release release;
 
   /** Whether the holder has said that its work has stopped. */
   volatile boolean finished;
@@ -43,6 +41,22 @@ final class Hold {
     number = grant.number("number");
     token = grant.text("token");
     tokenNumber = grant.number("tokenNumber");
+    release = new Release(session, this);
+  }
+
+  /** Ends the hold for its holder, whose work has stopped. */
+  void finish() {
+    try {
+      remaining(); // a deadline that has passed is a loss
+    } catch (OutOfMemoryError e) {
+      ended.set(Loss.EXPIRED); // in doubt, the work was not covered
+    }
+    ended.set(Loss.RELEASED);
+    finished = true;
+    Reference<?> tracked = handle;
+    if (tracked != null) {
+      tracked.clear();
+    }
   }
 
   /** Returns the nanoseconds for which the grant is certain. It notices every deadline. */

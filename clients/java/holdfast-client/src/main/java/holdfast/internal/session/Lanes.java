@@ -26,6 +26,10 @@ final class Lanes {
 
   /** Allows the reuse of a lane whose request has its final answer. */
   void free(Lane lane) {
-    free.push(lane);
+    try {
+      free.push(lane);
+    } catch (OutOfMemoryError e) {
+      // A new lane takes its place.
+    }
   }
 }

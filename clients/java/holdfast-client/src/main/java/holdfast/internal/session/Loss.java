@@ -12,6 +12,7 @@ import holdfast.LossReason;
 record Loss(LossReason reason, String detail) {
   static final Loss RELEASED = new Loss(LossReason.RELEASED, "");
   static final Loss CLOSED = new Loss(LossReason.CLOSED, "");
+  static final Loss EXPIRED = new Loss(LossReason.EXPIRED, "");
   static final Loss REVOKED = new Loss(LossReason.REVOKED, "");
   static final Loss MAX_HOLD = new Loss(LossReason.MAX_HOLD, "");
   static final Loss SESSION_ENDED = new Loss(LossReason.SESSION_ENDED, "");

@@ -32,6 +32,7 @@ final class Renewer implements Runnable {
     this.lease = lease;
     body = "{" + session.field() + "}";
     dueAt = openedAt + settings.interval();
+    lease.ended.onSet(this::hurry);
   }
 
   /** Sends the next keepalive now, because a new leader suspects sessions that it has not heard. */
@@ -43,7 +44,6 @@ final class Renewer implements Runnable {
   @Override
   public void run() {
     thread = Thread.currentThread();
-    lease.ended.onSet(this::hurry);
     while (!lease.ended.isSet()) {
       try {
         long pause = dueAt - Clock.now();

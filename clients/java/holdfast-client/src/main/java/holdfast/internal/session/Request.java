@@ -13,10 +13,8 @@ import holdfast.internal.Clock;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
-import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.RpcException;
 import java.util.List;
-import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -154,40 +152,35 @@ final class Request {
   }
 
   private Hold tryOnce(Session session, long giveUpAt) throws InterruptedException, AskAgain {
-    Lanes.Lane lane = session.lanes.take();
-    Call call = session.submit(Method.ACQUIRE, want.fields(lane, false), false);
-    Call.Reply reply = null;
+    Attempt attempt = new Attempt(session, want, false);
     try {
-      reply = await(call, giveUpAt);
-    } finally {
+      Call call = attempt.submit();
+      Call.Reply reply = await(call, giveUpAt);
       if (reply == null) {
-        withdraw(session, lane, call, false);
+        throw unavailable(call.describeDelay());
       }
+      return accept(session, attempt, reply);
+    } finally {
+      attempt.withdrawUnlessSettled();
     }
-    if (reply == null) {
-      throw unavailable(call.describeDelay());
-    }
-    return accept(session, lane, reply);
   }
 
   private Hold waitInQueue(Session session) throws InterruptedException, AskAgain {
-    Lanes.Lane lane = session.lanes.take();
-    Call call = session.submit(Method.ACQUIRE, want.fields(lane, true), true);
-    Call.Reply reply = null;
-    Call cancellation = null;
+    Attempt attempt = new Attempt(session, want, true);
+    Call call;
     try {
-      reply = await(call, deadline);
+      call = attempt.submit();
+      Call.Reply reply = await(call, deadline);
       if (reply == null && !call.abandon()) {
         reply = call.reply().get();
       }
-    } finally {
-      if (reply == null) {
-        cancellation = withdraw(session, lane, call, true);
+      if (reply != null) {
+        return accept(session, attempt, reply);
       }
+    } finally {
+      attempt.withdrawUnlessSettled();
     }
-    if (reply != null) {
-      return accept(session, lane, reply);
-    }
+    Call cancellation = attempt.cancellation();
     long giveUpAt = Clock.now() + settings.patience();
     if (cancellation != null && await(cancellation, giveUpAt) == null) {
       throw unavailable(cancellation.describeDelay());
@@ -222,69 +215,40 @@ final class Request {
     }
   }
 
-  private Hold accept(Session session, Lanes.Lane lane, Call.Reply reply) throws AskAgain {
+  /** An attempt that this does not settle is withdrawn: an earlier copy may have been queued. */
+  private Hold accept(Session session, Attempt attempt, Call.Reply reply) throws AskAgain {
     RpcException error = reply.error();
     if (error != null) {
-      throw refuse(session, lane, error);
+      throw refuse(attempt, error);
     }
     Json grant = reply.message().object("grant");
     boolean ended = reply.message().flag("ended");
     if (!ended && !grant.text("onceFor").equals(want.options().getOnceFor().orElse(""))) {
-      session.cancel(lane); // an older leader has ignored the key
-      throw new InvalidException(NO_KEYS);
+      throw new InvalidException(NO_KEYS); // an older leader has ignored the key
     }
-    session.lanes.free(lane);
     if (ended || session.lease.remaining() == 0) {
+      attempt.settle();
       throw new AskAgain();
     }
-    return session.add(want, grant);
+    Hold hold = session.add(want, grant);
+    attempt.settle();
+    return hold;
   }
 
-  private HoldfastException refuse(Session session, Lanes.Lane lane, RpcException error)
-      throws AskAgain {
+  private HoldfastException refuse(Attempt attempt, RpcException error) throws AskAgain {
     if (error.isSessionLost()) {
+      attempt.settle();
       throw new AskAgain();
     }
     if (error.isBusy() || error.kind().equals("closed")) {
-      session.lanes.free(lane);
+      attempt.settle();
       return error.toPublic(want.name());
     }
-    session.cancel(lane); // an earlier attempt may have been queued
     sessions.checkOpen();
     if (error.getMessage().contains("unknown field \"onceFor\"")) {
       return new InvalidException(NO_KEYS);
     }
     return error.toPublic(want.name());
-  }
-
-  /** Undoes a request in the background. Returns its cancellation, if it needs one now. */
-  private @Nullable Call withdraw(Session session, Lanes.Lane lane, Call call, boolean waits) {
-    if (waits || !want.hasPeriod()) {
-      call.abandon();
-      if (!want.hasPeriod() || !isGrant(Objects.requireNonNull(call.reply().get()))) {
-        return session.cancel(lane);
-      }
-    }
-    // Older servers refund a period only for the grant's token, so the answer gets a moment.
-    if (session.retain()) {
-      session.workers.runLater(Clock.SECOND, call::abandon);
-      call.reply().onSet(() -> refund(session, lane, Objects.requireNonNull(call.reply().get())));
-    }
-    return null;
-  }
-
-  private void refund(Session session, Lanes.Lane lane, Call.Reply reply) {
-    if (isGrant(reply)) {
-      session.lanes.free(lane);
-      session.releaseUnused(session.add(want, reply.message().object("grant")));
-    } else {
-      session.cancel(lane);
-    }
-    session.discharge();
-  }
-
-  private static boolean isGrant(Call.Reply reply) {
-    return reply.message().has("grant") && !reply.message().flag("ended");
   }
 
   /** Throws if the caller is interrupted, or the client closed, or an earlier member lost. */

@@ -32,6 +32,8 @@ final class Session {
   private static final int MAX_WAITS = 9000;
   private static final long TICK = 500 * Clock.MILLISECOND;
   private static final int RETIRED = Integer.MIN_VALUE / 2;
+  private static final Loss FAILED =
+      new Loss(LossReason.UNREACHABLE, "the session's thread has failed");
 
   final Settings settings;
   final Workers workers;
@@ -82,7 +84,12 @@ final class Session {
     return false;
   }
 
-  /** Undoes {@link #retain}. */
+  /** Like {@link #retain}, for a caller that has retained the session already. */
+  void addUser() {
+    users.incrementAndGet();
+  }
+
+  /** Undoes {@link #retain} or {@link #addUser}. */
   void discharge() {
     if (users.decrementAndGet() == 0) {
       lastUsedAt = Clock.now();
@@ -90,15 +97,25 @@ final class Session {
   }
 
   /** Submits a call of the open session. */
-  Call submit(Method method, String fields, boolean waits) {
-    return Objects.requireNonNull(channel).submit(method, fields, waits);
+  Call submit(Method method, String fields) {
+    return Objects.requireNonNull(channel).submit(method, fields, null);
+  }
+
+  /** Submits a request that may wait in a lock's queue. */
+  Call submitWait(String lock, String fields) {
+    return Objects.requireNonNull(channel).submit(Method.ACQUIRE, fields, lock);
   }
 
   /** Records a grant. The caller must have retained the session. */
   Hold add(Want want, Json grant) {
     Hold hold = new Hold(this, want, grant);
-    users.incrementAndGet();
-    lease.add(hold);
+    addUser();
+    try {
+      lease.add(hold);
+    } catch (Throwable t) {
+      hold.release.startUnused();
+      throw t;
+    }
     return hold;
   }
 
@@ -109,78 +126,19 @@ final class Session {
 
   /** Withdraws a request. Its lane stays taken until the service has confirmed that. */
   Call cancel(Lanes.Lane lane) {
-    users.incrementAndGet();
-    Call call = submit(Method.CANCEL, lane.field(), false);
-    call.reply()
-        .onSet(
-            () -> {
-              lanes.free(lane);
-              discharge();
-            });
-    return call;
-  }
-
-  /** Ends a hold for its holder, whose work has stopped. */
-  void finish(Hold hold) {
-    if (hold.remaining() > 0) {
-      hold.ended.set(Loss.RELEASED);
-    }
-    hold.finished = true;
-    Reference<?> handle = hold.handle;
-    if (handle != null) {
-      handle.clear();
-    }
-  }
-
-  /** Frees a hold that has ended, in the background. It may be called more than once. */
-  void release(Hold hold, boolean failed) {
-    if (hold.releasing.compareAndSet(false, true)) {
-      sendRelease(hold, failed);
-    }
-  }
-
-  /** Frees a hold whose work never started, and first refunds its period or key. */
-  void releaseUnused(Hold hold) {
-    finish(hold);
-    if (!hold.releasing.compareAndSet(false, true)) {
-      return;
-    }
-    if (hold.want.isRun()) {
-      submit(Method.REFUND_PERIOD, "\"token\":" + Json.quote(hold.token), false)
-          .reply()
-          .onSet(() -> sendRelease(hold, true));
-    } else {
-      sendRelease(hold, true);
-    }
-  }
-
-  private void sendRelease(Hold hold, boolean failed) {
-    hold.replaceTimer(null);
-    Loss end = hold.ended.get();
-    boolean lost = end != null && !end.isRelease();
-    String fields = "\"grant\":\"" + Long.toUnsignedString(hold.number) + "\"";
-    Outcome<Call.Reply> reply =
-        submit(Method.RELEASE, failed || lost ? fields + ",\"failed\":true" : fields, false)
-            .reply();
-    boolean wasAlive = !lease.ended.isSet();
-    reply.onSet(
+    Runnable free =
         () -> {
-          Loss found = lost ? Loss.RELEASED : lossFoundBy(Objects.requireNonNull(reply.get()));
-          if (!found.isRelease() && wasAlive) {
-            lease.report(hold, found, 0);
-          }
-          lease.remove(hold);
           discharge();
-          hold.freed.set(found);
-        });
-  }
-
-  private Loss lossFoundBy(Call.Reply reply) {
-    if (reply.message().flag("ended")) {
-      return new Loss(LossReason.REVOKED, "found by the release");
+          lanes.free(lane);
+        };
+    Call call = submit(Method.CANCEL, lane.field());
+    addUser();
+    try {
+      call.reply().onSet(free);
+    } catch (OutOfMemoryError e) {
+      discharge(); // the call is on its way, and the lane is not used again
     }
-    boolean expelled = reply.error() != null && Loss.SESSION_ENDED.equals(lease.ended.get());
-    return expelled ? Loss.SESSION_ENDED : Loss.RELEASED;
+    return call;
   }
 
   /** Starts closing: tells the holders and the waiters. The lease is still renewed. */
@@ -195,19 +153,19 @@ final class Session {
 
   /** Returns whether the work under some hold may still be running. */
   boolean hasRunningWork() {
-    return lease.holds().stream().anyMatch(hold -> !hold.finished && !hold.releasing.get());
+    return lease.holds().stream().anyMatch(hold -> !hold.finished && !hold.release.isStarted());
   }
 
   /** Sends the releases that were to be delayed, so that their runs do not count as lost. */
   void releaseFinished() {
-    lease.holds().stream().filter(hold -> hold.finished).forEach(hold -> release(hold, false));
+    lease.holds().stream().filter(hold -> hold.finished).forEach(hold -> hold.release.start(false));
   }
 
   /** Returns whether nothing is under way, apart from holds that have not been released. */
   boolean isSettled() {
     return lease.ended.isSet()
         || channel == null
-        || users.get() <= lease.holds().stream().filter(hold -> !hold.releasing.get()).count();
+        || users.get() <= lease.holds().stream().filter(hold -> !hold.release.isStarted()).count();
   }
 
   /** Stops trying to tell the service of the session's end. */
@@ -217,16 +175,44 @@ final class Session {
 
   /** Opens the session, watches its deadline, and ends it. This is the session's own thread. */
   void run() {
+    SessionRef ref = null;
+    Throwable failure = null;
     try {
-      SessionRef ref = open();
+      ref = open();
+      supervise();
+    } catch (Throwable t) {
+      failure = t;
+    }
+    try {
+      while (!announceEnd(failure) && !aborted) {
+        LockSupport.parkNanos(settings.maxBackoff());
+      }
       if (ref != null) {
-        supervise();
         end(ref);
       }
-    } finally {
-      lease.end(new Loss(LossReason.UNREACHABLE, "the session's thread has failed"));
       rpc.sharedPool().clear();
+    } catch (OutOfMemoryError e) {
+      // The session expires instead.
+    } finally {
       finished.set(true);
+    }
+  }
+
+  /** Makes sure that every holder and waiter learns of the end. Returns false after an error. */
+  private boolean announceEnd(@Nullable Throwable failure) {
+    try {
+      if (failure != null) {
+        openFailure = RpcException.unavailable("no session could be opened: " + failure, failure);
+      }
+      lease.end(FAILED);
+      lease.loseAll(Objects.requireNonNull(lease.ended.get()));
+      Channel open = channel;
+      if (open != null) {
+        open.close();
+      }
+      return workers.recover();
+    } catch (Throwable t) {
+      return false;
     }
   }
 
@@ -299,11 +285,12 @@ final class Session {
         // Parking does not count suspend, so the deadline is checked at every tick.
         lease.ended.awaitUninterruptibly(
             Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
+        workers.recover();
         reportDropped();
         if (Clock.now() - lastUsedAt > settings.interval() && users.compareAndSet(0, RETIRED)) {
           lease.end(Loss.CLOSED);
         }
-      } catch (OutOfMemoryError e) {
+      } catch (Throwable t) {
         LockSupport.parkNanos(settings.maxBackoff());
       }
     }
@@ -313,7 +300,7 @@ final class Session {
   private void reportDropped() {
     for (Reference<?> next = dropped.poll(); next != null; next = dropped.poll()) {
       Hold hold = ((HandleReference) next).hold;
-      if (!hold.finished && !hold.releasing.get()) {
+      if (!hold.finished && !hold.release.isStarted()) {
         workers.warn(
             "the grant of lock \""
                 + hold.want.name()

@@ -23,6 +23,8 @@ import org.jspecify.annotations.Nullable;
 public final class Sessions {
   private static final long POLL = 2 * Clock.MILLISECOND;
   private static final long THREAD_PATIENCE = 2 * Clock.SECOND;
+  private static final Call.Reply NO_MEMORY =
+      new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
 
   final Settings settings;
   final Rpc rpc;
@@ -133,7 +135,7 @@ public final class Sessions {
     Runnable stop = () -> outcome.set(new Call.Reply(Json.EMPTY, RpcException.sessionLost()));
     closing.onSet(stop);
     try {
-      workers.runShort(() -> outcome.set(answer(query, outcome::isSet)));
+      workers.runShort(() -> answer(query, outcome));
       Call.Reply reply = Objects.requireNonNull(outcome.await(Clock.FOREVER));
       RpcException error = reply.error();
       if (error != null) {
@@ -147,29 +149,29 @@ public final class Sessions {
     }
   }
 
-  private static Call.Reply answer(Query query, BooleanSupplier cancelled) {
+  private static void answer(Query query, Outcome<Call.Reply> outcome) {
     try {
-      return new Call.Reply(query.run(cancelled), null);
+      outcome.set(new Call.Reply(query.run(outcome::isSet), null));
     } catch (RpcException e) {
-      return new Call.Reply(Json.EMPTY, e);
+      outcome.set(new Call.Reply(Json.EMPTY, e));
     } catch (RuntimeException | Error e) {
-      return new Call.Reply(Json.EMPTY, RpcException.unavailable(e.toString(), e));
+      outcome.set(new Call.Reply(Json.EMPTY, RpcException.unavailable(e.toString(), e)));
+    } finally {
+      outcome.set(NO_MEMORY);
     }
   }
 
   private void start(Session session) {
-    unfinished.add(session);
-    session.finished.onSet(() -> unfinished.remove(session));
-    boolean started = false;
     try {
+      session.finished.onSet(() -> unfinished.remove(session));
+      unfinished.add(session);
       checkOpen(); // closing may not have seen this session
       workers.start("session", session::run);
-      started = true;
-    } finally {
-      if (!started) {
-        session.lease.end(Loss.CLOSED);
-        session.finished.set(true);
-      }
+    } catch (Throwable t) {
+      current.compareAndSet(session, null);
+      session.opened.set(false);
+      session.finished.set(true);
+      throw t;
     }
   }
 

@@ -1,0 +1,101 @@
+package holdfast.internal.session;
+
+import holdfast.LossReason;
+import holdfast.internal.Retries;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.Method;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
+
+/** Frees one hold in the background. It runs at its start, and again for each reply. */
+final class Release extends Retries.Step {
+  private final Session session;
+  private final Hold hold;
+  private final AtomicBoolean started = new AtomicBoolean();
+
+  // One thread at a time uses these.
+  private boolean failed;
+  private boolean refundDue;
+  private boolean lost;
+  private boolean wasAlive;
+  private @Nullable Call call;
+
+  Release(Session session, Hold hold) {
+    super(session.workers.retries());
+    this.session = session;
+    this.hold = hold;
+  }
+
+  /** Frees a hold that has ended, unless that has begun. */
+  void start(boolean failed) {
+    if (started.compareAndSet(false, true)) {
+      this.failed = failed;
+      run();
+    }
+  }
+
+  /** Frees a hold whose work never started, and first refunds its period or key. */
+  void startUnused() {
+    hold.finish();
+    if (started.compareAndSet(false, true)) {
+      failed = true;
+      refundDue = true;
+      run();
+    }
+  }
+
+  boolean isStarted() {
+    return started.get();
+  }
+
+  @Override
+  protected void perform() {
+    if (call == null) {
+      refundDue = refundDue && hold.want.isRun();
+      call = refundDue ? sendRefund() : sendRelease();
+    }
+    Call.Reply reply = call.reply().get();
+    if (reply == null) {
+      call.reply().onSet(this);
+    } else if (refundDue) {
+      refundDue = false;
+      call = null;
+      perform();
+    } else {
+      complete(reply);
+    }
+  }
+
+  private Call sendRefund() {
+    return session.submit(Method.REFUND_PERIOD, "\"token\":" + Json.quote(hold.token));
+  }
+
+  private Call sendRelease() {
+    hold.replaceTimer(null);
+    Loss end = hold.ended.get();
+    lost = end != null && !end.isRelease();
+    wasAlive = !session.lease.ended.isSet();
+    String fields = "\"grant\":\"" + Long.toUnsignedString(hold.number) + "\"";
+    return session.submit(Method.RELEASE, failed || lost ? fields + ",\"failed\":true" : fields);
+  }
+
+  private void complete(Call.Reply reply) {
+    Loss found = lost ? Loss.RELEASED : lossFoundBy(reply);
+    if (!found.isRelease() && wasAlive) {
+      session.lease.report(hold, found, 0);
+    }
+    session.lease.remove(hold);
+    session.discharge();
+    hold.freed.set(found);
+  }
+
+  private Loss lossFoundBy(Call.Reply reply) {
+    if (reply.message().flag("ended")) {
+      return new Loss(LossReason.REVOKED, "found by the release");
+    }
+    boolean expelled =
+        reply.error() != null && Loss.SESSION_ENDED.equals(session.lease.ended.get());
+    return expelled ? Loss.SESSION_ENDED : Loss.RELEASED;
+  }
+}
