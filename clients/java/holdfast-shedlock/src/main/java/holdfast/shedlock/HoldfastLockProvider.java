@@ -6,6 +6,7 @@ import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.HoldfastException;
+import holdfast.InvalidException;
 import holdfast.LockLostException;
 import holdfast.LockOptions;
 import java.time.Duration;
@@ -24,16 +25,17 @@ import net.javacrumbs.shedlock.support.LockException;
  *
  * <pre>{@code
  * @Bean
- * LockProvider lockProvider(HoldfastClient client, PostgresGate gate) {
- *   return new HoldfastLockProvider(client, name -> List.of(gate));
+ * LockProvider lockProvider(FencedTransactions fencing) {
+ *   return new HoldfastLockProvider(HoldfastClient.builder(), name -> List.of(fencing.gate()));
  * }
  * }</pre>
  *
  * <p>A job that outlasts {@code lockAtMostFor} loses its grant. The lock of a dead process is freed
  * after the client's TTL instead, but not before {@code lockAtLeastFor} has passed.
  */
-public final class HoldfastLockProvider implements ExtensibleLockProvider {
+public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoCloseable {
   private final HoldfastClient client;
+  private final boolean ownsClient;
   private final Function<String, ? extends List<? extends Gate>> gates;
 
   /** Creates a provider that arms no gates. Its jobs are fenced only where they pass the token. */
@@ -42,14 +44,41 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
   }
 
   /**
-   * Creates a provider that arms gates before each job.
+   * Creates a provider that arms gates before each job. The caller closes the client.
    *
    * @param gates returns the gates for a lock's name
    */
   public HoldfastLockProvider(
       HoldfastClient client, Function<String, ? extends List<? extends Gate>> gates) {
+    this(client, gates, false);
+  }
+
+  /**
+   * Creates a provider with a client of its own, which {@link #close} closes.
+   *
+   * @param gates returns the gates for a lock's name
+   * @throws InvalidException if a setting or a credential file is wrong
+   */
+  public HoldfastLockProvider(
+      HoldfastClient.Builder settings, Function<String, ? extends List<? extends Gate>> gates) {
+    this(settings.build(), gates, true);
+  }
+
+  private HoldfastLockProvider(
+      HoldfastClient client,
+      Function<String, ? extends List<? extends Gate>> gates,
+      boolean ownsClient) {
     this.client = requireNonNull(client, "client");
     this.gates = requireNonNull(gates, "gates");
+    this.ownsClient = ownsClient;
+  }
+
+  /** Closes the client if this provider has built it. Spring calls this when its context ends. */
+  @Override
+  public void close() {
+    if (ownsClient) {
+      client.close();
+    }
   }
 
   /**
@@ -67,7 +96,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
       Thread.currentThread().interrupt();
       throw new LockException("interrupted while acquiring " + configuration.getName(), e);
     }
-    return acquired.map(grant -> start(grant, configuration));
+    return acquired.isPresent() ? start(acquired.get(), configuration) : Optional.empty();
   }
 
   private LockOptions optionsFor(LockConfiguration configuration) {
@@ -82,14 +111,19 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
     return options.oncePer(minimum.multipliedBy(10).dividedBy(9).plusMillis(1));
   }
 
-  private static SimpleLock start(Grant grant, LockConfiguration configuration) {
+  private static Optional<SimpleLock> start(Grant grant, LockConfiguration configuration) {
+    Grant.Scope scope = null;
     try {
       grant.expireAfter(configuration.getLockAtMostFor());
-    } catch (RuntimeException e) {
+      scope = grant.makeCurrent();
+      return Optional.of(new JobLock(grant, scope, Duration.ZERO));
+    } catch (RuntimeException | Error e) {
+      if (scope != null) {
+        scope.close();
+      }
       grant.release();
       throw e;
     }
-    return new JobLock(grant, grant.makeCurrent(), Duration.ZERO);
   }
 
   /** A job's lock until it is unlocked or extended. Either may happen on another thread. */
@@ -115,7 +149,10 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider {
       requireValid();
       valid = false;
       scope.close();
-      Duration remaining = minimumHold.minusNanos(System.nanoTime() - createdNanos);
+      Duration remaining =
+          minimumHold.isZero() // nothing is allocated then, so a full heap cannot stop the release
+              ? minimumHold
+              : minimumHold.minusNanos(System.nanoTime() - createdNanos);
       if (remaining.isNegative() || remaining.isZero()) {
         grant.release();
       } else {

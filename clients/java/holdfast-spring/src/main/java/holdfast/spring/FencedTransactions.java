@@ -37,8 +37,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  *
  * <pre>{@code
  * @Bean
- * FencedTransactions fencing(PostgresGate gate) {
- *   return new FencedTransactions(gate);
+ * FencedTransactions fencing(DataSource dataSource) {
+ *   return new FencedTransactions(new PostgresGate(dataSource));
  * }
  * }</pre>
  *
@@ -64,6 +64,11 @@ public final class FencedTransactions
   public FencedTransactions(PostgresGate gate) {
     this.gate = requireNonNull(gate, "gate");
     gate.addPrecondition(this::requireNoTransaction);
+  }
+
+  /** Returns the gate. A lock must arm it to have its transactions fenced. */
+  public PostgresGate gate() {
+    return gate;
   }
 
   /**
