@@ -2,12 +2,14 @@
 
 from typing import Any
 
-import async_runner
 import asyncpg
+import commands
 import protocol
 
 
-class Asyncpg(async_runner.Database):
+class Asyncpg(commands.Database):
+    asynchronous = True
+
     async def open(self, name: str) -> None:
         options = {"statement_cache_size": 0} if name == "pooler" else {}
         url = protocol.URLS[name]

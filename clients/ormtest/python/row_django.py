@@ -4,7 +4,7 @@ import contextlib
 import urllib.parse
 from typing import Any
 
-import blocking_runner
+import commands
 import django
 import protocol
 from django.conf import settings
@@ -37,8 +37,8 @@ django.setup()
 MODELS = {table: _model(table) for table in ("guarded", "plain")}
 
 
-class Django(blocking_runner.Database):
-    def __init__(self, name: str) -> None:
+class Django(commands.Database):
+    async def open(self, name: str) -> None:
         self.source = connections[name]
 
     def connect(self) -> Any:
@@ -47,14 +47,14 @@ class Django(blocking_runner.Database):
     def transaction(self, connection: Any) -> Any:
         return transaction.atomic(using=connection.alias)
 
-    def insert(self, connection: Any, table: str, key: str) -> None:
+    async def insert(self, connection: Any, table: str, key: str) -> None:
         MODELS[table].objects.using(connection.alias).create(id=key)
 
-    def execute(self, connection: Any, sql: str) -> None:
+    async def execute(self, connection: Any, sql: str) -> None:
         with connection.cursor() as cursor:
             cursor.execute(sql)
 
-    def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
         with self.source.cursor() as cursor:
             gate.carry(cursor, grant)
         return self.source

@@ -2,8 +2,7 @@
 
 from typing import Any
 
-import async_runner
-import blocking_runner
+import commands
 import protocol
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
@@ -13,8 +12,8 @@ def _options(name: str) -> dict[str, Any]:
     return {"conninfo": protocol.URLS[name], "kwargs": arguments, "min_size": 2}
 
 
-class Psycopg(blocking_runner.Database):
-    def __init__(self, name: str) -> None:
+class Psycopg(commands.Database):
+    async def open(self, name: str) -> None:
         self.source = ConnectionPool(open=True, **_options(name))
 
     def connect(self) -> Any:
@@ -23,23 +22,19 @@ class Psycopg(blocking_runner.Database):
     def transaction(self, connection: Any) -> Any:
         return connection.transaction()
 
-    def insert(self, connection: Any, table: str, key: str) -> None:
+    async def insert(self, connection: Any, table: str, key: str) -> None:
         connection.execute(f"INSERT INTO {table} VALUES (%s)", [key])
 
-    def execute(self, connection: Any, sql: str) -> None:
+    async def execute(self, connection: Any, sql: str) -> None:
         connection.execute(sql)
 
 
-class AsyncPsycopg(async_runner.Database):
+class AsyncPsycopg(Psycopg):
+    asynchronous = True
+
     async def open(self, name: str) -> None:
         self.source = AsyncConnectionPool(open=False, **_options(name))
         await self.source.open()
-
-    def connect(self) -> Any:
-        return self.source.connection()
-
-    def transaction(self, connection: Any) -> Any:
-        return connection.transaction()
 
     async def insert(self, connection: Any, table: str, key: str) -> None:
         await connection.execute(f"INSERT INTO {table} VALUES (%s)", [key])

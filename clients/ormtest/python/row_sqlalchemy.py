@@ -3,8 +3,7 @@
 import uuid
 from typing import Any
 
-import async_runner
-import blocking_runner
+import commands
 import protocol
 import sqlalchemy
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -36,8 +35,8 @@ def _url(name: str, driver: str) -> sqlalchemy.URL:
     return url.set(drivername=f"postgresql+{driver}")
 
 
-class Orm(blocking_runner.Database):
-    def __init__(self, name: str) -> None:
+class Orm(commands.Database):
+    async def open(self, name: str) -> None:
         options = {"prepare_threshold": None} if name == "pooler" else {}
         url = _url(name, "psycopg")
         self.source = sqlalchemy.create_engine(url, connect_args=options, **POOL)
@@ -51,31 +50,33 @@ class Orm(blocking_runner.Database):
     def savepoint(self, connection: Any) -> Any:
         return connection.begin_nested()
 
-    def insert(self, connection: Any, table: str, key: str) -> None:
+    async def insert(self, connection: Any, table: str, key: str) -> None:
         connection.add(MODELS[table](id=key))
         connection.flush()
 
-    def execute(self, connection: Any, sql: str) -> None:
+    async def execute(self, connection: Any, sql: str) -> None:
         connection.execute(sqlalchemy.text(sql))
 
-    def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
         engine = self.source.execution_options(isolation_level="AUTOCOMMIT")
         with Session(engine) as session, gate.fenced(session, grant):
             return session
 
 
 class Core(Orm):
-    def __init__(self, name: str) -> None:
+    async def open(self, name: str) -> None:
         self.source = sqlalchemy.create_engine(_url(name, "psycopg2"), **POOL)
 
     def connect(self) -> Any:
         return self.source.connect()
 
-    def insert(self, connection: Any, table: str, key: str) -> None:
+    async def insert(self, connection: Any, table: str, key: str) -> None:
         connection.execute(sqlalchemy.insert(MODELS[table]).values(id=key))
 
 
-class AsyncOrm(async_runner.Database):
+class AsyncOrm(Orm):
+    asynchronous = True
+
     async def open(self, name: str) -> None:
         options: dict[str, Any] = {}
         if name == "pooler":
@@ -88,12 +89,6 @@ class AsyncOrm(async_runner.Database):
 
     def connect(self) -> Any:
         return AsyncSession(self.source)
-
-    def transaction(self, connection: Any) -> Any:
-        return connection.begin()
-
-    def savepoint(self, connection: Any) -> Any:
-        return connection.begin_nested()
 
     async def insert(self, connection: Any, table: str, key: str) -> None:
         connection.add(MODELS[table](id=key))

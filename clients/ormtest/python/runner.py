@@ -4,11 +4,11 @@ Usage: runner.py ROW
 """
 
 import asyncio
+import contextlib
 import importlib
 import sys
 
-import async_runner
-import blocking_runner
+import commands
 
 # For each row: its module, and its class in that module.
 ROWS = {
@@ -25,10 +25,11 @@ ROWS = {
 def main() -> None:
     module, name = ROWS[sys.argv[1]]
     row = getattr(importlib.import_module(module), name)
-    if issubclass(row, async_runner.Database):
-        asyncio.run(async_runner.serve(row))
+    if row.asynchronous:
+        asyncio.run(commands.serve(row))
     else:
-        blocking_runner.serve(row)
+        with contextlib.suppress(StopIteration):
+            commands.serve(row).send(None)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,13 @@
-"""Executes commands through an asyncio library."""
+"""Executes commands through a blocking or an asyncio library.
+
+The coroutines of a blocking row never suspend. They run without an event loop,
+because Django refuses queries inside one.
+"""
 
 import abc
 import asyncio
 import contextlib
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import protocol
@@ -16,6 +20,7 @@ from holdfast.gates import PostgresGate
 class Database(abc.ABC):
     """One database, as a program of the row's library uses it."""
 
+    asynchronous = False
     # The gate's first argument.
     source: Any
 
@@ -23,13 +28,13 @@ class Database(abc.ABC):
     async def open(self, name: str) -> None: ...
 
     @abc.abstractmethod
-    def connect(self) -> AbstractAsyncContextManager[Any]:
-        """Lend a connection or a session."""
+    def connect(self) -> Any:
+        """Return a context manager that lends a connection or a session."""
 
     @abc.abstractmethod
-    def transaction(self, connection: Any) -> AbstractAsyncContextManager[Any]: ...
+    def transaction(self, connection: Any) -> Any: ...
 
-    def savepoint(self, connection: Any) -> AbstractAsyncContextManager[Any]:
+    def savepoint(self, connection: Any) -> Any:
         return self.transaction(connection)
 
     @abc.abstractmethod
@@ -38,13 +43,36 @@ class Database(abc.ABC):
     @abc.abstractmethod
     async def execute(self, connection: Any, sql: str) -> None: ...
 
-    @abc.abstractmethod
-    async def close(self) -> None: ...
+    async def close(self) -> None:
+        """Close an asynchronous pool, which must not outlive its event loop."""
 
     async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
         """Give the gate something that has no transaction, and return it."""
-        async with gate.fenced(self.source, grant):
+        async with self.enter(gate.fenced(self.source, grant)):
             return self.source
+
+    @classmethod
+    @contextlib.asynccontextmanager
+    async def enter(cls, manager: Any) -> AsyncIterator[Any]:
+        """Use `async with` or `with`, as the row's programs do."""
+        if cls.asynchronous:
+            async with manager as value:
+                yield value
+        else:
+            with manager as value:
+                yield value
+
+    @classmethod
+    async def call(cls, target: Any, method: str, *args: Any) -> Any:
+        """Call a method of the client library, or its asynchronous form."""
+        if cls.asynchronous:
+            return await getattr(target, f"{method}_async")(*args)
+        return getattr(target, method)(*args)
+
+    @classmethod
+    async def wait_for(cls, function: Callable[[], Any]) -> Any:
+        """Call a function that blocks. An event loop keeps running meanwhile."""
+        return await asyncio.to_thread(function) if cls.asynchronous else function()
 
 
 class Runner:
@@ -57,10 +85,10 @@ class Runner:
     async def handle(self, command: Message) -> Message:
         lock = command["lock"]
         if command["do"] == "acquire":
-            self._grants[lock] = await self._client.acquire_async(lock)
+            self._grants[lock] = await self._row.call(self._client, "acquire", lock)
             return {"token": self._grants[lock].token}
         if command["do"] == "release":
-            await self._grants.pop(lock).release_async()
+            await self._row.call(self._grants.pop(lock), "release")
             return {}
         name = command["database"]
         if name not in self._databases:
@@ -76,21 +104,21 @@ class Runner:
             await database.close()
 
     async def _use_gate(self, action: str, lock: str, steps: list[Message]) -> None:
-        database, gate = self._database, self._gate
+        database, gate, enter = self._database, self._gate, self._row.enter
         if action == "arm":
-            await gate.arm_async(self._grants[lock])
+            await database.call(gate, "arm", self._grants[lock])
         elif action == "no-transaction":
             await self._run(await database.misuse(gate, self._grants[lock]), steps)
         elif action == "block":
-            async with database.connect() as connection:
-                async with gate.fenced(connection, self._grants[lock]):
+            async with enter(database.connect()) as connection:
+                async with enter(gate.fenced(connection, self._grants[lock])):
                     await self._run(connection, steps)
         elif action == "lock-inside":
-            async with database.connect() as connection:
-                async with database.transaction(connection):
+            async with enter(database.connect()) as connection:
+                async with enter(database.transaction(connection)):
                     await database.insert(connection, "plain", "outer")
-                    async with self._client.lock(lock, arm=[gate]) as grant:
-                        async with gate.fenced(connection, grant):
+                    async with enter(self._client.lock(lock, arm=[gate])) as grant:
+                        async with enter(gate.fenced(connection, grant)):
                             await self._run(connection, steps)
         else:
             raise NotImplementedError(action)
@@ -103,24 +131,25 @@ class Runner:
                 case "sql":
                     await self._database.execute(connection, step["text"])
                 case "pause":
-                    await asyncio.to_thread(protocol.pause)
+                    await self._row.wait_for(protocol.pause)
                 case "fail":
                     raise protocol.ApplicationError()
                 case "try":
                     with contextlib.suppress(Exception):
                         await self._run(connection, step["steps"])
                 case "savepoint":
-                    async with self._database.savepoint(connection):
+                    async with self._row.enter(self._database.savepoint(connection)):
                         await self._run(connection, step["steps"])
                 case "carry":
-                    await self._gate.carry_async(connection, self._grants[step["lock"]])
+                    grant = self._grants[step["lock"]]
+                    await self._row.call(self._gate, "carry", connection, grant)
                 case other:
                     raise NotImplementedError(other)
 
 
 async def serve(row: type[Database]) -> None:
     runner = Runner(row)
-    while command := await asyncio.to_thread(protocol.read):
+    while command := await row.wait_for(protocol.read):
         try:
             protocol.write(await runner.handle(command))
         except Exception as error:
