@@ -1,14 +1,16 @@
 """gevent, freezegun, and the end of a process or client."""
 
 import asyncio
+import queue
 import sys
 
 import freezegun
 import pytest
 from proxy import Proxy
-from support import Server, finish, start_python, until
+from support import PATIENCE, Server, finish, start_python, until
 
 import holdfast
+from holdfast._signals import TaskSignal
 
 GEVENT = """
 import gevent, os, time
@@ -99,6 +101,23 @@ def test_an_idle_client_ends_its_session_and_threads(connect, server, name):
         client.acquire(name).release()
         until(lambda: not server.sessions(name))
         until(lambda: set(sys._current_frames()) <= before)
+
+
+def test_an_idle_worker_skips_ticks_but_misses_no_message(client, name, monkeypatch):
+    """It woke five times a second for as long as a lock was held."""
+
+    async def post_and_block_the_loop():
+        worker.post_for(TaskSignal(), handled.put, None)
+        handled.get(timeout=PATIENCE)
+
+    monkeypatch.setattr("holdfast._process._MAX_QUIET_SECONDS", 3600)
+    worker, handled = client._state().worker, queue.Queue()
+    with client.lock(name):
+        until(lambda: worker._idle)
+        worker.enqueue(handled.put, None)
+        handled.get(timeout=PATIENCE)
+        until(lambda: worker._idle)
+        asyncio.run(post_and_block_the_loop())
 
 
 EXITS = {

@@ -22,6 +22,7 @@ from .errors import Invalid, Unavailable
 
 EXIT_SECONDS = 2.0  # the longest that an exit waits for the service
 _READER_IDLE_SECONDS = 2.0
+_MAX_QUIET_SECONDS = 5.0
 
 _instances: "weakref.WeakSet[ProcessState]" = weakref.WeakSet()
 exiting = False
@@ -210,6 +211,13 @@ class ProcessState:
             self._reader.tick()
             if not self._queries and now() - self._read_at > _READER_IDLE_SECONDS:
                 self._close_reader()
+
+    def quiet_seconds(self) -> float:
+        """Return for how long no tick is needed."""
+        if self.requests or self._queries or self._reader:
+            return 0.0
+        limits = [session.quiet_seconds() for session in self._sessions]
+        return min([_MAX_QUIET_SECONDS, *limits])
 
     def _open_reader(self) -> Channel:
         if self._reader is None:

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable
 
-from ._lease import SESSION_ENDED, Lease
+from ._lease import CLOSED, SESSION_ENDED, Lease
 from ._native import SimpleQueue, take
 from ._replies import Message, Misconfigured, NoAnswer, Retry, SessionLost
 from ._settings import Settings, default_label
@@ -100,7 +100,6 @@ class Renewal:
                 lease.renew(sent, self._call("KeepAlive", body))
             except SessionLost:
                 lease.end(SESSION_ENDED)
-                self._on_loss()
             except Exception as error:
                 lease.failure = str(error)
                 due = now() + next(pauses)
@@ -109,6 +108,8 @@ class Renewal:
                     self._on_loss()
                 due = sent + settings.interval
                 pauses = backoff(settings.max_backoff)
+        if lease.loss() is not CLOSED:
+            self._on_loss()  # after a suspend, the worker's timers are late
 
     def _call(self, method: str, body: str) -> Message:
         """Make one attempt. Its timeout grows while answers take that long."""

@@ -265,6 +265,15 @@ class Session:
         elif now() - self._used_at > self.settings.interval:
             self.end(CLOSED)
 
+    def quiet_seconds(self) -> float:
+        """Return for how long no tick is needed, if there are no requests."""
+        if self._cleanups:
+            return 0.0
+        left = self.lease.remaining()
+        if self.holds_by_name:
+            return left
+        return min(left, self._used_at + self.settings.interval - now())
+
     def _opened(self, result: Result) -> None:
         if isinstance(result, HoldfastError):
             self.failure = result

@@ -42,6 +42,9 @@ class Owner(Protocol):
     def tick(self) -> None:
         """Do what is due. This is called several times a second."""
 
+    def quiet_seconds(self) -> float:
+        """Return for how long `tick` has nothing to do, unless a message arrives."""
+
     def before_sleep(self) -> None:
         """Prepare for a time in which the worker changes nothing."""
 
@@ -81,6 +84,8 @@ class Worker:
         self._only_thread = _native.new_mutex()
         self._doorbell: _native.Socket | None = None  # set while the thread runs
         self._sleeping = False
+        # Set while it skips ticks, so that no message may be left for the next one.
+        self._idle = False
 
     @property
     def running(self) -> bool:
@@ -95,8 +100,8 @@ class Worker:
     def enqueue(self, function: Callable[..., object], *args: Any) -> None:
         """Leave a message for the next time that the worker wakes."""
         self._inbox.append((function, args))
-        if self._doorbell is None:
-            self._start()
+        if self._doorbell is None or self._idle:
+            self.wake()
 
     def post(self, function: Callable[..., object], *args: Any) -> None:
         """Have the worker call a function soon. Finalizers may use this."""
@@ -108,7 +113,7 @@ class Worker:
     ) -> None:
         """Like `post`, but the tasks of one turn of an event loop share a wake-up."""
         self._inbox.append((function, args))
-        if self._doorbell and isinstance(waiter, TaskSignal):
+        if self._doorbell and not self._idle and isinstance(waiter, TaskSignal):
             waiter.loop.call_soon(self.wake)
         else:
             self.wake()
@@ -118,7 +123,7 @@ class Worker:
         doorbell = self._doorbell
         if doorbell is None:
             self._start()
-        elif self._sleeping:
+        elif self._sleeping or self._idle:
             self._sleeping = False
             try:
                 doorbell.send(b"\0")
@@ -190,10 +195,12 @@ class Worker:
             while self._timers and self._timers[0][0] <= time:
                 if function := heapq.heappop(self._timers)[2].function:
                     self._call(function)
+            quiet = 0.0
             if time >= next_tick:
                 next_tick = time + TICK_SECONDS
                 self._call(self._owner.tick)
                 self._purge_timers()
+                quiet = self._owner.quiet_seconds()
             blocked = [s.socket for s in self.streams[:] if self._call(s.flush)]
             self._owner.before_sleep()  # first, as a woken caller may run at once
             if self._signals:
@@ -202,7 +209,10 @@ class Worker:
                 del signals
             if not self._owner.is_busy() and not self._inbox:
                 break
-            wake_at = min(next_tick, self._timers[0][0]) if self._timers else next_tick
+            self._idle = quiet > TICK_SECONDS
+            wake_at = time + quiet if self._idle else next_tick
+            if self._timers:
+                wake_at = min(wake_at, self._timers[0][0])
             self._sleep(bell, blocked, wake_at - time)
         self._timers.clear()
         if self._stop_signals:
@@ -221,7 +231,7 @@ class Worker:
         self._sleeping = True
         timeout = 0 if self._inbox else max(timeout, 0)
         ready = _native.wait_for_sockets(sockets, blocked, timeout)
-        self._sleeping = False
+        self._sleeping = self._idle = False
         self._owner.after_sleep()
         self._run_inbox()  # a response may be for a call that is in the inbox
         if bell.fileno() in ready:
