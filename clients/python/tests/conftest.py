@@ -7,6 +7,7 @@ import subprocess
 import threading
 from collections.abc import Iterator
 
+import page
 import psycopg
 import pytest
 from support import PACKAGE, Daemon, Server, cli, resource, until
@@ -149,6 +150,14 @@ def database():
             INSERT INTO account VALUES (7, 100), (9, 100)"""
         )
     return dsn
+
+
+@pytest.fixture
+def url(database, name):
+    """The URL of a database whose table invoice is guarded by the test's lock."""
+    install = ("gate", "sql", "install", "--dsn", database)
+    cli(*install, "--table", "invoice", "--lock", name)
+    return page.plain_url(database)
 
 
 @pytest.fixture

@@ -8,7 +8,6 @@ import contextlib
 import functools
 
 import asyncpg
-import page
 import psycopg
 import psycopg2
 import psycopg2.extras
@@ -18,7 +17,7 @@ import sqlalchemy
 from psycopg.rows import dict_row, scalar_row
 from sqlalchemy import orm, text
 from sqlalchemy.ext.asyncio import create_async_engine
-from support import cli
+from support import PATIENCE, cli, until
 
 import holdfast
 import holdfast.testing
@@ -28,6 +27,8 @@ from holdfast.gates._pg import schema
 NOTE = "UPDATE invoice SET note = note || 'x'"
 UNGUARDED = "UPDATE account SET balance = 0"
 SETTING = "application_name"
+SLEEPERS = """SELECT count(*) FROM pg_stat_activity
+    WHERE wait_event = 'PgSleep' AND datname = current_database()"""
 
 
 class Base(orm.DeclarativeBase):
@@ -38,13 +39,6 @@ class Invoice(Base):
     __tablename__ = "invoice"
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
     note: orm.Mapped[str]
-
-
-@pytest.fixture
-def url(database, name):
-    install = ("gate", "sql", "install", "--dsn", database)
-    cli(*install, "--table", "invoice", "--lock", name)
-    return page.plain_url(database)
 
 
 @pytest.fixture(params=["psycopg", "psycopg2"])
@@ -145,24 +139,6 @@ def test_open_transactions_of_the_gates_connections(driver, url, client, name):
     assert read(url) == "shop"
 
 
-@pytest.mark.parametrize("driver", [psycopg, psycopg2])
-def test_carry_in_a_transaction_of_other_code(driver, url, client, name):
-    """A named cursor never ran the call, and a caught refusal looked like success."""
-    gate = new_gate(lambda: driver.connect(url))
-    with client.lock(name, arm=[gate]) as grant:
-        stale = grant.token
-    client.acquire(name, arm=[gate]).release()
-    for statement in (UNGUARDED, NOTE):
-        with pytest.raises(holdfast.Refused, match="stale"), gate.refusals():
-            with contextlib.closing(driver.connect(url)) as connection:
-                with contextlib.closing(connection.cursor("named")) as cursor:
-                    gate.carry(cursor, stale)
-                with contextlib.suppress(driver.Error):
-                    connection.cursor().execute(statement)
-                connection.commit()
-    assert read(url, "SELECT min(balance) FROM account") == 100
-
-
 def test_a_lock_that_ends_before_the_commit(url, client, name):
     install = ("gate", "sql", "install", "--dsn", url, "--table", "account")
     cli(*install, "--lock-template", "account/{id}")
@@ -224,15 +200,20 @@ def test_asynchronous_sources(url, client, name):
 
 
 def test_a_loss_cancels_the_transaction_and_frees_the_pool(url, name):
+    def lose_during_the_statement():
+        # PostgreSQL ignores a cancellation that arrives before the statement starts.
+        until(lambda: read(url, SLEEPERS))
+        service.lose(name)
+
     async def main():
         async with asyncpg.create_pool(url, min_size=1, max_size=1) as pool:
-            gate = new_gate(pool)
+            gate, loop = new_gate(pool), asyncio.get_running_loop()
             with pytest.raises(holdfast.LockLost):
                 async with client.lock(name, arm=[gate]) as grant:
                     async with pool.acquire() as held, gate.fenced(held, grant):
                         await held.execute(NOTE)
-                        asyncio.get_running_loop().call_soon(service.lose, name)
-                        await held.execute("SELECT pg_sleep(600)")
+                        loop.run_in_executor(None, lose_during_the_statement)
+                        await held.execute("SELECT pg_sleep($1)", PATIENCE)
             return await pool.fetchval("SELECT note FROM invoice")
 
     service = holdfast.testing.Service()

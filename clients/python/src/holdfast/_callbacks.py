@@ -10,6 +10,7 @@ from ._time import now
 logger = logging.getLogger("holdfast")
 
 _running: dict[threading.Thread, tuple[int, int]] = {}  # with their process
+_warned: set[str] = set()
 
 
 def run_in_background(*callbacks: Callable[[], object]) -> None:
@@ -48,6 +49,13 @@ def run_in_background(*callbacks: Callable[[], object]) -> None:
 def warn(message: str, error: BaseException | None = None) -> None:
     """Log from another thread, because a log handler can block."""
     run_in_background(lambda: logger.warning("%s", message, exc_info=error))
+
+
+def warn_once(message: str, key: str = "") -> None:
+    """Log a message, or one of the messages with this key, once in a process."""
+    if (key or message) not in _warned:
+        _warned.add(key or message)
+        warn(message)
 
 
 def await_callbacks(timeout: float) -> None:

@@ -1,7 +1,6 @@
 """The gate for PostgreSQL."""
 
 import contextlib
-import contextvars
 import functools
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeVar
@@ -10,19 +9,12 @@ from .._grant import LockSet
 from .._time import Duration, seconds
 from ..errors import Invalid
 from ._fence import Holder, token_of
-from ._pg import blocking, errors, maintenance
-from ._pg.adapter import Adapter
+from ._pg import blocking, errors, foreign, maintenance
 from ._pg.connections import Source, adapt
 from ._pg.schema import Schema
-from ._pg.transaction import Claim, Transaction, carry, claims_of, find_refusal
+from ._pg.transaction import Transaction, carry, claims_of, is_fenced
 
 C = TypeVar("C")
-
-_WAS_ABORTED = "SELECT pg_xact_status($1::text::xid8) = 'aborted'"
-# What the innermost block of `refusals` has to verify when it ends.
-_pending_checks: contextvars.ContextVar[list[Callable[[], None]] | None] = (
-    contextvars.ContextVar("holdfast_pending_checks", default=None)
-)
 
 
 class PostgresGate:
@@ -87,20 +79,22 @@ class PostgresGate:
         `cursor` is the block's connection or session, or one of its cursors.
         Statements write under the token carried last, and COMMIT checks all.
 
-        It also works in a transaction that other code has begun, but without the
-        guarantees of `fenced`: a rollback to an earlier savepoint undoes the call,
-        and after an error that was caught, COMMIT rolls back without an error.
+        It also works in a transaction that other code has begun, with weaker
+        guarantees than `fenced`. With Django, and with `commit()` of psycopg 3, the
+        transaction's end raises a refusal that was caught, and checks the token even
+        after a rollback to an earlier savepoint. Elsewhere it logs a warning, once.
         """
         adapter = adapt(_connection_of(cursor), asynchronous=False)
-        transaction = blocking.run(carry(adapter, self._schema, grant))
-        if (checks := _pending_checks.get()) is not None:
-            claims = claims_of(self._schema, grant)
-            driver = blocking.run(adapter.driver())
-            checks.append(lambda: self._verify(cursor, driver, transaction, claims))
+        transaction, claims = blocking.run(carry(adapter, self._schema, grant))
+        driver = blocking.run(adapter.driver())
+        if not is_fenced(driver):
+            foreign.watch(self._source, cursor, driver, transaction, claims)
 
     async def carry_async(self, connection: Any, grant: Holder | LockSet) -> None:
-        """Like `carry`, for an asynchronous connection or session."""
+        """Like `carry`, for an asynchronous fenced block."""
         adapter = adapt(_connection_of(connection), asynchronous=True)
+        if not is_fenced(await adapter.driver()):
+            raise Invalid("the connection is not in a fenced block: use gate.fenced")
         await carry(adapter, self._schema, grant)
 
     @staticmethod
@@ -119,30 +113,10 @@ class PostgresGate:
     @staticmethod
     def refusals() -> contextlib.AbstractContextManager[None]:
         """Raise `Refused` for the gate's errors in a transaction of your own."""
-        return _refusals()
+        return foreign.refusals()
 
     def _new_transaction(self, grant: Holder | LockSet) -> Transaction:
         return Transaction(self._source, claims_of(self._schema, grant))
-
-    def _verify(
-        self, cursor: Any, driver: Any, transaction: str, claims: list[Claim]
-    ) -> None:
-        """Raise the refusal that made COMMIT roll back a caller's own transaction."""
-
-        async def verify(adapter: Adapter) -> None:
-            async with adapter.autocommit():
-                row = await adapter.query(_WAS_ABORTED, transaction)
-            if row and row[0]:
-                if refused := await find_refusal(adapter, claims, wants_armed=True):
-                    raise refused
-
-        # Any other connection may be back in a pool, or be the pool's last one.
-        if hasattr(getattr(cursor, "db", None), "in_atomic_block"):
-            adapter = adapt(cursor.db, asynchronous=False)
-            if not adapter.in_transaction():
-                blocking.run(verify(adapter))
-        elif driver.closed:
-            blocking.run(self._source.run(verify))
 
 
 class Fenced(Generic[C]):
@@ -183,17 +157,3 @@ def _connection_of(target: Any) -> Any:
     """Return a cursor's connection. A named cursor would never run the statement."""
     is_cursor = hasattr(target, "fetchone")
     return getattr(target, "connection", target) if is_cursor else target
-
-
-@contextlib.contextmanager
-def _refusals() -> Iterator[None]:
-    checks: list[Callable[[], None]] = []
-    outer = _pending_checks.get()
-    _pending_checks.set(checks)
-    try:
-        with errors.refusals():
-            yield
-    finally:
-        _pending_checks.set(outer)
-    for check in checks:
-        check()

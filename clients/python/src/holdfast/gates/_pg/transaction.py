@@ -47,8 +47,15 @@ def claims_of(schema: Schema, grant: Holder | LockSet) -> list[Claim]:
 _running: dict[int, "Transaction"] = {}
 
 
-async def carry(adapter: Adapter, schema: Schema, grant: Holder | LockSet) -> str:
-    """Add tokens to the open transaction, and return its ID."""
+def is_fenced(driver: object) -> bool:
+    """Report whether a driver's connection is running a fenced block."""
+    return id(driver) in _running
+
+
+async def carry(
+    adapter: Adapter, schema: Schema, grant: Holder | LockSet
+) -> tuple[str, list[Claim]]:
+    """Add tokens to the open transaction. Return its ID, and their claims."""
     block = _running.get(id(await adapter.driver()))
     try:
         claims = claims_of(schema, grant)
@@ -59,7 +66,7 @@ async def carry(adapter: Adapter, schema: Schema, grant: Holder | LockSet) -> st
         raise
     if block:
         block.added += claims
-    return transaction
+    return transaction, claims
 
 
 async def _carry_all(adapter: Adapter, claims: Sequence[Claim]) -> str:
