@@ -6,7 +6,7 @@ from typing import Any
 import psycopg
 import psycopg2
 import pytest
-from support import cli, until
+from support import PATIENCE, cli, until
 
 import holdfast
 from holdfast.gates import PostgresGate
@@ -95,7 +95,7 @@ def test_commits_of_unknown_outcome(gate, sql, client, name, pool):
             WHERE wait_event = 'SyncRep'"""
         commit = pool.submit(pay)
         until(lambda: commit.done() or sql(query))
-        return commit.exception()
+        return commit.exception(PATIENCE)
 
     def set_standbys(names):
         sql(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
