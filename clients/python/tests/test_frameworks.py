@@ -1,4 +1,4 @@
-"""Runs Django, Celery and FastAPI applications that follow docs/python.md."""
+"""Runs Django, Celery and FastAPI applications that follow the Python pages."""
 
 import asyncio
 import contextlib
@@ -69,7 +69,7 @@ def background(*args, **options):
 
 
 def test_django_runs_its_tests(project):
-    assert "Ran 18 tests" in manage("test", "--noinput")
+    assert "Ran 22 tests" in manage("test", "--noinput")
 
 
 def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):
@@ -97,20 +97,82 @@ def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkey
     assert rows(database, query)[1] == (7, 10, "loaded")
 
 
-def test_fastapi_serves_200_concurrent_requests(database):
-    async def deposit_all(url):
+BLOCKING_API = """
+import os, time
+
+import anyio.to_thread, holdfast
+from fastapi import Depends, FastAPI
+from holdfast.gates import PostgresGate
+from sqlalchemy import create_engine, text
+from sqlalchemy.orm import Session
+
+app, client = FastAPI(), holdfast.Client(ttl=600)
+engine = create_engine(os.environ["DATABASE_URL"])
+gate, total = PostgresGate(engine, idle=600), 0
+
+def locked():
+    with client.lock("total") as grant:
+        yield grant
+
+@app.post("/count")
+def count(grant=Depends(locked)):
+    global total
+    seen = total
+    time.sleep(0.001)
+    total = seen + 1
+    return total
+
+def account_session():
+    with client.lock("account/7", arm=[gate]) as grant:
+        with Session(engine) as session, gate.fenced(session, grant):
+            yield session
+
+@app.post("/accounts/7/deposit")
+def deposit(session=Depends(account_session, scope="function")):
+    new = session.scalar(text("SELECT balance FROM account WHERE id = 7")) + 1
+    session.execute(text("UPDATE account SET balance = :n WHERE id = 7"), {"n": new})
+    return new
+
+@app.post("/threads")
+async def threads():
+    return anyio.to_thread.current_default_thread_limiter().total_tokens
+"""
+
+
+@contextlib.contextmanager
+def serving_api():
+    """Serve api.py. Yield a function that posts at once, and sorts the answers."""
+
+    async def post(path, count):
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
         async with httpx.AsyncClient(timeout=PATIENCE, limits=limits) as http:
-            return await asyncio.gather(*(http.post(url) for _ in range(200)))
+            url = f"http://127.0.0.1:{port}{path}"
+            responses = await asyncio.gather(*(http.post(url) for _ in range(count)))
+        return sorted(response.raise_for_status().json() for response in responses)
 
     run_command_with("--lock-template")
-    page.write_example("api.py")
     with socket.create_server(("127.0.0.1", 0), backlog=256) as listener:
         descriptor, port = listener.fileno(), listener.getsockname()[1]
         server = ("uvicorn", "api:app", f"--fd={descriptor}", "--no-access-log")
         with background(*server, pass_fds=[descriptor]):
-            url = f"http://127.0.0.1:{port}/accounts/7/deposit"
-            responses = asyncio.run(deposit_all(url))
-    assert {response.status_code for response in responses} == {200}
-    assert sorted(response.json() for response in responses) == list(range(101, 301))
+            yield lambda path, count: asyncio.run(post(path, count))
+
+
+def test_fastapi_serves_200_concurrent_requests(database):
+    page.write_example("api.py")
+    with serving_api() as post:
+        assert post("/accounts/7/deposit", 200) == list(range(101, 301))
     assert rows(database, "SELECT balance FROM account WHERE id = 7") == [(300,)]
+
+
+def test_fastapi_serves_a_blocking_dependency(database):
+    """Waiters occupied all 40 threads, and left none for the holder's handler."""
+    page.write("api.py", BLOCKING_API)
+    with serving_api() as post:
+        threads = post("/threads", 1)
+        assert post("/count", 8) == list(range(1, 9))
+        assert post("/count", 200) == list(range(9, 209))
+        assert post("/accounts/7/deposit", 8) == list(range(101, 109))
+        assert post("/accounts/7/deposit", 200) == list(range(109, 309))
+        assert post("/threads", 1) == threads
+    assert rows(database, "SELECT balance FROM account WHERE id = 7") == [(308,)]

@@ -88,6 +88,12 @@ def test_nesting_is_reported_through_wrappers(client, name, pool):
     def nest():
         with locked(), pytest.raises(holdfast.HeldByYou), locked():
             pytest.fail("the block ran")
+        with pytest.raises(holdfast.HeldByYou):
+            recurse()
+
+    @locked()
+    def recurse():
+        recurse()
 
     async def block_the_loop():
         client.acquire(name)
@@ -101,6 +107,61 @@ def test_nesting_is_reported_through_wrappers(client, name, pool):
 
     pool.submit(nest).result(PATIENCE)
     pool.submit(asyncio.run, nest_async()).result(PATIENCE)
+
+
+def test_nesting_is_reported_through_exit_stacks(client, name, pool):
+    """These waited forever, unless the process had only one thread."""
+
+    def take(stack):
+        stack.enter_context(client.lock(name))
+
+    def nest():
+        with contextlib.ExitStack() as stack:
+            take(stack)
+            with pytest.raises(holdfast.HeldByYou):
+                take(stack)
+            with pytest.raises(holdfast.HeldByYou):
+                client.acquire(name)
+
+    async def nest_async():
+        async with contextlib.AsyncExitStack() as stack:
+            await stack.enter_async_context(client.lock(name))
+            with pytest.raises(holdfast.HeldByYou):
+                await stack.enter_async_context(client.lock(name))
+
+    pool.submit(nest).result(PATIENCE)
+    pool.submit(asyncio.run, nest_async()).result(PATIENCE)
+
+
+def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkeypatch):
+    """Other code may release these holds, so it would be wrong to raise."""
+    monkeypatch.setattr("holdfast._request._SUSPECT_SECONDS", 0.01)
+    releases = queue.Queue()
+
+    def through_a_handle():
+        releases.put(client.acquire(name).release)
+        client.acquire(name).release()
+
+    def through_a_moved_stack():
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(client.lock(name))
+            releases.put(stack.pop_all().close)
+            stack.enter_context(client.lock(name))
+
+    async def in_a_task():
+        releases.put((await client.acquire_async(name)).release)
+        async with client.lock(name):
+            pass
+
+    def through_a_task():
+        asyncio.run(in_a_task())
+
+    for work in (through_a_handle, through_a_moved_stack, through_a_task):
+        caplog.clear()
+        done = pool.submit(work)
+        until(lambda: name in caplog.text and "not reentrant" in caplog.text)
+        releases.get(timeout=PATIENCE)()
+        done.result(PATIENCE)
 
 
 def test_the_only_thread_cannot_wait_for_its_own_handle(name):

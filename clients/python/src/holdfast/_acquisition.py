@@ -3,18 +3,22 @@
 import asyncio
 import inspect
 import math
+import threading
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from ._frameworks import extra_pool_thread
 from ._grant import Grant, LockSet, Member
 from ._process import ProcessState
 from ._request import Request
-from ._scope import Scope, Stack
+from ._scope import Requester, Scope, Stack
 from ._signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._want import Gate, Want
 from .errors import HeldByYou, Invalid, Unavailable
 
 H = TypeVar("H", Grant, LockSet)
+
+_SHORT_WAIT_SECONDS = 0.1
 
 
 class Acquisition(Generic[H]):
@@ -41,14 +45,33 @@ class Acquisition(Generic[H]):
         self._request: Request | None = None
         self._interrupted = False
 
+    def acquire(self) -> H:
+        """Like `run`, but abandon the attempt if it fails."""
+        try:
+            return self.run()
+        except BaseException as error:
+            self.abandon(error)
+            raise
+
+    async def acquire_async(self) -> H:
+        """Like `acquire`, without blocking the event loop."""
+        try:
+            return await self.run_async()
+        except BaseException as error:
+            await self.abandon_async(error)
+            raise
+
     def run(self) -> H:
         """Acquire and arm, blocking this thread or greenlet."""
         if not can_wait():
             raise Unavailable("a lock cannot be acquired in a finalizer at this point")
         signal = blocking_signal()
-        request = self._start(signal)
-        signal.wait()
-        held = self._take(request)
+        requester = Requester(threading.get_ident(), 0)
+        request = self._start(signal, requester)
+        if not signal.wait(_SHORT_WAIT_SECONDS):
+            with extra_pool_thread():
+                signal.wait()
+        held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
                 with _Arming(held, want, gate) as member:
@@ -59,9 +82,11 @@ class Acquisition(Generic[H]):
     async def run_async(self) -> H:
         """Acquire and arm, without blocking the event loop."""
         signal = TaskSignal()
-        request = self._start(signal)
+        task_id = id(asyncio.current_task(signal.loop))
+        requester = Requester(threading.get_ident(), task_id)
+        request = self._start(signal, requester)
         await signal.future
-        held = self._take(request)
+        held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
                 with _Arming(held, want, gate) as member:
@@ -99,17 +124,17 @@ class Acquisition(Generic[H]):
             hold.give_up()  # at once, or the caller's next acquire would seem nested
         return self.held is not None and isinstance(error, Exception)
 
-    def _start(self, signal: Signal) -> Request:
+    def _start(self, signal: Signal, requester: Requester) -> Request:
         request = Request(self._state, self._wants, self._wait, self.scope, signal)
         if self._wait == math.inf:
-            self._check_nesting(request, not isinstance(signal, TaskSignal))
+            self._check_nesting(request, requester)
         self._request = request
         request.submit()
         if self._interrupted:
             self.interrupt()
         return request
 
-    def _take(self, request: Request) -> H:
+    def _take(self, request: Request, requester: Requester) -> H:
         if request.error:
             try:
                 raise request.error
@@ -117,10 +142,12 @@ class Acquisition(Generic[H]):
                 # Its traceback would keep the caller's variables alive.
                 request.error = self._request = None
         assert request.session
+        for hold in request.holds:
+            hold.requester = requester
         self.held = self._handle(self._state, request.session, request.holds)
         return self.held
 
-    def _check_nesting(self, request: Request, blocks_thread: bool) -> None:
+    def _check_nesting(self, request: Request, requester: Requester) -> None:
         """Raise `HeldByYou` if an endless wait would be for the caller's own hold."""
         session, stack = self._state.current, None
         for want in self._wants:
@@ -128,10 +155,13 @@ class Acquisition(Generic[H]):
             limit = want.fields.get("limit", 1)
             if not session or not holds or len(holds) < limit or session.lease.loss():
                 continue
-            stack = stack or Stack(blocks_thread)
+            stack = stack or Stack(blocks_thread=not requester.task_id)
             running = [hold for hold in holds[:] if hold.is_in_use()]
             own = [hold for hold in running if stack.prevents_release(hold.scope)]
             if len(own) < limit:
+                suspects = [h for h in running if requester.may_be(h.requester)]
+                if len(suspects) >= limit:
+                    request.suspects += suspects
                 continue
             if "shared" in want.fields and all("shared" in h.want.fields for h in own):
                 # It can join at once, but must not queue behind a writer.

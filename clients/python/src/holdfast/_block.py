@@ -131,22 +131,6 @@ class Block(Generic[H]):
     def _prepare(self, scope: Scope | None) -> Acquisition[H]:
         return Acquisition(self._state(), self._handle, self._wants, self._wait, scope)
 
-    def _acquire(self) -> H:
-        acquisition = self._prepare(None)
-        try:
-            return acquisition.run()
-        except BaseException as error:
-            acquisition.abandon(error)
-            raise
-
-    async def _acquire_async(self) -> H:
-        acquisition = self._prepare(None)
-        try:
-            return await acquisition.run_async()
-        except BaseException as error:
-            await acquisition.abandon_async(error)
-            raise
-
     def _register(self, entry: _Entry) -> None:
         self._running[entry] = None
         for site in entry.scope.sites[:1]:

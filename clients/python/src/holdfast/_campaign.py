@@ -1,6 +1,7 @@
 """Elects a primary: the holder of a lock, which campaigns again after each term."""
 
 import asyncio
+import contextlib
 import math
 from collections.abc import AsyncIterator, Callable, Iterator
 
@@ -41,39 +42,23 @@ class Campaign:
     def __iter__(self) -> Iterator[Grant]:
         rounds = _Rounds(self)
         while attempt := rounds.begin(Scope(calling_frame(), in_task=False)):
-            try:
-                grant = attempt.run()
-            except BaseException as error:
-                attempt.abandon(error)
-                if not rounds.survives(error):
-                    raise
-            else:
+            with rounds.running(attempt):
+                grant = attempt.acquire()
                 try:
-                    rounds.won()
                     yield grant
                 finally:
                     grant.release()
-            finally:
-                self._attempts.discard(attempt)
             blocking_signal().wait(rounds.pause())
 
     async def __aiter__(self) -> AsyncIterator[Grant]:
         rounds = _Rounds(self)
         while attempt := rounds.begin(Scope(calling_frame(), in_task=True)):
-            try:
-                grant = await attempt.run_async()
-            except BaseException as error:
-                await attempt.abandon_async(error)
-                if not rounds.survives(error):
-                    raise
-            else:
+            with rounds.running(attempt):
+                grant = await attempt.acquire_async()
                 try:
-                    rounds.won()
                     yield grant
                 finally:
                     await grant.release_async()
-            finally:
-                self._attempts.discard(attempt)
             await asyncio.sleep(rounds.pause())
 
 
@@ -99,23 +84,24 @@ class _Rounds:
             return None
         return attempt
 
-    def won(self) -> None:
-        """Record the start of a term."""
-        self._has_won, self._reported = True, ""
-        self._pauses = backoff(_MAX_PAUSE_SECONDS)
-
-    def survives(self, error: BaseException) -> bool:
-        """Report whether the loop goes on, or ends quietly, after a failed attempt."""
-        if not isinstance(error, HoldfastError):
-            return False
-        if self._is_over():
-            return True
-        if isinstance(error, (Invalid, Denied, HeldByYou)) and not self._has_won:
-            return False
-        if str(error) != self._reported:
-            self._reported = str(error)
-            warn(f"the campaign for {self._campaign._want.name!r} goes on: {error}")
-        return True
+    @contextlib.contextmanager
+    def running(self, attempt: Acquisition[Grant]) -> Iterator[None]:
+        """Enclose an attempt and its term. Suppress errors that the loop survives."""
+        try:
+            yield
+        except HoldfastError as error:
+            if self._is_over():
+                return
+            if isinstance(error, (Invalid, Denied, HeldByYou)) and not self._has_won:
+                raise
+            if str(error) != self._reported:
+                self._reported = str(error)
+                warn(f"the campaign for {self._campaign._want.name!r} goes on: {error}")
+        else:
+            self._has_won, self._reported = True, ""
+            self._pauses = backoff(_MAX_PAUSE_SECONDS)
+        finally:
+            self._campaign._attempts.discard(attempt)
 
     def pause(self) -> float:
         """Return the seconds before the next attempt."""

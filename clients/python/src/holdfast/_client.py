@@ -157,7 +157,7 @@ class Client:
             max_hold=max_hold,
             arm=arm,
         )
-        return block._acquire()
+        return block._prepare(None).acquire()
 
     async def acquire_async(
         self,
@@ -190,7 +190,7 @@ class Client:
             max_hold=max_hold,
             arm=arm,
         )
-        return await block._acquire_async()
+        return await block._prepare(None).acquire_async()
 
     def run_once(
         self,

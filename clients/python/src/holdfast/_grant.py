@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 from . import _process, names
 from ._callbacks import run_in_background
+from ._frameworks import check_django_transaction
 from ._lease import DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
 from ._process import Alarm, ProcessState, Query
 from ._replies import SessionLost
@@ -109,8 +110,6 @@ class Releasable(Held):
         self, state: ProcessState, session: Session, holds: list[Hold]
     ) -> None:
         super().__init__(state, session, holds)
-        for hold in holds:
-            hold.delivered = True
         # A release removes this. `__del__` would run for every grant, and would
         # swallow the exception of any signal handler that interrupts it.
         holds[0].guard = weakref.ref(self, functools.partial(_drop, session, holds))
@@ -141,8 +140,11 @@ class Releasable(Held):
 
     def _release(self, failed: bool, hurry: bool) -> None:
         """Release and wait. A process that is exiting is in a `hurry`."""
-        signal = blocking_signal()
+        signal, first = blocking_signal(), self._holds[0]
+        has_worked = not (failed or first.given_up)
         if self._begin_release(failed, signal) and can_wait():
+            if has_worked and "django.db" in sys.modules:
+                check_django_transaction([hold.want for hold in self._holds])
             signal.wait(1 if hurry else self._state.settings.patience + 1)
 
     def _begin_release(self, failed: bool, signal: Signal | None) -> bool:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ._native import process_identity
 from ._replies import Message
-from ._scope import Scope
+from ._scope import Requester, Scope
 from ._time import now
 from ._want import Want
 from .errors import LockLost
@@ -115,7 +115,7 @@ class Hold:
         self.number: str = grant["number"]
         self.token: str = grant["token"]
         self.scope = scope  # None unless a block holds it
-        self.delivered = False  # whether its caller has received it
+        self.requester: Requester | None = None  # set once it has received the grant
         self.given_up = False  # whether its work is known to have stopped
         self.announced = False  # whether its loss was logged
         self.guard: object = None  # notices that the caller has dropped the grant
@@ -137,7 +137,9 @@ class Hold:
 
     def is_in_use(self) -> bool:
         """Report whether the application has the grant, and has yet to release it."""
-        return self.delivered and not self.given_up and self.loss() is not DROPPED
+        if self.requester is None or self.given_up:
+            return False
+        return self.loss() is not DROPPED
 
     def give_up(self) -> None:
         """Record that the owner has released the hold."""

@@ -4,6 +4,7 @@ import math
 from typing import TYPE_CHECKING
 
 from ._ask import Ask, acquire_fields
+from ._callbacks import warn
 from ._lease import Hold
 from ._queues import MAX_WAITS
 from ._scope import Scope
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 _MIN_OPEN_SECONDS = 1.0
 _POLL_SECONDS = 1.0  # between tries, while the session can take no further wait
+_SUSPECT_SECONDS = 2.0
 
 
 class Request:
@@ -41,6 +43,7 @@ class Request:
         self.error: HoldfastError | None = None
         self.session: Session | None = None
         self.try_only: list[str] = []  # locks for which it must not wait
+        self.suspects: list[Hold] = []  # holds that may be the caller's own
         self._state = state
         self._wants = wants
         self._want = wants[0]
@@ -129,7 +132,18 @@ class Request:
             return self.fail(Invalid("the client is closed"))
         if 0 < self._wait < math.inf:
             self._timer = state.worker.call_later(self._wait, self._end_wait)
+        elif self.suspects:
+            self._timer = state.worker.call_later(_SUSPECT_SECONDS, self._warn_nested)
         self._begin_lock()
+
+    def _warn_nested(self) -> None:
+        name = self._want.name
+        if any(h.want.name == name and h.is_in_use() for h in self.suspects):
+            warn(
+                f"lock {name!r} is awaited by the thread or task that acquired it, "
+                "which will wait forever unless other code releases it: "
+                "locks are not reentrant"
+            )
 
     def _wants_to_wait(self) -> bool:
         if self._over_limit or self._want.name in self.try_only:

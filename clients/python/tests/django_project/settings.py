@@ -1,4 +1,4 @@
-"""A project that test_frameworks.py completes with the files of docs/python.md."""
+"""A project that test_frameworks.py completes with the files of the Python pages."""
 
 import os
 

@@ -62,6 +62,22 @@ class Shared:
                         Invoice(id=7, paid=9).save()
         self.assertEqual(paid(), 0)
 
+    def test_a_release_before_the_commit_is_logged_once(self):
+        def release(scope, **options):
+            with scope(), locks.client.lock("no gate", **options):
+                pass
+            return warn.call_count
+
+        with (
+            mock.patch("holdfast._callbacks._warned", set()),
+            mock.patch("holdfast._callbacks.warn") as warn,
+        ):
+            self.assertEqual(release(contextlib.nullcontext), 0)
+            self.assertEqual(release(transaction.atomic, shared=True), 0)
+            self.assertEqual(release(transaction.atomic), 1)
+            self.assertEqual(release(transaction.atomic), 1)
+        self.assertIn("outside the transaction", warn.call_args.args[0])
+
     def test_a_silent_rollback_is_raised(self):
         with self.assertRaisesRegex(holdfast.Refused, "aborted"), invoices_locked():
             Invoice.objects.update(paid=9)
@@ -104,11 +120,43 @@ class Committing(Shared, TransactionTestCase):
 
     def test_a_caught_refusal_is_raised_after_carry(self):
         token = superseded_token()
-        with self.assertRaisesRegex(holdfast.Refused, "stale"):
+        for outer in (gate.refusals, contextlib.nullcontext):
+            with self.assertRaisesRegex(holdfast.Refused, "stale"):
+                with outer(), transaction.atomic():
+                    gate.carry(connection.cursor(), token)
+                    with contextlib.suppress(DatabaseError):
+                        Invoice(id=7, paid=9).save()
+        with self.assertRaisesRegex(holdfast.Refused, "stale"), transaction.atomic():
+            gate.carry(connection.cursor(), token)
+            with contextlib.suppress(DatabaseError):
+                connection.cursor().execute("UPDATE shop_invoice SET paid = 9")
+        self.assertEqual(paid(), 0)
+
+    def test_a_savepoint_does_not_undo_carry(self):
+        def create(token):
             with gate.refusals(), transaction.atomic():
-                gate.carry(connection.cursor(), token)
-                with contextlib.suppress(DatabaseError):
-                    Invoice(id=7, paid=9).save()
+                with contextlib.suppress(KeyError), transaction.atomic():
+                    gate.carry(connection.cursor(), token)
+                    raise KeyError
+                User.objects.create(username="ann")
+
+        with self.assertRaisesRegex(holdfast.Refused, "stale"):
+            create(superseded_token())
+        with locks.client.lock("invoices", arm=[gate]) as grant:
+            create(grant)
+        self.assertEqual(User.objects.count(), 1)
+
+    def test_carry_leaves_the_applications_rollbacks_alone(self):
+        token = superseded_token()
+        with transaction.atomic():
+            gate.carry(connection, token)
+            transaction.set_rollback(True)
+        with self.assertRaises(DatabaseError), transaction.atomic():
+            gate.carry(connection, token)
+            Invoice.objects.update(paid=9)
+        with invoices_locked():
+            Invoice.objects.update(paid=1)
+        self.assertEqual(paid(), 1)
 
     def test_arming_leaves_a_lent_transaction_alone(self):
         lending = PostgresGate(lambda: contextlib.nullcontext(connection.connection))
