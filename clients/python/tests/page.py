@@ -1,4 +1,4 @@
-"""The examples of docs/python.md. One that starts with "# NAME.py" is that file."""
+"""The examples of the Python pages. One that starts with "# NAME.py" is that file."""
 
 import re
 import subprocess
@@ -7,7 +7,8 @@ from pathlib import Path
 
 from support import PATIENCE, REPOSITORY
 
-TEXT = (REPOSITORY / "docs/python.md").read_text()
+_PAGES = ("python.md", "python-django.md", "python-postgresql.md", "python-settings.md")
+TEXT = "".join((REPOSITORY / "docs" / name).read_text() for name in _PAGES)
 _BLOCKS = re.findall(r"```python\n(.*?)```", TEXT, re.S)
 FILES = {m[1]: block for block in _BLOCKS if (m := re.match(r"# (\S+\.py)\n", block))}
 (MIGRATION_METHOD,) = (block for block in _BLOCKS if block.startswith("def apply("))
