@@ -42,7 +42,7 @@ var languages = []language{
 	{rows: []string{"database-sql", "database-sql-pipelined", "pgx"}, prepare: prepareGo, armsItself: true},
 	{rows: []string{"database-sql-tx", "pgx-tx"}, prepare: prepareGo},
 	{rows: []string{"django", "sqlalchemy", "sqlalchemy-core", "sqlalchemy-async", "asyncpg", "psycopg", "psycopg-async"}, prepare: preparePython},
-	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "drizzle-postgres3", "kysely", "knex", "sequelize", "prisma"}, prepare: prepareNode},
+	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "drizzle-postgres3", "kysely", "knex", "sequelize", "typeorm", "prisma"}, prepare: prepareNode},
 	{rows: []string{"jdbc", "jdbctemplate", "jpa"}, prepare: prepareJava},
 }
 
