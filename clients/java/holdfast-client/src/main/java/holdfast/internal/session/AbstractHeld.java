@@ -11,7 +11,7 @@ import holdfast.internal.Workers;
 import java.lang.ref.Reference;
 import java.time.Duration;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -76,9 +76,9 @@ abstract class AbstractHeld implements Held {
   @Override
   public final void onLost(Consumer<? super LockLostException> listener) {
     requireNonNull(listener, "listener");
-    AtomicBoolean called = new AtomicBoolean();
+    AtomicReference<@Nullable Hold> firstLost = new AtomicReference<>();
     for (Hold hold : holds) {
-      watch(hold, listener, called);
+      watch(hold, listener, firstLost);
     }
   }
 
@@ -111,20 +111,20 @@ abstract class AbstractHeld implements Held {
 
   // Static, so that the listener does not keep the handle from being reported as dropped.
   private static void watch(
-      Hold hold, Consumer<? super LockLostException> listener, AtomicBoolean called) {
+      Hold hold,
+      Consumer<? super LockLostException> listener,
+      AtomicReference<@Nullable Hold> firstLost) {
     Workers workers = hold.session.workers;
-    Runnable call =
+    Runnable notify =
         () -> {
-          LockLostException loss = requireNonNull(hold.ended.get()).toException(hold.want.name());
-          workers.start("listener", () -> listener.accept(loss));
-        };
-    Runnable notify = workers.retries().step(call);
-    hold.ended.onSet(
-        () -> {
-          if (!requireNonNull(hold.ended.get()).isRelease() && called.compareAndSet(false, true)) {
-            notify.run();
+          Loss loss = requireNonNull(hold.ended.get());
+          if (!loss.isRelease()
+              && (firstLost.compareAndSet(null, hold) || firstLost.get() == hold)) {
+            LockLostException error = loss.toException(hold.want.name());
+            workers.start("listener", () -> listener.accept(error));
           }
-        });
+        };
+    hold.ended.onSet(workers.retries().step(notify));
   }
 
   private void checkNotLost() {

@@ -53,10 +53,7 @@ final class Hold {
     }
     ended.set(Loss.RELEASED);
     finished = true;
-    Reference<?> tracked = handle;
-    if (tracked != null) {
-      tracked.clear();
-    }
+    handle = null; // a reference that is unreachable is not enqueued
   }
 
   /** Returns the nanoseconds for which the grant is certain. It notices every deadline. */

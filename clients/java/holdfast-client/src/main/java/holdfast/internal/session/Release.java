@@ -5,14 +5,16 @@ import holdfast.internal.Retries;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
 import holdfast.internal.rpc.Method;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
 
 /** Frees one hold in the background. It runs at its start, and again for each reply. */
 final class Release extends Retries.Step {
   private final Session session;
   private final Hold hold;
-  private final AtomicBoolean started = new AtomicBoolean();
+
+  // Not an AtomicBoolean, whose first compareAndSet in a process allocates.
+  private final AtomicInteger starts = new AtomicInteger();
 
   // One thread at a time uses these.
   private boolean failed;
@@ -29,7 +31,7 @@ final class Release extends Retries.Step {
 
   /** Frees a hold that has ended, unless that has begun. */
   void start(boolean failed) {
-    if (started.compareAndSet(false, true)) {
+    if (starts.compareAndSet(0, 1)) {
       this.failed = failed;
       run();
     }
@@ -38,7 +40,7 @@ final class Release extends Retries.Step {
   /** Frees a hold whose work never started, and first refunds its period or key. */
   void startUnused() {
     hold.finish();
-    if (started.compareAndSet(false, true)) {
+    if (starts.compareAndSet(0, 1)) {
       failed = true;
       refundDue = true;
       run();
@@ -46,7 +48,7 @@ final class Release extends Retries.Step {
   }
 
   boolean isStarted() {
-    return started.get();
+    return starts.get() > 0;
   }
 
   @Override
