@@ -146,6 +146,8 @@ final class Programs {
   /** A block ends, a wait is interrupted and a grant expires, all while no memory is left. */
   private static void cleanUpInAFullHeap(String route) throws Exception {
     server = route;
+    // Printing an error in a full heap can break the JDK's classes for output for good.
+    Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {});
     HoldfastClient client = connect(Duration.ofHours(1));
     Grant anchor = client.acquire(lock + "/anchor");
     Grant expiring = client.acquire(lock + "/expiring");
@@ -171,6 +173,7 @@ final class Programs {
       keepTheHeapFull(second);
     }
     ballast = null;
+    Thread.setDefaultUncaughtExceptionHandler(null);
     boolean called = told.await(60, TimeUnit.SECONDS);
     client.acquire(lock + "/after").close();
     System.out.println("held: " + anchor.isHeld());
