@@ -58,7 +58,7 @@ func New(cfg Config) *Loop {
 	l.proposals.waiters = map[waiterKey]func(Answer){}
 	l.leases.keepalives = map[lease.Handle]keepalive{}
 	l.members.changes = map[replica.Handle]func(error){}
-	l.members.addressErrors, l.members.announced = map[uint64]string{}, map[uint64]string{}
+	l.members.addressErrors, l.members.announced = map[uint64]string{}, map[uint64]announcement{}
 	l.snapshot.savedBytes = l.State().Usage().Snapshot
 	l.replica.AcknowledgeFirst()
 	l.sawLeader()

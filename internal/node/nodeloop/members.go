@@ -12,6 +12,15 @@ import (
 // announceTicks is the interval at which a member announces changed addresses.
 const announceTicks = 5
 
+// announcementLifeTicks is how long an announcement counts. A member that has returned to
+// its listed address says nothing about that; it only stops announcing.
+const announcementLifeTicks = 4 * announceTicks
+
+type announcement struct {
+	peerAddr string
+	expires  time.Duration
+}
+
 type membership struct {
 	list    []core.Member                  // as in the applied state
 	changes map[replica.Handle]func(error) // proposed and not applied
@@ -21,8 +30,8 @@ type membership struct {
 	transferAt time.Duration // start of this leader's latest transfer, or 0
 
 	misaddressedTicks int
-	addressErrors     map[uint64]string // last one logged, by member
-	announced         map[uint64]string // the latest peer address that each member announced
+	addressErrors     map[uint64]string       // last one logged, by member
+	announced         map[uint64]announcement // the latest one, by member
 }
 
 // Member returns the member with an ID, or the zero value.
@@ -177,9 +186,17 @@ func (l *Loop) occupant(m core.Member) (core.Member, bool) {
 			continue
 		}
 		if other.ID == l.cfg.ID && l.cfg.Self.PeerAddr == m.PeerAddr ||
-			l.cfg.Peers.Peer(other.ID).Connected && cmp.Or(l.members.announced[other.ID], other.PeerAddr) == m.PeerAddr {
+			l.cfg.Peers.Peer(other.ID).Connected && l.claimedPeerAddr(other) == m.PeerAddr {
 			return other, true
 		}
 	}
 	return core.Member{}, false
+}
+
+// claimedPeerAddr returns the peer address that a member is announcing, or else its listed one.
+func (l *Loop) claimedPeerAddr(m core.Member) string {
+	if a := l.members.announced[m.ID]; l.now() < a.expires {
+		return a.peerAddr
+	}
+	return m.PeerAddr
 }

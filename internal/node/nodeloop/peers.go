@@ -96,7 +96,7 @@ func (l *Loop) receive() {
 	}
 	for _, m := range in.Announced {
 		if l.Member(m.ID).ID != 0 {
-			l.members.announced[m.ID] = m.PeerAddr
+			l.members.announced[m.ID] = announcement{m.PeerAddr, l.now() + announcementLifeTicks*l.cfg.Tick}
 		}
 		if want, differs := l.withAddresses(m); differs && m.ID != l.cfg.ID && l.leading && !l.stopping {
 			l.updateAddresses(want)

@@ -134,14 +134,17 @@ func sameAdvertisedAddress() change {
 }
 
 func samePeerAddress() change {
-	return change{"a follower advertises the other follower's peer address", func(o operator) {
+	return change{"each follower in turn advertises the other's peer address", func(o operator) {
 		ranked := o.ranked()
-		o.stop(false, ranked[1])
-		o.start(server.ClusterConfig{PeerAdvertise: o.peerAddr(ranked[2])}, ranked[1])
-		pass(o.ctx, ttl)
-		o.await("the wrong address was accepted", func() error { return o.checkListed(ranked[1]) })
-		o.stop(false, ranked[1])
-		o.start(unchanged, ranked[1])
+		for i, m := range ranked[1:] {
+			o.stop(false, m)
+			o.start(server.ClusterConfig{PeerAdvertise: o.peerAddr(ranked[2-i])}, m)
+			pass(o.ctx, ttl)
+			o.await("the wrong address was accepted", func() error { return o.checkListed(m) })
+			o.stop(false, m)
+			o.start(unchanged, m)
+			pass(o.ctx, calm)
+		}
 	}}
 }
 
