@@ -11,7 +11,7 @@ from ._grant import Grant
 from ._process import ProcessState
 from ._scope import Scope, calling_frame
 from ._signals import blocking_signal
-from ._time import backoff
+from ._time import Backoff
 from ._want import Want
 from .errors import Denied, HeldByYou, HoldfastError, Invalid
 
@@ -68,7 +68,7 @@ class _Rounds:
     def __init__(self, campaign: Campaign) -> None:
         self._campaign = campaign
         self._state = campaign._state()
-        self._pauses = backoff(_MAX_PAUSE_SECONDS)
+        self._pauses = Backoff(_MAX_PAUSE_SECONDS)
         self._has_won = False
         self._reported = ""
         if self._state.closed:
@@ -99,13 +99,13 @@ class _Rounds:
                 warn(f"the campaign for {self._campaign._want.name!r} goes on: {error}")
         else:
             self._has_won, self._reported = True, ""
-            self._pauses = backoff(_MAX_PAUSE_SECONDS)
+            self._pauses = Backoff(_MAX_PAUSE_SECONDS)
         finally:
             self._campaign._attempts.discard(attempt)
 
     def pause(self) -> float:
         """Return the seconds before the next attempt."""
-        return 0.0 if self._is_over() else next(self._pauses)
+        return 0.0 if self._is_over() else self._pauses.next_pause()
 
     def _is_over(self) -> bool:
         return self._campaign._stopped or self._state.closed

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from ._caller import NetworkCaller, Upgraded, UpgradeRefused
 from ._frame_stream import FRAME_NAMES, FrameSlot, FrameStream, encode_frame
 from ._replies import Message, NoAnswer, Retry, SessionLost, error_of
-from ._time import backoff, now
+from ._time import Backoff, now
 from ._transport import Call, Channel, encode
 from .errors import Denied, HoldfastError
 
@@ -58,7 +58,7 @@ class FrameChannel:
         self._probed_at: float | None = None
         self._timeouts = 0
         self._mute_connections = 0
-        self._pauses = backoff(self._settings.max_backoff)
+        self._pauses = Backoff(self._settings.max_backoff)
 
     def send(self, call: Call) -> None:
         """Start a call."""
@@ -177,7 +177,7 @@ class FrameChannel:
                 self._network.learn_members(addresses)
             return
         if self._timeouts or call.failing_since:
-            self._pauses = backoff(self._settings.max_backoff)
+            self._pauses = Backoff(self._settings.max_backoff)
             if now() - self._due.get(key, now()) < self._settings.call_timeout(0):
                 self._timeouts = 0
         reply = frame.get(FRAME_NAMES[call.method])
@@ -224,7 +224,7 @@ class FrameChannel:
             self._mute_connections = self._mute_connections + 1 if stream.is_mute else 0
             if self._mute_connections >= _MAX_MUTE_CONNECTIONS:
                 return self._fall_back(_FALLBACK_SECONDS)
-        self._reconnect(next(self._pauses), error.leader)
+        self._reconnect(self._pauses.next_pause(), error.leader)
         for call in list(self._calls.values()):
             if final := call.gives_up(error, self._settings.ttl):
                 self._finish(call, final)

@@ -7,7 +7,7 @@ from ._lease import CLOSED, SESSION_ENDED, Lease
 from ._native import SimpleQueue, take
 from ._replies import Message, Misconfigured, NoAnswer, Retry, SessionLost
 from ._settings import Settings, default_label
-from ._time import backoff, now
+from ._time import Backoff, now
 from ._transport import Caller, Result, encode
 from .errors import Denied, HoldfastError, Unavailable
 
@@ -67,7 +67,7 @@ class Renewal:
             "host": settings.host,
         }
         budget, misconfigured = _OPEN_SECONDS, 0
-        pauses = backoff(settings.max_backoff)
+        pauses = Backoff(settings.max_backoff)
         while budget > 0 and self._lease.loss() is None:
             sent, weight = now(), 1.0
             try:
@@ -85,14 +85,14 @@ class Renewal:
                     misconfigured += 1
                     if misconfigured >= len(settings.addresses):
                         raise (Denied if error.denied else Unavailable)(str(error))
-            pause = next(pauses)
+            pause = pauses.next_pause()
             budget -= (now() - sent + pause) * weight
             self._sleep_until(now() + pause)
         raise self.failure or Unavailable("no session could be opened in time")
 
     def _keep_alive(self, body: str, sent: float) -> None:
         settings, lease = self._settings, self._lease
-        pauses = backoff(settings.max_backoff)
+        pauses = Backoff(settings.max_backoff)
         due = sent + settings.interval
         while self._sleep_until(due):
             sent = now()
@@ -102,12 +102,12 @@ class Renewal:
                 lease.end(SESSION_ENDED)
             except Exception as error:
                 lease.failure = str(error)
-                due = now() + next(pauses)
+                due = now() + pauses.next_pause()
             else:
                 if lease.revoked:
                     self._on_loss()
                 due = sent + settings.interval
-                pauses = backoff(settings.max_backoff)
+                pauses = Backoff(settings.max_backoff)
         if lease.loss() is not CLOSED:
             self._on_loss()  # after a suspend, the worker's timers are late
 

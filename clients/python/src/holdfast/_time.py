@@ -4,7 +4,7 @@ import functools
 import random
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from datetime import timedelta
 
 from .errors import Invalid
@@ -42,9 +42,18 @@ def seconds(name: str, value: Duration, least: float, most: float) -> float:
     return float(value)
 
 
-def backoff(most: float) -> Iterator[float]:
-    """Yield growing, jittered pauses of at most `most` seconds."""
-    pause = 0.02
-    while True:
-        yield min(pause, most) * _jitter.uniform(0.5, 1)
-        pause = min(2 * pause, most)
+class Backoff:
+    """Growing, jittered pauses of at most `most` seconds.
+
+    This is not a generator, because the garbage collector resumes an abandoned one on
+    any thread, and discards a KeyboardInterrupt that arrives meanwhile.
+    """
+
+    def __init__(self, most: float) -> None:
+        self._most = most
+        self._pause = 0.02
+
+    def next_pause(self) -> float:
+        pause = min(self._pause, self._most)
+        self._pause = 2 * pause
+        return pause * _jitter.uniform(0.5, 1)

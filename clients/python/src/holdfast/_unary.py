@@ -1,7 +1,7 @@
 """Carries calls as single HTTP requests, on a pool of threads."""
 
 import functools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -9,7 +9,7 @@ from ._caller import NetworkCaller
 from ._http import Endpoint
 from ._native import SimpleQueue
 from ._replies import Message, NoAnswer, Retry
-from ._time import backoff, now
+from ._time import Backoff, now
 from ._transport import Call, Result, encode
 from ._unary_order import AcquireOrder
 from .errors import HoldfastError
@@ -31,7 +31,7 @@ class _Job:
     """The state of one call."""
 
     call: Call
-    pauses: Iterator[float]
+    pauses: Backoff
     timeouts: int = 0
     runner: "_Runner | None" = None
     started_at: float = 0.0
@@ -141,7 +141,7 @@ class UnaryChannel:
         return self._waits if job.call.waits else self._calls
 
     def _start(self, call: Call) -> None:
-        self._jobs[call] = job = _Job(call, backoff(self._settings.max_backoff))
+        self._jobs[call] = job = _Job(call, Backoff(self._settings.max_backoff))
         self._make_ready(job)
 
     def _stop(self, call: Call) -> None:
@@ -220,7 +220,8 @@ class UnaryChannel:
         if final := call.gives_up(failure, self._settings.ttl):
             self._finish(call, final)
         else:
-            self._worker.call_later(next(job.pauses), lambda: self._make_ready(job))
+            pause = job.pauses.next_pause()
+            self._worker.call_later(pause, lambda: self._make_ready(job))
 
     def _finish(self, call: Call, result: Result) -> None:
         del self._jobs[call]
