@@ -169,11 +169,13 @@ final class Programs {
             waiter.interrupt();
             keepTheHeapFull(second);
           });
-    } catch (OutOfMemoryError e) {
+    } catch (OutOfMemoryError | LockLostException e) {
+      // A block that cannot check its deadline counts as lost, and there may be room to say so.
       keepTheHeapFull(second);
+    } finally {
+      ballast = null;
+      Thread.setDefaultUncaughtExceptionHandler(null);
     }
-    ballast = null;
-    Thread.setDefaultUncaughtExceptionHandler(null);
     boolean called = told.await(60, TimeUnit.SECONDS);
     client.acquire(lock + "/after").close();
     System.out.println("held: " + anchor.isHeld());
