@@ -105,7 +105,7 @@ func TestArmFindsThePostgresGate(t *testing.T) {
 	run(t, 0, env, "run", "invoices", "--arm", "postgres="+dsn, "--", "true")
 	run(t, 0, env, "run", "new", "--arm", "postgres="+dsn, "--", "true")
 	arm(0, "customer/7")
-	arm(exit.Missing, "prices")
+	arm(0, "unguarded")
 
 	run(t, 0, env, "gate", "init", "--kind", "postgres", "--schema", "holdfast", "--lock", "invoices")
 	arm(0, "customer/8")
@@ -117,7 +117,7 @@ func TestArmFindsThePostgresGate(t *testing.T) {
 	}
 	var armed string
 	err = db.QueryRow(`SELECT string_agg(lock, ' ' ORDER BY lock) FROM app.holdfast_gate_mark WHERE NOT EXISTS (SELECT FROM holdfast.holdfast_gate_mark)`).Scan(&armed)
-	if want := "customer/7 customer/8 invoices new prices"; err != nil || armed != want {
+	if want := "customer/7 customer/8 invoices new prices unguarded"; err != nil || armed != want {
 		t.Errorf("armed in schema app alone: %q, %v; want %q", armed, err, want)
 	}
 }

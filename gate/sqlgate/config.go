@@ -1,22 +1,21 @@
 package sqlgate
 
 import (
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
 )
 
 // Defaults and limits of a [Config].
 const (
 	// DefaultBound is the default time to wait for another writer.
-	DefaultBound = 3 * time.Second
+	DefaultBound = core.DefaultBound
 	// MaxBound is the maximum value of Config.Bound.
-	MaxBound = time.Hour
+	MaxBound = core.MaxBound
 	// DefaultSchema is where a gate on PostgreSQL keeps its tables.
-	DefaultSchema = "holdfast"
+	DefaultSchema = core.DefaultSchema
 )
 
 // Errors returned by a gate, in addition to those of package fence. If Do fails,
@@ -24,25 +23,25 @@ const (
 var (
 	// ErrCannotFence is wrapped by New when the database's configuration is unsafe for
 	// fencing. The message explains what to change.
-	ErrCannotFence = errors.New("this database cannot fence")
+	ErrCannotFence = core.ErrCannotFence
 	// ErrStatement is wrapped when Do, a Snapshot or a MariaTx rejects a statement.
-	ErrStatement = errors.New("statement not allowed")
+	ErrStatement = core.ErrStatement
 	// ErrChanged reports a conflict; call Do again. On SQLite, another write with the
 	// same token committed after the callback's snapshot. On PostgreSQL and MariaDB,
 	// there was a serialization failure or deadlock.
-	ErrChanged = errors.New("the data changed since the snapshot")
+	ErrChanged = core.ErrChanged
 	// ErrSnapshotClosed is returned by a Snapshot after its function ended.
-	ErrSnapshotClosed = errors.New("snapshot used after its function returned")
+	ErrSnapshotClosed = core.ErrSnapshotClosed
 	// ErrTransaction is wrapped when Do's callback, or one of its statements, ended or
 	// aborted the transaction.
-	ErrTransaction = errors.New("the guarded transaction was ended or aborted")
+	ErrTransaction = core.ErrTransaction
 	// ErrAborted is wrapped when PostgreSQL rolled the transaction back, because the
 	// callback ignored a failed statement or the connection was lost. The server closes
 	// the connection of a transaction that is idle for too long.
-	ErrAborted = errors.New("nothing was written")
+	ErrAborted = core.ErrAborted
 	// ErrOutcomeUnknown is wrapped when the commit's result is unknown. Either all
 	// statements were applied or none; read the data to find out.
-	ErrOutcomeUnknown = errors.New("commit failed, outcome unknown")
+	ErrOutcomeUnknown = core.ErrOutcomeUnknown
 )
 
 // Config configures a gate. Lock is required, and Dialect for New.
@@ -67,9 +66,11 @@ type Config struct {
 	// Domain is the token domain to accept. By default, the first accepted token sets it.
 	Domain fence.Domain
 	// Bound is how long Arm, Do and Move wait for another writer, and how long the
-	// statements of one Do may take on SQLite. On PostgreSQL and MariaDB, the server ends
-	// a guarded transaction that is idle for half of Bound. Keep it below the required
-	// failover time. Default DefaultBound.
+	// statements of one Do may take on SQLite. Keep it below the required failover time.
+	// Default DefaultBound.
+	//
+	// MariaDB ends a guarded transaction that is idle for half of Bound. PostgreSQL does
+	// so only if Bound is set, or if the schema is from an older release; see [Install].
 	Bound time.Duration
 	// Transact, if set, runs Do's PostgreSQL transactions in a driver-specific way.
 	// pgxgate.NewPostgres sets it. The default works with any driver.
@@ -80,27 +81,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-func (c Config) complete() (Config, error) {
-	if c.Name == "" {
-		c.Name = "sqlgate"
+func (c Config) internal() core.Config {
+	return core.Config{
+		Lock: c.Lock, Schema: c.Schema, Name: c.Name, Slots: c.Slots, AllowShared: c.AllowShared,
+		Domain: c.Domain, Bound: c.Bound, Reporter: c.Reporter, Logger: c.Logger,
 	}
-	if c.Bound == 0 {
-		c.Bound = DefaultBound
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	c.Slots = max(c.Slots, 1)
-	switch {
-	case c.Bound < time.Millisecond || c.Bound > MaxBound:
-		return c, fmt.Errorf("%w: sqlgate: Bound is %v: want 1ms – %v, or 0 for %v", fence.ErrMalformed, c.Bound, MaxBound, DefaultBound)
-	}
-	if err := c.guard().Validate(); err != nil {
-		return c, fmt.Errorf("sqlgate: %w", err)
-	}
-	return c, nil
-}
-
-func (c Config) guard() fence.Guard {
-	return fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: c.Slots, Shared: c.AllowShared}
 }

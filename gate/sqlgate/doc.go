@@ -35,8 +35,8 @@
 //
 // A deferred trigger rechecks the token during the commit and locks the mark until
 // the transaction ends. Every commit is therefore checked, and a paused client
-// neither holds the gate's locks nor stalls a commit. The server ends transactions
-// that are idle for too long. [Postgres.DoTx] does the same for a transaction that an
+// neither holds the gate's locks nor stalls a commit. The next holder ends its
+// transaction. [Postgres.DoTx] does the same for a transaction that an
 // ORM began. Package pgxgate provides the same gate for native pgx.
 //
 // # MariaDB

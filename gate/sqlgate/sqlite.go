@@ -3,119 +3,130 @@ package sqlgate
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
-	"strings"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/sqlite"
 )
+
+// A Dialect describes a database system, such as [SQLite]. The gate's safety depends
+// on it, so other packages cannot implement it.
+type Dialect interface {
+	// String names the dialect.
+	String() string
+	sealed()
+}
 
 // SQLite is the dialect of SQLite 3.37 or newer. The database must be a file in WAL
 // mode: with a rollback journal, a paused reader blocks all commits, so a paused
 // holder would block its successors.
-var SQLite Dialect = sqlite{}
+var SQLite Dialect = sqliteDialect{}
 
-type sqlite struct{}
+type sqliteDialect struct{}
 
-func (sqlite) String() string { return "SQLite" }
+func (sqliteDialect) String() string { return "SQLite" }
+func (sqliteDialect) sealed()        {}
 
-func (sqlite) busy(err error) bool {
-	if err == nil {
-		return false
-	}
-	// Each driver has an error type of its own; all carry SQLite's text.
-	s := err.Error()
-	return strings.Contains(s, "database is locked") || strings.Contains(s, "database table is locked") || strings.Contains(s, "SQLITE_BUSY")
-}
+// A Gate guards data in one database for one lock. It keeps its marks in two tables
+// of that database (holdfast_gate, holdfast_gate_mark), so any number of processes
+// can share them. It is safe for concurrent use. It holds no connection between calls
+// and does not need to be closed.
+type Gate struct{ gate *sqlite.Gate }
 
-func (sqlite) check(text string, writes bool) error {
-	if writes {
-		return checkSQL(text, true, "INSERT", "REPLACE", "UPDATE", "DELETE", "WITH", "CREATE", "ALTER", "DROP")
+// New opens the gate for c.Lock in db, and creates its tables if db has none. It
+// probes that db can fence, and returns an error that wraps [ErrCannotFence] if it
+// cannot, [fence.ErrMalformed] if c is invalid, [fence.ErrRecord] if the tables have
+// been altered, and [fence.ErrUndrained] if another writer does not finish within
+// c.Bound. A database whose active domain differs from c.Domain is rejected.
+//
+// The caller must keep db open while using the gate, and close it afterwards.
+func New(ctx context.Context, db *sql.DB, c Config) (*Gate, error) {
+	switch {
+	case c.Dialect == nil:
+		return nil, fmt.Errorf("%w: sqlgate: no Dialect: want sqlgate.SQLite (NewPostgres is for PostgreSQL)", fence.ErrMalformed)
+	case c.Schema != "":
+		return nil, fmt.Errorf("%w: sqlgate: Schema is %q: %s has none", fence.ErrMalformed, core.Clip(c.Schema), c.Dialect)
+	case c.Transact != nil:
+		return nil, fmt.Errorf("%w: sqlgate: Transact is set: it is for NewPostgres", fence.ErrMalformed)
 	}
-	return checkSQL(text, false, "SELECT", "WITH", "VALUES")
-}
-
-func (d sqlite) begin(ctx context.Context, conn *sql.Conn, urgent bool) (w writing, err error) {
-	restore, err := setPragmas(ctx, conn, []pragma{
-		{name: "busy_timeout", want: 0},
-		{name: "synchronous", want: 2, orMore: true}, // FULL: what is committed stays
-		{name: "fullfsync", want: 1},                 // on macOS, fsync leaves the data in the drive's cache
-	})
-	if err != nil {
-		return w, err
-	}
-	if err := retry(ctx, d.busy, urgent, func() error { return exec(ctx, conn, "BEGIN IMMEDIATE") }); err != nil {
-		// A cancelled BEGIN may have begun all the same.
-		return w, errors.Join(err, d.rollback(ctx, conn, restore))
-	}
-	w.commit = func() error {
-		err := exec(context.WithoutCancel(ctx), conn, "COMMIT")
-		if err == nil {
-			return nil
-		}
-		// A full disk is the one error after which SQLite has rolled back itself, and
-		// nothing is left that a recovery could take for committed.
-		if undo := exec(context.WithoutCancel(ctx), conn, "ROLLBACK"); undo != nil && !strings.Contains(err.Error(), "disk is full") {
-			return &brokenConn{fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)}
-		}
-		return err
-	}
-	w.end = func() error { return d.rollback(ctx, conn, restore) }
-	return w, nil
-}
-
-// rollback ends a transaction that may have ended already: after a commit, or
-// where SQLite rolled back by itself.
-func (sqlite) rollback(ctx context.Context, conn *sql.Conn, restore func() error) error {
-	ctx = context.WithoutCancel(ctx)
-	if err := exec(ctx, conn, "ROLLBACK"); err != nil && !strings.Contains(err.Error(), "no transaction is active") {
-		return &brokenConn{err}
-	}
-	if err := restore(); err != nil {
-		return &brokenConn{err}
-	}
-	return nil
-}
-
-func (d sqlite) snapshot(ctx context.Context, conn *sql.Conn) (func() error, error) {
-	restore, err := setPragmas(ctx, conn, []pragma{{name: "query_only", want: 1}})
+	g, err := sqlite.New(ctx, db, c.internal())
 	if err != nil {
 		return nil, err
 	}
-	// Not through BeginTx: a driver may be set to begin at once with a lock.
-	if err := exec(ctx, conn, "BEGIN DEFERRED"); err != nil {
-		return nil, errors.Join(err, d.rollback(ctx, conn, restore))
-	}
-	return func() error { return d.rollback(ctx, conn, restore) }, nil
+	return &Gate{g}, nil
 }
 
-// A pragma is a setting of one connection with a number as its value.
-type pragma struct {
-	name   string
-	want   int64
-	orMore bool // more than want is as good
+// Name returns the gate's name.
+func (g *Gate) Name() string { return g.gate.Guard.Gate }
+
+// Lock returns the lock that the gate is for.
+func (g *Gate) Lock() string { return g.gate.Guard.Lock }
+
+// Refusals returns how many tokens this gate value has refused, by kind.
+func (g *Gate) Refusals() map[fence.Kind]uint64 { return g.gate.Refusals() }
+
+// Arm raises the mark to t and writes no data. When it returns nil, the mark is on
+// disk, and no write with a lower token can still take effect. Arm before reading, or
+// a stale holder could write between your read and your write.
+//
+// A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If another writer does
+// not finish within Config.Bound, or ctx is done first, the error wraps
+// [fence.ErrUndrained] and identifies the blocker if possible.
+func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
+	return g.gate.Arm(ctx, t)
 }
 
-// setPragmas makes the settings on conn; restore brings back what was there,
-// since conn belongs to the user's pool.
-func setPragmas(ctx context.Context, conn *sql.Conn, ps []pragma) (restore func() error, err error) {
-	var undo []string
-	restore = func() error {
-		if len(undo) == 0 {
-			return nil
-		}
-		return exec(context.WithoutCancel(ctx), conn, strings.Join(undo, "; "))
-	}
-	for _, p := range ps {
-		var have int64
-		if err := conn.QueryRowContext(ctx, "PRAGMA "+p.name).Scan(&have); err != nil {
-			return nil, errors.Join(fmt.Errorf("PRAGMA %s: %w", p.name, err), restore())
-		}
-		if have == p.want || (p.orMore && have > p.want) {
-			continue
-		}
-		undo = append(undo, fmt.Sprintf("PRAGMA %s = %d", p.name, have))
-		if err := exec(ctx, conn, fmt.Sprintf("PRAGMA %s = %d", p.name, p.want)); err != nil {
-			return nil, errors.Join(fmt.Errorf("PRAGMA %s = %d: %w", p.name, p.want, err), restore())
-		}
-	}
-	return restore, nil
+// Show returns the gate's marks, the time each was last raised, and the active domain.
+func (g *Gate) Show(ctx context.Context) (fence.State, error) {
+	return g.gate.Show(ctx)
 }
+
+// Move changes the active domain by compare-and-set and logs the change. It is
+// intended for operators; see [fence.Move].
+func (g *Gate) Move(ctx context.Context, m fence.Move) error {
+	return g.gate.Move(ctx, m)
+}
+
+// Do writes to the guarded data unless t is stale. It
+//
+//  1. arms the gate with t if necessary;
+//  2. calls fn with a snapshot taken after arming;
+//  3. rechecks t, applies the statements that fn returned and commits, in one
+//     short write transaction.
+//
+// A slow or paused fn does not block other holders. If one raises the mark meanwhile,
+// step 3 fails with a [*fence.StaleError].
+//
+// If fn read the snapshot and another writer with the same token (a goroutine, child
+// process or shared holder) committed before step 3, the error wraps [ErrChanged] and
+// the caller may retry. This prevents lost updates. Writes that bypass the gate are
+// not detected. If fn read nothing, there is no conflict check. If it returns no
+// statements, step 3 is skipped.
+//
+// If Do fails, nothing was written, unless the error wraps [ErrOutcomeUnknown]. An
+// error from fn is returned unchanged. A refusal wraps [fence.ErrRefused] or
+// [fence.ErrMalformed]. If another writer blocks the gate, the error wraps
+// [fence.ErrUndrained], as for Arm.
+func (g *Gate) Do(ctx context.Context, t fence.Token, fn func(context.Context, *Snapshot) ([]Stmt, error)) error {
+	return g.gate.Do(ctx, t, fn)
+}
+
+// A Snapshot is a consistent, read-only view of the database, taken after the gate
+// was armed. It is valid until Do's callback returns, and is safe for concurrent use.
+// Its methods Query and QueryRow run one SELECT, VALUES or WITH statement.
+type Snapshot = sqlite.Snapshot
+
+// A Row is the result of QueryRow on a [Snapshot]. Read it with Scan.
+type Row = sqlite.Row
+
+// A Stmt is one SQL statement that Do applies: INSERT, REPLACE, UPDATE, DELETE (each
+// also after WITH), CREATE, ALTER or DROP. Values belong in Args.
+//
+// SQL that could escape the guarded transaction is rejected before anything runs:
+// multiple statements (including CREATE TRIGGER), transaction control, PRAGMA,
+// ATTACH, and names that begin with holdfast_gate.
+type Stmt = sqlite.Stmt
+
+// Exec returns a [Stmt].
+func Exec(sql string, args ...any) Stmt { return Stmt{SQL: sql, Args: args} }

@@ -37,6 +37,7 @@ func New(ctx context.Context, pool *pgxpool.Pool, c sqlgate.Config) (*Gate, erro
 	c.Name = cmp.Or(c.Name, "pgxgate")
 	g := &Gate{pool: pool, db: stdlib.OpenDBFromPool(pool), bound: cmp.Or(c.Bound, sqlgate.DefaultBound)}
 	// Each gate has its own sql.DB, so sqlgate cannot see that they share a pool.
+	opening.ShareProbes(g.db, pool)
 	err := opening.Do(ctx, pool, g.bound, func() (err error) {
 		g.Postgres, err = sqlgate.NewPostgres(ctx, g.db, c)
 		return err

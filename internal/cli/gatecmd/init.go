@@ -26,7 +26,7 @@ existing gate keeps its marks. No lock service is contacted.
 
   file      creates the directory .NAME.holdfast beside the file
   sqlite    creates the database if needed, switches it to WAL mode, adds tables
-  postgres  adds tables and functions; guard a table with 'gate sql install'
+  postgres  installs the gate for all locks, as 'gate sql install' does
   mariadb   adds tables
   redis     creates the gate's key
   s3        creates the object, or takes over an existing one with --adopt
@@ -48,16 +48,45 @@ Exit codes:
 	flags.AddBool(cmd.Flags(), &target.Config.Adopt, "adopt", "s3: take over an existing object; its readers must then skip the gate's header")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		_, closeGate, err := target.Open(cmd)
-		if err != nil {
+		if err := initGate(cmd, target); err != nil {
 			return err
 		}
-		closeGate()
 		if *format == flags.FormatJSON {
 			return output.JSON(cmd.OutOrStdout(), resultJSON{Gate: target.Label(), Lock: target.Config.Lock})
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "gate %s is ready for lock %s\n", target.Label(), output.Quote(target.Config.Lock))
+		locks := "lock " + output.Quote(target.Config.Lock)
+		if target.Config.Lock == "" {
+			locks = "any lock"
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "gate %s is ready for %s\n", target.Label(), locks)
 		return err
 	}
 	return cmd
+}
+
+func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
+	if target.IsPostgres() && !cmd.Flags().Changed("lock") {
+		d, err := target.OpenDatabase(cmd)
+		if err != nil {
+			return err
+		}
+		defer d.DB.Close()
+		return installFunctions(cmd, d, target)
+	}
+	g, closeGate, err := target.Open(cmd)
+	if err != nil {
+		return err
+	}
+	defer closeGate()
+	pg, ok := g.(gateopen.PostgresGate)
+	if !ok {
+		return nil
+	}
+	err = installFunctions(cmd, pg.Database, target)
+	if sqlState(err) == stateNoPrivilege {
+		// The gate has opened, so it works for Go programs as it is.
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: clients in other languages may not be able to use this gate: %s\n", output.Printable(err.Error()))
+		return nil
+	}
+	return err
 }

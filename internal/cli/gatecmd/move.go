@@ -44,10 +44,16 @@ log (holdfast audit); other engines have no audit log.
 Stop writers that use the old service first: the gate refuses them as soon as it
 has moved.
 
+--all moves every lock of a PostgreSQL database, as after copying production data
+to staging, and clears the columns of --row-token guards. It acquires only the lock
+` + moveAllLock + `. It leaves the locks that have used the new service
+before, lists them and exits with 1: move those with --lock.
+
 ` + exit.HelpFor("the resource has no gate for this lock") + `
   75       the lock is held at the new service`,
 		Example: `  holdfast gate move --kind sqlite --path /srv/shop.db --lock invoices --server 127.0.0.1:7433
-  holdfast gate move --kind sqlite --path /srv/shop.db --lock invoices --engine etcd://127.0.0.1`,
+  holdfast gate move --kind sqlite --path /srv/shop.db --lock invoices --engine etcd://127.0.0.1
+  holdfast gate move --kind postgres --dsn postgres://owner@localhost/staging --all`,
 		Args: flags.ExactArgs(),
 	}
 	target := gateopen.AddFlags(cmd)
@@ -56,7 +62,12 @@ has moved.
 	remote.AddEngineFlag(cmd)
 	remote.AddOperatorFlag(cmd)
 	format := flags.AddOutput(cmd)
+	var all bool
+	flags.AddBool(cmd.Flags(), &all, "all", "postgres: move every lock of the database, in place of --lock")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if all {
+			return runMoveAll(cmd, target, wait, *format == flags.FormatJSON)
+		}
 		g, closing, err := target.Open(cmd)
 		if err != nil {
 			return err
@@ -139,13 +150,8 @@ func moveGate(ctx context.Context, to *home, g gateopen.Gate, o *gateopen.Flags,
 	if s.Active == (fence.Domain{}) {
 		return m, errors.New("nothing to move: the gate has seen no token yet; acquire the lock from the new service and arm the gate")
 	}
-	waiting, cancelWait := context.WithTimeout(ctx, wait)
-	defer cancelWait()
-	grant, err := to.acquire(waiting, o.Config.Lock)
+	grant, err := to.acquireWithin(ctx, o.Config.Lock, wait)
 	if err != nil {
-		if waiting.Err() != nil && ctx.Err() == nil {
-			err = exit.WithCode(exit.Conflict, fmt.Errorf("nothing was moved: lock %s was not granted within %s: %w", output.Quote(o.Config.Lock), output.Duration(wait), err))
-		}
 		return m, err
 	}
 	defer func() {
@@ -159,6 +165,19 @@ func moveGate(ctx context.Context, to *home, g gateopen.Gate, o *gateopen.Flags,
 	}
 	return m, to.audited(ctx, cluster.GateMove{Gate: o.Label(), From: m.From, Token: m.Token, By: remote.OperatorName()},
 		func(ctx context.Context) error { return g.Move(ctx, m) })
+}
+
+func (to *home) acquireWithin(ctx context.Context, lock string, wait time.Duration) (*holdfast.Grant, error) {
+	waiting, cancelWait := context.WithTimeout(ctx, wait)
+	defer cancelWait()
+	grant, err := to.acquire(waiting, lock)
+	if err != nil {
+		if waiting.Err() != nil && ctx.Err() == nil {
+			err = exit.WithCode(exit.Conflict, fmt.Errorf("nothing was moved: lock %s was not granted within %s: %w", output.Quote(lock), output.Duration(wait), err))
+		}
+		return nil, err
+	}
+	return grant, nil
 }
 
 func release(g *holdfast.Grant) error {

@@ -21,6 +21,8 @@ type GateJSON struct {
 	Lock   string     `json:"lock"`
 	Active string     `json:"active_domain"` // empty: none yet
 	Marks  []markJSON `json:"marks"`
+	// DisabledGuards lists PostgreSQL tables whose guard is turned off.
+	DisabledGuards []string `json:"disabled_guards,omitempty"`
 }
 
 type markJSON struct {
@@ -63,10 +65,16 @@ the gate with the new token before writes resume.
 		if err != nil {
 			return err
 		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), toGateJSON(s))
+		disabled, err := disabledGuards(ctx, g)
+		if err != nil {
+			return err
 		}
-		return printGate(cmd.OutOrStdout(), s)
+		if *format == flags.FormatJSON {
+			out := toGateJSON(s)
+			out.DisabledGuards = disabled
+			return output.JSON(cmd.OutOrStdout(), out)
+		}
+		return printGate(cmd.OutOrStdout(), s, disabled)
 	}
 	return cmd
 }
@@ -85,13 +93,16 @@ func toGateJSON(s fence.State) GateJSON {
 	return out
 }
 
-func printGate(w io.Writer, s fence.State) error {
+func printGate(w io.Writer, s fence.State, disabled []string) error {
 	p := &output.Page{W: w}
 	p.Line("lock", output.Quote(s.Guard.Lock))
 	if s.Active == (fence.Domain{}) {
 		p.Line("domain", "none yet: set by the first accepted token")
 	} else {
 		p.Line("domain", s.Active.String())
+	}
+	for _, table := range disabled {
+		p.Line("guard", "disabled on table "+output.Printable(table)+", which accepts writes without a token: repeat its 'holdfast gate sql install --table'")
 	}
 	if p.Err != nil || len(s.Marks) == 0 {
 		return p.Err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -22,7 +23,7 @@ import (
 )
 
 func gateSQLCmd() *cobra.Command {
-	return flags.Group("sql", "Guard PostgreSQL tables against writes without a current token", gateSQLInstallCmd(), gateSQLUninstallCmd())
+	return flags.Group("sql", "Install the PostgreSQL gate, and guard tables", gateSQLInstallCmd(), gateSQLUninstallCmd())
 }
 
 // guardFlags say which table of which database.
@@ -35,7 +36,7 @@ func addGuardFlags(cmd *cobra.Command) *guardFlags {
 	o := &guardFlags{}
 	f := cmd.Flags()
 	f.String("dsn", "", "`address` of the database, as the table's owner: postgres://user@host/database (default $"+flags.EnvName("dsn")+")")
-	f.StringVar(&o.table, "table", "", "`NAME` of the table, optionally schema-qualified (required)")
+	f.StringVar(&o.table, "table", "", "`NAME` of the table, optionally schema-qualified")
 	f.StringVar(&o.schema, "schema", sqlgate.DefaultSchema, "the schema with the gate's own tables")
 	flags.AddBool(f, &o.print, "print", "print the migration as a psql script without applying it")
 	return o
@@ -46,6 +47,11 @@ func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply 
 	if o.table == "" {
 		return exit.Usagef("--table is missing: want the name of a table")
 	}
+	return o.migrate(cmd, text, apply, "table "+output.Printable(o.table), done)
+}
+
+// migrate is run for any subject, which the final message names.
+func (o *guardFlags) migrate(cmd *cobra.Command, text func() (string, error), apply func(context.Context, *sql.DB) error, subject, done string) error {
 	migration, err := text()
 	if err != nil {
 		return exit.Usagef("%w", err)
@@ -62,6 +68,10 @@ func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply 
 	if err != nil {
 		return exit.Usagef("--dsn: %w", err)
 	}
+	if schema, ok := config.RuntimeParams["holdfast_schema"]; ok && schema != o.schema {
+		return exit.Usagef("the DSN names the schema %s: pass it as --schema", output.Quote(schema))
+	}
+	delete(config.RuntimeParams, "holdfast_schema")
 	config.RuntimeParams["application_name"] = "holdfast gate sql"
 	// An upgrade reads whole tables, so only connecting and lock waits are limited.
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, remote.CallTimeout)
@@ -77,37 +87,39 @@ func (o *guardFlags) run(cmd *cobra.Command, text func() (string, error), apply 
 		return err
 	}
 	fmt.Fprint(cmd.ErrOrStderr(), warnings.String())
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "table %s of database %s %s\n", output.Printable(o.table), output.Printable(config.Database), done)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s of database %s %s\n", subject, output.Printable(config.Database), done)
 	return err
 }
+
+const installHelp = `Creates or upgrades the gate's tables and functions. One install lets clients fence
+their transactions with any lock, and does not affect other writers. Name a lock
+only if it has several permits (--slots) or shared holders that write (--shared).
+
+A fenced transaction has no time limit. The lock's next holder ends it, and for that
+needs the same login role or pg_signal_backend.
+
+With --table the command also guards a table that only holders may write. Triggers
+then refuse every write without a current token, including those of web requests
+and migrations. With --lock-template each row names its lock, for example one lock
+per customer. Add --row-token if every row has its own lock (this needs a unique
+index): a column then stores the row's highest token, and DELETE is refused.
+
+A table has one guard: installing again replaces and enables it, and
+'holdfast gate sql uninstall' removes it. The table's owner and superusers can
+bypass the guard.
+
+`
 
 func gateSQLInstallCmd() *cobra.Command {
 	config := sqlgate.Config{Name: "postgres", Bound: remote.CallTimeout, Logger: gateopen.DiscardLogger()}
 	slots := 1
 	var rows sqlgate.Rows
 	cmd := &cobra.Command{
-		Use:   "install --dsn DSN --table TABLE --lock NAME",
-		Short: "Require a current token for writes to a table",
-		Long: `Installs triggers on a PostgreSQL table. They refuse INSERT, UPDATE, DELETE, MERGE,
-COPY and TRUNCATE from any client unless the transaction carries a current token
-for the lock. The Go library supplies the token automatically; other clients run:
-
-  CALL holdfast.holdfast_arm('TOKEN');      once, after acquiring the lock
-  BEGIN;
-  SELECT holdfast.holdfast_carry('TOKEN');  first in each transaction
-
-With --lock-template each row names its lock, for example one lock per customer.
-Add --row-token if every row has its own lock (this needs a unique index): a
-column then stores the row's highest token, and DELETE is refused.
-
-Make sure that all writers carry tokens before you install the guard. A table has
-one guard: installing again replaces it, upgrades the functions that all guards
-share, and enables their triggers after a restore. 'holdfast gate sql uninstall'
-removes it. The table's owner and superusers can also drop the triggers, so run
-applications under another role.
-
-` + exit.Help,
-		Example: "  holdfast gate sql install --dsn postgres://owner@localhost/shop --table invoice --lock invoices\n" +
+		Use:   "install --dsn DSN [--table TABLE --lock NAME]",
+		Short: "Install the gate in a database, and optionally guard a table",
+		Long:  installHelp + exit.Help,
+		Example: "  holdfast gate sql install --dsn postgres://owner@localhost/shop\n" +
+			"  holdfast gate sql install --print >holdfast.sql\n" +
 			"  holdfast gate sql install --table invoice --lock invoices --print >guard.sql\n" +
 			"  holdfast gate sql install --table orders --lock-template 'customer/{customer_id}' --print\n" +
 			"  holdfast gate sql install --table account --row-token fence --lock-template 'account/{id}' --print",
@@ -115,7 +127,7 @@ applications under another role.
 	}
 	o := addGuardFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock whose tokens may write (required, unless --lock-template is given)")
+	f.StringVar(&config.Lock, "lock", "", "`NAME` of the lock that guards the table, or that --slots and --shared describe")
 	f.Var(flags.Int(&slots, 1, gateopen.MaxSlots), "slots", "number of permits of the lock")
 	flags.AddBool(f, &config.AllowShared, "shared", "allow writes with shared tokens")
 	f.StringVar(&rows.Token, "row-token", "", "guard each row separately, storing its mark in this `COLUMN` (added if missing)")
@@ -124,10 +136,15 @@ applications under another role.
 		if rows != (sqlgate.Rows{}) {
 			return o.installRows(cmd, rows)
 		}
-		if err := flags.CheckLockName(config.Lock); err != nil {
-			return fmt.Errorf("--lock: %w", err)
+		if slices.ContainsFunc([]string{"table", "lock", "slots", "shared"}, f.Changed) {
+			if err := flags.CheckLockName(config.Lock); err != nil {
+				return fmt.Errorf("--lock: %w", err)
+			}
 		}
 		config.Schema, config.Slots = o.schema, uint32(slots)
+		if !f.Changed("table") {
+			return o.installGate(cmd, config)
+		}
 		text := func() (string, error) { return sqlgate.GuardTableSQL(config, o.table) }
 		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
 			return sqlgate.GuardTable(ctx, db, config, o.table)
@@ -135,6 +152,19 @@ applications under another role.
 	}
 	return cmd
 }
+
+// installGate installs the schema and guards no table.
+func (o *guardFlags) installGate(cmd *cobra.Command, config sqlgate.Config) error {
+	if config.Lock != "" && !cmd.Flags().Changed("slots") && !cmd.Flags().Changed("shared") {
+		return exit.Usagef("--table is missing: name the table that --lock guards, or omit --lock to install the gate for all locks")
+	}
+	text := func() (string, error) { return sqlgate.InstallSQL(config) }
+	return o.migrate(cmd, text, func(ctx context.Context, db *sql.DB) error {
+		return sqlgate.Install(ctx, db, config)
+	}, "schema "+output.Printable(o.schema), "is ready to fence any lock\n"+takeoverNote)
+}
+
+const takeoverNote = "Fenced transactions have no default time limit: the next holder ends them, which needs the same login role or pg_signal_backend."
 
 // installRows guards a table by a lock template.
 func (o *guardFlags) installRows(cmd *cobra.Command, rows sqlgate.Rows) error {

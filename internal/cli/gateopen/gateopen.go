@@ -33,7 +33,7 @@ type Config struct {
 	Slots      uint32 // of the lock; 0: as one
 	TrustLocks bool   // files: locks hold there, though the gate does not know it
 	Create     bool   // create the gate if the resource has none
-	Unique     bool   // PostgreSQL: refuse several gates of the lock, even if one is in the default schema
+	Unique     bool   // PostgreSQL, to arm: accept a new lock, and refuse several gates of the lock, even if one is in the default schema
 	Adopt      bool   // S3, with Create: take over a plain object
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.

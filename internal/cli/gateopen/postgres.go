@@ -12,19 +12,37 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/spf13/cobra"
 
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/input"
 )
 
 // schemaParameter names the gate's schema in a DSN, for commands without --schema.
 const schemaParameter = "holdfast_schema"
 
-func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
+// A Database is a PostgreSQL database and the schema of its gate.
+type Database struct {
+	DB     *sql.DB
+	Schema string
+}
+
+// Name returns the quoted name of an object in the gate's schema.
+func (d Database) Name(object string) string { return pgx.Identifier{d.Schema, object}.Sanitize() }
+
+// A PostgresGate is the Gate of the kind postgres.
+type PostgresGate struct {
+	*sqlgate.Postgres
+	Database Database
+}
+
+func openDatabase(ctx context.Context, p Config) (Database, error) {
 	config, err := input.Postgres(p.Place, pgx.ParseConfig)
 	if err != nil {
-		return nil, nil, exit.Usagef("--dsn: %w", err)
+		return Database{}, exit.Usagef("--dsn: %w", err)
 	}
 	config.RuntimeParams["application_name"] = "holdfast gate"
 	p.schema = cmp.Or(p.schema, config.RuntimeParams[schemaParameter])
@@ -35,19 +53,50 @@ func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
 		err = fmt.Errorf("%w in schema %s of database %s", err, cmp.Or(p.schema, sqlgate.DefaultSchema), config.Database)
 	}
 	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
+		return Database{}, errors.Join(err, db.Close())
 	}
-	g, err := sqlgate.NewPostgres(ctx, db, sqlgate.Config{Lock: p.Lock, Schema: schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	return Database{db, cmp.Or(schema, sqlgate.DefaultSchema)}, nil
+}
+
+func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
+	d, err := openDatabase(ctx, p)
 	if err != nil {
-		return nil, nil, errors.Join(err, db.Close())
+		return nil, nil, err
 	}
-	return g, func() { db.Close() }, nil
+	g, err := sqlgate.NewPostgres(ctx, d.DB, sqlgate.Config{Lock: p.Lock, Schema: d.Schema, Name: "postgres", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, errors.Join(err, d.DB.Close())
+	}
+	return PostgresGate{g, d}, func() { d.DB.Close() }, nil
+}
+
+// IsPostgres reports whether the flags select the kind postgres.
+func (o *Flags) IsPostgres() bool { return o.kind == "postgres" }
+
+// OpenDatabase opens a PostgreSQL database for a command that concerns all of its locks.
+func (o *Flags) OpenDatabase(cmd *cobra.Command) (Database, error) {
+	for _, flag := range []string{"lock", "slots", "trust-locks", "adopt", pathFlag, endpointFlag} {
+		if cmd.Flags().Changed(flag) {
+			return Database{}, exit.Usagef("--%s does not apply to all locks of a PostgreSQL database", flag)
+		}
+	}
+	p := Config{Place: flags.ValueOrEnv(cmd, DSNFlag), schema: o.Config.schema, Create: o.Config.Create, Unique: true}
+	if p.Place == "" {
+		return Database{}, exit.Usagef("--dsn is missing: want postgres://user@host/database")
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	defer cancel()
+	d, err := openDatabase(ctx, p)
+	if errors.Is(err, errNoGate) {
+		err = exit.WithCode(exit.Missing, fmt.Errorf("%w; run 'holdfast gate sql install'", err))
+	}
+	return d, err
 }
 
 // findSchema returns the schema that has the lock's gate, or in which to create it.
 // It does not guess: arming a gate in the wrong schema succeeds and fences nothing.
 func findSchema(ctx context.Context, db *sql.DB, p Config) (string, error) {
-	var all, found []string
+	var all, found, anyLock []string
 	err := db.QueryRowContext(ctx, `SELECT ARRAY(SELECT n.nspname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.relname = 'holdfast_gate' AND c.relkind = 'r' AND $1::text IN ('', n.nspname::text) ORDER BY 1)`, p.schema).Scan(pgtype.NewMap().SQLScanner(&all))
 	if err != nil {
@@ -55,14 +104,19 @@ WHERE c.relname = 'holdfast_gate' AND c.relkind = 'r' AND $1::text IN ('', n.nsp
 	}
 	var denied error // matters only if no readable schema has the gate
 	for _, schema := range all {
-		has, err := hasGate(ctx, db, schema, p.Lock)
+		has, fencesAny, err := hasGate(ctx, db, schema, p.Lock)
 		if server, ok := errors.AsType[*pgconn.PgError](err); ok && server.Code == "42501" {
 			denied = err
 		} else if err != nil {
 			return "", err
 		} else if has {
 			found = append(found, schema)
+		} else if fencesAny {
+			anyLock = append(anyLock, schema)
 		}
+	}
+	if len(found) == 0 && p.Unique && !p.Create {
+		found = anyLock // the first arming creates the lock's row
 	}
 	if len(found) == 0 {
 		if !p.Create {
@@ -81,14 +135,16 @@ WHERE c.relname = 'holdfast_gate' AND c.relkind = 'r' AND $1::text IN ('', n.nsp
 	return "", exit.Usagef("the gate could be in any of the schemas %q: add %s=NAME to the DSN", found, schemaParameter)
 }
 
-// hasGate reports whether a schema has a gate for lock, or a lock template that fits it.
-func hasGate(ctx context.Context, db *sql.DB, schema, lock string) (has bool, err error) {
-	templated := pgx.Identifier{schema, "holdfast_guard_templated"}.Sanitize()
+// hasGate reports whether a schema has a gate for lock or a lock template that fits it,
+// and whether its functions fence any lock.
+func hasGate(ctx context.Context, db *sql.DB, schema, lock string) (has, fencesAny bool, err error) {
+	d := Database{db, schema}
+	templated := d.Name("holdfast_guard_templated")
 	var hasGuards bool
-	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+pgx.Identifier{schema, "holdfast_gate"}.Sanitize()+` WHERE lock = $1), to_regprocedure($2) IS NOT NULL`,
-		lock, templated+"(text)").Scan(&has, &hasGuards)
-	if err == nil && !has && hasGuards {
+	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM `+d.Name("holdfast_gate")+` WHERE lock = $1 AND lock <> ''), to_regproc($2) IS NOT NULL, to_regproc($3) IS NOT NULL`,
+		lock, templated, d.Name("holdfast_fence")).Scan(&has, &hasGuards, &fencesAny)
+	if err == nil && !has && hasGuards && lock != "" {
 		err = db.QueryRowContext(ctx, `SELECT `+templated+`($1)`, lock).Scan(&has)
 	}
-	return has, err
+	return has, fencesAny, err
 }

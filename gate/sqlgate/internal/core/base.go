@@ -1,0 +1,85 @@
+package core
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"holdfast/fence"
+)
+
+// The points of a step that tests stop at.
+const (
+	PointPlanned     = "planned"     // a function has read and returned; no lock is held
+	PointLocked      = "locked"      // the right to write is held
+	PointUncommitted = "uncommitted" // all is written but the commit
+)
+
+// Base is what the gates of all databases have in common.
+type Base struct {
+	DB *sql.DB
+	// Busy reports whether a connection could not be made for another's sake, so
+	// that it can be soon; nil: that does not happen.
+	Busy    func(error) bool
+	Guard   fence.Guard
+	Bound   time.Duration
+	Process string
+	report  fence.Reporter
+	tally   fence.Tally
+	Log     *slog.Logger
+	// Reached is called at the named points of a write, where tests pause it.
+	Reached func(ctx context.Context, point string)
+}
+
+// Init validates c, and returns it with its defaults.
+func (g *Base) Init(db *sql.DB, c Config) (Config, error) {
+	if db == nil {
+		return c, fmt.Errorf("%w: sqlgate: no database", fence.ErrMalformed)
+	}
+	c, err := c.Complete()
+	if err != nil {
+		return c, err
+	}
+	g.DB, g.Guard, g.Bound, g.Process, g.Log = db, c.Guard(), c.Bound, self(), c.Logger
+	g.Reached = func(context.Context, string) {}
+	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
+	return c, nil
+}
+
+// Refusals returns how many tokens this gate value has refused, by kind.
+func (g *Base) Refusals() map[fence.Kind]uint64 { return g.tally.Counts() }
+
+// Report counts, logs and reports err if it is a refusal by this gate.
+func (g *Base) Report(ctx context.Context, use fence.Use, t fence.Token, err error) {
+	var own *CallbackError
+	if errors.As(err, &own) {
+		return // an error of the user's function, perhaps another gate's refusal
+	}
+	if r, ok := fence.NewRefusal(g.Guard, use, t, err); ok {
+		g.report.Report(context.WithoutCancel(ctx), r)
+	}
+}
+
+// LogMove logs a move that was done.
+func (g *Base) LogMove(ctx context.Context, m fence.Move) {
+	g.Log.WarnContext(ctx, "gate moved to another domain", "gate", g.Guard.Gate, "lock", g.Guard.Lock,
+		"from", m.From.String(), "to", m.To.String(), "token", m.Token.String())
+}
+
+// Damaged returns an error that wraps fence.ErrRecord.
+func (g *Base) Damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: gate %s: "+format, append([]any{fence.ErrRecord, g.Guard.Gate}, args...)...)
+}
+
+// self names this process for people who look for the one that blocks a gate.
+func self() string {
+	host, err := os.Hostname()
+	if err != nil {
+		host = "unknown host"
+	}
+	return fmt.Sprintf("process %d on %s", os.Getpid(), host)
+}

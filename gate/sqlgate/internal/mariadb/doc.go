@@ -1,0 +1,2 @@
+// Package mariadb implements the MariaDB gate. Package sqlgate documents its behaviour.
+package mariadb

@@ -1,0 +1,75 @@
+-- Fencing a transaction.
+--
+-- A shared advisory lock tags the transaction, so that a successor can find and end it. The tag is
+-- taken before the intent is read, so every older transaction is either refused or found.
+-- A client may use these functions only if it sends no statement after a lost connection.
+
+-- Fences this transaction, and returns its ticket. Statements write under the last token.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	own text := CASE WHEN current_setting('transaction_read_only')::boolean AND pg_current_xact_id_if_assigned() IS NULL THEN 'read-only'
+		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
+	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
+	token text;
+	part record;
+	ignored text; -- an assignment is cheaper than PERFORM
+BEGIN
+	IF ticket <> own THEN
+		PERFORM "holdfast".holdfast_gate_astray();
+	ELSIF coalesce(cardinality(tokens), 0) = 0 THEN
+		RAISE EXCEPTION 'holdfast: no fencing token' USING ERRCODE = 'ZHF10';
+	ELSIF own = 'read-only' THEN
+		RETURN own;
+	ELSIF fenced[1] IS DISTINCT FROM own THEN
+		fenced := ARRAY[own];
+	END IF;
+	idle := nullif(idle, '0');
+	FOREACH token IN ARRAY tokens LOOP
+		part := "holdfast".holdfast_guard_parse(token);
+		IF (token = ANY (fenced[2:])) IS NOT TRUE THEN
+			IF "holdfast".holdfast_guard_templated(part.lock) AND ("holdfast".holdfast_guard_judge(part.lock, token, false)).seen IS NULL THEN
+				PERFORM "holdfast".holdfast_carry(token, coalesce(idle, '1.5 s')); -- the commit arms it
+				CONTINUE;
+			ELSIF cardinality(fenced) <= 32 THEN -- the server's lock table is finite
+				PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || part.lock, part.slot) # (idle IS NOT NULL)::int);
+			ELSE
+				idle := coalesce(idle, '1.5 s');
+			END IF;
+			IF current_setting('transaction_isolation') <> 'read committed' THEN
+				-- Inserts nothing, but fails with 40001 if the snapshot hides a newer intent.
+				INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
+				WHERE i.lock = part.lock AND i.domain = part.domain AND i.slot = part.slot ON CONFLICT DO NOTHING;
+			END IF;
+			PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
+			fenced := fenced || token;
+		END IF;
+		ignored := set_config('holdfast.admitted', part.lock || ' ' ||
+			set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id() || ' ' || token, true), true), true);
+	END LOOP;
+	ignored := set_config('holdfast.fenced', array_to_string(fenced, ' '), true);
+	IF ticket IS NOT NULL THEN
+		ignored := set_config('client_min_messages', 'warning', true);
+	END IF;
+	IF idle IS NOT NULL THEN
+		PERFORM "holdfast".holdfast_guard_limit('idle_in_transaction_session_timeout', idle), "holdfast".holdfast_guard_limit('tcp_user_timeout', idle);
+	END IF;
+	RETURN own;
+END
+$body$;
+
+-- Tags a transaction of the Go gate, which judges its tokens and queues their checks itself.
+-- It fails if a newer token is being armed. limited says that the transaction has an idle limit.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_enter(its_lock text, its_domain text, its_slot bigint, its_number bigint, limited boolean) RETURNS text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || its_lock, its_slot) # limited::int);
+	IF current_setting('transaction_isolation') <> 'read committed' THEN
+		INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
+		WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = its_slot ON CONFLICT DO NOTHING;
+	END IF;
+	PERFORM "holdfast".holdfast_gate_closed() FROM "holdfast".holdfast_gate_intent AS i
+	WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = its_slot AND i.number > its_number;
+	RETURN '';
+END
+$body$;

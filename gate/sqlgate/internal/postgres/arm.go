@@ -1,0 +1,76 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+)
+
+// maxGrace is how long an older transaction may run on before arming ends it.
+const maxGrace = time.Second
+
+// Arm implements sqlgate.Postgres.Arm.
+func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
+	err := t.Validate()
+	if err != nil {
+		err = fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
+	} else {
+		err = g.WithConn(ctx, t, func(conn *sql.Conn) error { return g.armOn(ctx, conn, t, fence.ToArm) })
+	}
+	g.Report(ctx, fence.ToArm, t, err)
+	return err
+}
+
+// armOn judges t by the committed record. That needs no lock for a token that equals the
+// mark or is refused, because marks never fall.
+func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fence.Use) error {
+	verdict, r, err := g.judge(ctx, conn, t, use)
+	raised := false
+	for verdict == fence.Raise {
+		if raised, err = g.supersede(ctx, conn, r, t, use); err != nil || raised {
+			break
+		}
+		verdict, r, err = g.judge(context.WithoutCancel(ctx), conn, t, use)
+	}
+	if err != nil {
+		return err
+	}
+	// An equal mark may be left by an attempt that gave up waiting for the standbys.
+	if r.synchronous {
+		if err := g.awaitStandbys(ctx, rowQuery(conn), ""); err != nil {
+			return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: "synchronous replication", Err: err}
+		}
+	}
+	if raised {
+		// Do need not read the mark again, unless t cannot write.
+		if _, err := fence.Judge(g.Guard, t.Domain, t, t, fence.ToWrite); err == nil {
+			g.admitted.Store(t.Slot, admission{t, t.String(), r.features})
+		}
+	}
+	if !g.swept.Swap(true) {
+		g.sweep(ctx, conn) // a short-lived program never reaches sweepEvery
+	}
+	return nil
+}
+
+// supersede announces t, ends older transactions and raises the mark. Unless it reports
+// that t itself became the mark, the caller must judge t again.
+func (g *Gate) supersede(ctx context.Context, conn *sql.Conn, r record, t fence.Token, use fence.Use) (raised bool, err error) {
+	if !r.drains {
+		return false, g.supersedeByStatements(ctx, conn, r.Seen, t, use)
+	}
+	bounded, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	grace := min(maxGrace, g.patience(bounded)*2/5)
+	blockers := g.watchBlockers(bounded, r.pid)
+	err = conn.QueryRowContext(bounded, g.sql.supersede, t.String(), g.Guard.Lock, t.Domain.String(), int64(t.Slot), int64(t.Number),
+		milliseconds(grace), serverLimit(bounded), g.Process).Scan(&raised)
+	if err != nil && sqlState(err) == "" && len(blockers()) == 0 {
+		err = fmt.Errorf("%w: %w", core.ErrNoCommitReply, err)
+	}
+	return raised, g.hindered(ctx, conn, t, err, blockers)
+}

@@ -1,0 +1,212 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+)
+
+// Carry implements sqlgate.Postgres.Carry.
+func (g *Gate) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
+	if tx == nil {
+		return errors.New("sqlgate: Carry called with a nil transaction")
+	}
+	var s Script
+	if carried, ok := transactions.Load(tx); ok {
+		s.carried = carried.(*carriedTokens)
+	}
+	return g.CarryThrough(ctx, s, t, rowQuery(tx))
+}
+
+// CarryThrough implements sqlgate.Postgres.CarryThrough.
+func (g *Gate) CarryThrough(ctx context.Context, s Script, t fence.Token, query RowQuery) error {
+	err := g.carry(ctx, s.carried, t, query)
+	if err != nil {
+		// This statement fails, so the transaction cannot commit even if the caller ignores err.
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
+		defer cancel()
+		_ = query(bounded, g.sql.abort, nil, new(string))
+		if s.carried != nil {
+			s.carried.fail(err)
+		}
+	}
+	g.Report(ctx, fence.ToWrite, t, err)
+	return err
+}
+
+// carry uses only the transaction's connection. If it took another, a pool full of
+// transactions would deadlock.
+func (g *Gate) carry(ctx context.Context, carried *carriedTokens, t fence.Token, query RowQuery) error {
+	if err := t.Validate(); err != nil {
+		return fmt.Errorf("gate %s: %w", g.Guard.Gate, err)
+	}
+	verdict, r, err := g.judgeBy(ctx, query, t, fence.ToWrite)
+	c := carriedToken{gate: g, token: t}
+	switch {
+	case err != nil:
+		return err
+	case verdict == fence.Accept && carried != nil:
+		// Unlike holdfast_carry, this follows the gate's Slots and AllowShared.
+		c.text, c.args = g.carryStatement(carried, r, t)
+	case r.guarded:
+		c.text, c.args = g.sql.carryByGuard, []any{t.String(), milliseconds(g.Bound / 2)}
+	case carried != nil:
+		err = errors.New("the gate is not armed with it: arm it before the transaction")
+	default:
+		err = errors.New("the transaction is not one of Do, and the schema has no guard that could check the token")
+	}
+	if err == nil {
+		if carried != nil {
+			carried.add(c) // first, so that explainCarried can find that a successor has just arrived
+		}
+		err = query(ctx, c.text, c.args, new(string))
+	}
+	if err == nil && carried == nil {
+		if err = checkOutermost(ctx, query); errors.Is(err, errInSavepoint) {
+			g.Log.WarnContext(ctx, "a rollback to the open savepoint would remove this token's check: call Carry before the savepoint, or use DoTx",
+				"gate", g.Guard.Gate, "lock", g.Guard.Lock)
+			err = nil
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("gate %s: cannot carry token %d: %w", g.Guard.Gate, t.Number, err)
+	}
+	return nil
+}
+
+// maxTags limits a transaction's advisory locks, because the server's lock table is finite.
+const maxTags = 32
+
+// carryStatement returns the statement that adds an armed token. Unless the lock's successor
+// will be able to find the transaction by a tag, the transaction needs an idle limit.
+func (g *Gate) carryStatement(carried *carriedTokens, r record, t fence.Token) (string, []any) {
+	args := []any{g.Guard.Lock, t.Domain.String(), int64(t.Slot), r.Seen.String(), t.String()}
+	switch {
+	case r.drains && carried.reserveTag(t):
+		return g.sql.carryTagged, append(args, int64(t.Number), carried.limited)
+	case carried.limited:
+		return g.sql.carry, args
+	}
+	return g.sql.carryLimited, append(args, milliseconds(g.Bound/2))
+}
+
+// Recheck queues the check of every carried token again, because a rollback to a savepoint
+// may have discarded it, and fails if a Carry has failed. The function given to
+// [Gate.Through] calls it in the transaction, after the user's function has succeeded,
+// and treats its error as that function's. It sends nothing if no token was carried.
+func (s Script) Recheck(ctx context.Context, query RowQuery) error {
+	if s.carried == nil {
+		return nil
+	}
+	if err := s.carried.failure(); err != nil {
+		return fmt.Errorf("%w: Carry failed, and the function did not return that error: %w", core.ErrTransaction, err)
+	}
+	for _, c := range s.carried.list() {
+		if err := query(ctx, c.text, c.args, new(string)); err != nil {
+			s.carried.recheckFailed = true
+			return err
+		}
+	}
+	return nil
+}
+
+// transactions maps the *sql.Tx of each running function of Do to its *carriedTokens. A
+// context could not do that, because the function may give Carry any context.
+var transactions sync.Map
+
+// carriedTokens lists the tokens that Carry has added to one transaction.
+type carriedTokens struct {
+	mu     sync.Mutex
+	tokens []carriedToken
+	tagged []fence.Token
+	failed error // of the first Carry that failed
+
+	limited       bool // the transaction began with an idle limit
+	recheckFailed bool // used only by the goroutine of Through
+}
+
+type carriedToken struct {
+	gate  *Gate
+	token fence.Token
+	text  string // the statement that queues its check
+	args  []any
+}
+
+func (c *carriedTokens) add(t carriedToken) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tokens = append(c.tokens, t)
+}
+
+// reserveTag reports whether t may tag the transaction. The token of Do has the first tag.
+func (c *carriedTokens) reserveTag(t fence.Token) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.tagged, t) {
+		return true
+	}
+	if len(c.tagged) == maxTags-1 {
+		return false
+	}
+	c.tagged = append(c.tagged, t)
+	return true
+}
+
+func (c *carriedTokens) fail(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failed = cmp.Or(c.failed, err)
+}
+
+func (c *carriedTokens) failure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
+}
+
+func (c *carriedTokens) list() []carriedToken {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tokens
+}
+
+// track returns fn, with its transaction known to Carry while it runs, followed by Recheck.
+func (s Script) track(fn func(context.Context, *sql.Tx) error) func(context.Context, *sql.Tx) error {
+	return func(ctx context.Context, tx *sql.Tx) error {
+		transactions.Store(tx, s.carried)
+		defer transactions.Delete(tx)
+		if err := fn(ctx, tx); err != nil {
+			return err
+		}
+		return s.Recheck(ctx, rowQuery(tx))
+	}
+}
+
+// explainCarried returns the refusal of a carried token if the server ended the
+// transaction and that token is now stale. Otherwise it returns err, the result of explain.
+func (g *Gate) explainCarried(ctx context.Context, carried []carriedToken, end Ending, err error) error {
+	switch {
+	case len(carried) == 0 || err == nil || errors.Is(err, core.ErrOutcomeUnknown) || errors.Is(err, core.ErrTransaction) && !errors.Is(err, core.ErrAborted):
+		return err // it may have been committed
+	case errors.Is(err, fence.ErrRefused) || errors.Is(end.Err, fence.ErrRefused):
+		return err
+	case end.At == Working && !end.Lost && !ofTransaction(end.Err) && sqlState(end.Err) != stateClosed && RefusalKind(end.Err) != fence.KindStale:
+		return err // the function's own error
+	}
+	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
+	defer cancel()
+	for _, c := range carried {
+		if _, _, refusal := c.gate.judge(bounded, g.DB, c.token, fence.ToWrite); errors.Is(refusal, fence.ErrRefused) {
+			c.gate.Report(ctx, fence.ToWrite, c.token, refusal)
+			return &core.CallbackError{Err: fmt.Errorf("%w (the transaction was ended: %w)", refusal, end.Err)}
+		}
+	}
+	return err
+}

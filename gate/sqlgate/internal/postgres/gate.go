@@ -1,0 +1,238 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/opening"
+)
+
+// A Gate implements sqlgate.Postgres.
+type Gate struct {
+	core.Base
+	// explicitBound says that the user chose the bound, which then also limits fenced transactions.
+	explicitBound bool
+	swept         atomic.Bool // an arming has deleted old rows of holdfast_gate_step
+	schema        string      // quoted
+	sql           postgresSQL
+	// admitted has an admission for each slot.
+	admitted sync.Map
+	written  atomic.Uint64 // transactions of Do, to sweep after some
+	transact Transactor
+}
+
+// New probes db, creates the tables if necessary, and opens the gate for c.Lock.
+func New(ctx context.Context, db *sql.DB, c core.Config, transact Transactor) (*Gate, error) {
+	schema, err := quotedSchema(c.Schema)
+	if err != nil {
+		return nil, err
+	}
+	g := &Gate{explicitBound: c.Bound != 0}
+	if c, err = g.Init(db, c); err != nil {
+		return nil, err
+	}
+	if g.transact = transact; g.transact == nil {
+		g.transact = g.attempt
+	}
+	g.schema = schema
+	g.sql = newPostgresSQL(g.schema)
+	if err := opening.Do(ctx, db, prepareAttempts*c.Bound, func() error { return g.prepare(ctx) }); err != nil {
+		return nil, fmt.Errorf("gate %s: PostgreSQL: %w", c.Name, err)
+	}
+	if err := g.pin(ctx, c.Domain); err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+
+// quotedSchema returns Config.Schema as it stands in SQL: it may be a keyword.
+func quotedSchema(name string) (string, error) {
+	if name == "" {
+		name = core.DefaultSchema
+	}
+	if !schemaName.MatchString(name) || strings.HasPrefix(name, "pg_") {
+		return "", fmt.Errorf("%w: sqlgate: Schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed, core.Clip(name))
+	}
+	return `"` + name + `"`, nil
+}
+
+// inSchema fills a quoted schema in for the @ of a text.
+func inSchema(text, schema string) string { return strings.ReplaceAll(text, "@.", schema+".") }
+
+// store writes the mark; it reports false if it found the first mark of the
+// slot made by somebody else.
+func (g *Gate) store(ctx context.Context, tx *sql.Tx, t fence.Token, replace bool) (bool, error) {
+	text := g.sql.insertMark
+	if replace {
+		text = g.sql.updateMark
+	}
+	res, err := tx.ExecContext(ctx, text, g.Guard.Lock, t.Domain.String(), int64(t.Slot), int64(t.Number), t.String(), g.Process)
+	if err != nil {
+		return false, err
+	}
+	n, err := res.RowsAffected()
+	return n == 1, err
+}
+
+// Show implements sqlgate.Postgres.Show.
+func (g *Gate) Show(ctx context.Context) (s fence.State, err error) {
+	err = g.WithConn(ctx, fence.Token{}, func(conn *sql.Conn) error {
+		ctx, cancel := context.WithTimeout(ctx, g.Bound)
+		defer cancel()
+		s, err = g.state(ctx, conn)
+		return err
+	})
+	return s, err
+}
+
+// state reads everything the gate remembers of its lock, in one statement.
+func (g *Gate) state(ctx context.Context, q core.Queryer) (s fence.State, err error) {
+	s.Guard = g.Guard
+	rows, err := q.QueryContext(ctx, g.sql.state, g.Guard.Lock)
+	if err != nil {
+		return s, fmt.Errorf("gate %s: cannot read the marks: %w", g.Guard.Gate, err)
+	}
+	defer rows.Close()
+	found := false
+	for rows.Next() {
+		var active string
+		var number sql.NullInt64
+		var token, raisedBy sql.NullString
+		var at sql.NullTime
+		if err := rows.Scan(&active, &number, &token, &at, &raisedBy); err != nil {
+			return s, err
+		}
+		var r record
+		if err := g.ParseRecord(&r.Record, active, number, token); err != nil {
+			return s, err
+		}
+		found = true
+		s.Active = r.Active
+		if !r.Seen.IsZero() {
+			s.Marks = append(s.Marks, fence.Mark{Token: r.Seen, RaisedAt: at.Time, RaisedBy: raisedBy.String})
+		}
+	}
+	if err := rows.Err(); err != nil {
+		return s, err
+	}
+	if !found {
+		return s, g.Damaged("the row of lock %q is missing", g.Guard.Lock)
+	}
+	return s, nil
+}
+
+// Move implements sqlgate.Postgres.Move.
+func (g *Gate) Move(ctx context.Context, m fence.Move) error {
+	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error {
+		err := g.exclusively(ctx, conn, m.Token, func(ctx context.Context, tx *sql.Tx) error {
+			// Whoever raises or commits holds the gate's row shared.
+			if _, err := tx.ExecContext(ctx, g.sql.lockMove, g.Guard.Lock); err != nil {
+				return err
+			}
+			s, err := g.state(ctx, tx)
+			if err != nil {
+				return err
+			}
+			if err := fence.JudgeMove(s, m); err != nil {
+				return err
+			}
+			if _, err := g.store(ctx, tx, m.Token, !s.Mark(m.To, m.Token.Slot).IsZero()); err != nil {
+				return err
+			}
+			_, err = tx.ExecContext(ctx, g.sql.activate, g.Guard.Lock, m.To.String())
+			return err
+		})
+		if err == nil {
+			err = g.awaitStandbys(ctx, rowQuery(conn), "")
+		}
+		if errors.Is(err, core.ErrNoCommitReply) || errors.Is(err, errNotReplicated) {
+			return fmt.Errorf("%w: %w", core.ErrOutcomeUnknown, err)
+		}
+		return err
+	})
+	g.Report(ctx, fence.ToMove, m.Token, err)
+	if err == nil {
+		g.LogMove(ctx, m)
+	}
+	return err
+}
+
+// pin makes d the active domain of a gate that has none.
+func (g *Gate) pin(ctx context.Context, d fence.Domain) error {
+	if d == (fence.Domain{}) {
+		return nil
+	}
+	return g.WithConn(ctx, fence.Token{}, func(conn *sql.Conn) error {
+		return g.exclusively(ctx, conn, fence.Token{}, func(ctx context.Context, tx *sql.Tx) error {
+			if _, err := tx.ExecContext(ctx, g.sql.pin, g.Guard.Lock, d.String()); err != nil {
+				return err
+			}
+			s, err := g.state(ctx, tx)
+			if err == nil && s.Active != d {
+				err = fmt.Errorf("gate %s: the database serves domain %s, not %s: move it first", g.Guard.Gate, s.Active, d)
+			}
+			return err
+		})
+	})
+}
+
+// inTx runs do in a transaction at READ COMMITTED, whatever the default is:
+// each statement then sees what is committed by now.
+func (g *Gate) inTx(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error) error {
+	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // ErrTxDone after a commit
+	if err := do(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// exclusively runs do in a transaction whose waits are bounded, and whose
+// commit is on disk when it returns. If somebody is in the way for too long,
+// the error says who, and wraps fence.ErrUndrained.
+func (g *Gate) exclusively(ctx context.Context, conn *sql.Conn, t fence.Token, do func(context.Context, *sql.Tx) error) error {
+	bounded, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	var blockers func() []string
+	committing := false
+	err := g.inTx(bounded, conn, func(tx *sql.Tx) error {
+		var pid int
+		if err := tx.QueryRowContext(bounded, g.sql.limitDurably, serverLimit(bounded)).Scan(&pid); err != nil {
+			return err
+		}
+		blockers = g.watchBlockers(bounded, pid)
+		err := do(bounded, tx)
+		committing = err == nil
+		return err
+	})
+	if committing && err != nil && uncertain(err) {
+		err = fmt.Errorf("%w: %w", core.ErrNoCommitReply, err)
+	}
+	return g.hindered(ctx, conn, t, err, blockers)
+}
+
+// serverLimit is how long the server may wait in one statement, as a setting:
+// a little less than ctx allows, so that it is the server that says no, and
+// the connection lives.
+func serverLimit(ctx context.Context) string {
+	left := time.Minute
+	if deadline, ok := ctx.Deadline(); ok {
+		left = time.Until(deadline)
+	}
+	left -= min(left/4, 250*time.Millisecond)
+	return fmt.Sprintf("%dms", max(left.Milliseconds(), 1))
+}

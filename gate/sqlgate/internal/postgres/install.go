@@ -1,0 +1,87 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/pgschema"
+)
+
+// Install implements sqlgate.Install.
+func Install(ctx context.Context, db *sql.DB, c core.Config) error {
+	text, err := InstallSQL(c)
+	if err != nil {
+		return err
+	}
+	if db == nil {
+		return fmt.Errorf("%w: sqlgate: no database", fence.ErrMalformed)
+	}
+	if _, err = checkServer(ctx, db); err == nil {
+		err = migrate(ctx, db, text)
+	}
+	if err != nil {
+		return fmt.Errorf("install the gate: %w", err)
+	}
+	schema, _ := quotedSchema(c.Schema) // InstallSQL has checked it
+	have, err := readSchema(ctx, db, schema)
+	if err != nil {
+		return err
+	}
+	return checkSchema(have, schema)
+}
+
+// InstallSQL implements sqlgate.InstallSQL.
+func InstallSQL(c core.Config) (string, error) {
+	schema, err := quotedSchema(c.Schema)
+	if err != nil {
+		return "", err
+	}
+	if c.Lock == "" && c.Slots <= 1 && !c.AllowShared {
+		return pgschema.Install(schema), nil
+	}
+	if c, err = c.Complete(); err != nil {
+		return "", err
+	}
+	lock, err := literal("lock", c.Lock)
+	if err != nil {
+		return "", err
+	}
+	return migration(schema, fmt.Sprintf("holdfast_guard_configure(%s, %d, %t)", lock, c.Slots, c.AllowShared)), nil
+}
+
+// migration returns the install script for a quoted schema, followed by a call of one of its functions.
+func migration(schema, call string) string {
+	return fmt.Sprintf("%sSELECT %s.%s;\n", pgschema.Install(schema), schema, call)
+}
+
+// migrate runs a migration in one transaction. Only its waits for locks are
+// limited, since an upgrade reads every row-guarded table.
+func migrate(ctx context.Context, db *sql.DB, text string) error {
+	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // ErrTxDone after a commit
+	if _, err := tx.ExecContext(ctx, patient+"SELECT "+durably+", "+shorter("idle_in_transaction_session_timeout", "'10s'")+";\n"+text); err != nil {
+		return err
+	}
+	if err = tx.Commit(); err != nil && uncertain(err) {
+		return fmt.Errorf("%w: %w", core.ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// warnIfOutdated logs a warning if an older release installed the schema's functions.
+func (g *Gate) warnIfOutdated(ctx context.Context, conn *sql.Conn) error {
+	var current bool
+	err := conn.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_proc
+WHERE proname = 'holdfast_carry' AND pronamespace = to_regnamespace($1) AND strpos(prosrc, 'holdfast_guard_limit') > 0)`, g.schema).Scan(&current)
+	if err == nil && !current {
+		g.Log.WarnContext(ctx, "the gate's functions are out of date: run 'holdfast gate sql install'", "gate", g.Guard.Gate, "schema", strings.Trim(g.schema, `"`))
+	}
+	return err
+}

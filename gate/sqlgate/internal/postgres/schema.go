@@ -1,0 +1,162 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	_ "embed"
+	"fmt"
+	"strings"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/pgschema"
+)
+
+// postgresObjects is how the catalogs describe what pgschema.Tables makes, in
+// words that do not change with the server's version. The numbers of triggers
+// are pg_trigger.tgtype.
+var postgresObjects = []string{
+	"column holdfast_gate lock text not null",
+	"column holdfast_gate active text not null",
+	"column holdfast_gate_mark lock text not null",
+	"column holdfast_gate_mark domain text not null",
+	"column holdfast_gate_mark slot bigint not null",
+	"column holdfast_gate_mark number bigint not null",
+	"column holdfast_gate_mark token text not null",
+	"column holdfast_gate_mark raised_at timestamp with time zone not null",
+	"column holdfast_gate_mark raised_by text not null",
+	"column holdfast_gate_intent lock text not null",
+	"column holdfast_gate_intent domain text not null",
+	"column holdfast_gate_intent slot bigint not null",
+	"column holdfast_gate_intent number bigint not null",
+	"column holdfast_gate_intent token text not null",
+	"column holdfast_gate_step lock text not null",
+	"column holdfast_gate_step domain text not null",
+	"column holdfast_gate_step slot bigint not null",
+	"column holdfast_gate_step token text not null",
+	"key holdfast_gate lock",
+	"key holdfast_gate_mark lock, domain, slot",
+	"key holdfast_gate_intent lock, domain, slot",
+	"trigger holdfast_gate_check on holdfast_gate_step: holdfast_gate_check 5 A deferred",
+	"trigger holdfast_gate_keep on holdfast_gate_mark: holdfast_gate_keep 27 A ",
+	"trigger holdfast_gate_keep_all on holdfast_gate_mark: holdfast_gate_keep 34 A ",
+	"trigger holdfast_gate_keep on holdfast_gate: holdfast_gate_keep 11 A ",
+	"trigger holdfast_gate_keep_all on holdfast_gate: holdfast_gate_keep 34 A ",
+}
+
+// readObjects lists what is there, as postgresObjects does, and functions with
+// their bodies.
+//
+//go:embed objects.sql
+var readObjects string
+
+// functionBodies cuts the functions out of the schema's text.
+func functionBodies(text string) map[string]string {
+	bodies := map[string]string{}
+	for _, part := range strings.Split(text, "CREATE FUNCTION ")[1:] {
+		name, rest, _ := strings.Cut(part, "(")
+		body := strings.Split(rest, "$body$")[1]
+		bodies["function "+name[strings.LastIndex(name, ".")+1:]] = body
+	}
+	return bodies
+}
+
+// ensure creates the gate's tables if there are none, and checks those that
+// are there.
+func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
+	have, err := readSchema(ctx, conn, g.schema)
+	if err == nil && len(have) == 0 {
+		err = g.create(ctx, conn)
+		if err == nil {
+			have, err = readSchema(ctx, conn, g.schema)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return checkSchema(have, g.schema)
+}
+
+// checkSchema compares the result of readSchema with the expected objects.
+func checkSchema(have map[string]string, schema string) error {
+	for name, body := range functionBodies(pgschema.Tables(schema)) {
+		switch got, ok := have[name]; {
+		case !ok:
+			return fmt.Errorf("%w: %s is missing in schema %s, although the gate's other objects exist", fence.ErrRecord, name, schema)
+		case core.Squeeze(got) != core.Squeeze(body):
+			return fmt.Errorf("%w: %s in schema %s differs from the expected definition", fence.ErrRecord, name, schema)
+		}
+		delete(have, name)
+	}
+	for _, o := range postgresObjects {
+		if _, ok := have[strings.Replace(o, " A ", " O ", 1)]; ok && strings.HasPrefix(o, "trigger ") {
+			text := pgschema.Tables(schema)
+			return fmt.Errorf("%w: the triggers in schema %s have lost ENABLE ALWAYS, as after pg_restore --disable-triggers: as their owner, run 'holdfast gate sql install' again, or: %s",
+				fence.ErrRecord, schema, core.Squeeze(text[strings.Index(text, "ALTER TABLE"):]))
+		}
+		if _, ok := have[o]; !ok {
+			return fmt.Errorf("%w: schema %s lacks the %s, although the gate's other objects exist", fence.ErrRecord, schema, o)
+		}
+		delete(have, o)
+	}
+	for name := range have {
+		return fmt.Errorf("%w: the %s in schema %s is not known to this version of the gate", fence.ErrRecord, name, schema)
+	}
+	return nil
+}
+
+func readSchema(ctx context.Context, q core.Queryer, schema string) (map[string]string, error) {
+	have := map[string]string{}
+	rows, err := q.QueryContext(ctx, readObjects, strings.Trim(schema, `"`))
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var name, body string
+		if err := rows.Scan(&name, &body); err != nil {
+			return nil, err
+		}
+		have[name] = body
+	}
+	return have, rows.Err()
+}
+
+func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
+	err := g.inTx(ctx, conn, func(tx *sql.Tx) error {
+		if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+			return err
+		}
+		_, err := tx.ExecContext(ctx, pgschema.Install(g.schema))
+		return err
+	})
+	switch sqlState(err) {
+	case "":
+		return err
+	case statePrivilege:
+		return core.CannotFence("this user may not create the gate's tables in schema %s: run 'holdfast gate sql install' as a user with CREATE privilege, and grant this user USAGE on the schema and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)
+	}
+	return core.CannotFence("cannot create the gate's tables in schema %s: %w", g.schema, err)
+}
+
+// addLock creates a lock's row if it is missing.
+func (g *Gate) addLock(ctx context.Context, conn *sql.Conn, lock string) error {
+	var there bool
+	err := conn.QueryRowContext(ctx, g.sql.hasLock, lock).Scan(&there)
+	if err == nil && !there {
+		err = g.inTx(ctx, conn, func(tx *sql.Tx) error {
+			if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+				return err
+			}
+			_, err := tx.ExecContext(ctx, g.sql.addLock, lock)
+			return err
+		})
+	}
+	if sqlState(err) == statePrivilege {
+		return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)
+	}
+	if err != nil {
+		return core.CannotFence("the database cannot be written: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package postgres
+
+import (
+	"fmt"
+)
+
+// postgresSQL is the text of all that the gate says to the server, with the
+// schema's name filled in.
+type postgresSQL struct {
+	load, state                   string
+	limit, limitDurably           string
+	announce, supersede           string
+	pin, activate                 string
+	lockGate, lockMark, lockMove  string
+	insertMark, updateMark        string
+	enter, enterLimited           string
+	enterFallback                 string
+	carryTagged, carryLimited     string
+	carry, carryByGuard, abort    string
+	armedSince                    string
+	barrier, endStalled           string
+	leave, sweep                  string
+	hasLock, addLock              string
+	probeTry, probeLock, probeSet string
+	probeStep, probeSnapshot      string
+}
+
+// shorter sets a time limit of the transaction to parameter p, unless the one
+// in force is shorter.
+func shorter(setting, p string) string {
+	now, p := fmt.Sprintf("current_setting('%s')", setting), p+"::text"
+	span := now
+	if setting == "tcp_user_timeout" {
+		span = "(" + now + " || 'ms')" // it alone is shown without its unit
+	}
+	return fmt.Sprintf("set_config('%s', CASE WHEN %s <> '0' AND %s::interval < %s::interval THEN %s ELSE %s END, true)",
+		setting, now, span, p, now, p)
+}
+
+// durably turns synchronous_commit on for the transaction: without it a mark
+// could be lost in a crash, or a fail-over, and would fall.
+const durably = "set_config('synchronous_commit', CASE WHEN current_setting('synchronous_commit') IN ('off', 'local') THEN 'on' ELSE current_setting('synchronous_commit') END, true)"
+
+// limit is shorter for statements that are sent with each transaction: it
+// compares only where there is another limit, in a function.
+func limit(setting, p string) string {
+	return fmt.Sprintf("set_config('%[1]s', CASE current_setting('%[1]s') WHEN '0' THEN %[2]s::text ELSE @.holdfast_gate_shorter('%[1]s', %[2]s::text) END, true)", setting, p)
+}
+
+// sessionKey is the advisory lock that marks the transactions of a token in
+// pg_locks. It is only ever taken shared, so it blocks nobody.
+func sessionKey(token string) string { return "hashtextextended('@.' || " + token + "::text, 0)" }
+
+func tagSession(token string) string {
+	return "pg_try_advisory_xact_lock_shared(" + sessionKey(token) + ")"
+}
+
+// endStalled is the rest of a SELECT that terminates the sessions of a superseded
+// token that wait for their client in the middle of a statement. They can no longer
+// commit, and no timeout releases their row locks: a backend that reads COPY data
+// is not idle and does not act on statement_timeout.
+func endStalled(token string) string {
+	return `pg_terminate_backend(a.pid) FROM pg_stat_get_activity(NULL) AS a
+	WHERE a.state = 'active' AND a.wait_event_type = 'Client' AND a.pid IN (
+		SELECT l.pid FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
+		WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.objsubid = 1 AND (l.classid::bigint << 32) | l.objid::bigint = ` + sessionKey(token) + `)`
+}
+
+// enterSQL returns the first statement of a fenced transaction. It evaluates admit, which fails if a
+// newer token was announced, queues the commit check, and gives the token to the triggers of guarded tables.
+func enterSQL(admit string, limited bool) string {
+	text := `INSERT INTO @.holdfast_gate_step (lock, domain, slot, token) VALUES ($1, $2, $3, $4::text || ` + admit + `)
+RETURNING ` + transactionSQL + `, concat(` + tagSession("$4") + `, set_config('holdfast.admitted', $1 || ' ' || ` + selectToken("$6") + `, true)`
+	if limited {
+		text += ", " + idleLimit("$7") + ", " + limit("lock_timeout", "$8")
+	}
+	return text + ")"
+}
+
+// selectToken makes parameter p the token of the next statements. holdfast.deferred tells the triggers
+// of guarded tables that its commit check is queued.
+func selectToken(p string) string {
+	return `set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id()::text || ' ' || ` + p + `::text, true), true)`
+}
+
+func idleLimit(p string) string {
+	return limit("idle_in_transaction_session_timeout", p) + ", " + limit("tcp_user_timeout", p)
+}
+
+const checkIntent = `CASE WHEN EXISTS (SELECT FROM @.holdfast_gate_intent AS i WHERE i.lock = $1 AND i.domain = $2 AND i.slot = $3 AND i.number > $5)
+	THEN @.holdfast_gate_closed() ELSE '' END`
+
+// carrySQL queues the commit check of a further token, and evaluates also.
+func carrySQL(also string) string {
+	return `INSERT INTO @.holdfast_gate_step (lock, domain, slot, token) VALUES ($1, $2, $3, $4) RETURNING concat(` + selectToken("$5") + ", " + also + ")"
+}
+
+func newPostgresSQL(schema string) postgresSQL {
+	fill := func(text string) string { return inSchema(text, schema) }
+	return postgresSQL{
+		load: fill(`SELECT g.active, m.number, m.token, i.token, pg_is_in_recovery(), to_regprocedure('@.holdfast_guard()') IS NOT NULL,
+	to_regproc('@.holdfast_guard_supersede') IS NOT NULL, ` + hasSyncStandby + `, pg_backend_pid()
+FROM @.holdfast_gate AS g
+LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = g.lock AND m.domain = $2 AND m.slot = $3
+LEFT JOIN @.holdfast_gate_intent AS i ON i.lock = g.lock AND i.domain = $2 AND i.slot = $3
+WHERE g.lock = $1`),
+		state: fill(`SELECT g.active, m.number, m.token, m.raised_at, m.raised_by
+FROM @.holdfast_gate AS g LEFT JOIN @.holdfast_gate_mark AS m ON m.lock = g.lock
+WHERE g.lock = $1 ORDER BY m.domain, m.slot`),
+
+		// Without the idle limit, a paused client would keep its row locks, and block its successors.
+		limit: `SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $1, true),
+set_config('idle_in_transaction_session_timeout', $1, true), set_config('synchronous_commit', $2, true)`,
+		limitDurably: `SELECT pg_backend_pid() FROM (SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', $1, true),
+set_config('idle_in_transaction_session_timeout', $1, true), ` + durably + ` OFFSET 0) AS limits`,
+		announce: fill(`INSERT INTO @.holdfast_gate_intent AS i (lock, domain, slot, number, token) VALUES ($1, $2, $3, $4, $5)
+ON CONFLICT (lock, domain, slot) DO UPDATE SET number = excluded.number, token = excluded.token WHERE i.number < excluded.number`),
+
+		pin:      fill(`UPDATE @.holdfast_gate SET active = $2 WHERE lock = $1 AND active = ''`),
+		activate: fill(`UPDATE @.holdfast_gate SET active = $2 WHERE lock = $1`),
+		lockGate: fill(`SELECT active FROM @.holdfast_gate WHERE lock = $1 FOR SHARE`),
+		lockMark: fill(`SELECT number, token FROM @.holdfast_gate_mark WHERE lock = $1 AND domain = $2 AND slot = $3 FOR NO KEY UPDATE`),
+		lockMove: fill(`SELECT FROM @.holdfast_gate WHERE lock = $1 FOR NO KEY UPDATE`),
+		insertMark: fill(`INSERT INTO @.holdfast_gate_mark (lock, domain, slot, number, token, raised_at, raised_by)
+VALUES ($1, $2, $3, $4, $5, clock_timestamp(), $6) ON CONFLICT DO NOTHING`),
+		updateMark: fill(`UPDATE @.holdfast_gate_mark SET number = $4, token = $5, raised_at = clock_timestamp(), raised_by = $6
+WHERE lock = $1 AND domain = $2 AND slot = $3`),
+
+		supersede: fill(`CALL @.holdfast_guard_supersede($1, $2, $3, $4, $5, $6::text::interval, $7::text::interval, $8, NULL)`),
+
+		enter:         fill(enterSQL(`@.holdfast_guard_enter($1, $2, $3, $5, false)`, false)),
+		enterLimited:  fill(enterSQL(`@.holdfast_guard_enter($1, $2, $3, $5, true)`, true)),
+		enterFallback: fill(enterSQL(checkIntent, true)),
+		leave:         fill(`SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = split_part($1::text, ' ', 1) THEN '' ELSE @.holdfast_gate_astray() END`),
+		sweep:         fill(`DELETE FROM @.holdfast_gate_step WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_gate_step LIMIT 10000 FOR UPDATE SKIP LOCKED))`),
+
+		carryTagged:  fill(carrySQL(`@.holdfast_guard_enter($1, $2, $3, $6, $7)`)),
+		carryLimited: fill(carrySQL(idleLimit("$6"))),
+		carry:        fill(carrySQL("''")),
+		// The second call fails in a schema whose holdfast_carry is too old to queue a check.
+		carryByGuard: fill(`SELECT concat(@.holdfast_carry($1, $2::text::interval), @.holdfast_guard_defer())`),
+		abort:        fill(`SELECT @.holdfast_gate_closed()`),
+
+		armedSince: fill(`SELECT raised_at > transaction_timestamp() FROM @.holdfast_gate_mark WHERE lock = $1 AND domain = $2 AND slot = $3`),
+		barrier:    fill(barrierSQL),
+		endStalled: fill("SELECT " + endStalled("$1")),
+
+		addLock: fill(`INSERT INTO @.holdfast_gate (lock, active) VALUES ($1, '') ON CONFLICT DO NOTHING`),
+		hasLock: fill(`SELECT EXISTS (SELECT FROM @.holdfast_gate WHERE lock = $1)`),
+
+		// The probe's lock is shared, so that a paused opener does not block the others.
+		probeLock:     fill(`SELECT active FROM @.holdfast_gate WHERE lock = '' FOR KEY SHARE`),
+		probeTry:      fill(`SELECT count(*) FROM (SELECT FROM @.holdfast_gate WHERE lock = '' FOR UPDATE SKIP LOCKED) AS free`),
+		probeSnapshot: fill(`SELECT count(*) FROM (SELECT FROM @.holdfast_gate WHERE lock = '' FOR SHARE SKIP LOCKED) AS free`),
+		probeSet:      fill(`UPDATE @.holdfast_gate SET active = $1 WHERE lock = ''`),
+		probeStep:     fill(`INSERT INTO @.holdfast_gate_step (lock, domain, slot, token) VALUES ('', 'probe', 0, 'probe')`),
+	}
+}

@@ -1,0 +1,2 @@
+// Package sqlite implements the SQLite gate. Package sqlgate documents its behaviour.
+package sqlite
