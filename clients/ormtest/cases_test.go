@@ -2,27 +2,38 @@
 
 package ormtest
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+)
 
 // A testCase is one command for the runner, and what the test does around it.
 type testCase struct {
-	name      string
-	databases []string     // by default direct and pooler
-	prepare   func(*trial) // by default the runner acquires the lock and arms the gate
-	command   string       // by default "block"
-	idle      time.Duration
-	steps     []step
-	meanwhile func(*trial) // runs during the step pause
+	name       string
+	databases  []string      // by default direct, pooler and noGuard
+	prepare    func(*trial)  // by default the runner acquires the lock and arms the gate
+	command    string        // by default "block"
+	idle       time.Duration // by default no idle option
+	steps      []step
+	meanwhile  func(*trial) // runs during the step pause
+	resumed    func(*trial) // runs during the steps that follow the pause
+	afterwards func(*trial) // runs after the answer
+	allSchemas bool         // also run on every released schema, and on reinstalled
 
 	want         outcome
 	wantIfArming *outcome // replaces want for a gate whose block arms the token
 }
 
-func (c testCase) databasesOrDefault() []string {
-	if c.databases == nil {
-		return []string{direct, pooler}
+func (s *servers) databasesOf(c testCase) []string {
+	names := c.databases
+	if names == nil {
+		names = []string{direct, pooler, noGuard}
 	}
-	return c.databases
+	if c.allSchemas {
+		names = slices.Concat(names, []string{reinstalled}, slices.Collect(maps.Keys(s.released)))
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
 type outcome struct {
@@ -53,7 +64,9 @@ var (
 	idleLimit = fails("idle", "aborted")
 	misuse    = fails("transaction|commit|roll", "usage")
 
-	everywhere = []string{direct, pooler, serializable, oldGuard}
+	everywhere = []string{direct, pooler, serializable, noGuard, firstRelease}
+	// Cases that must wait run on fewer databases.
+	bothRoutes = []string{pooler, noGuard}
 )
 
 const shortIdle = time.Second
@@ -81,7 +94,7 @@ func holdBoth(t *trial) {
 
 var cases = []testCase{
 	{
-		name: "current token", databases: append([]string{replicated}, everywhere...),
+		name: "current token", databases: append([]string{replicated}, everywhere...), allSchemas: true,
 		steps: []step{guarded("a"), plain("b")}, want: committed("a b"),
 	},
 	{
@@ -105,7 +118,7 @@ var cases = []testCase{
 		steps: []step{plain("a")}, want: stale,
 	},
 	{
-		name: "stopped inside", databases: everywhere,
+		name: "stopped inside", databases: everywhere, allSchemas: true,
 		steps: []step{plain("a"), pause, guarded("b")}, meanwhile: takeOver, want: stale,
 	},
 	{
@@ -113,7 +126,7 @@ var cases = []testCase{
 		steps: []step{guarded("a"), plain("b"), pause}, meanwhile: takeOver, want: stale,
 	},
 	{
-		name: "stopped at the end, unguarded table", databases: everywhere,
+		name: "stopped at the end, unguarded table", databases: everywhere, allSchemas: true,
 		steps: []step{plain("a"), pause}, meanwhile: takeOver, want: stale,
 	},
 	{
@@ -157,19 +170,19 @@ var cases = []testCase{
 
 	// The server closes the connection. A driver must not continue on another one.
 	{
-		name: "idle limit at the end", idle: shortIdle,
+		name: "idle limit at the end", databases: bothRoutes, idle: shortIdle,
 		steps: []step{guarded("a"), pause}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "idle limit, then a write", idle: shortIdle,
+		name: "idle limit, then a write", databases: bothRoutes, idle: shortIdle,
 		steps: []step{guarded("a"), pause, plain("b")}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "idle limit, then caught writes", idle: shortIdle,
+		name: "idle limit, then caught writes", databases: bothRoutes, idle: shortIdle,
 		steps: []step{guarded("a"), pause, try(plain("b")), try(plain("c")), try(plain("d"))}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "stopped beyond the idle limit", idle: shortIdle,
+		name: "stopped beyond the idle limit", databases: bothRoutes, idle: shortIdle,
 		steps: []step{guarded("a"), pause, try(plain("b")), plain("c")}, want: stale,
 		meanwhile: func(t *trial) {
 			t.whileStopped(func() {
@@ -206,6 +219,11 @@ var cases = []testCase{
 		name: "hidden warnings, cancelled commit", databases: []string{noStandby}, prepare: armWithoutRunner, idle: 4 * time.Second,
 		steps: []step{guarded("a"), pause}, meanwhile: func(*trial) {},
 		want: outcome{kinds: []string{"unknown"}, mentions: "standby", rows: "a"},
+	},
+	{
+		name: "terminated while waiting for the standbys", databases: []string{noStandby}, prepare: armWithoutRunner, idle: 4 * time.Second,
+		steps: []step{guarded("a"), pause}, meanwhile: func(t *trial) { t.terminateWaits.Store(true) },
+		want: outcome{kinds: []string{"unknown"}, rows: "a"},
 	},
 	{
 		name: "hidden warnings, cancelled arming", databases: []string{noStandby}, prepare: acquireOnly, idle: 4 * time.Second,

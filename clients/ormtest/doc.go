@@ -4,6 +4,7 @@
 // Otherwise it raises an error that names the cause, and the process and its pool
 // stay usable.
 //
+//	make releases
 //	go test -tags integration ./clients/ormtest -run 'TestCases/django'
 //
 // # Runners
@@ -19,7 +20,7 @@
 // It opens a database on first use, with a pool of at most two connections that it
 // keeps. The database "pooler" is PgBouncer in transaction mode, so the runner turns
 // named prepared statements off there. Every database has the gate's schema
-// "holdfast" and these tables, of which only the first has a guard:
+// "holdfast" and these tables, of which at most the first has a guard:
 //
 //	CREATE TABLE guarded (id text PRIMARY KEY);
 //	CREATE TABLE plain (id text PRIMARY KEY);
@@ -39,7 +40,8 @@
 //	{"do":"release","lock":"a"}
 //	    Release the grant. The answer may be an error if the lock was lost.
 //	{"do":"block","database":"direct","lock":"a","idleMs":60000,"steps":[...]}
-//	    Run the steps in a fenced block under the grant, with that idle limit.
+//	    Run the steps in a fenced block under the grant, with that idle limit. If idleMs
+//	    is absent or 0, pass no idle option.
 //	{"do":"no-transaction","database":"direct","lock":"a","steps":[...]}
 //	    Give the gate a pool or a connection in autocommit mode where it expects a
 //	    transaction. If the gate accepts that, run the steps there.

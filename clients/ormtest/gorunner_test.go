@@ -94,7 +94,10 @@ func (r *goRunner) execute(ctx context.Context, c command) error {
 	if err != nil {
 		return err
 	}
-	bound := cmp.Or(2*time.Duration(c.IdleMs)*time.Millisecond, 2*time.Minute)
+	bound := 2 * time.Duration(c.IdleMs) * time.Millisecond
+	if c.Do != "block" {
+		bound = cmp.Or(bound, 2*time.Minute) // a busy machine can exceed the default for arming
+	}
 	work := func(tx goTx) error { return r.steps(tx, c.Steps) }
 	switch {
 	case c.Do == "arm":

@@ -5,10 +5,12 @@ package ormtest
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,8 +47,8 @@ const maxFailures = 8
 
 func (r *row) runAll(t *testing.T) {
 	failures := 0
-	for _, c := range cases {
-		for _, database := range c.databasesOrDefault() {
+	for _, c := range slices.Concat(cases, takeoverCases, sessionCases) {
+		for _, database := range r.databasesOf(c) {
 			if !t.Run(database+"/"+c.name, func(t *testing.T) { r.run(t, c, database) }) {
 				failures++
 			}
@@ -64,6 +66,9 @@ type trial struct {
 	databaseName string
 	db           database
 	tokens       map[string]fence.Token // of the locks that the runner holds
+
+	rival          *sql.Tx     // an open transaction of the test
+	terminateWaits atomic.Bool // see cancelStandbyWaits
 }
 
 func (r *row) run(t *testing.T, c testCase, database string) {
@@ -73,13 +78,16 @@ func (r *row) run(t *testing.T, c testCase, database string) {
 	}
 	defer tr.resetAfterFailure(r.runner.stderr.String())
 	if database == noStandby {
-		tr.db.cancelStandbyWaits(t)
+		tr.db.cancelStandbyWaits(t, &tr.terminateWaits)
 	}
 	if c.prepare == nil {
 		c.prepare = (*trial).acquireAndArm
 	}
 	c.prepare(tr)
 	got := tr.execute(c)
+	if c.afterwards != nil {
+		c.afterwards(tr)
+	}
 	want := c.want
 	if r.armsItself && c.wantIfArming != nil {
 		want = *c.wantIfArming
@@ -94,13 +102,17 @@ func (r *row) run(t *testing.T, c testCase, database string) {
 // execute sends the case's command, and returns the final answer.
 func (t *trial) execute(c testCase) answer {
 	block := command{Do: cmp.Or(c.command, "block"), Database: t.databaseName, Lock: t.lock, Steps: t.withSecondLock(c.steps)}
-	for idle := cmp.Or(c.idle, testwait.Timeout); ; idle *= 2 {
+	for idle := cmp.Or(c.idle, t.defaultIdle()); ; idle *= 2 {
 		block.IdleMs = idle.Milliseconds()
 		got := t.runner.ask(t.T, block)
 		switch {
 		case got.Paused:
 			c.meanwhile(t)
-			return t.runner.ask(t.T, command{Do: "resume"})
+			return t.runner.askWhile(t.T, command{Do: "resume"}, func() {
+				if c.resumed != nil {
+					c.resumed(t)
+				}
+			})
 		case c.meanwhile == nil:
 			return got
 		case got.Error == nil || c.idle == 0 || idle > 8*time.Second:
@@ -109,6 +121,14 @@ func (t *trial) execute(c testCase) answer {
 		// On a busy machine, a short idle limit can end the block before its pause.
 		t.Logf("trying again with a longer idle limit, after: %+v", *got.Error)
 	}
+}
+
+// defaultIdle is zero, except on released schemas, whose default limit a busy machine can exceed.
+func (t *trial) defaultIdle() time.Duration {
+	if t.released[t.databaseName] != "" || t.databaseName == reinstalled {
+		return testwait.Timeout
+	}
+	return 0
 }
 
 // withSecondLock names the row's second lock in the steps that carry a token.
@@ -145,7 +165,7 @@ func (t *trial) expect(got answer, want outcome) {
 func (t *trial) checkUsable() {
 	t.acquireAndArm()
 	for _, id := range []string{"next1", "next2"} {
-		t.runner.require(t.T, command{Do: "block", Database: t.databaseName, Lock: t.lock, IdleMs: testwait.Timeout.Milliseconds(), Steps: []step{guarded(id)}})
+		t.runner.require(t.T, command{Do: "block", Database: t.databaseName, Lock: t.lock, IdleMs: t.defaultIdle().Milliseconds(), Steps: []step{guarded(id)}})
 	}
 	t.expect(answer{}, committed("next1 next2"))
 	t.releaseAll()
@@ -160,6 +180,9 @@ func (t *trial) resetAfterFailure(earlier string) {
 	t.runner.stop()
 	t.Logf("the runner's standard error:\n%s", strings.TrimPrefix(t.runner.stderr.String(), earlier))
 	t.runner = nil
+	if t.rival != nil {
+		_ = t.rival.Rollback()
+	}
 	t.terminateSession()
 	t.db.takeRows(t.T)
 	t.revoke(t.lock)
@@ -186,9 +209,11 @@ func (t *trial) releaseAll() {
 	clear(t.tokens)
 }
 
-// armDirectly arms the gate without the runner.
+// armDirectly arms the gate without the runner. Like a released Go program, it ends no
+// transaction, so only the checks can refuse an older one.
 func (t *trial) armDirectly(token fence.Token) {
-	must(t.db.admin.ExecContext(t.Context(), `CALL holdfast.holdfast_arm($1)`, token.String()))(t)
+	must(t.db.admin.ExecContext(t.Context(), `SELECT holdfast.holdfast_guard_announce($1)`, token.String()))(t)
+	must(t.db.admin.ExecContext(t.Context(), `SELECT holdfast.holdfast_guard_raise($1)`, token.String()))(t)
 }
 
 // newToken acquires and releases a lock, and returns the token.
@@ -200,14 +225,16 @@ func (t *trial) newToken(lock string) fence.Token {
 	return grant.Token()
 }
 
-// supersede arms a newer token without telling the runner's client, as if it had not yet
-// noticed the loss. Only the database can then refuse the block. All locks draw their
+// successorToken returns a newer token without telling the runner's client, as if it had not
+// yet noticed the loss. Only the database can then refuse the block. All locks draw their
 // numbers from one sequence, so the lock's later grants are newer still.
-func (t *trial) supersede(lock string) {
+func (t *trial) successorToken(lock string) fence.Token {
 	token := t.newToken(lock + "-successor")
 	token.Lock = lock
-	t.armDirectly(token)
+	return token
 }
+
+func (t *trial) supersede(lock string) { t.armDirectly(t.successorToken(lock)) }
 
 func (t *trial) revoke(lock string) {
 	state, err := t.locks.Get(t.Context(), lock, cluster.GetOptions{})

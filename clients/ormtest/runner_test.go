@@ -81,13 +81,20 @@ func (r *runner) stop() {
 }
 
 // ask sends a command and returns the runner's next line.
-func (r *runner) ask(t *testing.T, c command) (a answer) {
+func (r *runner) ask(t *testing.T, c command) answer {
+	t.Helper()
+	return r.askWhile(t, c, func() {})
+}
+
+// askWhile is like ask, but calls f before it reads the answer.
+func (r *runner) askWhile(t *testing.T, c command, f func()) (a answer) {
 	t.Helper()
 	text := must(json.Marshal(c))(t)
-	check(t, r.stdout.SetReadDeadline(time.Now().Add(answerTimeout)))
 	var line []byte
 	_, err := r.stdin.Write(append(text, '\n'))
 	if err == nil {
+		f()
+		check(t, r.stdout.SetReadDeadline(time.Now().Add(answerTimeout)))
 		line, err = r.lines.ReadBytes('\n')
 	}
 	if err == nil {

@@ -1,0 +1,41 @@
+//go:build integration && linux
+
+package ormtest
+
+import (
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// The databases with a released schema that the cases name.
+const (
+	firstRelease     = "release-0cb21a2" // its holdfast_carry queues no check
+	lastWithoutFence = "release-2db5e9a" // 377cdad has the same schema
+)
+
+const placeholderLock = "placeholder-lock"
+
+// releasedSchemas returns each distinct script with which a release guards the table
+// "guarded", by the name of its database.
+func releasedSchemas(t *testing.T) map[string]string {
+	scripts := map[string]string{}
+	for _, program := range must(filepath.Glob(root + "/bin/releases/*/holdfast"))(t) {
+		installer := exec.Command(program, "gate", "sql", "install", "--print", "--table", "guarded", "--lock", placeholderLock)
+		script := string(must(installer.Output())(t))
+		if !slices.Contains(slices.Collect(maps.Values(scripts)), script) {
+			scripts["release-"+filepath.Base(filepath.Dir(program))] = script
+		}
+	}
+	if scripts[firstRelease] == "" || scripts[lastWithoutFence] == "" {
+		t.Fatal("bin/releases lacks the released installers: run make releases")
+	}
+	return scripts
+}
+
+func forLock(script, lock string) string {
+	return strings.ReplaceAll(script, placeholderLock, lock)
+}

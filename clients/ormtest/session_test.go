@@ -1,0 +1,75 @@
+//go:build integration && linux
+
+package ormtest
+
+import (
+	"time"
+
+	"holdfast/internal/testkit/testwait"
+)
+
+// These waits exceed the limits of holdfast_carry.
+const (
+	longIdle    = 1600 * time.Millisecond
+	longRowWait = 3100 * time.Millisecond
+)
+
+var (
+	// These two steps insert the names of the settings that have been changed.
+	listLimits = statement(`INSERT INTO plain SELECT name FROM pg_settings WHERE setting <> reset_val
+AND name IN ('idle_in_transaction_session_timeout', 'lock_timeout', 'statement_timeout', 'tcp_user_timeout', 'synchronous_commit')`)
+	listTokens = statement(`INSERT INTO plain SELECT name
+FROM unnest(ARRAY['holdfast.token', 'holdfast.admitted', 'holdfast.deferred', 'holdfast.fenced']) AS name WHERE current_setting(name, true) <> ''`)
+
+	// The role has no right to the gate's schema.
+	becomeTenant = statement("SET LOCAL ROLE tenant")
+)
+
+// sessionCases check the limits, role and settings of a block's session.
+var sessionCases = []testCase{
+	{name: "no limit is set", steps: []step{guarded("a"), listLimits}, want: committed("a")},
+	{
+		name: "healthy holder idles and waits for a row", databases: []string{noGuard},
+		steps: []step{guarded("a"), pause, plain("b")}, want: committed("a b"),
+		meanwhile: func(t *trial) {
+			t.rival = must(t.db.admin.Begin())(t)
+			must(t.rival.Exec(`INSERT INTO plain VALUES ('b')`))(t)
+			time.Sleep(longIdle)
+		},
+		resumed: func(t *trial) {
+			t.db.awaitWait(t.T, "transactionid")
+			time.Sleep(longRowWait)
+			check(t, t.rival.Rollback())
+		},
+	},
+	{
+		name: "unfenced writer", databases: []string{noGuard},
+		steps: []step{guarded("a"), pause}, want: committed("a b"),
+		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO guarded VALUES ('b')`))(t) },
+	},
+	{name: "local role", databases: bothRoutes, steps: []step{guarded("a"), becomeTenant, plain("b")}, want: committed("a b")},
+	{
+		name: "local role, then stopped", databases: bothRoutes,
+		steps: []step{becomeTenant, plain("a"), pause}, meanwhile: takeOver, want: stale,
+	},
+	{
+		// The block leaves its transaction, in order to see what the session's next user would.
+		name: "nothing stays in the session", databases: []string{direct}, prepare: useEachConnection,
+		steps: []step{guarded("a"), statement("COMMIT AND CHAIN"), listLimits, listTokens, statement("COMMIT AND CHAIN")},
+		want:  outcome{kinds: misuse.kinds, mentions: misuse.mentions, rows: "a"},
+	},
+}
+
+// useEachConnection arms the gate, and commits as many blocks as the pool has connections.
+func useEachConnection(t *trial) {
+	t.acquireAndArm()
+	for range 2 {
+		t.runner.require(t.T, command{
+			Do: "block", Database: t.databaseName, Lock: t.lock, IdleMs: testwait.Timeout.Milliseconds(),
+			Steps: []step{statement("DELETE FROM guarded")},
+		})
+	}
+	if count := t.db.advisoryLocks(t.T); count > 0 {
+		t.Errorf("%d advisory locks stay after the blocks", count)
+	}
+}
