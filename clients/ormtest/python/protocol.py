@@ -16,8 +16,8 @@ class ApplicationError(Exception):
     """The error of the step "fail"."""
 
 
-def idle_of(command: Message) -> float:
-    return float(command.get("idleMs", 60_000)) / 1000
+def idle_of(command: Message) -> float | None:
+    return float(command.get("idleMs", 0)) / 1000 or None
 
 
 def read() -> Message | None:

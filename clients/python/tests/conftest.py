@@ -13,6 +13,7 @@ import pytest
 from support import PACKAGE, Daemon, Server, cli, resource, until
 
 import holdfast
+from holdfast.gates import PostgresGate
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -157,6 +158,14 @@ def url(database, name):
     """The URL of a database whose table invoice is guarded by the test's lock."""
     install = ("gate", "sql", "install", "--dsn", database)
     cli(*install, "--table", "invoice", "--lock", name)
+    return page.plain_url(database)
+
+
+@pytest.fixture
+def plain(database):
+    """The URL of a database that has the gate, but no guard."""
+    with psycopg.connect(database) as connection:
+        connection.execute(PostgresGate.install_sql())
     return page.plain_url(database)
 
 

@@ -22,9 +22,13 @@ def write(name, text):
     Path(name).write_text(text)
 
 
+def patient(example):
+    """Keep a stall of the machine from ending a transaction or a wait."""
+    return re.sub(r"\b(idle|wait)=\d+", r"\1=600", example)
+
+
 def write_example(name):
-    # A stall of the machine must not end a transaction or a wait.
-    write(name, re.sub(r"\b(idle|wait)=\d+", r"\1=600", FILES[name]))
+    write(name, patient(FILES[name]))
 
 
 def run(*args):

@@ -32,8 +32,9 @@ def until(condition):
     return result
 
 
-def cli(*args, check=True, **options):
-    command = [resource("BINARY"), *map(str, args)]
+def cli(*args, check=True, release=None, **options):
+    released = release and REPOSITORY / "bin/releases" / release / "holdfast"
+    command = [released or resource("BINARY"), *map(str, args)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, **options
     )

@@ -96,6 +96,34 @@ def test_a_later_transaction_gets_no_token(url, gate, tokens, connections):
     assert read(url, BALANCE) == 0
 
 
+@pytest.mark.parametrize("wraps_first", [True, False])
+def test_other_wrappers_of_commit_survive(url, gate, tokens, wraps_first):
+    """The hook deleted an earlier wrapper, and a later one made it recurse."""
+
+    def wrap(connection):
+        commit = connection.commit
+        connection.commit = lambda: (calls.append("commit"), commit())
+
+    calls = []
+    with contextlib.closing(psycopg.connect(url)) as connection:
+        if wraps_first:
+            wrap(connection)
+        gate.carry(connection, tokens[1])
+        if not wraps_first:
+            wrap(connection)
+        gate.carry(connection, tokens[1])
+        connection.execute(NOTE)
+        connection.commit()
+        connection.commit()
+        assert len(calls) == 2 and "rollback" not in vars(connection)
+        connection.execute("SAVEPOINT s")
+        gate.carry(connection, tokens[0])
+        connection.execute("ROLLBACK TO s")
+        with pytest.raises(holdfast.Refused, match="stale"), gate.refusals():
+            connection.commit()
+    assert read(url) == "x"
+
+
 def test_a_refused_flush_that_is_caught(url, gate, tokens):
     """The session rolls back at once, and its block then ends without a commit."""
 

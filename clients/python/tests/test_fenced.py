@@ -54,7 +54,7 @@ def read(url, query="SELECT note FROM invoice"):
 
 
 def new_gate(source):
-    return PostgresGate(source, idle=600)
+    return PostgresGate(source)
 
 
 def test_sqlalchemy(engine, url, client, name):
@@ -150,19 +150,6 @@ def test_a_lock_that_ends_before_the_commit(url, client, name):
                 with client.lock("account/7", arm=[gate]) as inner:
                     gate.carry(cursor, inner)
     assert read(url) == ""
-
-
-def test_unguarded_is_invisible_to_other_sessions(engine, url):
-    enabled = "SELECT max(tgenabled::text) FROM pg_trigger WHERE tgname ~ '^holdfast'"
-    with orm.Session(engine) as session:
-        with pytest.raises(KeyError), PostgresGate.unguarded(session):
-            session.execute(text("TRUNCATE invoice"))
-            raise KeyError
-        with PostgresGate.unguarded(session):
-            session.get(Invoice, 7).note = "loaded"
-            assert read(url, enabled) == "A"
-    assert read(url, enabled) == "A"
-    assert read(url) == "loaded"
 
 
 def test_asynchronous_sources(url, client, name):

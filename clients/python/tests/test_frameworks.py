@@ -16,9 +16,12 @@ import httpx
 import page
 import psycopg
 import pytest
-from support import PACKAGE, PATIENCE, resource
+from support import PACKAGE, PATIENCE, resource, until
 
 import holdfast
+
+SLEEPING_WORKER = """SELECT application_name::int FROM pg_stat_activity
+    WHERE wait_event = 'PgSleep' AND datname = current_database()"""
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +41,7 @@ def project(monkeypatch, tmp_path):
     loaddata = page.FILES["shop/management/commands/loaddata.py"]
     flush = loaddata.replace("loaddata", "flush")
     page.write("shop/management/commands/flush.py", flush)
-    with open("shop/migrations/0003_note_not_null.py", "a") as migration:
+    with open("shop/migrations/0004_note_not_null.py", "a") as migration:
         migration.write(textwrap.indent(page.MIGRATION_METHOD, "    "))
     run_command_with("--print")
 
@@ -69,7 +72,7 @@ def background(*args, **options):
 
 
 def test_django_runs_its_tests(project):
-    assert "Ran 22 tests" in manage("test", "--noinput")
+    assert "Ran 23 tests" in manage("test", "--noinput")
 
 
 def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):
@@ -92,9 +95,15 @@ def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkey
     ):
         results = [app.send_task("pay", [7], queue=queue) for _ in range(10)]
         assert sorted(r.get(PATIENCE) for r in results) == list(range(1, 11))
+        hanging = app.send_task("hang", queue=queue)
+        ((pid,),) = until(lambda: rows(database, SLEEPING_WORKER))
+        os.kill(pid, signal.SIGUSR1)  # as Celery does at the soft time limit
+        hung = hanging.get(PATIENCE, propagate=False)
+        assert isinstance(hung, celery.exceptions.SoftTimeLimitExceeded)
+        assert app.send_task("pay", [7], queue=queue).get(PATIENCE) == 11
         lost = app.send_task("lose", queue=queue).get(PATIENCE, propagate=False)
     assert isinstance(lost, holdfast.LockLost) and lost.cause == "released"
-    assert rows(database, query)[1] == (7, 10, "loaded")
+    assert rows(database, query)[1] == (7, 11, "loaded")
 
 
 BLOCKING_API = """
@@ -108,7 +117,7 @@ from sqlalchemy.orm import Session
 
 app, client = FastAPI(), holdfast.Client(ttl=600)
 engine = create_engine(os.environ["DATABASE_URL"])
-gate, total = PostgresGate(engine, idle=600), 0
+gate, total = PostgresGate(engine), 0
 
 def locked():
     with client.lock("total") as grant:
@@ -159,6 +168,7 @@ def serving_api():
 
 
 def test_fastapi_serves_200_concurrent_requests(database):
+    """Waiters that had read the database held all of the pool's connections."""
     page.write_example("api.py")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 200) == list(range(101, 301))

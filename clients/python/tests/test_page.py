@@ -20,11 +20,6 @@ import holdfast
 
 # The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
-# A stall of the machine must not end a transaction.
-BEFORE = """
-from holdfast.gates import PostgresGate
-PostgresGate.__init__.__kwdefaults__["idle"] = 600
-"""
 # The page only defines its endless candidate.
 AFTER = """
 import threading, time
@@ -45,6 +40,7 @@ def install(source):
     installed = Path(where.strip()).parent
     assert installed.is_relative_to(Path("env").resolve())
     assert (installed / "py.typed").exists()
+    assert (installed / "gates/postgresql.sql").exists()
     (metadata,) = installed.parent.glob("holdfast_client-*/METADATA")
     assert "License-Expression: Apache-2.0" in metadata.read_text()
 
@@ -110,7 +106,7 @@ def test_the_wheel_runs_every_example(
     with contextlib.closing(sqlite3.connect("shop.db")) as db:
         db.execute("CREATE TABLE invoice AS SELECT 7 AS id, FALSE AS paid")
 
-    output = run("env/bin/python", "-Ic", "\n".join([BEFORE, *page.SCRIPT, AFTER]))
+    output = run("env/bin/python", "-Ic", "\n".join([*page.SCRIPT, AFTER]))
     for line in (
         "billing with",
         "building the reports",

@@ -22,7 +22,7 @@ def driver(request):
 @pytest.fixture
 def gate(driver, database, name):
     install(database, "invoice", "--lock", name)
-    return PostgresGate(lambda: driver.connect(database), idle=600)
+    return PostgresGate(lambda: driver.connect(database))
 
 
 @pytest.fixture
@@ -75,12 +75,11 @@ def test_failures_never_look_like_success(
             until(lambda: pid not in sql("SELECT pid FROM pg_stat_activity"))
     assert "idle" in str(caught.value) + str(getattr(caught.value, "__notes__", ""))
 
-    with expect("stale"), gate.transaction(grant) as cursor:  # at the commit
+    with expect("stale"), gate.transaction(grant) as cursor:  # terminated
         cursor.execute(PAY)
         overtake(server, other, gate, name)
-    with expect("stale"), gate.transaction(grant) as cursor:  # caught by the block
-        with contextlib.suppress(driver.Error):
-            cursor.execute(PAY)
+    with expect("stale"), gate.transaction(grant) as cursor:
+        pytest.fail("the block ran with a stale token")
     assert sql("SELECT paid FROM invoice") == [False]
     grant.release()
 
@@ -125,13 +124,17 @@ def test_only_some_errors_prove_that_a_commit_failed(
         CREATE CONSTRAINT TRIGGER fail AFTER UPDATE ON invoice
             INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()"""
     )
-    uncertain = ["08006", "40003", "53100", "57P01", "58030", "XX000"]
+    uncertain = ["08006", "40003", "53100", "58030", "XX000"]
     with client.lock(name, arm=[gate]) as grant:
         for state in [*uncertain, "23505", "40001"]:
             expected = holdfast.OutcomeUnknown if state in uncertain else driver.Error
             with pytest.raises(expected, match=state):
                 with gate.transaction(grant) as cursor:
                     cursor.execute("UPDATE invoice SET note = %s", [state])
+        # After a termination, the transaction's status decides.
+        with pytest.raises(holdfast.Refused, match="aborted"):
+            with gate.transaction(grant) as cursor:
+                cursor.execute("UPDATE invoice SET note = '57P01'")
 
 
 def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, server):
@@ -141,7 +144,7 @@ def test_a_set_is_checked_as_a_whole(driver, database, sql, client, other, serve
             cursor.execute("UPDATE account SET balance = balance - 30 WHERE id = 7")
 
     install(database, "account", "--lock-template", "account/{id}")
-    gate = PostgresGate(lambda: driver.connect(database), idle=600)
+    gate = PostgresGate(lambda: driver.connect(database))
     with pytest.raises(holdfast.LockLost):  # the release reveals the revocation
         with client.lock_all(["account/9", "account/7"], arm=[gate]) as locks:
             transfer()
@@ -166,7 +169,7 @@ def test_a_carried_token_outlasts_a_savepoint(
             cursor.execute("UPDATE invoice SET paid = NOT paid")
 
     install(database, "account", "--lock-template", "account/{id}")
-    second = PostgresGate(lambda: driver.connect(database), idle=600)
+    second = PostgresGate(lambda: driver.connect(database))
     with client.lock(name, arm=[gate]) as grant:
         account = client.acquire("account/8", arm=[gate])
         pay(account, lambda: None)
@@ -187,7 +190,7 @@ def test_lent_connections_and_foreign_transactions(
 
     with contextlib.closing(driver.connect(database)) as connection:
         connection.autocommit = True
-        pooled = PostgresGate(lend, idle=600)
+        pooled = PostgresGate(lend)
         with client.lock(name, arm=[pooled]) as grant:
             with pooled.transaction(grant) as cursor:
                 cursor.execute(PAY)

@@ -15,6 +15,11 @@ DATABASES = {
         "ATOMIC_REQUESTS": True,
     }
 }
+DATABASES["replica"] = {
+    **DATABASES["default"],
+    "ATOMIC_REQUESTS": False,
+    "TEST": {"MIRROR": "default"},
+}
 INSTALLED_APPS = [
     "django.contrib.admin",
     "django.contrib.auth",

@@ -1,6 +1,7 @@
 """Parses fencing tokens, and decides whether a gate accepts them."""
 
 import datetime
+import functools
 import os
 import re
 import urllib.parse
@@ -55,6 +56,7 @@ def check_lock(name: str) -> None:
         )
 
 
+@functools.lru_cache(maxsize=64)  # a token is offered to arm, and for each write
 def parse(text: str) -> Token:
     """Parse the canonical form of a token, and refuse any other text."""
     if match := _FORM.fullmatch(text):

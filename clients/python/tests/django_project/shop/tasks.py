@@ -15,6 +15,16 @@ def pay(number):
     return int(views.pay(None, number).content)
 
 
+@app.task(name="hang", soft_time_limit=600)
+def hang():
+    from django.db import connection, transaction
+    from shop.locks import locked
+
+    with locked("invoices"), transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute(f"SET LOCAL application_name = {os.getpid()}")
+        cursor.execute("UPDATE shop_invoice SET paid = 99; SELECT pg_sleep(600)")
+
+
 @app.task(name="lose")
 def lose():
     with holdfast.Client() as client:

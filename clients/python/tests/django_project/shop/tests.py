@@ -6,7 +6,7 @@ from django.contrib.auth.models import User
 from django.db import DatabaseError, connection, transaction
 from django.test import Client, TestCase, TransactionTestCase
 from shop import locks
-from shop.locks import gate, invoices_locked
+from shop.locks import gate, locked
 from shop.models import Invoice
 
 import holdfast
@@ -79,7 +79,7 @@ class Shared:
         self.assertIn("outside the transaction", warn.call_args.args[0])
 
     def test_a_silent_rollback_is_raised(self):
-        with self.assertRaisesRegex(holdfast.Refused, "aborted"), invoices_locked():
+        with self.assertRaisesRegex(holdfast.Refused, "aborted"), locked("invoices"):
             Invoice.objects.update(paid=9)
             transaction.set_rollback(True)
         self.assertEqual(paid(), 0)
@@ -90,9 +90,9 @@ class Shared:
                 with gate.unguarded(connection):
                     Invoice.objects.update(paid=3)
                 raise KeyError
-        with connection.cursor() as cursor:
-            cursor.execute("SELECT tgenabled FROM pg_trigger WHERE tgname ~ '^holdf'")
-            self.assertEqual(set(cursor), {("A",)})
+            with self.assertRaisesRegex(DatabaseError, "no fencing token"):
+                with transaction.atomic():
+                    Invoice.objects.update(paid=9)
         self.assertEqual(paid(), 3)
 
 
@@ -102,7 +102,7 @@ class InTransaction(Shared, TestCase):
         with service.client() as client, mock.patch("shop.locks.client", client):
             self.client.post("/pay/7")
             with self.assertLogs("holdfast"), self.assertRaises(holdfast.LockLost):
-                with invoices_locked():
+                with locked("invoices"):
                     Invoice.objects.update(paid=9)
                     service.lose("invoices")
         self.assertEqual(paid(), 1)
@@ -154,7 +154,7 @@ class Committing(Shared, TransactionTestCase):
         with self.assertRaises(DatabaseError), transaction.atomic():
             gate.carry(connection, token)
             Invoice.objects.update(paid=9)
-        with invoices_locked():
+        with locked("invoices"):
             Invoice.objects.update(paid=1)
         self.assertEqual(paid(), 1)
 
@@ -166,11 +166,33 @@ class Committing(Shared, TransactionTestCase):
         self.assertFalse(User.objects.all())
 
     def test_an_error_of_a_commit_hook_is_no_refusal(self):
-        with self.assertRaises(DatabaseError) as caught, invoices_locked():
+        with self.assertRaises(DatabaseError) as caught, locked("invoices"):
             Invoice.objects.update(paid=1)
             transaction.on_commit(lambda: Invoice.objects.update(paid=9))
         self.assertIn("had committed", caught.exception.__notes__[0])
         self.assertEqual(paid(), 1)
+
+
+class ToReplica:
+    def db_for_read(self, model, **hints):
+        return "replica"
+
+
+class Routed(TransactionTestCase):
+    databases = {"default", "replica"}
+    fixtures = ["invoices"]
+
+    def test_a_block_reads_no_replica(self):
+        """A view read an old row from the replica, and lost an update."""
+        with self.settings(DATABASE_ROUTERS=[ToReplica()]):
+            with self.assertRaisesRegex(holdfast.Invalid, "DATABASE_ROUTERS"):
+                with locked("invoices"):
+                    paid()
+            self.assertEqual(self.client.post("/pay/7").content, b"1")
+            self.assertEqual(paid(), 1)
+        routers = ["shop.routers.PrimaryInTransactions", ToReplica()]
+        with self.settings(DATABASE_ROUTERS=routers), locked("invoices"):
+            self.assertEqual(paid(), 1)
 
 
 class Empty(TransactionTestCase):

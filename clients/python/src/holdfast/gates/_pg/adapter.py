@@ -2,12 +2,29 @@
 
 import abc
 import enum
+import functools
 import re
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 Row = tuple[Any, ...]
+# SQL with the placeholders $1 to $9, followed by their values.
+Statement = tuple[str, ...]
+
+# What COMMIT would do to a transaction that carries a token.
+_IMITATE_COMMIT = """DO $$ BEGIN
+    SET CONSTRAINTS ALL IMMEDIATE;
+    SET CONSTRAINTS ALL DEFERRED;
+    SET LOCAL holdfast.token = '';
+    SET LOCAL holdfast.admitted = '';
+    SET LOCAL holdfast.deferred = '';
+    SET LOCAL holdfast.fenced = '';
+    SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;
+    SET LOCAL tcp_user_timeout TO DEFAULT;
+    SET LOCAL lock_timeout TO DEFAULT;
+    SET LOCAL client_min_messages TO DEFAULT;
+END $$"""
 
 
 class Status(enum.Enum):
@@ -25,10 +42,14 @@ class Adapter(abc.ABC):
     asynchronous = False
     # Whether the library replaces a closed connection by itself.
     reconnects = False
+    # Whether `call` works outside `autocommit`.
+    calls_directly = False
     # Whether a test framework's transaction encloses everything that the gate does.
     in_test = False
     # Set by an adapter whose `commit` runs the application's hooks after COMMIT.
     committed = False
+    # Set if a hook could make the transaction fail between its last check and COMMIT.
+    has_late_hooks = False
 
     @abc.abstractmethod
     async def driver(self) -> Any:
@@ -50,9 +71,18 @@ class Adapter(abc.ABC):
     async def query(self, sql: str, *parameters: str) -> Row | None:
         """Run a statement with the placeholders $1 to $9, and return its first row."""
 
-    async def call(self, procedure: str, argument: str) -> None:
-        """Call a procedure that commits. It works only inside `autocommit`."""
-        await self.query(f"CALL {procedure}($1::text)", argument)
+    async def call(self, sql: str, token: str) -> None:
+        """Call a procedure that commits. No transaction may be open."""
+        await self.query(sql, token)
+
+    async def first_query(self, sql: str, *parameters: str) -> Row | None:
+        """Like `query`, but it may share BEGIN's round trip. Columns must be text."""
+        return await self.query(sql, *parameters)
+
+    async def before_commit(self, statements: list[Statement]) -> None:
+        """Run the transaction's last statements, now or together with COMMIT."""
+        for statement in statements:
+            await self.query(*statement)
 
     @abc.abstractmethod
     async def begin(self) -> None:
@@ -65,6 +95,28 @@ class Adapter(abc.ABC):
     async def flush(self) -> None:
         """Send the writes that the library has buffered."""
 
+    def has_buffered_writes(self) -> bool:
+        """Report whether `flush` has anything to send."""
+        return False
+
+    async def refresh(self) -> None:
+        """Reload the rows that the library has cached."""
+
+    def refuse_old_reads(self) -> None:
+        """Refuse data that `refresh` cannot renew, until the transaction ends."""
+
+    async def imitate_commit(self) -> None:
+        """Check and remove the tokens, inside a test's transaction."""
+        await self.query(_IMITATE_COMMIT)
+
+    async def commit_after(self, check: Callable[[], Awaitable[None]]) -> None:
+        """Call `check` after the application's hooks, and then commit.
+
+        After an error, the caller must roll back unless `check` has returned.
+        """
+        await check()
+        await self.commit()
+
     @abc.abstractmethod
     async def commit(self) -> None:
         """End the transaction, also if its commit fails."""
@@ -76,13 +128,33 @@ class Adapter(abc.ABC):
 
 def pyformat(sql: str, parameters: tuple[str, ...]) -> tuple[str, dict[str, str]]:
     """Convert a statement and its parameters to psycopg's style."""
+    names = [f"p{n}" for n in range(1, len(parameters) + 1)]
+    template = _template(sql).replace("%", "%%")
+    converted = template.format(*[f"%({name})s" for name in names])
+    return converted, dict(zip(names, parameters))
+
+
+def inline(sql: str, *parameters: str) -> str:
+    """Write the parameters as literals, so that statements can be sent together."""
+    escaped = [p.replace("\\", "\\\\").replace("'", "''") for p in parameters]
+    return _template(sql).format(*[f"E'{text}'" for text in escaped])
+
+
+def script(statements: list[Statement]) -> str:
+    """Join statements for one round trip. The server stops at the first error."""
+    return "; ".join([inline(*statement) for statement in statements])
+
+
+@functools.lru_cache(maxsize=128)
+def _template(sql: str) -> str:
+    """Convert the placeholders to those of `str.format`."""
 
     def convert(match: re.Match[str]) -> str:
-        return f"%(p{match[1]})s" if match[1] else match[0]
+        return f"{{{int(match[1]) - 1}}}" if match[1] else match[0]
 
+    escaped = sql.replace("{", "{{").replace("}", "}}")
     # The first alternative skips quoted names, which may contain anything.
-    converted = re.sub(r'"[^"]*"|\$([1-9])', convert, sql.replace("%", "%%"))
-    return converted, {f"p{n}": value for n, value in enumerate(parameters, 1)}
+    return re.sub(r'"[^"]*"|\$([1-9])', convert, escaped)
 
 
 def plain_row(row: Any) -> Row | None:

@@ -2,17 +2,20 @@
 
 import asyncio
 import contextlib
+import functools
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar
 
+from ..._callbacks import warn_once
 from ..._time import now
 from ...errors import Invalid
-from . import blocking
+from . import blocking, pools
 from .adapter import Adapter, Status
 from .django import Django
-from .drivers import Psycopg, driver_adapter
-from .sqlalchemy import SQLAlchemy
+from .drivers import Psycopg, Psycopg3, driver_adapter
+from .sqlalchemy import SQLAlchemy, test_connections
+from .watchdog import Deadline
 
 T = TypeVar("T")
 Work = Callable[[Adapter], Awaitable[T]]
@@ -30,16 +33,19 @@ def already_in_transaction(adapter: Adapter) -> Invalid:
     if isinstance(adapter, Django):
         advice = "leave atomic(), and with ATOMIC_REQUESTS use @non_atomic_requests"
     elif isinstance(adapter, SQLAlchemy):
-        advice += ", since any earlier statement begins one"
+        advice += ", since any earlier statement begins one; in tests, see gate.in_test"
     return Invalid(
         "the connection is already in a transaction, which would commit after the "
         f"lock's release: take the lock outside the transaction ({advice})"
     )
 
 
-def adapt(connection: Any, asynchronous: bool) -> Adapter:
-    """Return the adapter for a connection or session, or raise `Invalid`."""
-    adapter = _recognize(connection)
+def adapt(connection: Any, asynchronous: bool, engine: Any = None) -> Adapter:
+    """Return the adapter for a connection or session, or raise `Invalid`.
+
+    `engine` chooses between the binds of a session.
+    """
+    adapter = _recognize(connection, engine)
     name = type(connection).__name__
     if adapter is None:
         raise Invalid(
@@ -53,20 +59,22 @@ def adapt(connection: Any, asynchronous: bool) -> Adapter:
     return adapter
 
 
-def _recognize(connection: Any) -> Adapter | None:
+def _recognize(connection: Any, engine: Any = None) -> Adapter | None:
     def has(*names: str) -> bool:
         return all(hasattr(connection, name) for name in names)
 
     if isinstance(connection, type):
         return None
-    if has("is_in_transaction"):  # first, as a released proxy has no other attribute
+    if type(connection).__module__ == "psycopg":
+        return driver_adapter(connection)
+    if has("is_in_transaction"):  # early, as a released proxy has no other attribute
         return driver_adapter(connection)
     if has("in_atomic_block"):
         return Django(connection)
     if has("session_factory", "registry"):  # a scoped session
-        return SQLAlchemy(connection())
+        return SQLAlchemy(connection(), engine)
     if has("in_transaction", "begin_nested"):
-        return SQLAlchemy(connection)
+        return SQLAlchemy(connection, engine)
     # The result of SQLAlchemy's raw_connection does not pass assignments on.
     return driver_adapter(getattr(connection, "driver_connection", connection))
 
@@ -74,53 +82,148 @@ def _recognize(connection: Any) -> Adapter | None:
 class Source:
     """Provides the connections on which the gate itself works."""
 
-    def __init__(self, connect: Any) -> None:
+    def __init__(self, connect: Any, wait: float) -> None:
         self._connect = _connect_function(connect)
+        self._wait = wait
         self._known_asynchronous = inspect.iscoroutinefunction(connect)
+        self._test_connection: Any = None
+        self._pool: Any = None  # of psycopg
+        self.engine: Any = None  # of SQLAlchemy, in its blocking form
+        owner: Any = getattr(self._connect, "__self__", None)
+        if hasattr(owner, "raw_connection"):
+            self.engine = getattr(owner, "sync_engine", owner)
+            self._known_asynchronous = self.engine is not owner
+        # A subclass may set its connections up in a method of its own.
+        elif str(getattr(self._connect, "__module__", "")).startswith("psycopg_pool."):
+            if self._connect == getattr(owner, "connection", None):
+                self._pool = owner
+                self._known_asynchronous = hasattr(owner, "__aenter__")
 
-    def open(self) -> contextlib.AbstractAsyncContextManager[Adapter]:
-        """Open a blocking connection without a transaction."""
-        started = now()
-        opened = self._connect()
-        if _is_asynchronous(opened):
-            if inspect.iscoroutine(opened):
-                opened.close()
-            raise Invalid(
-                "the gate's connections are asynchronous: use async with client.lock, "
-                "gate.arm_async and gate.fenced"
-            )
-        return _borrow(opened, started)
+    @contextlib.contextmanager
+    def in_test(self, connection: Any) -> Iterator[None]:
+        """Work inside the transaction of one connection of SQLAlchemy."""
+        inner = getattr(connection, "sync_connection", connection)
+        if not hasattr(inner, "exec_driver_sql") or not inner.in_transaction():
+            raise Invalid("want a Connection of SQLAlchemy that is in a transaction")
+        previous, self._test_connection = self._test_connection, connection
+        test_connections.append(inner)
+        try:
+            yield
+        finally:
+            test_connections.remove(inner)
+            self._test_connection = previous
+
+    async def open(self, cleanup: contextlib.ExitStack, limited: bool) -> Adapter:
+        """Open a blocking connection without a transaction, until `cleanup` ends."""
+        if self._test_connection:
+            return adapt(self._test_connection, asynchronous=False)
+        opened = None
+        if not self._known_asynchronous:
+            opened = await self._open(cleanup, limited)
+        if isinstance(opened, Adapter):
+            return opened
+        if inspect.iscoroutine(opened):
+            opened.close()
+        raise Invalid(
+            "the gate's connections are asynchronous: use async with client.lock, "
+            "gate.arm_async and gate.fenced"
+        )
 
     async def run(self, work: Work[T]) -> T:
         """Call `work` with a blocking connection."""
-        async with self.open() as adapter:
-            return await work(adapter)
+        with contextlib.ExitStack() as cleanup:
+            return await work(await self.open(cleanup, limited=True))
 
     async def run_async(self, work: Work[T]) -> T:
         """Call `work` with a connection, on another thread if that one blocks."""
-        started = now()
 
-        async def run_on(opened: Any) -> T:
-            async with _borrow(opened, started) as adapter:
-                return await work(adapter)
+        async def in_thread() -> tuple[Any, list[T]]:
+            with contextlib.ExitStack() as cleanup:
+                opened = await self._open(cleanup, limited=True)
+                if not isinstance(opened, Adapter):  # nothing has happened yet
+                    return opened, []
+                if isinstance(opened, Django):
+                    # Django closes only the connections of its own threads.
+                    cleanup.callback(opened.close)
+                return None, [await work(opened)]
 
-        def in_thread() -> tuple[Any, list[T]]:
-            opened = self._connect()
-            if _is_asynchronous(opened):  # nothing has happened yet
-                return opened, []
-            try:
-                return None, [blocking.run(run_on(opened))]
-            finally:
-                if hasattr(opened, "in_atomic_block"):
-                    opened.close()  # Django closes only those of its own threads
-
+        if self._test_connection:
+            return await work(SQLAlchemy(self._test_connection))
         if self._known_asynchronous:
-            return await run_on(self._connect())
-        opened, results = await asyncio.to_thread(in_thread)
+            return await self._run_on(self._connect(), work)
+        opened, results = await asyncio.to_thread(lambda: blocking.run(in_thread()))
         if results:
             return results[0]
         self._known_asynchronous = True
-        return await run_on(opened)
+        return await self._run_on(opened, work)
+
+    def after_loss(self) -> "Source":
+        """Return the source for a caller that still holds a closed connection.
+
+        psycopg's pool replaces a connection only after it gets it back, so a full
+        pool could not lend the one that explains the loss.
+        """
+        pool = self._pool
+        if not pool or pool.get_stats()["pool_available"]:
+            return self
+        if callable(pool.conninfo) or callable(pool.kwargs):
+            return self
+        options = {"connect_timeout": round(self._wait) + 1, **(pool.kwargs or {})}
+        connect = pool.connection_class.connect
+        return Source(functools.partial(connect, pool.conninfo, **options), self._wait)
+
+    async def _open(self, cleanup: contextlib.ExitStack, limited: bool) -> Any:
+        """Return a blocking adapter, or else the asynchronous result of `connect`."""
+        if self._pool:
+            taken = pools.take_from_psycopg(self._pool, self._wait if limited else None)
+            cleanup.callback(self._pool.putconn, taken)
+            return Psycopg3(taken)
+        started, must_close = now(), False
+        if limited and self.engine and pools.may_queue(self.engine):
+            opened = pools.take_from_engine(self._connect, self._wait)
+        else:
+            with Deadline(self._wait, self._warn):
+                opened = self._connect()
+        if _is_asynchronous(opened):
+            return opened
+        if hasattr(opened, "in_atomic_block"):
+            if limited:
+                pools.await_django(opened, self._wait)
+        elif _recognize(opened) or not hasattr(opened, "__enter__"):
+            must_close = True
+        else:
+            with Deadline(self._wait, self._warn):
+                opened = cleanup.enter_context(opened)
+        adapter = adapt(opened, asynchronous=False)
+        await _require_idle(adapter, started)
+        if must_close:
+            cleanup.callback(opened.close)
+        return adapter
+
+    def _warn(self) -> None:
+        """Report a wait in the application's function, which cannot be interrupted."""
+        warn_once(str(pools.exhausted(self._wait)))
+
+    async def _run_on(self, opened: Any, work: Work[T]) -> T:
+        """Call `work` with an asynchronous connection, and close or return it."""
+        started, must_close = now(), inspect.iscoroutine(opened)
+        async with contextlib.AsyncExitStack() as cleanup:
+            connection = await (opened if must_close else self._enter(opened, cleanup))
+            adapter = adapt(connection, asynchronous=True)
+            await _require_idle(adapter, started)
+            if must_close:
+                cleanup.push_async_callback(connection.close)
+            return await work(adapter)
+
+    async def _enter(self, lender: Any, cleanup: contextlib.AsyncExitStack) -> Any:
+        may_queue = not self.engine or pools.may_queue(self.engine)
+        try:
+            async with asyncio.timeout(self._wait if may_queue else None) as limit:
+                return await cleanup.enter_async_context(lender)
+        except TimeoutError:
+            if limit.expired():
+                raise pools.exhausted(self._wait) from None
+            raise
 
 
 def _connect_function(source: Any) -> Callable[[], Any]:
@@ -145,29 +248,6 @@ def _is_asynchronous(opened: Any) -> bool:
     if isinstance(opened, contextlib.AbstractContextManager):
         return False
     return inspect.isawaitable(opened) or hasattr(type(opened), "__aenter__")
-
-
-@contextlib.asynccontextmanager
-async def _borrow(opened: Any, started: float) -> AsyncIterator[Adapter]:
-    """Yield the connection that `connect` has produced, and close or return it."""
-    asynchronous = _is_asynchronous(opened)
-    async with contextlib.AsyncExitStack() as cleanup:
-        lent = True
-        if inspect.iscoroutine(opened):
-            connection, lent = await opened, False
-        elif asynchronous:
-            connection = await cleanup.enter_async_context(opened)
-        elif _recognize(opened) or not hasattr(opened, "__enter__"):
-            connection, lent = opened, hasattr(opened, "in_atomic_block")
-        else:
-            connection = cleanup.enter_context(opened)
-        adapter = adapt(connection, asynchronous)
-        await _require_idle(adapter, started)
-        if not lent and asynchronous:
-            cleanup.push_async_callback(connection.close)
-        elif not lent:
-            cleanup.callback(connection.close)
-        yield adapter
 
 
 async def _require_idle(adapter: Adapter, started: float) -> None:

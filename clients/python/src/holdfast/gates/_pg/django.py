@@ -6,21 +6,17 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from ...errors import Invalid
-from .adapter import Adapter, Row, Status
-from .drivers import Psycopg, driver_status
+from . import routers
+from .adapter import Adapter, Row, Statement, Status, script
+from .drivers import Psycopg, blocking_adapter, driver_status
 
-# What COMMIT would do to a transaction that carries a token.
-_IMITATE_COMMIT = (
-    "SET CONSTRAINTS ALL IMMEDIATE",
-    "SET CONSTRAINTS ALL DEFERRED",
-    "SET LOCAL holdfast.token = ''",
-    "SET LOCAL holdfast.admitted = ''",
-    "SET LOCAL holdfast.deferred = ''",
-    "SET LOCAL idle_in_transaction_session_timeout TO DEFAULT",
-    "SET LOCAL tcp_user_timeout TO DEFAULT",
-    "SET LOCAL lock_timeout TO DEFAULT",
-    "SET LOCAL client_min_messages TO DEFAULT",
-)
+
+def unwrap(connection: Any) -> Any:
+    """Return the thread's connection behind the proxy `django.db.connection`."""
+    db = importlib.import_module("django.db")
+    if connection is db.connection:
+        return db.connections[db.DEFAULT_DB_ALIAS]
+    return connection
 
 
 class Django(Adapter):
@@ -33,11 +29,13 @@ class Django(Adapter):
     reconnects = True
 
     def __init__(self, connection: Any) -> None:
+        connection = unwrap(connection)
         if connection.vendor != "postgresql":
             raise Invalid(f"the database is {connection.vendor}: want PostgreSQL")
         self._connection = connection
         self._transactions = importlib.import_module("django.db.transaction")
         self._atomic: Any = None
+        self._watches = contextlib.ExitStack()
         blocks = connection.atomic_blocks
         self.in_test = bool(blocks and getattr(blocks[-1], "_from_testcase", False))
 
@@ -57,13 +55,39 @@ class Django(Adapter):
 
     @contextlib.asynccontextmanager
     async def autocommit(self) -> AsyncIterator[None]:
-        # In a test, a savepoint keeps a refusal from aborting the test's transaction.
-        with self._new_atomic() if self.in_test else contextlib.nullcontext():
+        if not self.in_test:
             yield
+            return
+        # A savepoint keeps a refusal from aborting the test's transaction. That of
+        # atomic() would count in assertNumQueries.
+        await self.query("SAVEPOINT holdfast")
+        try:
+            yield
+        except BaseException:
+            await self.query("ROLLBACK TO holdfast")
+            raise
+        finally:
+            await self.query("RELEASE holdfast")
 
     async def query(self, sql: str, *parameters: str) -> Row | None:
         with self._connection.wrap_database_errors:
             return await Psycopg(await self.driver()).query(sql, *parameters)
+
+    async def call(self, sql: str, token: str) -> None:
+        with self._connection.wrap_database_errors:
+            await blocking_adapter(await self.driver()).call(sql, token)
+
+    async def first_query(self, sql: str, *parameters: str) -> Row | None:
+        with self._connection.wrap_database_errors:
+            direct = blocking_adapter(await self.driver())
+            return await direct.first_query(sql, *parameters)
+
+    async def before_commit(self, statements: list[Statement]) -> None:
+        with self._connection.wrap_database_errors:
+            await blocking_adapter(await self.driver()).run_script(script(statements))
+
+    def refuse_old_reads(self) -> None:
+        routers.watch(self._connection.alias, self._watches)
 
     async def begin(self) -> None:
         if self._transactions.get_connection(self._connection.alias).connection is not (
@@ -73,7 +97,7 @@ class Django(Adapter):
                 "a transaction needs the calling thread's own connection: "
                 "pass django.db.connection, or connections[alias]"
             )
-        self._atomic = self._new_atomic()
+        self._atomic = self._transactions.atomic(using=self._connection.alias)
         self._atomic.__enter__()
         if not self.in_test:
             self._connection.on_commit(self._note_commit)
@@ -87,20 +111,16 @@ class Django(Adapter):
         return status
 
     async def commit(self) -> None:
-        if self.in_test:
-            try:
-                for statement in _IMITATE_COMMIT:
-                    await self.query(statement)
-            except BaseException as error:
-                await self.rollback(error)
-                raise
+        self._watches.close()
         self._atomic.__exit__(None, None, None)
 
     async def rollback(self, error: BaseException) -> None:
+        self._watches.close()
         self._atomic.__exit__(type(error), error, error.__traceback__)
 
-    def _new_atomic(self) -> Any:
-        return self._transactions.atomic(using=self._connection.alias)
+    def close(self) -> None:
+        """Close the connection. Django opens another on demand."""
+        self._connection.close()
 
     def _note_commit(self) -> None:
         self.committed = True

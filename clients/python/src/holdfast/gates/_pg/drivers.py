@@ -6,11 +6,17 @@ import types
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
-from .adapter import Adapter, Row, Status, plain_row, pyformat
+from . import libpq
+from .adapter import Adapter, Row, Statement, Status
+from .adapter import inline, plain_row, pyformat, script
 
 # Values of libpq's PGTransactionStatusType.
 _IDLE = 0
+_ACTIVE = 1
 _IN_ERROR = 3
+_STATUSES = {_IDLE: Status.ENDED, _IN_ERROR: Status.FAILED}
+
+_CANCEL_SECONDS = 5.0
 
 
 class Psycopg(Adapter):
@@ -42,6 +48,14 @@ class Psycopg(Adapter):
             cursor.execute(*pyformat(sql, parameters))
             return plain_row(cursor.fetchone()) if cursor.description else None
 
+    async def before_commit(self, statements: list[Statement]) -> None:
+        await self.run_script(script(statements))
+
+    async def run_script(self, sql: str) -> None:
+        """Run several statements in the open transaction."""
+        with self._cursor() as cursor:
+            cursor.execute(sql)
+
     async def begin(self) -> None:
         # Without autocommit, statements that follow a stray COMMIT can be undone.
         self._previous_autocommit = await self._swap_autocommit(False)
@@ -56,8 +70,9 @@ class Psycopg(Adapter):
             await self._restore_autocommit(self._previous_autocommit)
 
     async def rollback(self, error: BaseException) -> None:
-        await self._call(self._connection.rollback)
-        await self._restore_autocommit(self._previous_autocommit)
+        if not self._connection.closed:
+            await self._call(self._connection.rollback)
+            await self._restore_autocommit(self._previous_autocommit)
 
     async def commit_settings(self) -> None:
         """Commit the transaction in which a new connection was set up."""
@@ -76,15 +91,65 @@ class Psycopg(Adapter):
 
     async def _swap_autocommit(self, value: bool) -> bool:
         previous = bool(self._connection.autocommit)
-        await self._set_autocommit(value)
+        if previous != value:
+            await self._set_autocommit(value)
         return previous
 
     async def _restore_autocommit(self, previous: bool) -> None:
-        with contextlib.suppress(self._connection.Error):  # it may be closed
-            await self._set_autocommit(previous)
+        if self._connection.autocommit != previous:
+            with contextlib.suppress(self._connection.Error):  # it may be closed
+                await self._set_autocommit(previous)
 
 
-class AsyncPsycopg(Psycopg):
+class Psycopg3(Psycopg):
+    """A blocking connection of psycopg 3, where fencing adds no round trip."""
+
+    calls_directly = True
+    _before_commit = ""
+
+    async def call(self, sql: str, token: str) -> None:
+        await self._send(sql, token)
+
+    async def first_query(self, sql: str, *parameters: str) -> Row | None:
+        sql = inline(sql, *parameters)
+        if self._connection.pgconn.transaction_status == _IDLE:
+            sql = f"{libpq.begin_statement(self._connection)}; {sql}"
+        return await self._send(sql)
+
+    async def before_commit(self, statements: list[Statement]) -> None:
+        if libpq.can_merge_commit(self._connection):
+            self._before_commit = script(statements)
+        else:
+            await super().before_commit(statements)
+
+    async def run_script(self, sql: str) -> None:
+        await self._send(sql)
+
+    async def commit(self) -> None:
+        if self._before_commit:
+            try:
+                await self._send(f"{self._before_commit}; COMMIT")
+            except BaseException as error:
+                with contextlib.suppress(Exception):  # the first error says more
+                    await self.rollback(error)
+                raise
+        await super().commit()  # it sends nothing if the transaction has ended
+
+    async def _send(self, sql: str, *parameters: str) -> Row | None:
+        try:
+            results = await self._results(sql, *parameters)
+        except BaseException:
+            await interrupt(self._connection)
+            raise
+        return libpq.last_row(self._connection, results)
+
+    async def _results(self, sql: str, *parameters: str) -> Any:
+        connection = self._connection
+        with connection.lock:
+            return connection.wait(libpq.send(connection, sql, *parameters))
+
+
+class AsyncPsycopg(Psycopg3):
     """An `AsyncConnection` of psycopg."""
 
     asynchronous = True
@@ -93,6 +158,11 @@ class AsyncPsycopg(Psycopg):
         async with self._cursor() as cursor:
             await cursor.execute(*pyformat(sql, parameters))
             return plain_row(await cursor.fetchone()) if cursor.description else None
+
+    async def _results(self, sql: str, *parameters: str) -> Any:
+        connection = self._connection
+        async with connection.lock:
+            return await connection.wait(libpq.send(connection, sql, *parameters))
 
     async def _call(self, method: Any) -> None:
         await method()
@@ -131,10 +201,12 @@ class Asyncpg(Adapter):
             statement = await self._connection.prepare(sql, name="")
             return plain_row(await statement.fetchrow(*parameters))
 
-    async def call(self, procedure: str, argument: str) -> None:
+    async def call(self, sql: str, token: str) -> None:
         # Without parameters, asyncpg prepares nothing.
-        escaped = argument.replace("\\", "\\\\").replace("'", "''")
-        await self._connection.execute(f"CALL {procedure}(E'{escaped}')")
+        await self._connection.execute(inline(sql, token))
+
+    async def before_commit(self, statements: list[Statement]) -> None:
+        await self._connection.execute(script(statements))
 
     async def begin(self) -> None:
         self._transaction = self._connection.transaction()
@@ -158,7 +230,12 @@ def driver_adapter(connection: Any) -> Adapter | None:
         return None
     if inspect.iscoroutinefunction(connection.commit):
         return AsyncPsycopg(connection)
-    return Psycopg(connection)
+    return blocking_adapter(connection)
+
+
+def blocking_adapter(connection: Any) -> Psycopg:
+    """Return the adapter for a blocking connection of psycopg or psycopg2."""
+    return (Psycopg3 if hasattr(connection, "pgconn") else Psycopg)(connection)
 
 
 def driver_status(connection: Any) -> Status:
@@ -171,8 +248,34 @@ def driver_status(connection: Any) -> Status:
         return Status.LOST
     if connection.closed:
         return Status.LOST
-    statuses = {_IDLE: Status.ENDED, _IN_ERROR: Status.FAILED}
-    return statuses.get(connection.info.transaction_status, Status.OPEN)
+    info = getattr(connection, "pgconn", None) or connection.info
+    return _STATUSES.get(info.transaction_status, Status.OPEN)
+
+
+def is_busy(connection: Any) -> bool:
+    """Report whether psycopg 3 has left a statement running.
+
+    It does so after a signal handler's exception, such as Celery's soft time limit.
+    """
+    pgconn = getattr(connection, "pgconn", None)
+    return pgconn is not None and bool(pgconn.transaction_status == _ACTIVE)
+
+
+async def interrupt(connection: Any) -> None:
+    """Cancel a statement that was left running, and close its connection.
+
+    After closing alone, the statement would continue and keep its row locks.
+    """
+    with contextlib.suppress(Exception):  # the server may be unreachable
+        if not is_busy(connection):
+            return
+        try:
+            if not hasattr(connection, "cancel_safe"):  # before psycopg 3.2
+                connection.cancel()
+            elif pending := connection.cancel_safe(timeout=_CANCEL_SECONDS):
+                await pending
+        finally:
+            connection.pgconn.finish()
 
 
 def last_error(connection: Any) -> str:
@@ -189,7 +292,8 @@ def server_warnings(connection: Any) -> Iterator[list[str]]:
 
     def collect(*arguments: Any) -> None:
         notice = arguments[-1]
-        warnings.append(str(getattr(notice, "message_primary", notice)).strip())
+        if getattr(notice, "severity_nonlocalized", None) in (None, "WARNING"):
+            warnings.append(str(getattr(notice, "message_primary", notice)).strip())
 
     if hasattr(connection, "add_notice_handler"):
         connection.add_notice_handler(collect)
@@ -205,11 +309,14 @@ def server_warnings(connection: Any) -> Iterator[list[str]]:
             if driver_status(connection) is not Status.LOST:
                 connection.remove_log_listener(collect)
     else:
+        previous = getattr(connection.notices, "previous", connection.notices)
         # Not a list, which SQLAlchemy would empty.
-        collector = types.SimpleNamespace(append=collect)
-        previous, connection.notices = connection.notices, collector
+        collector = types.SimpleNamespace(append=collect, previous=previous)
+        connection.notices = collector
         try:
             yield warnings
         finally:
             if connection.notices is collector:  # a pool may have passed it on
                 connection.notices = previous
+                for warning in warnings:
+                    previous.append(warning + "\n")

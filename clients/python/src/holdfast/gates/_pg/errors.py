@@ -5,12 +5,14 @@ from collections.abc import Iterator
 
 from ...errors import HoldfastError, Refused
 
+OTHER_TRANSACTION = "ZHF04"
 NO_TOKEN = "ZHF10"
 STALE = "ZHF15"
 IN_FAILED_TRANSACTION = "25P02"
 IDLE_TOO_LONG = "25P03"
 LOCK_TIMEOUT = "55P03"
 CANCELLED = "57014"
+TERMINATED = "57P01"
 CONFLICTS = ("40001", "40P01", LOCK_TIMEOUT)
 NOT_INSTALLED = ("3F000", "42883")
 # After these errors, which concern the connection or the server, a commit may stand.
@@ -51,6 +53,14 @@ def message(error: BaseException) -> str:
     """Return the first line of the server's or the driver's message."""
     text = str(_innermost(error)).strip() or type(error).__name__
     return text.split("\n")[0].removeprefix("holdfast: ")
+
+
+def with_hint(error: BaseException) -> str:
+    """Return the server's message, followed by its advice."""
+    inner = _innermost(error)
+    source = getattr(inner, "diag", inner)
+    hint = getattr(source, "message_hint", None) or getattr(source, "hint", None)
+    return f"{message(error)}. {hint}" if hint else message(error)
 
 
 def refusal(error: BaseException) -> Refused | None:

@@ -17,6 +17,7 @@ from ...errors import Refused
 from . import blocking, errors
 from .adapter import Adapter, Status
 from .connections import Source, adapt
+from .django import unwrap
 from .drivers import Psycopg, driver_status, last_error
 from .transaction import Claim, find_refusal
 
@@ -68,7 +69,7 @@ def _owner_of(target: Any, driver: Any) -> Any:
     """Return the object whose `commit` or `rollback` will end the transaction."""
     django = getattr(target, "db", target)
     if hasattr(django, "in_atomic_block"):
-        return django
+        return unwrap(django)
     # psycopg's transaction() calls neither, and those of psycopg2 cannot be replaced.
     if hasattr(driver, "pgconn") and not getattr(driver, "_num_transactions", 0):
         return driver
@@ -76,7 +77,7 @@ def _owner_of(target: Any, driver: Any) -> Any:
 
 
 def _hook(owner: Any, driver: Any, transaction: str, claims: list[Claim]) -> "_Hook":
-    hook = getattr(owner.commit, "__self__", None)
+    hook = getattr(owner, "_holdfast_hook", None)
     if isinstance(hook, _Hook):
         if hook.transaction == transaction:
             hook.claims += claims
@@ -85,10 +86,41 @@ def _hook(owner: Any, driver: Any, transaction: str, claims: list[Claim]) -> "_H
     return _Hook(owner, driver, transaction, claims)
 
 
+class _Wrapper:
+    """Replaces one method of an object. After `remove`, it calls the previous one."""
+
+    def __init__(self, owner: Any, name: str, action: Callable[[], None]) -> None:
+        current = vars(owner).get(name)
+        if type(current) is _Wrapper:  # other code has put a removed one back
+            current.remove()
+        self._owner = owner
+        self._name = name
+        self._was_set = name in vars(owner)
+        self._previous: Callable[[], None] = getattr(owner, name)
+        self._action = action
+        functools.update_wrapper(self, self._previous, updated=())
+        setattr(owner, name, self)
+
+    def __call__(self) -> None:
+        self._action()
+
+    def remove(self) -> None:
+        """Restore the method, unless other code has wrapped it since."""
+        self._action = self._previous
+        if vars(self._owner).get(self._name) is not self:
+            return
+        if self._was_set:
+            setattr(self._owner, self._name, self._previous)
+        else:
+            delattr(self._owner, self._name)
+            self._action = getattr(self._owner, self._name)
+
+
 class _Hook:
     """Replaces `commit` and `rollback` of one connection, until either is called.
 
-    Neither Django nor psycopg offers a callback that runs before these.
+    Neither Django nor psycopg offers a callback that runs before these. Other code
+    may wrap the same methods, before or after this hook does.
     """
 
     def __init__(
@@ -101,16 +133,19 @@ class _Hook:
         self._refused: Refused | None = None
         self._in_atomic = getattr(owner, "in_atomic_block", False)
         self._outer_exception = sys.exception()
-        owner.commit, owner.rollback = self._commit, self._rollback
+        self._next_commit = _Wrapper(owner, "commit", self._commit)
+        self._next_rollback = _Wrapper(owner, "rollback", self._rollback)
+        owner._holdfast_hook = self
 
     def refusal(self) -> Refused | None:
         """Return the refusal that made the transaction roll back."""
         return self._refused
 
     def remove(self) -> None:
-        """Give the connection its own methods back."""
-        if self._owner.commit == self._commit:
-            del self._owner.commit, self._owner.rollback
+        """Give the connection its previous methods back."""
+        self._next_commit.remove()
+        self._next_rollback.remove()
+        del self._owner._holdfast_hook
 
     def _commit(self) -> None:
         self.remove()
@@ -124,12 +159,12 @@ class _Hook:
                 with contextlib.suppress(Exception):  # the first error says more
                     self._owner.rollback()
                 raise
-        self._owner.commit()
+        self._next_commit()
 
     def _rollback(self) -> None:
         self.remove()
         if driver_status(self._driver) is not Status.FAILED:
-            self._owner.rollback()
+            self._next_rollback()
             return
         # After an error that was caught, atomic() rolls back and returns normally.
         no_exception = sys.exception() is self._outer_exception
@@ -144,7 +179,7 @@ class _Hook:
 
     def _end_failed(self, looks_like_success: bool) -> None:
         detail, refused = last_error(self._driver), None
-        self._owner.rollback()
+        self._next_rollback()
         with contextlib.suppress(Exception):  # the database may be unreachable
             adapter = Psycopg(self._driver)
             refused = blocking.run(_explain(adapter, self.transaction, self.claims))

@@ -2,20 +2,35 @@
 
 import asyncio
 import contextlib
-import threading
-from collections.abc import AsyncIterator, Iterator
-from typing import Any
+import importlib.resources
+import re
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
 
+from ..._callbacks import warn_once
+from ..._time import now
 from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Token
 from . import errors
-from .adapter import Adapter, Row
+from .adapter import Adapter, Row, Statement
 from .drivers import server_warnings
+from .watchdog import Deadline
 
 _ARM_SECONDS = 10.0
-_CANCEL_INTERVAL_SECONDS = 0.2
+# How soon a process that found an older schema notices an upgrade.
+_RECHECK_SECONDS = 60.0
+# No successor ends a transaction of holdfast_carry, so it always needs a limit.
+_CARRY_IDLE = "1500 ms"
 
 # In these statements, @ stands for the schema.
+_FUNCTIONS = """SELECT bool_or(proname = 'holdfast_fence')
+    FROM pg_proc JOIN pg_namespace AS n ON n.oid = pronamespace
+    WHERE nspname = $1::text AND proname IN ('holdfast_fence', 'holdfast_carry')"""
+_ARM = "CALL @.holdfast_arm($1::text, '1 s')"
+_ARM_WITHOUT_GRACE = "CALL @.holdfast_arm($1::text)"
+# The other fields of Entry.
+_CONTEXT = """current_setting('role') AS role,
+    current_setting('synchronous_standby_names') AS standbys"""
 # This one is the procedure holdfast_arm without its commits.
 _ARM_IN_TEST = """SELECT @.holdfast_guard_raise($1::text)::text
     FROM @.holdfast_guard_announce($1::text)"""
@@ -42,35 +57,121 @@ _IS_ARMED = """SELECT seen IS NOT NULL
     FROM @.holdfast_guard_judge($2::text, $1::text, false)"""
 
 
+def install_sql(name: str) -> str:
+    """Return the script that installs or upgrades the gate in a schema."""
+    # The script also has the name inside literals and function bodies.
+    if not isinstance(name, str) or not re.fullmatch("[a-z_][a-z0-9_]{0,62}", name):
+        raise Invalid(
+            f"schema is {name!r:.80}: want 1 to 63 lower-case letters, digits and "
+            "underscores, and no digit first"
+        )
+    script = importlib.resources.files("holdfast.gates") / "postgresql.sql"
+    return script.read_text("utf-8").replace('"holdfast"', f'"{name}"')
+
+
+class Entry(NamedTuple):
+    """What the first statement of a fenced transaction has found."""
+
+    # Its first field, up to a slash, is the ID of a transaction that can write.
+    ticket: str
+    role: str
+    standbys: str
+
+
 class Schema:
     """The functions that `holdfast gate sql install` has created in one schema."""
 
-    def __init__(self, name: str, idle_seconds: float) -> None:
+    def __init__(self, name: str, idle_seconds: float | None) -> None:
         self._name = name
         self._quoted = '"' + name.replace('"', '""') + '"'
-        self.idle = f"{round(1000 * idle_seconds)} ms"
+        self._idle = f"{round(1000 * idle_seconds)} ms" if idle_seconds else ""
+        self.is_current = False  # whether holdfast_fence is known to exist
+        self._recheck_at = 0.0
+        function = f"SELECT {self._quoted}.holdfast_fence($1::text::text[]"
+        idle = f"'{self._idle}'" if self._idle else "NULL"
+        self._enter = f"{function}, NULL, {idle}), {_CONTEXT}"
+        self._fence = f"{function}, $2::text, {idle})"
+
+    @property
+    def idle(self) -> str:
+        """The idle limit of a fenced block, or "" if the gate sets none."""
+        return self._idle or ("" if self.is_current else _CARRY_IDLE)
+
+    async def _has_fence(self, adapter: Adapter) -> bool:
+        """Report whether holdfast_fence exists. Raise `Invalid` if no function does."""
+        if not self.is_current and now() >= self._recheck_at:
+            row = await adapter.query(_FUNCTIONS, self._name)
+            if not row or row[0] is None:
+                raise self._not_installed()
+            self.is_current = row[0]
+            if not self.is_current:
+                self._recheck_at = now() + _RECHECK_SECONDS
+                warn_once(
+                    f"schema {self._name!r} has the functions of an earlier release, "
+                    "so fenced blocks keep their time limits: "
+                    "run holdfast gate sql install to upgrade it"
+                )
+        return self.is_current
 
     async def arm(self, adapter: Adapter, token: Token) -> None:
         """Raise the mark to the token, also on the synchronous standbys."""
         try:
-            async with adapter.autocommit(), _time_limit(adapter):
-                if adapter.in_test:
-                    await self._query(adapter, _ARM_IN_TEST, token.text)
-                else:
-                    with self._translated_errors():
-                        await adapter.call(f"{self._quoted}.holdfast_arm", token.text)
-                with server_warnings(await adapter.driver()) as warnings:
-                    waited = await self._query(adapter, _AWAIT_STANDBYS, token.lock)
+            if adapter.calls_directly:
+                await _limited(adapter, lambda: self._arm(adapter, token))
+            else:
+                async with adapter.autocommit():
+                    await _limited(adapter, lambda: self._arm(adapter, token))
         except Exception as error:
             if errors.state(error) in (*errors.CONFLICTS, errors.CANCELLED):
-                raise Refused("undrained", errors.message(error)) from error
+                raise Refused("undrained", errors.with_hint(error)) from error
+            self._raise_translated(error)
             raise
+
+    async def _arm(self, adapter: Adapter, token: Token) -> None:
+        if adapter.in_test:
+            await self._query(adapter, _ARM_IN_TEST, token.text)
+            return
+        # Queries need autocommit, even if the call does not.
+        scope = adapter.autocommit if adapter.calls_directly else contextlib.nullcontext
+        if not self.is_current:
+            async with scope():
+                await self._has_fence(adapter)
+        call = _ARM if self.is_current else _ARM_WITHOUT_GRACE
+        driver = await adapter.driver()
+        with server_warnings(driver) as warnings:
+            await adapter.call(call.replace("@", self._quoted), token.text)
+        # The older procedure can hide the warning of a cancelled wait.
+        if call == _ARM and not warnings:
+            return
+        async with scope():
+            with server_warnings(driver) as warnings:
+                waited = await self._query(adapter, _AWAIT_STANDBYS, token.lock)
         if waited and warnings:
             raise OutcomeUnknown(f"the standbys may lack the mark: {warnings[0]}")
 
+    async def enter(self, adapter: Adapter, tokens: list[Token]) -> Entry:
+        """Fence a transaction that has just begun."""
+        if not await self._has_fence(adapter):
+            for token in tokens:
+                transaction = await self.carry(adapter, token)
+            row = await adapter.query(f"SELECT {_CONTEXT}")
+            assert row
+            return Entry(transaction, *row)
+        try:
+            row = await adapter.first_query(self._enter, _array(tokens))
+        except Exception as error:
+            self._raise_translated(error)
+            raise
+        assert row
+        return Entry(*row)
+
+    def fence(self, tokens: list[Token], ticket: str) -> Statement:
+        """Return a statement that adds tokens, or fails in another transaction."""
+        return self._fence, _array(tokens), ticket
+
     async def carry(self, adapter: Adapter, token: Token) -> str:
         """Have COMMIT check the token, and return the transaction's ID."""
-        row = await self._query(adapter, _CARRY, token.text, self.idle)
+        row = await self._query(adapter, _CARRY, token.text, self._idle or _CARRY_IDLE)
         assert row
         transaction, queued = row
         if not queued:
@@ -85,34 +186,40 @@ class Schema:
         return bool(row and row[0])
 
     async def _query(self, adapter: Adapter, sql: str, *parameters: str) -> Row | None:
-        with self._translated_errors():
-            return await adapter.query(sql.replace("@", self._quoted), *parameters)
-
-    @contextlib.contextmanager
-    def _translated_errors(self) -> Iterator[None]:
         try:
-            with errors.refusals():
-                yield
+            return await adapter.query(sql.replace("@", self._quoted), *parameters)
         except Exception as error:
-            if errors.state(error) in errors.NOT_INSTALLED:
-                raise Invalid(
-                    f"the database has no gate in schema {self._name!r}: "
-                    "run holdfast gate sql install"
-                ) from error
+            self._raise_translated(error)
             raise
 
+    def _raise_translated(self, error: Exception) -> None:
+        if refused := errors.refusal(error):
+            raise refused from error
+        if errors.from_database(error) and errors.state(error) in errors.NOT_INSTALLED:
+            self.is_current, self._recheck_at = False, 0.0  # as after a restore
+            raise self._not_installed() from error
 
-@contextlib.asynccontextmanager
-async def _time_limit(adapter: Adapter) -> AsyncIterator[None]:
+    def _not_installed(self) -> Invalid:
+        return Invalid(
+            f"the database has no gate in schema {self._name!r}: run holdfast gate "
+            "sql install, or PostgresGate.install_sql() in a migration"
+        )
+
+
+def _array(tokens: list[Token]) -> str:
+    # A token in canonical form has no character that an array would have to quote.
+    return "{" + ",".join([token.text for token in tokens]) + "}"
+
+
+async def _limited(adapter: Adapter, arm: Callable[[], Awaitable[None]]) -> None:
     """Bound the arming without a session setting, which a pooler would pass on."""
     driver = await adapter.driver()
     if not adapter.asynchronous:
-        with _cancel_after(driver, _ARM_SECONDS):
-            yield
-        return
+        with Deadline(_ARM_SECONDS, driver.cancel):
+            return await arm()
     try:
         async with asyncio.timeout(_ARM_SECONDS) as limit:
-            yield
+            await arm()
     except TimeoutError:
         if not limit.expired():
             raise
@@ -123,23 +230,3 @@ async def _time_limit(adapter: Adapter) -> AsyncIterator[None]:
             f"the gate was not armed within {_ARM_SECONDS:g} s: "
             "an older commit or the standbys have not finished",
         ) from None
-
-
-@contextlib.contextmanager
-def _cancel_after(driver: Any, delay: float) -> Iterator[None]:
-    done = threading.Event()
-
-    def cancel() -> None:
-        done.wait(delay)
-        while not done.is_set():  # each commit of a procedure waits again
-            with contextlib.suppress(driver.Error):
-                driver.cancel()
-            done.wait(_CANCEL_INTERVAL_SECONDS)
-
-    thread = threading.Thread(target=cancel, name="holdfast-gate", daemon=True)
-    thread.start()
-    try:
-        yield
-    finally:
-        done.set()
-        thread.join()

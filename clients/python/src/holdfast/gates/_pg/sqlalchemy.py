@@ -1,14 +1,22 @@
 """The adapter for SQLAlchemy's connections and sessions."""
 
 import contextlib
-from collections.abc import AsyncIterator, Callable
+import functools
+import importlib
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, TypeVar, cast
 
 from ...errors import Invalid
+from . import blocking, sessions
 from .adapter import Adapter, Row, Status, plain_row, pyformat
 from .drivers import driver_adapter, driver_status
+from .errors import from_database
 
 T = TypeVar("T")
+_MAX_FLUSHES = 100  # as in Session.commit
+
+# The blocking connections that `PostgresGate.in_test` is using.
+test_connections: list[Any] = []
 
 
 class SQLAlchemy(Adapter):
@@ -16,7 +24,7 @@ class SQLAlchemy(Adapter):
 
     reconnects = True
 
-    def __init__(self, target: Any) -> None:
+    def __init__(self, target: Any, engine: Any = None) -> None:
         self.asynchronous = hasattr(target, "run_sync")
         self.is_session = hasattr(target, "get_bind")
         self._target = target
@@ -30,6 +38,13 @@ class SQLAlchemy(Adapter):
         self._transaction: Any = None
         self._driver: Any = None
         self._direct: Adapter | None = None
+        self._engine = engine
+        self._bind = self._inner
+        if self.is_session:
+            self._bind = sessions.bind_of(self._inner, engine)
+        self.in_test = self._bind in test_connections
+        self._listeners = contextlib.ExitStack()
+        self._objection: Invalid | None = None
 
     async def driver(self) -> Any:
         pooled = await self._run(lambda: self._connection().connection)
@@ -42,10 +57,11 @@ class SQLAlchemy(Adapter):
         return self._driver
 
     def in_transaction(self) -> bool:
+        if self.is_session and self._inner.in_transaction():
+            return True
         # A session does not commit the transaction of a connection that it joins.
-        bind = self._inner.bind if self.is_session else None
-        joined = hasattr(bind, "in_transaction") and cast(Any, bind).in_transaction()
-        return bool(joined or self._inner.in_transaction())
+        is_open = hasattr(self._bind, "in_transaction") and self._bind.in_transaction()
+        return bool(is_open and not self.in_test)
 
     async def autocommits(self) -> bool:
         if driver_status(await self.driver()) in (Status.OPEN, Status.FAILED):
@@ -54,6 +70,16 @@ class SQLAlchemy(Adapter):
 
     @contextlib.asynccontextmanager
     async def autocommit(self) -> AsyncIterator[None]:
+        if self.in_test:
+            # A savepoint keeps a refusal from aborting the test's transaction.
+            await self.begin()
+            try:
+                yield
+            except BaseException as error:
+                await self.rollback(error)
+                raise
+            await self.commit()
+            return
         # This bypasses SQLAlchemy, whose isolation_level would stay set on a lent
         # connection, and whose statements for asyncpg fail behind a pooler unless
         # they are in a transaction.
@@ -81,16 +107,21 @@ class SQLAlchemy(Adapter):
             return await self._direct.query(sql, *parameters)
         return await self._run(execute)
 
-    async def call(self, procedure: str, argument: str) -> None:
+    async def call(self, sql: str, token: str) -> None:
         assert self._direct
-        await self._direct.call(procedure, argument)
+        await self._direct.call(sql, token)
 
     async def begin(self) -> None:
+        nested = self.in_test and not self.is_session
+        begin = self._inner.begin_nested if nested else self._inner.begin
         # As a context manager, it refuses statements once the transaction has ended.
-        self._transaction = await self._run(lambda: self._inner.begin().__enter__())
+        self._transaction = await self._run(lambda: begin().__enter__())
 
     def status(self) -> Status:
-        if self._inner.get_transaction() is not self._transaction:
+        if self.in_test and not self.is_session:
+            if not self._transaction.is_active:
+                return Status.ENDED
+        elif self._inner.get_transaction() is not self._transaction:
             return Status.ENDED
         status = driver_status(self._driver) if self._driver else Status.ENDED
         if status is not Status.LOST and not self._transaction.is_active:
@@ -98,8 +129,83 @@ class SQLAlchemy(Adapter):
         return status
 
     async def flush(self) -> None:
-        if self.is_session:
+        if self._objection:  # the block has caught it
+            raise self._objection
+        for _ in range(_MAX_FLUSHES):  # a flush's hooks can make new changes
+            if not self.has_buffered_writes():
+                break
             await self._run(self._inner.flush)
+
+    def has_buffered_writes(self) -> bool:
+        session = self._inner
+        return self._can_load() and any((session.new, session.dirty, session.deleted))
+
+    async def refresh(self) -> None:
+        if self._can_load() and self._inner.identity_map:
+            await self._run(functools.partial(sessions.refresh, self._inner))
+
+    def refuse_old_reads(self) -> None:
+        if not self.is_session:
+            return
+        if self._inner.dirty:  # possible with autobegin=False
+            raise Invalid(
+                "the session has changes to objects that it loaded before the fenced "
+                "block: load and change them inside the block"
+            )
+        fenced = self._connection()
+
+        def check(session: Any, transaction: Any, other: Any) -> None:
+            if other is fenced or transaction.nested:
+                return
+            if sessions.bypasses_fence(session, fenced, other, self._engine):
+                self._objection = Invalid(
+                    "the session's get_bind or binds chose a replica or a second "
+                    "connection in a fenced block: use a session of the primary alone"
+                )
+                raise self._objection
+
+        self._listen("after_begin", check)
+
+    async def commit_after(self, check: Callable[[], Awaitable[None]]) -> None:
+        if self.status() is not Status.OPEN:
+            await check()  # it names the cause
+        await self._run(lambda: self._commit_after(check))
+
+    def _commit_after(self, check: Callable[[], Any]) -> None:
+        connection, dbapi = self._connection(), self._dbapi_connection()
+        self.has_late_hooks = bool(connection.dispatch.commit) and not self.in_test
+        checked = False
+
+        def run_check(_: object = None) -> None:
+            nonlocal checked
+            if checked:  # a savepoint that was left open has its own event
+                return
+            if self.asynchronous:
+                dbapi.run_async(lambda _: check())
+            else:
+                blocking.run(check())
+            checked = True
+
+        if self.is_session:
+            self._listen("before_commit", run_check)  # the newest listener runs last
+        else:
+            run_check()
+        try:
+            self._transaction.commit()
+        except BaseException as error:
+            if not checked:
+                raise
+            # After a failed COMMIT, a connection keeps its transaction object.
+            self.committed = self.in_test or connection.get_transaction() is None
+            if self.is_session and self._inner.twophase and from_database(error):
+                self.committed = False  # a failed PREPARE is rolled back at once
+            if not self.committed:
+                with contextlib.suppress(Exception):
+                    dbapi.rollback()  # a listener may have prevented the COMMIT
+            with contextlib.suppress(Exception):  # the first error says more
+                self._exit(error)
+            raise
+        self._exit(None)
 
     async def commit(self) -> None:
         await self._run(lambda: self._exit(None))
@@ -107,7 +213,17 @@ class SQLAlchemy(Adapter):
     async def rollback(self, error: BaseException) -> None:
         await self._run(lambda: self._exit(error))
 
+    def _can_load(self) -> bool:
+        """Report whether this is a session, and the caller no hook of its flush."""
+        return self.is_session and not self._inner._flushing
+
+    def _listen(self, name: str, listener: Callable[..., None]) -> None:
+        event = importlib.import_module("sqlalchemy.event")
+        event.listen(self._inner, name, listener)
+        self._listeners.callback(event.remove, self._inner, name, listener)
+
     def _exit(self, error: BaseException | None) -> None:
+        self._listeners.close()
         try:
             self._transaction.__exit__(error and type(error), error, None)
         finally:
@@ -122,7 +238,9 @@ class SQLAlchemy(Adapter):
         self._inner.rollback()
 
     def _connection(self) -> Any:
-        return self._inner.connection() if self.is_session else self._inner
+        if self.is_session:
+            return self._inner.connection(bind_arguments={"bind": self._bind})
+        return self._inner
 
     def _dbapi_connection(self) -> Any:
         return self._connection().connection.dbapi_connection

@@ -2,23 +2,34 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+import itertools
+from collections.abc import Sequence
+from typing import NamedTuple, NoReturn, TypeVar
 
 from ..._grant import LockSet, Member
 from ...errors import HoldfastError, Invalid, LockLost, OutcomeUnknown, Refused
 from .._fence import Holder, Token, token_of
 from . import errors
-from .adapter import Adapter, Status
-from .connections import Source, already_in_transaction
-from .drivers import last_error, server_warnings
-from .schema import Schema
+from .adapter import Adapter, Statement, Status
+from .connections import Source, Work, already_in_transaction
+from .drivers import driver_status, interrupt, is_busy, last_error, server_warnings
+from .schema import Entry, Schema
+
+T = TypeVar("T")
 
 _EXPLAIN_SECONDS = 5.0
 # The setting makes sure that a cancelled wait for the standbys sends its warning.
 _BEFORE_COMMIT = """SELECT pg_current_xact_id_if_assigned()::text AS transaction,
-    current_setting('synchronous_standby_names') <> '' AS replicated,
     set_config('client_min_messages', 'warning', true) AS ignored"""
+# The role that the block has set may lack the right to use the gate's schema.
+_RESTORE_ROLE = "SELECT set_config('role', $1::text, true)"
+_HAS_TOKEN = "SELECT current_setting('holdfast.token', true) <> ''"
+_HAS_STANDBYS = "SELECT current_setting('synchronous_standby_names') <> ''"
+_IS_STANDBY = "SELECT pg_is_in_recovery()"
+# A terminated session tells its client before it has rolled back.
+_STATUS = """SELECT pg_xact_status($1::text::xid8) FROM pg_sleep(
+    CASE pg_xact_status($1::text::xid8) WHEN 'in progress' THEN 0.25 ELSE 0 END)"""
+_READ_ONLY = "read-only"  # the ticket of a transaction that cannot write
 _ENDED_EARLY = "the block must not commit or roll back its transaction by itself"
 # What Django and SQLAlchemy raise for a statement after the transaction's end.
 _ORM_OBJECTIONS = (
@@ -28,8 +39,7 @@ _ORM_OBJECTIONS = (
 )
 
 
-@dataclass(frozen=True)
-class Claim:
+class Claim(NamedTuple):
     """A token that a transaction carries."""
 
     schema: Schema
@@ -47,34 +57,26 @@ def claims_of(schema: Schema, grant: Holder | LockSet) -> list[Claim]:
 _running: dict[int, "Transaction"] = {}
 
 
-def is_fenced(driver: object) -> bool:
-    """Report whether a driver's connection is running a fenced block."""
-    return id(driver) in _running
+def running_on(driver: object) -> "Transaction | None":
+    """Return the fenced block that a driver's connection is running, if any."""
+    return _running.get(id(driver))
 
 
-async def carry(
-    adapter: Adapter, schema: Schema, grant: Holder | LockSet
-) -> tuple[str, list[Claim]]:
-    """Add tokens to the open transaction. Return its ID, and their claims."""
-    block = _running.get(id(await adapter.driver()))
-    try:
-        claims = claims_of(schema, grant)
-        transaction = await _carry_all(adapter, claims)
-    except Exception as error:
-        if block and not block.carry_failure:
-            block.carry_failure = error
-        raise
-    if block:
-        block.added += claims
-    return transaction, claims
-
-
-async def _carry_all(adapter: Adapter, claims: Sequence[Claim]) -> str:
-    if await adapter.autocommits():
-        raise Invalid("the connection is in autocommit mode: want a transaction")
+async def carry_bare(adapter: Adapter, claims: Sequence[Claim]) -> str:
+    """Add tokens to a transaction that other code manages, and return its ID."""
+    await _require_transaction(adapter)
+    # Earlier changes belong to the earlier token, if there is one.
+    if adapter.has_buffered_writes() and await adapter.query(_HAS_TOKEN) == (True,):
+        await adapter.flush()
     for claim in claims:
         transaction = await claim.schema.carry(adapter, claim.token)
+    await adapter.refresh()
     return transaction
+
+
+async def _require_transaction(adapter: Adapter) -> None:
+    if await adapter.autocommits():
+        raise Invalid("the connection is in autocommit mode: want a transaction")
 
 
 async def find_refusal(
@@ -102,82 +104,154 @@ class Transaction:
         self._claims = claims
         self._adapter: Adapter
         self._driver: object = None
-        self._id = ""
-        self._replicated = False
+        self._entry = Entry("", "", "")
         self._caught_error = False
         # What `carry` did in the block. A rollback to a savepoint may have undone it.
-        self.added: list[Claim] = []
-        self.carry_failure: Exception | None = None
+        self._added: list[Claim] = []
+        self._carry_failure: Exception | None = None
+        self._committing = False
 
-    @contextlib.asynccontextmanager
-    async def run(self, adapter: Adapter) -> AsyncIterator[None]:
-        """Begin the transaction, and commit it after the block."""
+    async def begin(self, adapter: Adapter) -> None:
+        """Begin the transaction. Unless this raises, the caller must call `end`."""
         if adapter.in_transaction():
             raise already_in_transaction(adapter)
         self._adapter = adapter
         await adapter.begin()
         try:
             self._driver = await adapter.driver()
-            self._id = await _carry_all(adapter, self._claims)
+            await _require_transaction(adapter)
+            tokens = [claim.token for claim in self._claims]
+            self._entry = await self._claims[0].schema.enter(adapter, tokens)
+            if self._entry.ticket == _READ_ONLY:
+                if await adapter.query(_IS_STANDBY) == (True,):
+                    raise Invalid("the connection leads to a replica: want the primary")
             _running[id(self._driver)] = self
-            try:
-                yield
-                await self._prepare_commit()
-            finally:
-                # After a stray commit, a pool may have passed the connection on.
-                if _running.get(id(self._driver)) is self:
-                    del _running[id(self._driver)]
+            adapter.refuse_old_reads()
+            await adapter.refresh()
         except BaseException as error:
-            try:
-                failure = self._translate(error)
-            finally:
-                with contextlib.suppress(Exception):  # the first error says more
-                    await adapter.rollback(error)
-            if self._id:
-                failure = await self._explain(failure)
-            if failure is error:
-                raise
+            _raise(await self._abort(error), error)
+
+    async def carry(
+        self, adapter: Adapter, schema: Schema, grant: Holder | LockSet
+    ) -> None:
+        """Add tokens, and have the next statements write under the last one."""
+        if adapter.asynchronous == self._adapter.asynchronous:
+            adapter = self._adapter  # it may be the session behind a cursor
+        try:
+            claims = claims_of(schema, grant)
+            await adapter.flush()  # earlier changes belong to the earlier token
+            known = {claim.token.text for claim in self._claims + self._added}
+            self._added = [c for c in self._added if c not in claims] + claims
+            await schema.enter(adapter, [claim.token for claim in claims])
+            if any(claim.token.text not in known for claim in claims):
+                await adapter.refresh()  # the lock may be newer than the cached rows
+        except Exception as error:
+            self._carry_failure = self._carry_failure or error
+            raise
+
+    async def end(self, error: BaseException | None) -> None:
+        """Commit, or roll back after the block's error and raise any better one."""
+        if error is None:
+            await self._commit()
+        elif (failure := await self._abort(error)) is not error:
             raise failure from error
-        await self._commit()
+
+    def _unregister(self) -> None:
+        # After a stray commit, a pool may have passed the connection on.
+        if _running.get(id(self._driver)) is self:
+            del _running[id(self._driver)]
+
+    async def _abort(self, error: BaseException) -> BaseException:
+        """Roll back, and return the error to raise."""
+        self._unregister()
+        try:
+            failure = self._translate(error)
+            if self._driver and self._adapter.status() is not Status.ENDED:
+                await interrupt(self._driver)
+        finally:
+            with contextlib.suppress(Exception):  # the first error says more
+                await self._adapter.rollback(error)
+        return await self._explain(failure)
 
     async def _prepare_commit(self) -> None:
-        """Raise unless COMMIT would commit the transaction that has the tokens.
+        """Make sure that COMMIT can only commit the transaction that has the tokens.
 
         After an error that the block caught, it would roll back and succeed.
         """
         adapter = self._adapter
-        if self.carry_failure:
-            cause = f"carry failed, and the block caught that: {self.carry_failure}"
-            raise Refused("aborted", cause) from self.carry_failure
-        if failure := self._failure_of(adapter.status(), last_error(self._driver)):
-            raise failure
+        if self._carry_failure:
+            cause = f"carry failed, and the block caught that: {self._carry_failure}"
+            raise Refused("aborted", cause) from self._carry_failure
+        if (status := adapter.status()) is not Status.OPEN:
+            raise self._failure_of(status, last_error(self._driver))
+        if is_busy(self._driver):
+            raise Refused("aborted", "the block has left a statement unfinished")
         await adapter.flush()
-        for claim in self.added:
-            await claim.schema.carry(adapter, claim.token)
-        row = await adapter.query(_BEFORE_COMMIT)
-        if not row or row[0] != self._id:
-            raise Invalid(_ENDED_EARLY)
-        self._replicated = row[1] and not adapter.in_test
-        for claim in self._claims + self.added:
+        await self._restore_checks()
+        if adapter.in_test:
+            await adapter.imitate_commit()
+        for claim in self._claims + self._added:
             _check_held(claim.holder)
 
+    async def _restore_checks(self) -> None:
+        """Add the tokens that a savepoint may have undone, and check the ticket."""
+        adapter, ticket = self._adapter, self._entry.ticket
+        statements: list[Statement] = [(_RESTORE_ROLE, self._entry.role)]
+        if self._entry.role == "none":
+            statements = [("SET LOCAL ROLE NONE",)]  # the same, without planning
+        claims = self._claims + self._added
+        # The ticket of an older schema is only the transaction's ID.
+        if not ticket.isdigit() and all([claim.schema.is_current for claim in claims]):
+            for schema, group in itertools.groupby(claims, lambda claim: claim.schema):
+                statements.append(schema.fence([c.token for c in group], ticket))
+            return await adapter.before_commit(statements)
+        await adapter.query(*statements[0])
+        for claim in self._added:
+            await claim.schema.enter(adapter, [claim.token])
+        row = await adapter.query(_BEFORE_COMMIT)
+        if not row or row[0] != ticket.partition("/")[0]:
+            raise Invalid(_ENDED_EARLY)
+
     async def _commit(self) -> None:
+        adapter, listening = self._adapter, contextlib.ExitStack()
         warnings: list[str] = []
+
+        async def check() -> None:
+            nonlocal warnings
+            await self._prepare_commit()
+            self._unregister()
+            if not adapter.in_test:
+                warnings = listening.enter_context(server_warnings(self._driver))
+            self._committing = True
+
         try:
-            with contextlib.ExitStack() as stack:
-                if self._replicated:
-                    warnings = stack.enter_context(server_warnings(self._driver))
-                await self._adapter.commit()
-        except Exception as error:
-            if self._adapter.committed:
-                error.add_note("raised by a hook, after the fenced block had committed")
+            with listening:
+                await adapter.commit_after(check)
+        except BaseException as error:
+            if not self._committing:
+                _raise(await self._abort(error), error)
+            if not isinstance(error, Exception):
                 raise
-            failure = await self._explain(self._translate_commit(error))
-            if failure is error:
-                raise
-            raise failure from error
-        if warnings:  # PostgreSQL reports a cancelled wait as a success
-            raise OutcomeUnknown(f"the standbys may lack the commit: {warnings[0]}")
+            if not adapter.committed:
+                _raise(await self._explain(await self._translate_commit(error)), error)
+            await self._confirm(warnings)
+            error.add_note("raised by a hook, after the fenced block had committed")
+            raise
+        await self._confirm(warnings)
+
+    async def _confirm(self, warnings: list[str]) -> None:
+        """Raise if a COMMIT that reported no error has not done its job."""
+        if self._adapter.has_late_hooks and self._entry.ticket != _READ_ONLY:
+            status = await self._ask_status()
+            if status == "aborted":
+                raise await self._explain(self._caught("in a listener for commit"))
+            if status != "committed":
+                raise OutcomeUnknown("a listener may have made the commit roll back")
+        # PostgreSQL reports a cancelled wait as a success. The standbys may also have
+        # been configured during the block.
+        if warnings:
+            if self._entry.standbys or await self._ask_for(_HAS_STANDBYS) is not False:
+                raise OutcomeUnknown(f"the standbys may lack the commit: {warnings[0]}")
 
     def _translate(self, error: BaseException) -> BaseException:
         """Return the error to raise for one that has ended the block."""
@@ -188,37 +262,47 @@ class Transaction:
             return Invalid(f"{message}: {_ENDED_EARLY}, or use another connection")
         if refused := errors.refusal(error):
             return refused
-        if not self._id:
+        if state == errors.OTHER_TRANSACTION:
+            return Invalid(_ENDED_EARLY)
+        if not self._entry.ticket:
             return error
         status = self._adapter.status()
         if state == errors.IDLE_TOO_LONG or status is Status.LOST:
             return self._lost(message)
         if state == errors.IN_FAILED_TRANSACTION:
             return self._caught(message)
-        if type(error).__name__ in _ORM_OBJECTIONS:
-            return self._failure_of(status, message) or error
-        if state == errors.LOCK_TIMEOUT:
+        if type(error).__name__ in _ORM_OBJECTIONS and status is not Status.OPEN:
+            return self._failure_of(status, message)
+        if state == errors.LOCK_TIMEOUT and not self._claims[0].schema.is_current:
             error.add_note("a fenced transaction waits at most 3 s for a database lock")
         return error
 
-    def _translate_commit(self, error: Exception) -> BaseException:
+    async def _translate_commit(self, error: Exception) -> BaseException:
         if refused := errors.refusal(error):
             return refused
         state, message = errors.state(error), errors.message(error)
+        if state == errors.OTHER_TRANSACTION:
+            return Invalid(_ENDED_EARLY)
         if state == errors.IDLE_TOO_LONG:
             return self._lost(message)
         if not (errors.from_database(error) or isinstance(error, OSError)):
             return error  # from a hook of the application
-        if not state or state.startswith(errors.UNCERTAIN):
-            return OutcomeUnknown(f"the commit may have taken effect: {message}")
-        return error
+        if state and not state.startswith(errors.UNCERTAIN):
+            return error
+        # Some drivers and poolers drop the SQLSTATE of a termination. Only "aborted"
+        # is proof, because a committed transaction may be missing on the standbys.
+        if state in ("", errors.TERMINATED) or state.startswith("08P"):
+            if await self._ask_status() == "aborted":
+                is_lost = state or driver_status(self._driver) is Status.LOST
+                return self._lost(message) if is_lost else error
+        return OutcomeUnknown(f"the commit may have taken effect: {message}")
 
-    def _failure_of(self, status: Status, detail: str) -> HoldfastError | None:
+    def _failure_of(self, status: Status, detail: str) -> HoldfastError:
         if status is Status.LOST:
             return self._lost(detail)
         if status is Status.FAILED:
             return self._caught(detail)
-        return Invalid(_ENDED_EARLY) if status is Status.ENDED else None
+        return Invalid(_ENDED_EARLY)
 
     def _caught(self, detail: str) -> Refused:
         self._caught_error = True
@@ -226,40 +310,58 @@ class Transaction:
         return Refused("aborted", f"{cause}: {detail}" if detail else cause)
 
     def _lost(self, detail: str) -> Refused:
-        return Refused(
-            "aborted",
-            f"the connection was closed ({detail or 'no reason given'}); PostgreSQL "
-            f"ends a transaction that is idle for {self._claims[0].schema.idle}: "
-            "do slow work before it, or raise the gate's idle",
-        )
+        cause = f"the connection was closed ({detail or 'no reason given'})"
+        if idle := self._claims[0].schema.idle:
+            cause += (
+                f"; PostgreSQL ends a transaction that is idle for {idle}: "
+                "do slow work before it, or raise the gate's idle"
+            )
+        return Refused("aborted", cause)
 
     async def _explain(self, failure: BaseException) -> BaseException:
         """Return the refusal that a failed transaction hides, or else its failure."""
         if isinstance(failure, Refused):
-            if failure.kind != "aborted" or self.carry_failure:
+            if failure.kind != "aborted":
                 return failure
         elif not errors.from_database(failure):
             return failure
         elif errors.state(failure) not in errors.CONFLICTS:
             return failure
-        with contextlib.suppress(Exception):  # the database may be unreachable
-            if not self._adapter.asynchronous:
-                return await self._ask_database() or failure
-            async with asyncio.timeout(_EXPLAIN_SECONDS):
-                return await self._ask_database() or failure
-        return failure
+        claims, caught = self._claims + self._added, self._caught_error
+        refused = await self._ask(lambda adapter: find_refusal(adapter, claims, caught))
+        return refused or failure
 
-    async def _ask_database(self) -> Refused | None:
-        async def ask(adapter: Adapter) -> Refused | None:
-            claims = self._claims + self.added
-            return await find_refusal(adapter, claims, self._caught_error)
+    async def _ask_status(self) -> object:
+        transaction = self._entry.ticket.partition("/")[0]
+        if transaction == _READ_ONLY:
+            return None
+        return await self._ask_for(_STATUS, transaction)
 
+    async def _ask_for(self, sql: str, *parameters: str) -> object:
+        async def ask(adapter: Adapter) -> object:
+            async with adapter.autocommit():
+                row = await adapter.query(sql, *parameters)
+            return row[0] if row else None
+
+        return await self._ask(ask)
+
+    async def _ask(self, work: Work[T]) -> T | None:
+        """Use the database after the transaction. Return None if that fails."""
         adapter = self._adapter
-        if adapter.reconnects or adapter.status() is not Status.LOST:
-            return await ask(adapter)
-        if adapter.asynchronous:
-            return await self._source.run_async(ask)
-        return await self._source.run(ask)
+        with contextlib.suppress(Exception):
+            usable = adapter.reconnects or adapter.status() is not Status.LOST
+            source = None if usable else self._source.after_loss()
+            if not adapter.asynchronous:
+                return await (source.run(work) if source else work(adapter))
+            async with asyncio.timeout(_EXPLAIN_SECONDS):
+                return await (source.run_async(work) if source else work(adapter))
+        return None
+
+
+def _raise(failure: BaseException, cause: BaseException) -> NoReturn:
+    if failure is cause:
+        raise failure
+    raise failure from cause
 
 
 def _check_held(holder: Holder) -> None:

@@ -1,0 +1,64 @@
+"""Runs the PostgreSQL examples of each earlier release on the current schema."""
+
+import os
+import re
+import shutil
+import sys
+import textwrap
+from pathlib import Path
+
+import page
+import pytest
+from support import PACKAGE, REPOSITORY, resource
+from test_frameworks import manage, rows, serving_api
+
+# A stall of the machine must not end a transaction.
+BEFORE = """
+import holdfast.gates
+holdfast.gates.PostgresGate.__init__.__kwdefaults__["idle"] = 600
+client = holdfast.Client(ttl=600)
+"""
+
+
+@pytest.fixture(params=["released client", "current client"])
+def pages(request, release, database, monkeypatch):
+    """The text of the release's pages, after running their install commands."""
+    archive = Path("release.tar").resolve()
+    paths = ("docs/python*.md", "clients/python")
+    page.run("git", "-C", REPOSITORY, "archive", "-o", archive, release, *paths)
+    page.run("tar", "-xf", archive)
+    package = PACKAGE if request.param == "current client" else Path("clients/python")
+    monkeypatch.setenv("PYTHONPATH", str(package.resolve() / "src"))
+    monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
+    text = "".join(path.read_text() for path in sorted(Path("docs").iterdir()))
+    os.makedirs("shop/migrations")
+    for arguments in re.findall(r"```sh\nholdfast (gate sql .*?)```", text, re.S):
+        page.run("sh", "-ec", f'"$0" {arguments}', resource("BINARY"))
+    return text
+
+
+def blocks_of(text):
+    return re.findall(r"```python\n(.*?)```", text, re.S)
+
+
+@pytest.mark.parametrize("release", ["2db5e9a", "377cdad"])
+def test_scripts(pages, database):
+    script = [b for b in blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
+    page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
+    query = "SELECT balance, paid FROM account, invoice ORDER BY account.id"
+    assert rows(database, query) == [(70, True), (130, True)]
+
+
+@pytest.mark.parametrize("release", ["377cdad"])
+def test_django_and_fastapi(pages, monkeypatch):
+    shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
+    for block in blocks_of(pages):
+        if match := re.match(r"# (\S+\.py)\n", block):
+            page.write(match[1], page.patient(block))
+        elif block.startswith("def apply("):
+            with open("shop/migrations/0003_note_not_null.py", "a") as migration:
+                migration.write(textwrap.indent(block, "    "))
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    assert "Ran 8 tests" in manage("test", "--noinput", "shop.tests.InTransaction")
+    with serving_api() as post:
+        assert post("/accounts/7/deposit", 3) == [101, 102, 103]
