@@ -31,6 +31,8 @@ var kinds = []kind{
 	{"PostgreSQL, pgx", openPgx},
 	{"PostgreSQL, database/sql on pgx", openPostgres(pgxgate.NewPostgres)},
 	{"PostgreSQL, any driver", openPostgres(sqlgate.NewPostgres)},
+	{"PostgreSQL, bulk", openBulk(false)},
+	{"PostgreSQL, bulk, lock template", openBulk(true)},
 	{"MariaDB", openMariaDB},
 	{"Redis", openRedis},
 	{"file", openFile},
@@ -83,7 +85,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if len(results) == 0 {
 		return fmt.Errorf("-only %q: no gate name matches", *only)
 	}
-	fmt.Fprintf(out, "%s/%s, %d CPUs, data in %s; one small write at a time, alternately with and without the gate\n\n", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), os.TempDir())
+	fmt.Fprintf(out, "%s/%s, %d CPUs, data in %s; one write at a time, alternately with and without the gate\n\n", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), os.TempDir())
 	return table(out, results)
 }
 

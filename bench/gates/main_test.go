@@ -12,6 +12,7 @@ import (
 
 // Every gate is measured, for a moment, and has its line.
 func TestEachGateIsMeasured(t *testing.T) {
+	bulkRows = 10
 	var out strings.Builder
 	if err := run(t.Context(), []string{"-time", "1ms"}, &out, io.Discard); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ type pair struct {
 	plain   func(context.Context) error // without the gate, as a careful program does it
 	guarded func(context.Context) error // the same write through the gate, with held
 	close   func()
+	slow    bool // a write takes so long that it is a turn by itself
 }
 
 // A side is how long the writes of one way took, sorted.
@@ -31,14 +32,18 @@ const turn, warm = 10, 5
 // measure writes in both ways in turn.
 func measure(ctx context.Context, p pair, lasts time.Duration) (r result, err error) {
 	began := time.Now()
-	for i := 0; i <= warm || time.Since(began) < lasts; i++ {
+	writes, turns := turn, 1
+	if p.slow {
+		writes, turns = 1, turn
+	}
+	for i := 0; i < warm+turns || time.Since(began) < lasts; i++ {
 		if i == warm {
 			r.plain, r.guarded = nil, nil
 		}
-		if r.plain, err = r.plain.write(ctx, p.plain); err != nil {
+		if r.plain, err = r.plain.write(ctx, writes, p.plain); err != nil {
 			return r, fmt.Errorf("without the gate: %w", err)
 		}
-		if r.guarded, err = r.guarded.write(ctx, p.guarded); err != nil {
+		if r.guarded, err = r.guarded.write(ctx, writes, p.guarded); err != nil {
 			return r, fmt.Errorf("with the gate: %w", err)
 		}
 	}
@@ -47,8 +52,8 @@ func measure(ctx context.Context, p pair, lasts time.Duration) (r result, err er
 	return r, nil
 }
 
-func (s side) write(ctx context.Context, write func(context.Context) error) (side, error) {
-	for range turn {
+func (s side) write(ctx context.Context, n int, write func(context.Context) error) (side, error) {
+	for range n {
 		began := time.Now()
 		if err := write(ctx); err != nil {
 			return s, err
