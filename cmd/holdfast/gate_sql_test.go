@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
 )
 
 // TestGateSQL guards a table and takes the guard away, each twice; what --print
@@ -119,5 +120,60 @@ func TestArmFindsThePostgresGate(t *testing.T) {
 	err = db.QueryRow(`SELECT string_agg(lock, ' ' ORDER BY lock) FROM app.holdfast_gate_mark WHERE NOT EXISTS (SELECT FROM holdfast.holdfast_gate_mark)`).Scan(&armed)
 	if want := "customer/7 customer/8 invoices new prices unguarded"; err != nil || armed != want {
 		t.Errorf("armed in schema app alone: %q, %v; want %q", armed, err, want)
+	}
+}
+
+func TestGateInACopiedDatabase(t *testing.T) {
+	t.Parallel()
+	c := testutil.Must(pgtest.Start())(t)
+	defer c.Stop()
+	dsn := c.DSN("postgres")
+	db := testutil.OpenDB(t, "pgx", dsn)
+	testutil.Must(db.Exec(`CREATE TABLE account (id int PRIMARY KEY); INSERT INTO account VALUES (1)`))(t)
+	production, staging := append(dev(t).on(), "HOLDFAST_DSN="+dsn), append(dev(t).on(), "HOLDFAST_DSN="+dsn)
+	gate := func(code int, env []string, args string) string {
+		t.Helper()
+		return run(t, code, env, strings.Fields("gate "+args)...).stdout.String()
+	}
+	write := func(code int, env []string) {
+		t.Helper()
+		run(t, code, env, "run", "account/1", "--", "sh", "-c", `psql -X -v ON_ERROR_STOP=1 "$0" -c "CALL holdfast.holdfast_arm('$HOLDFAST_TOKEN')" \
+	-c "SELECT holdfast.holdfast_fence('{$HOLDFAST_TOKEN}'); UPDATE account SET id = 1"`, dsn)
+	}
+	const moveAll, guard = "move --kind postgres --all", "sql install --table account --row-token fence --lock-template account/{id}"
+	gate(exit.Missing, staging, moveAll)
+	gate(0, production, "init --kind postgres")
+	write(0, production)
+	gate(0, production, "sql install")
+	gate(0, production, "sql install --lock pool --slots 2")
+	for _, args := range []string{"sql install --slots 2", "sql install --lock a", "sql install --table= --lock a", moveAll + " --lock a", "move --kind redis --all"} {
+		gate(exit.Usage, production, args)
+	}
+	gate(0, production, guard)
+	write(0, production)
+	write(1, staging)
+
+	open := testutil.Must(db.Begin())(t)
+	testutil.Must(open.Exec(`SELECT holdfast.holdfast_fence(array_agg(token)) FROM holdfast.holdfast_gate_mark`))(t)
+	gate(0, staging, moveAll)
+	if err := open.Commit(); err == nil || !strings.Contains(err.Error(), "ZHF01") {
+		t.Errorf("a transaction from before the move got %v", err)
+	}
+	write(0, staging)
+	write(1, production)
+
+	if out := gate(1, production, moveAll); !strings.Contains(out, "account/1") {
+		t.Errorf("the lock that cannot move back is not listed:\n%s", out)
+	}
+	write(1, production)
+	gate(0, production, "move --kind postgres --lock account/1")
+	write(0, production)
+
+	testutil.Must(db.Exec(`ALTER TABLE account DISABLE TRIGGER holdfast_guard`))(t)
+	for _, disabled := range []bool{true, false} {
+		if out := gate(0, production, "show --kind postgres --lock account/1"); strings.Contains(out, "disabled on table account") != disabled {
+			t.Errorf("want a disabled guard: %t; got\n%s", disabled, out)
+		}
+		gate(0, production, guard)
 	}
 }

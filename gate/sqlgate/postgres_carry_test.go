@@ -36,6 +36,7 @@ func newTwoAccounts(t *testing.T, api string) *twoAccounts {
 	b.native = newPool(t, b.dsn)
 	b.exec(`CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 0), (2, 0)`)
 	b.must(sqlgate.GuardGroups(t.Context(), b.db, b.schema, "account", "account/{id}"))
+	b.endNobody()
 	return b
 }
 
@@ -187,6 +188,7 @@ func carryForARead(b *twoAccounts) {
 func TestCarryWithoutAGuard(t *testing.T) {
 	b := &twoAccounts{pgShop: newPGShop(t, ""), api: "sql", gates: map[string]*pgxgate.Gate{}}
 	b.exec(`CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (1, 0), (2, 0)`)
+	b.dropFunctions()
 	from, to := b.armed("account/1", 5), b.armed("account/2", 5)
 	b.must(b.move(from, to, func() {}))
 	b.wantStale(b.move(from, to, func() { b.armed("account/2", 6) }), to)

@@ -43,7 +43,7 @@ func TestCarryFencesUnguardedTables(t *testing.T) {
 	s.guardTable(s.config(), "invoice")
 	const pay = `UPDATE invoice SET id = 1; UPDATE account SET balance = 0 WHERE false; INSERT INTO payment VALUES (1)`
 	s.wantState("ZHF19", token(1), pay)
-	s.wantState("ZHF13", tokenOf("prices", 1), pay)
+	s.wantState("ZHF19", tokenOf("prices", 1), pay)
 	s.wantState("ZHF11", fence.Token{}, pay)
 	for _, lock := range []string{"invoices", "100%/north/1", "100%/north/99"} {
 		for i, level := range levels {

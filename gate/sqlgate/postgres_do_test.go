@@ -43,6 +43,18 @@ func (s *pgShop) another(db *sql.DB) *sqlgate.Postgres {
 	return g
 }
 
+// endNobody keeps arming from ending older transactions, so that only the commit check can refuse them.
+func (s *pgShop) endNobody() *pgShop {
+	s.exec(`CREATE OR REPLACE FUNCTION ` + s.schema + `.holdfast_guard_drain(offered text, grace interval) RETURNS void LANGUAGE sql AS ''`)
+	return s
+}
+
+// dropFunctions leaves the objects that a released Go gate creates by itself.
+func (s *pgShop) dropFunctions() {
+	s.exec(s.value(`SELECT 'DROP ROUTINE ' || string_agg(oid::regprocedure::text, ', ') || ' CASCADE' FROM pg_proc
+WHERE pronamespace = to_regnamespace($1) AND proname ~ '^holdfast_(?!gate)'`, s.schema))
+}
+
 // byPgx has the gate know its driver.
 func (s *pgShop) byPgx() *pgShop {
 	s.T.Helper()
@@ -71,7 +83,7 @@ func TestCasebookC47_CheckAndWriteAtEveryIsolationLevel(t *testing.T) {
 	for i, level := range levels {
 		for _, wrote := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/wrote=%t", level, wrote), func(t *testing.T) {
-				s := newPGShop(t, "")
+				s := newPGShop(t, "").endNobody()
 				if wrote == (i%2 == 0) {
 					s.byPgx()
 				}
@@ -141,7 +153,7 @@ func TestPostgresFunctionThatEndsTheTransaction(t *testing.T) {
 			return nil
 		}, nil},
 	}
-	for i, s := range []*pgShop{newPGShop(t, ""), newPGShop(t, "").byPgx()} {
+	for i, s := range []*pgShop{newPGShop(t, "").endNobody(), newPGShop(t, "").endNobody().byPgx()} {
 		n := uint64(33)
 		for name, c := range cases {
 			for _, stale := range []bool{false, true} {

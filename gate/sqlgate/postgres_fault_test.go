@@ -16,7 +16,7 @@ import (
 )
 
 func TestPostgresArmIsBoundedAndNamesWhoBlocks(t *testing.T) {
-	armIsBounded(t, newPGShop(t, "&application_name=billing").shared(), "billing")
+	armIsBounded(t, newPGShop(t, "&application_name=billing").endNobody().shared(), "billing")
 }
 
 func TestPostgresCrowdOfSharers(t *testing.T) {

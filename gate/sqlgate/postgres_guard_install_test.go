@@ -51,7 +51,6 @@ func TestGuardTableSQL(t *testing.T) {
 	}
 	_, recipe, _ := strings.Cut(string(page), "```sql\nCALL ")
 	recipe, _, _ = strings.Cut("CALL "+recipe, "```")
-	recipe = strings.Replace(recipe, "carry('TOKEN'", "carry('TOKEN', '1 minute'", 1) // this machine may be slow
 	run := func(token fence.Token) error {
 		return psql(t, dsn, strings.ReplaceAll(recipe, "TOKEN", token.String()))
 	}

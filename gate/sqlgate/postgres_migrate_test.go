@@ -47,7 +47,7 @@ func TestGuardsUpgradeInPlace(t *testing.T) {
 			var log strings.Builder
 			c := s.config()
 			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			_, err := sqlgate.NewPostgres(t.Context(), s.db, c)
+			_, err := sqlgate.NewPostgres(t.Context(), openPG(t, s.dsn), c) // a pool warns once
 			s.must(err)
 			return strings.Contains(log.String(), "out of date")
 		}

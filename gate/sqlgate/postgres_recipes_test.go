@@ -4,7 +4,6 @@ package sqlgate_test
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -45,8 +44,7 @@ func TestGuardIsOffForOneTransaction(t *testing.T) {
 
 func TestFencedBlockRecipe(t *testing.T) {
 	statements := codeBlocks(t, "postgresql", "A fenced block in another language", "sql")
-	carry := strings.Replace(statements[0], "($1)", "($1, '1 minute')", 1) // this machine may be slow
-	check, status, judge := statements[1], statements[2], statements[3]
+	begin, check, status, judge := statements[0], statements[1], statements[2], statements[3]
 	s := shopAt(t, pgtest.Shared(t).Database(t))
 	s.exec(createInvoices + ";" + insertInvoices)
 	s.guardTable(s.config(), "invoice")
@@ -58,10 +56,12 @@ func TestFencedBlockRecipe(t *testing.T) {
 		s.must(err)
 		defer func() { _ = tx.Rollback() }()
 		var id string
-		s.must(tx.QueryRow(carry, token(33).String()).Scan(&id))
-		s.must(tx.QueryRow(check, id).Scan(new(string)))
+		if err := tx.QueryRow(begin, token(33).String()).Scan(&id); err != nil {
+			return stateOfError(err)
+		}
+		s.must(tx.QueryRow(check, token(33).String(), id).Scan(new(string)))
 		_, _ = tx.Exec(code)
-		if err = tx.QueryRow(check, id).Scan(new(string)); err == nil {
+		if err = tx.QueryRow(check, token(33).String(), id).Scan(new(string)); err == nil {
 			err = tx.Commit()
 		}
 		if err != nil {
@@ -77,11 +77,11 @@ func TestFencedBlockRecipe(t *testing.T) {
 	}
 	const pay = `UPDATE invoice SET paid = true`
 	want(pay, "committed")
+	want(`SELECT 1/0`, "25P02")
 	want(pay+`; ROLLBACK`, "ZHF04")
 	s.exec(judge, token(33).String())
 
 	s.exec(s.arm(token(34)))
-	want(pay, "25P02")
 	want(`SELECT`, "ZHF15")
 	if _, err := s.db.Exec(judge, token(33).String()); sqlgate.RefusalKind(err) != "stale" {
 		t.Errorf("the search for the cause got %v", err)

@@ -137,7 +137,7 @@ func tableRecipe(t *testing.T, lock string) recipe {
 	c := s.config()
 	c.Lock = lock
 	s.guardTable(c, "invoice")
-	return psqlRecipe(s, c, "Enforcing tokens on a table", `DELETE FROM updates`)
+	return psqlRecipe(s, c, "Plain SQL", `DELETE FROM updates`)
 }
 
 func rowRecipe(t *testing.T, lock string) recipe {

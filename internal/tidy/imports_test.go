@@ -77,6 +77,7 @@ var allowedImports = map[string][]string{
 	"lab/internal/shots": {"internal/harness/proc", "internal/testkit/browser"},
 	"examples":           public,
 	"bench":              with(product, "internal/harness"),
+	"bench/clients":      with(product, "internal/harness", "internal/testkit/pgtest"),
 	"bench/gates":        with(product, "internal/harness", "internal/testkit"),
 	"chaos":              with(product, "internal/harness", "internal/testkit/pgtest"),
 

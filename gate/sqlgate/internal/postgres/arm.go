@@ -37,6 +37,7 @@ func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fen
 		verdict, r, err = g.judge(context.WithoutCancel(ctx), conn, t, use)
 	}
 	if err != nil {
+		g.admitted.Delete(t.Slot) // the record may be damaged
 		return err
 	}
 	// An equal mark may be left by an attempt that gave up waiting for the standbys.

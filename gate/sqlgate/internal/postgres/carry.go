@@ -108,13 +108,18 @@ func (s Script) Recheck(ctx context.Context, query RowQuery) error {
 	if err := s.carried.failure(); err != nil {
 		return fmt.Errorf("%w: Carry failed, and the function did not return that error: %w", core.ErrTransaction, err)
 	}
-	for _, c := range s.carried.list() {
-		if err := query(ctx, c.text, c.args, new(string)); err != nil {
-			s.carried.recheckFailed = true
-			return err
+	tokens := s.carried.list()
+	if len(tokens) == 0 {
+		return nil
+	}
+	err := query(ctx, "SELECT "+restoreRole, nil, new(string))
+	for _, c := range tokens {
+		if err == nil {
+			err = query(ctx, c.text, c.args, new(string))
 		}
 	}
-	return nil
+	s.carried.recheckFailed = err != nil
+	return err
 }
 
 // transactions maps the *sql.Tx of each running function of Do to its *carriedTokens. A

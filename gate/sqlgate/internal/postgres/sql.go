@@ -19,7 +19,7 @@ type postgresSQL struct {
 	carry, carryByGuard, abort    string
 	armedSince                    string
 	barrier, endStalled           string
-	leave, sweep                  string
+	sweep                         string
 	hasLock, addLock              string
 	probeTry, probeLock, probeSet string
 	probeStep, probeSnapshot      string
@@ -70,12 +70,22 @@ func endStalled(token string) string {
 // newer token was announced, queues the commit check, and gives the token to the triggers of guarded tables.
 func enterSQL(admit string, limited bool) string {
 	text := `INSERT INTO @.holdfast_gate_step (lock, domain, slot, token) VALUES ($1, $2, $3, $4::text || ` + admit + `)
-RETURNING ` + transactionSQL + `, concat(` + tagSession("$4") + `, set_config('holdfast.admitted', $1 || ' ' || ` + selectToken("$6") + `, true)`
+RETURNING ` + transactionSQL + `, concat(` + tagSession("$4") + `, set_config('holdfast.role', current_setting('role'), true),
+	set_config('holdfast.admitted', $1 || ' ' || ` + selectToken("$6") + `, true)`
 	if limited {
 		text += ", " + idleLimit("$7") + ", " + limit("lock_timeout", "$8")
 	}
 	return text + ")"
 }
+
+// restoreRole undoes a SET LOCAL ROLE of the user's function, whose role may have no rights to the
+// gate's schema. Before PostgreSQL 18, the commit check runs under the role that commits.
+const restoreRole = `set_config('role', coalesce(nullif(current_setting('holdfast.role', true), ''), current_setting('role')), true)`
+
+// leaveSQL fails with stateAstray outside transaction $1. It raises that error by a cast, because the
+// current role may not even name a function of the gate.
+const leaveSQL = `SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = split_part($1::text, ' ', 1) THEN ` + restoreRole + `
+	ELSE ('holdfast: the fenced transaction has ended in session ' || pg_backend_pid())::int::text END`
 
 // selectToken makes parameter p the token of the next statements. holdfast.deferred tells the triggers
 // of guarded tables that its commit check is queued.
@@ -131,7 +141,6 @@ WHERE lock = $1 AND domain = $2 AND slot = $3`),
 		enter:         fill(enterSQL(`@.holdfast_guard_enter($1, $2, $3, $5, false)`, false)),
 		enterLimited:  fill(enterSQL(`@.holdfast_guard_enter($1, $2, $3, $5, true)`, true)),
 		enterFallback: fill(enterSQL(checkIntent, true)),
-		leave:         fill(`SELECT CASE WHEN pg_current_xact_id_if_assigned()::text = split_part($1::text, ' ', 1) THEN '' ELSE @.holdfast_gate_astray() END`),
 		sweep:         fill(`DELETE FROM @.holdfast_gate_step WHERE ctid = ANY (ARRAY(SELECT ctid FROM @.holdfast_gate_step LIMIT 10000 FOR UPDATE SKIP LOCKED))`),
 
 		carryTagged:  fill(carrySQL(`@.holdfast_guard_enter($1, $2, $3, $6, $7)`)),

@@ -96,7 +96,7 @@ func (g *Gate) write(ctx context.Context, t fence.Token, attempt func() error) e
 const sweepEvery = 1000
 
 func (g *Gate) through(ctx context.Context, a admission, run func(context.Context, Script) Ending) (err error) {
-	s := Script{Leave: g.sql.leave, Bound: g.Bound, carried: &carriedTokens{limited: g.limited(a.features)}}
+	s := Script{Leave: leaveSQL, Bound: g.Bound, carried: &carriedTokens{limited: g.limited(a.features)}}
 	s.Enter, s.EnterArgs = g.enter(a)
 	confirmed := false
 	s.Confirm = func(number string, query RowQuery) {

@@ -17,7 +17,7 @@ import (
 const (
 	stateRefused   = "ZHF01" // raised by the check at the commit
 	stateClosed    = "ZHF03" // by the first statement of a guarded transaction: look again
-	stateAstray    = "ZHF04" // by the last one: the transaction is another
+	stateAstray    = "22P02" // by the last one: the transaction is another
 	stateNoToken   = "ZHF10" // by a guarded table
 	stateNoLock    = "55P03"
 	stateCancelled = "57014" // among others by statement_timeout

@@ -116,7 +116,7 @@ IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfa
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
-) IS DISTINCT FROM 'f6291995b1badd9af01b19b23380a8160f1b719d294ebe857fc5ec80ccc7fa80' THEN
+) IS DISTINCT FROM '330f807364064f6a4550810efaa4860009367af27ea3012082d3aa6180911b55' THEN
 BEGIN
 IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -213,7 +213,10 @@ BEGIN
 		AND length(digits) < 20 AND strpos(rest, '.') = 33 AND length(split_part(rest, '.', 2)) = 16 AND length(kind) < 13 THEN
 		IF digits::numeric <= 9223372036854775807 AND btrim(kind, 'xsre')::bigint <= 4294967295 AND left(rest, 32) <> repeat('0', 32) THEN
 			number := digits; domain := left(rest, 32); incarnation := substr(rest, 34, 16); mode := left(kind, 1); slot := btrim(kind, 'xsre');
-			expired := right(kind, 1) = 'e'; lock := "holdfast".holdfast_guard_name(substr(rest, 52 + length(kind)));
+			expired := right(kind, 1) = 'e'; lock := substr(rest, 52 + length(kind));
+			IF strpos(lock, '%') > 0 OR length(lock) > 512 THEN
+				lock := "holdfast".holdfast_guard_name(lock);
+			END IF;
 		END IF;
 	END IF;
 END
@@ -462,6 +465,7 @@ DECLARE
 		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
 	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
 	token text;
+	checked boolean;
 	part record;
 	ignored text; -- an assignment is cheaper than PERFORM
 BEGIN
@@ -476,8 +480,10 @@ BEGIN
 	END IF;
 	idle := nullif(idle, '0');
 	FOREACH token IN ARRAY tokens LOOP
+		checked := coalesce('"holdfast"' || token = ANY (fenced), false); -- each schema has its own marks
+		CONTINUE WHEN checked AND current_setting('holdfast.token', true) = pg_current_xact_id() || ' ' || token;
 		part := "holdfast".holdfast_guard_parse(token);
-		IF (token = ANY (fenced[2:])) IS NOT TRUE THEN
+		IF NOT checked THEN
 			IF "holdfast".holdfast_guard_templated(part.lock) AND ("holdfast".holdfast_guard_judge(part.lock, token, false)).seen IS NULL THEN
 				PERFORM "holdfast".holdfast_carry(token, coalesce(idle, '1.5 s')); -- the commit arms it
 				CONTINUE;
@@ -492,7 +498,7 @@ BEGIN
 				WHERE i.lock = part.lock AND i.domain = part.domain AND i.slot = part.slot ON CONFLICT DO NOTHING;
 			END IF;
 			PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
-			fenced := fenced || token;
+			fenced := fenced || ('"holdfast"' || token);
 		END IF;
 		ignored := set_config('holdfast.admitted', part.lock || ' ' ||
 			set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id() || ' ' || token, true), true), true);

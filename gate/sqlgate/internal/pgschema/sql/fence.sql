@@ -12,6 +12,7 @@ DECLARE
 		ELSE concat_ws('/', pg_current_xact_id(), pg_backend_pid(), (date_part('epoch', now()) * 1e6)::bigint) END;
 	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- rolled back with the checks
 	token text;
+	checked boolean;
 	part record;
 	ignored text; -- an assignment is cheaper than PERFORM
 BEGIN
@@ -26,8 +27,10 @@ BEGIN
 	END IF;
 	idle := nullif(idle, '0');
 	FOREACH token IN ARRAY tokens LOOP
+		checked := coalesce('"holdfast"' || token = ANY (fenced), false); -- each schema has its own marks
+		CONTINUE WHEN checked AND current_setting('holdfast.token', true) = pg_current_xact_id() || ' ' || token;
 		part := "holdfast".holdfast_guard_parse(token);
-		IF (token = ANY (fenced[2:])) IS NOT TRUE THEN
+		IF NOT checked THEN
 			IF "holdfast".holdfast_guard_templated(part.lock) AND ("holdfast".holdfast_guard_judge(part.lock, token, false)).seen IS NULL THEN
 				PERFORM "holdfast".holdfast_carry(token, coalesce(idle, '1.5 s')); -- the commit arms it
 				CONTINUE;
@@ -42,7 +45,7 @@ BEGIN
 				WHERE i.lock = part.lock AND i.domain = part.domain AND i.slot = part.slot ON CONFLICT DO NOTHING;
 			END IF;
 			PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
-			fenced := fenced || token;
+			fenced := fenced || ('"holdfast"' || token);
 		END IF;
 		ignored := set_config('holdfast.admitted', part.lock || ' ' ||
 			set_config('holdfast.deferred', set_config('holdfast.token', pg_current_xact_id() || ' ' || token, true), true), true);

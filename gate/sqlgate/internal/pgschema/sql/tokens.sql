@@ -31,7 +31,10 @@ BEGIN
 		AND length(digits) < 20 AND strpos(rest, '.') = 33 AND length(split_part(rest, '.', 2)) = 16 AND length(kind) < 13 THEN
 		IF digits::numeric <= 9223372036854775807 AND btrim(kind, 'xsre')::bigint <= 4294967295 AND left(rest, 32) <> repeat('0', 32) THEN
 			number := digits; domain := left(rest, 32); incarnation := substr(rest, 34, 16); mode := left(kind, 1); slot := btrim(kind, 'xsre');
-			expired := right(kind, 1) = 'e'; lock := "holdfast".holdfast_guard_name(substr(rest, 52 + length(kind)));
+			expired := right(kind, 1) = 'e'; lock := substr(rest, 52 + length(kind));
+			IF strpos(lock, '%') > 0 OR length(lock) > 512 THEN
+				lock := "holdfast".holdfast_guard_name(lock);
+			END IF;
 		END IF;
 	END IF;
 END
