@@ -1,7 +1,7 @@
 // Builds dist/. With --no-types it skips the declarations, which take most of the time.
 // Only --clean removes files, because tests may be using an earlier build.
 import { execFileSync } from "node:child_process";
-import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
@@ -25,7 +25,9 @@ function bundle(options) {
 const worker = bundle({ entryPoints: ["src/renewal/worker.ts"], format: "cjs" });
 const entries = { index: "./src/index.ts", testing: "./src/testing/index.ts" };
 const contents = Object.values(entries).map((path) => `export * from "${path}";\n`).join("");
-const library = { stdin: { contents, resolveDir: "." }, define: { WORKER_SOURCE: JSON.stringify(worker) } };
+const script = readFileSync("sql/postgresql.sql", "utf8");
+const library = { stdin: { contents, resolveDir: "." }, define: { WORKER_SOURCE: JSON.stringify(worker), POSTGRESQL_SCRIPT: JSON.stringify(script) } };
+write("postgresql.sql", script);
 
 // Both entry points take their exports from one library, so each class exists once. Node.js loads the CommonJS build
 // for both import and require. Bundlers use the other for both: in an ES module bundle, require("node:http") would fail.

@@ -1,10 +1,11 @@
 // What the table of cases in clients/ormtest cannot express, with the same ORMs.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { after, beforeEach, test } from "node:test";
 import { OrmGate, PostgresGate, refusalOf } from "holdfast-client";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { startPostgres } from "./support/postgres.mjs";
-import { patienceMs, until } from "./support/processes.mjs";
+import { packageDir, patienceMs, until } from "./support/processes.mjs";
 import { Server } from "./support/server.mjs";
 import { warning } from "./support/warnings.mjs";
 
@@ -70,6 +71,37 @@ for (const row of ["postgres3", "drizzle-postgres3"]) {
       assert.deepEqual(await plainRows(), ["next 1", "next 2"]);
     });
   }
+}
+
+/** Like closeTransaction, but with the event loop blocked, so that the next statement finds the connection closed. */
+function closeTransactionUnnoticed() {
+  const script = `
+    import pg from "pg";
+    const pool = new pg.Pool({ connectionString: process.argv[1] });
+    while ((await pool.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'")).rowCount > 0);
+    await pool.end();`;
+  execFileSync(process.execPath, ["--input-type=module", "-e", script, postgres.url], { cwd: packageDir, timeout: patienceMs });
+}
+
+// One more statement followed the caught error, and postgres.js 3 crashed when it wrote that to the closed socket.
+for (const place of ["before", "inside"]) {
+  test(`postgres3: the process survives a termination ${place} a savepoint whose errors are caught`, async (t) => {
+    const orm = await open(t, "postgres3", 1);
+    const gate = orm.gate();
+    const token = await armedToken(t, gate);
+    const nested = async (tx) => {
+      if (place === "inside") closeTransactionUnnoticed();
+      await orm.write(tx, "plain", "lost").catch(() => {});
+    };
+    const work = async (tx) => {
+      if (place === "before") closeTransactionUnnoticed();
+      await tx.savepoint(nested).catch(() => {});
+      await orm.write(tx, "plain", "late");
+    };
+    await assert.rejects(gate.transaction(token, work), { code: "unavailable" });
+    await gate.transaction(token, (tx) => orm.write(tx, "plain", "next"));
+    assert.deepEqual(await plainRows(), ["next"]);
+  });
 }
 
 for (const row of ["pg", "prisma", "drizzle", "kysely", "knex", "sequelize", "typeorm", "postgres3", "postgres4"]) {

@@ -24,9 +24,18 @@ function asCommonJs(code) {
   return `(async () => {\n${body}})();`;
 }
 
+/** Checks that a project has the install script as a function, in both module systems, and as a file. */
+async function assertShipsScript(installed) {
+  const script = `
+    const file = require("node:fs").readFileSync(require.resolve("holdfast-client/postgresql.sql"), "utf8");
+    import("holdfast-client").then((esm) => process.stdout.write(file + esm.postgresInstallSql() + require("holdfast-client").postgresInstallSql()));`;
+  assert.equal(await installed.run("script.cjs", script), readFileSync(join(packageDir, "sql/postgresql.sql"), "utf8").repeat(3));
+}
+
 test("the tarball runs the page's first example", async () => {
   assert.equal(await project.run("pay.mjs", pageExample, env), "1 paid\n");
   await server.untilFree("invoices");
+  await assertShipsScript(project);
 });
 
 test("a git URL installs a package that runs the page's first example", async () => {
@@ -42,6 +51,7 @@ test("a git URL installs a package that runs the page's first example", async ()
 
   const fromGit = await new Project().install(`git+file://${repository}`);
   assert.equal(await fromGit.run("pay.mjs", pageExample, env), "1 paid\n");
+  await assertShipsScript(fromGit);
   await fromGit.run("testing.mjs", `import { TestService } from "holdfast-client/testing"; new TestService();`);
   assert.match(readFileSync(join(fromGit.dir, "node_modules/holdfast-client/clients/node/dist/index.d.ts"), "utf8"), /Client/);
 });

@@ -1,6 +1,6 @@
 // Checks the types of every example in docs/typescript.md and its two subpages, and runs it.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { transformSync } from "esbuild";
@@ -23,12 +23,12 @@ const orms = {
     "(tx) => tx.setTransaction({})",
   ],
   kysely: [
-    `import { Kysely, type Transaction, sql } from "kysely"; import type pg from "pg";
+    `import { type IsolationLevel, Kysely, type Transaction, sql } from "kysely"; import type pg from "pg";
     interface Database { invoice: { paid: boolean } } declare const db: Kysely<Database>, pool: pg.Pool;`,
     `(tx) => tx.updateTable("invoice").set({ paid: true }).execute()`,
   ],
   knex: [`import type { Knex } from "knex"; declare const knex: Knex;`, `(tx) => tx("invoice").update({ paid: true })`],
-  sequelize: [`import type { Sequelize, Transaction } from "sequelize"; declare const sequelize: Sequelize;`, "(tx) => tx.LOCK"],
+  sequelize: [`import type { Sequelize, Transaction, TransactionOptions } from "sequelize"; declare const sequelize: Sequelize;`, "(tx) => tx.LOCK"],
   typeorm: [`import type { DataSource, EntityManager } from "typeorm"; declare const dataSource: DataSource;`, "(tx) => tx.clear('invoice')"],
   postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
 };
@@ -58,6 +58,7 @@ const compiled = (code) => transformSync(code, { loader: "ts", target: "node20" 
 test("the examples have correct types, in both module systems", async () => {
   const files = {
     "examples.mts": program(),
+    "migration.mts": titled("migrations/"),
     "pg.mts": pgProgram,
     "testing.mts": titled("import.test"),
     "commonjs.cts": `import { Client } from "holdfast-client";\nexport const token: Promise<string> = new Client().withLock("a", (grant) => grant.token);`,
@@ -88,6 +89,19 @@ test("the examples run", async (t) => {
   assert.deepEqual(requests, ["/prices/7"]);
   assert.deepEqual((await postgres.pool.query("SELECT balance FROM account ORDER BY id")).rows, [{ balance: 70 }, { balance: 30 }]);
   await project.run("pg.mjs", compiled(pgProgram), env);
+});
+
+test("the page's migration installs the gate", async () => {
+  await postgres.pool.query("CREATE DATABASE fresh");
+  mkdirSync(join(project.dir, "migrations"));
+  project.write("migrations/holdfast.mjs", compiled(titled("migrations/")));
+  const script = `
+    import createKnex from "knex";
+    const knex = createKnex({ client: "pg", connection: process.env.DATABASE_URL });
+    await knex.migrate.latest({ loadExtensions: [".mjs"] });
+    await knex.raw("SELECT 'holdfast.holdfast_fence'::regproc");
+    await knex.destroy();`;
+  await project.run("migrate.mjs", script, { DATABASE_URL: postgres.tcpUrl.replace(/postgres$/, "fresh") });
 });
 
 test("the example of the test double passes without a server", async () => {

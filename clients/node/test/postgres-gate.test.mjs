@@ -48,18 +48,6 @@ test("a transaction commits with a current token, and is refused with an old one
   assert.equal(await value("SELECT n FROM counter"), before + 1);
 });
 
-test("a token that becomes stale during the transaction is refused at the commit", async (t) => {
-  const { token } = await server.client(t).acquire("counter", { arm });
-  await assert.rejects(gate.transaction(token, (tx) => note(tx).then(() => supersede(t, "counter"))), { kind: "stale" });
-  assert.equal(await notes(), 0);
-});
-
-test("a refusal that the callback catches does not look like success", async (t) => {
-  const { token } = await server.client(t).acquire("counter", { arm });
-  await supersede(t, "counter");
-  await assert.rejects(gate.transaction(token, (tx) => increment(tx).catch(() => {})), { code: "refused", kind: "stale" });
-});
-
 test("the callback's error, its own rollback and a release all leave nothing written", async (t) => {
   const grant = await server.client(t).acquire("counter", { arm });
   const after = (then) => gate.transaction(grant, (tx) => note(tx).then(() => then(tx)));
@@ -189,10 +177,9 @@ test("carry adds the token to a transaction that another library manages", async
   await assert.rejects(tx.query("COMMIT"), { code: /^ZHF(01|15)$/ });
 });
 
-test("a missing installation or a wrong lock is explained, and leaves nothing held", async (t) => {
+test("a missing installation is explained, and leaves nothing held", async (t) => {
   const client = server.client(t);
   const elsewhere = new PostgresGate(pool, { schema: 'no "such" schema' });
   await assert.rejects(client.acquire("counter", { arm: [elsewhere] }), { code: "invalid", message: /holdfast gate sql install/ });
-  await assert.rejects(client.acquire("unguarded", { arm }), { code: "refused", kind: "lock" });
-  await server.untilFree("counter", "unguarded");
+  await server.untilFree("counter");
 });

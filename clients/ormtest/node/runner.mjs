@@ -1,7 +1,7 @@
 // Runs the commands that ../doc.go defines through one library. Each file of rows/ opens
 // a database, and builds its gate with the lines of docs/typescript.md or docs/typescript-orms.md.
 import { createInterface } from "node:readline";
-import { Client, HoldfastError, RefusedError } from "./holdfast.mjs";
+import { Client, HoldfastError, PostgresGate, RefusedError } from "./holdfast.mjs";
 
 const { open } = await import(`./rows/${process.argv[2]}.mjs`);
 const urls = JSON.parse(process.env.ORMTEST_DATABASES);
@@ -68,7 +68,7 @@ const commands = {
   release: ({ lock }) => grants.get(lock).release(),
   async block(command) {
     const orm = await database(command.database);
-    const gate = orm.gate({ idleTimeoutMs: command.idleMs });
+    const gate = orm.gate({ idleTimeoutMs: command.idleMs || undefined });
     let work;
     try {
       await gate.transaction(grants.get(command.lock), (tx) => (work = runSteps(command.steps, { orm, gate, tx })));
@@ -90,6 +90,8 @@ const commands = {
     await orm.transaction(async (tx) => {
       await orm.write(tx, "plain", "outer");
       await client.withLock(command.lock, { arm: [gate] }, async (grant) => {
+        // PostgresGate's carry is not a fenced block, and accepts a transaction that the application began.
+        if (gate instanceof PostgresGate) return new PostgresGate(tx).transaction(grant, () => runSteps(command.steps, { orm, gate, tx }));
         await gate.carry(tx, grant);
         await runSteps(command.steps, { orm, gate, tx });
       });

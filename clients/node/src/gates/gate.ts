@@ -53,11 +53,11 @@ export function leaseMs(fenced: Fenced): number {
  *
  * @param explainSilence - Says why an attempt has not ended in that time.
  */
-export async function armWithinLease(
+export async function armWithinLease<T>(
   fenced: Fenced,
-  attempt: (signal: AbortSignal, leftMs: number) => Promise<void>,
+  attempt: (signal: AbortSignal, leftMs: number) => Promise<T>,
   explainSilence = (): string => "the gate did not answer",
-): Promise<void> {
+): Promise<T> {
   const { lock } = tokenOf(fenced);
   const limitMs = leaseMs(fenced);
   const deadline = monotonicMs() + limitMs;

@@ -3,6 +3,7 @@ export { HttpGate } from "./http.js";
 export type { HttpGateOptions } from "./http.js";
 export type { PostgresGateOptions } from "./postgres/database.js";
 export { refusalOf } from "./postgres/driver-errors.js";
+export { postgresInstallSql } from "./postgres/install.js";
 export { OrmGate } from "./postgres/orm-gate.js";
 export type { OrmGateOptions, OrmTransaction } from "./postgres/orm-gate.js";
 export type { PostgresConnection, PostgresPool } from "./postgres/pg-connection.js";

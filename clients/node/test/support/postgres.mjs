@@ -23,17 +23,25 @@ export async function startPostgres() {
     chownSync(dir, options.uid, options.gid);
   }
   await run(findProgram("initdb"), ["--no-sync", "-A", "trust", "-U", "postgres", "--locale=C", "-E", "UTF8", "-D", "data"], options);
-  const [host, port] = (await unusedAddress()).split(":");
-  const args = ["-D", "data", "-k", dir, "-h", host, "-p", port, "-c", "fsync=off", "-c", "shared_buffers=16MB"];
-  const server = await start(findProgram("postgres"), args, /ready to accept connections/, { ...options, stopSignal: "SIGQUIT" });
-  const url = `postgres://postgres@localhost:${port}/postgres?host=${dir}`;
+  const serve = async (data) => {
+    const [host, port] = (await unusedAddress()).split(":");
+    const args = ["-D", data, "-k", dir, "-h", host, "-p", port, "-c", "fsync=off", "-c", "shared_buffers=16MB"];
+    const { stop } = await start(findProgram("postgres"), args, /ready to accept (read.only )?connections/, { ...options, stopSignal: "SIGQUIT" });
+    return { port, stop, tcpUrl: `postgres://postgres@${host}:${port}/postgres` };
+  };
+  const server = await serve("data");
+  const url = `postgres://postgres@localhost:${server.port}/postgres?host=${dir}`;
   // The pool has no error listener, so an error event that a gate leaves unhandled fails the test.
   const pool = new pg.Pool({ connectionString: url });
   return {
     url,
-    tcpUrl: `postgres://postgres@${host}:${port}/postgres`,
+    tcpUrl: server.tcpUrl,
     pool,
     install: (...flags) => run(binary, ["gate", "sql", "install", "--dsn", url, ...flags]),
+    async startReplica() {
+      await run(findProgram("pg_basebackup"), ["--dbname", url, "--no-sync", "--checkpoint=fast", "--write-recovery-conf", "-D", "replica"], options);
+      return serve("replica");
+    },
     async stop() {
       pool.on("error", () => {});
       await pool.end();

@@ -1,5 +1,5 @@
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { ormDir } from "./orms.mjs";
 import { packageDir, run, temporaryDirectory } from "./processes.mjs";
 
@@ -7,16 +7,13 @@ export const repositoryDir = join(packageDir, "../..");
 
 /** Returns the code blocks of a Markdown file. */
 export function examplesOf(path) {
-  const page = readFileSync(join(repositoryDir, path), "utf8");
+  const page = readFileSync(resolve(repositoryDir, path), "utf8");
   return Array.from(page.matchAll(/^```[jt]s\n(.*?)^```$/gms), ([, code]) => code);
 }
 
-/** Lifts the gate's idle limit and Prisma's timeouts, which a stall of a busy machine can exceed. */
+/** Lifts Prisma's timeouts, which a stall of a busy machine can exceed. */
 export function patient(code) {
-  return code
-    .replace("new PostgresGate(pool)", "new PostgresGate(pool, { idleTimeoutMs: 120_000 })")
-    .replace(/new OrmGate.*\{$/m, "$&\n  idleTimeoutMs: 120_000,")
-    .replace("new PrismaClient({", "$& transactionOptions: { maxWait: 120_000, timeout: 120_000 },");
+  return code.replace("new PrismaClient({", "$& transactionOptions: { maxWait: 120_000, timeout: 120_000 },");
 }
 
 /** A user's project, outside the checkout. */
@@ -58,13 +55,13 @@ export class Project {
   }
 }
 
-/** Creates the guarded tables that the examples use. */
+/** Creates the tables that the examples use, of which only `account` has a guard. */
 export async function createExampleTables(postgres) {
   await postgres.pool.query(`
     CREATE TABLE invoice (id int PRIMARY KEY, paid boolean);
     INSERT INTO invoice VALUES (1, false);
     CREATE TABLE account (id int PRIMARY KEY, balance int);
     INSERT INTO account VALUES (7, 100), (9, 0)`);
-  await postgres.install("--table", "invoice", "--lock", "invoices");
+  await postgres.install();
   await postgres.install("--table", "account", "--lock-template", "account/{id}");
 }

@@ -4,8 +4,8 @@ import { drizzle } from "drizzle-orm/postgres-js";
 import postgres from "postgres3";
 import { OrmGate } from "../holdfast.mjs";
 
-export function open({ url, connections, prepare }) {
-  const db = drizzle(postgres(url, { max: connections, prepare, onnotice: () => {} }));
+export function open({ url, connections, prepare, cache }) {
+  const db = drizzle(postgres(url, { max: connections, prepare, onnotice: () => {} }), { cache });
   return {
     db,
     gate: (options) =>

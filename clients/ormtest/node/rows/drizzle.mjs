@@ -3,8 +3,8 @@ import { drizzle } from "drizzle-orm/node-postgres";
 import { pgTable, text } from "drizzle-orm/pg-core";
 import { OrmGate } from "../holdfast.mjs";
 
-export function open({ url, connections }) {
-  const db = drizzle({ connection: { connectionString: url, max: connections } });
+export function open({ url, connections, cache }) {
+  const db = drizzle({ connection: { connectionString: url, max: connections }, cache });
   return {
     db,
     gate: (options) =>

@@ -8,7 +8,7 @@ export function open({ url, connections }) {
   return {
     db: knex,
     gate: (options) =>
-      new OrmGate((work) => knex.transaction(work), {
+      new OrmGate((work, options) => knex.transaction(work, options), {
         query: (text, tx) => (tx ?? knex).raw(text),
         pool: null,
         ...options,

@@ -7,7 +7,7 @@ export function openWith(postgres, { url, connections, prepare }) {
   return {
     db: sql,
     gate: (options) =>
-      new OrmGate((work) => sql.begin(work), {
+      new OrmGate((work, options) => sql.begin(options ?? "", work), {
         query: (text, tx) => (tx ?? sql).unsafe(text),
         pool: null,
         ...options,

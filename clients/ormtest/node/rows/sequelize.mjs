@@ -1,15 +1,15 @@
 import { DataTypes, Sequelize } from "sequelize";
 import { OrmGate } from "../holdfast.mjs";
 
-export function open({ url, connections }) {
-  const sequelize = new Sequelize(url, { pool: { max: connections }, logging: false });
+export function open({ url, connections, replication = false }) {
+  const sequelize = new Sequelize(url, { pool: { max: connections }, logging: false, replication });
   for (const table of ["guarded", "plain"]) {
     sequelize.define(table, { id: { type: DataTypes.TEXT, primaryKey: true } }, { tableName: table, timestamps: false });
   }
   return {
     db: sequelize,
     gate: (options) =>
-      new OrmGate((work) => sequelize.transaction(work), {
+      new OrmGate((work, options) => sequelize.transaction({ ...options }, work), {
         query: (text, transaction) => sequelize.query(text, { transaction }),
         pool: null,
         ...options,

@@ -1,27 +1,19 @@
 // An ORM reports success when PostgreSQL answers its COMMIT with a rollback, and a rollback to a savepoint
 // undoes `carry`. In a transaction that the application began, only the `pg` client sees enough to correct that.
-import type { EventEmitter } from "node:events";
-import { OutcomeUnknownError, RefusedError, stringProperty } from "../../errors.js";
+import { RefusedError, stringProperty } from "../../errors.js";
 import type { Query } from "./database.js";
-import { abortedState, isUnreplicatedNotice, sqlState } from "./driver-errors.js";
-import { observeClient } from "./pool.js";
+import { abortedState, isUnreplicatedNotice, otherTransactionState, sqlState, unreplicatedError } from "./driver-errors.js";
+import type { PgClient } from "./pg-client.js";
+import { clientBehind, noteReceiver, observeClient } from "./pool.js";
 
 type Callback = (error: unknown, result?: unknown) => void;
+type Method = (...args: unknown[]) => unknown;
 
-/** The part of `pg.Client` that is used here. The native client has no `connection`. */
-interface PgClient extends EventEmitter {
-  readonly connection?: EventEmitter;
-  query: (...args: unknown[]) => unknown;
-}
+const commitStatement = /^[\s;]*(COMMIT|END)(\s+(WORK|TRANSACTION))?(\s+AND(\s+NO)?\s+CHAIN)?[\s;]*$/i;
 
-const commitStatement = /^\s*(COMMIT|END)(\s+(WORK|TRANSACTION))?[\s;]*$/i;
-const markComment = /\/\* holdfast (\d+) \*\/$/;
-
-const wrappedPrototypes = new WeakSet<object>();
 const watches = new WeakMap<PgClient, CommitWatch>();
-/** What to do with the client that sends a marked statement, by the mark. */
-const marks = new Map<string, (client: PgClient) => void>();
-let lastMark = 0;
+/** The running calls of {@link findClient}, by the prototype of their clients. */
+const searches = new WeakMap<object, { count: number; unwrap: () => void }>();
 
 /** Checks the commit of the transaction that is open on one client. */
 class CommitWatch {
@@ -29,12 +21,14 @@ class CommitWatch {
   readonly carries: string[] = [];
   readonly #client: PgClient;
   readonly #lock: string | undefined;
+  readonly #unwrap: () => void;
 
   constructor(client: PgClient, lock: string | undefined) {
     this.#client = client;
     this.#lock = lock;
     watches.set(client, this);
-    client.connection?.on("readyForQuery", this.#onReady).on("commandComplete", this.#onComplete);
+    this.#unwrap = wrapMethod(client, "query", (_, next, args) => this.#query(next, args));
+    client.connection.on("readyForQuery", this.#onReady).on("commandComplete", this.#onComplete);
   }
 
   readonly #onReady = (message: unknown): void => {
@@ -48,11 +42,21 @@ class CommitWatch {
 
   #stop(): void {
     watches.delete(this.#client);
-    this.#client.connection?.off("readyForQuery", this.#onReady).off("commandComplete", this.#onComplete);
+    this.#unwrap();
+    this.#client.connection.off("readyForQuery", this.#onReady).off("commandComplete", this.#onComplete);
+  }
+
+  #query(next: Method, args: unknown[]): unknown {
+    const { submit, text = args[0], callback: ownCallback } = (args[0] ?? {}) as Record<string, unknown>;
+    // An object that submits itself cannot be sent in another way.
+    if (submit || typeof text !== "string" || !commitStatement.test(withoutComments(text))) return next(...args);
+    const committed = this.#commit(text, next as Query);
+    const callback = [...args, ownCallback].find((arg): arg is Callback => typeof arg === "function");
+    return callback ? void committed.then((result) => callback(null, result), callback) : committed;
   }
 
   /** Carries the tokens again and commits, in one text so that no other statement comes between. */
-  async commit(send: Query): Promise<unknown> {
+  async #commit(text: string, send: Query): Promise<unknown> {
     this.#stop();
     const lock = this.#lock;
     let unreplicated = false;
@@ -60,7 +64,7 @@ class CommitWatch {
     this.#client.on("notice", onNotice);
     let results;
     try {
-      results = await send([...this.carries, "COMMIT"].join("; "));
+      results = await send([...this.carries, text].join("; "));
     } catch (error) {
       // An ORM takes a failed commit for the end of the transaction.
       await send("ROLLBACK").then(undefined, () => {});
@@ -69,53 +73,89 @@ class CommitWatch {
     } finally {
       this.#client.off("notice", onNotice);
     }
-    if (unreplicated) throw new OutcomeUnknownError("committed on the primary, but the synchronous standbys have not confirmed it", { lock });
+    if (unreplicated) throw unreplicatedError(lock);
     return [results].flat().at(-1);
   }
 }
 
-/** Lets {@link watchCommit} find the clients of this class, including those in an ORM's own pool. Other statements pass unchanged. */
-export function interceptClients(clientClass: unknown): void {
-  const prototype = (clientClass as { prototype?: Partial<PgClient> } | undefined)?.prototype;
-  const original = prototype?.query;
-  if (!prototype || typeof original !== "function" || wrappedPrototypes.has(prototype)) return;
-  wrappedPrototypes.add(prototype);
-  prototype.query = function query(this: PgClient, ...args: unknown[]): unknown {
-    if (marks.size > 0 && this.connection) marks.get(markComment.exec(textOf(args[0]))?.[1] ?? "")?.(this);
-    const watch = watches.get(this);
-    if (!watch || !commitStatement.test(textOf(args[0]))) return original.apply(this, args);
-    const committed = watch.commit((sql) => original.call(this, sql) as Promise<unknown>);
-    const callback = args.find((arg): arg is Callback => typeof arg === "function");
-    return callback ? void committed.then((result) => callback(null, result), callback) : committed;
-  };
-}
-
-/**
- * Calls `carry`, and has the commit of the transaction that `query` reaches repeat `statement`, and fail unless it commits.
- *
- * @returns Whether the statements went through an intercepted client. Otherwise the commit is not watched.
- */
-export async function watchCommit(query: Query, statement: string, lock: string | undefined, carry: (query: Query) => Promise<void>): Promise<boolean> {
-  const mark = String(++lastMark);
-  let watched = false;
-  // Every statement renews the watch, which the answer to a BEGIN that was not awaited would end.
-  marks.set(mark, (client) => {
-    watched = true;
-    observeClient(client);
-    const { carries } = watches.get(client) ?? new CommitWatch(client, lock);
-    if (carries.at(-1) !== statement) carries.push(statement);
-  });
+/** Calls `carry`, and has the commit of the client's transaction repeat `statement`, and fail unless it commits. */
+export async function watchCommit(client: PgClient, statement: string, lock: string | undefined, carry: () => Promise<void>): Promise<void> {
+  observeClient(client);
+  let inTransaction = true;
   try {
-    await carry((sql) => query(`${sql} /* holdfast ${mark} */`));
-    return watched;
+    await carry();
+  } catch (error) {
+    inTransaction = sqlState((error as Error | undefined)?.cause) !== otherTransactionState;
+    throw error;
   } finally {
-    marks.delete(mark);
+    // The watch starts last, because the answer to a BEGIN that was not awaited would end it.
+    if (inTransaction) {
+      const { carries } = watches.get(client) ?? new CommitWatch(client, lock);
+      if (carries.at(-1) !== statement) carries.push(statement);
+    }
   }
 }
 
-/** Returns the text of a query. An object that submits itself, or has its own callback, cannot be sent in another way. */
-function textOf(query: unknown): string {
-  if (typeof query === "string") return query;
-  const { submit, callback } = (query ?? {}) as Record<string, unknown>;
-  return submit || callback ? "" : (stringProperty(query, "text") ?? "");
+/**
+ * Returns the client that `query` reaches, even in an ORM's own pool. For one round trip it follows the notices of
+ * every client of the class. It leaves the class's `query` alone, which instrumentation wraps and expects to unwrap.
+ */
+export async function findClient(query: Query, clientClass: unknown): Promise<unknown> {
+  const prototype = (clientClass as { prototype?: object } | undefined)?.prototype;
+  if (!prototype) return clientBehind(query);
+  const search = searches.get(prototype) ?? {
+    count: 0,
+    unwrap: wrapMethod(prototype, "emit", (client, next, args) => {
+      if (args[0] === "notice") noteReceiver(client, args[1]);
+      return next(...args);
+    }),
+  };
+  searches.set(prototype, search);
+  search.count++;
+  try {
+    return await clientBehind(query);
+  } finally {
+    if (--search.count === 0) {
+      searches.delete(prototype);
+      search.unwrap();
+    }
+  }
+}
+
+/** Wraps a method until the result is called. Wrappers that others add or remove meanwhile keep their effect. */
+function wrapMethod(target: object, name: string, around: (self: object, next: Method, args: unknown[]) => unknown): () => void {
+  const own = Object.hasOwn(target, name) ? (Reflect.get(target, name) as Method) : undefined;
+  let active = true;
+  function wrapper(this: object, ...args: unknown[]): unknown {
+    const next = (own ?? (Reflect.get(Reflect.getPrototypeOf(target)!, name) as Method)).bind(this);
+    return active ? around(this, next, args) : next(...args);
+  }
+  Reflect.set(target, name, wrapper);
+  return () => {
+    active = false;
+    if (Reflect.get(target, name) !== wrapper) return;
+    if (own) Reflect.set(target, name, own);
+    else Reflect.deleteProperty(target, name);
+  };
+}
+
+/** Replaces SQL comments, which can be nested, by spaces. It ignores quoting, because a COMMIT has none. */
+function withoutComments(sql: string): string {
+  let text = "";
+  let depth = 0;
+  let inLineComment = false;
+  for (const part of sql.split(/(\/\*|\*\/|--|[\r\n])/)) {
+    if (inLineComment) {
+      inLineComment = part !== "\n" && part !== "\r";
+    } else if (part === "/*") {
+      depth++;
+      text += " ";
+    } else if (depth > 0) {
+      if (part === "*/") depth--;
+    } else {
+      inLineComment = part === "--";
+      text += inLineComment ? " " : part;
+    }
+  }
+  return text;
 }

@@ -3,21 +3,35 @@ import { monotonicMs } from "../../clock.js";
 import { HoldfastError, InvalidError, OutcomeUnknownError, RefusedError, UnavailableError } from "../../errors.js";
 import { backoffMs, sleep, within } from "../../timers.js";
 import { checkDuration } from "../../validate.js";
+import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
 import { asRefusal, conflictStates, driverMessage, otherTransactionState, retryDisconnects, sqlState } from "./driver-errors.js";
-import { type ObservedPool, explainSilence, observePool } from "./pool.js";
-import { type ReplicationFacts, type ServerFacts, Statements, answerColumn, lockInsideState } from "./statements.js";
+import { type ObservedPool, explainSilence, observePool, watchStarvation } from "./pool.js";
+import { type ReplicationFacts, type SchemaFacts, type ServerFacts, Statements } from "./statements.js";
+import { answerColumn, answerPrefix, carryIdleMs, lockInsideState } from "./statements.js";
 
 /** The options of both PostgreSQL gates. */
 export interface PostgresGateOptions {
   /** The schema that `holdfast gate sql install` used. Default: `holdfast`. */
   schema?: string | undefined;
-  /** How long a transaction may be idle before PostgreSQL ends it, which frees a paused holder's rows. Default: 1,500. */
+  /**
+   * How long a transaction may be idle before PostgreSQL ends it. By default `transaction` sets no limit.
+   * The default is 1,500 for `carry` in a transaction that you began, and if the gate's schema is of an earlier release.
+   */
   idleTimeoutMs?: number | undefined;
 }
 
 /** Runs one statement. */
 export type Query = (sql: string) => PromiseLike<unknown>;
+
+/** How a gate reaches its database outside any transaction. */
+interface Access {
+  /** Every statement that it is given can be repeated. */
+  query: Query;
+  pool: ObservedPool | undefined;
+  /** Whether `query` throws if the server warns that the standbys have not confirmed a commit. */
+  seesWarnings: () => boolean;
+}
 
 /** How long the standbys may take to confirm a commit that has returned. */
 const standbyWaitMs = 3000;
@@ -29,6 +43,11 @@ const notInstalledStates = /^(3F000|42883)$/;
 const configurationStates = /^(28|3D|42)/;
 /** A procedure tried to commit inside a transaction. */
 const armInsideState = "2D000";
+/** How many armed tokens a gate remembers for {@link Database.requireFreshSnapshot}. */
+const maxArmedTokens = 10_000;
+
+/** The warnings about old schemas that this process has logged. */
+const logged = new Set<string>();
 
 /** Runs a statement of {@link Statements} that has an answer, and finds that in any library's kind of result. */
 export async function ask<Answer>(query: Query, sql: string): Promise<Answer> {
@@ -38,7 +57,7 @@ export async function ask<Answer>(query: Query, sql: string): Promise<Answer> {
     value = Array.isArray(value) ? value[0] : (holder.rows ?? holder[answerColumn]);
   }
   if (typeof value !== "string") throw new InvalidError("the gate's query function returned no rows: want the result of the statement");
-  return JSON.parse(value) as Answer;
+  return JSON.parse(value.slice(answerPrefix.length)) as Answer;
 }
 
 /** A database with the gate's schema, and what the gate does there outside its transactions. */
@@ -46,12 +65,13 @@ export class Database {
   readonly statements: Statements;
   readonly #query: Query;
   readonly #pool: ObservedPool | undefined;
-  /** When each held token was first armed, in microseconds of the server's clock. */
-  readonly #armedAt = new Map<string, string>();
+  readonly #seesWarnings: () => boolean;
+  #armed = new Set<string>();
+  #hasFence: boolean | undefined;
 
-  /** @param query - Runs a statement outside any transaction. All of these can be repeated. */
-  constructor(query: Query, pool: ObservedPool | undefined, { schema = "holdfast", idleTimeoutMs }: PostgresGateOptions) {
-    this.statements = new Statements(schema, checkDuration("idleTimeoutMs", idleTimeoutMs, 1, 2 ** 31 - 1) ?? 1500);
+  constructor({ query, pool, seesWarnings }: Access, { schema = "holdfast", idleTimeoutMs }: PostgresGateOptions) {
+    this.statements = new Statements(schema, checkDuration("idleTimeoutMs", idleTimeoutMs, 1, 2 ** 31 - 1));
+    this.#seesWarnings = seesWarnings;
     this.#query = (sql) => retryDisconnects(() => query(sql));
     this.#pool = pool;
     if (pool) observePool(pool);
@@ -61,40 +81,80 @@ export class Database {
     return explainSilence(this.#pool);
   }
 
-  arm(fenced: Fenced): Promise<void> {
-    return armWithinLease(fenced, () => this.#tryToArm(fenced), () => this.explainSilence());
+  /** The idle limit that the gate sets in its own transactions. */
+  get idleLimitMs(): number | undefined {
+    return this.statements.idleTimeoutMs ?? (this.#hasFence === false ? carryIdleMs : undefined);
   }
 
-  async #tryToArm(fenced: Fenced): Promise<void> {
+  /** Reports whether the schema has `holdfast_fence`. It asks through `query` until it has found the gate installed. */
+  async hasFence(query: Query, lock: string | undefined): Promise<boolean> {
+    if (this.#hasFence !== undefined) return this.#hasFence;
+    const { database, hasFence, hasCarry } = await ask<SchemaFacts>(query, this.statements.describeSchema());
+    if (!hasFence && !hasCarry) throw new InvalidError(this.#notInstalled(), { lock });
+    const warning =
+      `the gate in schema ${JSON.stringify(this.statements.schemaName)} of database ${JSON.stringify(database)} is of an earlier release, ` +
+      'so its transactions keep their time limits: run "holdfast gate sql install", and restart this process';
+    if (!hasFence && !logged.has(warning)) {
+      logged.add(warning);
+      warn(warning);
+    }
+    this.#hasFence = hasFence;
+    return hasFence;
+  }
+
+  async arm(fenced: Fenced): Promise<void> {
+    const denial = await armWithinLease(fenced, () => this.#tryToArm(fenced), () => this.explainSilence());
+    if (denial) throw denial;
+  }
+
+  /** Returns a refusal instead of throwing it, if it needs an operator and so must not be retried. */
+  async #tryToArm(fenced: Fenced): Promise<RefusedError | undefined> {
     const { token, lock } = tokenOf(fenced);
+    const starved = new Cancellation();
+    const stopWatching = watchStarvation(this.#pool, this.#query, () => starved.cancel(new Error(this.explainSilence())));
     let server;
     try {
-      await this.#query(this.statements.arm(token));
-      server = await ask<ServerFacts>(this.#query, this.statements.describeServer);
+      server = await starved.race(this.#callArm(token, lock));
     } catch (cause) {
       const state = sqlState(cause);
-      if (conflictStates.test(state)) throw new RefusedError("undrained", driverMessage(cause), { lock, cause });
+      const message = driverMessage(cause);
+      if (conflictStates.test(state)) {
+        if (!message.includes("may not end it")) throw new RefusedError("undrained", message, { lock, cause });
+        const advice = "End that session. Then use one login role, grant pg_signal_backend, or set idleTimeoutMs";
+        return new RefusedError("undrained", `${message}. ${advice}`, { lock, cause });
+      }
       if (cause instanceof OutcomeUnknownError) throw new OutcomeUnknownError(cause.message, { lock });
       const error = this.explain(cause, lock);
       if (error instanceof HoldfastError || configurationStates.test(state)) throw error;
-      throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${driverMessage(cause)}`, { lock, cause });
+      throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${message}`, { lock, cause });
+    } finally {
+      stopWatching();
     }
-    if (server.standbys !== "" && !(await this.replicated(server.position, token))) {
+    if (server?.standbys && !(await this.replicated(server.position, token))) {
       throw new OutcomeUnknownError("the synchronous standbys have not confirmed the arming", { lock });
     }
-    if (typeof fenced !== "string" && !this.#armedAt.has(token)) {
-      this.#armedAt.set(token, server.microseconds);
-      Cancellation.of(fenced.signal).subscribe(() => this.#armedAt.delete(token));
-    }
+    this.#armed.add(token);
+    if (this.#armed.size > maxArmedTokens) this.#armed = new Set([...this.#armed].slice(maxArmedTokens / 2));
+    return undefined;
   }
 
-  /** Adds tokens to the open transaction that `query` reaches. It need not return rows. */
+  /** Returns facts about the standbys, unless a warning would have revealed that they lack the mark. */
+  async #callArm(token: string, lock: string): Promise<ServerFacts | undefined> {
+    const hasFence = await this.hasFence(this.#query, lock);
+    await this.#query(this.statements.arm(token, hasFence));
+    return hasFence && this.#seesWarnings() ? undefined : ask<ServerFacts>(this.#query, this.statements.describeServer);
+  }
+
+  /** Throws if the open transaction cannot see what the previous holders of these locks committed. */
+  async requireFreshSnapshot(query: Query, tokens: readonly string[]): Promise<void> {
+    const armed = tokens.filter((token) => this.#armed.has(token));
+    if (armed.length > 0) await query(this.statements.requireFreshSnapshot(armed));
+  }
+
+  /** Adds tokens to a transaction that the application began. `query` need not return rows. */
   async carry(query: Query, tokens: readonly string[], lock: string | undefined): Promise<void> {
     try {
-      for (const token of tokens) {
-        const armedAt = this.#armedAt.get(token);
-        if (armedAt !== undefined) await query(this.statements.requireBegunAfter(armedAt));
-      }
+      await this.requireFreshSnapshot(query, tokens);
       await query(this.statements.carry(tokens));
       await query(this.statements.describeTransaction());
     } catch (cause) {
@@ -103,8 +163,8 @@ export class Database {
   }
 
   /** Asks about a transaction that has ended. */
-  async inquire<Answer>(sql: string): Promise<Answer> {
-    const answer = await within(inquiryMs, ask<Answer>(this.#query, sql));
+  async inquire<Answer>(sql: string, limitMs = inquiryMs): Promise<Answer> {
+    const answer = await within(limitMs, ask<Answer>(this.#query, sql));
     if (answer === undefined) throw new UnavailableError(this.explainSilence());
     return answer;
   }
@@ -130,16 +190,21 @@ export class Database {
     return (await within(inquiryMs, passed)) ?? false;
   }
 
+  #notInstalled(): string {
+    return `the database has no gate in schema ${JSON.stringify(this.statements.schemaName)}: run "holdfast gate sql install", or set schema`;
+  }
+
   /** Translates an error of the gate's own statements, if it is a refusal or a mistake in the program. */
   explain(cause: unknown, lock: string | undefined): unknown {
     const state = sqlState(cause);
     let mistake;
     if (notInstalledStates.test(state)) {
-      mistake = `the database has no gate in schema ${JSON.stringify(this.statements.schemaName)}: run "holdfast gate sql install", or set schema`;
+      this.#hasFence = undefined; // A restore may have brought an older schema.
+      mistake = this.#notInstalled();
     } else if (state === otherTransactionState) {
       mistake = "the gate's statements did not run in one transaction: want an open transaction, not a pool or an idle connection";
     } else if (state === lockInsideState || state === armInsideState) {
-      mistake = "a transaction was already open: take the lock and arm the gate outside the transaction that they protect";
+      mistake = `a transaction was already open (${driverMessage(cause)}): take the lock and arm the gate outside the transaction that they protect`;
     }
     return mistake === undefined ? (asRefusal(cause, lock) ?? cause) : new InvalidError(mistake, { lock, cause });
   }

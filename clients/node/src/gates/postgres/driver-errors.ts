@@ -1,4 +1,4 @@
-import { RefusedError, messageOf, stringProperty } from "../../errors.js";
+import { OutcomeUnknownError, RefusedError, messageOf, stringProperty } from "../../errors.js";
 
 const refusalKinds = new Map([
   ["ZHF01", "stale"],
@@ -31,7 +31,7 @@ const stateFormat = /^(?!E|P[1-9])[0-9A-Z]{5}$/;
 const disconnectStates = /^(08|25P0[34]|57P0)/;
 const disconnectCodes = /^(ECONNRESET|EPIPE|ETIMEDOUT|CONNECTION_(CLOSED|ENDED|DESTROYED)|P1017)$/;
 /** `pg` and TypeORM give these errors no code. */
-const disconnectMessages = /Connection terminated(?! due to)|is not queryable|^ConnectionClosed$|[Qq]uery runner (was )?already released/;
+const disconnectMessages = /(Connection terminated( unexpectedly)?|is not queryable|^ConnectionClosed)$|^[\w ]*[Qq]uery runner (was )?already released/;
 /** Errors can refer to each other in a cycle. */
 const maxDepth = 8;
 
@@ -69,8 +69,19 @@ export function driverMessage(error: unknown): string {
 
 /** Reports whether an error is of the kind that a closed connection causes. */
 export function isDisconnect(error: unknown): boolean {
-  const matches = (layer: object): boolean => disconnectCodes.test(stringProperty(layer, "code") ?? "") || disconnectMessages.test(messageOf(layer));
-  return disconnectStates.test(sqlState(error)) || layersOf(error).some(matches);
+  const state = sqlState(error);
+  if (state !== "") return disconnectStates.test(state);
+  // Only the driver's own message counts, because an ORM's may quote the application's data.
+  return disconnectMessages.test(driverMessage(error)) || layersOf(error).some((layer) => disconnectCodes.test(stringProperty(layer, "code") ?? ""));
+}
+
+/** Reports whether `pg` gave up on a statement after its `query_timeout`. The statement may still succeed. */
+export function isClientTimeout(error: unknown): boolean {
+  return sqlState(error) === "" && driverMessage(error).endsWith("Query read timeout");
+}
+
+export function unreplicatedError(lock: string | undefined, cause?: unknown): OutcomeUnknownError {
+  return new OutcomeUnknownError("committed on the primary, but the synchronous standbys have not confirmed it", { lock, cause });
 }
 
 /** Reports whether a notice of `pg` says that a commit stopped waiting for its standbys. Unlike the message, the routine is never translated. */

@@ -74,7 +74,9 @@ export class HandleGuard {
    */
   async unlessEnded<T>(work: () => T | PromiseLike<T>): Promise<T> {
     try {
-      return await work();
+      const result = await work();
+      if (this.#disconnect) await nextTurn(); // The work caught the error, and the library is about to end the transaction.
+      return result;
     } catch (error) {
       await nextTurn();
       throw error;
@@ -107,8 +109,10 @@ export class HandleGuard {
   /** Runs a statement, and refuses later ones if the connection has closed. They would leave postgres.js 3 unable to reconnect. */
   async #watch(statement: PromiseLike<unknown>): Promise<unknown> {
     try {
-      return await new Promise((resolve, reject) => void statement.then(resolve, reject));
+      // postgres.js 3 never settles the statements that were queued when the connection closed.
+      return await this.#ended.race(new Promise((resolve, reject) => void statement.then(resolve, reject)));
     } catch (error) {
+      if (error === undefined && this.ended) throw endedError();
       if (isDisconnect(error)) {
         this.#disconnect ??= error as Error;
         this.seal();
@@ -125,7 +129,10 @@ export class HandleGuard {
     const work = args.at(-1) as Callable;
     const guardedWork = (inner: unknown): Promise<unknown> => this.unlessEnded(() => awaitAll(work(this.wrap(inner))));
     const nested = Promise.resolve(Reflect.apply(method, self, [...args.slice(0, -1), guardedWork]));
-    return this.#ended.race(nested).catch((error: unknown) => Promise.reject(this.ended ? endedError() : error));
+    return this.#ended.race(nested).catch(async (error: unknown) => {
+      if (isDisconnect(error)) await nextTurn(); // The library's own SAVEPOINT may have found the connection closed.
+      throw this.ended ? endedError() : error;
+    });
   }
 }
 

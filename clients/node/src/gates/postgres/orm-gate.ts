@@ -38,17 +38,17 @@ export class OrmGate<Tx, Options = never> implements Gate {
     this.#transaction = transaction;
     this.#query = query;
     this.#hasPool = pool !== null;
-    this.#database = new Database((sql) => query(sql, undefined), pool ?? undefined, options);
+    this.#database = new Database({ query: (sql) => query(sql, undefined), pool: pool ?? undefined, seesWarnings: () => false }, options);
   }
 
-  /** Makes the database refuse older tokens, and waits for their commits to finish. */
+  /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     return this.#database.arm(fenced);
   }
 
   /**
    * Runs `work` in a transaction of the ORM, and resolves only if that has committed while all tokens
-   * were current. The work must not commit or roll back, and should do nothing slow between statements.
+   * were current. The work must not commit or roll back.
    *
    * @param fenced - A grant, the text of a token, a lock set or an array.
    * @param options - Passed on to the ORM's transaction function.

@@ -1,5 +1,5 @@
-import { InvalidError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
-import { isDisconnect, isUnreplicatedNotice, sqlState } from "./driver-errors.js";
+import { InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { isDisconnect, isUnreplicatedNotice, sqlState, unreplicatedError } from "./driver-errors.js";
 import { observeClient } from "./pool.js";
 
 /** The part of `pg.PoolClient` that the gate uses. */
@@ -23,6 +23,8 @@ export class Checkout<Connection extends PostgresConnection> {
   #failure: unknown;
   /** Whether the server stopped waiting for its synchronous standbys. It reports that only in a warning. */
   #unreplicated = false;
+  /** Statements that are sent with the gate's next one, to save a round trip. */
+  #pending = "";
 
   readonly #onError = (error: unknown): void => {
     this.#failure ??= error;
@@ -62,18 +64,24 @@ export class Checkout<Connection extends PostgresConnection> {
 
   /** Runs statements outside a transaction. */
   async autocommit(sql: string): Promise<unknown> {
-    const result = await this.#query(sql);
+    const result = await this.query(sql);
     this.#requireReplicated(undefined);
     return result;
   }
 
-  /** Runs `work` between `begin` and a commit. */
-  async transaction(begin: string, lock: string | undefined, work: (tx: Connection) => Promise<void>): Promise<void> {
+  /** Has the next {@link query}, or the commit, send `sql` first. It throws if the connection is known to be lost. */
+  defer(sql: string): void {
+    if (this.#failure !== undefined) throw this.#failure as Error;
+    this.#pending += `${sql}; `;
+  }
+
+  /** Runs `work` between `begin` and a commit. `work` must call {@link query} before it uses the connection. */
+  async transaction(begin: string, lock: string | undefined, work: (tx: Connection) => Promise<unknown>): Promise<void> {
     let command;
     try {
-      await this.#query(begin);
+      this.defer(begin);
       await work(this.connection);
-      ({ command } = await this.#query("COMMIT"));
+      ({ command } = await this.query("COMMIT"));
     } catch (error) {
       await this.connection.query("ROLLBACK").catch(this.#onError);
       throw error;
@@ -83,9 +91,13 @@ export class Checkout<Connection extends PostgresConnection> {
     this.#requireReplicated(lock);
   }
 
-  async #query(sql: string): Promise<{ command: string }> {
+  /** Returns the result of the last statement in `sql`. */
+  async query(sql: string): Promise<{ command: string }> {
+    const text = this.#pending + sql;
+    this.#pending = "";
     try {
-      return await this.connection.query(sql);
+      const result = await this.connection.query(text);
+      return Array.isArray(result) ? (result.at(-1) as { command: string }) : result;
     } catch (error) {
       // The event may have brought the server's reason for closing the connection.
       const cause = sqlState(error) === "" && sqlState(this.#failure) !== "" ? this.#failure : error;
@@ -95,6 +107,6 @@ export class Checkout<Connection extends PostgresConnection> {
   }
 
   #requireReplicated(lock: string | undefined): void {
-    if (this.#unreplicated) throw new OutcomeUnknownError("committed on the primary, but the synchronous standbys have not confirmed it", { lock });
+    if (this.#unreplicated) throw unreplicatedError(lock);
   }
 }

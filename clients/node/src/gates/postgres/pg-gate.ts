@@ -2,10 +2,11 @@ import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
 import { warn } from "../../warning.js";
 import { type Fenced, type Gate, listOf, tokenOf } from "../gate.js";
-import { interceptClients, watchCommit } from "./commit-watch.js";
+import { findClient, watchCommit } from "./commit-watch.js";
 import { Database, type PostgresGateOptions, type Query } from "./database.js";
+import { asPgClient } from "./pg-client.js";
 import { Checkout, type PostgresConnection, type PostgresPool } from "./pg-connection.js";
-import { type ObservedClient, type ObservedPool, clientBehind } from "./pool.js";
+import type { ObservedPool } from "./pool.js";
 import { type Driver, FencedTransaction, soleLock } from "./transaction.js";
 
 /** The options of a transaction. */
@@ -20,7 +21,7 @@ export type SqlExecutor = { query(sql: string): PromiseLike<unknown> } | ((sql: 
 const isolationLevels = ["read committed", "repeatable read", "serializable"];
 
 /** The handle of each connection on which a callback of `transaction` is running. */
-const handles = new Map<ObservedClient, PostgresConnection>();
+const handles = new Map<unknown, PostgresConnection>();
 
 /** Has PostgreSQL check fencing tokens when `pg` commits. The database needs `holdfast gate sql install`. */
 export class PostgresGate<Connection extends PostgresConnection = PostgresConnection> implements Gate {
@@ -32,22 +33,27 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
   constructor(pool: PostgresPool<Connection>, options: PostgresGateOptions = {}) {
     // A pg.Client also has connect(), but it connects only once.
     if (typeof pool?.connect !== "function" || "connectionParameters" in pool) {
-      throw new InvalidError("the gate's first argument is not a pool: want a pg.Pool, or use OrmGate");
+      throw new InvalidError("the gate's first argument is not a pool: want a pg.Pool, from which the gate begins each transaction, or use OrmGate");
     }
     checkKeys("options", options, ["schema", "idleTimeoutMs"]);
     this.#pool = pool;
-    const query: Query = (sql) => Checkout.use(pool, (checkout) => checkout.autocommit(sql));
-    this.#database = new Database(query, "on" in pool ? (pool as ObservedPool) : undefined, options);
+    let seesWarnings = false;
+    const query: Query = (sql) =>
+      Checkout.use(pool, (checkout) => {
+        seesWarnings = asPgClient(checkout.connection) !== undefined; // Other clients may not report notices.
+        return checkout.autocommit(sql);
+      });
+    this.#database = new Database({ query, pool: "on" in pool ? (pool as ObservedPool) : undefined, seesWarnings: () => seesWarnings }, options);
   }
 
-  /** Makes the database refuse older tokens, and waits for their commits to finish. */
+  /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     return this.#database.arm(fenced);
   }
 
   /**
    * Runs `work` in a transaction that commits only if all tokens are still current. The
-   * work must not commit or roll back, and should do nothing slow between statements.
+   * work must not commit or roll back.
    *
    * @param fenced - A grant, the text of a token, a lock set or an array.
    * @throws `RefusedError` if a token was refused, and `OutcomeUnknownError` if the commit was not confirmed.
@@ -60,22 +66,22 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     checkFunction("the callback", work);
     const begin = beginStatement(options);
     const grants = listOf(fenced);
-    let connection: Connection;
+    let current: Checkout<Connection>;
     const driver: Driver<Connection> = {
-      direct: true,
-      query: async (sql, tx) => [await tx.query(sql)].flat().at(-1),
+      query: (sql) => current.query(sql),
+      defer: (sql) => current.defer(sql),
       transaction: (body) =>
         Checkout.use(this.#pool, (checkout) => {
-          connection = checkout.connection;
+          current = checkout;
           return checkout.transaction(begin, soleLock(grants), body);
         }),
     };
     return new FencedTransaction(this.#database, driver, grants).run(async (tx) => {
-      handles.set(connection, tx);
+      handles.set(current.connection, tx);
       try {
         return await work(tx);
       } finally {
-        handles.delete(connection);
+        handles.delete(current.connection);
       }
     });
   }
@@ -83,33 +89,33 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
   /**
    * Adds tokens to an open transaction. Its commit checks them all, and the statements that follow
    * write under the last one. If the transaction runs on `pg`, the tokens outlast a rollback to a savepoint,
-   * and the commit throws if it rolls back instead. For that, the first call wraps `pg.Client.prototype.query`.
+   * and the commit throws if it rolls back instead. For that, it wraps the client's `query` until the transaction ends.
    *
-   * @throws `InvalidError` outside a transaction, and if the gate was armed after the transaction began.
+   * @throws `InvalidError` outside a transaction, and if its snapshot is older than the arming.
    */
   async carry(tx: SqlExecutor, fenced: Fenced | Iterable<Fenced>): Promise<void> {
     if (typeof tx !== "function" && typeof tx?.query !== "function") throw invalid("the transaction", tx, "a function, or an object with query()");
     const query: Query = typeof tx === "function" ? tx : (sql) => tx.query(sql);
-    const transaction = FencedTransaction.of(tx) ?? (await transactionBehind(query));
+    const direct = FencedTransaction.of(tx);
+    if (direct) return direct.carry(this.#database, fenced);
+    // An ORM that has a pool of its own normally uses the same copy of pg.
+    const found = asPgClient(tx) ?? (await findClient(query, Reflect.get(this.#pool, "Client")));
+    const transaction = FencedTransaction.of(handles.get(found));
     if (transaction) return transaction.carry(this.#database, fenced);
     const grants = listOf(fenced);
     const tokens = grants.map((grant) => tokenOf(grant).token);
     const lock = soleLock(grants);
-    // An ORM that has a pool of its own normally uses the same copy of pg.
-    interceptClients("connectionParameters" in tx ? tx.constructor : Reflect.get(this.#pool, "Client"));
-    const watched = await watchCommit(query, this.#database.statements.carry(tokens), lock, (marked) => this.#database.carry(marked, tokens, lock));
-    if (watched || this.#warnedOfUnwatchedCommit) return;
+    const client = asPgClient(found);
+    const carry = (): Promise<void> => this.#database.carry(query, tokens, lock);
+    if (client) return watchCommit(client, this.#database.statements.carry(tokens), lock, carry);
+    await carry();
+    if (this.#warnedOfUnwatchedCommit) return;
     this.#warnedOfUnwatchedCommit = true;
     warn(
       "carry cannot check the commit of a transaction that does not use the pool's copy of pg: a caught refusal may look like " +
         "success, and a rollback to an earlier savepoint removes the token. Use OrmGate",
     );
   }
-}
-
-async function transactionBehind(query: Query): Promise<FencedTransaction<unknown> | undefined> {
-  const connection = handles.size > 0 ? await clientBehind(query) : undefined;
-  return connection && FencedTransaction.of(handles.get(connection));
 }
 
 function beginStatement(options: TransactionOptions): string {

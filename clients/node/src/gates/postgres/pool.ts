@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { stringProperty } from "../../errors.js";
+import { startTimeout } from "../../timers.js";
 import type { Query } from "./database.js";
 
 /** The part of a `pg.Pool` that the gate observes. */
@@ -18,22 +19,29 @@ export interface ObservedClient {
 const observed = new WeakSet<object>();
 /** The messages that {@link clientBehind} is sending, and the client that received each. */
 const receivers = new Map<string, ObservedClient | undefined>();
-/** The number of each client's latest checkout, counted over all pools. */
+/** The number of the latest checkout of each client and pool, counted over all pools. */
 const checkoutNumbers = new WeakMap<object, number>();
 let checkouts = 0;
 
+/** An arming fails if the pool hands out no connection for this long. */
+const starvationMs = 3000;
+const starvationPollMs = 1000;
+
 /**
- * Keeps a client's `error` events, which the gate's idle limit causes, from crashing the process.
+ * Keeps a client's `error` events, which a successor or an idle limit causes, from crashing the process.
  * Its statements still fail, and its pool discards it. It also lets {@link clientBehind} find the client.
  */
 export function observeClient(client: Pick<ObservedClient, "on">): void {
   if (observed.has(client)) return;
   observed.add(client);
   client.on("error", () => {});
-  client.on("notice", (notice) => {
-    const message = stringProperty(notice, "message") ?? "";
-    if (receivers.has(message)) receivers.set(message, client as ObservedClient);
-  });
+  client.on("notice", (notice) => noteReceiver(client, notice));
+}
+
+/** Records the client that received a notice, if {@link clientBehind} sent it. */
+export function noteReceiver(client: object, notice: unknown): void {
+  const message = stringProperty(notice, "message") ?? "";
+  if (receivers.has(message)) receivers.set(message, client as ObservedClient);
 }
 
 /** Observes every client that a pool hands out, also to an ORM. */
@@ -43,6 +51,7 @@ export function observePool(pool: ObservedPool): void {
   pool.on("error", () => {}); // A closed connection may report that after its return to the pool.
   pool.on("acquire", (client) => {
     checkoutNumbers.set(client as ObservedClient, ++checkouts);
+    checkoutNumbers.set(pool, checkouts);
     observeClient(client as ObservedClient);
   });
 }
@@ -65,14 +74,15 @@ export class OrmCheckout {
   #discard: (() => void) | undefined;
 
   /** Finds the client through the transaction's `query`. */
-  async identify(query: Query): Promise<void> {
+  async identify(query: Query): Promise<ObservedClient | undefined> {
     const client = await clientBehind(query);
-    if (!client || (checkoutNumbers.get(client) ?? 0) <= this.#earlierCheckouts) return;
+    if (!client || (checkoutNumbers.get(client) ?? 0) <= this.#earlierCheckouts) return client;
     const release = client.release.bind(client); // The pool makes a new function for each checkout.
     this.#discard = () => {
       release(true);
       client.release = () => {};
     };
+    return client;
   }
 
   /** Removes the client from its pool, unless the ORM has returned it. */
@@ -83,6 +93,41 @@ export class OrmCheckout {
       // The pool refuses a second release.
     }
   }
+}
+
+/** Calls `onStarved` once the pool has stopped handing out connections. The result ends the watch. */
+export function watchStarvation(pool: ObservedPool | undefined, query: Query, onStarved: () => void): () => void {
+  const isStuck = pool ? stuckByCounters(pool) : stuckByProbe(query);
+  let stuckMs = 0;
+  const poll = (): void => {
+    stuckMs = isStuck() ? stuckMs + starvationPollMs : 0;
+    if (stuckMs >= starvationMs) onStarved();
+    else stop = startTimeout(starvationPollMs, poll);
+  };
+  let stop = startTimeout(starvationPollMs, poll);
+  return () => stop();
+}
+
+/** The result reports whether callers are waiting, and none has been served since its last call. */
+function stuckByCounters(pool: ObservedPool): () => boolean {
+  let latest = checkoutNumbers.get(pool);
+  return () => {
+    const previous = latest;
+    latest = checkoutNumbers.get(pool);
+    return Boolean(pool.waitingCount) && latest === previous;
+  };
+}
+
+/** An ORM's own pool shows no counters. A trivial statement tells a full pool from an arming that is slow in the server. */
+function stuckByProbe(query: Query): () => boolean {
+  let pending = false;
+  const settle = (): void => void (pending = false);
+  return () => {
+    if (pending) return true;
+    pending = true;
+    query("SELECT 1").then(settle, settle);
+    return false;
+  };
 }
 
 /** Says why a statement has not been answered. */

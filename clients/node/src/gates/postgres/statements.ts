@@ -3,16 +3,30 @@ import { invalid } from "../../validate.js";
 /** The column in which a statement of the gate returns its JSON. */
 export const answerColumn = "holdfast";
 
-/** The answer of {@link Statements.describeTransaction}. */
+/** Precedes the JSON, so that plugins which parse results leave it alone. */
+export const answerPrefix = "=";
+
+/** The idle limit of `holdfast_carry`, unless the gate has its own. */
+export const carryIdleMs = 1500;
+
+/** The ticket of a transaction that cannot write. Other tickets begin with the transaction's ID. */
+export const readOnlyTicket = "read-only";
+
+/** The answer of {@link Statements.describeSchema}. */
+export interface SchemaFacts {
+  database: string;
+  hasFence: boolean;
+  hasCarry: boolean;
+}
+
+/** The answer of {@link Statements.open} and {@link Statements.describeTransaction}. */
 export interface TransactionFacts {
-  xid: string;
-  /** Whether its commit waits for standbys. */
-  synchronous: boolean;
+  ticket: string;
+  role: string;
 }
 
 /** The answer of {@link Statements.describeServer}. */
 export interface ServerFacts {
-  microseconds: string;
   /** The end of the flushed WAL. */
   position: string;
   /** The setting `synchronous_standby_names`. */
@@ -34,7 +48,7 @@ export interface ReplicationFacts {
   hidden: boolean;
 }
 
-/** The SQLSTATE with which {@link Statements.requireBegunAfter} fails. It is active_sql_transaction. */
+/** The SQLSTATE with which {@link Statements.requireFreshSnapshot} fails. It is active_sql_transaction. */
 export const lockInsideState = "25001";
 
 /** The gate's SQL. Values are literals, because placeholders differ between libraries. Avoid `?` and `$` for the same reason. */
@@ -43,7 +57,7 @@ export class Statements {
 
   constructor(
     readonly schemaName: string,
-    readonly idleTimeoutMs: number,
+    readonly idleTimeoutMs: number | undefined,
   ) {
     if (typeof schemaName !== "string" || !/^[^\0]+$/.test(schemaName)) throw invalid("schema", schemaName, "the name of a schema");
     this.#schema = `"${schemaName.replaceAll('"', '""')}"`;
@@ -53,15 +67,51 @@ export class Statements {
   readonly requireOutermost = "SET TRANSACTION NOT DEFERRABLE";
 
   readonly describeServer = answer(`
-    'microseconds', (extract(epoch FROM clock_timestamp()) * 1e6)::bigint::text,
     'position', pg_current_wal_flush_lsn()::text,
     'standbys', current_setting('synchronous_standby_names')`);
 
-  arm(token: string): string {
-    return `CALL ${this.#schema}.holdfast_arm(${literal(token)})`;
+  readonly describeReplica = answer("'replica', pg_is_in_recovery()");
+
+  /** Reads only the catalog, so it cannot fail a transaction. */
+  describeSchema(): string {
+    const has = (name: string): string => `EXISTS (SELECT FROM pg_proc AS p JOIN pg_namespace AS n ON n.oid = p.pronamespace
+      WHERE n.nspname = ${escaped(this.schemaName)} AND p.proname = '${name}')`;
+    return answer(`'database', current_database(), 'hasFence', ${has("holdfast_fence")}, 'hasCarry', ${has("holdfast_carry")}`);
   }
 
-  /** Adds tokens to the transaction. The guard of release 0.1.0 queues no check for the commit, so this does. */
+  /** The grace period is explicit, because an older installer replaces the procedure that has one argument. */
+  arm(token: string, hasFence: boolean): string {
+    return `CALL ${this.#schema}.holdfast_arm(${literal(token)}${hasFence ? ", '1 s'" : ""})`;
+  }
+
+  /** Fences a new transaction. A successor may terminate it, so no statement may follow a lost connection. */
+  open(tokens: readonly string[]): string {
+    return answer(`'ticket', ${this.#fenceCall(tokens, undefined)}, 'role', current_setting('role')`);
+  }
+
+  /** Adds tokens, or restores those that a savepoint undid. It fails with ZHF04 outside the ticket's transaction. */
+  fence(tokens: readonly string[], ticket: string | undefined): string {
+    return `SELECT ${this.#fenceCall(tokens, ticket)}`;
+  }
+
+  #fenceCall(tokens: readonly string[], ticket: string | undefined): string {
+    const idle = this.idleTimeoutMs === undefined ? "NULL" : `'${this.idleTimeoutMs} ms'`;
+    return `${this.#schema}.holdfast_fence(ARRAY[${tokens.map(literal).join(", ")}], ${ticket === undefined ? "NULL" : literal(ticket)}, ${idle})`;
+  }
+
+  /** A role that the callback has set may have no right to the gate's schema. */
+  restoreRole(role: string): string {
+    return `SET LOCAL role = ${escaped(role)}`;
+  }
+
+  /** Does what {@link restoreRole} does, and answers whether the commit will wait for standbys. */
+  prepareCommit(role: string): string {
+    return answer(`
+      'role', set_config('role', ${escaped(role)}, true),
+      'synchronous', current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')`);
+  }
+
+  /** Adds tokens to a transaction that no successor terminates. The guard of release 0.1.0 queues no check for the commit, so this does. */
   carry(tokens: readonly string[]): string {
     const schema = this.#schema;
     return `DO ${literal(`
@@ -70,7 +120,7 @@ export class Statements {
         place tid;
       BEGIN
         FOREACH offered IN ARRAY ARRAY[${tokens.map(literal).join(", ")}] LOOP
-          PERFORM ${schema}.holdfast_carry(offered, '${this.idleTimeoutMs} ms');
+          PERFORM ${schema}.holdfast_carry(offered, '${this.idleTimeoutMs ?? carryIdleMs} ms');
           CONTINUE WHEN current_setting('holdfast.deferred', true) = current_setting('holdfast.token')
             OR current_setting('transaction_read_only')::boolean;
           INSERT INTO ${schema}.holdfast_gate_step (lock, domain, slot, token)
@@ -83,12 +133,16 @@ export class Statements {
       END`)}`;
   }
 
-  /** Fails if the transaction began before a reading of the server's clock. */
-  requireBegunAfter(microseconds: string): string {
+  /** Fails if the transaction reads from a snapshot that was taken before these tokens were armed. */
+  requireFreshSnapshot(tokens: readonly string[]): string {
     return `DO ${literal(`
       BEGIN
-        IF extract(epoch FROM transaction_timestamp()) * 1e6 < ${literal(microseconds)}::bigint THEN
-          RAISE EXCEPTION 'holdfast: the gate was armed after the transaction began' USING ERRCODE = '${lockInsideState}';
+        IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') AND EXISTS (
+          SELECT FROM unnest(ARRAY[${tokens.map(literal).join(", ")}]) AS offered, ${this.#schema}.holdfast_guard_parse(offered) AS p
+          WHERE NOT EXISTS (SELECT FROM ${this.#schema}.holdfast_gate_mark AS m
+            WHERE m.lock = p.lock AND m.domain = p.domain AND m.slot = p.slot AND m.number >= p.number)
+        ) THEN
+          RAISE EXCEPTION 'holdfast: the gate was armed after the snapshot of this transaction_isolation was taken' USING ERRCODE = '${lockInsideState}';
         END IF;
       END`)}`;
   }
@@ -100,10 +154,10 @@ export class Statements {
   describeTransaction(xid?: string): string {
     const expected = xid === undefined ? "split_part(current_setting('holdfast.token', true), ' ', 1)" : literal(xid);
     return answer(`
-      'xid', CASE WHEN pg_current_xact_id_if_assigned()::text = ${expected}
+      'ticket', CASE WHEN pg_current_xact_id_if_assigned()::text = ${expected}
         THEN pg_current_xact_id()::text ELSE ${this.#schema}.holdfast_gate_astray() END,
       'messages', set_config('client_min_messages', 'warning', true),
-      'synchronous', current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')`);
+      'role', current_setting('role')`);
   }
 
   status(xid: string): string {
@@ -130,7 +184,12 @@ export class Statements {
 
 /** One column of text is what every library returns unchanged. */
 function answer(keysAndValues: string): string {
-  return `SELECT json_build_object(${keysAndValues})::text AS ${answerColumn}`;
+  return `SELECT '${answerPrefix}' || json_build_object(${keysAndValues})::text AS ${answerColumn}`;
+}
+
+/** Quotes any text. It escapes ASCII punctuation, which a library could take for a placeholder. */
+function escaped(text: string): string {
+  return `E'${text.replace(/[^\w\x80-\uffff]/g, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`)}'`;
 }
 
 function literal(text: string): string {

@@ -1,27 +1,45 @@
 import { Cancellation } from "../../cancellation.js";
-import { HoldfastError, InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { InvalidError, LockLostError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
 import { startTimer } from "../../timers.js";
 import { type Fenced, leaseMs, listOf, tokenOf } from "../gate.js";
 import { type Database, type Query, ask } from "./database.js";
-import { abortedState, asRefusal, conflictStates, driverMessage, idleTimeoutState } from "./driver-errors.js";
-import { isDisconnect, otherTransactionState, retryDisconnects, sqlState, staleState } from "./driver-errors.js";
+import { abortedState, isDisconnect, retryDisconnects, sqlState } from "./driver-errors.js";
 import { HandleGuard, awaitAll, endedError, nextTurn } from "./handle.js";
-import type { OrmCheckout } from "./pool.js";
-import type { CommitFacts, TransactionFacts } from "./statements.js";
+import { clientOf, withoutCache } from "./orms.js";
+import { type Commit, Outcome } from "./outcome.js";
+import { CommitListener, type PgClient, Streams, asPgClient } from "./pg-client.js";
+import { type OrmCheckout, observeClient } from "./pool.js";
+import { type TransactionFacts, readOnlyTicket } from "./statements.js";
 
 /** How a library runs transactions. */
 export interface Driver<Tx> {
   /** Begins a transaction and calls `work`. It commits if that resolves, and otherwise rolls back. */
-  transaction(work: (tx: Tx) => Promise<void>): PromiseLike<unknown>;
+  transaction(work: (tx: Tx) => Promise<unknown>): PromiseLike<unknown>;
   query(sql: string, tx: Tx): PromiseLike<unknown>;
-  /** Whether `query` accepts several statements at once, and `transaction` checks the commit's result and warnings. */
-  direct?: boolean;
+  /**
+   * Sends a statement together with the next query or the commit. Only the gate's
+   * own driver has it, whose `transaction` also checks the commit's result and warnings.
+   */
+  defer?: (sql: string) => void;
   /** Present if the library takes its connections from an observed pool. */
   checkout?: OrmCheckout | undefined;
 }
 
-/** Errors about the connection or the server, after which a commit may have happened. */
-const uncertainStates = /^($|08|40003|53|57|58|XX)/;
+/** A transaction that has been fenced. */
+interface Opened {
+  query: Query;
+  /** Absent if the transaction is read-only. */
+  xid: string | undefined;
+  /** Absent if the schema has no `holdfast_fence`. */
+  ticket: string | undefined;
+  role: string;
+  client: PgClient | undefined;
+}
+
+/** What the gate's callback returns to the library, which passes it on after a successful commit. */
+const receipt = "holdfast: ready to commit";
+/** How long a rollback may take on a connection whose cursors the gate cannot close. */
+const rollbackMs = 5000;
 
 /** The transactions whose callbacks are running, of every gate. */
 const running = new Set<FencedTransaction<unknown>>();
@@ -31,15 +49,20 @@ export class FencedTransaction<Tx> {
   readonly #database: Database;
   readonly #driver: Driver<Tx>;
   readonly #grants: [Fenced, ...Fenced[]];
-  readonly #tokens: string[];
+  /** The grants that `carry` has added. */
+  readonly #carried: Fenced[] = [];
+  /** All tokens in the order of their use, by the gate that added them. */
+  readonly #tokens = new Map<Database, string[]>();
   readonly #lock: string | undefined;
   readonly #guard = new HandleGuard();
-  /** What `carry` has added, which a rollback to a savepoint may undo. */
-  readonly #carried: { grants: Fenced[]; statement: string }[] = [];
+  /** Ends the wait for the library. */
+  readonly #abandoned = new Cancellation();
+  #stopTimer = (): void => {};
   #carryFailure: unknown;
-  #phase: "connecting" | "working" | "committing" = "connecting";
-  #query: Query | undefined;
-  #facts: TransactionFacts | undefined;
+  #begun = false;
+  #streams: Streams | undefined;
+  #opened: Opened | undefined;
+  #commit: Commit | undefined;
   /** Why the gate had the library roll back. The library may throw the rollback's error instead. */
   #failure: { error: unknown; disconnected: boolean } | undefined;
 
@@ -47,7 +70,7 @@ export class FencedTransaction<Tx> {
     this.#database = database;
     this.#driver = driver;
     this.#grants = listOf(fenced);
-    this.#tokens = this.#grants.map((grant) => tokenOf(grant).token);
+    this.#tokens.set(database, this.#grants.map((grant) => tokenOf(grant).token));
     this.#lock = soleLock(this.#grants);
   }
 
@@ -60,64 +83,85 @@ export class FencedTransaction<Tx> {
   }
 
   async run<T>(work: (tx: Tx) => T | PromiseLike<T>): Promise<T> {
+    const outcome = new Outcome(this.#database, this.#tokens, this.#lock);
     let result: T | undefined;
+    let returned;
     try {
-      await this.#transact(async (tx) => {
-        result = await awaitAll(work(this.#guard.wrap(tx)));
+      returned = await this.#transact(async (tx) => {
+        result = await awaitAll(work(this.#guard.wrap(withoutCache(tx))));
       });
       if (this.#failure) throw this.#failure.error;
-    } catch (error) {
+    } catch (thrown) {
       this.#driver.checkout?.discardIfKept();
-      throw await this.#explain(error);
+      if (this.#commit) throw await outcome.explainCommit(thrown, this.#commit);
+      const { error, disconnected } = this.#failure ?? { error: thrown, disconnected: isDisconnect(thrown) };
+      throw await outcome.explainRollback(error, disconnected);
     }
-    if (this.#phase !== "committing") throw this.#endedEarly();
-    if (!this.#driver.direct) await this.#confirm();
+    if (!this.#commit) throw outcome.endedEarly();
+    await outcome.confirm(this.#commit, returned === receipt);
     return result as T;
   }
 
   /** Adds tokens through the gate of `database`, which may have another schema. */
   async carry(database: Database, fenced: Fenced | Iterable<Fenced>): Promise<void> {
+    const opened = this.#opened!;
+    let lock;
     try {
       const grants = listOf(fenced);
       const tokens = grants.map((grant) => tokenOf(grant).token);
-      this.#carried.push({ grants, statement: database.statements.carry(tokens) });
-      await database.carry(this.#query!, tokens, soleLock(grants));
-    } catch (error) {
+      lock = soleLock(grants);
+      const earlier = this.#tokens.get(database) ?? [];
+      this.#carried.push(...grants);
+      this.#tokens.set(database, [...earlier.filter((token) => !tokens.includes(token)), ...tokens]);
+      await database.requireFreshSnapshot(opened.query, tokens.filter((token) => !earlier.includes(token)));
+      await opened.query(await this.#addStatement(database, tokens, opened));
+    } catch (cause) {
+      const error = database.explain(cause, lock);
       this.#carryFailure ??= error;
       throw error;
     }
   }
 
+  async #addStatement(database: Database, tokens: readonly string[], { query, ticket }: Opened): Promise<string> {
+    const { statements } = database;
+    return (await database.hasFence(query, this.#lock)) ? statements.fence(tokens, ticket) : statements.carry(tokens);
+  }
+
   /** Has the library run the transaction. The wait for a connection is bounded, because waiters for the lock may hold them all. */
-  async #transact(work: (tx: Tx) => Promise<void>): Promise<void> {
-    const starved = new Cancellation();
-    const limitMs = leaseMs(this.#grants[0]);
-    const stopTimer = startTimer(limitMs, () => {
-      const message = `the transaction did not begin within ${Math.round(limitMs)} ms: ${this.#database.explainSilence()}`;
-      starved.cancel(new UnavailableError(message, { lock: this.#lock }));
-    });
-    const body = async (tx: Tx): Promise<void> => {
-      stopTimer();
-      starved.throwIfCancelled();
-      if (this.#phase !== "connecting") throw new InvalidError("the transaction function ran its callback twice: retry gate.transaction instead");
+  async #transact(work: (tx: Tx) => Promise<void>): Promise<unknown> {
+    const abandoned = this.#abandoned;
+    const body = async (tx: Tx): Promise<unknown> => {
+      abandoned.throwIfCancelled();
+      if (this.#begun) throw new InvalidError("the transaction function ran its callback twice: retry gate.transaction instead");
       await this.#guard.unlessEnded(() => this.#body(tx, work));
+      return receipt;
     };
+    const limitMs = leaseMs(this.#grants[0]);
+    this.#stopTimer = startTimer(limitMs, () => {
+      const message = `the transaction did not begin within ${Math.round(limitMs)} ms: ${this.#database.explainSilence()}`;
+      abandoned.cancel(new UnavailableError(message, { lock: this.#lock }));
+    });
     try {
-      const hasNotBegun = (): boolean => this.#phase === "connecting" && !starved.cancelled;
-      await starved.race(retryDisconnects(() => this.#driver.transaction(body), hasNotBegun));
+      const hasNotBegun = (): boolean => !this.#begun && !abandoned.cancelled;
+      return await abandoned.race(retryDisconnects(() => this.#driver.transaction(body), hasNotBegun));
     } finally {
-      stopTimer();
-      this.#guard.end();
+      this.#stopTimer();
+      // A library that was abandoned has not ended the transaction, and must still get to roll it back.
+      if (!abandoned.cancelled) this.#guard.end();
+      this.#commit?.orm?.listener?.stop();
       running.delete(this);
     }
   }
 
   async #body(tx: Tx, work: (tx: Tx) => Promise<void>): Promise<void> {
-    this.#phase = "working";
+    this.#begun = true;
     const query: Query = (sql) => (this.#guard.ended ? Promise.reject(endedError()) : this.#driver.query(sql, tx));
-    this.#query = query;
+    // The gate's own driver has yet to send its BEGIN.
+    if (!this.#driver.defer) this.#stopTimer();
     try {
-      const { xid } = (this.#facts = await this.#open(query));
+      this.#opened = await this.#open(tx, query);
+      this.#stopTimer();
+      this.#abandoned.throwIfCancelled();
       running.add(this);
       try {
         await work(tx);
@@ -125,32 +169,58 @@ export class FencedTransaction<Tx> {
         running.delete(this);
         this.#guard.seal();
       }
-      this.#facts = await this.#verify(query, xid);
-      if (!this.#guard.ended) this.#phase = "committing";
+      await this.#streams?.finish();
+      this.#requireCommittable();
+      await this.#close(this.#opened);
     } catch (error) {
-      // The callback's own network calls fail with the same codes as the connection does.
-      const disconnected = isDisconnect(error) && !(await isConnected(query));
-      if (!this.#guard.ended) this.#failure = { error, disconnected };
+      const connectionWasDead = this.#driver.defer && !this.#opened && isDisconnect(error);
+      if (connectionWasDead) this.#begun = false;
+      else await this.#prepareRollback(error, query);
       throw error;
     }
   }
 
-  async #open(query: Query): Promise<TransactionFacts> {
+  async #prepareRollback(error: unknown, query: Query): Promise<void> {
+    if (this.#guard.ended) return;
+    this.#stopTimer();
+    if (this.#streams) await this.#streams.close();
+    else this.#stopTimer = startTimer(rollbackMs, () => this.#abandoned.cancel(error));
+    // The callback's own network calls fail with the same codes as the connection does.
+    const disconnected = isDisconnect(error) && !(await isConnected(query));
+    if (!this.#guard.ended) this.#failure = { error, disconnected };
+  }
+
+  async #open(tx: Tx, query: Query): Promise<Opened> {
     const { statements } = this.#database;
-    const [carry, describe] = [statements.carry(this.#tokens), statements.describeTransaction()];
+    const { defer, checkout } = this.#driver;
+    const send = defer ?? query;
+    const tokens = this.#tokens.get(this.#database)!;
     try {
-      if (this.#driver.direct) return await ask(query, `${statements.requireOutermost}; ${carry}; ${describe}`);
-      await query(statements.requireOutermost);
-      await this.#driver.checkout?.identify(query);
-      await query(carry);
-      return await ask(query, describe);
+      await send(statements.requireOutermost);
+      const client = asPgClient(await checkout?.identify(query)) ?? (await clientOf(tx));
+      if (client) observeClient(client);
+      const hasFence = await this.#database.hasFence(query, this.#lock);
+      if (!hasFence) await send(statements.carry(tokens));
+      const { ticket, role } = await ask<TransactionFacts>(query, hasFence ? statements.open(tokens) : statements.describeTransaction());
+      const xid = ticket === readOnlyTicket ? undefined : ticket.split("/", 1)[0];
+      if (xid === undefined) await this.#requirePrimary(query);
+      else if (hasFence && !defer) await query(statements.describeTransaction(xid)); // Fails in autocommit mode.
+      this.#streams = client && new Streams(client);
+      return { query, xid, ticket: hasFence ? ticket : undefined, role, client };
     } catch (error) {
       throw this.#database.explain(error, this.#lock);
     }
   }
 
-  /** Throws unless the transaction is still the gate's, and its commit will check every token. */
-  async #verify(query: Query, xid: string): Promise<TransactionFacts> {
+  async #requirePrimary(query: Query): Promise<void> {
+    const { replica } = await ask<{ replica: boolean }>(query, this.#database.statements.describeReplica);
+    if (!replica) return;
+    const message = "the transaction is on a read replica, which may lack the previous holder's writes: use the primary, and no readOnly option";
+    throw new InvalidError(message, { lock: this.#lock });
+  }
+
+  /** Throws if the client already knows that the transaction must not commit. */
+  #requireCommittable(): void {
     if (this.#guard.disconnect) throw this.#guard.disconnect;
     this.#grants.forEach(tokenOf); // Commit nothing under a lock that is known to be lost.
     if (this.#carryFailure !== undefined) {
@@ -158,89 +228,25 @@ export class FencedTransaction<Tx> {
       const kind = this.#carryFailure instanceof RefusedError ? this.#carryFailure.kind : "aborted";
       throw new RefusedError(kind, message, { lock: this.#lock, cause: this.#carryFailure });
     }
-    this.#carried.flatMap(({ grants }) => grants).forEach(requireHeldUntilCommit);
-    try {
-      const facts = await ask<TransactionFacts>(query, this.#database.statements.describeTransaction(xid));
-      for (const { statement } of this.#carried) await query(statement);
-      return facts;
-    } catch (error) {
-      throw sqlState(error) === otherTransactionState ? this.#endedEarly(error) : error;
+    this.#carried.forEach(requireHeldUntilCommit);
+  }
+
+  /** Lets the transaction commit only if it is still the gate's, and with a check of every token. */
+  async #close(opened: Opened): Promise<void> {
+    const { query, xid, ticket, role, client } = opened;
+    const { statements } = this.#database;
+    const checks = ticket === undefined ? [statements.describeTransaction(xid)] : [];
+    if (ticket !== undefined || this.#carried.length > 0) {
+      for (const [database, tokens] of this.#tokens) checks.push(await this.#addStatement(database, tokens, opened));
     }
-  }
-
-  /** Asks the server what became of the transaction, because libraries roll back silently and hide warnings. */
-  async #confirm(): Promise<void> {
-    const lock = this.#lock;
-    const { xid, synchronous } = this.#facts!;
-    let status, replicated;
-    try {
-      const commit = await this.#database.inquire<CommitFacts>(this.#database.statements.status(xid));
-      status = commit.status;
-      replicated = status === "committed" && (!synchronous || (await this.#database.replicated(commit.position, this.#tokens[0]!)));
-    } catch (cause) {
-      throw new OutcomeUnknownError(`the commit could not be confirmed: ${driverMessage(cause)}`, { lock, cause });
+    if (this.#driver.defer) {
+      this.#driver.defer([statements.restoreRole(role), ...checks].join("; "));
+      this.#commit = { xid };
+      return;
     }
-    if (replicated) return;
-    if (status === "committed") throw new OutcomeUnknownError("committed on the primary, but the synchronous standbys have not confirmed it", { lock });
-    if (status === "aborted") throw (await this.#findStale()) ?? new RefusedError("aborted", "the transaction was rolled back instead of committed", { lock });
-    if (status === null) throw new OutcomeUnknownError("the commit could not be confirmed: the server does not know the transaction", { lock });
-    throw new InvalidError("the transaction function did not commit: take the lock outside any transaction, and let the gate begin one", { lock });
-  }
-
-  /** Names the cause of a failure. The callback's own errors and ordinary SQL errors stay as they are. */
-  async #explain(thrown: unknown): Promise<unknown> {
-    const lock = this.#lock;
-    const { error, disconnected } = this.#failure ?? { error: thrown, disconnected: isDisconnect(thrown) };
-    if (error instanceof HoldfastError) return error;
-    const refusal = asRefusal(error, lock);
-    if (refusal) return refusal;
-    const state = sqlState(error);
-    if (this.#phase === "committing" && uncertainStates.test(state) && !(await this.#wasAborted())) {
-      return new OutcomeUnknownError(`the commit may or may not have happened: ${driverMessage(error)}`, { lock, cause: error });
-    }
-    if (!disconnected && state !== abortedState && !conflictStates.test(state)) return error;
-    const stale = await this.#findStale(error);
-    if (stale) return stale;
-    if (disconnected) return this.#disconnected(error);
-    return state === abortedState ? this.#caught(error) : error;
-  }
-
-  /** Only this answer can be trusted: after a crash, the ID may belong to another transaction. */
-  async #wasAborted(): Promise<boolean> {
-    const commit = await this.#database.inquire<CommitFacts>(this.#database.statements.status(this.#facts!.xid)).catch(() => undefined);
-    return commit?.status === "aborted";
-  }
-
-  /** Returns the refusal of a stale token, which another failure may be hiding. */
-  async #findStale(cause?: unknown): Promise<RefusedError | undefined> {
-    for (const grant of [...this.#grants, ...this.#carried.flatMap(({ grants }) => grants)]) {
-      try {
-        await this.#database.inquire(this.#database.statements.judge(typeof grant === "string" ? grant.trim() : grant.token));
-      } catch (error) {
-        if (sqlState(error) === staleState) return new RefusedError("stale", driverMessage(error), { lock: soleLock([grant]), cause: cause ?? error });
-        if (sqlState(error) === "") break; // The database cannot be reached.
-      }
-    }
-    return undefined;
-  }
-
-  #disconnected(cause: unknown): UnavailableError {
-    const limit = `idle for ${this.#database.statements.idleTimeoutMs} ms: do slow work before it, or raise idleTimeoutMs`;
-    const message =
-      sqlState(cause) === idleTimeoutState
-        ? `PostgreSQL rolled the transaction back because it was ${limit}`
-        : `the connection to PostgreSQL was lost (${driverMessage(cause)}), and nothing was committed. That happens when a transaction is ${limit}`;
-    return new UnavailableError(message, { lock: this.#lock, cause });
-  }
-
-  #caught(cause: unknown): RefusedError {
-    const message = "the transaction was rolled back, because a statement failed and the callback caught its error";
-    return new RefusedError("aborted", message, { lock: this.#lock, cause });
-  }
-
-  #endedEarly(cause?: unknown): InvalidError {
-    const message = "the transaction ended early: the callback must not commit or roll back, and the transaction function must await it";
-    return new InvalidError(message, { lock: this.#lock, cause });
+    const { synchronous } = await ask<{ synchronous: boolean }>(query, statements.prepareCommit(role));
+    for (const check of checks) await query(check);
+    if (!this.#guard.ended) this.#commit = { xid, orm: { synchronous, listener: client && new CommitListener(client) } };
   }
 }
 

@@ -1,0 +1,17 @@
+import { checkKeys, invalid } from "../../validate.js";
+
+/** The text of sql/postgresql.sql. The build embeds it, because bundlers lose data files. */
+declare const POSTGRESQL_SCRIPT: string;
+
+/**
+ * Returns the SQL that installs or upgrades the PostgreSQL gate, for use in a migration.
+ * It is one statement, can be repeated, and neither begins nor ends a transaction.
+ *
+ * @param options - `schema` is the gate's schema. Default: `holdfast`.
+ */
+export function postgresInstallSql(options: { schema?: string | undefined } = {}): string {
+  checkKeys("options", options, ["schema"]);
+  const { schema = "holdfast" } = options;
+  if (typeof schema !== "string" || !/^[a-z0-9_]{1,63}$/.test(schema)) throw invalid("schema", schema, "1 to 63 characters from a-z, 0-9 and _");
+  return POSTGRESQL_SCRIPT.replaceAll('"holdfast"', `"${schema}"`);
+}

@@ -1,0 +1,80 @@
+// Runs the PostgreSQL examples of earlier releases on the present schema, with their own client and with this one.
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, symlinkSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { PostgresGate } from "holdfast-client";
+import { installOrms, ormDir } from "./support/orms.mjs";
+import { startPostgres } from "./support/postgres.mjs";
+import { packageDir, run, temporaryDirectory } from "./support/processes.mjs";
+import { Project, createExampleTables, examplesOf, repositoryDir } from "./support/project.mjs";
+import { Server } from "./support/server.mjs";
+
+const [server, postgres] = await Promise.all([Server.start(), startPostgres(), installOrms()]);
+after(() => Promise.all([server.stop(), postgres.stop()]));
+await createExampleTables(postgres);
+await postgres.install("--table", "invoice", "--lock", "invoices");
+const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
+const releases = join(repositoryDir, "bin/releases"); // make releases builds them
+const git = (...args) => run("git", args, { cwd: repositoryDir });
+
+/** Returns a directory with a release's pages and its built client. */
+async function checkOut(release) {
+  const tree = temporaryDirectory();
+  await git("archive", "--output", join(tree, "release.tar"), release, "clients/node", "docs/typescript*.md");
+  await run("tar", ["-xf", "release.tar"], { cwd: tree });
+  symlinkSync(join(packageDir, "node_modules"), join(tree, "node_modules"));
+  await run(process.execPath, ["scripts/build.mjs", "--no-types"], { cwd: join(tree, "clients/node") });
+  return tree;
+}
+
+/** Returns a release's whole programs. The first one includes the examples that continue it. */
+function programsOf(tree) {
+  const pages = ["docs/typescript.md", "docs/typescript-orms.md", "clients/node/README.md"].map((page) => join(tree, page));
+  const [first, ...others] = pages.filter(existsSync).flatMap(examplesOf).filter((code) => code.includes("gate.transaction("));
+  const isWhole = (code) => code.includes("pool.end()");
+  const blocks = others.filter((code) => !isWhole(code)).map((code) => `{\nconst { PostgresGate } = await import("holdfast-client");\n${code}}\n`);
+  return [first.replace(/^(?=await pool\.end)/m, () => blocks.join("")), ...others.filter(isWhole)];
+}
+
+/** The examples keep their released time limits, which a stall of a busy machine can exceed. */
+async function runDespiteStalls(project, program) {
+  for (let attempts = 1; ; attempts++) {
+    try {
+      return await project.run("example.mjs", program, env);
+    } catch (error) {
+      if (attempts === 5 || !/idle for|P2028/.test(error.stderr)) throw error;
+    }
+  }
+}
+
+const clientFiles = await Promise.all(readdirSync(releases).map(async (release) => [release, await git("ls-tree", release, "clients/node")]));
+for (const [release] of clientFiles.filter(([, files]) => files)) {
+  test(`the examples of release ${release} run unchanged`, async () => {
+    const tree = await checkOut(release);
+    for (const client of [join(tree, "clients/node"), packageDir]) {
+      const project = new Project();
+      project.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "pg"]);
+      symlinkSync(client, join(project.dir, "node_modules/holdfast-client"));
+      const balance = async () => (await postgres.pool.query("SELECT balance FROM account WHERE id = 9")).rows[0].balance;
+      const before = await balance();
+      for (const program of programsOf(tree)) assert.equal(await runDespiteStalls(project, program), "1 paid\n");
+      assert.equal(await balance(), before + 30);
+    }
+  });
+}
+
+test("on a released schema, the gate keeps the released limits and warns once", async (t) => {
+  await postgres.pool.query("CREATE TABLE old (id int)");
+  await run(join(releases, "2db5e9a/holdfast"), ["gate", "sql", "install", "--dsn", postgres.url, "--schema", "old", "--table", "old", "--lock", "old"]);
+  const warned = t.mock.method(process, "emitWarning", () => {});
+  const limits = "SELECT current_setting('idle_in_transaction_session_timeout') AS idle, current_setting('lock_timeout') AS lock";
+  for (const gate of [new PostgresGate(postgres.pool, { schema: "old" }), new PostgresGate(postgres.pool, { schema: "old" })]) {
+    const { token } = await server.client(t).withLock("old", { arm: [gate] }, (grant) => grant);
+    const read = () => gate.transaction(token, (tx) => tx.query(limits));
+    const { rows } = await read().catch(read); // A stall can exceed the idle limit.
+    assert.deepEqual(rows, [{ idle: "1500ms", lock: "3s" }]);
+  }
+  assert.equal(warned.mock.callCount(), 1);
+  assert.match(warned.mock.calls[0].arguments[0], /earlier release.*holdfast gate sql install/);
+});
