@@ -51,6 +51,9 @@ const JobsVersion = 7
 // MaxRunKey is the maximum length of a once_for key, in bytes.
 const MaxRunKey = 128
 
+// MaxSignal is the maximum length of the signal of a release, in bytes.
+const MaxSignal = 32
+
 // The outcomes of a Run.
 const (
 	RunRunning   = "running"

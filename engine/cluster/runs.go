@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode/utf8"
 
+	"holdfast"
 	"holdfast/driver"
 	"holdfast/fence"
 	"holdfast/wire"
@@ -23,7 +25,8 @@ const (
 	RunLost = wire.RunLost
 )
 
-// A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock.
+// A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock. Only the
+// newest 64 have a SessionID, Label, Host, Exit and Cause.
 type Run struct {
 	Key       string
 	Outcome   string // RunRunning, RunSucceeded, RunFailed or RunLost
@@ -39,6 +42,45 @@ type Run struct {
 	StartedAgo, EndedAgo time.Duration
 	// ForgetIn is the rest of [AcquireOptions.Remember]; 0 while it is running.
 	ForgetIn time.Duration
+	Exit     *Exit // nil unless the holder called [Client.SetExit]
+	// Cause says why a run was lost: its session "expired" or was "ended" by its client, an
+	// "operator" or "max-hold" took the grant, or the service was "restored". It may be empty.
+	Cause string
+}
+
+// Exit says how the process of a run ended.
+type Exit struct {
+	Code   int
+	Signal string // that the process received, such as "SIGTERM", or ""
+}
+
+// Attempt describes the run that a grant has started.
+type Attempt struct {
+	// Number is 1 for the first run of the key. It is 0 if the service is too old to say.
+	Number         int
+	ForgottenEarly int // as in [Lock]
+}
+
+// AttemptOf describes a held grant with [AcquireOptions.OnceFor]. For any other grant it
+// returns the zero value.
+func (c *Client) AttemptOf(g *holdfast.Grant) (a Attempt) {
+	if s := c.mux.HolderOf(g.Token()); s != nil {
+		a.Number, a.ForgottenEarly = s.Attempt(g.Token().Number)
+	}
+	return a
+}
+
+// SetExit makes the release of a held grant with [AcquireOptions.OnceFor] record e with the
+// run. It does not affect the outcome, and does nothing for any other grant. It fails only
+// if e is invalid.
+func (c *Client) SetExit(g *holdfast.Grant, e Exit) error {
+	if len(e.Signal) > wire.MaxSignal || !utf8.ValidString(e.Signal) {
+		return invalid(g.Lock(), "set exit: signal %.64q: want at most %d bytes of UTF-8", e.Signal, wire.MaxSignal)
+	}
+	if s := c.mux.HolderOf(g.Token()); s != nil {
+		s.SetExit(g.Token().Number, int32(e.Code), e.Signal)
+	}
+	return nil
 }
 
 // RunOf returns the run because of which an acquire was refused with
@@ -56,11 +98,15 @@ func runOf(m *holdfastv1.Run) *Run {
 	}
 	started, _ := time.Parse(time.RFC3339, m.GetStarted()) // zero if absent
 	ended, _ := time.Parse(time.RFC3339, m.GetEnded())
+	var exit *Exit
+	if m.ExitCode != nil {
+		exit = &Exit{Code: int(m.GetExitCode()), Signal: m.GetSignal()}
+	}
 	return &Run{
 		Key: m.GetKey(), Outcome: m.GetOutcome(), Attempts: int(m.GetAttempts()), Grant: m.GetGrant(),
 		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: started, Ended: ended,
 		StartedAgo: wire.FromMillis(m.GetStartedAgoMs()), EndedAgo: wire.FromMillis(m.GetEndedAgoMs()),
-		ForgetIn: wire.FromMillis(m.GetForgetInMs()),
+		ForgetIn: wire.FromMillis(m.GetForgetInMs()), Exit: exit, Cause: m.GetCause(),
 	}
 }
 

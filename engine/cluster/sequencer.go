@@ -64,7 +64,7 @@ func parseProof(proof string) (*holdfastv1.SessionRef, error) {
 	if _, err := wire.ParseSecret(secret); err != nil || !ok {
 		return nil, invalid("", "invalid session proof: want ID.SECRET")
 	}
-	return &holdfastv1.SessionRef{Id: number, Secret: secret}, nil
+	return &holdfastv1.SessionRef{Id: number, Secret: secret, KeepIdentity: true}, nil
 }
 
 func (c *Client) sign(ctx context.Context, who *holdfastv1.SessionRef, t fence.Token, audience string) (string, error) {

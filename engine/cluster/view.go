@@ -42,11 +42,14 @@ type Lock struct {
 	OpensIn     time.Duration // how long it stays closed
 	Read        ReadInfo
 	ClosedBy    *Closer // of a once-per closing; nil if it is not known
-	// Runs are the remembered runs of [AcquireOptions.OnceFor], newest first. A listing
+	// Runs are the latest 64 runs of [AcquireOptions.OnceFor], newest first. A listing
 	// has only the newest; RunCount counts them all.
 	Runs        []Run
 	RunCount    int
 	LastSuccess *Run // nil if none is remembered
+	// ForgottenEarly counts the keys that the lock forgot before their time, because it had
+	// too many. They can run again.
+	ForgottenEarly int
 }
 
 // Holder is one holder of a lock.
@@ -75,6 +78,7 @@ type Waiter struct {
 	Place     int // 1 is the head
 	Waited    time.Duration
 	Identity  string // as in [Session]
+	OnceFor   string // the key of the request, if any
 }
 
 // Session describes the state of a session.
@@ -152,7 +156,7 @@ func (d *decoder) lock(m *holdfastv1.Lock, r *holdfastv1.ReadInfo) Lock {
 		HasValue: m != nil && m.Value != nil, Value: m.GetValue(), ValueSession: m.GetValueSession(),
 		Limit: m.GetLimit(), Waiters: int(m.GetWaiters()),
 		Sealed: m.GetSealed(), Closed: m.GetClosed(), ClosedCause: m.GetClosedCause(), OpensIn: wire.FromMillis(m.GetOpensInMs()),
-		Read: readInfo(r), RunCount: int(m.GetRunCount()), LastSuccess: runOf(m.GetLastSuccess()),
+		Read: readInfo(r), RunCount: int(m.GetRunCount()), LastSuccess: runOf(m.GetLastSuccess()), ForgottenEarly: int(m.GetForgottenEarly()),
 	}
 	for _, run := range m.GetRuns() {
 		l.Runs = append(l.Runs, *runOf(run))

@@ -30,7 +30,7 @@ func fill(r *rand.Rand, m protoreflect.Message) {
 			m.Set(f, protoreflect.ValueOf(map[protoreflect.Kind]any{
 				protoreflect.BoolKind: true, protoreflect.StringKind: text, protoreflect.BytesKind: []byte(text),
 				protoreflect.Uint32Kind: r.Uint32() >> r.IntN(32), protoreflect.Uint64Kind: r.Uint64() >> r.IntN(64),
-				protoreflect.EnumKind: protoreflect.EnumNumber(1),
+				protoreflect.EnumKind: protoreflect.EnumNumber(1), protoreflect.Int32Kind: int32(r.Uint32()),
 			}[f.Kind()]))
 		}
 	}

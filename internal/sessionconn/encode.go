@@ -29,7 +29,7 @@ func appendClientFrame(b []byte, f *pb.ClientFrame) ([]byte, error) {
 		b, start := beginMessage(appendUint(b, 1, f.Id), 5)
 		return endMessage(appendAcquire(b, m), start), nil
 	}
-	if m := f.GetRelease(); m != nil {
+	if m := f.GetRelease(); m != nil && m.ExitCode == nil && m.Signal == "" {
 		b, start := beginMessage(appendUint(b, 1, f.Id), 7)
 		b = appendSession(b, m.Session)
 		b = appendUint(b, 2, m.Grant)
@@ -69,7 +69,8 @@ func appendSession(b []byte, m *pb.SessionRef) []byte {
 		return b
 	}
 	b, start := beginMessage(b, 1)
-	return endMessage(appendString(appendUint(b, 1, m.Id), 2, m.Secret), start)
+	b = appendString(appendUint(b, 1, m.Id), 2, m.Secret)
+	return endMessage(appendBool(b, 3, m.KeepIdentity), start)
 }
 
 func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
@@ -84,6 +85,8 @@ func appendServerFrame(b []byte, f *pb.ServerFrame) ([]byte, error) {
 		b = appendBool(b, 6, g.Shared)
 		b = appendUint(b, 7, g.MaxHoldLeftMs)
 		b = appendString(b, 8, g.OnceFor)
+		b = appendUint(b, 9, uint64(g.Attempt))
+		b = appendUint(b, 10, uint64(g.ForgottenEarly))
 		b = appendBool(endMessage(b, grant), 2, f.GetAcquire().Ended)
 		return endMessage(b, response), nil
 	}

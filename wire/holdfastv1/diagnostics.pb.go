@@ -68,19 +68,22 @@ func (x *DiagnoseRequest) GetAllowStale() bool {
 }
 
 type DiagnoseResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Waiters       uint32                 `protobuf:"varint,1,opt,name=waiters,proto3" json:"waiters,omitempty"`                         // queued requests
-	QueueCount    uint32                 `protobuf:"varint,2,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"` // locks with a queue
-	LongestQueue  uint32                 `protobuf:"varint,3,opt,name=longest_queue,json=longestQueue,proto3" json:"longest_queue,omitempty"`
-	Queues        []*Queue               `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"` // the 100 with the oldest waiters, oldest first
-	DeadlockCount uint32                 `protobuf:"varint,5,opt,name=deadlock_count,json=deadlockCount,proto3" json:"deadlock_count,omitempty"`
-	Deadlocks     []*Deadlock            `protobuf:"bytes,6,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`    // at most 10
-	Incomplete    bool                   `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // a work limit was reached, so the counts are lower bounds
-	Cluster       *ClusterStatusResponse `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`        // the leader's view, unless the read is stale
-	Read          *ReadInfo              `protobuf:"bytes,9,opt,name=read,proto3" json:"read,omitempty"`
-	Totals        *Totals                `protobuf:"bytes,10,opt,name=totals,proto3" json:"totals,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Waiters           uint32                 `protobuf:"varint,1,opt,name=waiters,proto3" json:"waiters,omitempty"`                         // queued requests
+	QueueCount        uint32                 `protobuf:"varint,2,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"` // locks with a queue
+	LongestQueue      uint32                 `protobuf:"varint,3,opt,name=longest_queue,json=longestQueue,proto3" json:"longest_queue,omitempty"`
+	Queues            []*Queue               `protobuf:"bytes,4,rep,name=queues,proto3" json:"queues,omitempty"` // the 100 with the oldest waiters, oldest first
+	DeadlockCount     uint32                 `protobuf:"varint,5,opt,name=deadlock_count,json=deadlockCount,proto3" json:"deadlock_count,omitempty"`
+	Deadlocks         []*Deadlock            `protobuf:"bytes,6,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`    // at most 10
+	Incomplete        bool                   `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"` // a work limit was reached, so the counts are lower bounds
+	Cluster           *ClusterStatusResponse `protobuf:"bytes,8,opt,name=cluster,proto3" json:"cluster,omitempty"`        // the leader's view, unless the read is stale
+	Read              *ReadInfo              `protobuf:"bytes,9,opt,name=read,proto3" json:"read,omitempty"`
+	Totals            *Totals                `protobuf:"bytes,10,opt,name=totals,proto3" json:"totals,omitempty"`
+	JobCount          uint32                 `protobuf:"varint,11,opt,name=job_count,json=jobCount,proto3" json:"job_count,omitempty"` // locks that have runs
+	UnhealthyJobCount uint32                 `protobuf:"varint,12,opt,name=unhealthy_job_count,json=unhealthyJobCount,proto3" json:"unhealthy_job_count,omitempty"`
+	UnhealthyJobs     []*UnhealthyJob        `protobuf:"bytes,13,rep,name=unhealthy_jobs,json=unhealthyJobs,proto3" json:"unhealthy_jobs,omitempty"` // the first 100 by name
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiagnoseResponse) Reset() {
@@ -183,6 +186,96 @@ func (x *DiagnoseResponse) GetTotals() *Totals {
 	return nil
 }
 
+func (x *DiagnoseResponse) GetJobCount() uint32 {
+	if x != nil {
+		return x.JobCount
+	}
+	return 0
+}
+
+func (x *DiagnoseResponse) GetUnhealthyJobCount() uint32 {
+	if x != nil {
+		return x.UnhealthyJobCount
+	}
+	return 0
+}
+
+func (x *DiagnoseResponse) GetUnhealthyJobs() []*UnhealthyJob {
+	if x != nil {
+		return x.UnhealthyJobs
+	}
+	return nil
+}
+
+// UnhealthyJob is a lock whose last ended run did not succeed, or that is overdue.
+type UnhealthyJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lock          string                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
+	LastRun       *Run                   `protobuf:"bytes,2,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // the newest that has ended
+	LastSuccess   *Run                   `protobuf:"bytes,3,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`
+	Overdue       bool                   `protobuf:"varint,4,opt,name=overdue,proto3" json:"overdue,omitempty"` // judging by the intervals between its runs, another should have ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnhealthyJob) Reset() {
+	*x = UnhealthyJob{}
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnhealthyJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnhealthyJob) ProtoMessage() {}
+
+func (x *UnhealthyJob) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnhealthyJob.ProtoReflect.Descriptor instead.
+func (*UnhealthyJob) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UnhealthyJob) GetLock() string {
+	if x != nil {
+		return x.Lock
+	}
+	return ""
+}
+
+func (x *UnhealthyJob) GetLastRun() *Run {
+	if x != nil {
+		return x.LastRun
+	}
+	return nil
+}
+
+func (x *UnhealthyJob) GetLastSuccess() *Run {
+	if x != nil {
+		return x.LastSuccess
+	}
+	return nil
+}
+
+func (x *UnhealthyJob) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 // Totals counts what the caller can list.
 type Totals struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -196,7 +289,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -208,7 +301,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[2]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -221,7 +314,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Totals) GetLocks() uint64 {
@@ -264,7 +357,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -276,7 +369,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[3]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -289,7 +382,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Queue) GetLock() string {
@@ -324,7 +417,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +429,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[4]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +442,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Deadlock) GetSteps() []*DeadlockStep {
@@ -377,7 +470,7 @@ type DeadlockStep struct {
 
 func (x *DeadlockStep) Reset() {
 	*x = DeadlockStep{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +482,7 @@ func (x *DeadlockStep) String() string {
 func (*DeadlockStep) ProtoMessage() {}
 
 func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[5]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +495,7 @@ func (x *DeadlockStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadlockStep.ProtoReflect.Descriptor instead.
 func (*DeadlockStep) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeadlockStep) GetWaiter() *Waiter {
@@ -436,7 +529,7 @@ type InspectLockRequest struct {
 
 func (x *InspectLockRequest) Reset() {
 	*x = InspectLockRequest{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +541,7 @@ func (x *InspectLockRequest) String() string {
 func (*InspectLockRequest) ProtoMessage() {}
 
 func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[6]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +554,7 @@ func (x *InspectLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockRequest.ProtoReflect.Descriptor instead.
 func (*InspectLockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *InspectLockRequest) GetLock() string {
@@ -492,7 +585,7 @@ type InspectLockResponse struct {
 
 func (x *InspectLockResponse) Reset() {
 	*x = InspectLockResponse{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +597,7 @@ func (x *InspectLockResponse) String() string {
 func (*InspectLockResponse) ProtoMessage() {}
 
 func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[7]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +610,7 @@ func (x *InspectLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectLockResponse.ProtoReflect.Descriptor instead.
 func (*InspectLockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *InspectLockResponse) GetLock() *Lock {
@@ -574,7 +667,7 @@ type EndedGrant struct {
 
 func (x *EndedGrant) Reset() {
 	*x = EndedGrant{}
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +679,7 @@ func (x *EndedGrant) String() string {
 func (*EndedGrant) ProtoMessage() {}
 
 func (x *EndedGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[8]
+	mi := &file_holdfast_v1_diagnostics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +692,7 @@ func (x *EndedGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedGrant.ProtoReflect.Descriptor instead.
 func (*EndedGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_diagnostics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EndedGrant) GetEvent() *Event {
@@ -637,7 +730,7 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\x1dholdfast/v1/diagnostics.proto\x12\vholdfast.v1\x1a\x1aholdfast/v1/holdfast.proto\"2\n" +
 	"\x0fDiagnoseRequest\x12\x1f\n" +
 	"\vallow_stale\x18\x01 \x01(\bR\n" +
-	"allowStale\"\xb0\x03\n" +
+	"allowStale\"\xbf\x04\n" +
 	"\x10DiagnoseResponse\x12\x18\n" +
 	"\awaiters\x18\x01 \x01(\rR\awaiters\x12\x1f\n" +
 	"\vqueue_count\x18\x02 \x01(\rR\n" +
@@ -652,7 +745,15 @@ const file_holdfast_v1_diagnostics_proto_rawDesc = "" +
 	"\acluster\x18\b \x01(\v2\".holdfast.v1.ClusterStatusResponseR\acluster\x12)\n" +
 	"\x04read\x18\t \x01(\v2\x15.holdfast.v1.ReadInfoR\x04read\x12+\n" +
 	"\x06totals\x18\n" +
-	" \x01(\v2\x13.holdfast.v1.TotalsR\x06totals\"w\n" +
+	" \x01(\v2\x13.holdfast.v1.TotalsR\x06totals\x12\x1b\n" +
+	"\tjob_count\x18\v \x01(\rR\bjobCount\x12.\n" +
+	"\x13unhealthy_job_count\x18\f \x01(\rR\x11unhealthyJobCount\x12@\n" +
+	"\x0eunhealthy_jobs\x18\r \x03(\v2\x19.holdfast.v1.UnhealthyJobR\runhealthyJobs\"\x9e\x01\n" +
+	"\fUnhealthyJob\x12\x12\n" +
+	"\x04lock\x18\x01 \x01(\tR\x04lock\x12+\n" +
+	"\blast_run\x18\x02 \x01(\v2\x10.holdfast.v1.RunR\alastRun\x123\n" +
+	"\flast_success\x18\x03 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccess\x12\x18\n" +
+	"\aoverdue\x18\x04 \x01(\bR\aoverdue\"w\n" +
 	"\x06Totals\x12\x14\n" +
 	"\x05locks\x18\x01 \x01(\x04R\x05locks\x12\x1a\n" +
 	"\bsessions\x18\x02 \x01(\x04R\bsessions\x12\x16\n" +
@@ -705,47 +806,52 @@ func file_holdfast_v1_diagnostics_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_diagnostics_proto_rawDescData
 }
 
-var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_v1_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_holdfast_v1_diagnostics_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),       // 0: holdfast.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),      // 1: holdfast.v1.DiagnoseResponse
-	(*Totals)(nil),                // 2: holdfast.v1.Totals
-	(*Queue)(nil),                 // 3: holdfast.v1.Queue
-	(*Deadlock)(nil),              // 4: holdfast.v1.Deadlock
-	(*DeadlockStep)(nil),          // 5: holdfast.v1.DeadlockStep
-	(*InspectLockRequest)(nil),    // 6: holdfast.v1.InspectLockRequest
-	(*InspectLockResponse)(nil),   // 7: holdfast.v1.InspectLockResponse
-	(*EndedGrant)(nil),            // 8: holdfast.v1.EndedGrant
-	(*ClusterStatusResponse)(nil), // 9: holdfast.v1.ClusterStatusResponse
-	(*ReadInfo)(nil),              // 10: holdfast.v1.ReadInfo
-	(*Waiter)(nil),                // 11: holdfast.v1.Waiter
-	(*Lock)(nil),                  // 12: holdfast.v1.Lock
-	(*RefusedToken)(nil),          // 13: holdfast.v1.RefusedToken
-	(*Event)(nil),                 // 14: holdfast.v1.Event
+	(*UnhealthyJob)(nil),          // 2: holdfast.v1.UnhealthyJob
+	(*Totals)(nil),                // 3: holdfast.v1.Totals
+	(*Queue)(nil),                 // 4: holdfast.v1.Queue
+	(*Deadlock)(nil),              // 5: holdfast.v1.Deadlock
+	(*DeadlockStep)(nil),          // 6: holdfast.v1.DeadlockStep
+	(*InspectLockRequest)(nil),    // 7: holdfast.v1.InspectLockRequest
+	(*InspectLockResponse)(nil),   // 8: holdfast.v1.InspectLockResponse
+	(*EndedGrant)(nil),            // 9: holdfast.v1.EndedGrant
+	(*ClusterStatusResponse)(nil), // 10: holdfast.v1.ClusterStatusResponse
+	(*ReadInfo)(nil),              // 11: holdfast.v1.ReadInfo
+	(*Run)(nil),                   // 12: holdfast.v1.Run
+	(*Waiter)(nil),                // 13: holdfast.v1.Waiter
+	(*Lock)(nil),                  // 14: holdfast.v1.Lock
+	(*RefusedToken)(nil),          // 15: holdfast.v1.RefusedToken
+	(*Event)(nil),                 // 16: holdfast.v1.Event
 }
 var file_holdfast_v1_diagnostics_proto_depIdxs = []int32{
-	3,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
-	4,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
-	9,  // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
-	10, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
-	2,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
-	11, // 5: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
-	5,  // 6: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
-	11, // 7: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
-	12, // 8: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
-	8,  // 9: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
-	13, // 10: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
-	10, // 11: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	14, // 12: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
-	0,  // 13: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	6,  // 14: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
-	1,  // 15: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	7,  // 16: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
-	15, // [15:17] is the sub-list for method output_type
-	13, // [13:15] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	4,  // 0: holdfast.v1.DiagnoseResponse.queues:type_name -> holdfast.v1.Queue
+	5,  // 1: holdfast.v1.DiagnoseResponse.deadlocks:type_name -> holdfast.v1.Deadlock
+	10, // 2: holdfast.v1.DiagnoseResponse.cluster:type_name -> holdfast.v1.ClusterStatusResponse
+	11, // 3: holdfast.v1.DiagnoseResponse.read:type_name -> holdfast.v1.ReadInfo
+	3,  // 4: holdfast.v1.DiagnoseResponse.totals:type_name -> holdfast.v1.Totals
+	2,  // 5: holdfast.v1.DiagnoseResponse.unhealthy_jobs:type_name -> holdfast.v1.UnhealthyJob
+	12, // 6: holdfast.v1.UnhealthyJob.last_run:type_name -> holdfast.v1.Run
+	12, // 7: holdfast.v1.UnhealthyJob.last_success:type_name -> holdfast.v1.Run
+	13, // 8: holdfast.v1.Queue.oldest:type_name -> holdfast.v1.Waiter
+	6,  // 9: holdfast.v1.Deadlock.steps:type_name -> holdfast.v1.DeadlockStep
+	13, // 10: holdfast.v1.DeadlockStep.waiter:type_name -> holdfast.v1.Waiter
+	14, // 11: holdfast.v1.InspectLockResponse.lock:type_name -> holdfast.v1.Lock
+	9,  // 12: holdfast.v1.InspectLockResponse.ended:type_name -> holdfast.v1.EndedGrant
+	15, // 13: holdfast.v1.InspectLockResponse.refusals:type_name -> holdfast.v1.RefusedToken
+	11, // 14: holdfast.v1.InspectLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	16, // 15: holdfast.v1.EndedGrant.event:type_name -> holdfast.v1.Event
+	0,  // 16: holdfast.v1.DiagnosticsService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	7,  // 17: holdfast.v1.DiagnosticsService.InspectLock:input_type -> holdfast.v1.InspectLockRequest
+	1,  // 18: holdfast.v1.DiagnosticsService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	8,  // 19: holdfast.v1.DiagnosticsService.InspectLock:output_type -> holdfast.v1.InspectLockResponse
+	18, // [18:20] is the sub-list for method output_type
+	16, // [16:18] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_diagnostics_proto_init() }
@@ -754,14 +860,14 @@ func file_holdfast_v1_diagnostics_proto_init() {
 		return
 	}
 	file_holdfast_v1_holdfast_proto_init()
-	file_holdfast_v1_diagnostics_proto_msgTypes[8].OneofWrappers = []any{}
+	file_holdfast_v1_diagnostics_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_diagnostics_proto_rawDesc), len(file_holdfast_v1_diagnostics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,7 +31,10 @@ type SessionRef struct {
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // the session_id from OpenSession; JSON also accepts that name
 	// 64 hexadecimal digits (256 bits). Not needed on a stream that has
 	// attached to the session.
-	Secret        string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// The caller acts for the session's client, so the session does not move to the caller's
+	// identity while its own credential is valid. Releases before 0.5 do not know this field.
+	KeepIdentity  bool `protobuf:"varint,3,opt,name=keep_identity,json=keepIdentity,proto3" json:"keep_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,6 +81,13 @@ func (x *SessionRef) GetSecret() string {
 		return x.Secret
 	}
 	return ""
+}
+
+func (x *SessionRef) GetKeepIdentity() bool {
+	if x != nil {
+		return x.KeepIdentity
+	}
+	return false
 }
 
 // RequestID identifies one acquire, put or delete of a session. Increase n by one
@@ -567,8 +577,8 @@ type AcquireRequest struct {
 	// must release, without working, a Grant that does not repeat the key.
 	OnceFor *string `protobuf:"bytes,13,opt,name=once_for,json=onceFor,proto3,oneof" json:"once_for,omitempty"`
 	// With once_for: how long the run is remembered after its end, from 1000 ms to 400
-	// days; 0 is the default, 45 days. A lock remembers at most 64 ended runs. A key that
-	// has been forgotten runs again.
+	// days; 0 is the default, 45 days. A lock remembers 10,064 keys, or 64 before cluster
+	// version 8. A key that has been forgotten runs again.
 	RememberMs    uint64 `protobuf:"varint,14,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -758,17 +768,19 @@ func (x *AcquireResponse) GetEnded() bool {
 
 // Grant is one acquisition of a lock.
 type Grant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`                              // identifies the grant in Release and RevokeGrant
-	Token         string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`                                 // the fencing token, text form
-	TokenNumber   uint64                 `protobuf:"varint,3,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"` // the number in the token
-	Lock          string                 `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
-	Slot          uint32                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
-	Shared        bool                   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`
-	MaxHoldLeftMs uint64                 `protobuf:"varint,7,opt,name=max_hold_left_ms,json=maxHoldLeftMs,proto3" json:"max_hold_left_ms,omitempty"` // 0: no maximum hold
-	OnceFor       string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`                        // the request's key, as proof that the service has honoured it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Number         uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`                              // identifies the grant in Release and RevokeGrant
+	Token          string                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`                                 // the fencing token, text form
+	TokenNumber    uint64                 `protobuf:"varint,3,opt,name=token_number,json=tokenNumber,proto3" json:"token_number,omitempty"` // the number in the token
+	Lock           string                 `protobuf:"bytes,4,opt,name=lock,proto3" json:"lock,omitempty"`
+	Slot           uint32                 `protobuf:"varint,5,opt,name=slot,proto3" json:"slot,omitempty"`
+	Shared         bool                   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`
+	MaxHoldLeftMs  uint64                 `protobuf:"varint,7,opt,name=max_hold_left_ms,json=maxHoldLeftMs,proto3" json:"max_hold_left_ms,omitempty"` // 0: no maximum hold
+	OnceFor        string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`                        // the request's key, as proof that the service has honoured it
+	Attempt        uint32                 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`                                      // with once_for: 1 for the first run of the key; 0 from releases before 0.5
+	ForgottenEarly uint32                 `protobuf:"varint,10,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"` // with once_for: as in Lock
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -857,7 +869,22 @@ func (x *Grant) GetOnceFor() string {
 	return ""
 }
 
-// Run is the latest attempt at one once_for key of a lock.
+func (x *Grant) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Grant) GetForgottenEarly() uint32 {
+	if x != nil {
+		return x.ForgottenEarly
+	}
+	return 0
+}
+
+// Run is the latest attempt at one once_for key of a lock. Only the newest 64 have a
+// session, label, host, exit code, signal and cause.
 type Run struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -875,7 +902,12 @@ type Run struct {
 	EndedAgoMs   uint64 `protobuf:"varint,11,opt,name=ended_ago_ms,json=endedAgoMs,proto3" json:"ended_ago_ms,omitempty"`       // 0 while it is running
 	// The rest of its remember_ms; 0 while it is running. The last success outlasts this
 	// for as long as the lock remembers another run.
-	ForgetInMs    uint64 `protobuf:"varint,12,opt,name=forget_in_ms,json=forgetInMs,proto3" json:"forget_in_ms,omitempty"`
+	ForgetInMs uint64 `protobuf:"varint,12,opt,name=forget_in_ms,json=forgetInMs,proto3" json:"forget_in_ms,omitempty"`
+	ExitCode   *int32 `protobuf:"varint,13,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"` // as in ReleaseRequest
+	Signal     string `protobuf:"bytes,14,opt,name=signal,proto3" json:"signal,omitempty"`
+	// Why a run was lost, from cluster version 8: its session "expired" or was "ended" by its
+	// client, an "operator" or "max-hold" took the grant, or the service was "restored".
+	Cause         string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -994,6 +1026,27 @@ func (x *Run) GetForgetInMs() uint64 {
 	return 0
 }
 
+func (x *Run) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *Run) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
+}
+
+func (x *Run) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 type CancelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *SessionRef            `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1088,7 +1141,11 @@ type ReleaseRequest struct {
 	Grant   uint64                 `protobuf:"varint,2,opt,name=grant,proto3" json:"grant,omitempty"`
 	// The guarded work failed or did not finish. Without it, the release of a grant with
 	// once_for, or with once_per_ms and retry_failed, records a success.
-	Failed        bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed bool `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	// How the process of a run ended, for display: only failed decides the outcome. Both are
+	// recorded from cluster version 8. Releases before 0.5 do not know these fields.
+	ExitCode      *int32 `protobuf:"varint,4,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	Signal        string `protobuf:"bytes,5,opt,name=signal,proto3" json:"signal,omitempty"` // with exit_code: one that it received, such as "SIGTERM"; at most 32 bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1142,6 +1199,20 @@ func (x *ReleaseRequest) GetFailed() bool {
 		return x.Failed
 	}
 	return false
+}
+
+func (x *ReleaseRequest) GetExitCode() int32 {
+	if x != nil && x.ExitCode != nil {
+		return *x.ExitCode
+	}
+	return 0
+}
+
+func (x *ReleaseRequest) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
 }
 
 type ReleaseResponse struct {
@@ -1894,13 +1965,16 @@ type Lock struct {
 	// left, because their token is below the revocation token.
 	Sealed   bool    `protobuf:"varint,15,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	ClosedBy *Closer `protobuf:"bytes,16,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"` // the session that started the once-per period, if known
-	// The remembered runs, one for each key, newest first; in lists only the newest. A lock
+	// The latest 64 runs, one for each key, newest first; in lists only the newest. A lock
 	// that has runs is found and listed even if it is otherwise free.
-	Runs          []*Run `protobuf:"bytes,17,rep,name=runs,proto3" json:"runs,omitempty"`
-	RunCount      uint32 `protobuf:"varint,18,opt,name=run_count,json=runCount,proto3" json:"run_count,omitempty"`         // total number of runs, including unlisted ones
-	LastSuccess   *Run   `protobuf:"bytes,19,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"` // the newest run that succeeded, if one is remembered
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Runs        []*Run `protobuf:"bytes,17,rep,name=runs,proto3" json:"runs,omitempty"`
+	RunCount    uint32 `protobuf:"varint,18,opt,name=run_count,json=runCount,proto3" json:"run_count,omitempty"`         // total number of runs, including unlisted ones
+	LastSuccess *Run   `protobuf:"bytes,19,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"` // the newest run that succeeded, if one is remembered
+	// How many keys were forgotten before their time, because there were too many. They can
+	// run again. It returns to 0 when the time of all of them has passed.
+	ForgottenEarly uint32 `protobuf:"varint,20,opt,name=forgotten_early,json=forgottenEarly,proto3" json:"forgotten_early,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Lock) Reset() {
@@ -2064,6 +2138,13 @@ func (x *Lock) GetLastSuccess() *Run {
 		return x.LastSuccess
 	}
 	return nil
+}
+
+func (x *Lock) GetForgottenEarly() uint32 {
+	if x != nil {
+		return x.ForgottenEarly
+	}
+	return 0
 }
 
 type Holder struct {
@@ -2230,7 +2311,8 @@ type Waiter struct {
 	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`
 	Place         uint32                 `protobuf:"varint,5,opt,name=place,proto3" json:"place,omitempty"` // 1 is the head
 	WaitedMs      uint64                 `protobuf:"varint,6,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
-	Identity      string                 `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"` // as in SessionInfo
+	Identity      string                 `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`              // as in SessionInfo
+	OnceFor       string                 `protobuf:"bytes,8,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"` // the key of the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2310,6 +2392,13 @@ func (x *Waiter) GetWaitedMs() uint64 {
 func (x *Waiter) GetIdentity() string {
 	if x != nil {
 		return x.Identity
+	}
+	return ""
+}
+
+func (x *Waiter) GetOnceFor() string {
+	if x != nil {
+		return x.OnceFor
 	}
 	return ""
 }
@@ -6901,11 +6990,12 @@ var File_holdfast_v1_holdfast_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/holdfast.proto\x12\vholdfast.v1\"4\n" +
+	"\x1aholdfast/v1/holdfast.proto\x12\vholdfast.v1\"Y\n" +
 	"\n" +
 	"SessionRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret\"-\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\x12#\n" +
+	"\rkeep_identity\x18\x03 \x01(\bR\fkeepIdentity\"-\n" +
 	"\tRequestID\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\rR\x04lane\x12\f\n" +
 	"\x01n\x18\x02 \x01(\x04R\x01n\"\x89\x01\n" +
@@ -6957,7 +7047,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\t_once_for\"Q\n" +
 	"\x0fAcquireResponse\x12(\n" +
 	"\x05grant\x18\x01 \x01(\v2\x12.holdfast.v1.GrantR\x05grant\x12\x14\n" +
-	"\x05ended\x18\x02 \x01(\bR\x05ended\"\xdc\x01\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\"\x9f\x02\n" +
 	"\x05Grant\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12!\n" +
@@ -6966,7 +7056,10 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x04slot\x18\x05 \x01(\rR\x04slot\x12\x16\n" +
 	"\x06shared\x18\x06 \x01(\bR\x06shared\x12'\n" +
 	"\x10max_hold_left_ms\x18\a \x01(\x04R\rmaxHoldLeftMs\x12\x19\n" +
-	"\bonce_for\x18\b \x01(\tR\aonceFor\"\xc6\x02\n" +
+	"\bonce_for\x18\b \x01(\tR\aonceFor\x12\x18\n" +
+	"\aattempt\x18\t \x01(\rR\aattempt\x12'\n" +
+	"\x0fforgotten_early\x18\n" +
+	" \x01(\rR\x0eforgottenEarly\"\xa4\x03\n" +
 	"\x03Run\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
@@ -6983,15 +7076,24 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\fended_ago_ms\x18\v \x01(\x04R\n" +
 	"endedAgoMs\x12 \n" +
 	"\fforget_in_ms\x18\f \x01(\x04R\n" +
-	"forgetInMs\"t\n" +
+	"forgetInMs\x12 \n" +
+	"\texit_code\x18\r \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x16\n" +
+	"\x06signal\x18\x0e \x01(\tR\x06signal\x12\x14\n" +
+	"\x05cause\x18\x0f \x01(\tR\x05causeB\f\n" +
+	"\n" +
+	"_exit_code\"t\n" +
 	"\rCancelRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x120\n" +
 	"\arequest\x18\x02 \x01(\v2\x16.holdfast.v1.RequestIDR\arequest\"\x10\n" +
-	"\x0eCancelResponse\"q\n" +
+	"\x0eCancelResponse\"\xb9\x01\n" +
 	"\x0eReleaseRequest\x121\n" +
 	"\asession\x18\x01 \x01(\v2\x17.holdfast.v1.SessionRefR\asession\x12\x14\n" +
 	"\x05grant\x18\x02 \x01(\x04R\x05grant\x12\x16\n" +
-	"\x06failed\x18\x03 \x01(\bR\x06failed\"'\n" +
+	"\x06failed\x18\x03 \x01(\bR\x06failed\x12 \n" +
+	"\texit_code\x18\x04 \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x16\n" +
+	"\x06signal\x18\x05 \x01(\tR\x06signalB\f\n" +
+	"\n" +
+	"_exit_code\"'\n" +
 	"\x0fReleaseResponse\x12\x14\n" +
 	"\x05ended\x18\x01 \x01(\bR\x05ended\"\xfb\x01\n" +
 	"\n" +
@@ -7047,7 +7149,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"\xa1\x05\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"\xca\x05\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x04R\x0ecreateRevision\x12'\n" +
@@ -7069,7 +7171,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\tclosed_by\x18\x10 \x01(\v2\x13.holdfast.v1.CloserR\bclosedBy\x12$\n" +
 	"\x04runs\x18\x11 \x03(\v2\x10.holdfast.v1.RunR\x04runs\x12\x1b\n" +
 	"\trun_count\x18\x12 \x01(\rR\brunCount\x123\n" +
-	"\flast_success\x18\x13 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccessB\b\n" +
+	"\flast_success\x18\x13 \x01(\v2\x10.holdfast.v1.RunR\vlastSuccess\x12'\n" +
+	"\x0fforgotten_early\x18\x14 \x01(\rR\x0eforgottenEarlyB\b\n" +
 	"\x06_value\"\xb6\x03\n" +
 	"\x06Holder\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\x04R\x05grant\x12\x14\n" +
@@ -7089,7 +7192,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\rlast_heard_ms\x18\r \x01(\x04H\x00R\vlastHeardMs\x88\x01\x01\x12\x1e\n" +
 	"\vttl_left_ms\x18\x0e \x01(\x04R\tttlLeftMs\x12\x1a\n" +
 	"\bidentity\x18\x0f \x01(\tR\bidentityB\x10\n" +
-	"\x0e_last_heard_ms\"\xb8\x01\n" +
+	"\x0e_last_heard_ms\"\xd3\x01\n" +
 	"\x06Waiter\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
@@ -7098,7 +7201,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x06shared\x18\x04 \x01(\bR\x06shared\x12\x14\n" +
 	"\x05place\x18\x05 \x01(\rR\x05place\x12\x1b\n" +
 	"\twaited_ms\x18\x06 \x01(\x04R\bwaitedMs\x12\x1a\n" +
-	"\bidentity\x18\a \x01(\tR\bidentity\"\x87\x01\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity\x12\x19\n" +
+	"\bonce_for\x18\b \x01(\tR\aonceFor\"\x87\x01\n" +
 	"\x10ListLocksRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -7763,6 +7867,8 @@ func file_holdfast_v1_holdfast_proto_init() {
 		return
 	}
 	file_holdfast_v1_holdfast_proto_msgTypes[9].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[12].OneofWrappers = []any{}
+	file_holdfast_v1_holdfast_proto_msgTypes[15].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[17].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_holdfast_proto_msgTypes[28].OneofWrappers = []any{}

@@ -108,6 +108,7 @@ func (c *call) acquired(res response) result {
 	}
 	g.Token.Lock = lock // so that the token's text is not retained
 	c.sess.held[m.GetGrant().GetNumber()] = g.Token
+	c.sess.noteRun(m.GetGrant())
 	return result{grant: g}
 }
 
@@ -120,6 +121,7 @@ func (c *call) released(res response) result {
 		go c.sess.mux.log.Warn("a lock was revoked before its release; another holder may have worked at the same time", "lock", c.sess.held[c.grant].Lock)
 	}
 	delete(c.sess.held, c.grant)
+	delete(c.sess.runs, c.grant)
 	return result{}
 }
 

@@ -43,7 +43,8 @@ func (m *message) add(id uint64) (f *outFrame) {
 	return f
 }
 
-// fill makes c's request the body, and returns an upper bound on the encoded size.
+// fill makes c's request the body, and returns an upper bound on the encoded size. For a
+// release it requires Mux.mu.
 func (f *outFrame) fill(c *call) (size int) {
 	const numbers = 120
 	switch {
@@ -58,6 +59,8 @@ func (f *outFrame) fill(c *call) (size int) {
 	default:
 		m := &f.release
 		m.Session, m.Grant, m.Failed = c.sess.streamRef, c.grant, c.failed
+		run := c.sess.runs[c.grant]
+		m.ExitCode, m.Signal = run.exitCode, run.signal
 		f.frame.Body, f.releaseBody.Release = &f.releaseBody, m
 	}
 	return numbers + len(c.lock)

@@ -76,6 +76,41 @@ func (s *Session) RefundRun(ctx context.Context, t fence.Token) error {
 	return nil
 }
 
+// runState is what the grant of a run reported, and what its release will report.
+type runState struct {
+	attempt, forgottenEarly uint32
+	exitCode                *int32
+	signal                  string
+}
+
+// noteRun requires Mux.mu.
+func (s *Session) noteRun(g *holdfastv1.Grant) {
+	if g.GetOnceFor() == "" {
+		return
+	}
+	if s.runs == nil {
+		s.runs = make(map[uint64]runState)
+	}
+	s.runs[g.GetNumber()] = runState{attempt: g.GetAttempt(), forgottenEarly: g.GetForgottenEarly()}
+}
+
+// Attempt returns what the service reported with a held grant that has a key.
+func (s *Session) Attempt(grant uint64) (number, forgottenEarly int) {
+	s.mux.mu.Lock()
+	defer s.mux.mu.Unlock()
+	return int(s.runs[grant].attempt), int(s.runs[grant].forgottenEarly)
+}
+
+// SetExit adds an exit status to the release of a held grant that has a key.
+func (s *Session) SetExit(grant uint64, code int32, signal string) {
+	s.mux.mu.Lock()
+	defer s.mux.mu.Unlock()
+	if run, ok := s.runs[grant]; ok {
+		run.exitCode, run.signal = &code, signal
+		s.runs[grant] = run
+	}
+}
+
 // rejectIgnoredKey releases a grant that does not repeat the request's key, and returns
 // the request's error. It requires Mux.mu.
 func (s *Session) rejectIgnoredKey(lock string, g driver.Grant) *driver.Error {
