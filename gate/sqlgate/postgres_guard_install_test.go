@@ -4,7 +4,6 @@ package sqlgate_test
 
 import (
 	"log/slog"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -45,12 +44,7 @@ func TestGuardTableSQL(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/gates/postgresql.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, recipe, _ := strings.Cut(string(page), "```sql\nCALL ")
-	recipe, _, _ = strings.Cut("CALL "+recipe, "```")
+	recipe := codeBlocks(t, "postgresql", "Plain SQL", "sql")[0]
 	run := func(token fence.Token) error {
 		return psql(t, dsn, strings.ReplaceAll(recipe, "TOKEN", token.String()))
 	}

@@ -115,8 +115,8 @@ END;
 IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
-	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
-) IS DISTINCT FROM '330f807364064f6a4550810efaa4860009367af27ea3012082d3aa6180911b55' THEN
+	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
+) IS DISTINCT FROM 'e2c92488b53efb0136a13f065380415078de51926fcd4d6d48f769b5ef0bbcfe' THEN
 BEGIN
 IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -399,16 +399,52 @@ BEGIN
 END
 $body$;
 
+-- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
+-- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
+-- begins meanwhile, until the intent is visible.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	part record := "holdfast".holdfast_guard_parse(offered);
+	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
+	superseded text;
+	ignored text;
+BEGIN
+	IF part.mode = 'x' AND part.slot = 0 AND NOT part.expired
+		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
+		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
+		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
+		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
+	END IF;
+	IF superseded IS NULL THEN
+		RETURN false;
+	ELSIF NOT (pg_try_advisory_xact_lock(tag) AND pg_try_advisory_xact_lock(tag # 1) AND pg_try_advisory_xact_lock(hashtextextended('"holdfast".' || superseded, 0))) THEN
+		ignored := set_config('synchronous_commit', 'off', true); -- only row locks are left to commit
+		RETURN false;
+	END IF;
+	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
+	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = "holdfast".holdfast_guard_session()
+	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
+	RETURN true;
+END
+$body$;
+
 -- Arms the gate. Older transactions get the grace to finish. A warning means that the standbys may lack the mark.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_arm(token text, grace interval) LANGUAGE plpgsql AS $body$
 DECLARE
-	its_lock text := ("holdfast".holdfast_guard_parse(token)).lock;
-	judged record := "holdfast".holdfast_guard_judge(its_lock, token, true);
+	its_lock text;
+	judged record;
 	raised boolean;
 BEGIN
 	IF grace IS NULL OR grace < '0' THEN
 		RAISE EXCEPTION 'holdfast: the grace is %: want an interval such as 1 s', grace USING ERRCODE = 'invalid_parameter_value';
-	ELSIF judged.seen IS NULL THEN
+	ELSIF "holdfast".holdfast_guard_try_arm(token) THEN
+		COMMIT; -- fails inside the caller's transaction
+		RETURN;
+	END IF;
+	its_lock := ("holdfast".holdfast_guard_parse(token)).lock;
+	judged := "holdfast".holdfast_guard_judge(its_lock, token, true);
+	IF judged.seen IS NULL THEN
 		CALL "holdfast".holdfast_guard_supersede(token, its_lock, judged.its_domain, judged.its_slot, judged.its_number, grace, grace + '3 s', NULL, raised);
 		IF NOT raised THEN
 			PERFORM "holdfast".holdfast_guard_judge(its_lock, token, true);
@@ -457,6 +493,23 @@ $body$;
 -- taken before the intent is read, so every older transaction is either refused or found.
 -- A client may use these functions only if it sends no statement after a lost connection.
 
+-- holdfast_guard_admit for the usual case, in which an exclusive token is itself the mark and no newer
+-- one is being armed. Otherwise it returns false. Its caller fixes the search path.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_admit(offered text, its_lock text, its_domain text) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
+DECLARE
+	place tid;
+BEGIN
+	INSERT INTO "holdfast".holdfast_gate_step AS s (lock, domain, slot, token) SELECT its_lock, its_domain, 0, offered
+	WHERE (SELECT g.active FROM "holdfast".holdfast_gate AS g WHERE g.lock = its_lock) = its_domain
+	AND (SELECT m.token FROM "holdfast".holdfast_gate_mark AS m WHERE m.lock = its_lock AND m.domain = its_domain AND m.slot = 0) = offered
+	AND (SELECT i.token FROM "holdfast".holdfast_gate_intent AS i WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = 0) = offered
+	RETURNING s.ctid INTO place;
+	DELETE FROM "holdfast".holdfast_gate_step AS s WHERE s.ctid = place;
+	RETURN place IS NOT NULL;
+END
+$body$;
+
 -- Fences this transaction, and returns its ticket. Statements write under the last token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -497,7 +550,9 @@ BEGIN
 				INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
 				WHERE i.lock = part.lock AND i.domain = part.domain AND i.slot = part.slot ON CONFLICT DO NOTHING;
 			END IF;
-			PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
+			IF NOT coalesce(part.mode = 'x' AND part.slot = 0 AND "holdfast".holdfast_guard_try_admit(token, part.lock, part.domain), false) THEN
+				PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
+			END IF;
 			fenced := fenced || ('"holdfast"' || token);
 		END IF;
 		ignored := set_config('holdfast.admitted', part.lock || ' ' ||

@@ -126,16 +126,52 @@ BEGIN
 END
 $body$;
 
+-- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
+-- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
+-- begins meanwhile, until the intent is visible.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	part record := "holdfast".holdfast_guard_parse(offered);
+	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
+	superseded text;
+	ignored text;
+BEGIN
+	IF part.mode = 'x' AND part.slot = 0 AND NOT part.expired
+		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
+		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
+		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
+		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
+	END IF;
+	IF superseded IS NULL THEN
+		RETURN false;
+	ELSIF NOT (pg_try_advisory_xact_lock(tag) AND pg_try_advisory_xact_lock(tag # 1) AND pg_try_advisory_xact_lock(hashtextextended('"holdfast".' || superseded, 0))) THEN
+		ignored := set_config('synchronous_commit', 'off', true); -- only row locks are left to commit
+		RETURN false;
+	END IF;
+	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
+	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = "holdfast".holdfast_guard_session()
+	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
+	RETURN true;
+END
+$body$;
+
 -- Arms the gate. Older transactions get the grace to finish. A warning means that the standbys may lack the mark.
 CREATE OR REPLACE PROCEDURE "holdfast".holdfast_arm(token text, grace interval) LANGUAGE plpgsql AS $body$
 DECLARE
-	its_lock text := ("holdfast".holdfast_guard_parse(token)).lock;
-	judged record := "holdfast".holdfast_guard_judge(its_lock, token, true);
+	its_lock text;
+	judged record;
 	raised boolean;
 BEGIN
 	IF grace IS NULL OR grace < '0' THEN
 		RAISE EXCEPTION 'holdfast: the grace is %: want an interval such as 1 s', grace USING ERRCODE = 'invalid_parameter_value';
-	ELSIF judged.seen IS NULL THEN
+	ELSIF "holdfast".holdfast_guard_try_arm(token) THEN
+		COMMIT; -- fails inside the caller's transaction
+		RETURN;
+	END IF;
+	its_lock := ("holdfast".holdfast_guard_parse(token)).lock;
+	judged := "holdfast".holdfast_guard_judge(its_lock, token, true);
+	IF judged.seen IS NULL THEN
 		CALL "holdfast".holdfast_guard_supersede(token, its_lock, judged.its_domain, judged.its_slot, judged.its_number, grace, grace + '3 s', NULL, raised);
 		IF NOT raised THEN
 			PERFORM "holdfast".holdfast_guard_judge(its_lock, token, true);

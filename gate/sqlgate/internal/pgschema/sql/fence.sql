@@ -4,6 +4,23 @@
 -- taken before the intent is read, so every older transaction is either refused or found.
 -- A client may use these functions only if it sends no statement after a lost connection.
 
+-- holdfast_guard_admit for the usual case, in which an exclusive token is itself the mark and no newer
+-- one is being armed. Otherwise it returns false. Its caller fixes the search path.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_admit(offered text, its_lock text, its_domain text) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
+DECLARE
+	place tid;
+BEGIN
+	INSERT INTO "holdfast".holdfast_gate_step AS s (lock, domain, slot, token) SELECT its_lock, its_domain, 0, offered
+	WHERE (SELECT g.active FROM "holdfast".holdfast_gate AS g WHERE g.lock = its_lock) = its_domain
+	AND (SELECT m.token FROM "holdfast".holdfast_gate_mark AS m WHERE m.lock = its_lock AND m.domain = its_domain AND m.slot = 0) = offered
+	AND (SELECT i.token FROM "holdfast".holdfast_gate_intent AS i WHERE i.lock = its_lock AND i.domain = its_domain AND i.slot = 0) = offered
+	RETURNING s.ctid INTO place;
+	DELETE FROM "holdfast".holdfast_gate_step AS s WHERE s.ctid = place;
+	RETURN place IS NOT NULL;
+END
+$body$;
+
 -- Fences this transaction, and returns its ticket. Statements write under the last token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -44,7 +61,9 @@ BEGIN
 				INSERT INTO "holdfast".holdfast_gate_intent SELECT * FROM "holdfast".holdfast_gate_intent AS i
 				WHERE i.lock = part.lock AND i.domain = part.domain AND i.slot = part.slot ON CONFLICT DO NOTHING;
 			END IF;
-			PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
+			IF NOT coalesce(part.mode = 'x' AND part.slot = 0 AND "holdfast".holdfast_guard_try_admit(token, part.lock, part.domain), false) THEN
+				PERFORM "holdfast".holdfast_guard_admit(part.lock, token);
+			END IF;
 			fenced := fenced || ('"holdfast"' || token);
 		END IF;
 		ignored := set_config('holdfast.admitted', part.lock || ' ' ||
