@@ -26,7 +26,10 @@ func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
 // threads and processes then run again on a JDK that has virtual threads.
 func TestMaven(t *testing.T) {
 	noteSources(t)
+	replica := testutil.Must(pgtest.Shared(t).StartReplica())(t)
+	t.Cleanup(func() { testutil.Check(t, replica.Stop()) })
 	env := []string{
+		"HOLDFAST_TEST_POSTGRES_REPLICA=" + replica.TCP("postgres"),
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
 	}

@@ -32,6 +32,14 @@
       <artifactId>shedlock-spring</artifactId>
       <version>7.7.0</version>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-flyway</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.flywaydb</groupId>
+      <artifactId>flyway-database-postgresql</artifactId>
+    </dependency>
     <!-- DEPENDENCIES -->
   </dependencies>
 </project>

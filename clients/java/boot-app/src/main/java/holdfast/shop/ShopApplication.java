@@ -33,7 +33,9 @@ public class ShopApplication {
 
   @Bean
   PostgresGate gate(DataSource dataSource) {
-    return new PostgresGate(dataSource).withIdleLimit(Duration.ofMinutes(5));
+    return new PostgresGate(dataSource)
+        .withIdleLimit(Duration.ofMinutes(5))
+        .withPoolWait(Duration.ofMinutes(1));
   }
 
   @Bean

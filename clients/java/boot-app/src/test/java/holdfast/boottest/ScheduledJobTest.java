@@ -7,7 +7,6 @@ import static holdfast.boottest.Shop.audit;
 import static holdfast.boottest.Shop.bean;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.fail;
 
 import holdfast.Grant;
 import holdfast.LockLostException;
@@ -21,6 +20,10 @@ import java.util.List;
 import net.javacrumbs.shedlock.core.LockExtender;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.dao.DataAccessException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** Runs jobs through the proxies of ShedLock and Spring, with Boot's JPA transaction manager. */
 class ScheduledJobTest {
@@ -59,13 +62,13 @@ class ScheduledJobTest {
   }
 
   @Test
-  void caughtRefusalOfAFlushStillFailsTheJob() {
+  void caughtErrorOfAFlushStillFailsTheJob() {
     Runnable body =
         () -> {
           audit("late");
           invoices.findById(7).orElseThrow().annotate("late");
-          Shop.supersedeCurrentGrant();
-          assertRefused("stale", invoices::flush);
+          Shop.endCurrentGrantsTransaction();
+          assertThrows(RuntimeException.class, invoices::flush);
         };
     assertRefused("stale", () -> jobs.lockedAndTransactional(body));
   }
@@ -89,8 +92,31 @@ class ScheduledJobTest {
   }
 
   @Test
-  void jobWhoseLockTheDatabaseDoesNotKnowDoesNotRun() {
-    var refusal = assertRefused("lock", () -> jobs.withoutGuard(() -> fail("the job ran")));
-    assertMentions("unknown-to-the-database", refusal);
+  void jobNeedsNoGuard() {
+    var transactions = new TransactionTemplate(bean(PlatformTransactionManager.class));
+    jobs.withoutGuard(() -> transactions.executeWithoutResult(status -> audit("written")));
+    assertEquals(List.of("written"), DATABASE.takeAudit());
+  }
+
+  @Test
+  void terminatedJobWithAPendingWriteReportsItsStaleToken() {
+    Runnable body =
+        () -> {
+          invoices.findById(7).orElseThrow().annotate("late");
+          Shop.endCurrentGrantsTransaction();
+        };
+    assertRefused("stale", () -> jobs.lockedAndTransactional(body));
+  }
+
+  // Hibernate flushes inside its commit, when the fence has already restored the first role.
+  @Test
+  void pendingWriteRunsUnderTheRoleOfTheWork() {
+    Runnable body =
+        () -> {
+          invoices.findById(7).orElseThrow().annotate("forbidden");
+          bean(JdbcTemplate.class).execute("SET LOCAL ROLE pg_monitor");
+        };
+    var error = assertThrows(DataAccessException.class, () -> jobs.lockedAndTransactional(body));
+    assertMentions("permission denied for table invoice", error);
   }
 }

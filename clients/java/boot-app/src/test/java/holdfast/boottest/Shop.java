@@ -55,6 +55,11 @@ final class Shop {
     DATABASE.supersede(LOCK, Grant.current(LOCK).token());
   }
 
+  static void endCurrentGrantsTransaction() {
+    DATABASE.takeOver(LOCK, Grant.current(LOCK).token());
+    DATABASE.awaitNoTransaction();
+  }
+
   static RefusedException assertRefused(String kind, Executable work) {
     RuntimeException error = assertThrows(RuntimeException.class, work);
     RefusedException refusal = RefusedException.find(error).orElseThrow(() -> error);

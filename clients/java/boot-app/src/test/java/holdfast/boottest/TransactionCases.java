@@ -16,10 +16,10 @@ import holdfast.HoldfastClient;
 import holdfast.InvalidException;
 import holdfast.LockLostException;
 import holdfast.LockOptions;
-import holdfast.OutcomeUnknownException;
 import holdfast.jdbc.PostgresGate;
 import holdfast.spring.FencedTransactions;
 import holdfast.testsupport.TestDatabase;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -32,6 +32,8 @@ import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.TransactionSystemException;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Cases for each transaction manager, since they report failures in different ways. */
@@ -86,11 +88,11 @@ abstract class TransactionCases {
   }
 
   @Test
-  void refusalThatIsCaughtOutsideAParticipatingTransactionIsNamed() {
+  void takeoverThatIsCaughtOutsideAParticipatingTransactionIsNamed() {
     Runnable body =
         () -> {
-          Shop.supersedeCurrentGrant();
-          assertRefused("stale", () -> transact(Shop::writeGuardedTable));
+          Shop.endCurrentGrantsTransaction();
+          assertThrows(RuntimeException.class, () -> transact(Shop::writeGuardedTable));
         };
     assertRefused("stale", () -> job(body));
   }
@@ -157,10 +159,43 @@ abstract class TransactionCases {
   }
 
   @Test
-  void connectionThatIsLostInTheCommitGivesAnUnknownOutcome() {
-    assertThrows(
-        OutcomeUnknownException.class,
-        () -> job(() -> jdbc.update(TestDatabase.DISCONNECT_AT_COMMIT)));
+  void terminatedCommitIsReportedAsRolledBack() {
+    assertRefused("aborted", () -> job(() -> jdbc.update(TestDatabase.DISCONNECT_AT_COMMIT)));
+  }
+
+  @Test
+  void errorThatAHookCatchesDoesNotLookLikeACommit() {
+    var hook =
+        new TransactionSynchronization() {
+          @Override
+          public void beforeCompletion() {
+            audit("twice");
+            audit("twice"); // Spring only logs this error
+          }
+        };
+    assertRefused(
+        "aborted",
+        () -> job(() -> TransactionSynchronizationManager.registerSynchronization(hook)));
+  }
+
+  @Test
+  void errorOfAHookAfterTheCommitPassesUnchanged() {
+    RuntimeException own = new IllegalStateException(new SQLException("another server", "08006"));
+    var hook =
+        new TransactionSynchronization() {
+          @Override
+          public void afterCommit() {
+            assertRefused("malformed", Shop::writeGuardedTable);
+            throw own;
+          }
+        };
+    Runnable body =
+        () -> {
+          audit("committed");
+          TransactionSynchronizationManager.registerSynchronization(hook);
+        };
+    assertSame(own, assertThrows(RuntimeException.class, () -> job(body)));
+    assertEquals(List.of("committed"), DATABASE.takeAudit());
   }
 
   // An exception from afterBegin would make Spring keep the connection.

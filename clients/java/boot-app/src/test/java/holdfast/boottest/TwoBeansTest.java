@@ -136,7 +136,7 @@ class TwoBeansTest {
           () -> {
             audit("late");
             supersede();
-            assertRefused("stale", () -> transact(propagation, () -> annotate("late;")));
+            transact(propagation, () -> annotate("late;"));
           };
       assertRefused("stale", () -> jobs.locked(() -> transact(PROPAGATION_REQUIRED, late)));
     }

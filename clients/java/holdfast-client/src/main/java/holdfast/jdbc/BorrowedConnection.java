@@ -7,7 +7,6 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.time.Duration;
 import javax.sql.DataSource;
 
 /** A connection of the application's pool, which goes back with the settings that it came with. */
@@ -26,23 +25,21 @@ final class BorrowedConnection implements AutoCloseable {
 
   /** Borrows a connection for a transaction. */
   static BorrowedConnection forTransaction(DataSource dataSource) throws SQLException {
-    return borrow(dataSource, connection -> connection.setAutoCommit(false));
+    return borrow(dataSource.getConnection(), connection -> connection.setAutoCommit(false));
   }
 
-  /** Borrows a connection in autocommit mode, which fails if a reply takes longer than this. */
-  static BorrowedConnection forStatements(DataSource dataSource, Duration timeout)
-      throws SQLException {
+  /** Takes over a connection in autocommit mode, with a limit on the wait for each reply. */
+  static BorrowedConnection forStatements(Connection pooled) throws SQLException {
     return borrow(
-        dataSource,
+        pooled,
         connection -> {
           connection.setAutoCommit(true);
-          connection.setNetworkTimeout(Runnable::run, (int) timeout.toMillis());
+          connection.setNetworkTimeout(Runnable::run, (int) GateSql.ARM_TIMEOUT.toMillis());
         });
   }
 
-  private static BorrowedConnection borrow(DataSource dataSource, SqlTask<SQLException> setUp)
+  private static BorrowedConnection borrow(Connection connection, SqlTask<SQLException> setUp)
       throws SQLException {
-    Connection connection = dataSource.getConnection();
     try {
       BorrowedConnection borrowed = new BorrowedConnection(connection);
       if (!borrowed.autoCommit) {

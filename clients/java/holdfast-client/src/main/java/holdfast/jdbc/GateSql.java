@@ -1,5 +1,7 @@
 package holdfast.jdbc;
 
+import static java.lang.System.Logger.Level.WARNING;
+
 import holdfast.InvalidException;
 import holdfast.RefusedException;
 import java.sql.Connection;
@@ -7,7 +9,12 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
 
 /**
  * The statements that the gate sends to one schema. They leave no state in the session, so they
@@ -22,11 +29,33 @@ final class GateSql {
 
   // The process and the start time tell equal transaction IDs of different servers apart.
   private static final String TRANSACTION_KEY =
-      "concat_ws(' ', pg_current_xact_id(), pg_backend_pid(), extract(epoch FROM now()))";
+      """
+      concat_ws(' ', pg_current_xact_id_if_assigned(), pg_backend_pid(),
+        (date_part('epoch', now()) * 1e6)::bigint)""";
+
+  private static final String SERVER =
+      "(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint::text";
+
+  // The first columns of a TransactionInfo. They are computed after the function in FROM has run.
+  private static final String INFO =
+      "{key}, pg_current_xact_id_if_assigned()::text, {server}, current_setting('role')";
+
+  // Unlike a call, this cannot fail the transaction. It returns null if there is no gate.
+  private static final String HAS_FENCE =
+      """
+      SELECT bool_or(p.proname = 'holdfast_fence')::text
+      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
+      WHERE n.nspname = ?::name AND p.proname IN ('holdfast_fence', 'holdfast_carry')""";
+
+  // Tokens contain no spaces.
+  private static final String FENCE_CALL =
+      "{schema}.holdfast_fence(string_to_array(?::text, ' '), ?::text, ?::text::interval)";
+
+  private static final String FENCE = "SELECT {info}, ticket FROM " + FENCE_CALL + " AS ticket";
 
   private static final String CARRY =
       """
-      SELECT {key},
+      SELECT {info}, NULL::text,
         current_setting('holdfast.deferred', true)
             IS NOT DISTINCT FROM current_setting('holdfast.token')
           OR current_setting('transaction_read_only')::boolean
@@ -42,11 +71,31 @@ final class GateSql {
       RETURNING ctid::text""";
 
   // A cancelled wait for the standbys is reported only by a warning, which must not be hidden.
+  // The role comes first, because the work's role may have no access to the schema. The driver
+  // sends both statements in one round trip.
   private static final String VERIFY =
       """
+      SELECT set_config('role', r, true) FROM CAST(? AS text) AS r WHERE r <> current_setting('role');
       SELECT CASE WHEN {key} = ?::text THEN set_config('client_min_messages', 'warning', true)
           ELSE {schema}.holdfast_gate_astray() END,
         current_setting('synchronous_standby_names') <> ''""";
+
+  private static final String VERIFY_AND_FENCE = VERIFY + " FROM " + FENCE_CALL;
+
+  private static final String STATUS =
+      "SELECT pg_xact_status(?::text::xid8) WHERE {server} = ?::text";
+
+  private static final String CAN_READ_MARKS =
+      """
+      SELECT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT'))::text
+      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+      WHERE n.nspname = ?::name AND c.relname = 'holdfast_gate_mark'""";
+
+  private static final String HAS_MARK =
+      """
+      SELECT m.token FROM {schema}.holdfast_guard_parse(?::text) AS p
+        JOIN {schema}.holdfast_gate_mark AS m USING (lock, domain, slot)
+      WHERE m.number >= p.number""";
 
   // The row lock writes WAL, so the commit waits until the standbys have everything before it.
   private static final String AWAIT_STANDBYS =
@@ -64,18 +113,78 @@ final class GateSql {
       SELECT j.seen FROM {schema}.holdfast_guard_parse(?::text) AS p,
         {schema}.holdfast_guard_judge(p.lock, ?::text, false) AS j""";
 
+  private final String schema;
   private final String quotedSchema;
+  private final Map<String, String> statements = new ConcurrentHashMap<>(); // by template
+  private final AtomicBoolean warned = new AtomicBoolean();
+  private volatile Functions functions = Functions.UNKNOWN;
+
+  /** What the schema offers. Installers up to release 0.4 provide only holdfast_carry. */
+  private enum Functions {
+    UNKNOWN,
+    CARRY,
+    FENCE
+  }
 
   GateSql(String schema) {
+    this.schema = schema;
     this.quotedSchema = '"' + schema.replace("\"", "\"\"") + '"';
   }
 
-  /** Raises the mark. The connection must be in autocommit mode, since the procedure commits. */
-  void arm(Connection connection, String token) throws SQLException {
-    try (PreparedStatement call =
-        prepare(connection, "CALL {schema}.holdfast_arm(?::text)", token)) {
+  /** Returns whether the schema has holdfast_fence. It asks only if that is not known yet. */
+  boolean hasFence(Connection connection) throws SQLException {
+    Functions known = functions;
+    return known == Functions.UNKNOWN ? lookForFence(connection) : known == Functions.FENCE;
+  }
+
+  private boolean lookForFence(Connection connection) throws SQLException {
+    String found = queryText(connection, HAS_FENCE, schema);
+    if (found == null) {
+      return false; // the next statement fails, and its error names the install command
+    }
+    boolean hasFence = Boolean.parseBoolean(found);
+    functions = hasFence ? Functions.FENCE : Functions.CARRY;
+    if (!hasFence && !warned.getAndSet(true)) {
+      System.getLogger(PostgresGate.class.getName())
+          .log(
+              WARNING,
+              "schema "
+                  + quotedSchema
+                  + " is from an older release, so fenced transactions keep its time limits and"
+                  + " each lock needs a guard: run holdfast gate sql install");
+    }
+    return hasFence;
+  }
+
+  /**
+   * Raises the mark. The connection must be in autocommit mode, since the procedure commits.
+   *
+   * @return whether the synchronous standbys, if any, have the mark
+   */
+  boolean arm(Connection connection, String token) throws SQLException {
+    // An older schema may be upgraded while the application runs.
+    if (functions == Functions.FENCE || lookForFence(connection)) {
+      try {
+        return callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text, '1 s')", token)
+            || awaitStandbys(connection, token);
+      } catch (SQLException e) {
+        // The data source may now lead to a database with an older schema.
+        if (!SqlErrors.isNotInstalled(e) || lookForFence(connection)) {
+          throw e;
+        }
+      }
+    }
+    // The session's settings can hide this procedure's warning.
+    callWithoutWarning(connection, "CALL {schema}.holdfast_arm(?::text)", token);
+    return awaitStandbys(connection, token);
+  }
+
+  private boolean callWithoutWarning(Connection connection, String template, String token)
+      throws SQLException {
+    try (PreparedStatement call = prepare(connection, template, token)) {
       call.setQueryTimeout(CALL_TIMEOUT_SECONDS);
       call.execute();
+      return call.getWarnings() == null;
     }
   }
 
@@ -88,16 +197,48 @@ final class GateSql {
     }
   }
 
-  Carried carry(Connection connection, String token, Duration idleLimit) throws SQLException {
-    try (PreparedStatement query = prepare(connection, CARRY, token, idleLimit.toMillis() + " ms");
+  /** Adds tokens to a transaction that a successor may end. */
+  TransactionInfo fence(Connection connection, List<String> tokens, @Nullable Duration idleLimit)
+      throws SQLException {
+    try (PreparedStatement query =
+            prepare(connection, FENCE, String.join(" ", tokens), null, interval(idleLimit));
         ResultSet row = query.executeQuery()) {
       row.next();
-      return new Carried(row.getString(1), row.getBoolean(2));
+      return TransactionInfo.read(row);
     }
   }
 
+  /** Adds a token to a transaction that only its idle limit ends. */
+  TransactionInfo carry(Connection connection, String token, Duration idleLimit)
+      throws SQLException {
+    try (PreparedStatement query = prepare(connection, CARRY, token, interval(idleLimit));
+        ResultSet row = query.executeQuery()) {
+      row.next();
+      boolean checkQueued = row.getBoolean(6);
+      if (!checkQueued) {
+        queueCheck(connection, token);
+      }
+      return TransactionInfo.read(row);
+    }
+  }
+
+  String transactionKey(Connection connection) throws SQLException {
+    return String.valueOf(queryText(connection, "SELECT {key}"));
+  }
+
+  /** Returns "committed", "aborted" or "in progress", or null if this server cannot know. */
+  @Nullable String status(Connection connection, TransactionInfo transaction) throws SQLException {
+    return queryText(connection, STATUS, transaction.id(), transaction.server());
+  }
+
+  /** Returns whether the server is known to lack the arming of this token. */
+  boolean lacksMark(Connection connection, String token) throws SQLException {
+    return Boolean.parseBoolean(queryText(connection, CAN_READ_MARKS, schema))
+        && queryText(connection, HAS_MARK, token) == null;
+  }
+
   /** Makes the commit check a token. The oldest guards do so only after a write that they see. */
-  void queueCheck(Connection connection, String token) throws SQLException {
+  private void queueCheck(Connection connection, String token) throws SQLException {
     String delete = "DELETE FROM {schema}.holdfast_gate_step WHERE ctid = ?::text::tid";
     try (PreparedStatement insert = prepare(connection, QUEUE_CHECK, token, token);
         ResultSet row = insert.executeQuery()) {
@@ -110,15 +251,34 @@ final class GateSql {
   }
 
   /**
-   * Fails unless the connection is still in this transaction, and can commit it.
+   * Fails unless the connection is still in this transaction, and can commit it. Restores the
+   * transaction's first role, and the checks of these tokens.
    *
    * @return whether the server has synchronous standbys
    */
-  boolean verify(Connection connection, String transactionKey) throws SQLException {
-    try (PreparedStatement query = prepare(connection, VERIFY, transactionKey);
-        ResultSet row = query.executeQuery()) {
-      row.next();
-      return row.getBoolean(2);
+  boolean verify(
+      Connection connection,
+      TransactionInfo info,
+      List<String> tokens,
+      @Nullable Duration idleLimit)
+      throws SQLException {
+    try (PreparedStatement query =
+        info.ticket() == null
+            ? prepare(connection, VERIFY, info.role(), info.key())
+            : prepare(
+                connection,
+                VERIFY_AND_FENCE,
+                info.role(),
+                info.key(),
+                String.join(" ", tokens),
+                info.ticket(),
+                interval(idleLimit))) {
+      query.execute();
+      query.getMoreResults();
+      try (ResultSet row = query.getResultSet()) {
+        row.next();
+        return row.getBoolean(2);
+      }
     }
   }
 
@@ -133,6 +293,7 @@ final class GateSql {
   /** Throws the library's own error if one of these statements was refused or is not installed. */
   void throwIfRefused(SQLException error) {
     if (SqlErrors.isNotInstalled(error)) {
+      functions = Functions.UNKNOWN;
       throw new InvalidException(
           "the database has no gate in schema " + quotedSchema + ": run holdfast gate sql install",
           error);
@@ -143,9 +304,17 @@ final class GateSql {
     }
   }
 
-  private PreparedStatement prepare(Connection connection, String template, String... parameters)
-      throws SQLException {
-    String sql = template.replace("{key}", TRANSACTION_KEY).replace("{schema}", quotedSchema);
+  private @Nullable String queryText(
+      Connection connection, String template, @Nullable String... parameters) throws SQLException {
+    try (PreparedStatement query = prepare(connection, template, parameters);
+        ResultSet row = query.executeQuery()) {
+      return row.next() ? row.getString(1) : null;
+    }
+  }
+
+  private PreparedStatement prepare(
+      Connection connection, String template, @Nullable String... parameters) throws SQLException {
+    String sql = statements.computeIfAbsent(template, this::expand);
     PreparedStatement statement = connection.prepareStatement(sql);
     for (int i = 0; i < parameters.length; i++) {
       statement.setString(i + 1, parameters[i]);
@@ -153,11 +322,15 @@ final class GateSql {
     return statement;
   }
 
-  /**
-   * The result of carrying a token.
-   *
-   * @param transactionKey identifies the transaction
-   * @param checkQueued whether the commit will check the token
-   */
-  record Carried(String transactionKey, boolean checkQueued) {}
+  private String expand(String template) {
+    return template
+        .replace("{info}", INFO)
+        .replace("{key}", TRANSACTION_KEY)
+        .replace("{server}", SERVER)
+        .replace("{schema}", quotedSchema);
+  }
+
+  private static @Nullable String interval(@Nullable Duration duration) {
+    return duration == null ? null : duration.toMillis() + " ms";
+  }
 }

@@ -22,6 +22,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 
@@ -35,11 +36,12 @@ import org.jspecify.annotations.Nullable;
  * }
  * }</pre>
  *
- * <p>The database needs {@code holdfast gate sql install}. One gate serves every lock of its
- * schema, and may be shared between threads.
+ * <p>The database needs {@code holdfast gate sql install} or {@link #installSql()}. One gate serves
+ * every lock of its schema, and may be shared between threads.
  */
 public final class PostgresGate implements Gate {
-  private static final Duration DEFAULT_IDLE_LIMIT = Duration.ofMillis(1500);
+  private static final Duration CARRY_IDLE_LIMIT = Duration.ofMillis(1500);
+  private static final Duration DEFAULT_POOL_WAIT = Duration.ofSeconds(3);
   private static final int MAX_SCHEMA_BYTES = 63;
 
   // The data source of the innermost fenced block that this thread is running.
@@ -47,8 +49,10 @@ public final class PostgresGate implements Gate {
 
   private final DataSource dataSource;
   private final GateSql sql;
-  private final Duration idleLimit;
+  private final @Nullable Duration idleLimit;
+  private final Duration poolWait;
   private final Set<Runnable> preconditions;
+  private final Set<Consumer<Grant>> armingListeners;
 
   /** Creates a gate for the schema {@code holdfast}. It makes no connection. */
   public PostgresGate(DataSource dataSource) {
@@ -57,29 +61,57 @@ public final class PostgresGate implements Gate {
 
   /** Creates a gate whose tables are in this schema. It makes no connection. */
   public PostgresGate(DataSource dataSource, String schema) {
-    this(dataSource, sqlFor(schema), DEFAULT_IDLE_LIMIT, new CopyOnWriteArraySet<>());
+    this.sql = sqlFor(schema);
+    this.dataSource = requireNonNull(dataSource, "dataSource");
+    this.idleLimit = null;
+    this.poolWait = DEFAULT_POOL_WAIT;
+    this.preconditions = new CopyOnWriteArraySet<>();
+    this.armingListeners = new CopyOnWriteArraySet<>();
   }
 
-  private PostgresGate(
-      DataSource dataSource, GateSql sql, Duration idleLimit, Set<Runnable> preconditions) {
-    this.dataSource = requireNonNull(dataSource, "dataSource");
-    this.sql = sql;
+  private PostgresGate(PostgresGate original, @Nullable Duration idleLimit, Duration poolWait) {
+    this.sql = original.sql;
+    this.dataSource = original.dataSource;
     this.idleLimit = idleLimit;
-    this.preconditions = preconditions;
+    this.poolWait = poolWait;
+    this.preconditions = original.preconditions;
+    this.armingListeners = original.armingListeners;
   }
 
   /**
-   * Returns a copy with another idle limit. PostgreSQL ends a fenced transaction that is idle for
-   * this long, so that a paused holder cannot keep rows locked. The default is 1.5 seconds.
+   * Returns one SQL statement that installs or upgrades the schema {@code holdfast}. It can run
+   * inside a migration's transaction, and more than once.
+   */
+  public static String installSql() {
+    return installSql("holdfast");
+  }
+
+  /** Like {@link #installSql()}, for another schema. */
+  public static String installSql(String schema) {
+    return InstallScript.forSchema(schema);
+  }
+
+  /**
+   * Returns a copy with an idle limit: PostgreSQL ends a fenced transaction that is idle for this
+   * long. Without one, a paused holder keeps its rows locked until a successor arms the gate.
    */
   public PostgresGate withIdleLimit(Duration limit) {
     Checks.between("the idle limit", limit, Duration.ofMillis(1), Duration.ofDays(1));
-    return new PostgresGate(dataSource, sql, limit, preconditions);
+    return new PostgresGate(this, limit, poolWait);
   }
 
-  /** Returns how long a fenced transaction may be idle. */
+  /**
+   * Returns the limit of {@link #withIdleLimit}, or else 1.5 seconds. That default applies only to
+   * transactions that a successor cannot end, as in a schema of release 0.4 or older.
+   */
   public Duration idleLimit() {
-    return idleLimit;
+    return idleLimit == null ? CARRY_IDLE_LIMIT : idleLimit;
+  }
+
+  /** Returns a copy whose arming waits this long for a pooled connection, instead of 3 seconds. */
+  public PostgresGate withPoolWait(Duration limit) {
+    Checks.between("the pool wait", limit, Duration.ofMillis(1), Duration.ofDays(1));
+    return new PostgresGate(this, idleLimit, limit);
   }
 
   /** Returns the source of the gate's connections. */
@@ -95,6 +127,22 @@ public final class PostgresGate implements Gate {
     preconditions.add(requireNonNull(check, "check"));
   }
 
+  /**
+   * Adds an action that runs on the acquiring thread after this gate or a copy of it is armed. A
+   * framework uses it to reload what it read before the lock. If it throws, arming fails.
+   */
+  public void addArmingListener(Consumer<Grant> listener) {
+    armingListeners.add(requireNonNull(listener, "listener"));
+  }
+
+  /**
+   * Returns whether the connection reads data from before this grant armed the gate, as on a
+   * replica that lags. It returns false if the connection's role may not read the gate's tables.
+   */
+  public boolean isBehind(Connection connection, Grant armed) throws SQLException {
+    return sql.lacksMark(connection, armed.token());
+  }
+
   /** Refuses a lock inside a transaction, since it would be released before the commit. */
   @Override
   public void beforeAcquire(String lock) {
@@ -106,9 +154,10 @@ public final class PostgresGate implements Gate {
   }
 
   /**
-   * Makes the database refuse older tokens, and waits for their commits in progress.
+   * Makes the database refuse older tokens. Their fenced transactions get one second to finish, and
+   * are then terminated.
    *
-   * @throws RefusedException if the token is stale, or an older commit does not end
+   * @throws RefusedException if the token is stale, or an older transaction cannot be ended
    * @throws OutcomeUnknownException if the synchronous standbys do not confirm
    * @throws InvalidException inside a transaction, or if the gate is not installed
    * @throws DeniedException if the database rejects the role, or it lacks a privilege
@@ -119,8 +168,7 @@ public final class PostgresGate implements Gate {
     beforeAcquire(grant.name());
     grant.check();
     try (BorrowedConnection borrowed = borrowForStatements()) {
-      sql.arm(borrowed.connection(), grant.token());
-      if (!sql.awaitStandbys(borrowed.connection(), grant.token())) {
+      if (!sql.arm(borrowed.connection(), grant.token())) {
         throw new OutcomeUnknownException("the standbys have not confirmed that the gate is armed");
       }
     } catch (SQLException e) {
@@ -130,6 +178,7 @@ public final class PostgresGate implements Gate {
       sql.throwIfRefused(e);
       throw armingFailure(e);
     }
+    armingListeners.forEach(listener -> listener.accept(grant));
   }
 
   /**
@@ -172,13 +221,18 @@ public final class PostgresGate implements Gate {
    * Adds a grant's token, or those of a set, to the connection's open transaction. Statements write
    * under the token that was carried last, and the commit checks all of them.
    *
-   * <p>Use it inside a fenced transaction. In any other, a rollback to an earlier savepoint undoes
-   * the call, and {@code commit} returns normally after a caught error: see {@link #fence}.
+   * <p>Use it inside a fenced transaction. In any other, the {@link #idleLimit} always applies, a
+   * rollback to an earlier savepoint undoes the call, and {@code commit} returns normally after a
+   * caught error: see {@link #fence}.
    *
    * @throws InvalidException if the connection is in autocommit mode
    */
   public void carry(Connection connection, Held held) throws SQLException {
-    carryAll(connection, held);
+    requireTransaction(connection);
+    // This precedes the checks, so that a failure that the work catches recurs at the commit.
+    boolean fenced = TransactionFence.remember(transactionKey(connection), this, grantsOf(held));
+    addTokens(connection, grantsOf(held), fenced);
+    held.check();
   }
 
   /**
@@ -188,7 +242,10 @@ public final class PostgresGate implements Gate {
    * @throws InvalidException if the connection is in autocommit mode
    */
   public TransactionFence fence(Connection connection, Held held) throws SQLException {
-    return new TransactionFence(this, connection, carryAll(connection, held), grantsOf(held));
+    requireTransaction(connection);
+    TransactionInfo transaction = addTokens(connection, grantsOf(held), /* fenced= */ true);
+    held.check();
+    return new TransactionFence(this, connection, transaction, grantsOf(held));
   }
 
   GateSql sql() {
@@ -196,31 +253,44 @@ public final class PostgresGate implements Gate {
   }
 
   BorrowedConnection borrowForStatements() throws SQLException {
-    return BorrowedConnection.forStatements(dataSource, GateSql.ARM_TIMEOUT);
+    return BorrowedConnection.forStatements(PoolWait.getConnection(dataSource, poolWait));
   }
 
-  /** Returns the transaction's key. */
-  private String carryAll(Connection connection, Held held) throws SQLException {
-    if (connection.getAutoCommit()) {
-      throw new InvalidException("the connection is in autocommit mode: begin a transaction first");
-    }
-    String key = "";
+  @Nullable Duration requestedIdleLimit() {
+    return idleLimit;
+  }
+
+  /** Only a transaction with a fence lets a successor end it, since the fence explains the loss. */
+  TransactionInfo addTokens(Connection connection, List<Grant> grants, boolean fenced)
+      throws SQLException {
     try {
-      for (Grant grant : grantsOf(held)) {
-        GateSql.Carried carried = sql.carry(connection, grant.token(), idleLimit);
-        key = carried.transactionKey();
-        // This precedes the checks, so that a failure that the work catches recurs at the commit.
-        TransactionFence.remember(key, this, grant);
-        if (!carried.checkQueued()) {
-          sql.queueCheck(connection, grant.token());
-        }
+      if (fenced && sql.hasFence(connection)) {
+        return sql.fence(connection, grants.stream().map(Grant::token).toList(), idleLimit);
       }
+      TransactionInfo transaction = null;
+      for (Grant grant : grants) {
+        transaction = sql.carry(connection, grant.token(), idleLimit());
+      }
+      return requireNonNull(transaction);
     } catch (SQLException e) {
       sql.throwIfRefused(e);
       throw e;
     }
-    held.check();
-    return key;
+  }
+
+  private String transactionKey(Connection connection) throws SQLException {
+    try {
+      return sql.transactionKey(connection);
+    } catch (SQLException e) {
+      sql.throwIfRefused(e); // an earlier refusal may have failed the transaction
+      throw e;
+    }
+  }
+
+  private static void requireTransaction(Connection connection) throws SQLException {
+    if (connection.getAutoCommit()) {
+      throw new InvalidException("the connection is in autocommit mode: begin a transaction first");
+    }
   }
 
   private static <T extends @Nullable Object, E extends Exception> T runAndCommit(
@@ -230,7 +300,7 @@ public final class PostgresGate implements Gate {
       T result = work.apply(RestrictedConnection.wrap(connection));
       fence.beforeCommit();
       connection.commit();
-      fence.afterCommit();
+      fence.confirmStandbys(); // no hook ran since beforeCommit, so the commit was not a rollback
       return result;
     } catch (HoldfastException e) {
       throw e;
@@ -246,7 +316,7 @@ public final class PostgresGate implements Gate {
   private static HoldfastException armingFailure(SQLException error) {
     String summary = SqlErrors.summary(error);
     if (SqlErrors.isConflict(error) || SqlErrors.has(error, SqlErrors.QUERY_CANCELED)) {
-      return new RefusedException("undrained", summary, error);
+      return new RefusedException("undrained", SqlErrors.summaryWithHint(error), error);
     }
     if (SqlErrors.isDenied(error)) {
       return new DeniedException("cannot arm the PostgreSQL gate: " + summary, error);

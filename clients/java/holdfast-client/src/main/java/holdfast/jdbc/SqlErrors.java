@@ -1,5 +1,7 @@
 package holdfast.jdbc;
 
+import static java.util.stream.Collectors.joining;
+
 import java.sql.SQLException;
 import java.util.Collections;
 import java.util.IdentityHashMap;
@@ -56,6 +58,15 @@ final class SqlErrors {
   /** Returns whether a commit may have taken effect despite this error. */
   static boolean isUncertain(SQLException error) {
     return error.getSQLState() == null || has(error, "08", "40003", "53", "57", "58", "XX");
+  }
+
+  /** Returns the first two lines, since the driver puts the server's hint in the second. */
+  static String summaryWithHint(SQLException error) {
+    return String.valueOf(error.getMessage())
+        .lines()
+        .limit(2)
+        .map(String::strip)
+        .collect(joining(". "));
   }
 
   /** Returns the first line of the message, without the details and the stack of functions. */

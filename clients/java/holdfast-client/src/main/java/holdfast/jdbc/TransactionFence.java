@@ -11,11 +11,12 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Collections;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.locks.LockSupport;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -36,51 +37,62 @@ import org.jspecify.annotations.Nullable;
 public final class TransactionFence implements AutoCloseable {
   private static final System.Logger LOGGER = System.getLogger(PostgresGate.class.getName());
 
+  private static final int STATUS_POLLS = 100;
+  private static final Duration STATUS_INTERVAL = Duration.ofMillis(20);
+
   // By transaction key. Frameworks wrap connections, so their identity would not do.
   private static final Map<String, TransactionFence> OPEN = new ConcurrentHashMap<>();
 
   private final PostgresGate gate;
   private final Connection connection;
   private final Connection driverConnection;
-  private final String key;
+  private final TransactionInfo transaction;
   private final List<Entry> entries = new ArrayList<>();
   private final int initialEntries;
   private boolean committing;
   private boolean hasStandbys;
 
-  TransactionFence(PostgresGate gate, Connection connection, String key, List<Grant> carried)
+  TransactionFence(
+      PostgresGate gate, Connection connection, TransactionInfo transaction, List<Grant> carried)
       throws SQLException {
     this.gate = gate;
     this.connection = connection;
     this.driverConnection = connection.unwrap(Connection.class);
-    this.key = key;
+    this.transaction = transaction;
     carried.forEach(grant -> entries.add(new Entry(gate, grant)));
     this.initialEntries = entries.size();
-    OPEN.put(key, this);
+    OPEN.put(transaction.key(), this);
   }
 
-  /** Tells the transaction's fence, if it has one, about a further token. */
-  static void remember(String key, PostgresGate gate, Grant grant) {
+  /** Tells the transaction's fence about further tokens, and returns whether it has a fence. */
+  static boolean remember(String key, PostgresGate gate, List<Grant> grants) {
     TransactionFence fence = OPEN.get(key);
-    if (fence != null) {
+    if (fence == null) {
+      return false;
+    }
+    for (Grant grant : grants) {
       Entry entry = new Entry(gate, grant);
       fence.laterEntries().remove(entry);
       fence.entries.add(entry);
     }
+    return true;
   }
 
   /**
    * Throws unless a commit would now commit the fenced transaction. After an error that the work
-   * has caught, JDBC's {@code commit} would roll back and return normally.
+   * has caught, JDBC's {@code commit} would roll back and return normally. It restores the role
+   * with which the transaction began, so flush pending writes first.
    *
    * @throws HoldfastException with the cause; the caller must then roll back
    */
   public void beforeCommit() {
     try {
-      hasStandbys = gate.sql().verify(connection, key);
+      List<String> first =
+          entries.stream().limit(initialEntries).map(e -> e.grant().token()).toList();
+      hasStandbys = gate.sql().verify(connection, transaction, first, gate.requestedIdleLimit());
       // A rollback to a savepoint may have removed these tokens.
-      for (Entry entry : List.copyOf(laterEntries())) {
-        entry.gate().carry(connection, entry.grant());
+      for (Entry entry : laterEntries()) {
+        entry.gate().addTokens(connection, List.of(entry.grant()), /* fenced= */ true);
       }
       connection.clearWarnings();
     } catch (SQLException e) {
@@ -95,12 +107,23 @@ public final class TransactionFence implements AutoCloseable {
   }
 
   /**
-   * Throws unless a successful commit has reached the synchronous standbys. PostgreSQL reports
-   * success, with a warning, if its wait for them is cancelled.
+   * Throws unless the transaction was committed, and has reached the synchronous standbys. Call it
+   * after {@code commit} has returned normally, and before any other use of the connection.
    *
+   * @throws RefusedException if the transaction failed after {@link #beforeCommit}, as when a hook
+   *     of the framework catches an SQL error
    * @throws OutcomeUnknownException if a failover could still lose the commit
    */
   public void afterCommit() {
+    confirmStandbys();
+    if (hasStatus("aborted")) {
+      throw findStaleToken(null)
+          .orElseGet(() -> aborted("a hook caught an error that ended it", null));
+    }
+  }
+
+  /** PostgreSQL reports success, with a warning, if its wait for the standbys is cancelled. */
+  void confirmStandbys() {
     try {
       if (hasStandbys && !reachedStandbys()) {
         throw new OutcomeUnknownException(
@@ -120,6 +143,9 @@ public final class TransactionFence implements AutoCloseable {
    */
   public Optional<HoldfastException> explain(@Nullable Throwable error) {
     boolean connected = rollBack();
+    if (committing && connected && hasStatus("committed")) {
+      return Optional.empty(); // the error is from a hook that ran after the commit
+    }
     Optional<HoldfastException> refusal = RefusedException.find(error).map(found -> found);
     if (refusal.isPresent()) {
       return refusal;
@@ -135,7 +161,7 @@ public final class TransactionFence implements AutoCloseable {
     if (!connected && (idle || SqlErrors.isUncertain(cause))) {
       return Optional.of(connectionLost(error));
     }
-    if (committing && SqlErrors.isUncertain(cause)) {
+    if (committing && SqlErrors.isUncertain(cause) && !hasStatus("aborted")) {
       return Optional.of(outcomeUnknown(error));
     }
     if (SqlErrors.has(cause, SqlErrors.TRANSACTION_FAILED)) {
@@ -150,7 +176,7 @@ public final class TransactionFence implements AutoCloseable {
   /** Forgets the transaction. It neither commits nor rolls back, and may be repeated. */
   @Override
   public void close() {
-    OPEN.remove(key, this);
+    OPEN.remove(transaction.key(), this);
   }
 
   private List<Entry> laterEntries() {
@@ -162,7 +188,7 @@ public final class TransactionFence implements AutoCloseable {
       return connection.getWarnings() == null;
     }
     // The framework has returned the connection to its pool, which discards warnings.
-    try (BorrowedConnection borrowed = gate.borrowForStatements()) {
+    try (var borrowed = BorrowedConnection.forStatements(gate.dataSource().getConnection())) {
       return gate.sql().awaitStandbys(borrowed.connection(), entries.get(0).grant().token());
     }
   }
@@ -188,31 +214,80 @@ public final class TransactionFence implements AutoCloseable {
   private HoldfastException connectionLost(@Nullable Throwable error) {
     boolean idle =
         SqlErrors.find(error).filter(e -> SqlErrors.has(e, SqlErrors.IDLE_TIMEOUT)).isPresent();
-    if (committing && !idle) {
+    // A session that ended in its wait for the standbys has committed, but perhaps only here.
+    if (committing && !idle && !hasStatus("aborted")) {
       return outcomeUnknown(error);
     }
-    Duration limit = Collections.min(entries.stream().map(e -> e.gate().idleLimit()).toList());
     String detail =
-        "its connection was closed, as PostgreSQL does when a fenced transaction is idle for "
-            + limit.toMillis()
-            + " ms: do slow work before the transaction, or use the gate's withIdleLimit";
+        "its connection was closed"
+            + idleLimit()
+                .map(TransactionFence::idleAdvice)
+                .orElse(
+                    error == null
+                        ? " by the server or the network, for example after an idle timeout"
+                        : ": " + SqlErrors.summary(error));
     return findStaleToken(error).orElseGet(() -> aborted(detail, error));
+  }
+
+  /** Returns the shortest idle limit that the gates have set. */
+  private Optional<Duration> idleLimit() {
+    return entries.stream()
+        .map(Entry::gate)
+        .filter(each -> transaction.ticket() == null || each.requestedIdleLimit() != null)
+        .map(PostgresGate::idleLimit)
+        .min(Comparator.naturalOrder());
+  }
+
+  private static String idleAdvice(Duration limit) {
+    return ", as PostgreSQL does when a fenced transaction is idle for "
+        + limit.toMillis()
+        + " ms: do slow work before the transaction, or use the gate's withIdleLimit";
+  }
+
+  /** Returns whether the server confirms that the transaction has ended in this way. */
+  private boolean hasStatus(String expected) {
+    try {
+      return afterTransaction(working -> expected.equals(finalStatus(working)));
+    } catch (SQLException | InvalidException e) {
+      LOGGER.log(DEBUG, "could not read the status of a transaction", e);
+      return false;
+    }
+  }
+
+  /** A terminated session sends its error before it aborts its transaction. */
+  private @Nullable String finalStatus(Connection working) throws SQLException {
+    String status = gate.sql().status(working, transaction);
+    for (int i = 0; i < STATUS_POLLS && "in progress".equals(status); i++) {
+      LockSupport.parkNanos(STATUS_INTERVAL.toNanos());
+      status = gate.sql().status(working, transaction);
+    }
+    return status;
+  }
+
+  /** Runs queries once the transaction has ended, on its own connection if that is still open. */
+  private boolean afterTransaction(SqlFunction<Boolean, SQLException> queries) throws SQLException {
+    if (connection.isClosed()) {
+      try (BorrowedConnection borrowed = gate.borrowForStatements()) {
+        return queries.apply(borrowed.connection());
+      }
+    }
+    boolean autoCommit = connection.getAutoCommit();
+    connection.setAutoCommit(true);
+    try {
+      return queries.apply(connection);
+    } finally {
+      connection.setAutoCommit(autoCommit);
+    }
   }
 
   /** Asks the database whether a newer holder exists, which other errors can hide. */
   private Optional<HoldfastException> findStaleToken(@Nullable Throwable error) {
     try {
-      if (connection.isClosed()) {
-        try (BorrowedConnection borrowed = gate.borrowForStatements()) {
-          judgeAll(borrowed.connection());
-        }
-      } else {
-        try {
-          judgeAll(connection);
-        } finally {
-          rollBack();
-        }
-      }
+      afterTransaction(
+          working -> {
+            judgeAll(working);
+            return true;
+          });
     } catch (SQLException e) {
       if (SqlErrors.has(e, SqlErrors.STALE_TOKEN)) {
         Throwable cause = error == null ? e : error;

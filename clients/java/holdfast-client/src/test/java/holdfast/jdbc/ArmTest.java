@@ -34,7 +34,7 @@ class ArmTest extends GateFixture {
   @Test
   void lentConnectionGoesBackUnchanged() throws Exception {
     try (Connection connection = DriverManager.getConnection(database.jdbcUrl())) {
-      PostgresGate lending = new PostgresGate(lend(connection)).withIdleLimit(gate.idleLimit());
+      PostgresGate lending = new PostgresGate(lend(connection));
       try (Grant grant = acquire(lending)) {
         lending.transaction(grant, c -> execute(c, GUARDED_WRITE));
       }
@@ -74,7 +74,7 @@ class ArmTest extends GateFixture {
     try (Connection old = DriverManager.getConnection(database.jdbcUrl())) {
       try (Grant grant = acquire()) {
         old.setAutoCommit(false);
-        gate.carry(old, grant);
+        gate.withIdleLimit(Duration.ofMinutes(5)).carry(old, grant);
         execute(old, "SET CONSTRAINTS ALL IMMEDIATE"); // runs the check of the commit
       }
       assertRefused("undrained", this::acquire);
@@ -89,8 +89,11 @@ class ArmTest extends GateFixture {
         assertThrows(InvalidException.class, () -> acquire(new PostgresGate(pool, schema)));
     assertMentions("holdfast gate sql install", missing);
 
-    database.install("--schema", "other_gate", "--table", "audit", "--lock", lock);
-    PostgresGate other = new PostgresGate(pool, "other_gate").withIdleLimit(gate.idleLimit());
+    assertThrows(InvalidException.class, () -> PostgresGate.installSql(schema));
+
+    PostgresGate other = new PostgresGate(pool, "other_gate");
+    assertThrows(InvalidException.class, () -> acquire(other));
+    database.execute(PostgresGate.installSql("other_gate"));
     try (Grant grant = acquire(other)) {
       other.transaction(grant, c -> audit(c, "written"));
     }
@@ -117,6 +120,44 @@ class ArmTest extends GateFixture {
       Thread.currentThread().interrupt();
       assertThrows(InterruptedException.class, () -> gate.arm(grant));
       assertFalse(Thread.interrupted());
+    }
+  }
+
+  @Test
+  void fullPoolIsNamedAndLeavesNoInterrupt() throws Exception {
+    pool.setConnectionTimeout(Duration.ofHours(1).toMillis());
+    try (Connection onlyConnection = pool.getConnection()) {
+      var error = assertThrows(UnavailableException.class, () -> acquire(new PostgresGate(pool)));
+      assertMentions("return their connections before they wait", error);
+      assertFalse(Thread.interrupted());
+    }
+    acquire().close();
+  }
+
+  @Test
+  void gateFollowsItsSchemaBetweenReleases() throws Exception {
+    String noteLimit = "UPDATE invoice SET note = current_setting('lock_timeout')";
+    PostgresGate patient = gate.withIdleLimit(Duration.ofMinutes(5));
+    acquire().close();
+    database.execute("DROP SCHEMA holdfast CASCADE");
+    String released = "../../../bin/releases/377cdad/holdfast"; // make releases builds it
+    Process installer =
+        new ProcessBuilder(
+                released,
+                "gate",
+                "sql",
+                "install",
+                "--dsn=" + database.dsn(),
+                "--table=invoice",
+                "--lock=" + lock)
+            .start();
+    assertEquals(0, installer.waitFor());
+    for (String expected : List.of("3s", "0")) {
+      try (Grant grant = acquire()) {
+        patient.transaction(grant, c -> execute(c, noteLimit));
+      }
+      assertEquals(expected, database.note());
+      database.execute(PostgresGate.installSql());
     }
   }
 

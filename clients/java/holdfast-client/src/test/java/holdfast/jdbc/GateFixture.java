@@ -28,7 +28,7 @@ abstract class GateFixture {
   final String lock = TestServer.uniqueName() + " it's 100% ?";
   final TestDatabase database = TestDatabase.guardedBy(lock);
   final HikariDataSource pool = new HikariDataSource();
-  final PostgresGate gate = new PostgresGate(pool).withIdleLimit(Duration.ofMinutes(5));
+  final PostgresGate gate = new PostgresGate(pool).withPoolWait(TestServer.PATIENCE);
 
   // No renewal is due, so the client does not learn that it has been superseded.
   final HoldfastClient client =

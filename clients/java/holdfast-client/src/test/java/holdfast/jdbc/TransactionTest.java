@@ -16,12 +16,14 @@ import holdfast.testsupport.TestServer;
 import java.io.IOException;
 import java.sql.BatchUpdateException;
 import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -62,31 +64,29 @@ class TransactionTest extends GateFixture {
   // The driver's commit would return normally here.
   @Test
   void caughtRefusalOfABatchFailsTheBlock() throws Exception {
-    Grant grant = acquire();
+    Grant grant = client.acquire(TestServer.uniqueName(), LockOptions.noWait().arm(gate));
     SqlTask<RuntimeException> work =
         c -> {
           audit(c, "late");
-          database.supersede(lock, grant.token());
           try (Statement batch = c.createStatement()) {
             batch.addBatch(GUARDED_WRITE);
             var error = assertThrows(BatchUpdateException.class, batch::executeBatch);
-            assertEquals("stale", RefusedException.find(error).orElseThrow().kind());
+            assertEquals("lock", RefusedException.find(error).orElseThrow().kind());
           }
         };
-    assertRefused("stale", () -> gate.transaction(grant, work));
+    assertRefused("lock", () -> gate.transaction(grant, work));
     assertEquals(List.of(), database.takeAudit());
   }
 
   @Test
   void refusalThatALibraryHasWrappedIsTyped() throws Exception {
-    Grant grant = acquire();
-    database.supersede(lock, grant.token());
+    Grant grant = client.acquire(TestServer.uniqueName(), LockOptions.noWait().arm(gate));
     SqlTask<RuntimeException> work =
         c -> {
           throw new IllegalStateException(
               assertThrows(SQLException.class, () -> execute(c, GUARDED_WRITE)));
         };
-    assertRefused("stale", () -> gate.transaction(grant, work));
+    assertRefused("lock", () -> gate.transaction(grant, work));
   }
 
   @Test
@@ -139,24 +139,96 @@ class TransactionTest extends GateFixture {
   }
 
   @Test
-  void defaultIdleLimitEndsTheTransactionAndIsNamed() throws Exception {
-    assertEquals(Duration.ofMillis(1500), new PostgresGate(pool).idleLimit());
+  void onlyABareCarryHasADefaultIdleLimit() throws Exception {
     try (Grant grant = acquire()) {
-      var refusal =
-          assertRefused(
-              "aborted",
-              () -> new PostgresGate(pool).transaction(grant, c -> database.awaitNoTransaction()));
-      assertMentions("idle for 1500 ms", refusal);
-      gate.transaction(grant, c -> execute(c, GUARDED_WRITE));
+      gate.transaction(
+          grant,
+          c -> {
+            gate.carry(c, grant);
+            execute(
+                c,
+                "UPDATE invoice SET note = current_setting('idle_in_transaction_session_timeout')");
+          });
+      assertEquals("0", database.note());
+      try (Connection connection = pool.getConnection()) {
+        connection.setAutoCommit(false);
+        gate.carry(connection, grant);
+        database.awaitNoTransaction();
+        assertThrows(SQLException.class, connection::commit);
+      }
     }
-    assertEquals("x", database.note());
   }
 
   @Test
-  void connectionThatIsLostInTheCommitGivesAnUnknownOutcome() throws Exception {
+  void snapshotFromBeforeTheArmingIsRefused() throws Exception {
+    acquire().close();
+    try (Connection early = DriverManager.getConnection(database.jdbcUrl())) {
+      early.setAutoCommit(false);
+      execute(early, "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; TABLE invoice");
+      try (Grant grant = acquire()) {
+        assertEquals(
+            "40001",
+            assertThrows(SQLException.class, () -> gate.fence(early, grant)).getSQLState());
+      }
+    }
+  }
+
+  @Test
+  void readOnlyTransactionCommits() throws Exception {
+    try (Grant grant = acquire();
+        Connection connection = pool.getConnection()) {
+      connection.setAutoCommit(false);
+      connection.setReadOnly(true);
+      try (TransactionFence fence = gate.fence(connection, grant)) {
+        gate.carry(connection, grant);
+        fence.beforeCommit();
+        connection.commit();
+        fence.afterCommit();
+      }
+    }
+  }
+
+  // A framework's hooks run between the fence's calls, so exceptions do not show the outcome.
+  @Test
+  void statusOfTheTransactionDecidesItsOutcome() throws Exception {
+    try (Grant grant = acquire();
+        Connection connection = pool.getConnection()) {
+      connection.setAutoCommit(false);
+      try (TransactionFence fence = gate.fence(connection, grant)) {
+        fence.beforeCommit();
+        assertThrows(SQLException.class, () -> execute(connection, "SELECT 1 / 0"));
+        connection.commit();
+        assertRefused("aborted", fence::afterCommit);
+      }
+      try (TransactionFence fence = gate.fence(connection, grant)) {
+        fence.beforeCommit();
+        connection.commit();
+        var refusal = assertThrows(SQLException.class, () -> execute(connection, GUARDED_WRITE));
+        assertEquals(Optional.empty(), fence.explain(refusal));
+        assertEquals(Optional.empty(), fence.explain(new SQLException("another server", "08006")));
+      }
+    }
+  }
+
+  @Test
+  void lostCommitIsUnknownIfTheServerCannotBeAsked() throws Exception {
+    SqlTask<RuntimeException> work =
+        c -> {
+          execute(c, TestDatabase.DISCONNECT_AT_COMMIT);
+          database.refuseConnections();
+        };
     try (Grant grant = acquire()) {
       assertThrows(
           OutcomeUnknownException.class,
+          () -> gate.withPoolWait(Duration.ofMillis(100)).transaction(grant, work));
+    }
+  }
+
+  @Test
+  void terminatedCommitIsReportedAsRolledBack() throws Exception {
+    try (Grant grant = acquire()) {
+      assertRefused(
+          "aborted",
           () -> gate.transaction(grant, c -> execute(c, TestDatabase.DISCONNECT_AT_COMMIT)));
       gate.transaction(grant, c -> execute(c, GUARDED_WRITE));
     }

@@ -3,6 +3,7 @@ package holdfast.spring;
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
+import holdfast.OutcomeUnknownException;
 import holdfast.RefusedException;
 import holdfast.jdbc.PostgresGate;
 import holdfast.jdbc.TransactionFence;
@@ -14,8 +15,10 @@ import java.util.Map;
 import java.util.Optional;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
+import org.springframework.core.Ordered;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.support.AbstractTransactionStatus;
@@ -33,6 +36,7 @@ final class FencedTransaction implements AutoCloseable {
   private @Nullable TransactionFence fence;
   private @Nullable RuntimeException failure;
   private boolean commitRequested;
+  private boolean commitChecked;
   private boolean rollbackOnly;
   private boolean markedByCaller;
 
@@ -44,7 +48,9 @@ final class FencedTransaction implements AutoCloseable {
     FencedTransaction fenced = new FencedTransaction();
     try {
       Connection connection = connectionOf(dataSource);
-      if (transaction.isReadOnly() && isReadOnly(connection)) {
+      // Spring's flag is only a hint, which the driver may ignore.
+      if (transaction.isReadOnly() && isTrue(connection, "SHOW transaction_read_only")) {
+        awaitReplica(connection, grants);
         return Optional.empty();
       }
       fenced.carry(connection, grants);
@@ -53,8 +59,20 @@ final class FencedTransaction implements AutoCloseable {
     } catch (RuntimeException e) {
       fenced.failure = e;
     }
-    fenced.closeOnCompletion();
+    fenced.registerSynchronization();
     return Optional.of(fenced);
+  }
+
+  /** Sends an ORM's pending writes under the work's role, which the fence is about to reset. */
+  void flush(Runnable flush) {
+    if (failure == null && fence != null) {
+      try {
+        flush.run();
+      } catch (RuntimeException e) {
+        Optional<HoldfastException> cause = fence.explain(e);
+        failure = cause.isPresent() ? cause.get() : e;
+      }
+    }
   }
 
   void beforeCommit() {
@@ -66,6 +84,10 @@ final class FencedTransaction implements AutoCloseable {
         failure = e;
       }
     }
+    if (failure instanceof TransactionException) {
+      // Spring would not roll back after this type. The caller gets it from afterRollback.
+      throw new IllegalStateException(failure);
+    }
     if (failure != null) {
       throw failure;
     }
@@ -74,8 +96,23 @@ final class FencedTransaction implements AutoCloseable {
   void afterCommit(@Nullable Throwable commitFailure) {
     if (commitFailure != null) {
       throwIfExplained(commitFailure);
-    } else if (fence != null) {
-      fence.afterCommit();
+      return;
+    }
+    checkCommit();
+    if (failure != null) {
+      throw failure;
+    }
+  }
+
+  /** Throws at once after a rollback, so that the application's after-commit hooks do not run. */
+  private void checkCommit() {
+    if (fence != null && !commitChecked) {
+      commitChecked = true;
+      try {
+        fence.afterCommit();
+      } catch (OutcomeUnknownException e) {
+        failure = e;
+      }
     }
   }
 
@@ -131,11 +168,24 @@ final class FencedTransaction implements AutoCloseable {
     }
   }
 
-  /** Listeners are not called if another callback throws a TransactionException. */
-  private void closeOnCompletion() {
+  /**
+   * Listeners run only after the application's hooks have used the connection, and not at all if
+   * another callback throws a TransactionException.
+   */
+  private void registerSynchronization() {
     if (TransactionSynchronizationManager.isSynchronizationActive()) {
       TransactionSynchronizationManager.registerSynchronization(
           new TransactionSynchronization() {
+            @Override
+            public int getOrder() {
+              return Ordered.HIGHEST_PRECEDENCE;
+            }
+
+            @Override
+            public void afterCommit() {
+              checkCommit();
+            }
+
             @Override
             public void afterCompletion(int status) {
               close();
@@ -154,11 +204,21 @@ final class FencedTransaction implements AutoCloseable {
             + "give the PostgresGate and the transaction manager the same one");
   }
 
-  /** Spring's flag is only a hint, which the driver may ignore. */
-  private static boolean isReadOnly(Connection connection) throws SQLException {
+  private static void awaitReplica(Connection connection, Map<Grant, PostgresGate> grants)
+      throws SQLException {
+    if (isTrue(connection, "SELECT pg_is_in_recovery()")) {
+      for (Map.Entry<Grant, PostgresGate> entry : grants.entrySet()) {
+        if (entry.getKey().gates().contains(entry.getValue())) {
+          Replicas.awaitArming(connection, entry.getValue(), entry.getKey());
+        }
+      }
+    }
+  }
+
+  private static boolean isTrue(Connection connection, String sql) throws SQLException {
     try (Statement query = connection.createStatement();
-        ResultSet row = query.executeQuery("SHOW transaction_read_only")) {
-      return row.next() && row.getString(1).equals("on");
+        ResultSet row = query.executeQuery(sql)) {
+      return row.next() && row.getBoolean(1);
     }
   }
 }

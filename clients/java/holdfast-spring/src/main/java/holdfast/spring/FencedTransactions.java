@@ -10,6 +10,7 @@ import holdfast.LockSet;
 import holdfast.RefusedException;
 import holdfast.jdbc.PostgresGate;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -29,7 +30,9 @@ import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /**
  * Makes Spring's transactions carry the tokens of the thread's {@linkplain Grant#current current}
@@ -48,22 +51,42 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * <p>A fenced transaction returns normally only if it was committed under current tokens. Spring
  * may wrap the error, so use {@link RefusedException#find}. Statements outside a transaction are
  * not fenced.
+ *
+ * <p>Entities that the thread's open persistence context read before the lock are reloaded after
+ * arming, and transactions under the lock do not read from the second-level cache.
  */
 public final class FencedTransactions
     implements TransactionExecutionListener, BeanFactoryAware, SmartInitializingSingleton {
+  private static final boolean HAS_JPA =
+      isPresent("jakarta.persistence.EntityManager")
+          && isPresent("org.springframework.orm.jpa.EntityManagerHolder");
+
   private final PostgresGate gate;
+  private final Optional<PersistenceContexts> jpa;
   private final ThreadLocal<List<Grant>> explicitGrants = ThreadLocal.withInitial(List::of);
 
   // Weak, because Spring reports no end of a transaction after some failures of other callbacks.
   private final Map<TransactionExecution, FencedTransaction> running =
       Collections.synchronizedMap(new WeakHashMap<>());
 
+  // The thread whose entities were last reloaded for each grant.
+  private final Map<Grant, Thread> refreshed = Collections.synchronizedMap(new WeakHashMap<>());
+
   private @Nullable ListableBeanFactory beans;
 
   /** Creates the listener. From now on, the gate refuses to be armed inside a transaction. */
   public FencedTransactions(PostgresGate gate) {
     this.gate = requireNonNull(gate, "gate");
+    this.jpa = HAS_JPA ? Optional.of(new PersistenceContexts(gate.dataSource())) : Optional.empty();
     gate.addPrecondition(this::requireNoTransaction);
+    if (jpa.isPresent()) {
+      gate.addPrecondition(jpa.get()::prepareToWait);
+      gate.addArmingListener(
+          grant -> {
+            refreshed.remove(grant);
+            refreshOnce(List.of(grant));
+          });
+    }
   }
 
   /** Returns the gate. A lock must arm it to have its transactions fenced. */
@@ -94,6 +117,7 @@ public final class FencedTransactions
     List<Grant> enclosing = explicitGrants.get();
     List<Grant> all = new ArrayList<>(enclosing);
     all.addAll(held instanceof LockSet set ? set.grants() : List.of((Grant) held));
+    refreshOnce(all);
     explicitGrants.set(all);
     try {
       return work.get();
@@ -141,7 +165,9 @@ public final class FencedTransactions
   @Override
   public void beforeBegin(TransactionExecution transaction) {
     if (transaction.isNewTransaction()) {
-      grantsToCarry().keySet().forEach(Grant::check);
+      Collection<Grant> grants = grantsToCarry().keySet();
+      grants.forEach(Grant::check);
+      refreshOnce(grants); // they may have armed another gate of the same data source
     }
   }
 
@@ -152,6 +178,9 @@ public final class FencedTransactions
     }
     Map<Grant, PostgresGate> grants = grantsToCarry();
     if (!grants.isEmpty()) {
+      if (jpa.isPresent()) {
+        jpa.get().bypassSharedCaches();
+      }
       FencedTransaction.begin(transaction, gate.dataSource(), grants)
           .ifPresent(fenced -> running.put(transaction, fenced));
     }
@@ -161,6 +190,9 @@ public final class FencedTransactions
   public void beforeCommit(TransactionExecution transaction) {
     FencedTransaction fenced = running.get(transaction);
     if (fenced != null) {
+      if (jpa.isPresent() && transaction instanceof TransactionStatus status) {
+        fenced.flush(() -> jpa.get().flush(status));
+      }
       fenced.beforeCommit();
     }
   }
@@ -189,6 +221,21 @@ public final class FencedTransactions
         fenced.afterRollback(rollbackFailure);
       }
     }
+  }
+
+  private void refreshOnce(Collection<Grant> grants) {
+    if (jpa.isEmpty()) {
+      return;
+    }
+    Thread current = Thread.currentThread();
+    if (!grants.stream().map(refreshed::get).allMatch(current::equals)) {
+      jpa.get().refresh();
+      grants.forEach(grant -> refreshed.put(grant, current));
+    }
+  }
+
+  private static boolean isPresent(String className) {
+    return ClassUtils.isPresent(className, FencedTransactions.class.getClassLoader());
   }
 
   /** Returns the grants in the order of carrying, each with the gate that has its idle limit. */

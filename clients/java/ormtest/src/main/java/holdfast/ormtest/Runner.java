@@ -80,8 +80,9 @@ public final class Runner {
 
   private void useDatabase(String action, JsonNode command) throws Exception {
     Database database = databases.computeIfAbsent(command.path("database").asText(), this::open);
-    Duration idleLimit = Duration.ofMillis(command.path("idleMs").asLong(60_000));
-    PostgresGate gate = new PostgresGate(database.pool()).withIdleLimit(idleLimit);
+    Duration idleLimit = Duration.ofMillis(command.path("idleMs").asLong());
+    PostgresGate unlimited = new PostgresGate(database.pool()).withPoolWait(Duration.ofMinutes(1));
+    PostgresGate gate = idleLimit.isZero() ? unlimited : unlimited.withIdleLimit(idleLimit);
     Session.Steps steps = stepsOf(command, gate);
     switch (action) {
       case "arm" -> gate.arm(grantOf(command));

@@ -18,58 +18,123 @@ import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** Follows docs/java.md as a new user would, in a Maven project outside the checkout. */
+@TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
   private static final Path PAGE = CLIENT.resolve("../../docs/java.md");
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
-  @TempDir Path directory;
+  private static final String JAVAC =
+      "\"$JAVA_HOME/bin/javac\" -J-XX:TieredStopAtLevel=1 -proc:none -encoding UTF-8";
 
   private final Map<String, String> environment = new HashMap<>();
+  private Path directory;
+  private Path project;
+  private String page;
+
+  @BeforeAll
+  @Timeout(value = 10, unit = MINUTES)
+  void buildProject(@TempDir Path temporary) throws Exception {
+    directory = temporary;
+    page = Files.readString(PAGE);
+    prepareEnvironment();
+    copyCheckout();
+    shell(directory, commands(page, "mvn"));
+    project = directory.resolve("shop");
+    writeExamples(page, project.resolve("src/main/java/example"));
+    String dependencies = blocks(page, "xml").collect(joining());
+    Files.writeString(
+        project.resolve("pom.xml"),
+        template("project.xml").replace("<!-- DEPENDENCIES -->", dependencies));
+    shell(project, "mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=classpath");
+    environment.put("LIBRARIES", Files.readString(project.resolve("classpath")));
+  }
 
   @Test
-  @Timeout(value = 10, unit = MINUTES)
-  void examplesBuildRunAndExit() throws Exception {
-    try (TestDatabase database = TestDatabase.create()) {
-      database.execute(
-          "CREATE TABLE account (id int PRIMARY KEY, balance int);"
-              + "INSERT INTO account VALUES (7, 100), (9, 100)");
-      prepareEnvironment(database);
-      copyCheckout();
-      shell(directory, blocks("sh").collect(joining()));
-      Path project = writeProject();
-      shell(project, "mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=classpath");
-
-      String java =
-          "\"$JAVA_HOME/bin/java\" " + QUICK_START + " -cp target/classes:$(cat classpath)";
-      String spring = shell(project, "exec " + java + " example.SpringExamples");
-      String plain = shell(project, "exec " + java + " example.PlainExamples");
-
-      assertTrue(spring.contains("holding the registry's lock"), spring);
-      for (String line : List.of("billing with", "exporting page 2", "primary is 10.0.0.7:8080")) {
-        assertTrue(plain.contains(line), plain);
-      }
-      assertEquals(List.of("reminded"), database.execute("SELECT note FROM invoice WHERE paid"));
-      assertEquals(
-          List.of("70", "130"), database.execute("SELECT balance FROM account ORDER BY id"));
+  void examplesRunAndExit() throws Exception {
+    try (TestServer server = TestServer.start();
+        TestDatabase database = TestDatabase.create()) {
+      use(server, database);
+      runSpringExamples(project, "target/classes:$LIBRARIES"); // Flyway installs the gate
+      shell(directory, commands(page, "holdfast"));
+      runPlainExamples(project, "target/classes:$LIBRARIES", database);
     }
   }
 
-  private void prepareEnvironment(TestDatabase database) throws IOException {
-    Path bin = Files.createDirectory(directory.resolve("bin"));
-    Files.createSymbolicLink(bin.resolve("holdfast"), Path.of(TestServer.resource("BINARY")));
-    environment.putAll(TestServer.shared().environment());
-    environment.put("PATH", bin + File.pathSeparator + System.getenv("PATH"));
-    environment.put("JAVA_HOME", System.getProperty("java.home"));
-    environment.put("MAVEN_OPTS", QUICK_START + " -Dmaven.repo.local=" + privateRepository());
+  /** The examples are compiled once, so this also checks binary compatibility. */
+  @ParameterizedTest
+  @ValueSource(strings = "377cdad")
+  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(String commit, @TempDir Path tree)
+      throws Exception {
+    environment.put("TREE", tree.toString());
+    environment.put("TOOLS", System.getProperty("java.class.path"));
+    shell(
+        CLIENT.resolve("../.."),
+        "git archive " + commit + " docs/java.md clients/java | tar -x -C \"$TREE\"");
+    String releasedPage = Files.readString(tree.resolve("docs/java.md"));
+    writeExamples(releasedPage, tree);
+    shell(
+        tree,
+        JAVAC
+            + " -d released -cp \"$LIBRARIES:$TOOLS\" Examples.java"
+            + " $(find clients/java/holdfast-*/src/main -name '*.java'); mkdir examples; mv released/example examples");
+    for (String classPath : List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$LIBRARIES")) {
+      try (TestServer server = TestServer.start();
+          TestDatabase database = TestDatabase.create()) {
+        use(server, database);
+        shell(directory, commands(releasedPage, "holdfast"));
+        runSpringExamples(tree, classPath);
+        runPlainExamples(tree, classPath, database);
+      }
+    }
+  }
+
+  private void runSpringExamples(Path root, String classPath) throws Exception {
+    String output = java(root, classPath, "example.SpringExamples");
+    assertTrue(output.contains("holding the registry's lock"), output);
+  }
+
+  private void runPlainExamples(Path root, String classPath, TestDatabase database)
+      throws Exception {
+    String output = java(root, classPath, "example.PlainExamples");
+    for (String line : List.of("billing with", "exporting page 2", "primary is 10.0.0.7:8080")) {
+      assertTrue(output.contains(line), output);
+    }
+    assertEquals(List.of("reminded"), database.execute("SELECT note FROM invoice WHERE paid"));
+    assertEquals(List.of("70", "130"), database.execute("SELECT balance FROM account ORDER BY id"));
+  }
+
+  private String java(Path root, String classPath, String main) throws Exception {
+    return shell(
+        root,
+        "exec \"$JAVA_HOME/bin/java\" %s -cp \"%s\" %s".formatted(QUICK_START, classPath, main));
+  }
+
+  private void use(TestServer server, TestDatabase database) {
+    database.execute(
+        "CREATE TABLE account (id int PRIMARY KEY, balance int);"
+            + "INSERT INTO account VALUES (7, 100), (9, 100)");
+    environment.putAll(server.environment());
     environment.put("DATABASE_URL", database.dsn());
     environment.put("JDBC_URL", database.jdbcUrl());
     environment.put("SPRING_DATASOURCE_URL", database.jdbcUrl());
+  }
+
+  private void prepareEnvironment() throws IOException {
+    Path bin = Files.createDirectory(directory.resolve("bin"));
+    Files.createSymbolicLink(bin.resolve("holdfast"), Path.of(TestServer.resource("BINARY")));
+    environment.put("PATH", bin + File.pathSeparator + System.getenv("PATH"));
+    environment.put("JAVA_HOME", System.getProperty("java.home"));
+    environment.put("MAVEN_OPTS", QUICK_START + " -Dmaven.repo.local=" + privateRepository());
   }
 
   /** Returns a local repository that shares the user's downloads, but not Holdfast's artifacts. */
@@ -90,26 +155,31 @@ class PageTest {
   }
 
   /** An example that starts with an annotation is a class. The others are statements. */
-  private Path writeProject() throws IOException {
-    Path project = directory.resolve("shop");
-    Path sources = Files.createDirectories(project.resolve("src/main/java/example"));
-    String dependencies = blocks("xml").collect(joining());
-    String classes = blocks("java").filter(code -> code.startsWith("@")).collect(joining());
-    String statements = blocks("java").filter(code -> !code.startsWith("@")).collect(joining());
+  private static void writeExamples(String page, Path sources) throws IOException {
+    String classes = blocks(page, "java").filter(code -> code.startsWith("@")).collect(joining());
+    String statements =
+        blocks(page, "java").filter(code -> !code.startsWith("@")).collect(joining());
+    String components =
+        Pattern.compile("@Component\nclass (\\w+)")
+            .matcher(classes)
+            .results()
+            .map(match -> ", " + match.group(1) + ".class")
+            .collect(joining());
     Files.writeString(
-        project.resolve("pom.xml"),
-        template("project.xml").replace("<!-- DEPENDENCIES -->", dependencies));
-    Files.writeString(
-        sources.resolve("Examples.java"),
+        Files.createDirectories(sources).resolve("Examples.java"),
         template("Examples.java.txt")
             .replace("// CLASSES", classes)
+            .replace("/* COMPONENTS */", components)
             .replace("// STATEMENTS", statements));
-    return project;
   }
 
-  private static Stream<String> blocks(String language) throws IOException {
+  private static String commands(String page, String program) {
+    return blocks(page, "sh").filter(code -> code.startsWith(program)).collect(joining());
+  }
+
+  private static Stream<String> blocks(String page, String language) {
     Pattern block = Pattern.compile("```" + language + "\n(.*?)```", Pattern.DOTALL);
-    return block.matcher(Files.readString(PAGE)).results().map(match -> match.group(1));
+    return block.matcher(page).results().map(match -> match.group(1));
   }
 
   private static String template(String name) throws IOException {

@@ -56,10 +56,24 @@ public final class TestDatabase implements AutoCloseable {
     TestServer.shared().cli(arguments.toArray(String[]::new));
   }
 
-  /** Revokes a grant and arms the gate against it. Its client learns that at its next renewal. */
+  /** Raises the mark above a revoked grant, but leaves its transactions to the commit check. */
   public void supersede(String lock, String token) {
+    TestServer server = TestServer.shared();
+    server.cli("lock", "revoke", lock, "--token", token, "--now");
+    String newer =
+        server.cli("run", lock, "--ttl", "5m", "--", "printenv", "HOLDFAST_TOKEN").strip();
+    execute("SELECT holdfast.holdfast_guard_raise('" + newer + "')");
+  }
+
+  /** Revokes a grant and ends its transactions. Its client learns that at its next renewal. */
+  public void takeOver(String lock, String token) {
     TestServer.shared()
         .cli("lock", "revoke", lock, "--token", token, "--now", "--arm", "postgres=" + dsn());
+  }
+
+  /** Makes new connections fail. */
+  public void refuseConnections() {
+    run(jdbcUrl("postgres"), "ALTER DATABASE " + name + " ALLOW_CONNECTIONS false");
   }
 
   /** Waits until the server has ended every open transaction. */
@@ -80,7 +94,16 @@ public final class TestDatabase implements AutoCloseable {
     return jdbcUrl(name);
   }
 
+  /** Returns the driver's address of this database on the server's streaming replica. */
+  public String replicaJdbcUrl() {
+    return jdbcUrl(URI.create(TestServer.resource("POSTGRES_REPLICA")), name);
+  }
+
   private String jdbcUrl(String database) {
+    return jdbcUrl(server, database);
+  }
+
+  private static String jdbcUrl(URI server, String database) {
     return "jdbc:postgresql://%s:%d/%s?sslmode=disable&user=%s"
         .formatted(server.getHost(), server.getPort(), database, server.getUserInfo());
   }

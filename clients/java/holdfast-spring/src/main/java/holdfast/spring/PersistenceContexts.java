@@ -1,0 +1,114 @@
+package holdfast.spring;
+
+import holdfast.InvalidException;
+import jakarta.persistence.CacheRetrieveMode;
+import jakarta.persistence.CacheStoreMode;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.RollbackException;
+import java.util.ArrayList;
+import java.util.List;
+import javax.sql.DataSource;
+import org.springframework.dao.DataAccessException;
+import org.springframework.orm.jpa.EntityManagerFactoryInfo;
+import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.TransactionSystemException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Keeps the thread's JPA entity managers from using data that is older than a lock. With
+ * open-in-view, one of them keeps its entities and its connection for a whole request.
+ *
+ * <p>This class is loaded only if JPA is present.
+ */
+final class PersistenceContexts {
+  static final String REMEDY = "take the lock first, or set spring.jpa.open-in-view=false";
+
+  private static final boolean HAS_HIBERNATE =
+      ClassUtils.isPresent("org.hibernate.Session", PersistenceContexts.class.getClassLoader());
+
+  private final DataSource dataSource;
+
+  PersistenceContexts(DataSource dataSource) {
+    this.dataSource = dataSource;
+  }
+
+  /** Refuses what cannot be refreshed, and frees the connections that the lock's holder needs. */
+  void prepareToWait() {
+    for (EntityManager manager : bound(/* inTransaction= */ false)) {
+      if (!isHibernate(manager)) {
+        throw new InvalidException(
+            "an open EntityManager may hold data from before the lock, and only Hibernate's can be"
+                + " reloaded: set spring.jpa.open-in-view=false");
+      }
+      if (HibernateSessions.isDirty(manager)) {
+        throw new InvalidException(
+            "an entity was changed before the lock, and would be saved under it: " + REMEDY);
+      }
+      HibernateSessions.releaseConnection(manager);
+    }
+  }
+
+  /** Reloads the entities, unless that would discard changes that were made under the lock. */
+  void refresh() {
+    for (EntityManager manager : bound(/* inTransaction= */ false)) {
+      bypassSharedCache(manager);
+      if (isHibernate(manager) && !HibernateSessions.isDirty(manager)) {
+        HibernateSessions.refresh(manager);
+        HibernateSessions.releaseConnection(manager);
+      }
+    }
+  }
+
+  /** Makes the transaction that has just begun read from the database. */
+  void bypassSharedCaches() {
+    bound(/* inTransaction= */ true).forEach(PersistenceContexts::bypassSharedCache);
+  }
+
+  /** Sends the writes that the commit would send, and fails with the error that it would have. */
+  void flush(TransactionStatus transaction) {
+    try {
+      for (EntityManager manager : bound(/* inTransaction= */ true)) {
+        if (!isHibernate(manager) || HibernateSessions.flushesAtCommit(manager)) {
+          transaction.flush();
+        }
+      }
+    } catch (DataAccessException e) {
+      throw e;
+    } catch (RuntimeException e) {
+      throw new TransactionSystemException(
+          "Could not commit JPA transaction", new RollbackException(e));
+    }
+  }
+
+  /** Eviction would slow down all other threads, and they could put an old row back. */
+  private static void bypassSharedCache(EntityManager manager) {
+    manager.setProperty("jakarta.persistence.cache.storeMode", CacheStoreMode.REFRESH);
+    manager.setProperty("jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS);
+  }
+
+  private static boolean isHibernate(EntityManager manager) {
+    return HAS_HIBERNATE && HibernateSessions.isSession(manager);
+  }
+
+  private List<EntityManager> bound(boolean inTransaction) {
+    List<EntityManager> managers = new ArrayList<>();
+    for (var resource : TransactionSynchronizationManager.getResourceMap().entrySet()) {
+      if (resource.getValue() instanceof EntityManagerHolder holder
+          && !hasOtherDataSource(resource.getKey())) {
+        EntityManager manager = holder.getEntityManager();
+        if (manager.isOpen() && manager.isJoinedToTransaction() == inTransaction) {
+          managers.add(manager);
+        }
+      }
+    }
+    return managers;
+  }
+
+  private boolean hasOtherDataSource(Object factory) {
+    return factory instanceof EntityManagerFactoryInfo info
+        && info.getDataSource() != null
+        && !dataSource.equals(info.getDataSource());
+  }
+}
