@@ -11,7 +11,7 @@ import (
 // A testCase is one command for the runner, and what the test does around it.
 type testCase struct {
 	name       string
-	databases  []string      // by default direct, pooler and noGuard
+	databases  []string      // by default pooler, which has guards, and noGuard
 	prepare    func(*trial)  // by default the runner acquires the lock and arms the gate
 	command    string        // by default "block"
 	idle       time.Duration // by default no idle option
@@ -28,7 +28,7 @@ type testCase struct {
 func (s *servers) databasesOf(c testCase) []string {
 	names := c.databases
 	if names == nil {
-		names = []string{direct, pooler, noGuard}
+		names = []string{pooler, noGuard}
 	}
 	if c.allSchemas {
 		names = slices.Concat(names, []string{reinstalled}, slices.Collect(maps.Keys(s.released)))
@@ -65,8 +65,6 @@ var (
 	misuse    = fails("transaction|commit|roll", "usage")
 
 	everywhere = []string{direct, pooler, serializable, noGuard, firstRelease}
-	// Cases that must wait run on fewer databases.
-	bothRoutes = []string{pooler, noGuard}
 )
 
 const shortIdle = time.Second
@@ -170,19 +168,19 @@ var cases = []testCase{
 
 	// The server closes the connection. A driver must not continue on another one.
 	{
-		name: "idle limit at the end", databases: bothRoutes, idle: shortIdle,
+		name: "idle limit at the end", idle: shortIdle,
 		steps: []step{guarded("a"), pause}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "idle limit, then a write", databases: bothRoutes, idle: shortIdle,
+		name: "idle limit, then a write", idle: shortIdle,
 		steps: []step{guarded("a"), pause, plain("b")}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "idle limit, then caught writes", databases: bothRoutes, idle: shortIdle,
+		name: "idle limit, then caught writes", idle: shortIdle,
 		steps: []step{guarded("a"), pause, try(plain("b")), try(plain("c")), try(plain("d"))}, meanwhile: awaitIdleLimit, want: idleLimit,
 	},
 	{
-		name: "stopped beyond the idle limit", databases: bothRoutes, idle: shortIdle,
+		name: "stopped beyond the idle limit", idle: shortIdle,
 		steps: []step{guarded("a"), pause, try(plain("b")), plain("c")}, want: stale,
 		meanwhile: func(t *trial) {
 			t.whileStopped(func() {

@@ -47,9 +47,9 @@ var sessionCases = []testCase{
 		steps: []step{guarded("a"), pause}, want: committed("a b"),
 		meanwhile: func(t *trial) { must(t.db.admin.Exec(`INSERT INTO guarded VALUES ('b')`))(t) },
 	},
-	{name: "local role", databases: bothRoutes, steps: []step{guarded("a"), becomeTenant, plain("b")}, want: committed("a b")},
+	{name: "local role", steps: []step{guarded("a"), becomeTenant, plain("b")}, want: committed("a b")},
 	{
-		name: "local role, then stopped", databases: bothRoutes,
+		name:  "local role, then stopped",
 		steps: []step{becomeTenant, plain("a"), pause}, meanwhile: takeOver, want: stale,
 	},
 	{

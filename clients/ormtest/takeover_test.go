@@ -25,11 +25,11 @@ var takeoverCases = []testCase{
 		steps: []step{guarded("a"), pause, try(plain("b")), try(plain("c")), plain("d")}, meanwhile: replaceHolder, want: staleAndReplaced,
 	},
 	{
-		name: "ended within a long idle limit", databases: bothRoutes, idle: testwait.Timeout,
+		name: "ended within a long idle limit", idle: testwait.Timeout,
 		steps: []step{guarded("a"), pause, try(plain("b")), plain("c")}, meanwhile: replaceStoppedHolder, want: staleAndReplaced,
 	},
 	{
-		name: "ended in a statement", databases: bothRoutes,
+		name:      "ended in a statement",
 		steps:     []step{guarded("a"), pause, statement("DO 'BEGIN PERFORM pg_sleep(600); END'"), plain("b")},
 		meanwhile: func(*trial) {}, want: staleAndReplaced,
 		resumed: func(t *trial) {
@@ -38,7 +38,7 @@ var takeoverCases = []testCase{
 		},
 	},
 	{
-		name: "ended in a failed savepoint", databases: bothRoutes,
+		name:      "ended in a failed savepoint",
 		steps:     []step{guarded("a"), try(savepoint(try(insertNull), pause, fail)), plain("b")},
 		meanwhile: replaceStoppedHolder, want: staleAndReplaced,
 	},
