@@ -193,7 +193,7 @@ export class FencedTransaction<Tx> {
   async #open(tx: Tx, query: Query): Promise<Opened> {
     const { statements } = this.#database;
     const { defer, checkout } = this.#driver;
-    const send = defer ?? query;
+    const send: (sql: string) => unknown = defer ?? query;
     const tokens = this.#tokens.get(this.#database)!;
     try {
       await send(statements.requireOutermost);
