@@ -2,13 +2,13 @@
 // has a directory in testdata, named after its commit.
 //
 // The files surface-*.txt list what programs may rely on: the exported Go API,
-// commands and flags, protobuf definitions, metrics, and the names and arguments of
-// the Python and TypeScript packages, which the scripts in clients print. Every line
-// must still hold; additions are free, unless they require something of existing
-// callers. The other files are data that the release stored, and must still open.
+// commands and flags, protobuf definitions, metrics, and the APIs of the Python,
+// TypeScript and Java packages, which the programs in clients print. Every line must
+// still hold; additions are free, unless they require something of existing callers.
+// The other files are data that the release stored, and must still open.
 // The script record writes a new release's directory, by running these tests with
 // -record in a copy of its commit. The files never change afterwards.
 //
-// The tests in mixed_test.go build each release from the git history and run it
-// beside this tree.
+// The tests in mixed_test.go and schema_test.go build each release from the git history
+// and run it beside this tree.
 package compat

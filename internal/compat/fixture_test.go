@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -26,6 +26,9 @@ const withKeys release = "e099a7b"
 // withClients is the first release with the Python and TypeScript packages, cluster
 // version 6 and the rotation of certificate authorities.
 const withClients release = "2db5e9a"
+
+// withJobs is the first release with the Java libraries, cluster version 7 and handle files.
+const withJobs release = "377cdad"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

@@ -12,6 +12,10 @@ import (
 	"holdfast/gate/sqlgate"
 )
 
+const shopTables = `CREATE TABLE invoice (id int PRIMARY KEY, paid boolean); INSERT INTO invoice VALUES (1);
+	CREATE TABLE orders (id int PRIMARY KEY, customer_id int); INSERT INTO orders VALUES (1, 7);
+	CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (7)`
+
 // guardedWrites has one write for each kind of PostgreSQL guard, by its lock.
 var guardedWrites = map[string]string{
 	"invoices":   `UPDATE invoice SET id = id`,
@@ -48,9 +52,7 @@ func TestFixturePostgresGuards(t *testing.T) { withKeys.andLater(t, testFixtureP
 func testFixturePostgresGuards(t *testing.T, r release) {
 	db := openDB(t, "pgx", r.fixturePostgres(t, "guards", func(t *testing.T, dsn string) {
 		db := openDB(t, "pgx", dsn)
-		must(db.Exec(`CREATE TABLE invoice (id int PRIMARY KEY); INSERT INTO invoice VALUES (1);
-			CREATE TABLE orders (id int PRIMARY KEY, customer_id int); INSERT INTO orders VALUES (1, 7);
-			CREATE TABLE account (id int PRIMARY KEY); INSERT INTO account VALUES (7)`))(t)
+		must(db.Exec(shopTables))(t)
 		installGuards(t, db)
 		for lock := range guardedWrites {
 			armGuard(t, db, lock, mark)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strings"
@@ -96,18 +97,33 @@ func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Clust
 	return c
 }
 
-// binary returns the release's holdfast command, built unoptimized to save time. It is kept
-// in bin/releases, because Go's cache does not recognize source in a new temporary directory.
-func (r release) binary(t *testing.T) string {
-	binary := must(filepath.Abs(filepath.Join(root, "bin", "releases", string(r), "holdfast")))(t)
-	if _, err := os.Stat(binary); err == nil {
-		return binary
+// binary returns the release's holdfast command.
+func (r release) binary(t *testing.T) string { return r.programs(t).holdfast }
+
+// releasePrograms has the paths of the programs that are built from a release.
+type releasePrograms struct{ holdfast, gateWriter string }
+
+// programs builds them unoptimized to save time. They are kept in bin/releases, because Go's
+// cache does not recognize source in a new temporary directory.
+func (r release) programs(t *testing.T) releasePrograms {
+	dir := must(filepath.Abs(filepath.Join(root, "bin", "releases", string(r))))(t)
+	writer := readFile(t, "testdata/gatewriter", "main.go")
+	p := releasePrograms{dir + "/holdfast", fmt.Sprintf("%s/gatewriter-%08x", dir, crc32.ChecksumIEEE([]byte(writer)))}
+	tree := ""
+	for binary, source := range map[string]string{p.holdfast: "./cmd/holdfast", p.gateWriter: "./gatewriter"} {
+		if _, err := os.Stat(binary); err == nil {
+			continue
+		}
+		if tree == "" {
+			tree = t.TempDir()
+			run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
+			check(t, os.CopyFS(tree+"/gatewriter", os.DirFS("testdata/gatewriter")))
+		}
+		partial := fmt.Sprint(binary, ".", os.Getpid())
+		run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-ldflags=-w", "-o", partial, source)
+		check(t, os.Rename(partial, binary))
 	}
-	tree, partial := t.TempDir(), fmt.Sprint(binary, ".", os.Getpid())
-	run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
-	run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-o", partial, "./cmd/holdfast")
-	check(t, os.Rename(partial, binary))
-	return binary
+	return p
 }
 
 // TestReleasesBuild lets a run compile the releases before it starts any test in real time.

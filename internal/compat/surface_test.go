@@ -100,6 +100,11 @@ func TestSurfaceTypeScript(t *testing.T) {
 	withClients.andLater(t, func(t *testing.T, r release) { s.verifyRelease(t, r, "typescript") })
 }
 
+func TestSurfaceJava(t *testing.T) {
+	s := parseSurface(run(t, nil, "java", "-XX:TieredStopAtLevel=1", "clients/Surface.java", root+"/clients/java"))
+	withJobs.andLater(t, func(t *testing.T, r release) { s.verifyRelease(t, r, "java") })
+}
+
 var (
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)( \S)?`)
 	variable = regexp.MustCompile(`\$HOLDFAST_[A-Z_]+`)
