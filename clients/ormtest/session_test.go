@@ -3,6 +3,7 @@
 package ormtest
 
 import (
+	"testing"
 	"time"
 
 	"holdfast/internal/testkit/testwait"
@@ -34,11 +35,11 @@ var sessionCases = []testCase{
 		meanwhile: func(t *trial) {
 			t.rival = must(t.db.admin.Begin())(t)
 			must(t.rival.Exec(`INSERT INTO plain VALUES ('b')`))(t)
-			time.Sleep(longIdle)
+			testwait.Until(t.T, "the old limit to pass", t.db.unchangedFor(t.T, longIdle))
 		},
 		resumed: func(t *trial) {
 			t.db.awaitWait(t.T, "transactionid")
-			time.Sleep(longRowWait)
+			testwait.Until(t.T, "the old limit to pass", t.db.unchangedFor(t.T, longRowWait))
 			check(t, t.rival.Rollback())
 		},
 	},
@@ -71,5 +72,13 @@ func useEachConnection(t *trial) {
 	}
 	if count := t.db.advisoryLocks(t.T); count > 0 {
 		t.Errorf("%d advisory locks stay after the blocks", count)
+	}
+}
+
+// unchangedFor reports whether the runner's transaction has been in its state for age, or has ended.
+func (d database) unchangedFor(t *testing.T, age time.Duration) func() bool {
+	return func() bool {
+		younger := `SELECT pg_sleep(0.1)` + runnerTransactions + ` AND clock_timestamp() - state_change < make_interval(secs => $1)`
+		return must(must(d.admin.Exec(younger, age.Seconds()))(t).RowsAffected())(t) == 0
 	}
 }

@@ -77,9 +77,9 @@ var allowedImports = map[string][]string{
 	"lab/internal/shots": {"internal/harness/proc", "internal/testkit/browser"},
 	"examples":           public,
 	"bench":              with(product, "internal/harness"),
-	"bench/clients":      with(product, "internal/harness", "internal/testkit/pgtest"),
+	"bench/clients":      with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
 	"bench/gates":        with(product, "internal/harness", "internal/testkit"),
-	"chaos":              with(product, "internal/harness", "internal/testkit/pgtest"),
+	"chaos":              with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
 
 	// Test support and checks of the repository.
 	"internal/testkit":                      with(product, "internal/harness"),

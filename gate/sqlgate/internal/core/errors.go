@@ -29,12 +29,16 @@ var ErrNoCommitReply = errors.New("no reply to the commit")
 // A CallbackError keeps an error of the user's function from being taken for the gate's own.
 type CallbackError struct{ Err error }
 
+// Error returns the message of Err.
 func (e *CallbackError) Error() string { return e.Err.Error() }
 
 // A BrokenConnError leaves its connection in an unknown state, so the pool must discard it.
 type BrokenConnError struct{ Err error }
 
+// Error returns the message of Err.
 func (e *BrokenConnError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
 func (e *BrokenConnError) Unwrap() error { return e.Err }
 
 // CannotFence returns an error that wraps ErrCannotFence, unless its cause is a timeout
