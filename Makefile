@@ -114,7 +114,7 @@ test-page:
 test-node: build releases ## test the TypeScript client
 	cd clients/node && export HOLDFAST_TEST_BINARY='$(CURDIR)/$(BIN)' && npm run --silent build && npm test
 
-test-java: ## test the Java modules, with Spring Boot applications and the page's examples
+test-java: releases ## test the Java modules, with Spring Boot applications and the page's examples
 	$(INTEGRATION) -count 1 ./clients/java
 
 # The tests of those guarantees that hold without Linux's process controls.
@@ -132,7 +132,8 @@ test-simulator: build
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
 
-compat: venv ## compare the Go, Python and TypeScript APIs, commands, protobuf and metrics with each release
+compat: venv ## compare the Go, Python, TypeScript and Java APIs, commands, protobuf and metrics with each release
+	@internal/tools/require 'make compat' javac=default-jdk-headless
 	@$(NODE_CLIENT_DEPS)
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
@@ -200,12 +201,13 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
 	$(GO) run ./bench/gates
 
-bench-clients: bench-programs ## compare the Python, Node.js and Java clients with those languages' usual locks (6 minutes; CLIENTFLAGS=-help)
-	@internal/tools/require 'make bench-clients' redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
+bench-clients: bench-programs ## compare each client's lock, and a whole fenced job, with its language's usual locks (9 minutes; CLIENTFLAGS=-help)
+	@internal/tools/require 'make bench-clients' git=git initdb=postgresql redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
 	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS) && internal/tools/web/install bench/clients
 	npm --prefix clients/node run --silent build -- --no-types
 	$(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package
+	$(GO) build -o bin/gojob ./bench/clients/gojob
 	$(GO) run ./bench/clients $(CLIENTFLAGS)
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each

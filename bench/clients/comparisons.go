@@ -29,7 +29,7 @@ func comparisons(interpreter string) []comparison {
 	var (
 		python    = []string{interpreter, "bench/clients/worker.py"}
 		node      = []string{"node", "bench/clients/worker.mjs"}
-		java      = []string{"clients/java/bench/worker"}
+		java      = []string{"clients/java/bench/worker", "Worker"}
 		redis     = peer{systems.Redis{}, 1}
 		etcd      = peer{systems.Etcd{Binary: *etcdProgram}, 3}
 		zookeeper = peer{systems.ZooKeeper{ClassPath: *zookeeperPath}, 3}

@@ -5,14 +5,20 @@
 // the two clients, and the table shows their medians. For the idle table, new processes
 // hold one lock each.
 //
+// The table of jobs adds Go, and has one caller update a PostgreSQL row under each lock. It
+// compares a fenced update with one under a Redis lock, under an advisory lock, and with
+// the client and schema of an earlier commit.
+//
 //	make bench-clients
 //	make bench-clients CLIENTFLAGS='-only Node'
+//	make bench-clients CLIENTFLAGS='-table jobs -only Python'
 //
 // It runs in the repository root, and needs Linux.
 package main
 
 import (
 	"context"
+	"crypto/rand"
 	"flag"
 	"fmt"
 	"io"
@@ -34,6 +40,8 @@ var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
+	table           = flag.String("table", "all", "the table to measure: locks, jobs or all")
+	baseline        = flag.String("baseline", "377cdad", "the `commit` with which jobs are compared")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
 	duration        = flag.Duration("duration", time.Second, "length of a round, for each client")
@@ -45,6 +53,9 @@ func main() {
 	flag.Parse()
 	if *rounds < 1 || *duration <= 0 || *idleTime < 0 {
 		log.Fatal("-rounds and -duration must be above 0, and -idle must not be negative")
+	}
+	if !slices.Contains([]string{"locks", "jobs", "all"}, *table) {
+		log.Fatal("-table must be locks, jobs or all")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Stdout)
@@ -59,10 +70,21 @@ func run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	selected := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return !strings.Contains(c.name, *only) })
-	if len(selected) == 0 {
+	locks := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return *table == "jobs" || !strings.Contains(c.name, *only) })
+	jobs := slices.DeleteFunc(jobRows(python), func(r jobRow) bool { return *table == "locks" || !strings.Contains(r.name, *only) })
+	if len(locks)+len(jobs) == 0 {
 		return fmt.Errorf("no row's name contains %q", *only)
 	}
+	if len(locks) > 0 {
+		if err := lockTables(ctx, out, locks); err != nil || len(jobs) == 0 {
+			return err
+		}
+		fmt.Fprintln(out)
+	}
+	return jobTable(ctx, out, jobs)
+}
+
+func lockTables(ctx context.Context, out io.Writer, selected []comparison) error {
 	var idleRows strings.Builder
 	fmt.Fprintln(out, "| Client | Pairs/s | Range | Peer | Its pairs/s | Ratio | Server CPU per pair (µs) | The peer's |\n|---|--:|--:|---|--:|--:|--:|--:|")
 	for _, c := range selected {
@@ -84,7 +106,7 @@ func run(ctx context.Context, out io.Writer) error {
 
 // compare measures the two clients of a comparison, each on servers of its own.
 func compare(ctx context.Context, c comparison) (own, other *client, err error) {
-	own, other = &client{mode: c.mode}, &client{mode: c.peerMode}
+	own, other = &client{mode: c.mode, tree: "."}, &client{mode: c.peerMode, tree: "."}
 	for side, server := range map[*client]localcluster.Server{own: systems.Holdfast{Binary: *holdfastProgram}, other: c.peer.server} {
 		if side.servers, err = testbed.Start(ctx, server, testbed.Config{Size: c.peer.nodes}, ""); err != nil {
 			return nil, nil, err
@@ -92,9 +114,10 @@ func compare(ctx context.Context, c comparison) (own, other *client, err error) 
 		defer side.servers.Close()
 	}
 	clients := []*client{own, other}
-	err = withWorkers(ctx, c, clients, func(workers []*worker) error { return measurePairs(workers, c.warmup) })
+	arguments := func(*client) []string { return []string{"lock-" + rand.Text()[:4], fmt.Sprint(c.callers)} }
+	err = withWorkers(ctx, c.program, arguments, clients, func(workers []*worker) error { return measurePairs(workers, c.warmup) })
 	if err == nil && c.idle && *idleTime > 0 {
-		err = withWorkers(ctx, c, clients, func(workers []*worker) error { return measureIdle(ctx, workers) })
+		err = withWorkers(ctx, c.program, arguments, clients, func(workers []*worker) error { return measureIdle(ctx, workers) })
 	}
 	return own, other, err
 }

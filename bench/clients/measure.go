@@ -14,7 +14,9 @@ import (
 // A client is one side of a comparison, with its results.
 type client struct {
 	mode    string
-	servers *testbed.Cluster
+	tree    string           // the source tree of Holdfast's client
+	servers *testbed.Cluster // nil if the database provides the lock
+	dsn     string           // of the database that jobs update
 
 	rates     []float64 // pairs per second, in each round
 	pairs     int       // in all rounds
@@ -37,7 +39,11 @@ func measurePairs(workers []*worker, warmup time.Duration) error {
 	}
 	for range *rounds {
 		for _, w := range workers {
-			_, cpu, err := load.CPU(w.servers.PIDs(), func() error {
+			var servers []int
+			if w.servers != nil {
+				servers = w.servers.PIDs()
+			}
+			_, cpu, err := load.CPU(servers, func() error {
 				began := time.Now()
 				pairs, err := w.countPairs(*duration)
 				w.rates, w.pairs = append(w.rates, float64(pairs)/time.Since(began).Seconds()), w.pairs+pairs
@@ -57,7 +63,9 @@ func (w *worker) countPairs(d time.Duration) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return strconv.Atoi(reply)
+	pairs, err := strconv.Atoi(reply)
+	w.reported += pairs
+	return pairs, err
 }
 
 func measureIdle(ctx context.Context, workers []*worker) error {

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -16,26 +15,32 @@ import (
 )
 
 // A worker is a process of one client. It answers each line of input with one of output:
-// a number of seconds with the pairs that it made in that time, and "hold" and
+// a number of seconds with the pairs or jobs that it made in that time, and "hold" and
 // "release" with "ok".
 type worker struct {
 	*client
-	process *proc.Process
-	input   io.Writer
-	output  *bufio.Scanner
+	process  *proc.Process
+	input    io.Writer
+	output   *bufio.Scanner
+	reported int // the sum of its answers
 }
 
 // withWorkers starts a worker for each client, and kills them when measure returns.
-func withWorkers(ctx context.Context, row comparison, clients []*client, measure func([]*worker) error) error {
+// The result of arguments follows the mode and the address on its command line.
+func withWorkers(ctx context.Context, program []string, arguments func(*client) []string, clients []*client, measure func([]*worker) error) error {
 	var workers []*worker
 	for _, c := range clients {
-		leader, _, err := c.servers.Elected(ctx)
-		if err != nil {
-			return err
+		address := "127.0.0.1:0" // unused
+		if c.servers != nil {
+			leader, _, err := c.servers.Elected(ctx)
+			if err != nil {
+				return err
+			}
+			address = leader.Client
 		}
-		args := slices.Concat(row.program, []string{c.mode, leader.Client, "lock-" + rand.Text()[:4], fmt.Sprint(row.callers)})
+		args := slices.Concat(program, []string{c.mode, address}, arguments(c))
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Env = append(proc.Environ(), "PYTHONPATH=clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
+		cmd.Env = append(proc.Environ(), "BENCH_TREE="+c.tree, "PYTHONPATH="+c.tree+"/clients/python/src", "NODE_EXTRA_CA_CERTS=", "no_proxy=127.0.0.1", "NO_PROXY=127.0.0.1")
 		cmd.Stderr = os.Stderr
 		process, input, output, err := proc.StartPiped(cmd)
 		if err != nil {
@@ -44,7 +49,7 @@ func withWorkers(ctx context.Context, row comparison, clients []*client, measure
 		defer input.Close()
 		defer output.Close()
 		defer process.Kill()
-		workers = append(workers, &worker{c, process, input, bufio.NewScanner(output)})
+		workers = append(workers, &worker{client: c, process: process, input: input, output: bufio.NewScanner(output)})
 	}
 	return measure(workers)
 }

@@ -31,7 +31,7 @@ public final class Worker {
   private Worker() {}
 
   /** Acquires one lock. Closing the result releases it. */
-  private interface Mutex {
+  interface Mutex {
     AutoCloseable acquire() throws Exception;
   }
 
@@ -69,7 +69,7 @@ public final class Worker {
     };
   }
 
-  private static Function<String, Mutex> redisson(String address) {
+  static Function<String, Mutex> redisson(String address) {
     Config config = new Config();
     config.useSingleServer().setAddress("redis://" + address);
     RedissonClient client = Redisson.create(config);
