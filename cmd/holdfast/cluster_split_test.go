@@ -61,6 +61,34 @@ func TestMembersDoNotBecomeSeparateServices(t *testing.T) {
 	}
 }
 
+// The config file of a member that replaced another has join. After a restore it was told to
+// start without that setting, which also turned off the check for a second service.
+func TestReplacedMembersAreRestored(t *testing.T) {
+	t.Parallel()
+	backup := filepath.Join(t.TempDir(), "backup")
+	run(t, 0, dev(t).on(), "backup", backup)
+	p := prepareFleet(t, 3, func(*localcluster.Node) {})
+	a, b, c := p.Nodes[0], p.Nodes[1], p.Nodes[2]
+	for n, joins := range map[*localcluster.Node]string{a: c.Peer, b: c.Peer + "," + a.Peer} {
+		run(t, 0, nil, "restore", backup, "--data", n.Dir, "--keep-domain")
+		n.InitialCluster, n.Flags = "", append(n.Flags, "--join", joins)
+	}
+	p.start(b)
+	p.start(a) // it does not know b, so b must notice while it runs
+	p.exits(b, exit.Permanent, "in its --join belongs to another service")
+	p.begin(b)
+	p.exits(b, exit.Permanent, "empty data directory and --join")
+	if err := os.RemoveAll(b.Dir); err != nil {
+		t.Fatal(err)
+	}
+	env := []string{remote.EnvServer + "=" + a.Client}
+	p.add(b, env)
+	p.add(c, env)
+	p.kill(a)
+	p.start(a)
+	p.leader()
+}
+
 func TestSeparateServicesThatMeetLaterStop(t *testing.T) {
 	t.Parallel()
 	p := prepareFleet(t, 3, func(*localcluster.Node) {})

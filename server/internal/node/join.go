@@ -85,13 +85,15 @@ func (n *Node) setUpJoined(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// checkJoin refuses to join with data of another life. A node that joined
-// before is a member: its --join has no effect any more.
-func checkJoin(cfg Config, meta store.Meta) error {
-	if len(cfg.Peers.Join) == 0 || !meta.Member || meta.Joined {
+// checkJoin refuses to join with the data of another service. A node that joined before is a
+// member, and ignores --join. So does a restored node, whose config file has it if the node
+// once replaced another; [Node.otherService] then checks those addresses.
+func checkJoin(cfg Config, meta store.Meta, state *core.State) error {
+	restored := state.Epoch() > 0
+	if len(cfg.Peers.Join) == 0 || meta.Joined || restored {
 		return nil
 	}
-	return fmt.Errorf("%w: %s holds the data of an already bootstrapped service: choose an empty directory, or start it without --join", ErrHasData, cfg.Dir)
+	return fmt.Errorf("%w: %s holds the data of an already bootstrapped service: choose an empty directory. Only to keep running that service, start it without --join", ErrHasData, cfg.Dir)
 }
 
 // firstOf is the snapshot that a replica begins with: the one that was found,

@@ -53,6 +53,8 @@ type Node struct {
 	loop         *nodeloop.Loop
 	disk         *disk
 	stateWaiters []stateWaiter
+
+	expectedPeers []peer.Founder // set before the node runs
 }
 
 // now is the node's monotonic clock (CLOCK_MONOTONIC since just before its
@@ -100,7 +102,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n.checker.Start()
 	go n.run()
 	go n.detectHang()
-	if len(cfg.Peers.Founders) > 1 {
+	if len(n.expectedPeers) > 0 {
 		go n.watchForSplit(n.cfg.dialer.names.Context)
 	}
 	select {
@@ -145,9 +147,6 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	me.facts = peer.Facts{ID: s.Meta().NodeID, Name: p.Name, ClientAddr: p.ClientAddr, PeerAddr: p.PeerAddr}
 	me.list, me.state, me.process = p.Founders, peer.IsNew, rand.Uint64()|1
 	me.supports = cmp.Or(n.cfg.hooks.Supports, core.NewestVersion())
-	if err := checkJoin(n.cfg, s.Meta()); err != nil {
-		return err
-	}
 	if s.Meta().Member {
 		me.belongs(s.Meta(), readPlan(n.cfg.Dir))
 	}
@@ -170,6 +169,10 @@ func (n *Node) openWith(ctx context.Context, s *store.Store) error {
 	if err != nil {
 		return err
 	}
+	if err := checkJoin(n.cfg, s.Meta(), m.State()); err != nil {
+		return err
+	}
+	n.expectedPeers = expectedPeers(p, s.Meta())
 	members, _ := m.State().Members()
 	if n.maySplit(len(members)) {
 		if err := n.otherService(ctx, false); err != nil {
