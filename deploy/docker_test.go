@@ -18,7 +18,8 @@ func startImage(t *testing.T) host {
 	run(t, "holdfast", "cluster", "init", "--dir", dir+"/c", "n1="+string(h))
 	h.start(t, args, "/etc/holdfast", dir+"/c/n1", "/data", t.TempDir())
 	h.await(t, 7435, "/readyz")
-	retry(t, "lock", "list", "--server", string(h), "--ca", dir+"/c/client/ca.pem", "--cert", dir+"/c/client/cert.pem", "--key", dir+"/c/client/key.pem")
+	retry(t, "run", "job", "--once-for", "today", "--conflict-exit-code", "0",
+		"--server", string(h), "--ca", dir+"/c/client/ca.pem", "--cert", dir+"/c/client/cert.pem", "--key", dir+"/c/client/key.pem", "--", "true")
 	return h
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -217,6 +218,9 @@ func TestRunsSurviveARestore(t *testing.T) {
 		w := start(t)
 		a := w.open("a", time.Hour)
 		a.release(a.start(onceFor("mon")))
+		if _, e := w.backup(&holdfastv1.BackupRequest{MaxVersion: 6}); e == nil || !strings.Contains(e.Error(), "the servers' release") {
+			t.Errorf("a backup by a release without runs: %v", e)
+		}
 		file, e := w.backup(&holdfastv1.BackupRequest{MaxVersion: core.NewestVersion()})
 		if e != nil {
 			t.Fatal(e)
@@ -231,5 +235,72 @@ func TestRunsSurviveARestore(t *testing.T) {
 		if wire.FromMillis(run.EndedAgoMs) < 48*time.Hour {
 			t.Errorf("two days later: %v", run)
 		}
+	})
+}
+
+// A lock remembered only 64 keys, so every date ran again.
+func TestBackfillIsNotRepeatedAfterAFailover(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		const dates = 1000
+		members := startServers(t, 3)
+		date := func(day int) string { return time.Date(2024, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(time.DateOnly) }
+		members[0].recording()
+		a := members[0].open("a", time.Hour)
+		for day := range dates {
+			a.release(a.start(onceFor(date(day))))
+		}
+		members[0].shutdown()
+		<-time.After(5 * time.Second)
+		b := members[1].open("b", time.Hour)
+		for day := range dates {
+			if run := b.wantRan(date(day)); run.Outcome != wire.RunSucceeded || run.Attempts != 1 {
+				t.Fatalf("the refusal has %v", run)
+			}
+		}
+		if l := members[1].lock("job"); l.RunCount != dates || len(l.Runs) != core.MaxRuns || l.ForgottenEarly != 0 {
+			t.Errorf("%d of %d runs are listed, and %d were forgotten early", len(l.Runs), l.RunCount, l.ForgottenEarly)
+		}
+	})
+}
+
+// A healthy job's standby counted as a stalled queue, and no metric showed a failure.
+func TestMetricsFollowAJob(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		w := start(t)
+		wantAfter := func(d time.Duration, series ...string) {
+			t.Helper()
+			<-time.After(d)
+			_, page := w.get("/metrics")
+			for _, s := range series {
+				if !strings.Contains(page, "\nholdfast_"+s) {
+					t.Errorf("the metrics lack %q", s)
+				}
+			}
+		}
+		a, standby, killed := w.open("a", time.Hour), w.open("standby", time.Hour), w.open("killed", 10*time.Second)
+		wait := func(c *client, key string, place uint32) {
+			go func() {
+				_, _ = c.ask(&holdfastv1.AcquireRequest{Lock: "job", OnceFor: &key, RetryFailed: c == standby, WaitForever: true})
+			}()
+			w.waiters("job", place)
+		}
+		g := a.start(onceFor("mon"))
+		wait(standby, "mon", 1)
+		wait(killed, "tue", 2)
+		wantAfter(2500*time.Millisecond, `oldest_waiter_seconds{kind="plain"} 0`+"\n", `oldest_waiter_seconds{kind="standby"} 2`, `jobs{state="healthy"} 1`)
+
+		a.release(g) // the next key goes to a waiter that sends no keepalives
+		succeeded := fmt.Sprint(`job_last_success_timestamp_seconds{lock="job"} `, float64(time.Now().Unix()))
+		wantAfter(time.Minute, `job_failed{lock="job"} 1`, `jobs{state="failed"} 1`, `job_runs_total{outcome="lost"} 1`, succeeded)
+		if run := w.lock("job").Runs[0]; run.Key != "tue" || run.Outcome != wire.RunLost || run.Cause != "expired" {
+			t.Errorf("the killed waiter left %v", run)
+		}
+		for _, key := range []string{"wed", "thu"} {
+			a.release(a.start(onceFor(key)))
+			wantAfter(time.Minute, `job_failed{lock="job"} 0`, `job_overdue{lock="job"} 0`)
+		}
+		wantAfter(6*time.Minute, `job_overdue{lock="job"} 1`, `jobs{state="overdue"} 1`, `job_runs_total{outcome="succeeded"} 3`)
 	})
 }

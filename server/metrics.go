@@ -18,10 +18,10 @@ func fromMetricsPort(r *http.Request) *http.Request {
 }
 
 // metricsHandler serves /metrics. Every team can reach the client port, so there it
-// names identities only to a caller that may read all locks.
+// names identities and jobs only to a caller that may read all locks.
 func (s *Server) metricsHandler(api *v1rpc.API) http.Handler {
 	identities := prometheus.NewRegistry()
-	identities.MustRegister(s.service.IdentityMetrics())
+	identities.MustRegister(s.service.IdentityMetrics(), s.service.JobMetrics())
 	opts := promhttp.HandlerOpts{Registry: s.cfg.Registry, MaxRequestsInFlight: 8}
 	public, full := promhttp.HandlerFor(s.cfg.Registry, opts), promhttp.HandlerFor(prometheus.Gatherers{s.cfg.Registry, identities}, opts)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

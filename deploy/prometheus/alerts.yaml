@@ -138,3 +138,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Sessions wait for each other in a cycle. Run holdfast lock queues, then stop a client or revoke a grant."
+      # A scraper that may not see lock names gets one alert for all jobs.
+      - alert: HoldfastJobFailed
+        expr: >
+          max by (job, namespace, lock) (holdfast_job_failed) == 1
+          or on (job, namespace) max by (job, namespace) (holdfast_jobs{state="failed"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The last run of {{ or $labels.lock "a job" }} failed or lost its lock. Run holdfast lock list, and holdfast lock get NAME for the cause.'
+      - alert: HoldfastJobOverdue
+        expr: >
+          max by (job, namespace, lock) (holdfast_job_overdue) == 1
+          or on (job, namespace) max by (job, namespace) (holdfast_jobs{state="overdue"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The next run of {{ or $labels.lock "a job" }} has not started or not ended in its usual time. Run holdfast lock list, and check its scheduler.'

@@ -308,3 +308,50 @@ tests:
         eval_time: 60m
         exp_samples:
           - {labels: '{alertname="HoldfastCertificateReloadFailing"}', value: 1}
+  # The cluster in the namespace "totals" is scraped without the names of its locks.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_job_failed{job="holdfast",instance="a",lock="billing"}'
+        values: 0x30 1x30
+      - series: 'holdfast_job_failed{job="holdfast",instance="a",lock="healthy"}'
+        values: 0x60
+      - series: 'holdfast_jobs{job="holdfast",instance="a",state="failed"}'
+        values: 0x30 1x30
+      - series: 'holdfast_jobs{job="holdfast",namespace="totals",instance="b",state="failed"}'
+        values: 0x30 3x30
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname, namespace, lock) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{lock="billing",alertname="HoldfastJobFailed"}', value: 1}
+          - {labels: '{namespace="totals",alertname="HoldfastJobFailed"}', value: 1}
+  # The cluster in the namespace "totals" is scraped without the names of its locks.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_job_overdue{job="holdfast",instance="a",lock="billing"}'
+        values: 0x30 1x30
+      - series: 'holdfast_job_overdue{job="holdfast",instance="a",lock="healthy"}'
+        values: 0x60
+      - series: 'holdfast_jobs{job="holdfast",instance="a",state="overdue"}'
+        values: 0x30 1x30
+      - series: 'holdfast_jobs{job="holdfast",namespace="totals",instance="b",state="overdue"}'
+        values: 0x30 3x30
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname, namespace, lock) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{lock="billing",alertname="HoldfastJobOverdue"}', value: 1}
+          - {labels: '{namespace="totals",alertname="HoldfastJobOverdue"}', value: 1}
+  # A healthy job runs for an hour while its standby waits.
+  - interval: 1m
+    input_series:
+      - series: 'holdfast_oldest_waiter_seconds{job="holdfast",instance="a",kind="standby"}'
+        values: 0+60x60
+      - series: 'holdfast_oldest_waiter_seconds{job="holdfast",instance="a",kind="plain"}'
+        values: 0x60
+      - series: 'holdfast_jobs{job="holdfast",instance="a",state="healthy"}'
+        values: 1x60
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 60m, exp_samples: []}

@@ -74,4 +74,4 @@ func copyBackup(ctx context.Context, rpc clients, w io.Writer, o BackupOptions) 
 }
 
 // backupVersion is the newest cluster version that this release can decode.
-const backupVersion = 7
+const backupVersion = 8

@@ -111,6 +111,8 @@ func (s *State) acquirePolicy(c Acquire) rule {
 		return ruleDenied
 	case who.Exceeds(policy.MaxClosing, int64(closing)):
 		return ruleClosingQuota
+	case who.Exceeds(policy.MaxRemember, int64(c.Remember)):
+		return ruleRememberQuota
 	case who.Quotas[policy.Locks] != 0 && who.Exceeds(policy.Locks, s.AccountOf(who.ID).Locks+1):
 		return ruleLockQuota
 	case bytes > 0 && who.Exceeds(policy.StoredBytes, s.AccountOf(who.ID).Bytes+bytes):

@@ -171,6 +171,8 @@ func VersionOf(c Command) uint32 {
 		return RotationVersion
 	case kindJobAcquire, kindClearRun, kindForgetRuns, kindExtend:
 		return JobsVersion
+	case kindExitRelease:
+		return ArchiveVersion
 	}
 	return 1
 }

@@ -57,8 +57,9 @@ const (
 	kindClearRun
 	kindForgetRuns
 	kindExtend
+	kindExitRelease
 
-	lastKind = kindExtend
+	lastKind = kindExitRelease
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not
@@ -81,6 +82,9 @@ func kindOf(c Command) uint64 {
 	case Cancel:
 		return kindCancel
 	case Release:
+		if c.Exit != nil {
+			return kindExitRelease
+		}
 		return kindRelease
 	case Revoke:
 		return kindRevoke

@@ -15,7 +15,7 @@ func jobKind(c Command) uint64 {
 	return 0
 }
 
-// jobCommand is command for the kinds of [JobsVersion].
+// jobCommand is command for the kinds of [JobsVersion] and [ArchiveVersion].
 func (x *codec) jobCommand(kind uint64, c *Command) bool {
 	switch kind {
 	case kindJobAcquire:
@@ -36,6 +36,11 @@ func (x *codec) jobCommand(kind uint64, c *Command) bool {
 		pass(x, c, func(x *codec, c *Extend) {
 			x.session(&c.Session)
 			x.duration(&c.TTL)
+		})
+	case kindExitRelease:
+		pass(x, c, func(x *codec, c *Release) {
+			x.release(c)
+			c.Exit = x.exit(c.Exit, x.rest())
 		})
 	default:
 		return false
@@ -67,6 +72,14 @@ func (x *codec) run(stored *Run) *Run {
 	x.signed(&r.StartedUnixMilli)
 	x.length(&r.Remember, "run's retention")
 	x.owner(&r.owner)
+	if x.format >= ArchiveVersion {
+		x.u8((*uint8)(&r.Cause), uint8(CauseEpoch), "run's cause")
+		exited := r.Exit != nil
+		x.flag(&exited, "run has an exit")
+		if exited {
+			r.Exit = x.exit(r.Exit, MaxSignal)
+		}
+	}
 	if x.writing {
 		return stored
 	}
@@ -79,24 +92,88 @@ func (x *codec) runsOf(s *State, l *lock) {
 		return
 	}
 	runs := l.job.all()
+	if x.format < ArchiveVersion && l.job != nil && len(runs) == 0 {
+		runs = []*Run{s.archive.firstDue(l.job).run()} // an older release refuses a backup with an empty lock
+	}
 	if planted.On("D8-no-runs") {
 		runs = l.job.without(func(r *Run) bool { return r != runs[len(runs)-1] })
 	}
 	n := x.count(len(runs), MaxRuns+1, "runs")
-	if x.writing {
-		for _, r := range runs {
-			x.run(r)
+	if !x.writing {
+		runs = make([]*Run, n)
+	}
+	for i, stored := range runs {
+		if r := x.run(stored); !x.writing {
+			runs[i] = r
 		}
+	}
+	hasArchive := l.job != nil && (l.job.archived > 0 || l.job.evicted > 0)
+	if x.format >= ArchiveVersion {
+		x.flag(&hasArchive, "has an archive")
+	}
+	if n == 0 && !hasArchive {
 		return
 	}
-	if runs = make([]*Run, n); n == 0 {
-		return
-	}
-	for i := range runs {
-		runs[i] = x.run(nil)
+	j := l.editJob()
+	if x.format >= ArchiveVersion && hasArchive {
+		x.archiveOf(s, j)
 	}
 	if x.reading() {
-		s.setRuns(l, runs)
+		j.runs = runs
+		s.setJob(l, j)
+	}
+}
+
+// archiveOf writes or reads the archive of j, which must not be shared.
+func (x *codec) archiveOf(s *State, j *job) {
+	x.owner(&j.owner)
+	x.u32(&j.evicted, "evicted keys")
+	x.clock(&j.evictedUntil, "end of the evicted keys")
+	n := x.count(j.archived, MaxArchived, "archived runs")
+	if x.writing {
+		s.archive.each(j.lock, func(a *archivedRun) { x.archivedRun(*a) })
+		return
+	}
+	for i := 0; i < n && x.err == nil; i++ {
+		a := new(x.archivedRun(archivedRun{lock: j.lock}))
+		s.archive.add(j, a)
+		if last, _ := s.archive.byDue.Max(); x.err == nil && last != a {
+			x.corrupt("archived runs are not in order")
+		}
+	}
+}
+
+func (x *codec) archivedRun(a archivedRun) archivedRun {
+	x.text(&a.key, MaxRunKey, "run's key")
+	x.u8((*uint8)(&a.outcome), uint8(RunLost), "run's outcome")
+	x.u32(&a.attempts, "run's attempts")
+	x.u64(&a.grant)
+	x.clock(&a.started, "run's start")
+	x.clock(&a.ended, "run's end")
+	x.clock(&a.forgetAt, "run's retention")
+	x.signed(&a.startedUnixMilli)
+	return a
+}
+
+// exit writes stored, or reads a new one if that is nil.
+func (x *codec) exit(stored *Exit, maxSignal int) *Exit {
+	var e Exit
+	if stored != nil {
+		e = *stored
+	}
+	code := uint32(e.Code)
+	x.u32(&code, "exit code")
+	x.text(&e.Signal, maxSignal, "signal")
+	return &Exit{int32(code), e.Signal}
+}
+
+func (x *codec) runTotals(t *RunTotals) {
+	if x.format < ArchiveVersion {
+		return
+	}
+	x.what, x.nth = "totals of runs", 0
+	for _, n := range []*uint64{&t.Succeeded, &t.Failed, &t.Lost, &t.ForgottenEarly} {
+		x.u64(n)
 	}
 }
 

@@ -52,6 +52,9 @@ func (x *codec) refusal(r *refusal) {
 	if x.writing && x.format < JobsVersion && r.rule >= ruleJobsVersion {
 		r = &refusal{rule: ruleClosed, lock: r.lock} // likewise
 	}
+	if x.writing && x.format < ArchiveVersion && r.rule == ruleRememberQuota {
+		r = &refusal{rule: ruleRemember, lock: r.lock} // likewise
+	}
 	x.u8((*uint8)(&r.rule), uint8(ruleEnd)-1, "refusal's rule")
 	if r.rule == 0 {
 		x.corrupt("a refusal has no rule")

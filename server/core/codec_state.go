@@ -19,11 +19,12 @@ import (
 // ID to each session, owners, and the keyspace and access policy before the checksum.
 // Format 6 adds each session's credential, and the extended logins after the policy.
 // Format 7 adds the runs of each lock, and the keys of waiters, refusals and events.
+// Format 8 adds the exit and cause of each run, each lock's archive, and the totals of runs.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 7 // the newest; see stateFormatOf
+	stateFormat = 8 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the
@@ -164,6 +165,7 @@ func (x *codec) state(s *State) {
 	x.stateKeys(s)
 	x.statePolicy(s)
 	x.stateLogins(s)
+	x.runTotals(&s.runTotals)
 }
 
 func (x *codec) stateSessions(s *State) {

@@ -122,6 +122,8 @@ type Release struct {
 	// Failed says that the guarded work failed. It decides the outcome of a run, and
 	// whether OncePer with RetryFailed closes the lock.
 	Failed bool
+	// Exit is recorded with the grant's run. It needs [ArchiveVersion].
+	Exit *Exit
 }
 
 // Revoke takes a grant back (B11). Polite (Now and Free false): the grant is

@@ -41,7 +41,7 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 	e.Value, e.OnceFor = a.value, a.key()
 	t.emitBy(x, &e)
 	t.touchGrant(g)
-	return Result{Status: Granted, Grant: told}
+	return t.withAttempt(Result{Status: Granted, Grant: told}, l.job)
 }
 
 // began applies the rules that come with the beginning of a grant (B13, B14), after
@@ -60,6 +60,7 @@ type end struct {
 	confirmed bool   // the holder itself said so: no lock-delay (B8)
 	failed    bool   // released, but the guarded work did not succeed (B13)
 	burnt     uint64 // by the command that ends it
+	exit      *Exit
 }
 
 // isConfirmed reports whether the holder itself wanted the end.

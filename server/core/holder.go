@@ -94,6 +94,17 @@ func (s *State) Adoptable(c Adopt) bool {
 	return fits && s.mayTakeOver(x, next)
 }
 
+// HasValidOwner reports whether a session belongs to a named identity that still has the
+// session's credential.
+func (s *State) HasValidOwner(id SessionID) bool {
+	x, ok := s.nativeSession(id)
+	if !ok || s.policy == nil || x.who.owner == 0 || x.who.withdrawn != 0 {
+		return false
+	}
+	owner := s.owner(x.who.owner)
+	return owner != policy.Nobody && owner.Name != policy.Anonymous
+}
+
 // mayTakeOver lets a client keep its session when it switches to another identity that
 // has the right to its locks. Dropping a removed credential for none gains no right.
 func (s *State) mayTakeOver(x session, next *policy.Identity) bool {

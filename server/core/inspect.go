@@ -10,10 +10,12 @@ import (
 type QueuedRequest struct {
 	WaitView
 	HasValue bool // it will publish a value with its grant
+	Standby  bool // it waits to retry the key that is running, in case that run fails
 }
 
 func (s *State) queuedRequest(w *wait) QueuedRequest {
-	return QueuedRequest{s.waitView(w, s.mustSession(w.session), 0), w.value != nil}
+	running := s.mustLock(w.lock).job.running()
+	return QueuedRequest{s.waitView(w, s.mustSession(w.session), 0), w.value != nil, running != nil && running.Key == w.key()}
 }
 
 // EachQueue calls fn for the locks that have waiters, by name, until it returns
@@ -91,7 +93,7 @@ func (s *State) CountLocksIn(names policy.Set) (n int) {
 
 var quotaRules = map[string]policy.Quota{
 	rules[ruleSessionQuota].text: policy.Sessions, rules[ruleLockQuota].text: policy.Locks, rules[ruleByteQuota].text: policy.StoredBytes,
-	rules[ruleTTLQuota].text: policy.MaxTTL, rules[ruleClosingQuota].text: policy.MaxClosing,
+	rules[ruleTTLQuota].text: policy.MaxTTL, rules[ruleClosingQuota].text: policy.MaxClosing, rules[ruleRememberQuota].text: policy.MaxRemember,
 }
 
 // Quota returns the identity's quota that caused the refusal, if one did.

@@ -74,7 +74,7 @@ func (s *State) usedKey(l *lock, o *occurrence) *refusal {
 	if o == nil {
 		return nil
 	}
-	r := l.job.find(o.key)
+	r := s.findRun(l.job, o.key)
 	if r == nil || !r.blocks(o.retryFailed) {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
 		Key: o.key, Outcome: RunRunning, Attempts: 1, Grant: g.Number, Session: g.Session, Label: who.label, Host: who.host,
 		Started: t.clock, StartedUnixMilli: o.clockZero + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
 	}
-	if before := l.job.find(o.key); before != nil {
+	if before := t.findRun(l.job, o.key); before != nil {
 		r.Attempts = max(before.Attempts, before.Attempts+1)
 	}
 	t.setRuns(l, slices.Concat(l.job.all(), []*Run{r}))
@@ -105,16 +105,53 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 	}
 	ended := *running
 	ended.Outcome, ended.Ended = outcomeOf(g, e), t.clock
-	runs := append(l.job.without(func(r *Run) bool { return r.Key == ended.Key }), &ended)
-	if len(runs) > MaxRuns {
+	if t.version >= ArchiveVersion {
+		t.describeEnd(&ended, g, e)
+	}
+	j := l.editJob()
+	if earlier := t.archive.find(j, ended.Key); earlier != nil {
+		t.archive.remove(j, earlier)
+	}
+	j.runs = append(j.without(func(r *Run) bool { return r.Key == ended.Key }), &ended)
+	if len(j.runs) > MaxRuns {
 		oldest := 0
-		if runs[0] == (&job{runs: runs}).lastSuccess() {
+		if j.runs[0] == j.lastSuccess() {
 			oldest = 1
 		}
-		runs = slices.Concat(runs[:oldest], runs[oldest+1:])
+		if t.version >= ArchiveVersion {
+			t.archiveRun(j, j.runs[oldest])
+		}
+		j.runs = slices.Delete(j.runs, oldest, oldest+1)
 	}
-	t.setRuns(l, runs)
+	t.setJob(l, j)
 	return ended.Key
+}
+
+// describeEnd adds the exit status and cause to a run that has just ended, and counts it.
+func (t *step) describeEnd(r *Run, g *grant, e end) {
+	if e.exit != nil && e.exit.fits() { // a bad detail must not keep a lock from being released
+		r.Exit = new(*e.exit)
+	}
+	switch r.Outcome {
+	case RunSucceeded:
+		t.runTotals.Succeeded++
+	case RunFailed:
+		t.runTotals.Failed++
+	default:
+		t.runTotals.Lost++
+		r.Cause = e.cause
+		if g.revoked {
+			r.Cause = endCause(g.cause)
+		}
+	}
+}
+
+// withAttempt adds what the holder of a run is told to the result of its grant.
+func (s *State) withAttempt(r Result, j *job) Result {
+	if run := j.running(); run != nil && run.Grant == r.Grant.Number {
+		r.Attempt, r.ForgottenEarly = run.Attempts, j.forgottenEarly(s.clock)
+	}
+	return r
 }
 
 // outcomeOf counts a revoked grant as lost even if it is released, because clients
@@ -171,7 +208,7 @@ func (a *ask) key() string {
 
 func (t *step) clearRun(c ClearRun) Result {
 	l, _ := t.lock(c.Lock)
-	r := l.job.find(c.Key)
+	r := t.findRun(l.job, c.Key)
 	switch {
 	case t.version < JobsVersion:
 		return refuse(ruleJobsVersion)
@@ -192,7 +229,7 @@ func (t *step) clearRun(c ClearRun) Result {
 	if c.Grant != 0 {
 		cause = CauseCancelled
 	}
-	t.forget(l, cause, c.By, func(other *Run) bool { return other == r })
+	t.forget(l, cause, c.By, []*Run{r})
 	return Result{Status: Done, Revision: t.rev(), Run: r}
 }
 
@@ -205,24 +242,34 @@ func (t *step) forgetRuns(c ForgetRuns) Result {
 		if !ok || j.due > c.Until {
 			break
 		}
-		success := j.lastSuccess()
-		n += t.forget(t.mustLock(j.lock), CauseExpired, "", func(r *Run) bool {
-			return r.Outcome != RunRunning && r.ForgetAt() <= c.Until && (r != success || len(j.runs) == 1)
+		var due []*Run
+		ascendFrom(t.archive.byDue, &archivedRun{lock: j.lock}, func(a *archivedRun) bool {
+			more := a.lock == j.lock && a.forgetAt <= c.Until && n+len(due) < MaxForgotten
+			if more {
+				due = append(due, a.run())
+			}
+			return more
 		})
+		exempt := j.exempt()
+		due = append(due, j.without(func(r *Run) bool { return r.Outcome == RunRunning || r.ForgetAt() > c.Until || r == exempt })...)
+		t.forget(t.mustLock(j.lock), CauseExpired, "", due)
+		n += len(due)
 	}
 	return Result{Status: Done}
 }
 
-// forget removes the runs of l that match, and returns their number.
-func (t *step) forget(l *lock, cause Cause, by string, match func(*Run) bool) (n int) {
-	for _, r := range l.job.all() {
-		if match(r) {
-			t.emit(Event{Kind: EventForgotten, Cause: cause, Lock: l.name, Grant: r.Grant, OnceFor: r.Key, By: by})
-			n++
+// forget removes runs of l, whether they are archived or not.
+func (t *step) forget(l *lock, cause Cause, by string, runs []*Run) {
+	j := l.editJob()
+	for _, r := range runs {
+		t.emit(Event{Kind: EventForgotten, Cause: cause, Lock: l.name, Grant: r.Grant, OnceFor: r.Key, By: by})
+		// A refund takes back a retry, and leaves the archived attempt at its key.
+		if a := t.archive.find(j, r.Key); a != nil && a.grant == r.Grant {
+			t.archive.remove(j, a)
 		}
 	}
-	t.setRuns(l, l.job.without(match))
+	j.runs = j.without(func(r *Run) bool { return slices.Contains(runs, r) })
+	t.setJob(l, j)
 	t.putLock(l)
 	t.settle(l.name)
-	return n
 }

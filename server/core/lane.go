@@ -46,6 +46,9 @@ func (t *step) remembered(n lane) Result {
 	case Granted:
 		_, held := t.grant(r.Grant.Number)
 		r.Ended = !held
+		if held {
+			r = t.withAttempt(r, t.mustLock(r.Grant.Lock).job)
+		}
 	}
 	return r
 }

@@ -12,12 +12,12 @@ import (
 // The part of the model that is about runs. Unlike core it keeps a running run with
 // its holder, and only ended ones with the lock.
 
-// TestModelOfRuns is TestModel at the cluster version that has runs.
+// TestModelOfRuns is TestModel at the cluster versions that have runs.
 func TestModelOfRuns(t *testing.T) {
 	met := map[string]int{}
 	rapid.Check(t, func(r *rapid.T) {
 		w := &world{s: testState(), m: newModel(7)}
-		w.step(r, SetVersion{Version: JobsVersion})
+		w.step(r, SetVersion{Version: rapid.Uint32Range(JobsVersion, ArchiveVersion).Draw(r, "version")})
 		for id := range SessionID(4) {
 			w.step(r, Open{ID: id + 1, SecretHash: [32]byte{1, byte(id + 1)}, TTL: 10 * time.Second})
 		}
@@ -136,6 +136,13 @@ func (m *model) newRun(l *mLock, c Acquire, asked Clock, g Grant) *Run {
 	return r
 }
 
+func (m *model) attemptOf(grant uint64) uint32 {
+	if h := m.held(grant); h != nil && h.run != nil {
+		return h.run.Attempts
+	}
+	return 0
+}
+
 // recordRun stores the outcome of a holder's run.
 func (m *model) recordRun(l *mLock, h *mHolder, cause Cause, success bool) {
 	if h.run == nil || cause == CauseCancelled {
@@ -145,6 +152,11 @@ func (m *model) recordRun(l *mLock, h *mHolder, cause Cause, success bool) {
 	r.Outcome, r.Ended = RunLost, m.clock
 	if cause == CauseReleased && !h.revoked {
 		r.Outcome = map[bool]RunOutcome{true: RunSucceeded, false: RunFailed}[success]
+	} else if m.version >= ArchiveVersion {
+		r.Cause = cause
+		if h.revoked {
+			r.Cause = endCause(h.cause)
+		}
 	}
 	l.runs = append(slices.DeleteFunc(l.runs, func(old *Run) bool { return old.Key == r.Key }), &r)
 }

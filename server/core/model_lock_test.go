@@ -111,7 +111,7 @@ func (m *model) give(l *mLock, c Acquire, asked Clock) Result {
 		l.valueGrant, l.valueSession = g.Number, 0
 	}
 	m.emit(c.Session, Event{Kind: EventGranted, Lock: c.Lock, Grant: g.Number, Token: g.Generation, Slot: g.Slot, Shared: g.Shared, Value: c.Value, OnceFor: c.OnceFor})
-	return Result{Status: Granted, Grant: &g}
+	return Result{Status: Granted, Grant: &g, Attempt: m.attemptOf(g.Number)}
 }
 
 func (m *model) beganGrant(l *mLock, c Acquire) {
@@ -200,7 +200,7 @@ func (m *model) release(c Release) Result {
 	if s := m.sessions[c.Session]; s != nil {
 		before := len(s.tombs)
 		s.tombs = slices.DeleteFunc(s.tombs, func(d mTomb) bool { return d.Grant == c.Grant })
-		r.Ended = len(s.tombs) < before
+		r.Ended = len(s.tombs) < before || h != nil && h.revoked && h.run != nil
 	}
 	return r
 }

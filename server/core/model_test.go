@@ -254,6 +254,9 @@ func (m *model) request(id SessionID, r Request, ask Command, do func() Result) 
 		case r.N == last.n:
 			a := last.answer
 			a.Ended = a.Status == Granted && m.held(a.Grant.Number) == nil
+			if a.Status == Granted {
+				a.Attempt = m.attemptOf(a.Grant.Number)
+			}
 			if a.Status == Waiting {
 				a.Place = m.place(id, r)
 			}
@@ -439,7 +442,7 @@ func (m *model) lockView(name string) LockView {
 
 func (m *model) waitView(w *mWait, place int) WaitView {
 	s := m.sessions[w.ask.Session]
-	return WaitView{Session: w.ask.Session, Request: w.ask.Request, Lock: w.ask.Lock, Shared: w.ask.Shared, Place: place, Since: w.since, Label: s.Label, Host: s.Host}
+	return WaitView{Session: w.ask.Session, Request: w.ask.Request, Lock: w.ask.Lock, Shared: w.ask.Shared, Place: place, Since: w.since, Label: s.Label, Host: s.Host, OnceFor: w.ask.OnceFor}
 }
 
 func (m *model) sessionView(id SessionID) SessionView {

@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"time"
+
+	"holdfast/internal/node/policy"
+)
 
 // periodVersion is the cluster version from which a once-per closing records its
 // closer and the lock-delay that it covers, and an operator can end it.
@@ -150,8 +154,9 @@ func (x *codec) period(l *lock) {
 
 // ReadableBy returns a read-only view of s that a release with the given newest
 // cluster version can decode; versions below 3 count as 3. At version 3, closings
-// keep their ends but lose their periods, as if that release had made them. Keys,
-// leases, runs and the access policy are never dropped: the view keeps the version that
+// keep their ends but lose their periods, as if that release had made them. At version 7,
+// locks likewise lose their archives, which that release would not have kept. Keys,
+// leases, other runs and the access policy are never dropped: the view keeps the version that
 // they need, and an older release refuses it.
 func (s *State) ReadableBy(version uint32) *State {
 	view := *s
@@ -161,7 +166,10 @@ func (s *State) ReadableBy(version uint32) *State {
 
 // lowestVersion returns the oldest cluster version that can hold the state's content.
 func (s *State) lowestVersion() uint32 {
-	if s.jobCount+s.waitsByKey.Len() > 0 {
+	if s.policy != nil && s.policy.Document.Sets(policy.MaxRemember) {
+		return ArchiveVersion
+	}
+	if s.jobs.Len()+s.waitsByKey.Len() > 0 {
 		return JobsVersion
 	}
 	if s.policy != nil && s.policy.Document.Extension() != "" {

@@ -82,6 +82,9 @@ func (s *State) CheckPolicyVersion(p *policy.Policy) error {
 	if feature := p.Document.Extension(); feature != "" && s.version < RotationVersion {
 		return fmt.Errorf("%s needs cluster version %d, and the cluster has version %d: upgrade every member", feature, RotationVersion, s.version)
 	}
+	if s.version < ArchiveVersion && p.Document.Sets(policy.MaxRemember) {
+		return fmt.Errorf("the %s quota needs cluster version %d, and the cluster has version %d: upgrade every member", policy.MaxRemember, ArchiveVersion, s.version)
+	}
 	return nil
 }
 

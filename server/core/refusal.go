@@ -86,6 +86,7 @@ const (
 	ruleNoRun
 	ruleStillRunning
 	ruleExtendRevoked
+	ruleRememberQuota
 	ruleEnd // one above the last
 )
 
@@ -166,6 +167,7 @@ var rules = [ruleEnd]struct {
 	ruleNoRun:          {NotFound, "no run of key %q is remembered"},
 	ruleStillRunning:   {Conflict, "key %q is still running: wait for its end, or revoke its grant"},
 	ruleExtendRevoked:  {NotHeld, "the session holds a revoked grant, so its TTL cannot be raised: release that grant"},
+	ruleRememberQuota:  {TooMany, quotaText(policy.MaxRemember, "set remember, which defaults to 45 days, to a shorter time")},
 }
 
 // refusal is what is remembered of a refused request.

@@ -13,10 +13,11 @@ func (t *step) release(c Release) Result {
 		if g.Session != c.Session {
 			return (&refusal{rule: ruleNotYours, lock: g.Lock, holder: t.holder(g)}).refused()
 		}
-		if t.endGrant(g, end{cause: CauseReleased, confirmed: true, failed: c.Failed}) && !planted.On("I4-not-handed-on") {
+		lostRun := g.revoked && t.mustLock(g.Lock).job.running() != nil // the holder may not know yet
+		if t.endGrant(g, end{cause: CauseReleased, confirmed: true, failed: c.Failed, exit: c.Exit}) && !planted.On("I4-not-handed-on") {
 			t.settle(g.Lock)
 		}
-		return Result{Status: Done}
+		return Result{Status: Done, Ended: lostRun}
 	}
 	if planted.On("A1-release-by-lock") {
 		t.releaseByLock(c)

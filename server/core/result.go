@@ -27,7 +27,7 @@ type Result struct {
 	Status  Status
 	Place   int      // Waiting: 1 is the head, 0 not counted; not remembered
 	Grant   *Grant   // Granted; never changed once made
-	Ended   bool     // Granted, to one more copy of the request: Grant is not held any more. For Release: a revoke had freed it
+	Ended   bool     // Granted, to one more copy of the request: Grant is not held any more. For Release: a revoke had freed it, or made its run lost
 	Refusal *Refusal // Refused
 
 	// Last is, for Settled, the lane's last number.
@@ -47,6 +47,8 @@ type Result struct {
 	Keys *KeyResult
 	// Run is, for ClearRun, the run that was forgotten; shared, read only.
 	Run *Run
+	// Attempt and ForgottenEarly are, for a held grant with a key, as in [Run] and [LockView].
+	Attempt, ForgottenEarly uint32
 }
 
 // Grant is what a holder got. Its fencing token is (domain, incarnation, lock,
@@ -245,6 +247,7 @@ type WaitView struct {
 	Since   Clock
 	Label   string
 	Host    string
+	OnceFor string
 }
 
 // HolderView is one holder of a lock.
@@ -278,8 +281,10 @@ type LockView struct {
 	OpensAt      Clock
 	ClosedBy     Closer // of a once-per closing
 	// Runs has the latest attempt at each key, newest first; from [State.Locks] only the
-	// newest. They are shared and read only.
+	// newest. They are shared and read only. RunCount also counts the archived runs.
 	Runs        []*Run
 	RunCount    int
 	LastSuccess *Run
+	// ForgottenEarly counts the keys that were forgotten before their time.
+	ForgottenEarly uint32
 }

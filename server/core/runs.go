@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -17,8 +16,10 @@ const JobsVersion = 7
 const (
 	// MaxRunKey is the longest key of a run, in bytes.
 	MaxRunKey = 128
-	// MaxRuns is how many ended runs a lock remembers.
+	// MaxRuns is how many ended runs a lock remembers in detail. See also [MaxArchived].
 	MaxRuns = 64
+	// MaxSignal is the longest signal of an [Exit], in bytes.
+	MaxSignal = 32
 	// MinRemember is the shortest time for which a run is remembered, and [MaxPeriod]
 	// the longest. DefaultRemember is for callers that were not given one.
 	MinRemember     = time.Second
@@ -49,9 +50,27 @@ type Run struct {
 	// StartedUnixMilli is the time of day, for display. No rule depends on it.
 	StartedUnixMilli int64
 	Remember         time.Duration
+	// Exit and Cause are recorded from [ArchiveVersion].
+	Exit  *Exit // nil unless the release had one
+	Cause Cause // why it was lost
 
 	owner uint64 // the identity that is charged for it, or 0
 }
+
+// Exit says how the process of a run ended, for display. No rule depends on it.
+type Exit struct {
+	Code   int32
+	Signal string // that it received, or ""
+}
+
+func (e *Exit) fits() bool { return e == nil || len(e.Signal) <= MaxSignal && textFits(e.Signal) }
+
+// RunTotals counts the runs of all locks since [ArchiveVersion]. It is part of the state, so
+// that a restart or a new leader neither loses nor repeats a count.
+type RunTotals struct{ Succeeded, Failed, Lost, ForgottenEarly uint64 }
+
+// RunTotals returns the counts of runs.
+func (s *State) RunTotals() RunTotals { return s.runTotals }
 
 // ForgetAt returns when an ended run is due to be forgotten.
 func (r *Run) ForgetAt() Clock { return later(r.Ended, r.Remember) }
@@ -75,21 +94,20 @@ type job struct {
 	runs  []*Run
 	bytes int64 // for [Usage]
 	due   Clock // when the next run is to be forgotten; 0 if none is
+
+	archived     int    // runs in the archive; their keys have no ended run above
+	owner        uint64 // of the run that was archived last
+	evicted      uint32 // see forgottenEarly
+	evictedUntil Clock
 }
 
-func newJob(lock string, runs []*Run) *job {
-	if len(runs) == 0 {
-		return nil
+// editJob returns a copy of the lock's job, to be changed and passed to [State.setJob]. It
+// shares the slice of runs.
+func (l *lock) editJob() *job {
+	if l.job == nil {
+		return &job{lock: l.name}
 	}
-	j := &job{lock: lock, runs: runs}
-	success := j.lastSuccess()
-	for _, r := range runs {
-		j.bytes += runBytes(lock, r.Key) + int64(len(r.Label)+len(r.Host))
-		if r.Outcome != RunRunning && (r != success || len(runs) == 1) {
-			j.due = min(cmp.Or(j.due, r.ForgetAt()), r.ForgetAt())
-		}
-	}
-	return j
+	return new(*l.job)
 }
 
 func newDueJobs() *btree.BTreeG[*job] {
@@ -113,7 +131,24 @@ func (j *job) newest(match func(*Run) bool) *Run {
 	return nil
 }
 
-func (j *job) find(key string) *Run { return j.newest(func(r *Run) bool { return r.Key == key }) }
+// findRun returns the latest attempt at a key, or nil.
+func (s *State) findRun(j *job, key string) *Run {
+	if r := j.newest(func(r *Run) bool { return r.Key == key }); r != nil {
+		return r
+	}
+	if a := s.archive.find(j, key); a != nil {
+		return a.run()
+	}
+	return nil
+}
+
+// exempt returns the run that outlasts its time: the last success, while there is another run.
+func (j *job) exempt() *Run {
+	if len(j.runs)+j.archived == 1 {
+		return nil
+	}
+	return j.lastSuccess()
+}
 
 func (j *job) lastSuccess() *Run {
 	return j.newest(func(r *Run) bool { return r.Outcome == RunSucceeded })
@@ -121,7 +156,7 @@ func (j *job) lastSuccess() *Run {
 
 // running returns the run of the lock's holder, or nil.
 func (j *job) running() *Run {
-	if j == nil || j.runs[len(j.runs)-1].Outcome != RunRunning {
+	if len(j.all()) == 0 || j.runs[len(j.runs)-1].Outcome != RunRunning {
 		return nil
 	}
 	return j.runs[len(j.runs)-1]
@@ -134,16 +169,45 @@ func (j *job) without(match func(*Run) bool) []*Run {
 
 // setRuns replaces the runs of l, which the caller then puts. It keeps the slice.
 func (s *State) setRuns(l *lock, runs []*Run) {
+	j := l.editJob()
+	j.runs = runs
+	s.setJob(l, j)
+}
+
+// setJob derives the size and due time of j, and makes it the job of l, which the caller then puts.
+func (s *State) setJob(l *lock, j *job) {
 	s.indexJob(l.job, -1)
-	l.job = newJob(l.name, runs)
-	s.indexJob(l.job, 1)
+	if len(j.runs)+j.archived == 0 {
+		l.job = nil
+		return
+	}
+	j.bytes, j.due = 0, 0
+	if len(j.runs) == 0 {
+		j.bytes = recordBytes(j.lock, nil)
+	}
+	if j.archived > 0 {
+		j.due = s.archive.firstDue(j).forgetAt
+	}
+	exempt := j.exempt()
+	for _, r := range j.runs {
+		j.bytes += runBytes(j.lock, r.Key) + int64(len(r.Label)+len(r.Host))
+		if at := r.ForgetAt(); r.Outcome != RunRunning && r != exempt && (j.due == 0 || at < j.due) {
+			j.due = at
+		}
+	}
+	l.job = j
+	s.indexJob(j, 1)
 }
 
 func (s *State) indexJob(j *job, sign int64) {
 	if j == nil {
 		return
 	}
-	s.jobCount += int(sign)
+	if sign > 0 {
+		s.jobs.ReplaceOrInsert(j)
+	} else {
+		s.jobs.Delete(j)
+	}
 	s.chargeRuns(j, sign)
 	switch {
 	case j.due == 0:
@@ -155,8 +219,19 @@ func (s *State) indexJob(j *job, sign int64) {
 }
 
 func (s *State) chargeRuns(j *job, sign int64) {
-	for _, r := range j.all() {
-		s.charge(r.owner, sign, Account{Bytes: runBytes(j.lock, r.Key)})
+	if j == nil {
+		return
+	}
+	if len(j.runs) == 0 { // archived runs are free, but the lock that they keep is not
+		s.charge(j.owner, sign, Account{Bytes: j.bytes})
+	}
+	var bytes int64
+	for i, r := range j.runs {
+		bytes += runBytes(j.lock, r.Key)
+		if i+1 == len(j.runs) || j.runs[i+1].owner != r.owner { // most jobs have one owner
+			s.charge(r.owner, sign, Account{Bytes: bytes})
+			bytes = 0
+		}
 	}
 }
 
@@ -169,9 +244,16 @@ func (s *State) NextForget() (Clock, bool) {
 	return j.due, true
 }
 
-// show adds the latest attempt at each key to v, newest first and at most limit.
-func (j *job) show(v *LockView, limit int) {
+// showRuns adds the latest attempt at each key to v, newest first and at most limit.
+func (s *State) showRuns(j *job, v *LockView, limit int) {
+	if j == nil {
+		return
+	}
 	running := j.running()
+	v.RunCount, v.ForgottenEarly = j.archived, j.forgottenEarly(s.clock)
+	if running != nil && s.archive.find(j, running.Key) != nil {
+		v.RunCount--
+	}
 	for _, r := range slices.Backward(j.all()) {
 		if running != nil && r != running && r.Key == running.Key {
 			continue
@@ -183,16 +265,38 @@ func (j *job) show(v *LockView, limit int) {
 	v.LastSuccess = j.lastSuccess()
 }
 
+// JobView is what monitoring needs of a lock that has runs. The runs are shared and read only.
+type JobView struct {
+	Lock           string
+	Ended          []*Run // at most [MaxRuns], oldest first
+	LastSuccess    *Run
+	ForgottenEarly uint32
+}
+
+// EachJob calls fn for the locks that have runs until it returns false. Other locks cost it nothing.
+func (s *State) EachJob(fn func(JobView) bool) {
+	s.jobs.Descend(func(j *job) bool {
+		ended := j.runs
+		if j.running() != nil {
+			ended = ended[:len(ended)-1]
+		}
+		return fn(JobView{j.lock, ended, j.lastSuccess(), j.forgottenEarly(s.clock)})
+	})
+}
+
 func keyFits(key string) bool { return len(key) <= MaxRunKey && nameFits(key) }
 
 func rememberFits(d time.Duration) bool { return d >= MinRemember && d <= MaxPeriod }
 
 // checkJobs panics unless the runs and their indexes agree with the locks and queues.
 func (s *State) checkJobs() {
-	jobs, due, waits := 0, 0, 0
+	jobs, due, waits, archived := 0, 0, 0, 0
 	s.eachLock("", func(l *lock) bool {
 		if j := l.job; j != nil {
 			s.checkRuns(l)
+			archived += j.archived
+			listed, _ := s.jobs.Get(j)
+			must(listed == j, "lock %q: missing from the index of jobs", l.name)
 			if jobs++; j.due != 0 {
 				indexed, _ := s.dueJobs.Get(j)
 				must(indexed == j, "lock %q: missing from the index of runs", l.name)
@@ -205,21 +309,22 @@ func (s *State) checkJobs() {
 		if o := w.occurrence; o != nil {
 			waits++
 			l := s.mustLock(w.lock)
-			r := l.job.find(o.key)
+			r := s.findRun(l.job, o.key)
 			must(keyFits(o.key) && rememberFits(o.remember) && !w.shared && l.limit == 1 && w.oncePer == 0, "lock %q: a waiter has bad once-for terms", w.lock)
 			must(r == nil || !r.blocks(o.retryFailed), "invariant 10: lock %q: a request waits for a key that has run", w.lock)
 			must(s.waitsByKey.Has(w), "lock %q: a waiter is missing from the index of keys", w.lock)
 		}
 		return true
 	})
-	must(jobs == s.jobCount && due == s.dueJobs.Len() && waits == s.waitsByKey.Len(), "an index of runs has an extra entry")
+	must(archived == s.archive.byKey.Len() && archived == s.archive.byDue.Len(), "the archive has a run without a lock")
+	must(jobs == s.jobs.Len() && due == s.dueJobs.Len() && waits == s.waitsByKey.Len(), "an index of runs has an extra entry")
 	must(jobs+waits == 0 || s.version >= JobsVersion, "runs at cluster version %d", s.version)
 }
 
 func (s *State) checkRuns(l *lock) {
 	ended, last := map[string]bool{}, uint64(0)
 	for _, r := range l.job.runs {
-		must(keyFits(r.Key) && textFits(r.Label) && textFits(r.Host) && rememberFits(r.Remember) && r.Outcome != 0 && r.Attempts > 0, "lock %q: bad run of grant %d", l.name, r.Grant)
+		must(keyFits(r.Key) && textFits(r.Label) && textFits(r.Host) && rememberFits(r.Remember) && r.Outcome != 0 && r.Attempts > 0 && r.Exit.fits(), "lock %q: bad run of grant %d", l.name, r.Grant)
 		must(r.Grant > last && r.Grant <= s.LastNumber(), "lock %q: runs are not in order", l.name)
 		_, held := s.grant(r.Grant)
 		if last = r.Grant; r.Outcome == RunRunning {
@@ -230,4 +335,5 @@ func (s *State) checkRuns(l *lock) {
 		ended[r.Key] = true
 	}
 	must(len(ended) <= MaxRuns, "lock %q: %d runs are too many", l.name, len(ended))
+	s.checkArchive(l.job, ended)
 }

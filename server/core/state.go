@@ -61,10 +61,13 @@ type State struct {
 	closings     *btree.BTreeG[*lock]          // those that are closed, by name
 	waitsByKey   *btree.BTreeG[*wait]          // the waits with a key; see waitKeyLess
 	dueJobs      *btree.BTreeG[*job]           // by when a run is to be forgotten
-	jobCount     int                           // locks that have runs
+	jobs         *btree.BTreeG[*job]           // all of them; see jobSizeLess
 	events       eventLog                      // by revision, place in it
 	audits       *btree.BTreeG[*AuditRecord]   // by revision
 	refusals     *btree.BTreeG[*RefusedRecord] // by revision
+
+	archive   archive
+	runTotals RunTotals
 
 	keyState
 
@@ -109,6 +112,8 @@ func New(c Config) *State {
 	s.closings = btree.NewG(degree, lockLess)
 	s.waitsByKey = btree.NewG(degree, waitKeyLess)
 	s.dueJobs = newDueJobs()
+	s.jobs = btree.NewG(degree, jobSizeLess)
+	s.archive = newArchive()
 	s.audits = newHistory[AuditRecord]()
 	s.refusals = newHistory[RefusedRecord]()
 	s.setPendingLimit(maxPending)
@@ -147,6 +152,8 @@ func (s *State) Clone() *State {
 	c.closings = s.closings.Clone()
 	c.waitsByKey = s.waitsByKey.Clone()
 	c.dueJobs = s.dueJobs.Clone()
+	c.jobs = s.jobs.Clone()
+	c.archive = s.archive.clone()
 	c.events = s.events.clone()
 	c.audits = s.audits.Clone()
 	c.refusals = s.refusals.Clone()

@@ -31,7 +31,7 @@ func (s *State) Usage() Usage {
 	for _, m := range s.members {
 		u.Snapshot += int64(20 + len(m.Name) + len(m.ClientAddr) + len(m.PeerAddr))
 	}
-	for _, part := range [...]Usage{s.sessions.total, s.lanes.total, s.grants.total, s.tombs.total, s.waits.total, s.locks.total, s.events.total} {
+	for _, part := range [...]Usage{s.sessions.total, s.lanes.total, s.grants.total, s.tombs.total, s.waits.total, s.locks.total, s.events.total, s.archive.byKey.total} {
 		u.add(part, 1)
 	}
 	return u
@@ -74,7 +74,7 @@ func (l lane) usage() Usage {
 			bytes += 68 + len(h.Lock) + len(h.Label) + len(h.Host)
 		}
 		if run := r.run; run != nil {
-			bytes += 88 + len(run.Key) + len(run.Label) + len(run.Host)
+			bytes += 96 + MaxSignal + len(run.Key) + len(run.Label) + len(run.Host)
 		}
 	}
 	return sessionUsage(bytes)

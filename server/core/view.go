@@ -70,7 +70,7 @@ func (s *State) sessionView(x session, budget *int) SessionView {
 func (s *State) waitView(w *wait, x session, place int) WaitView {
 	return WaitView{
 		Session: w.session, Request: w.request, Lock: w.lock, Shared: w.shared,
-		Place: place, Since: w.since, Label: x.who.label, Host: x.who.host,
+		Place: place, Since: w.since, Label: x.who.label, Host: x.who.host, OnceFor: w.key(),
 	}
 }
 
@@ -132,7 +132,7 @@ func (s *State) lockView(l *lock, mostHolders, mostRuns int) LockView {
 		Limit: l.limit, Sealed: l.sealed, HolderCount: int(l.holders), Waiters: int(l.waiters),
 		Closed: l.closed(), ClosedCause: l.cause, Closing: l.closing, OpensAt: l.opensAt, ClosedBy: periodOf(l).closer,
 	}
-	l.job.show(&v, mostRuns)
+	s.showRuns(l.job, &v, mostRuns)
 	s.eachHolderOf(l, func(g *grant) bool {
 		v.Holders = append(v.Holders, s.holderView(g))
 		return len(v.Holders) < mostHolders

@@ -1218,7 +1218,8 @@ func (x *ReleaseRequest) GetSignal() string {
 type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The grant had been revoked and freed before this release, so another holder may have
-	// worked at the same time. Only the first copy of the request to arrive is told.
+	// worked at the same time. For a grant with once_for, any revoke sets this, because the run
+	// is then recorded as lost. Only the first copy of the request to arrive is told.
 	Ended         bool `protobuf:"varint,1,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

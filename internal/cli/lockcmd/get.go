@@ -99,6 +99,9 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 		if q.Shared {
 			mode = ", shared"
 		}
+		if q.OnceFor != "" {
+			mode = fmt.Sprintf(", key %q", q.OnceFor)
+		}
 		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
 			render.WaiterName(q), q.SessionID, output.Duration(q.Waited), mode))
 	}

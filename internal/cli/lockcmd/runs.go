@@ -18,7 +18,7 @@ import (
 
 // printRuns shows the runs of a job, if the lock has any.
 func printRuns(p *output.Page, l *cluster.Lock) {
-	if len(l.Runs) == 0 {
+	if l.RunCount == 0 {
 		return
 	}
 	success := "none is remembered"
@@ -26,9 +26,15 @@ func printRuns(p *output.Page, l *cluster.Lock) {
 		success = render.RunText(*l.LastSuccess)
 	}
 	p.Line("last success", success)
+	if l.ForgottenEarly > 0 {
+		p.Line("warning", fmt.Sprintf("keys forgotten early, because there were too many: %d; they can run again", l.ForgottenEarly))
+	}
 	p.Line("runs", output.Number(uint64(l.RunCount)))
 	for _, r := range l.Runs {
 		p.Line("  "+output.Printable(r.Outcome), render.RunText(r))
+	}
+	if rest := l.RunCount - len(l.Runs); rest > 0 {
+		p.Line("  …", fmt.Sprintf("and %d more", rest))
 	}
 }
 

@@ -34,6 +34,7 @@ type LockJSON struct {
 	Runs           []RunJSON    `json:"runs,omitempty"` // newest first; in lists only the newest
 	RunCount       int          `json:"run_count,omitempty"`
 	LastSuccess    *RunJSON     `json:"last_success,omitempty"`
+	ForgottenEarly int          `json:"forgotten_early,omitempty"`
 	CreateRevision string       `json:"create_revision"`
 	ModifyRevision string       `json:"modify_revision"`
 	Revision       string       `json:"revision"` // of the state that was read
@@ -75,6 +76,7 @@ type waiterJSON struct {
 	Host     string `json:"host"`
 	Shared   bool   `json:"shared"`
 	WaitedMS int64  `json:"waited_ms"`
+	OnceFor  string `json:"once_for,omitempty"`
 }
 
 // SessionJSON is the JSON form of a session.
@@ -124,7 +126,7 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 		Value: output.OptionalBytes(l.HasValue, l.Value), ValueSession: output.OptionalNumber(l.ValueSession),
 		Sealed: l.Sealed, Closed: l.Closed, ClosedCause: l.ClosedCause, OpensInMS: output.Millis(l.OpensIn),
 		CreateRevision: output.Number(l.CreateRevision), ModifyRevision: output.Number(l.ModifyRevision),
-		Revision: output.Number(l.Read.Revision), ReopenCommand: ReopenCommand(l, servers), RunCount: l.RunCount,
+		Revision: output.Number(l.Read.Revision), ReopenCommand: ReopenCommand(l, servers), RunCount: l.RunCount, ForgottenEarly: l.ForgottenEarly,
 	}
 	for _, r := range l.Runs {
 		out.Runs = append(out.Runs, ToRunJSON(r))
@@ -144,7 +146,7 @@ func ToLockJSON(l *cluster.Lock, servers string) LockJSON {
 	for _, w := range l.Queue {
 		out.Queue = append(out.Queue, waiterJSON{
 			Place: w.Place, Session: output.Number(w.SessionID), Identity: w.Identity, Label: w.Label, Host: w.Host,
-			Shared: w.Shared, WaitedMS: output.Millis(w.Waited),
+			Shared: w.Shared, WaitedMS: output.Millis(w.Waited), OnceFor: w.OnceFor,
 		})
 	}
 	return out
@@ -227,7 +229,7 @@ func ReopenCommand(l *cluster.Lock, servers string) string {
 func LockRow(l *cluster.Lock) []string {
 	state, grant, identity, holder, held, renewed := "free", "", "", "", "", ""
 	if len(l.Runs) > 0 {
-		state += ", last run " + output.Printable(l.Runs[0].Outcome)
+		state += ", last run " + output.Printable(l.Runs[0].Outcome) + " " + output.Duration(l.Runs[0].EndedAgo) + " ago"
 	}
 	if l.Closed {
 		state = "closed for " + output.Duration(l.OpensIn) + " (" + l.ClosedCause + ")"

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -24,18 +25,29 @@ type RunJSON struct {
 	Ended      string `json:"ended,omitempty"`
 	EndedAgoMS *int64 `json:"ended_ago_ms,omitempty"`
 	ForgetInMS *int64 `json:"forget_in_ms,omitempty"`
+	ExitCode   *int   `json:"exit_code,omitempty"`
+	Signal     string `json:"signal,omitempty"`
+	Cause      string `json:"cause,omitempty"` // why it was lost
 }
 
 // ToRunJSON converts a run.
 func ToRunJSON(r cluster.Run) RunJSON {
 	out := RunJSON{
 		Key: r.Key, Outcome: r.Outcome, Attempts: r.Attempts, Grant: output.Number(r.Grant), Session: output.Number(r.SessionID),
-		Label: r.Label, Host: r.Host, Started: r.Started.Format(time.RFC3339Nano), StartedAgoMS: output.Millis(r.StartedAgo),
+		Label: r.Label, Host: r.Host, Started: r.Started.Format(time.RFC3339Nano), StartedAgoMS: output.Millis(r.StartedAgo), Cause: r.Cause,
 	}
 	if r.Outcome != cluster.RunRunning {
 		out.Ended, out.EndedAgoMS, out.ForgetInMS = r.Ended.Format(time.RFC3339Nano), output.OptionalMillis(&r.EndedAgo), output.OptionalMillis(&r.ForgetIn)
 	}
+	if r.Exit != nil {
+		out.ExitCode, out.Signal = &r.Exit.Code, r.Exit.Signal
+	}
 	return out
+}
+
+var lossCauses = map[string]string{
+	"expired": "its lease expired", "ended": "its session was closed", "operator": "ended by an operator",
+	"max-hold": "it reached its maximum hold", "restored": "the service was restored",
 }
 
 // RunText says how, when and where a run ended.
@@ -48,9 +60,20 @@ func RunText(r cluster.Run) string {
 		}
 		text = fmt.Sprintf("%q %s at %s (%s ago)", r.Key, verb, r.Ended.Local().Format(layout), output.Duration(r.EndedAgo))
 	}
-	text += ", run by " + output.HolderName(r.Label, r.Host, r.SessionID)
+	if r.SessionID != 0 { // only the latest runs keep their holder
+		text += ", run by " + output.HolderName(r.Label, r.Host, r.SessionID)
+	}
 	if r.Attempts > 1 {
 		text += fmt.Sprintf(", attempt %d", r.Attempts)
+	}
+	if r.Cause != "" {
+		text += ", " + cmp.Or(lossCauses[r.Cause], output.Printable(r.Cause))
+	}
+	if e := r.Exit; e != nil && *e != (cluster.Exit{}) {
+		text += fmt.Sprintf(", exit code %d", e.Code)
+		if e.Signal != "" {
+			text += " after " + output.Printable(e.Signal)
+		}
 	}
 	return text
 }

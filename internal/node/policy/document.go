@@ -63,6 +63,16 @@ func (d Document) Extension() string {
 	return ""
 }
 
+// Sets reports whether any identity has a quota.
+func (d Document) Sets(q Quota) bool {
+	for _, spec := range d.Identities {
+		if _, ok := spec.Quotas[q.String()]; ok {
+			return true
+		}
+	}
+	return false
+}
+
 // IdentitySpec lists an identity's roles, credentials and quotas.
 type IdentitySpec struct {
 	Roles        []string         `json:"roles,omitempty"`
@@ -114,7 +124,7 @@ func ParseRight(name string) (Right, error) { return parseName[Right]("right", r
 // Quota is a resource that can be limited per identity.
 type Quota uint8
 
-// The quotas. MaxTTL and MaxClosing are in nanoseconds.
+// The quotas. MaxTTL, MaxClosing and MaxRemember are in nanoseconds.
 const (
 	Sessions Quota = iota
 	Locks
@@ -123,16 +133,17 @@ const (
 	RequestRate
 	MaxTTL
 	MaxClosing
+	MaxRemember // needs cluster version 8
 	QuotaCount
 )
 
-var quotaNames = []string{"sessions", "locks", "stored-bytes", "watches", "requests-per-second", "max-ttl", "max-closing"}
+var quotaNames = []string{"sessions", "locks", "stored-bytes", "watches", "requests-per-second", "max-ttl", "max-closing", "max-remember"}
 
 // String returns the quota's name in a policy file.
 func (q Quota) String() string { return quotaNames[q] }
 
 // IsDuration reports whether the quota limits a length of time.
-func (q Quota) IsDuration() bool { return q == MaxTTL || q == MaxClosing }
+func (q Quota) IsDuration() bool { return q == MaxTTL || q == MaxClosing || q == MaxRemember }
 
 // ParseQuota is the inverse of [Quota.String].
 func ParseQuota(name string) (Quota, error) { return parseName[Quota]("quota", quotaNames, name) }

@@ -61,13 +61,14 @@ func TestSizeAndTimeQuotas(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {
 		m := start(t, config(t))
-		m.apply("a lock,write a stored-bytes: 1KiB, max-ttl: 1h, max-closing: 1d, locks: 1")
+		m.apply("a lock,write a stored-bytes: 1KiB, max-ttl: 1h, max-closing: 1d, max-remember: 7d, locks: 1")
 		expand := strings.NewReplacer("$LARGE", "<"+strings.Repeat("x", 600)+">", "$SESSION", m.open("a", ""))
 		for _, step := range [][3]string{
 			{"OpenSession", `{"ttlMs":3600001}`, "max-ttl"},
 			{"etcd.LeaseGrant", `{"TTL":3601}`, "max-ttl"},
 			{"Acquire", `{"session":$SESSION,"request":{"n":1},"lock":"a","oncePerMs":86400001}`, "max-closing"},
 			{"Acquire", `{"session":$SESSION,"request":{"n":2},"lock":"a","lockDelayMs":86400001}`, "max-closing"},
+			{"Acquire", `{"session":$SESSION,"request":{"lane":9,"n":1},"lock":"a","onceFor":"k","rememberMs":604800001}`, "max-remember"},
 			{"Put", `{"lock":"a/1","value":$LARGE}`},
 			{"Put", `{"lock":"a/1","value":$LARGE}`},
 			{"Put", `{"lock":"a/2"}`, "stored-bytes"},

@@ -53,7 +53,7 @@ func TestRefusalsAreCountedAndLogged(t *testing.T) {
 		return len(res.MissingMembers) == 0
 	})
 	wantEqual(t, "usage and refusals", got,
-		"denied 4, sessions 1/1 2, locks 1/1 2, stored-bytes 0/1 2, watches 1/1 1, requests-per-second 0/0 0, max-ttl-ms 0/3600000 2, max-closing-ms 0/3600000 1")
+		"denied 4, sessions 1/1 2, locks 1/1 2, stored-bytes 0/1 2, watches 1/1 1, requests-per-second 0/0 0, max-ttl-ms 0/3600000 2, max-closing-ms 0/3600000 1, max-remember-ms 0/0 0")
 	testwait.Until(t, "the last log record", func() bool { return log.count("identity=slow reason=requests-per-second count=1 call=ListLocks") == 1 })
 	wantEqual(t, "records of two refusals", log.count("identity=a reason=locks"), 1)
 

@@ -25,8 +25,9 @@ const (
 type Report struct {
 	Waiters, QueueCount, LongestQueue, DeadlockCount int
 	// The longest waits at the head of a queue. A request with a value counts as an
-	// election candidate, which is expected to wait indefinitely.
-	OldestPlain, OldestCandidate time.Duration
+	// election candidate, which is expected to wait indefinitely. A standby is expected to
+	// wait for as long as the run of its key takes.
+	OldestPlain, OldestCandidate, OldestStandby time.Duration
 
 	Queues     []Queue // those with the oldest waiters, oldest first
 	Deadlocks  []Deadlock
@@ -81,9 +82,12 @@ func (r *Report) add(head core.QueuedRequest, length int, waited time.Duration) 
 	r.Waiters += length
 	r.QueueCount++
 	r.LongestQueue = max(r.LongestQueue, length)
-	if head.HasValue {
+	switch {
+	case head.HasValue:
 		r.OldestCandidate = max(r.OldestCandidate, waited)
-	} else {
+	case head.Standby:
+		r.OldestStandby = max(r.OldestStandby, waited)
+	default:
 		r.OldestPlain = max(r.OldestPlain, waited)
 	}
 	if at := sort.Search(len(r.Queues), func(i int) bool { return r.Queues[i].Oldest.Since > head.Since }); at < maxQueues {

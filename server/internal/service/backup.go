@@ -33,6 +33,11 @@ func (c *Call) Backup(ctx context.Context, stale bool, maxVersion uint32, by str
 		if err != nil {
 			return noEffect(err)
 		}
+		state := image.State.ReadableBy(maxVersion)
+		// Lower versions stand for a client that states none, which gets the file regardless.
+		if maxVersion > 3 && state.Version() > maxVersion {
+			return Refuse(driver.Unsupported, "the data needs cluster version %d, and this client reads up to %d: take the backup with the servers' release of holdfast", state.Version(), maxVersion)
+		}
 		sent := 0
 		out := bufio.NewWriterSize(writerFunc(func(chunk []byte) error {
 			if s.stopping.Err() != nil {
@@ -41,7 +46,7 @@ func (c *Call) Backup(ctx context.Context, stale bool, maxVersion uint32, by str
 			sent += len(chunk)
 			return send(chunk)
 		}), backupChunk)
-		h, err := backup.Write(out, image.State.ReadableBy(maxVersion), backup.Info{Term: image.Term, TakenAt: time.Now(), Server: s.cfg.Version})
+		h, err := backup.Write(out, state, backup.Info{Term: image.Term, TakenAt: time.Now(), Server: s.cfg.Version})
 		if err == nil {
 			err = out.Flush()
 		}

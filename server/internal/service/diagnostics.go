@@ -14,7 +14,7 @@ const (
 	// InspectLock lists this many waiters, and this many ended grants and refusals.
 	inspectWaiters, inspectRecords = 1000, 50
 	// waitBytes bounds the size of a queue or a step of a deadlock in a response.
-	waitBytes = itemBytes + identityBytes + 2*core.MaxLockName + 2*core.MaxLabel
+	waitBytes = itemBytes + identityBytes + 2*core.MaxLockName + 2*core.MaxLabel + core.MaxRunKey
 )
 
 // Certificate is the earliest expiry in one TLS file of this member.
@@ -31,10 +31,13 @@ func (c *Call) Certificates() []Certificate {
 	return c.s.cfg.Certificates()
 }
 
-// Diagnosis describes the queues that a caller may read, and counts what it can list.
+// Diagnosis describes the queues and jobs that a caller may read, and counts what it can list.
 type Diagnosis struct {
 	contention.Report
 	Totals Totals
+
+	JobCount, UnhealthyJobCount int
+	UnhealthyJobs               []JobHealth // the first ones by name
 }
 
 // Diagnose reports on the locks that the caller may read.
@@ -42,12 +45,21 @@ func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info Read
 	info, err = c.queryAs(ctx, anyIdentity, c.s.pools.lists, stale, nil, func(s *core.State, now Moment) int {
 		who := c.identity()
 		r.Totals = totalsFor(who, s)
-		r.Report = contention.Analyze(s, now.Clock, func(lock string) bool { return who.Can(policy.Read, lock) })
+		readable := func(lock string) bool { return who.Can(policy.Read, lock) }
+		r.Report = contention.Analyze(s, now.Clock, readable)
+		jobs := surveyJobs(s, now, readable)
+		r.JobCount, r.UnhealthyJobCount = len(jobs.Healthy)+len(jobs.Unhealthy), len(jobs.Unhealthy)
+		r.UnhealthyJobs = jobs.Unhealthy[:min(len(jobs.Unhealthy), maxJobsListed)]
+		r.Incomplete = r.Incomplete || jobs.Incomplete
+		jobBytes := 0
+		for _, j := range r.UnhealthyJobs {
+			jobBytes += itemBytes + len(j.Lock) + runBytes(j.LastRun) + runBytes(j.LastSuccess)
+		}
 		waits := len(r.Queues)
 		for _, d := range r.Deadlocks {
 			waits += len(d.Steps)
 		}
-		return waits * waitBytes
+		return waits*waitBytes + jobBytes
 	})
 	return r, info, err
 }

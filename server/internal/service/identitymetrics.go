@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/node/policy"
 )
 
-// maxMetricIdentities bounds the number of series: an identity has at most 19.
+// maxMetricIdentities bounds the number of series: an identity has at most 21.
 const maxMetricIdentities = 1000
 
 var (

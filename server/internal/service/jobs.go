@@ -69,6 +69,23 @@ func (s *Service) checkJobsVersion() error {
 	}
 }
 
+// withoutNewerFields drops the exit of a release until the cluster can record it. The outcome
+// matters more than its details, so the release must not be refused during an upgrade.
+func (s *Service) withoutNewerFields(cmd core.Command) core.Command {
+	if r, ok := cmd.(core.Release); ok && r.Exit != nil && s.node.Status().Version < core.ArchiveVersion {
+		r.Exit = nil
+		return r
+	}
+	return cmd
+}
+
+func checkExit(e *core.Exit) error {
+	if e == nil {
+		return nil
+	}
+	return require(len(e.Signal) <= core.MaxSignal, "signal has %d bytes: want at most %d", len(e.Signal), core.MaxSignal)
+}
+
 func checkRunKey(field, key string) error {
 	err := core.ValidateRunKey(key)
 	return require(err == nil, "%s: %v", field, err)
@@ -135,5 +152,5 @@ func runBytes(r *core.Run) int {
 	if r == nil {
 		return 0
 	}
-	return 2*itemBytes + len(r.Key) + len(r.Label) + len(r.Host)
+	return 2*itemBytes + core.MaxSignal + len(r.Key) + len(r.Label) + len(r.Host)
 }

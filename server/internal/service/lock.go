@@ -45,6 +45,8 @@ type Grant struct {
 	MaxHoldLeft time.Duration // 0 without a maximum hold
 	Ended       bool          // the request is a retry, and its grant has ended
 	OnceFor     string
+	// Attempt and ForgottenEarly are as in [core.Result].
+	Attempt, ForgottenEarly uint32
 }
 
 // Acquire waits for a lock. If the call is interrupted, the request keeps its place
@@ -104,6 +106,7 @@ func (s *Service) grant(a nodeloop.Answer, cmd core.Acquire) (Grant, error) {
 	}
 	g := a.Result.Grant
 	out := Grant{Number: g.Number, Token: Moment{Domain: a.Domain}.Token(g), Ended: a.Result.Ended, OnceFor: cmd.OnceFor}
+	out.Attempt, out.ForgottenEarly = a.Result.Attempt, a.Result.ForgottenEarly
 	if g.EndsAt != 0 {
 		out.MaxHoldLeft = max(s.now().Until(g.EndsAt), 1)
 	}

@@ -12,6 +12,7 @@ import (
 
 // metrics are those of the API and of the log's events. The node has its own.
 type metrics struct {
+	jobs          *jobMetrics
 	all           []prometheus.Collector
 	eventCounters map[uint32]prometheus.Counter // by kind and cause; used on the node loop
 	refusalLog    refusalLog
@@ -57,6 +58,7 @@ func newMetrics(s *Service) *metrics {
 	}, []string{"method"}))
 
 	add(m, &queueMetrics{service: s})
+	m.jobs = add(m, &jobMetrics{service: s})
 	gauge := func(name, help string, read func() float64) {
 		add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, read))
 	}

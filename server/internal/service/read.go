@@ -179,7 +179,7 @@ func lockBytes(l *core.LockView) int {
 		n += itemBytes + identityBytes + tokenBytes(l.Name) + len(h.Label) + len(h.Host) + len(h.By)
 	}
 	for _, w := range l.Queue {
-		n += itemBytes + identityBytes + len(w.Label) + len(w.Host)
+		n += itemBytes + identityBytes + len(w.Label) + len(w.Host) + len(w.OnceFor)
 	}
 	return n
 }

@@ -17,6 +17,9 @@ import (
 type Secret struct {
 	Hash [32]byte
 	Err  error // set if the adapter could not decode the proof
+	// KeepIdentity says that the caller acts for the session's client, and is not that client
+	// with a new credential.
+	KeepIdentity bool
 }
 
 // claim is a session that a caller claims to own, and the result of checking it.
@@ -67,6 +70,10 @@ func (c *Call) checkClaims(ctx context.Context, urgent bool, claims []*claim) {
 					cl.stored, cl.found = r.State.SessionSecretHash(cl.id)
 					timing, _ := r.State.SessionTiming(cl.id)
 					cl.ttl, cl.adopt = timing.TTL, r.State.Adoptable(adoption(cl))
+					if cl.secret.KeepIdentity && r.State.HasValidOwner(cl.id) {
+						owner, _ := r.State.SessionOwner(cl.id)
+						cl.adopt = cl.adopt && owner == caller.Owner
+					}
 					cl.lapsed = checkRenewable(r.State, cl.id)
 				}
 			}))
@@ -209,7 +216,7 @@ func (c *Call) Free(ctx context.Context, cmd core.Command, secret Secret) (revok
 	if err != nil {
 		return false, err
 	}
-	result, err := c.s.do(ctx, cmd)
+	result, err := c.s.do(ctx, c.s.withoutNewerFields(cmd))
 	return result.Ended, c.freed(cmd, err)
 }
 

@@ -244,7 +244,7 @@ func (st *Stream) Acquire(id uint64, r AcquireRequest) error {
 func (st *Stream) Free(id uint64, cmd core.Command) error {
 	session, err := checkFree(cmd)
 	if err = st.enterFor(session, cmp.Or(err, checkSessionID(session))); err == nil {
-		st.submitExempt(cmd, st.newPending(id, cmd).onAnswer)
+		st.submitExempt(st.call.s.withoutNewerFields(cmd), st.newPending(id, cmd).onAnswer)
 	} else if _, end := cmd.(core.End); end && Classify(err).Kind == driver.SessionLost {
 		st.responder.Freed(id, cmd, false, nil)
 		return nil

@@ -140,7 +140,7 @@ func checkFree(cmd core.Command) (core.SessionID, error) {
 	case core.Cancel:
 		return c.Session, checkRequest(c.Request)
 	case core.Release:
-		return c.Session, checkGrant(c.Grant)
+		return c.Session, cmp.Or(checkGrant(c.Grant), checkExit(c.Exit))
 	case core.End:
 		return c.ID, require(!c.Operator, "only an operator can expel a session")
 	}

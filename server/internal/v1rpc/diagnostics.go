@@ -21,6 +21,7 @@ func diagnose(ctx context.Context, c *call, m *pb.DiagnoseRequest) (*pb.Diagnose
 		Waiters: uint32(r.Waiters), QueueCount: uint32(r.QueueCount), LongestQueue: uint32(r.LongestQueue), Queues: messages(info, r.Queues, queueMessage),
 		DeadlockCount: uint32(r.DeadlockCount), Deadlocks: messages(info, r.Deadlocks, deadlockMessage),
 		Incomplete: r.Incomplete, Cluster: cluster, Read: readInfo(info),
+		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), UnhealthyJobs: messages(info.Moment, r.UnhealthyJobs, unhealthyJobMessage),
 		Totals: &pb.Totals{Locks: uint64(r.Totals.Locks), Sessions: uint64(r.Totals.Sessions), Leases: uint64(r.Totals.Leases), WholeCluster: r.Totals.WholeCluster},
 	}, err
 }

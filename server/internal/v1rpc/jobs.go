@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/server/core"
 	"holdfast/server/internal/service"
 	"holdfast/wire"
 	pb "holdfast/wire/holdfastv1"
@@ -29,6 +30,21 @@ func runMessage(r service.Run) *pb.Run {
 	}
 	if !r.EndedAt.IsZero() {
 		out.Ended = r.EndedAt.Format(time.RFC3339)
+	}
+	if r.Exit != nil {
+		out.ExitCode, out.Signal = new(r.Exit.Code), r.Exit.Signal
+	}
+	out.Cause = service.CauseNames[r.Cause]
+	if r.Cause == core.CauseEpoch {
+		out.Cause = "restored"
+	}
+	return out
+}
+
+func unhealthyJobMessage(now service.Moment, j *service.JobHealth) *pb.UnhealthyJob {
+	out := &pb.UnhealthyJob{Lock: j.Lock, LastRun: runMessage(now.Run(j.LastRun)), Overdue: j.Overdue}
+	if j.LastSuccess != nil {
+		out.LastSuccess = runMessage(now.Run(j.LastSuccess))
 	}
 	return out
 }

@@ -50,7 +50,7 @@ func keepAliveResponse(l service.Lease) *pb.KeepAliveResponse {
 
 func lockMessage(r service.ReadInfo, l *core.LockView) *pb.Lock {
 	out := &pb.Lock{
-		Name: l.Name, CreateRevision: uint64(l.Created), ModifyRevision: uint64(l.Modified), Limit: l.Limit, Sealed: l.Sealed,
+		Name: l.Name, CreateRevision: uint64(l.Created), ModifyRevision: uint64(l.Modified), Limit: l.Limit, Sealed: l.Sealed, ForgottenEarly: l.ForgottenEarly,
 		Value: l.Value, ValueSession: uint64(l.ValueSession), ValueGrant: l.ValueGrant,
 		HolderCount: uint32(l.HolderCount), Holders: messages(r, l.Holders, holderMessage), Waiters: uint32(l.Waiters), Queue: messages(r, l.Queue, waiterMessage),
 		Closed: l.Closed, ClosedCause: service.CauseNames[l.ClosedCause], OpensInMs: wire.MillisUp(r.Until(l.OpensAt)),
@@ -70,7 +70,7 @@ func lockMessage(r service.ReadInfo, l *core.LockView) *pb.Lock {
 func waiterMessage(r service.ReadInfo, w *core.WaitView) *pb.Waiter {
 	return &pb.Waiter{
 		SessionId: uint64(w.Session), Identity: r.Identity(w.Session), Label: w.Label, Host: w.Host,
-		Shared: w.Shared, Place: uint32(w.Place), WaitedMs: wire.Millis(r.Since(w.Since)),
+		Shared: w.Shared, Place: uint32(w.Place), WaitedMs: wire.Millis(r.Since(w.Since)), OnceFor: w.OnceFor,
 	}
 }
 

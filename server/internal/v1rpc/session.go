@@ -21,7 +21,9 @@ func secretOf(ref *pb.SessionRef) service.Secret {
 	case ref.GetId() == 0:
 		return service.Secret{} // the service reports the missing ID
 	}
-	return parseSecret("session.", ref.GetSecret())
+	secret := parseSecret("session.", ref.GetSecret())
+	secret.KeepIdentity = ref.GetKeepIdentity()
+	return secret
 }
 
 func parseSecret(fieldPrefix, text string) service.Secret {
@@ -74,7 +76,7 @@ func acquireRequest(m *pb.AcquireRequest) service.AcquireRequest {
 
 func acquireResponse(g service.Grant) *pb.AcquireResponse {
 	grant := wire.Grant(g.Number, g.Token, g.MaxHoldLeft)
-	grant.OnceFor = g.OnceFor
+	grant.OnceFor, grant.Attempt, grant.ForgottenEarly = g.OnceFor, g.Attempt, g.ForgottenEarly
 	return &pb.AcquireResponse{Grant: grant, Ended: g.Ended}
 }
 
@@ -99,7 +101,11 @@ func cancelAcquire(ctx context.Context, c *call, m *pb.CancelRequest) (*pb.Cance
 }
 
 func releaseCommand(m *pb.ReleaseRequest) core.Command {
-	return core.Release{Session: sessionID(m.Session), Grant: m.Grant, Failed: m.Failed}
+	cmd := core.Release{Session: sessionID(m.Session), Grant: m.Grant, Failed: m.Failed}
+	if m.ExitCode != nil || m.Signal != "" {
+		cmd.Exit = &core.Exit{Code: m.GetExitCode(), Signal: m.Signal}
+	}
+	return cmd
 }
 
 func release(ctx context.Context, c *call, m *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
