@@ -10,37 +10,67 @@ import (
 	pb "holdfast/wire/holdfastv1"
 )
 
-// A failed run used to be shown as a green "Released".
+// A failed run used to be shown as a green "Released", and not at all on the overview.
 func TestFailedJob(t *testing.T) {
 	const runs, markup = "[data-key=Runs]", `<img src=x onerror=alert(1)>&amp;"é`
 	m := member{Name: "n1", Dir: t.TempDir(), Addr: port.For(t)}
 	m.awaitReady(t, m.start(t))
 	p, c := openPage(t, m), m.connect(t)
-	run := func(host, key string, failed bool) {
+	ask := func(host, key string) (*pb.SessionRef, *pb.Grant) {
 		s := c.open("cron: make-invoices", host, time.Hour)
 		request := c.request(s, 1, "billing")
 		request.GetAcquire().OnceFor, request.GetAcquire().RetryFailed = &key, true
-		grant := c.send(request).GetAcquire().GetGrant()
-		c.send(&pb.ClientFrame{Body: &pb.ClientFrame_Release{Release: &pb.ReleaseRequest{Session: s, Grant: grant.Number, Failed: failed}}})
+		return s, c.send(request).GetAcquire().GetGrant()
+	}
+	run := func(host, key string, failed bool) {
+		s, grant := ask(host, key)
+		release := &pb.ReleaseRequest{Session: s, Grant: grant.Number, Failed: failed}
+		if failed {
+			release.ExitCode, release.Signal = new(int32(143)), "SIGTERM"
+		}
+		c.send(&pb.ClientFrame{Body: &pb.ClientFrame_Release{Release: release}})
 	}
 	run("app-1.internal", markup, false)
 	run("app-2.internal", "2027-03-13", false)
 	run("app-1.internal", "2027-03-14", true)
 	run("app-3.internal", "2027-03-14", true)
 
+	const jobs = `[data-key="Failed and overdue jobs"]`
+	p.shows(jobs, "1 of 1", "billing", "2027-03-14", "Exit code 143 after SIGTERM")
+	p.inspect("failed-overview")
+	p.click(jobs + " a")
+	p.shows(runs, "3 in total")
 	p.visit("view", "locks")
-	p.shows("tbody .badge.bad", "Last run failed")
+	p.shows("tbody .badge.bad", "Last run failed", "ago")
 	p.click("tbody a")
 	p.shows(".title .badge.bad", "Last run failed")
 	p.shows(runs, "Last success", markup)
 	p.shows(runs+" tbody tr", "2027-03-14", "Failed", "app-3.internal")
 	p.has(1, runs+" .badge.bad")
 	p.has(2, runs+" .badge.good")
-	p.has(2, timeline+" .badge.bad")
+	p.has(0, timeline)
 	p.has(0, "main img")
-	p.inspect("failed-job")
 
 	run("app-2.internal", "2027-03-14", false)
 	p.shows(".title", "Last run succeeded")
 	p.has(0, runs+" .badge.bad")
+
+	// Revoking a holder that is gone left the lock held for a whole TTL.
+	ask("abandoned", markup+"2")
+	ask("next", markup+"3")
+	p.shows(waiters, markup+"3")
+	p.click(holders + " button")
+	p.confirm("The grant is revoked")
+	p.shows(holders, "Free now")
+	p.click(holders + " button")
+	p.confirm("The grant has ended")
+	p.shows(holders, "next")
+	p.shows(runs, "Lost", "Ended by operator console")
+	ask("standby", markup+"3")
+	p.shows(waiters, "standby")
+	p.has(0, "main img")
+	p.inspect("failed-job")
+	p.visit("view", "overview")
+	p.shows(jobs, markup+"2", "Lost")
+	p.has(0, "main img")
 }

@@ -1,10 +1,10 @@
 /** @import {Cluster, Inspection, Lock, Query, View} from "./types.js" */
-import { reopen, revoke } from "./actions.js";
+import { freeNow, reopen, revoke } from "./actions.js";
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
 import { refusalCard } from "./refusals.js";
-import { lastRunBadge, runsCard } from "./runs.js";
+import { keyCell, lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
 import { badge, button, card, identityLink, lockState, owner, portion, reopening, sessionLink, stack, table } from "./widgets.js";
 
@@ -18,6 +18,7 @@ export async function loadLock({ params, allowStale, signal }) {
   ]);
   const { lock, refusals = [] } = inspection;
   const { queue = [] } = lock;
+  const keyColumn = queue.some((w) => w.onceFor) ? ["Key"] : [];
   const leads = cluster.nodeId === cluster.leaderId;
   return {
     title: name,
@@ -28,11 +29,11 @@ export async function loadLock({ params, allowStale, signal }) {
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
-      runsCard(lock),
+      runsCard(inspection),
       timeline(inspection),
-      card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for"],
+      card("Waiters", portion(queue, lock.waiters), table("Waiters", ["Place", "Client", "Identity", "Session", "Mode", "Waiting for", ...keyColumn],
         queue.map((w) => [`${w.sessionId}`, count(w.place), owner(w), identityLink(w.identity), sessionLink(w.sessionId),
-          w.shared ? "Shared" : "Exclusive", duration(w.waitedMs)]),
+          w.shared ? "Shared" : "Exclusive", duration(w.waitedMs), keyCell(w.onceFor)]),
         "No client is waiting.")),
       refusalCard(refusals),
     ],
@@ -67,6 +68,6 @@ function holders(lock, live, operate) {
     h("code", {}, holder.tokenNumber),
     stack(duration(holder.heldMs), live && `since ${time(Date.now() - Number(holder.heldMs ?? 0))}`),
     holder.revoked ? badge("warn", "Revoked") : live ? duration(holder.ttlLeftMs) : "Unknown",
-    !holder.revoked && button("Revoke…", () => revoke(lock.name, holder), { class: "danger" }),
+    button(holder.revoked ? "Free now…" : "Revoke…", () => (holder.revoked ? freeNow : revoke)(lock.name, holder), { class: "danger" }),
   ]), "No client holds this lock."));
 }

@@ -3,6 +3,7 @@ import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration } from "./format.js";
 import { memberCard, unreachable, warnings } from "./members.js";
+import { jobsCard } from "./runs.js";
 import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
@@ -30,10 +31,11 @@ export async function loadOverview({ allowStale, signal, who }) {
       ...nodes.flatMap(warnings).sort().map((text) => h("p", { class: "notice warn" }, text)),
       (degraded || !live) && members(live, answering),
       ...fullQuotas(who),
-      report.incomplete && h("p", { class: "notice warn" }, "There are too many queues or holders to examine them all. The counts are lower bounds."),
+      report.incomplete && h("p", { class: "notice warn" }, "There are too many queues, holders or jobs to examine them all. The counts are lower bounds."),
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
         h("p", { class: "notice bad" }, "These sessions wait for each other. Holdfast will not break the cycle: stop one of the clients, or revoke its grant."),
         ...deadlocks.map(cycle)),
+      jobsCard(report),
       who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
         queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
         "No client is waiting for a lock.")),

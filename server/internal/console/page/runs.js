@@ -1,7 +1,7 @@
-/** @import {Lock, Run} from "./types.js" */
+/** @import {Diagnosis, Inspection, Lock, Run} from "./types.js" */
 import { h } from "./dom.js";
 import { count, duration, printable, time } from "./format.js";
-import { badge, card, owner, stack, table } from "./widgets.js";
+import { badge, card, lockLink, owner, portion, stack, table } from "./widgets.js";
 
 /** @type {Record<string, [tone: string, text: string]>} */
 const outcomes = {
@@ -9,6 +9,15 @@ const outcomes = {
   succeeded: ["good", "Succeeded"],
   failed: ["bad", "Failed"],
   lost: ["bad", "Lost"],
+};
+
+/** @type {Record<string, string>} */
+const causes = {
+  expired: "Lease expired",
+  ended: "Session closed",
+  operator: "Ended by operator",
+  "max-hold": "Max hold reached",
+  restored: "Ended by a restore",
 };
 
 /** @param {Run} run @returns {[tone: string, text: string]} */
@@ -20,19 +29,52 @@ function outcomeOf({ outcome }) {
 export function lastRunBadge({ runs: [run] = [] }) {
   if (!run || run.outcome === "running") return undefined;
   const [tone, text] = outcomeOf(run);
-  return badge(tone, `Last run ${text.toLowerCase()}`);
+  return badge(tone, `Last run ${text.toLowerCase()} ${duration(run.endedAgoMs)} ago`);
 }
 
-/** Lists the remembered runs of a job, if there are any. @param {Lock} lock */
-export function runsCard({ runs = [], lastSuccess }) {
-  const note = lastSuccess ? `Last success ${duration(lastSuccess.endedAgoMs)} ago` : "No success is remembered";
-  return runs.length > 0 && card("Runs", note, table("Runs", ["Key", "Outcome", "Client", "Started", "Took", "Attempt"], runs.map((run) => [
-    run.key,
-    h("span", { class: "name" }, printable(run.key)),
-    badge(...outcomeOf(run)),
-    owner(run),
-    stack(`${duration(run.startedAgoMs)} ago`, time(run.started)),
-    run.ended && duration(Math.max(0, Number(run.startedAgoMs ?? 0) - Number(run.endedAgoMs ?? 0))),
-    count(run.attempts),
-  ])));
+/** Shows an outcome with its cause and exit status. @param {Run} run @param {string} [operator] */
+function outcomeCell(run, operator) {
+  const { cause, exitCode, signal } = run;
+  const loss = cause && `${causes[cause] ?? cause} ${printable(operator)}`.trim();
+  const exit = (exitCode || signal) && `Exit code ${exitCode ?? 0}${signal ? ` after ${printable(signal)}` : ""}`;
+  return stack(badge(...outcomeOf(run)), [loss, exit].filter(Boolean).join(". "));
+}
+
+/** Shows the key of a run or a waiter. @param {string} [key] */
+export function keyCell(key) {
+  return key && h("span", { class: "name" }, printable(key));
+}
+
+/** Lists the remembered runs of a job, if there are any. @param {Inspection} inspection */
+export function runsCard({ lock: { runs = [], runCount = 0, lastSuccess, forgottenEarly = 0 }, ended = [] }) {
+  const operators = new Map(ended.map(({ event }) => [event.grant, event.by]));
+  const total = runs.length < runCount ? `Latest ${count(runs.length)} of ${count(runCount)}` : `${count(runCount)} in total`;
+  const success = lastSuccess ? `Last success ${duration(lastSuccess.endedAgoMs)} ago` : "No success is remembered";
+  return runCount > 0 && card("Runs", `${total} · ${success}`,
+    forgottenEarly > 0 && h("p", { class: "notice warn" }, `Keys forgotten early, because there were too many: ${count(forgottenEarly)}. They can run again.`),
+    table("Runs", ["Key", "Outcome", "Client", "Token", "Started", "Took", "Attempt"], runs.map((run) => [
+      run.key,
+      keyCell(run.key),
+      outcomeCell(run, operators.get(run.grant)),
+      owner(run),
+      h("code", {}, run.grant),
+      stack(`${duration(run.startedAgoMs)} ago`, time(run.started)),
+      run.ended && duration(Math.max(0, Number(run.startedAgoMs ?? 0) - Number(run.endedAgoMs ?? 0))),
+      count(run.attempts),
+    ]), "Only the keys and outcomes of these runs are kept."));
+}
+
+/** Lists the jobs that have failed or are overdue, if there are any jobs. @param {Diagnosis} report */
+export function jobsCard({ jobCount = 0, unhealthyJobCount = 0, unhealthyJobs = [] }) {
+  const title = "Failed and overdue jobs";
+  const note = unhealthyJobs.length < unhealthyJobCount ? portion(unhealthyJobs, unhealthyJobCount) : `${count(unhealthyJobCount)} of ${count(jobCount)}`;
+  return jobCount > 0 && card(title, note,
+    table(title, ["Job", "Problem", "Last run", "Client", "Last success"], unhealthyJobs.map(({ lock, lastRun, lastSuccess, overdue }) => [
+      lock,
+      lockLink(lock),
+      h("div", {}, lastRun.outcome !== "succeeded" && outcomeCell(lastRun), overdue && badge("warn", "Overdue")),
+      stack(keyCell(lastRun.key), `${duration(lastRun.endedAgoMs)} ago`),
+      owner(lastRun),
+      lastSuccess ? `${duration(lastSuccess.endedAgoMs)} ago` : "None",
+    ]), "No job has failed its last run or is overdue."));
 }

@@ -24,12 +24,17 @@ function ending({ cause, failed, onceFor }, revoked) {
   return onceFor && cause !== "released" ? ["bad", usual[1]] : usual;
 }
 
-/** Draws the current and recent grants of a lock on one time axis. @param {Inspection} inspection */
+/**
+ * Draws the current and recent grants of a lock on one time axis, except those for the keys in its table of runs.
+ * @param {Inspection} inspection
+ */
 export function timeline({ lock, ended = [], historyMs }) {
+  const { runs = [] } = lock;
+  const keys = new Set(runs.map((run) => run.key));
   // from and to are milliseconds before now.
-  const current = (lock.holders ?? []).slice(0, 50).map((who) => (
+  const current = (lock.holders ?? []).filter((who) => who.grant !== runs[0]?.grant).slice(0, 50).map((who) => (
     { who, from: Number(who.heldMs ?? 0), to: 0, held: duration(who.heldMs), tone: "info", text: "Still held", detail: "" }));
-  const past = ended.map(({ event: who, agoMs, heldMs, revoked }) => {
+  const past = ended.filter(({ event }) => !keys.has(event.onceFor ?? "")).map(({ event: who, agoMs, heldMs, revoked }) => {
     const to = Number(agoMs ?? 0);
     const from = heldMs ? to + Number(heldMs) : Number(historyMs ?? 0);
     const [tone, text] = ending(who, revoked);
@@ -37,6 +42,7 @@ export function timeline({ lock, ended = [], historyMs }) {
     return { who, from, to, held: `${heldMs ? "" : "over "}${duration(from - to)}`, tone, text, detail };
   });
   const grants = [...current, ...past];
+  if (runs.length > 0 && grants.length === 0) return undefined;
   const span = Math.max(1000, ...grants.map((g) => g.from));
   return card("Timeline", `The cluster's event history covers ${duration(historyMs)}`,
     table("Timeline", ["Token", "Holder", `${duration(span)} ago → now`, "Held for", "Outcome"], grants.map((g) => [
