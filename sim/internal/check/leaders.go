@@ -85,6 +85,13 @@ func (ck *Checker) checkPausedLeader(s *world.Server, bursts int) int {
 	if paused < window*7/10 || !s.Leading || s.LeaderSince > since || !busy || s.Loop.Health().TransferAt != 0 || s.Loop.Successor() == 0 {
 		return 0
 	}
+	// A leader does not yield to members that suffer from pauses too (B9): that gains clients no
+	// grants on average, and the elections cost them sessions.
+	if slices.ContainsFunc(ck.w.Servers, func(o *world.Server) bool {
+		return o != s && o.Up && (o.Loop.Health().Paused || o.Loop.Health().Demoted)
+	}) {
+		return 0
+	}
 	if bursts++; bursts == 5 {
 		ck.Violate(spec.PausedLeader, "%s was paused for %v of %v but did not transfer leadership", s.Name, paused, window)
 	}
