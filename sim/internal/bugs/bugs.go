@@ -55,7 +55,7 @@ var caught = []bug{
 	{name: "B9-expiry-at-once", what: "what is due after a stall is done before connections are read", within: 50, focus: stalls, focusText: "paused servers"},
 	{name: "B9-a-stall-is-silence", what: "both: a stall counts, and expiries follow it at once", within: 20, focus: stalls, focusText: "paused servers"},
 	{name: "B9-hold-without-limit", what: "expiry waits for a drain that recurring pauses keep restarting", within: 20, quick: true, focus: only(spec.Stutter, spec.Restart), focusText: "recurring pauses, clients that die"},
-	{name: "B9-keeps-its-office", what: "a mostly paused leader keeps its role", within: 20, focus: all(multiServer, only(spec.Stutter)), focusText: "servers that run in short bursts"},
+	{name: "B9-keeps-its-office", what: "a mostly paused leader keeps its role", within: 20, focus: rareStutters, focusText: "servers that run in short bursts"},
 	{name: "B10-from-answer", what: "the client's lease counts from the answer's arrival", within: 100, focus: lateAnswers, focusText: "late messages, clients that fall silent"},
 	{name: "B10-no-margin", what: "the client's lease has no margin", within: 50, focus: all(skewed, often(spec.CutClient)), focusText: "clocks that differ by 9 %, clients cut off"},
 	{name: "B10-clock-stops-in-sleep", what: "the client's clock stops while its machine sleeps", within: 20, focus: all(boundedSkew, often(spec.Sleep)), focusText: "machines that sleep"},

@@ -203,3 +203,9 @@ func smallVolumes(s *spec.Setup) {
 func killedLeaders(s *spec.Setup) {
 	s.Servers, s.Clients, s.Tick, s.Rates = 3, 3, 100*time.Millisecond, spec.Rates{spec.Kill: 900}
 }
+
+// rareStutters seldom pauses two servers at once, because a leader yields only to steady members.
+func rareStutters(s *spec.Setup) {
+	s.Servers, s.Clients, s.KeyClients, s.Faulty = 3, 5, 0, 5*time.Minute
+	s.Rates = spec.Rates{spec.Stutter: 150}
+}
