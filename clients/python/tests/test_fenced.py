@@ -57,6 +57,19 @@ def new_gate(source):
     return PostgresGate(source)
 
 
+def test_isolation_of_one_block(engine, url, client, name):
+    gate, show = new_gate(engine), "SHOW transaction_isolation"
+    with client.lock(name, arm=[gate]) as grant, orm.Session(engine) as session:
+        with psycopg.connect(url) as plain:
+            for connection, sql in ((session, text(show)), (plain, show)):
+                for level in ("serializable", None):
+                    with gate.fenced(connection, grant, isolation=level):
+                        row = connection.execute(sql).fetchone()
+                    assert row[0] == (level or "read committed")
+        with pytest.raises(holdfast.Invalid, match="isolation"):
+            gate.fenced(session, grant, isolation="serializable; COMMIT")
+
+
 def test_sqlalchemy(engine, url, client, name):
     sessions = orm.scoped_session(orm.sessionmaker(engine))
     for source in (engine, engine.connect, engine.raw_connection):

@@ -72,7 +72,7 @@ def background(*args, **options):
 
 
 def test_django_runs_its_tests(project):
-    assert "Ran 23 tests" in manage("test", "--noinput")
+    assert "Ran 25 tests" in manage("test", "--noinput")
 
 
 def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):

@@ -16,6 +16,8 @@ from ._pg.transaction import Transaction, carry_bare, claims_of, running_on
 
 C = TypeVar("C")
 
+_LEVELS = ("read committed", "repeatable read", "serializable")
+
 
 class PostgresGate:
     """Has PostgreSQL check the token inside COMMIT.
@@ -66,7 +68,9 @@ class PostgresGate:
         work = functools.partial(self._schema.arm, token=token_of(grant))
         await self._source.run_async(work)
 
-    def fenced(self, connection: C, grant: Holder | LockSet) -> "Fenced[C]":
+    def fenced(
+        self, connection: C, grant: Holder | LockSet, *, isolation: str | None = None
+    ) -> "Fenced[C]":
         """Run a `with` or `async with` block in a transaction of `connection`.
 
         The block ends normally only if the transaction was committed while the
@@ -77,8 +81,10 @@ class PostgresGate:
             connection: A connection or session of Django, SQLAlchemy, psycopg,
                 psycopg2 or asyncpg. It must not be in a transaction.
             grant: A grant, a lock set or a token's text.
+            isolation: A level such as "serializable", in place of the connection's.
+                The block itself is too late to send SET TRANSACTION.
         """
-        return Fenced(connection, self, grant)
+        return Fenced(connection, self, grant, isolation)
 
     @contextlib.contextmanager
     def transaction(self, grant: Holder | LockSet) -> Iterator[Any]:
@@ -158,8 +164,15 @@ class Fenced(Generic[C]):
     """The context manager of `PostgresGate.fenced`. It yields the connection."""
 
     def __init__(
-        self, connection: C, gate: PostgresGate, grant: Holder | LockSet
+        self,
+        connection: C,
+        gate: PostgresGate,
+        grant: Holder | LockSet,
+        isolation: str | None = None,
     ) -> None:
+        if isolation is not None and str(isolation).lower() not in _LEVELS:
+            raise Invalid(f"isolation is {isolation!r}: want one of {_LEVELS}")
+        self._isolation = isolation
         self._connection = connection
         self._gate = gate
         self._grant = grant
@@ -185,7 +198,8 @@ class Fenced(Generic[C]):
         self._block = self._gate._new_transaction(self._grant)
         try:
             engine = self._gate._source.engine
-            await self._block.begin(adapt(self._connection, asynchronous, engine))
+            adapter = adapt(self._connection, asynchronous, engine)
+            await self._block.begin(adapter, self._isolation)
         except BaseException:
             self._block = None
             raise

@@ -30,6 +30,14 @@ class Shared:
 
     fixtures = ["invoices"]
 
+    def test_isolation(self):
+        want = "read committed" if connection.in_atomic_block else "serializable"
+        with locks.client.lock("invoices", arm=[gate]) as grant:
+            with gate.fenced(connection, grant, isolation="serializable"):
+                with connection.cursor() as cursor:
+                    cursor.execute("SHOW transaction_isolation")
+                    self.assertEqual(cursor.fetchone(), (want,))
+
     def test_a_view_writes_and_other_code_cannot(self):
         self.assertEqual(self.client.post("/pay/7").content, b"1")
         self.assertEqual(self.client.post("/pay/7").content, b"2")

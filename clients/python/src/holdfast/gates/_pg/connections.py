@@ -36,7 +36,8 @@ def already_in_transaction(adapter: Adapter) -> Invalid:
         advice += ", since any earlier statement begins one; in tests, see gate.in_test"
     return Invalid(
         "the connection is already in a transaction, which would commit after the "
-        f"lock's release: take the lock outside the transaction ({advice})"
+        f"lock's release: take the lock outside the transaction ({advice}); "
+        "fenced blocks do not nest, so take several locks with lock_all"
     )
 
 

@@ -111,7 +111,7 @@ class Transaction:
         self._carry_failure: Exception | None = None
         self._committing = False
 
-    async def begin(self, adapter: Adapter) -> None:
+    async def begin(self, adapter: Adapter, isolation: str | None = None) -> None:
         """Begin the transaction. Unless this raises, the caller must call `end`."""
         if adapter.in_transaction():
             raise already_in_transaction(adapter)
@@ -120,6 +120,8 @@ class Transaction:
         try:
             self._driver = await adapter.driver()
             await _require_transaction(adapter)
+            if isolation and not adapter.in_test:  # a test's transaction has begun
+                await adapter.query(f"SET TRANSACTION ISOLATION LEVEL {isolation}")
             tokens = [claim.token for claim in self._claims]
             self._entry = await self._claims[0].schema.enter(adapter, tokens)
             if self._entry.ticket == _READ_ONLY:
@@ -273,6 +275,8 @@ class Transaction:
             return self._caught(message)
         if type(error).__name__ in _ORM_OBJECTIONS and status is not Status.OPEN:
             return self._failure_of(status, message)
+        if state == errors.IN_TRANSACTION and "ISOLATION LEVEL" in message:
+            error.add_note("pass the level to gate.fenced, as isolation=")
         if state == errors.LOCK_TIMEOUT and not self._claims[0].schema.is_current:
             error.add_note("a fenced transaction waits at most 3 s for a database lock")
         return error
@@ -316,6 +320,8 @@ class Transaction:
                 f"; PostgreSQL ends a transaction that is idle for {idle}: "
                 "do slow work before it, or raise the gate's idle"
             )
+        elif len({claim.token.text for claim in self._claims + self._added}) > 32:
+            cause += "; above 32 locks, the gate's idle is 1.5 s unless you set it"
         return Refused("aborted", cause)
 
     async def _explain(self, failure: BaseException) -> BaseException:
