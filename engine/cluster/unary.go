@@ -69,6 +69,12 @@ func unary[Req, Res any](ctx context.Context, m *mux.Mux, again repeat, call rpc
 		return ctx.Err() == nil && (again == always || !maybe), e
 	})
 	e = causedBy(noServer, e)
+	if e != nil && e.Kind == driver.Unavailable && ctx.Err() != nil {
+		// The last attempt may have been interrupted, or have met a member that is down.
+		if why := m.NoLeader(ctx.Err()); why != nil {
+			e.Msg = why.Error()
+		}
+	}
 	if maybe && e != nil && e.Kind == driver.Unavailable {
 		e.Outcome = driver.Unknown
 	}

@@ -82,13 +82,21 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 }
 
 // adoptReplacement reports whether the client has moved to another service, after its own
-// was missing for so long. It waits for a cluster until the shortest lease is lost anyway.
+// was missing for so long.
 func (s *Search) adoptReplacement(missing time.Duration) bool {
 	d := s.dialer
-	if len(d.servers()) > 1 && missing < max(s.backoff.MinTTL(), minAdoptionDelay) {
+	single := len(d.servers()) == 1
+	if !single && missing < minAdoptionDelay {
 		return false
 	}
-	other := d.service.adoptReplacement(d.Endpoints)
+	// A restored service grants this client's locks again, so waiting would prolong the time
+	// with two holders. An unrelated one may be a mistake, and must wait until the shortest
+	// lease is lost anyway.
+	var everywhere []string
+	if single || missing >= s.backoff.MinTTL() {
+		everywhere = d.Endpoints
+	}
+	other := d.service.adoptReplacement(everywhere)
 	if other != nil && d.Adopted != nil {
 		d.Adopted(other.GetDomain(), other.GetIncarnation())
 	}

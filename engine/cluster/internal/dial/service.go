@@ -71,14 +71,14 @@ func (s *service) connected(got *status) {
 }
 
 // adoptReplacement moves the client to a service that was restored from its own, or that
-// answers at every configured endpoint. It returns that service's status, or nil.
+// answers at all of endpoints, if any are given. It returns that service's status, or nil.
 func (s *service) adoptReplacement(endpoints []string) *status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.others {
 		restored := other.GetDomain() == s.own.GetDomain() && other.GetEpoch() > s.own.GetEpoch()
 		everywhere := !slices.ContainsFunc(endpoints, func(e string) bool { return s.others[e].GetIncarnation() != other.GetIncarnation() })
-		if restored || everywhere {
+		if restored || everywhere && len(endpoints) > 0 {
 			s.own, s.members, s.others = other, nil, nil
 			return other
 		}

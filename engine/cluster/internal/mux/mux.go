@@ -95,6 +95,7 @@ func New(c Config) *Mux {
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	c.Adopted = func(domain, incarnation string) {
 		m.supportsJobs.Store(false)
+		m.loseSessions()
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}
 	m.dialer = dial.New(m.ctx, c.Config)
@@ -102,6 +103,19 @@ func New(c Config) *Mux {
 	m.mu.changed = make(chan struct{})
 	m.mu.sessions = make(map[uint64]*Session)
 	return m
+}
+
+// loseSessions ends every session, because the client has moved to a service that does not
+// know them and may already have granted their locks again.
+func (m *Mux) loseSessions() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, s := range m.mu.sessions {
+		s.lose(&driver.Error{Kind: driver.SessionLost, Outcome: driver.No, Msg: "the lock service was restored or replaced"})
+		if s.onAttach != nil {
+			go s.onAttach() // the owner learns of the loss from the keepalive that this prompts
+		}
+	}
 }
 
 // Start connects in the background, and reconnects until Close.
@@ -305,6 +319,17 @@ func (m *Mux) unreachable(cause error) error {
 		return fmt.Errorf("no answer yet from %s: %w", strings.Join(m.dialer.Endpoints, ", "), cause)
 	}
 	return fmt.Errorf("no server can be reached (%w): %w", cause, m.mu.lastErr)
+}
+
+// NoLeader explains a call that ended with cause while the cluster had no leader. It returns
+// nil if no server has just said so.
+func (m *Mux) NoLeader(cause error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.leaderless() {
+		return nil
+	}
+	return m.unreachable(cause)
 }
 
 // leaderless reports whether a server has just said that it knows no leader, and none
