@@ -88,6 +88,11 @@ func (g *Grant) Contended() <-chan struct{} { return g.h.Contended() }
 // in the background. Calling Release again retries until the lease expires, and
 // returns nil from then on, although a service without a leader may take longer to
 // free the lock. [StateReleased] confirms that it was freed.
+//
+// The release of a job (OnceFor or RetryFailed in package cluster) carries its outcome,
+// so the first call waits for as long as the lease lasts. It fails with
+// [ErrReleasePending] or [ErrLost] if the outcome may not have been recorded. For a grant
+// that was lost before the call, see [Grant.Cause].
 func (g *Grant) Release(ctx context.Context, opts ...ReleaseOption) error {
 	return g.h.Release(ctx, reportsFailure(opts))
 }

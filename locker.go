@@ -95,7 +95,7 @@ func (l *FencedLocker) Run(ctx context.Context, name string, fn func(ctx context
 // Close ends the session, which frees its locks and cancels its queued requests. It
 // cancels the grants' contexts with [CauseClosed] and closes the driver. Like
 // [Grant.Release], it ignores cancellation of ctx, returns in bounded time and is
-// idempotent.
+// idempotent. It first waits for any Release that is delivering the outcome of a job.
 func (l *FencedLocker) Close(ctx context.Context) error {
 	return l.c.Close()
 }

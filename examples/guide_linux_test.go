@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/signal"
 	"syscall"
 	"testing"
 	"time"
@@ -63,7 +64,7 @@ func TestGuideShutdown(t *testing.T) {
 		<-ctx.Done()
 		_, whileStopping = other.TryAcquire(t.Context(), "invoices")
 		return nil
-	})
+	}, time.Millisecond)
 	if err != nil || !errors.Is(whileStopping, holdfast.ErrBusy) {
 		t.Fatalf("serve returned %v; a try while the job stopped returned %v, want busy", err, whileStopping)
 	}
@@ -72,6 +73,24 @@ func TestGuideShutdown(t *testing.T) {
 		t.Fatalf("after the shutdown: %v", err)
 	}
 	_ = grant.Release(t.Context())
+}
+
+// The signal used to cancel the job's context, so the job failed and ran again.
+func TestGuideShutdownLetsTheJobFinish(t *testing.T) {
+	other := guideClient(t)
+	signalled, stop := signal.NotifyContext(t.Context(), syscall.SIGTERM)
+	defer stop()
+	err := serve(func(ctx context.Context, _ *holdfast.Grant) error {
+		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
+			return err
+		}
+		<-signalled.Done()
+		_, err := other.Put(ctx, "result", []byte("done"), cluster.PutOptions{})
+		return errors.Join(err, ctx.Err())
+	}, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestGuideSpanCoversTheWait(t *testing.T) {

@@ -59,8 +59,8 @@ func runToCompletion(ctx context.Context, locker *holdfast.FencedLocker, gate ho
 	}
 }
 
-// serve runs the job until it ends or the process is told to stop.
-func serve(job work) error {
+// serve runs the job once. After a signal, a job that has started has grace to finish.
+func serve(job work, grace time.Duration) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	client, err := connect(ctx)
@@ -68,7 +68,12 @@ func serve(job work) error {
 		return err
 	}
 	defer client.Close(ctx)
-	return client.Locker().Run(ctx, "invoices", job)
+	return client.Locker().Run(ctx, "invoices", func(_ context.Context, g *holdfast.Grant) error {
+		running, cancel := context.WithCancel(g.Context()) // ends with the lock, not with the signal
+		defer cancel()
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })()
+		return job(running, g)
+	})
 }
 
 // startSpan starts a tracing span, and returns the function that ends it.

@@ -143,6 +143,9 @@ func (x *extension) HasValue() bool { return x.o.Value != nil }
 // that it does not hand over.
 func (x *extension) HasRunKey() bool { return x.o.OnceFor != "" }
 
+// RecordsOutcome tells the locker that the release decides whether the work runs again.
+func (x *extension) RecordsOutcome() bool { return x.HasRunKey() || x.o.RetryFailed }
+
 // Apply implements [mux.Extension]. Durations are rounded up to the wire's
 // milliseconds.
 func (x *extension) Apply(m *holdfastv1.AcquireRequest) {

@@ -107,7 +107,11 @@ func (c *Client) Close() error {
 		c.mu.Lock()
 		c.mu.closed = true
 		op := c.mu.opening
+		sessions := slices.Collect(maps.Keys(c.mu.sessions))
 		c.mu.Unlock()
+		for _, s := range sessions {
+			s.awaitOutcomes()
+		}
 		timeout := time.NewTimer(c.releaseTimeout())
 		defer timeout.Stop()
 		if op != nil {
@@ -119,7 +123,7 @@ func (c *Client) Close() error {
 			}
 		}
 		c.mu.Lock()
-		sessions := slices.Collect(maps.Keys(c.mu.sessions))
+		sessions = slices.Collect(maps.Keys(c.mu.sessions))
 		c.mu.Unlock()
 		for _, s := range sessions {
 			s.close()

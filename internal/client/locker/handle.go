@@ -27,6 +27,7 @@ type Handle struct {
 	hasLiveness bool
 	lockDelay   time.Duration
 	hasRunKey   bool
+	hasOutcome  bool // the service records the result that the release carries
 
 	// dropped is set when the LeaseContext is garbage collected. The session's next tick
 	// acts on it, because the runtime's cleanup goroutine must not touch the timers of a
@@ -47,6 +48,10 @@ type Handle struct {
 	checkDone     chan struct{}   // closed when the latest liveness check has returned
 	waits         inflight.List[releaseWait]
 	onLoss        func(error) // of the set that the grant belongs to, or nil
+
+	// Also guarded by s.mu; see [Handle.deliverOutcome].
+	delivery        chan struct{} // set once; closed when the delivery has succeeded or failed
+	releaseAccepted bool          // the service answered a release without an error
 
 	// Also guarded by s.mu; see [Handle.watch].
 	cleanup          runtime.Cleanup // calls markDropped
@@ -170,9 +175,8 @@ func (h *Handle) Run(ctx context.Context, lease *LeaseContext, fn func(context.C
 	defer context.AfterFunc(ctx, func() { cancel(contextError(ctx)) })()
 	failed := true
 	defer func() {
-		loss := h.Loss()
 		released := h.Release(ctx, failed)
-		if loss != nil {
+		if loss := h.Loss(); loss != nil {
 			released = h.wrap("run", nil, loss)
 		}
 		if released != nil {

@@ -19,6 +19,9 @@ func (h *Handle) Release(ctx context.Context, failed bool) error {
 	s := h.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if h.hasOutcome && !h.releaseCalled && s.remaining() > 0 && h.loss == nil {
+		return h.deliverOutcome(ctx, failed)
+	}
 	h.requestRelease(ctx, failed)
 	answered := h.released || s.mu.machine.Finished() || h.awaitAnswer()
 	switch {
@@ -127,12 +130,14 @@ func (h *Handle) confirm() {
 
 func (h *Handle) recordReleaseAttempt(err error, v watchdog.Verdict) {
 	h.releaseErr = err
+	h.releaseAccepted = h.releaseAccepted || err == nil
 	if v == watchdog.Refused {
 		h.wakeReleases()
 	}
 }
 
 func (h *Handle) wakeReleases() {
+	h.endDelivery()
 	for w := range h.waits.All() {
 		w.end(true)
 	}

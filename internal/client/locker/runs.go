@@ -57,5 +57,6 @@ func (h *Handle) releaseUnused(ctx context.Context) {
 			h.s.c.cfg.Logger.Warn("failed to refund the key of an unused grant", "lock", h.lock, "error", err)
 		}
 	}
+	h.hasOutcome = false
 	_ = h.Release(ctx, true)
 }

@@ -139,6 +139,9 @@ func (s *session) perform(acts []watchdog.Action, o *outcome) {
 			s.mu.handles[a.Slot] = nil
 		case watchdog.SessionOver:
 			s.failAllWaiters(a.Cause)
+			for _, h := range s.mu.handles {
+				h.endDelivery()
+			}
 		case watchdog.Finished:
 			close(s.finished)
 			s.endWaits()

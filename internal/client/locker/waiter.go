@@ -191,6 +191,9 @@ func (s *session) grant(a *watchdog.Action, g *driver.Grant) {
 		w.h.lockDelay = x.LockDelay()
 	}
 	w.h.hasRunKey = hasRunKey(w.extension)
+	if x, ok := w.extension.(outcomeExtension); ok {
+		w.h.hasOutcome = x.RecordsOutcome()
+	}
 	setAt(&s.mu.handles, a.Slot, w.h)
 	w.wake()
 	w.settle()

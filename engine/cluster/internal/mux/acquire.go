@@ -108,7 +108,7 @@ func (c *call) acquired(res response) result {
 	}
 	g.Token.Lock = lock // so that the token's text is not retained
 	c.sess.held[m.GetGrant().GetNumber()] = g.Token
-	c.sess.noteRun(m.GetGrant())
+	c.sess.noteRun(c.frame.GetAcquire(), m.GetGrant())
 	return result{grant: g}
 }
 
@@ -120,9 +120,18 @@ func (c *call) released(res response) result {
 	if res.frame.GetRelease().GetEnded() {
 		go c.sess.mux.log.Warn("a lock was revoked before its release; another holder may have worked at the same time", "lock", c.sess.held[c.grant].Lock)
 	}
+	_, isRun := c.sess.runs[c.grant]
 	delete(c.sess.held, c.grant)
 	delete(c.sess.runs, c.grant)
-	return result{}
+	// The lock is free in any case, but the holder of a run must learn that its outcome
+	// came too late.
+	switch {
+	case !isRun:
+		return result{}
+	case res.frame.GetRelease().GetEnded():
+		return result{err: &driver.Error{Kind: driver.NotHeld, Outcome: driver.No, Msg: "the grant was revoked before its release"}}
+	}
+	return result{err: res.err}
 }
 
 // A lane is the state of the acquires with one lane number. Mux.mu guards it.

@@ -78,20 +78,24 @@ func (s *Session) RefundRun(ctx context.Context, t fence.Token) error {
 
 // runState is what the grant of a run reported, and what its release will report.
 type runState struct {
+	hasKey                  bool
 	attempt, forgottenEarly uint32
 	exitCode                *int32
 	signal                  string
 }
 
 // noteRun requires Mux.mu.
-func (s *Session) noteRun(g *holdfastv1.Grant) {
-	if g.GetOnceFor() == "" {
+func (s *Session) noteRun(req *holdfastv1.AcquireRequest, g *holdfastv1.Grant) {
+	if g.GetOnceFor() == "" && !req.GetRetryFailed() {
 		return
+	}
+	if n := g.GetForgottenEarly(); n > 0 && req.GetRememberMs() > 0 {
+		go s.mux.log.Warn("a lock has forgotten keys early, because it has too many: they can run again", "lock", req.GetLock(), "keys", n)
 	}
 	if s.runs == nil {
 		s.runs = make(map[uint64]runState)
 	}
-	s.runs[g.GetNumber()] = runState{attempt: g.GetAttempt(), forgottenEarly: g.GetForgottenEarly()}
+	s.runs[g.GetNumber()] = runState{hasKey: g.GetOnceFor() != "", attempt: g.GetAttempt(), forgottenEarly: g.GetForgottenEarly()}
 }
 
 // Attempt returns what the service reported with a held grant that has a key.
@@ -105,7 +109,7 @@ func (s *Session) Attempt(grant uint64) (number, forgottenEarly int) {
 func (s *Session) SetExit(grant uint64, code int32, signal string) {
 	s.mux.mu.Lock()
 	defer s.mux.mu.Unlock()
-	if run, ok := s.runs[grant]; ok {
+	if run := s.runs[grant]; run.hasKey {
 		run.exitCode, run.signal = &code, signal
 		s.runs[grant] = run
 	}

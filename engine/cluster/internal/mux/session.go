@@ -27,7 +27,7 @@ type Session struct {
 	calls   inflight.List[call] // unsettled, in the order in which they are sent
 	lanes   map[uint32]*lane
 	held    map[uint64]fence.Token // by grant number
-	runs    map[uint64]runState    // of the held grants that have a key; may be nil
+	runs    map[uint64]runState    // of the held grants that have a key or retry-failed; may be nil
 	lostErr *driver.Error          // set once: the session ended, or was taken over
 	ending  bool                   // its owner has called End
 
