@@ -80,7 +80,7 @@ func TestCasebookC54_C56_C57_OtherSystems(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := start(t)
-			parts := map[string]func(*testing.T, foreignWorld){"run": runAndLose, "elect": electAndLeave}
+			parts := map[string]func(*testing.T, foreignWorld){"run": runAndLose, "elect": electAndLeave, "flags": flagsTakeEffect}
 			if w.left != nil {
 				parts["drill"] = drillThere
 			}

@@ -91,9 +91,19 @@ func TestHoldIsArmedRevokedAndReplaced(t *testing.T) {
 
 	run(t, 0, s.on(), "lock", "revoke", "l", "--token", s.holds(t, "l").Grant)
 	run(t, exit.Lost, nil, "lock", "renew", "--handle", handle).says("was revoked by")
-	run(t, 0, nil, "lock", "release", "--handle", handle)
+	run(t, 0, nil, "lock", "release", "--handle", handle).says("was revoked by", "may have run without the lock")
 	run(t, 0, s.on(), acquireHold("l", "1h", handle, "--no-wait")...)
-	run(t, 0, nil, "lock", "renew", "--handle", handle).prints(s.holds(t, "l").Token)
+	for _, step := range []string{"renew", "release"} {
+		run(t, exit.Usage, []string{"HOLDFAST_TOKEN=" + token}, "lock", step, "--handle", handle).says("belongs to another hold")
+		run(t, exit.Usage, nil, "lock", step, "--handle", handle, "--service-domain", strings.Repeat("a", 32)).says("another lock service")
+	}
+	holder := s.holds(t, "l")
+	inside := append(s.on(), "HOLDFAST_TOKEN="+holder.Token)
+	run(t, 0, inside, "lock", "renew", "--handle", handle).prints(holder.Token)
+	run(t, exit.Usage, inside, "run", "l", "--", "true").says("held by this pipeline")
+	run(t, 0, s.on(), "session", "end", holder.Session)
+	run(t, 0, inside, "lock", "release", "--handle", handle).says("no longer held", "may have run without the lock")
+	run(t, 0, inside, "run", "l", "--", "true").quiet()
 }
 
 func TestBadHandleChangesNothing(t *testing.T) {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/json"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -106,4 +107,50 @@ func TestRunQueuesAgainWhenItsUnusedGrantIsRevoked(t *testing.T) {
 	proxy.Restore()
 	waiter.signal(syscall.SIGCONT)
 	waiter.expect(0).says("retrying at the end of the queue").prints("ran")
+}
+
+// A full quota counted as a conflict, so every host skipped the job and exited with 0.
+func TestFullQuotaIsNoSkip(t *testing.T) {
+	t.Parallel()
+	s, dir := dev(t), t.TempDir()
+	write := func(name, text string) string {
+		noError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		return filepath.Join(dir, name)
+	}
+	as := func(name string) []string {
+		return append(s.on(), "HOLDFAST_AUTH_TOKEN_FILE="+write(name, name+"-0123456789abcdef"))
+	}
+	run(t, 0, s.on(), "auth", "apply", write("policy", `
+roles: {admin: [{allow: operate, locks: "*"}], team: [{allow: lock, locks: "*"}]}
+identities:
+  ops: {roles: admin, tokens: ops-0123456789abcdef}
+  sessions: {roles: team, tokens: sessions-0123456789abcdef, quotas: {sessions: 1, max-ttl: 1h}}
+  stored-bytes: {roles: team, tokens: stored-bytes-0123456789abcdef, quotas: {stored-bytes: 1}}
+`))
+	handle := filepath.Join(dir, "handle")
+	run(t, exit.Conflict, as("sessions"), acquireHold("other", "2h", handle)...).says("max-ttl", "use --for 1h0m0s")
+	if readFile(handle) != "" {
+		t.Error("--for was refused only after the grant")
+	}
+	run(t, 0, as("sessions"), acquireHold("other", "1h0m0s", handle)...)
+	for _, quota := range []string{"sessions", "stored-bytes"} {
+		run(t, exit.Conflict, as(quota), onceFor("monday", "--conflict-exit-code", "0", "--", "true")...).says(quota + " quota")
+		run(t, exit.Conflict, as(quota), onceFor("monday", "--conflict-exit-code", "0", "--wait", "1ms", "--", "true")...)
+	}
+}
+
+func TestOnceForRefusesMistakenKeys(t *testing.T) {
+	t.Parallel()
+	for want, keys := range map[string][]string{
+		"not expanded":         {"$(date +%F)", "db-$(date +", "$(JOB)", "db-$(JOB)", "$day", "db-$DAY", "a${day}", "`date`", "{{ ds }}", "${{ github.run_id }}", "%DATE%", "%F"},
+		"is a flag":            {"--retry-failed", "--wait=1h", "--server", "-h", "--"},
+		"white space":          {" monday", "monday "},
+		"nothing was acquired": {"2027-03-14", "-1", "--monday", "US$5", "100%", "a%2Fb", `{"day":{"n":1}}`},
+	} {
+		for _, key := range keys {
+			if _, _, stderr := execute(onceFor(key, "--", "/no/such/command")...); !strings.Contains(stderr, want) {
+				t.Errorf("key %q: got %q, want %q", key, stderr, want)
+			}
+		}
+	}
 }

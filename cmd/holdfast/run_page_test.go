@@ -47,7 +47,7 @@ func (r *recipeShell) blocks(heading string, n int) (blocks []string) {
 }
 
 func (r *recipeShell) sh(script string) *program {
-	p := newProgram(r.t, append(r.on(), "PATH="+r.bin+":"+os.Getenv("PATH")))
+	p := newProgram(r.t, append(r.on(), "RUN_ID=1", "PATH="+r.bin+":"+os.Getenv("PATH")))
 	sh, err := exec.LookPath("sh")
 	noError(r.t, err)
 	p.cmd.Path, p.cmd.Args, p.cmd.Dir = sh, []string{"sh", "-ec", script}, r.dir
@@ -111,6 +111,8 @@ func TestRecipePipeline(t *testing.T) {
 	steps := r.blocks("A pipeline with several steps", 3)
 	r.sh(steps[2]).expect(exit.Missing)
 	token := r.sh(steps[0]).expect(0).stdout.String()
+	// The last step of a pipeline that never got the lock used to release this hold.
+	r.sh("RUN_ID=2; " + steps[2]).expect(exit.Missing)
 	r.sh(steps[1]).expect(0)
 	r.logged("deploy "+token, 1)
 	r.sh(steps[2]).expect(0)

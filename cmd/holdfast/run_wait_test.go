@@ -35,7 +35,7 @@ func TestWaitingRunNamesTheHolderUnlessItMaySkip(t *testing.T) {
 	run(t, 0, s.on(), job("--conflict-exit-code", "0", "--no-wait", "--", "echo", "ran")...).quiet()
 	run(t, 0, s.on(), job("--conflict-exit-code", "0", "--wait", "2s", "--", "echo", "ran")...).quiet()
 	// A disagreement about the permits is a mistake, not a skip.
-	run(t, 0, s.on(), "run", "job", "--limit", "2", "--conflict-exit-code", "0", "--", "true").says("limit")
+	run(t, exit.Conflict, s.on(), "run", "job", "--limit", "2", "--conflict-exit-code", "0", "--", "true").says("limit")
 	create(t, end)
 	holder.expect(0)
 	waiter.expect(exit.Conflict).says("is closed")

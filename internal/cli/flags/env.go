@@ -47,7 +47,13 @@ func Changed(cmd *cobra.Command, name string) bool {
 }
 
 // EnvGrant lists the variables that describe a supervised command's lock.
-var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER"}
+var EnvGrant = []string{"HOLDFAST_LOCK", "HOLDFAST_TOKEN", "HOLDFAST_TOKEN_NUMBER", EnvOnceFor, EnvAttempt}
+
+// The variables that describe a run with --once-for.
+const (
+	EnvOnceFor = "HOLDFAST_ONCE_FOR"
+	EnvAttempt = "HOLDFAST_ATTEMPT"
+)
 
 // EnvSession holds the session ID and secret that are needed to have a token signed.
 const EnvSession = "HOLDFAST_SESSION"

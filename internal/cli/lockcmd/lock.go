@@ -12,6 +12,9 @@ import (
 func New(more ...*cobra.Command) *cobra.Command {
 	cmd := flags.Group("lock", "Inspect, hold, revoke and reopen locks", lockListCmd(), lockGetCmd(), lockQueuesCmd(), lockWatchCmd(), lockRevokeCmd(), lockReopenCmd(),
 		lockCheckCmd(), lockClearRunCmd())
+	for _, sub := range cmd.Commands() {
+		sub.PreRunE = remote.RefuseEngine
+	}
 	cmd.AddCommand(more...)
 	remote.AddServerFlags(cmd)
 	return cmd

@@ -51,7 +51,8 @@ shows the current holder, so a late revoke never affects the next holder.
 
 The holder is told to stop, and the lock is released when it does or when its
 lease expires. --now releases the lock immediately: the holder may still be
-running, and only a gate stops its writes.
+running, and only a gate stops its writes. An abandoned hold of 'holdfast lock
+acquire' needs --now, because it has no process that could stop.
 
 The command prints a revocation token. A gate that is armed with it refuses the
 old holder. --arm does this immediately, even while the holder is still stopping;
@@ -147,7 +148,7 @@ func printRevoked(w io.Writer, name string, grant uint64, o cluster.RevokeOption
 			Lock: name, Grant: output.Number(grant), Now: o.Now, Revision: output.Number(res.Revision), RevocationToken: res.Token.String(), Sequencer: res.Sequencer, Note: res.Note, Armed: armed,
 		})
 	}
-	what := "the holder is told to stop; the lock is released when it does or when its lease expires"
+	what := "the holder is told to stop; the lock is released when it does or when its lease expires; if the holder is gone, repeat this with --now"
 	if o.Now {
 		what = "it no longer holds the lock"
 	}

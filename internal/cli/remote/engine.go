@@ -1,14 +1,17 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"holdfast"
 	"holdfast/internal/cli/exit"
@@ -31,21 +34,32 @@ func AddEngineFlag(cmd *cobra.Command) {
 	}
 }
 
-// ownOnly are the flags for which there is only our own server, and why.
-var ownOnly = []struct{ flag, why string }{
-	{"server", "it selects a Holdfast server"},
-	{"shared", "shared locks require a Holdfast server"},
-	{"limit", "permits require a Holdfast server"},
-	{"once-per", "closing a lock for a period requires a Holdfast server"},
-	{"retry-failed", "closing a lock for a period requires a Holdfast server"},
-	{"max-hold", "a maximum hold time requires a Holdfast server; use timeout(1) to end the command"},
-	{"value", "publishing a value requires a Holdfast server"},
-	{"share-session", "signing tokens requires a Holdfast server"},
-	{"prefer", "asking the primary to step down requires a Holdfast server"},
-	{"show", "looking up the primary requires a Holdfast server"},
-	{"follow", "looking up the primary requires a Holdfast server"},
-	{"nodes", "it starts a Holdfast cluster"},
-	{"kill-leader", "it kills a Holdfast server"},
+// anyEngine lists the flags that work with another engine. Every other flag is refused
+// there, so that a new one cannot be ignored.
+var anyEngine = []string{
+	"engine", "ca", "cert", "key", "help", "output", "ttl", "wait",
+	"grace", "label", "arm", "require-fencing", "no-wait", "conflict-exit-code", // run
+	"rest", "stop-on-success", "stop-on-failure", "health-listen", // elect
+	"fencing", "gate", "dsn", "endpoint", "a", "b", // drill
+	"kind", "path", "lock", "schema", "slots", "trust-locks", "all", // gate move
+}
+
+// refusalReasons explains some of the refused flags.
+var refusalReasons = map[string]string{
+	"once-for":      "remembering runs requires a Holdfast server",
+	"server":        "it selects a Holdfast server",
+	"shared":        "shared locks require a Holdfast server",
+	"limit":         "permits require a Holdfast server",
+	"once-per":      "closing a lock for a period requires a Holdfast server",
+	"retry-failed":  "remembering runs requires a Holdfast server",
+	"max-hold":      "a maximum hold time requires a Holdfast server; use timeout(1) to end the command",
+	"value":         "publishing a value requires a Holdfast server",
+	"share-session": "signing tokens requires a Holdfast server",
+	"prefer":        "asking the primary to step down requires a Holdfast server",
+	"show":          "looking up the primary requires a Holdfast server",
+	"follow":        "looking up the primary requires a Holdfast server",
+	"nodes":         "it starts a Holdfast cluster",
+	"kill-leader":   "it kills a Holdfast server",
 }
 
 // Engine is the lock system that a command shall use instead of our own server;
@@ -57,20 +71,34 @@ func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, err
 		if text == "" || flags.Changed(cmd, "server") {
 			return nil, nil
 		}
-		if flags.Lookup(cmd, "server") != nil && input.Getenv(EnvServer) != "" {
-			return nil, exit.Usagef("%s and %s are both set: unset one, or choose with --engine or --server", flags.EnvEngine, EnvServer)
+		for _, name := range []string{"server", DomainFlag} {
+			if flags.Lookup(cmd, name) != nil && input.Getenv(flags.EnvName(name)) != "" {
+				return nil, exit.Usagef("%s and %s are both set: unset one, or choose with --engine or --server", flags.EnvEngine, flags.EnvName(name))
+			}
 		}
 	}
 	system, err := foreign.Parse(text, secure)
 	if err != nil {
 		return nil, exit.Usagef("%s: %w", from, err)
 	}
-	for _, o := range ownOnly {
-		if flags.Changed(cmd, o.flag) {
-			return nil, exit.Usagef("--%s cannot be used with %s: %s", o.flag, from, o.why)
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if err == nil && !slices.Contains(anyEngine, f.Name) {
+			err = exit.Usagef("--%s cannot be used with %s: %s", f.Name, from, cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server"))
 		}
+	})
+	if err != nil {
+		return nil, err
 	}
 	return system, nil
+}
+
+// RefuseEngine keeps a command that needs a Holdfast server from asking the default one
+// when the environment selects another engine.
+func RefuseEngine(cmd *cobra.Command, _ []string) error {
+	if input.Getenv(flags.EnvEngine) != "" && flags.ValueOrEnv(cmd, "server") == "" {
+		return exit.Usagef("%s is set, but %s needs a Holdfast server; unset it, or give --server", flags.EnvEngine, cmd.CommandPath())
+	}
+	return nil
 }
 
 // EngineError gives an error of another lock system its exit code, and says what

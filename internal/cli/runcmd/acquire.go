@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +31,9 @@ type acquisition struct {
 
 // close ends the session and closes the connection.
 func (a *acquisition) close() {
+	if a.abandoned {
+		return // closing would wait for the release
+	}
 	if a.conn != nil {
 		_ = a.conn.Close(context.Background())
 		return
@@ -104,13 +106,15 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 
 // refused adds the exit code to a final error.
 func (a *acquisition) refused(wait context.Context, err error) error {
-	switch {
+	switch run := cluster.RunOf(err); {
+	case run != nil && run.Outcome == cluster.RunLost:
+		return exit.WithCode(a.conflictCode, a.alreadyRun(run)) // never quiet: the work may not have begun
 	case errors.Is(err, holdfast.ErrClosed):
 		return a.skipped(a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
 	case wait.Err() != nil && a.client != nil:
-		return a.timedOut()
+		return a.timedOut(errors.Is(err, holdfast.ErrBusy))
 	case errors.Is(err, holdfast.ErrUnavailable) && a.conn != nil:
 		return remote.EngineError(a.system, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
@@ -118,7 +122,7 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 	case errors.Is(err, holdfast.ErrBusy):
 		return a.skipped(exit.Explain(err))
 	case errors.Is(err, holdfast.ErrHeldByYou), errors.Is(err, holdfast.ErrLimit), errors.Is(err, holdfast.ErrOverloaded):
-		return exit.WithCode(a.conflictCode, exit.Explain(err))
+		return exit.WithCode(exit.Conflict, exit.Explain(err)) // not a skip: perhaps nobody runs the job
 	}
 	return exit.Explain(err)
 }
@@ -144,7 +148,7 @@ func (a *acquisition) finalAttempt(ctx context.Context) (heldLock, error) {
 			return lock, nil
 		case errors.Is(err, holdfast.ErrHeldByYou): // what waited is not cancelled yet
 			interrupt.Sleep(ctx, requeuePause)
-		case errors.Is(err, holdfast.ErrBusy), ctx.Err() != nil:
+		case errors.Is(err, holdfast.ErrBusy):
 			return nil, a.skipped(fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
 		default:
 			return nil, a.refused(ctx, err)
@@ -165,26 +169,32 @@ func describeHolder(err error) string {
 		output.HolderText(e.Holder.Label, e.Holder.Host, "session "+e.Holder.Session), e.Holder.Held.Round(time.Millisecond), e.Holder.GrantNumber, e.Waiters)
 }
 
-// timedOut explains why --wait expired.
-func (a *acquisition) timedOut() error {
+// timedOut explains why --wait expired. queued says that the service had confirmed the wait.
+func (a *acquisition) timedOut(queued bool) error {
 	timeout := fmt.Sprintf("lock %q was not granted within %v", a.name, a.wait)
-	if err := a.last.take(); err != nil && a.client.Locker().Stats().Sessions == a.opened {
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s: %w; try again later", timeout, err))
-	}
+	refusal := a.last.take()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	l, err := a.client.Get(ctx, a.name, cluster.GetOptions{})
+	held := err == nil && len(l.Holders) > 0
+	// Without evidence of another holder, every host could skip the job.
+	code := exit.Conflict
+	if held || queued {
+		code = a.conflictCode
+	}
 	switch {
+	case refusal != nil && a.client.Locker().Stats().Sessions == a.opened:
+		return exit.WithCode(code, fmt.Errorf("%s: %w; try again later", timeout, refusal))
 	case driver.KindOf(err) == driver.Unavailable && a.outage != nil:
 		return a.outage // it says more than the lookup's error
 	case driver.KindOf(err) == driver.Unavailable:
 		return remote.Unreachable(a.servers, fmt.Errorf("%s; looking up its holder failed: %w", timeout, err))
 	case err != nil && !remote.IsNotFound(err):
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; looking up its holder failed: %w", timeout, err))
-	case err != nil || len(l.Holders) == 0:
-		return exit.WithCode(a.conflictCode, fmt.Errorf("%s; it is free now, so try a longer --wait", timeout))
+		return exit.WithCode(code, fmt.Errorf("%s; looking up its holder failed: %w", timeout, err))
+	case !held:
+		return exit.WithCode(code, fmt.Errorf("%s; it is free now, so try a longer --wait", timeout))
 	}
-	return a.skipped(fmt.Errorf("%s: %s; see 'holdfast lock get %s'", timeout, heldBy(l), output.ShellQuote(a.name)))
+	return a.skipped(fmt.Errorf("%s: %s; see: %s", timeout, heldBy(l), a.lockCommand("get")))
 }
 
 // closed explains why the lock is closed and when it opens.
@@ -214,14 +224,6 @@ func formatWait(d time.Duration) string {
 		return d.Round(time.Second).String()
 	}
 	return d.Round(time.Millisecond).String()
-}
-
-func (j *job) reopenAdvice() string {
-	command := "holdfast lock reopen "
-	if strings.HasPrefix(j.name, "-") {
-		command += "-- "
-	}
-	return "an operator can open it now with: " + command + output.ShellQuote(j.name)
 }
 
 // lastRefusal is a log handler that remembers why the service last refused a session.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +31,8 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 		return nil, exit.Usagef("--arm: %s has no fencing tokens to arm a gate with", j.system.Name)
 	case f.audience != "" && (len(f.arm) == 0 || j.system != nil):
 		return nil, exit.Usagef("--audience needs --arm and a Holdfast server, which signs the token")
+	case f.audience != "" && !slices.ContainsFunc(f.arm, func(spec string) bool { return strings.HasPrefix(spec, "http=") }):
+		return nil, exit.Usagef("--audience needs --arm http=PLACE: other kinds of gate take no signed token")
 	case f.audience != "":
 		c.Sign = func(ctx context.Context, t fence.Token) (string, error) { return j.client.Signer(f.audience)(ctx, t) }
 	}

@@ -31,8 +31,11 @@ type handle struct {
 	Token   string `json:"token"`
 	Session string `json:"session"` // ID.SECRET
 	Servers string `json:"servers"` // used unless the reader is given others
+	// Released says that the lock was still held when its release began.
+	Released bool `json:"released,omitempty"`
 
 	token fence.Token
+	path  string // from which it was read
 }
 
 // readHandle reads and validates a handle file. Its errors never quote the secret.
@@ -58,7 +61,7 @@ func parseHandle(path string) (*handle, error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, errEmptyHandle
 	}
-	h := new(handle)
+	h := &handle{path: path}
 	if json.Unmarshal([]byte(text), h) != nil || h.Version == 0 {
 		return nil, errors.New("the file is damaged, or was not written by 'holdfast lock acquire'")
 	}
@@ -120,4 +123,26 @@ func (h *handle) write(path string) error {
 		return fmt.Errorf("--handle %q: %w", path, err)
 	}
 	return nil
+}
+
+// markReleased sets Released in the file. It writes in place, so that the file keeps its
+// owner when an operator releases the hold.
+func (h *handle) markReleased() error {
+	if info, err := os.Stat(h.path); err != nil || !info.Mode().IsRegular() {
+		return err
+	}
+	h.Released = true
+	text, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	f, err := os.OpenFile(h.path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	n, err := f.Write(append(text, '\n'))
+	if err == nil {
+		err = f.Truncate(int64(n))
+	}
+	return errors.Join(err, f.Close())
 }

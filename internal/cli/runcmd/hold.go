@@ -60,7 +60,7 @@ func newAcquire() *cobra.Command {
 		Use:     "acquire NAME --for DURATION --handle FILE",
 		Short:   "Acquire a lock that stays held for later commands",
 		Long:    acquireHelp,
-		Example: "  holdfast lock acquire deploy/prod --for 30m --handle lock.json",
+		Example: `  holdfast lock acquire deploy/prod --for 30m --handle "lock-$RUN_ID.json"`,
 		Args:    flags.ExactArgs("NAME"),
 		RunE:    f.run,
 	}
@@ -138,7 +138,17 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 	if err := f.checkEnded(ctx, a.client, old); err != nil {
 		return err
 	}
+	if err := f.checkQuota(ctx, a.client); err != nil {
+		return err
+	}
 	lock, err := a.get(ctx)
+	if err != nil {
+		return err
+	}
+	// Another pipeline may have written the file during the wait.
+	if old, err = replaceableHandle(f.handle); err == nil {
+		err = f.checkEnded(ctx, a.client, old)
+	}
 	if err != nil {
 		return err
 	}
@@ -164,6 +174,20 @@ func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, std
 	return nil
 }
 
+// checkQuota refuses a --for that the service would refuse only after the wait and the grant.
+func (f *acquireFlags) checkQuota(ctx context.Context, client *cluster.Client) error {
+	who, err := client.WhoAmI(ctx)
+	if err != nil {
+		return nil // the service still enforces the quota
+	}
+	for _, q := range who.Quotas {
+		if limit := time.Duration(q.Limit) * time.Millisecond; q.Name == "max-ttl-ms" && limit > 0 && f.length > limit {
+			return exit.WithCode(exit.Conflict, fmt.Errorf("--for %v exceeds the max-ttl quota of identity %q; use --for %v or less", f.length, who.Name, limit))
+		}
+	}
+	return nil
+}
+
 // checkEnded refuses to replace the only means of releasing a hold.
 func (f *acquireFlags) checkEnded(ctx context.Context, client *cluster.Client, old *handle) error {
 	if old == nil {
@@ -174,7 +198,7 @@ func (f *acquireFlags) checkEnded(ctx context.Context, client *cluster.Client, o
 	case err != nil:
 		return fmt.Errorf("--handle %q: cannot tell whether its hold has ended: %w", f.handle, err)
 	case check.State == cluster.TokenCurrent:
-		return exit.Usagef("--handle %q still holds lock %q; release it first, or use another file", f.handle, old.Lock)
+		return exit.Usagef("--handle %q still holds lock %q; use a separate file for each pipeline run", f.handle, old.Lock)
 	case check.State != cluster.TokenEnded:
 		return exit.Usagef("--handle %q belongs to another lock service; remove it, or use another file", f.handle)
 	}

@@ -35,6 +35,7 @@ type job struct {
 	argv         []string
 	path         string // of the executable
 	servers      string
+	connection   []string           // see connectionFlags
 	authToken    func() string      // nil: none
 	tls          func() *tls.Config // nil: no TLS
 	system       *foreign.System    // nil: a Holdfast server
@@ -142,7 +143,7 @@ func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWrite
 	if cmd.Flags().Changed("value") {
 		j.value = []byte(f.value)
 	}
-	j.label = f.label
+	j.label, j.connection = f.label, connectionFlags(cmd)
 	return nil
 }
 
@@ -211,7 +212,7 @@ func startError(err error) error {
 
 // execute completes c with the job's settings and runs it under lock.
 func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
-	c.Path, c.Args, c.Env, c.Grace = j.path, j.argv, childEnv(os.Environ(), lock), j.grace
+	c.Path, c.Args, c.Env, c.Grace = j.path, j.argv, append(childEnv(os.Environ(), lock), c.Env...), j.grace
 	c.Renewed, c.Logf, c.Explain = j.renewed, j.stderr.Printf, exit.Message
 	if grant, fenced := lock.(*holdfast.Grant); fenced && j.shareSession {
 		proof, err := j.client.SessionProof(grant)

@@ -3,17 +3,20 @@ package runcmd
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 
 	"holdfast/engine/cluster"
+	"holdfast/fence"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/supervise"
+	"holdfast/internal/input"
 )
 
 // checkNested refuses to wait for a lock that cannot be granted until this process
-// exits, because an enclosing run or elect holds it. If the wait is bounded, or the
-// engine cannot tell who holds the lock, it only warns.
+// exits, because an enclosing run, elect or pipeline holds it. If the wait is bounded, or
+// the engine cannot tell who holds the lock, it only warns.
 func (j *job) checkNested(ctx context.Context, shared, bounded bool) error {
 	var outer []string
 	for _, env := range supervise.Enclosing() {
@@ -21,15 +24,27 @@ func (j *job) checkNested(ctx context.Context, shared, bounded bool) error {
 			outer = append(outer, env...)
 		}
 	}
+	holder := "the holdfast command that started this one"
+	// A pipeline exports only the token. A process that also has HOLDFAST_LOCK, but no
+	// enclosing run, has left that run and may wait for it.
+	if t, ok := exportedToken(j.name); ok && outer == nil && j.client != nil && os.Getenv("HOLDFAST_LOCK") != j.name {
+		holder, outer = "this pipeline (HOLDFAST_TOKEN)", []string{"HOLDFAST_TOKEN=" + t.String()}
+	}
 	if outer == nil || j.client != nil && !j.blockedBy(ctx, outer, shared) {
 		return nil
 	}
-	problem := fmt.Sprintf("lock %q is held by the holdfast command that started this one, and locks are not reentrant", j.name)
+	problem := fmt.Sprintf("lock %q is held by %s, and locks are not reentrant", j.name, holder)
 	if bounded || j.client == nil {
 		j.stderr.Printf("warning: %s", problem)
 		return nil
 	}
 	return exit.Usagef("%s; remove one of the nested calls, or queue behind the outer one with 'holdfast run --wait'", problem)
+}
+
+// exportedToken returns the token in HOLDFAST_TOKEN, if it is one of the named lock.
+func exportedToken(lock string) (fence.Token, bool) {
+	t, err := fence.ParseToken(input.Getenv("HOLDFAST_TOKEN"))
+	return t, err == nil && t.Lock == lock
 }
 
 // blockedBy reports whether the grants whose tokens are in env leave no room for another.

@@ -1,10 +1,11 @@
 package runcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +14,7 @@ import (
 	"holdfast/internal/cli/diag"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/interrupt"
 	"holdfast/internal/cli/remote"
 )
 
@@ -23,19 +25,21 @@ its fencing token. Run it before each step, and stop if it fails.
   79       the lock was lost: expired, released, revoked, or its session was ended`
 
 const releaseHelp = `Releases a hold of 'holdfast lock acquire'. It also succeeds if the hold has ended
-already, and it keeps the handle file, so it is safe to repeat.
+already, and it keeps the handle file, so it is safe to repeat. It warns if the
+hold was lost before its release.
 
 ` + handleHelp
 
 const handleHelp = `The servers are those in the handle, unless --server or HOLDFAST_SERVER names
-others. Credentials are not in the handle.
+others. Credentials are not in the handle. If HOLDFAST_TOKEN holds another token
+of the same lock, the handle is refused.
 
 Exit codes:
   0        success
   1        refused or failed; see stderr
   64       bad usage or handle file
   66       the handle file does not exist
-  69       the handle's service is not reachable`
+  69       the handle's service is not reachable, or has no quorum`
 
 func newRenew() *cobra.Command {
 	cmd := &cobra.Command{Use: "renew --handle FILE", Short: "Renew a hold, and fail if it was lost", Long: renewHelp}
@@ -51,6 +55,19 @@ func newRenew() *cobra.Command {
 func newRelease() *cobra.Command {
 	cmd := &cobra.Command{Use: "release --handle FILE", Short: "Release a hold", Long: releaseHelp}
 	return withHandle(cmd, func(ctx context.Context, client *cluster.Client, h *handle) error {
+		// Ending a session succeeds whether or not it still exists, so ask first.
+		_, err := client.RenewDetached(ctx, h.Session, h.token)
+		switch err = holdError(h.Lock, err); {
+		case errors.Is(err, holdfast.ErrUnavailable):
+			return err
+		case h.Released:
+		case err == nil:
+			// After the release, the file may belong to the next holder. If it is read-only,
+			// a repeated release warns needlessly.
+			_ = h.markReleased()
+		case exit.Code(err) == exit.Lost:
+			diag.Printer(cmd)("warning: %v; the last step may have run without the lock", err)
+		}
 		return client.EndDetached(ctx, h.Session)
 	})
 }
@@ -58,6 +75,8 @@ func newRelease() *cobra.Command {
 // withHandle completes a command that reads --handle and calls the handle's service.
 func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, *handle) error) *cobra.Command {
 	path := cmd.Flags().String("handle", "", "the `file` that 'holdfast lock acquire' wrote")
+	var wait time.Duration
+	durationFlag(cmd, &wait, "wait", 0, 0, "keep trying for this long while the service is unreachable or has no quorum")
 	cmd.Args = flags.ExactArgs()
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *path == "" {
@@ -69,24 +88,47 @@ func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, 
 		}
 		stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
 		defer stderr.Close()
-		var j job
-		if err := new(jobFlags).configure(cmd, &j, stderr); err != nil {
+		r := &runRequest{wait: wait}
+		if err := new(jobFlags).configure(cmd, &r.job, stderr); err != nil {
 			return err
+		}
+		if t, ok := exportedToken(h.Lock); ok && t != h.token {
+			return exit.Usagef("--handle %q has token %d of lock %q, but HOLDFAST_TOKEN has token %d, so the file belongs to another hold; use a separate file for each pipeline run",
+				*path, h.token.Number, h.Lock, t.Number)
 		}
 		if flags.ValueOrEnv(cmd, "server") == "" {
-			j.servers = h.Servers
+			r.servers = h.Servers
 		}
 		// Another service would report the session as ended, while the lock is still held.
-		j.domain = h.token.Domain.String()
-		client, err := j.connect(cmd.Context(), slog.DiscardHandler, nil)
-		if err != nil {
-			return err
+		domain := h.token.Domain.String()
+		if r.domain != "" && r.domain != domain {
+			return exit.Usagef("--%s is %.64q, but --handle %q belongs to another lock service, with domain %s", remote.DomainFlag, r.domain, *path, domain)
 		}
-		defer remote.Close(client)
-		if err = call(cmd.Context(), client, h); errors.Is(err, holdfast.ErrUnavailable) {
-			return remote.Unreachable(j.servers, err)
-		}
-		return err
+		r.domain = domain
+		return r.callWithinWait(cmd.Context(), func(ctx context.Context) error { return call(ctx, r.client, h) })
 	}
 	return cmd
+}
+
+// callWithinWait connects, and repeats an idempotent call during an outage until --wait
+// expires. The first attempt has its own timeout, however short --wait is.
+func (r *runRequest) callWithinWait(ctx context.Context, call func(context.Context) error) error {
+	wait, cancel := context.WithTimeout(ctx, r.wait)
+	defer cancel()
+	a, err := r.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer a.close()
+	for err = call(ctx); exit.Code(err) == exit.Unreachable; err = call(wait) {
+		if errors.Is(err, holdfast.ErrUnavailable) {
+			err = remote.Unreachable(r.servers, err)
+		}
+		interrupt.Sleep(wait, redialPause)
+		if wait.Err() != nil {
+			return cmp.Or(a.outage, err) // an interrupted attempt says less than the one before it
+		}
+		a.reportOutage(err)
+	}
+	return err
 }

@@ -4,7 +4,9 @@ package runcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,6 +36,7 @@ type runRequest struct {
 	wait    time.Duration // 0: without limit
 
 	conflictCode int
+	abandoned    bool // a signal has ended the wait for the release
 }
 
 type runFlags struct {
@@ -68,7 +71,9 @@ resource refuses earlier holders. A missing gate is created. If arming fails,
 CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
 
 --once-for KEY runs CMD once for each key among all hosts. Use it for scheduled
-jobs, with the date as the key. 'holdfast lock get NAME' shows the runs.
+jobs, with the date as the key. 'holdfast lock get NAME' shows the runs. CMD also
+gets HOLDFAST_ONCE_FOR and HOLDFAST_ATTEMPT. If CMD ends during an outage, run
+tries to record the outcome for as long as the lease lasts, and says if it cannot.
 
 --once-per is a minimum interval: it closes the lock, for all its users, for nine
 tenths of the period from the grant. 'holdfast lock reopen NAME' opens it early.
@@ -137,7 +142,7 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --once-for: how long the service remembers this run (default 45d)")
 	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --once-for or --once-per: a run that failed may be repeated")
 	durationFlag(cmd, &f.maxHold, "max-hold", time.Millisecond, maxPeriod, "end the command after this long; checked at each renewal, so up to ttl/6 late")
-	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75, 0 to 255; with 0, a skipped run prints nothing")
+	fs.Var(flags.Int(&f.conflictCode, 0, 255), "conflict-exit-code", "exit code to use instead of 75 if the lock is held or closed, 0 to 255; with 0, a skipped run prints nothing")
 }
 
 // request validates the command line without contacting a server.
@@ -146,7 +151,7 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(f.waitFlags.check(cmd), f.checkKey(cmd)); err != nil {
+	if err := cmp.Or(f.waitFlags.check(cmd), f.checkKey(cmd, stderr)); err != nil {
 		return nil, err
 	}
 	switch {
@@ -191,23 +196,23 @@ func (r *runRequest) run(ctx context.Context) error {
 		err = exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; the lock is not held", output.SignalName(s)))
 	}
 	if err == nil {
-		end := r.execute(lock, supervise.Command{Lease: lock, Signals: signals})
+		end := r.execute(lock, supervise.Command{Lease: lock, Signals: signals, Env: r.describeRun(lock)})
 		if end.Err == nil {
-			return r.finish(lock, end)
+			return r.finish(lock, end, signals)
 		}
 		if err = startError(end.Err); end.Lost != nil {
 			err = exit.WithCode(exit.Lost, err)
 		}
 	}
 	if lock != nil {
-		r.releaseUnused(lock)
+		r.releaseUnused(lock, signals)
 	}
 	return err
 }
 
 // releaseUnused releases a lock whose command never started, and gives back the period
 // or the key that the grant used.
-func (r *runRequest) releaseUnused(lock heldLock) {
+func (r *runRequest) releaseUnused(lock heldLock, signals <-chan os.Signal) {
 	if grant, ok := lock.(*holdfast.Grant); ok && (r.acquire.OnceFor != "" || r.acquire.OncePer > 0 && !r.acquire.RetryFailed) {
 		ctx, cancel := context.WithTimeout(context.Background(), remote.CallTimeout)
 		defer cancel()
@@ -219,17 +224,45 @@ func (r *runRequest) releaseUnused(lock heldLock) {
 			r.stderr.Printf("lock %q may stay closed for this period: %s; %s", r.name, exit.Message(err), r.reopenAdvice())
 		}
 	}
-	_ = lock.Release(context.Background(), holdfast.Failed()) // if not, the lease expires
+	_ = r.release(lock, signals, holdfast.Failed()) // if not, the lease expires
 }
 
+// release releases the lock. During an outage, that can take a job the rest of its lease, so
+// a stop signal limits the wait to the time of one more call.
+func (r *runRequest) release(lock heldLock, signals <-chan os.Signal, opts ...holdfast.ReleaseOption) error {
+	done := make(chan error, 1)
+	go func() { done <- lock.Release(context.Background(), opts...) }()
+	var limit <-chan time.Time
+	for {
+		select {
+		case err := <-done:
+			// The lock may have been lost between the command's end and the release.
+			if g, ok := lock.(*holdfast.Grant); ok && g.Cause() != nil && (r.acquire.OnceFor != "" || r.acquire.RetryFailed) {
+				return errors.New(exit.Message(g.Cause()) + "; " + notRecorded)
+			}
+			return err
+		case s := <-signals:
+			if limit == nil && supervise.IsStopSignal(s) {
+				limit = time.After(remote.CallTimeout)
+			}
+		case <-limit:
+			r.abandoned = true
+			return fmt.Errorf("a signal ended the wait for the release of lock %q; %s", r.name, notRecorded)
+		}
+	}
+}
+
+const notRecorded = "the outcome of the run may not be recorded"
+
 // finish releases the lock and converts the command's result to run's.
-func (r *runRequest) finish(lock heldLock, end supervise.Result) error {
+func (r *runRequest) finish(lock heldLock, end supervise.Result, signals <-chan os.Signal) error {
 	failed := end.Lost != nil || end.Code != 0
 	var opts []holdfast.ReleaseOption
 	if failed {
 		opts = append(opts, holdfast.Failed())
 	}
-	if err := lock.Release(context.Background(), opts...); err != nil && end.Lost == nil {
+	r.recordExit(lock, end)
+	if err := r.release(lock, signals, opts...); err != nil && end.Lost == nil {
 		r.stderr.Printf("%s", exit.Message(err))
 	}
 	switch {
@@ -256,7 +289,8 @@ const runExitHelp = `Exit codes:
   69       no server reachable, or no quorum; nothing was started
   75       not acquired: busy, not granted in time, closed by --once-for or
            --once-per, in use with another --limit, or a limit of the service is
-           reached; nothing was started (--conflict-exit-code N replaces 75)
+           reached; nothing was started (--conflict-exit-code N replaces 75 only
+           if the lock is held or closed)
   79       the lock was lost while the command ran (lease expired, revoked,
            session ended, maximum hold); the command was ended; the cause is
            on stderr

@@ -377,12 +377,14 @@ func (w *wrapper) handleStopped(s syscall.Signal) {
 func (w *wrapper) finish(outside []proctable.Process) {
 	w.done = true
 	w.result.Survivors = outside
+	w.result.Signal = w.stop.signal
 	switch {
 	case w.exited == nil:
 		w.result.Code = codeSignal + int(unix.SIGKILL)
 	case w.exited.Signal != 0:
 		w.result.Code = codeSignal + w.exited.Signal
 		s := syscall.Signal(w.exited.Signal)
+		w.result.Signal = s
 		w.result.Interrupted = w.interactive && w.result.Lost == nil && (s == unix.SIGINT || s == unix.SIGQUIT)
 	default:
 		w.result.Code = w.exited.Code
