@@ -39,7 +39,7 @@ func TestCasebookC82_HolderIsShownAndCanBeFreed(t *testing.T) {
 	for _, want := range []string{
 		"lock:          " + name, `"billing on db7" on ` + remote.HostName(), "session:     " + h.Session, "grant:       " + h.Grant,
 		"token:       " + h.Token, "since:", "last renewal:", "waiting:       2", `place 1:     "second"`, `place 2:     "third"`,
-		"to free it:  " + h.FreeCommand,
+		"to stop it:  " + h.FreeCommand,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("lock get printed %q, want %q in it", text, want)

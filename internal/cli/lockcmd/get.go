@@ -131,5 +131,7 @@ func printHolder(p *output.Page, name string, h cluster.Holder, servers string) 
 	if h.Revoked {
 		p.Line("  revoked", fmt.Sprintf("%s, by %s: released when the holder stops or its lease expires", h.RevokeWhy, output.Printable(h.RevokeBy)))
 	}
-	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers))
+	p.Line("  to stop it", render.FreeCommand(name, h.Grant, servers))
+	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers, "--now"))
+	p.Line("  caution", "--now does not wait for the holder to stop; use it for an abandoned hold")
 }

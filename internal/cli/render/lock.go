@@ -200,13 +200,18 @@ func ToEventJSON(e *cluster.Event) EventJSON {
 // d began. The service itself keeps no wall time.
 func Since(d time.Duration) time.Time { return time.Now().Add(-d).Truncate(time.Millisecond) }
 
-// FreeCommand is the command that takes a grant back, ready to be pasted.
-func FreeCommand(name string, grant uint64, servers string) string {
-	cmd := "holdfast lock revoke --token " + output.Number(grant)
+// FreeCommand returns the shell command that revokes a grant, with more flags. Unless the
+// name begins with a dash, the user can append further ones.
+func FreeCommand(name string, grant uint64, servers string, more ...string) string {
+	words := []string{"--token", output.Number(grant)}
 	if servers != remote.DefaultServer {
-		cmd += " --server " + output.ShellQuote(servers)
+		words = append(words, "--server", output.ShellQuote(servers))
 	}
-	return cmd + " -- " + output.ShellQuote(name)
+	options := strings.Join(append(words, more...), " ")
+	if strings.HasPrefix(name, "-") {
+		return "holdfast lock revoke " + options + " -- " + output.ShellQuote(name)
+	}
+	return "holdfast lock revoke " + output.ShellQuote(name) + " " + options
 }
 
 // ReopenCommand returns the shell command that reopens l, or "" unless l is closed

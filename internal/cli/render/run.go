@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"holdfast/engine/cluster"
@@ -76,13 +75,4 @@ func RunText(r cluster.Run) string {
 		}
 	}
 	return text
-}
-
-// ClearRunCommand returns the shell command that clears a run.
-func ClearRunCommand(name, key string) string {
-	command := "holdfast lock clear-run "
-	if strings.HasPrefix(name, "-") || strings.HasPrefix(key, "-") {
-		command += "-- "
-	}
-	return command + output.ShellQuote(name) + " " + output.ShellQuote(key)
 }

@@ -117,10 +117,10 @@ func (c *call) released(res response) result {
 	if unlessLost(res.err) != nil {
 		return result{err: res.err}
 	}
-	if res.frame.GetRelease().GetEnded() {
+	run, isRun := c.sess.runs[c.grant]
+	if res.frame.GetRelease().GetEnded() && !run.hasKey {
 		go c.sess.mux.log.Warn("a lock was revoked before its release; another holder may have worked at the same time", "lock", c.sess.held[c.grant].Lock)
 	}
-	_, isRun := c.sess.runs[c.grant]
 	delete(c.sess.held, c.grant)
 	delete(c.sess.runs, c.grant)
 	// The lock is free in any case, but the holder of a run must learn that its outcome
