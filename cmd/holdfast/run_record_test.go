@@ -1,0 +1,67 @@
+//go:build integration
+
+package main
+
+import (
+	"fmt"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"holdfast/engine/cluster"
+	"holdfast/internal/harness/port"
+	"holdfast/internal/testkit/testutil"
+)
+
+func TestRunRecordsItsAttemptAndSignal(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	const tell = `echo "$HOLDFAST_ONCE_FOR/$HOLDFAST_ATTEMPT."; `
+	env := append(s.on(), "HOLDFAST_ONCE_FOR=inherited", "HOLDFAST_ATTEMPT=9")
+	run(t, 0, env, "run", "job", "--", "sh", "-c", tell).prints("/.")
+	run(t, 3, env, onceFor("monday", "--", "sh", "-c", tell+"exit 3")...).prints("monday/1.")
+	p := start(t, env, onceFor("monday", "--retry-failed", "--", "sh", "-c", tell+`trap 'exit 0' TERM; sleep 1000 & wait`)...).runs("sleep")
+	p.signal(syscall.SIGTERM)
+	p.expect(0).prints("monday/2.")
+	run(t, 0, env, "lock", "get", "job").prints(`"monday" succeeded`, "exit code 0 after SIGTERM")
+}
+
+func TestKeyOfAKilledWaiterIsNotSkippedQuietly(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	holder := start(t, s.on(), onceFor("sunday", "--", "sleep", "1000")...).runs("sleep")
+	waiter := start(t, s.on(), onceFor("monday", "--", "true")...)
+	s.queued(t, "job", 1)
+	waiter.signal(syscall.SIGKILL)
+	waiter.wait()
+	holder.signal(syscall.SIGTERM)
+	holder.wait()
+	run(t, 0, s.on(), "session", "end", s.holds(t, "job").Session)
+	run(t, 0, s.on(), onceFor("monday", "--conflict-exit-code", "0", "--", "false")...).says(`"monday" lost its lock`, "--retry-failed")
+}
+
+func TestRunWarnsOfKeysForgottenEarly(t *testing.T) {
+	t.Parallel()
+	s := startSecured(t, &cluster.Options{TTL: time.Hour}, "serve", "--data", testutil.MemoryDir(t), "--listen", port.For(t))
+	client, err := s.client()
+	noError(t, err)
+	var workers sync.WaitGroup
+	for w := range 10 {
+		workers.Go(func() {
+			for i := range 1010 {
+				g, err := client.Acquire(t.Context(), "job", cluster.AcquireOptions{OnceFor: fmt.Sprint(w, "/", i)})
+				if err == nil {
+					err = g.Release(t.Context())
+				}
+				if err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	workers.Wait()
+	run(t, 0, s.on(), onceFor("monday", "--", "true")...).quiet()
+	run(t, 0, s.on(), onceFor("tuesday", "--remember", "400d", "--", "true")...).says("keys early")
+}
