@@ -7,21 +7,26 @@ import { Grant, HeldLock } from "./grant.js";
 import { type LockState, lockStateOf } from "./inspection.js";
 import { LockSet } from "./lock-set.js";
 import { NetworkTransport } from "./network/network-transport.js";
-import type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, Plan, RunOnceOptions } from "./options.js";
-import { noOptions, planHandle, planLead, planLock, planOnce, planSet } from "./options.js";
+import type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, Plan, RunOnceForOptions, RunOnceOptions } from "./options.js";
+import { noOptions, planHandle, planLead, planLock, planOnce, planOnceFor, planSet } from "./options.js";
 import { CallError } from "./rpc/call-error.js";
 import { WaitBudget, acquire } from "./session/acquisition.js";
-import { type Holding, releaseHoldings, runCallback } from "./session/holding.js";
+import { enclosingHoldings, runCallback } from "./session/callbacks.js";
+import { type Holding, releaseHoldings } from "./session/holding.js";
 import { Sessions } from "./session/sessions.js";
 import { processHold, within } from "./timers.js";
 import { customTransports } from "./transport.js";
 import { checkDuration, checkFunction, checkKeys, checkLockName } from "./validate.js";
 
 const defaultGraceMs = 10_000;
+/** How long callbacks that have outlasted the grace keep their locks after they were told. */
+const stopMs = 1000;
+/** How long `close` waits inside a callback, which ends meanwhile only if it does not await the call. */
+const insideWaitMs = 100;
 
 /** The options of `close`. */
 export interface CloseOptions {
-  /** How long running callbacks keep their locks after they were told to stop. Default: 10,000. */
+  /** How long running callbacks may go on before they lose their locks. Default: 10,000. */
   graceMs?: number | undefined;
 }
 
@@ -91,16 +96,17 @@ export class Client implements AsyncDisposable {
   async runOnce(name: string, options: RunOnceOptions, work: Work<Grant, unknown>): Promise<boolean> {
     const plan = planOnce(name, options);
     checkFunction("the callback", work);
-    let started = false;
-    try {
-      await this.#run(plan, toGrant, (grant) => {
-        started = true;
-        return work(grant);
-      });
-    } catch (error) {
-      if (started || !isTaken(error, name)) throw error;
-    }
-    return started;
+    return this.#runOrSkip(plan, work, (error) => isTaken(error, name));
+  }
+
+  /** Runs `work` once for a key, such as a date, among all clients. Resolves to false if the key has run or the lock is held. */
+  runOnceFor(name: string, key: string, work: Work<Grant, unknown>): Promise<boolean>;
+  runOnceFor(name: string, key: string, options: RunOnceForOptions, work: Work<Grant, unknown>): Promise<boolean>;
+  async runOnceFor(name: string, key: string, ...args: [Work<Grant, unknown>] | [RunOnceForOptions, Work<Grant, unknown>]): Promise<boolean> {
+    const [options, work] = optionsAndWork(args);
+    // A lock-delay or a period also refuses a key that nobody has run.
+    const isSkip = (error: unknown): boolean => isTaken(error, name) && !(error instanceof ClosedError && !error.run);
+    return this.#runOrSkip(planOnceFor(name, key, options), work, isSkip);
   }
 
   /** Like {@link withLock}, for all of several locks or none. Sets cannot deadlock with each other. */
@@ -153,24 +159,49 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Rejects all waits and tells all holders that their locks are lost. Running callbacks keep
-   * their locks until they settle, or for `graceMs`. Then the session ends, which frees the rest.
+   * Rejects waits and new calls, lets running callbacks finish, and ends the session. Callbacks lose their locks
+   * after `graceMs`. Primaries, callers of `waitLost`, and callbacks other than jobs that use `signal` lose them at once.
+   *
+   * Inside a callback it resolves early, and the session ends after that callback.
    */
   async close(options: CloseOptions = {}): Promise<void> {
     checkKeys("options", options, ["graceMs"]);
     const graceMs = checkDuration("graceMs", options.graceMs, 0, Infinity) ?? defaultGraceMs;
-    if (this.#closing) return this.#closing;
-    const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
-    this.#closing = (this.#running > 0 ? within(graceMs, idle) : Promise.resolve()).then(() => this.#sessions.close());
-    // Listeners may call the client, and must find it closed. They must also learn the reason before an election resigns.
-    this.#sessions.markClosing();
-    this.#closed.cancel(new InvalidError("the client is closed"));
-    this.#sessions.announceClosing();
-    return this.#closing;
+    const inside = graceMs > 0 && enclosingHoldings().some((holding) => this.#sessions.owns(holding));
+    if (!this.#closing) {
+      this.#closing = this.#drain(graceMs);
+      // Listeners may call the client, and must find it closed. They must also learn the reason before an election resigns.
+      this.#sessions.markClosing((holding) => holding.awaitsLoss || graceMs === 0 || this.#running === 0);
+      this.#closed.cancel(new InvalidError("the client is closed"));
+      this.#sessions.announceClosing();
+    }
+    return inside ? within(insideWaitMs, this.#closing) : this.#closing;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #drain(graceMs: number): Promise<void> {
+    const idle = this.#running > 0 ? new Promise<void>((resolve) => (this.#onIdle = resolve)) : Promise.resolve();
+    await within(graceMs, idle);
+    this.#sessions.markClosing(() => true);
+    this.#sessions.announceClosing();
+    await within(Math.min(graceMs, stopMs), idle);
+    await this.#sessions.close();
+  }
+
+  async #runOrSkip(plan: Plan, work: Work<Grant, unknown>, isSkip: (error: unknown) => boolean): Promise<boolean> {
+    let started = false;
+    try {
+      await this.#run(plan, toGrant, (grant) => {
+        started = true;
+        return work(grant);
+      });
+    } catch (error) {
+      if (started || !isSkip(error)) throw error;
+    }
+    return started;
   }
 
   #finishCall(): void {

@@ -1,8 +1,9 @@
 import type { Cancellation } from "./cancellation.js";
 import { monotonicMs } from "./clock.js";
-import { HoldfastError, LockLostError, messageOf, stringProperty } from "./errors.js";
+import { HoldfastError, LockLostError, RefusedError, messageOf, stringProperty } from "./errors.js";
 import { Grant } from "./grant.js";
-import { type Holding, runCallback } from "./session/holding.js";
+import { runCallback } from "./session/callbacks.js";
+import type { Holding } from "./session/holding.js";
 import { backoffMs, sleep } from "./timers.js";
 import { warn } from "./warning.js";
 
@@ -48,21 +49,30 @@ export async function campaign<T>(candidacy: Candidacy<T>): Promise<T | undefine
 }
 
 /** Runs one term, and releases the lock after the work has settled. */
-async function serve<T>(candidacy: Candidacy<T>, holding: Holding): Promise<{ result?: T; loss: LockLostError | undefined }> {
+async function serve<T>(candidacy: Candidacy<T>, holding: Holding): Promise<{ result?: T; loss: Error | undefined }> {
   const { stopped } = candidacy;
   holding.reported = true;
+  holding.awaitLoss();
   const unsubscribe = stopped.subscribe(() => holding.lose({ reason: "released" }));
   try {
     const result = await runCallback([holding], (grant) => candidacy.work(grant), new Grant(holding));
     return { result, loss: await holding.release("done") };
   } catch (error) {
-    const loss = await holding.release("failed");
+    const loss = (await holding.release("failed")) ?? staleRefusal(error);
     if (!loss && !(stopped.cancelled && isInterruption(error))) throw error;
     if (!isInterruption(error)) warn(`the work of ${JSON.stringify(candidacy.lock)} failed after its term had ended: ${messageOf(error)}`);
     return { loss };
   } finally {
     unsubscribe();
   }
+}
+
+/** Finds a gate's refusal among the first causes of an error. It can precede the news of the loss. */
+function staleRefusal(error: unknown): RefusedError | undefined {
+  for (let depth = 0; depth < 10 && error instanceof Error; depth++, error = error.cause) {
+    if (error instanceof RefusedError && error.kind === "stale") return error;
+  }
+  return undefined;
 }
 
 /** Reports whether the work has only passed on the end of its term. */

@@ -54,16 +54,26 @@ export class HeldByYouError extends BusyError {
   override readonly code = "held-by-you";
 }
 
+/** The latest attempt at a `onceFor` key. The label and host of an old run are empty. */
+export interface Run extends Holder {
+  key: string;
+  outcome: "running" | "succeeded" | "failed" | "lost";
+  attempts: number;
+}
+
 /** A once-per period or a lock-delay keeps the lock closed, or the `onceFor` key has run. */
 export class ClosedError extends HoldfastError {
   override readonly name = "ClosedError";
   override readonly code = "closed";
   /** The time until the lock opens, or 0 if it is not known. */
   readonly opensInMs: number;
+  /** The earlier run, if the key was refused because of one. */
+  readonly run: Run | undefined;
 
-  constructor(message: string, details: Details & { opensInMs?: number } = {}) {
+  constructor(message: string, details: Details & { opensInMs?: number; run?: Run | undefined } = {}) {
     super(message, details);
     this.opensInMs = details.opensInMs ?? 0;
+    this.run = details.run;
   }
 }
 

@@ -15,6 +15,9 @@ export interface ReleaseOptions {
   failed?: boolean | undefined;
 }
 
+/** Returns the signal of a lock for a gate, whose use of it does not mean that the holder waits for a loss. */
+export let signalForGate: (held: HeldLock) => AbortSignal;
+
 /** A lock that is held, alone or as a member of a set. */
 export class HeldLock {
   /** The name of the lock. */
@@ -23,6 +26,10 @@ export class HeldLock {
   readonly token: string;
   readonly #holding: Holding;
   #signal: AbortSignal | undefined;
+
+  static {
+    signalForGate = (held) => (#holding in held ? held.#endSignal() : (held as HeldLock).signal);
+  }
 
   constructor(holding: Holding) {
     this.#holding = holding;
@@ -45,6 +52,11 @@ export class HeldLock {
    * when the event loop runs, so synchronous loops must call {@link check}.
    */
   get signal(): AbortSignal {
+    noteSignalUse(this.#holding);
+    return this.#endSignal();
+  }
+
+  #endSignal(): AbortSignal {
     this.#holding.remainingMs();
     return (this.#signal ??= signalOf([this.#holding]));
   }
@@ -77,11 +89,14 @@ export class HeldLock {
     return unobserve;
   }
 
-  /** Resolves to true on loss, and to false on release or after `timeoutMs`. It keeps the process alive. */
+  /** Resolves to true on loss, and to false on release or after `timeoutMs`. It keeps the process alive. Closing the client is a loss at once. */
   async waitLost(timeoutMs = Infinity): Promise<boolean> {
     checkDuration("timeoutMs", timeoutMs, 0, Infinity);
     let unsubscribe = (): void => {};
-    await within(timeoutMs, new Promise<void>((resolve) => (unsubscribe = this.#holding.observe(resolve))));
+    const ended = new Promise<void>((resolve) => (unsubscribe = this.#holding.observe(resolve)));
+    const stopWaiting = this.#holding.awaitLoss();
+    await within(timeoutMs, ended);
+    stopWaiting();
     unsubscribe();
     return this.#holding.remainingMs() === 0 && this.#holding.lost;
   }
@@ -139,6 +154,11 @@ export class Grant extends HeldLock implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
+}
+
+/** A callback that takes the signal may run until it aborts. Only a job is known to end by itself. */
+export function noteSignalUse(holding: Holding): void {
+  if (holding.callback && !holding.isJob && !holding.terms.oncePerMs) holding.awaitLoss();
 }
 
 /** Returns a signal that aborts when the first of the holdings ends. */

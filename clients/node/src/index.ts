@@ -16,9 +16,9 @@ export {
   RefusedError,
   UnavailableError,
 } from "./errors.js";
-export type { ErrorCode, Holder, LossReason } from "./errors.js";
+export type { ErrorCode, Holder, LossReason, Run } from "./errors.js";
 export * from "./gates/index.js";
 export type { Grant, HeldLock, ReleaseOptions } from "./grant.js";
 export type { CurrentHolder, LockState } from "./inspection.js";
 export type { LockSet } from "./lock-set.js";
-export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceOptions } from "./options.js";
+export type { AcquireOptions, LeadOptions, LockEntry, LockOptions, LockSetOptions, RunOnceForOptions, RunOnceOptions } from "./options.js";

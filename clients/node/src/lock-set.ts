@@ -1,5 +1,5 @@
 import { InvalidError } from "./errors.js";
-import { HeldLock, type ReleaseOptions, releaseAll, signalOf } from "./grant.js";
+import { HeldLock, type ReleaseOptions, noteSignalUse, releaseAll, signalOf } from "./grant.js";
 import type { Holding } from "./session/holding.js";
 
 /** Several locks that are held and released together. It iterates in the order of acquisition. */
@@ -26,6 +26,7 @@ export class LockSet implements Iterable<HeldLock>, AsyncDisposable {
 
   /** Aborts with a `LockLostError` when any member is lost, and on release. The other members stay held until then. */
   get signal(): AbortSignal {
+    noteSignalUse(this.#holdings[0]!);
     this.remainingMs();
     return (this.#signal ??= signalOf(this.#holdings));
   }

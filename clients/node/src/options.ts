@@ -44,6 +44,9 @@ export interface RunOnceOptions extends Omit<LockOptions, "oncePerMs" | "onceFor
   periodMs: number;
 }
 
+/** The options of `runOnceFor`. Here `waitMs` defaults to 0. */
+export type RunOnceForOptions = Omit<LockOptions, "oncePerMs" | "onceFor" | "shared" | "limit">;
+
 /** The options of `acquire` and `tryAcquire`. */
 export type AcquireOptions = Omit<LockOptions, "retryFailed" | "onceFor" | "rememberMs">;
 
@@ -115,6 +118,14 @@ export function planOnce(name: string, options: RunOnceOptions): Plan {
   const oncePerMs = checkDuration("periodMs", periodMs, 1, maxPeriodMs);
   if (oncePerMs === undefined) throw invalid("periodMs", periodMs, "a number of milliseconds");
   return planLock(name, { ...rest, waitMs, oncePerMs });
+}
+
+/** Validates the arguments of `runOnceFor`. */
+export function planOnceFor(name: string, key: string, options: RunOnceForOptions): Plan {
+  checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed"]);
+  if (typeof key !== "string") throw invalid("the key", key, "a string");
+  const { waitMs = 0, ...rest } = options;
+  return planLock(name, { ...rest, waitMs, onceFor: key });
 }
 
 /** Validates a lock set, merges its duplicates, and sorts it in the order that all clients share. */

@@ -44,7 +44,7 @@ export interface Renewed {
 }
 
 /** What happened to a session. After `expired` and `ended`, it is no longer renewed. */
-export type Report = Renewed | { type: "failed"; message: string } | { type: "stalled" } | { type: "expired" } | { type: "ended" };
+export type Report = Renewed | { type: "failed"; message: string } | { type: "stalled" } | { type: "expired" } | { type: "ended"; detail?: string };
 
 /** A session, as its transport sees it. */
 export interface SessionListener {

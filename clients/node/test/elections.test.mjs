@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client } from "holdfast-client";
+import { Client, RefusedError } from "holdfast-client";
 import { start, until, unusedAddress } from "./support/processes.mjs";
 import { Server, binary } from "./support/server.mjs";
 import { warning } from "./support/warnings.mjs";
@@ -46,6 +46,11 @@ describe("lead", { concurrency: true }, () => {
     await client.close();
     assert.deepEqual(await Promise.all(campaigns), [undefined, undefined]);
     await assert.rejects(client.lead("ends", assert.fail), { code: "invalid" });
+  });
+
+  test("it campaigns again after a gate has refused its token", async (t) => {
+    const terms = [() => Promise.reject(new Error("wrapped", { cause: new RefusedError("stale", "refused") })), () => "second"];
+    assert.equal(await server.client(t).lead("refused", () => terms.shift()()), "second");
   });
 
   test("it outlasts an outage", async (t) => {

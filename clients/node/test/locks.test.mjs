@@ -107,6 +107,17 @@ test("runOnce runs once per period, and again after a failure with retryFailed",
   await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
 });
 
+test("runOnceFor skips only a used key or a held lock", async (t) => {
+  const client = server.client(t);
+  await assert.rejects(client.runOnceFor("keys", undefined, assert.fail), { code: "invalid" });
+  await assert.rejects(client.runOnceFor("keys", "monday", () => Promise.reject(new RangeError())), RangeError);
+  assert.equal(await client.runOnceFor("keys", "monday", assert.fail), false);
+  const nested = async () => assert.equal(await client.runOnceFor("keys", "tuesday", assert.fail), false);
+  assert.equal(await client.runOnceFor("keys", "monday", { retryFailed: true }, nested), true);
+  await client.runOnce("keys", { periodMs: 3_600_000 }, () => {});
+  await assert.rejects(client.runOnceFor("keys", "tuesday", assert.fail), { code: "closed", run: undefined });
+});
+
 test("a gate that fails to arm gives back the lock and the period", async (t) => {
   const client = server.client(t);
   const failure = new Error("no gate");

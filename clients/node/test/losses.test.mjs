@@ -43,7 +43,7 @@ describe("nothing is silent", { concurrency: true }, () => {
 });
 
 describe("close", { concurrency: true }, () => {
-  test("it tells a running callback, and frees the lock only after that has settled", async (t) => {
+  test("it tells a callback that waits for its signal, and frees the lock only after that has settled", async (t) => {
     const client = server.client(t);
     let closing;
     const work = async (grant) => {
@@ -55,6 +55,17 @@ describe("close", { concurrency: true }, () => {
     await assert.rejects(client.withLock("graceful", work), { reason: "closed" });
     await closing;
     await server.untilFree("graceful");
+  });
+
+  // The call used to wait for the very callback that awaited it.
+  test("a job can await it, and still succeeds", async (t) => {
+    const client = server.client(t);
+    await client.runOnceFor("inside", "monday", async ({ signal }) => {
+      await client.inspect("inside");
+      await client.close({ graceMs: Infinity });
+      signal.throwIfAborted();
+    });
+    assert.equal((await server.lock("inside")).runs[0].outcome, "succeeded");
   });
 
   test("a callback that does not end keeps its lock-delay, and the other locks are freed", async (t) => {

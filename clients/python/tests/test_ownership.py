@@ -5,7 +5,6 @@ import concurrent.futures
 import contextlib
 import gc
 import queue
-import sys
 
 import pytest
 from support import PATIENCE, finish, start_python, until
@@ -236,10 +235,3 @@ def test_close_waits_for_blocks_and_keeps_a_lock_delay(connect, server, name, po
     assert working.exception(PATIENCE).cause == "closed" and server.is_free(name)
     server.expel(server.lock(delayed.name)["holders"][0]["sessionId"])
     assert server.lock(delayed.name)["closedCause"] == "lock-delay"
-
-
-@pytest.mark.parametrize("code, runs_again", [(0, False), (None, False), (1, True)])
-def test_only_a_failing_exit_allows_a_retry(client, name, code, runs_again):
-    with pytest.raises(SystemExit):
-        client.run_once(name, 3600, lambda grant: sys.exit(code), retry_failed=True)
-    assert client.run_once(name, 3600, lambda grant: None) == runs_again

@@ -2,7 +2,7 @@ import { unescape } from "node:querystring";
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { InvalidError, RefusedError, UnavailableError } from "../errors.js";
-import type { HeldLock } from "../grant.js";
+import { type HeldLock, signalForGate } from "../grant.js";
 import { backoffMs, sleep, startTimer } from "../timers.js";
 import { invalid } from "../validate.js";
 
@@ -68,7 +68,7 @@ export async function armWithinLease<T>(
     const message = `lock ${JSON.stringify(lock)} was not armed within ${Math.round(limitMs)} ms: ${explainSilence()}`;
     controller.abort(undrained ?? new UnavailableError(message, { lock }));
   });
-  const unsubscribe = typeof fenced === "string" ? undefined : Cancellation.of(fenced.signal).subscribe((reason) => controller.abort(reason));
+  const unsubscribe = typeof fenced === "string" ? undefined : Cancellation.of(signalForGate(fenced)).subscribe((reason) => controller.abort(reason));
   try {
     for (let failures = 1; ; failures++) {
       try {

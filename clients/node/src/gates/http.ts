@@ -1,5 +1,6 @@
 import { Cancellation } from "../cancellation.js";
 import { InvalidError, LockLostError, OutcomeUnknownError, RefusedError, UnavailableError, messageOf, stringProperty } from "../errors.js";
+import { signalForGate } from "../grant.js";
 import type { HeldLock } from "../grant.js";
 import { checkFunction, checkKeys, checkText, invalid } from "../validate.js";
 import { type Fenced, type Gate, armWithinLease, tokenOf } from "./gate.js";
@@ -76,7 +77,7 @@ export class HttpGate implements Gate {
     let response: Response | undefined;
     const stopFollowingCaller = init.signal && Cancellation.of(init.signal).subscribe((reason) => controller.abort(reason));
     let answered = false;
-    const stopFollowingLock = Cancellation.of(fenced.signal).subscribe((reason) => {
+    const stopFollowingLock = Cancellation.of(signalForGate(fenced)).subscribe((reason) => {
       const released = reason instanceof LockLostError && reason.reason === "released";
       if (!(released && answered)) controller.abort(reason);
     });

@@ -2,7 +2,7 @@ import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { RotatingCredentials } from "../config/credentials.js";
 import { messageOf } from "../errors.js";
-import { failedAs } from "../rpc/call-error.js";
+import { CallError, failedAs } from "../rpc/call-error.js";
 import { HttpClient } from "../rpc/http.js";
 import { type ServerKnowledge, Servers } from "../rpc/servers.js";
 import { AdaptiveTimeout } from "../rpc/timeout.js";
@@ -106,13 +106,16 @@ export class KeepaliveLoop {
     } catch (error) {
       this.#stopped.throwIfCancelled();
       if (this.#expired()) return { type: "expired" };
+      if (failedAs(error, "restored")) return { type: "ended", detail: error.message };
       return failedAs(error, "session-lost") ? { type: "ended" } : { type: "failed", message: messageOf(error) };
     }
   }
 
   async #send(): Promise<Renewed> {
     const { session } = this.#assignment;
-    const endpoint = await this.#servers.find(this.#stopped);
+    const endpoint = await this.#servers.find(this.#stopped).catch((error: unknown) => {
+      throw this.#servers.isSuperseded() ? new CallError("restored", "the service was restored from a backup") : error;
+    });
     const sentAt = this.#owner.clockMs();
     try {
       const { revoked = [], contended = [] } = await this.#timeout.apply((timeoutMs) =>

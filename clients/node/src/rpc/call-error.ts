@@ -44,7 +44,7 @@ export class CallError extends Error {
   toPublic(lock: string): HoldfastError {
     const name = `lock ${JSON.stringify(lock)}`;
     const message = this.message.startsWith('lock "') ? this.message : `${name}: ${this.message}`;
-    const { holder, opensInMs } = this.info;
+    const { holder, opensInMs, run } = this.info;
     const details = { lock, holder: holder && { label: holder.label ?? "", host: holder.host ?? "" } };
     switch (this.kind) {
       case "busy":
@@ -52,7 +52,11 @@ export class CallError extends Error {
       case "held-by-you":
         return new HeldByYouError(message, details);
       case "closed":
-        return new ClosedError(message, { lock, opensInMs: Number(opensInMs ?? 0) });
+        return new ClosedError(message, {
+          lock,
+          opensInMs: Number(opensInMs ?? 0),
+          run: run && { key: run.key, outcome: run.outcome, attempts: run.attempts, label: run.label ?? "", host: run.host ?? "" },
+        });
       case "denied":
       case "certificate-rejected":
         return new DeniedError(message, details);

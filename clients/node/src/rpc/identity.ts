@@ -1,10 +1,16 @@
+import { monotonicMs } from "../clock.js";
 import { CallError } from "./call-error.js";
 import type { Status } from "./messages.js";
+
+/** Keeps a short fault from costing a lock while a restored copy runs beside the service. */
+const successorDelayMs = 3000;
 
 /** The one service that a client belongs to. Two services do not exclude each other's holders. */
 export class Identity {
   /** Other services' answers during the current search, by address. */
   readonly #others = new Map<string, Status>();
+  /** When a restored service first answered, unless a member of this one has answered since. */
+  #successorSince: number | undefined;
 
   /**
    * @param pinnedDomain - The domain that the service must have.
@@ -24,6 +30,7 @@ export class Identity {
     const { own, pinnedDomain } = this;
     // A member that is still joining knows only the incarnation.
     if (own && status.incarnation === own.incarnation) {
+      this.#successorSince = undefined;
       if (status.appliedIndex) this.own = status;
       return;
     }
@@ -36,6 +43,7 @@ export class Identity {
     }
     if (own) {
       this.#others.set(address, status);
+      if (this.#isSuccessor(status)) this.#successorSince ??= monotonicMs();
       throw new CallError("foreign", `${foreign} (incarnation ${status.incarnation}, not ${own.incarnation})`);
     }
     if (status.incarnation) this.own = status;
@@ -44,12 +52,21 @@ export class Identity {
   /** Moves to a service that was restored from this one, or that has answered at every configured address. */
   adoptReplacement(configured: readonly string[]): boolean {
     for (const other of this.#others.values()) {
-      const restored = other.domain === this.own?.domain && (other.epoch ?? 0) > (this.own?.epoch ?? 0);
-      if (restored || configured.every((address) => this.#others.get(address)?.incarnation === other.incarnation)) {
+      if (this.#isSuccessor(other) || configured.every((address) => this.#others.get(address)?.incarnation === other.incarnation)) {
         this.own = other;
         return true;
       }
     }
     return false;
+  }
+
+  /** After a search has failed, reports whether a restored service has taken over. It may be granting this client's locks. */
+  isSuperseded(): boolean {
+    if (this.#successorSince === undefined || monotonicMs() - this.#successorSince < successorDelayMs) return false;
+    return [...this.#others.values()].some((other) => this.#isSuccessor(other));
+  }
+
+  #isSuccessor(other: Status): boolean {
+    return other.domain === this.own?.domain && (other.epoch ?? 0) > (this.own?.epoch ?? 0);
   }
 }

@@ -31,6 +31,16 @@ export interface GrantMessage {
   readonly token: string;
   /** Repeats the request's key, if the service has honoured it. */
   readonly onceFor?: string;
+  /** How many keys the lock has dropped before their time. */
+  readonly forgottenEarly?: number;
+}
+
+export interface RunMessage {
+  readonly key: string;
+  readonly outcome: "running" | "succeeded" | "failed" | "lost";
+  readonly attempts: number;
+  readonly label?: string;
+  readonly host?: string;
 }
 
 export interface Revocation {
@@ -45,6 +55,7 @@ export interface ErrorInfo {
   readonly holder?: { readonly label?: string; readonly host?: string };
   readonly opensInMs?: string;
   readonly message?: string;
+  readonly run?: RunMessage;
   readonly leaderAddress?: string;
 }
 

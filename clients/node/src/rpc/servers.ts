@@ -123,6 +123,11 @@ export class Servers {
     return status;
   }
 
+  /** After `find` has failed, reports whether a restored service has taken over. */
+  isSuperseded(): boolean {
+    return this.#identity.isSuperseded();
+  }
+
   /** Ends a running search. */
   close(): void {
     this.#closed.cancel(new CallError("cancelled", "the client is closed"));

@@ -15,6 +15,7 @@ export interface Loss {
 export type Outcome = "done" | "failed" | "unused";
 
 const released: Loss = { reason: "released" };
+const unrecorded = "the outcome of the run may not be recorded";
 
 /** The state of one grant, from its arrival until its release. */
 export class Holding {
@@ -26,6 +27,8 @@ export class Holding {
   reported = false;
   /** The function that awaits the callback which runs under it, if one does. Its call rejects after a loss. */
   callback: (() => unknown) | undefined;
+  /** How many callers go on until it is lost, so that a grace would not help them. */
+  #lossWaiters = 0;
   #loss: Loss | undefined;
   #error: LockLostError | undefined;
   #observers = 0;
@@ -59,6 +62,27 @@ export class Holding {
   /** Whether its owner has asked for the release, which confirms that the work has stopped. */
   get releasing(): boolean {
     return this.#releasing;
+  }
+
+  /** Whether the service records how its work has ended. */
+  get isJob(): boolean {
+    return this.terms.onceFor !== undefined || this.terms.retryFailed === true;
+  }
+
+  /** Whether its release tells the service how a run has ended. */
+  carriesOutcome(outcome: Outcome): boolean {
+    return this.isJob && outcome !== "unused" && !this.lost;
+  }
+
+  /** Has the closing of the client end the grant at once. The result undoes that. */
+  awaitLoss(): () => void {
+    this.#lossWaiters++;
+    if (this.session.draining) this.lose({ reason: "closed" });
+    return () => this.#lossWaiters--;
+  }
+
+  get awaitsLoss(): boolean {
+    return this.#lossWaiters > 0;
   }
 
   /** Describes the end of a grant that has ended. */
@@ -100,7 +124,7 @@ export class Holding {
   }
 
   /**
-   * Releases the grant, waiting a limited time for the confirmation. The first call
+   * Releases the grant, waiting briefly for the confirmation, or for a run while the lease lasts. The first call
    * returns the loss that came before it, if any. It never rejects.
    */
   release(outcome: Outcome): Promise<LockLostError | undefined> {
@@ -117,31 +141,27 @@ export class Holding {
   #awaitSettlement(settlement: Promise<Settlement>, outcome: Outcome): Promise<LockLostError | undefined> {
     return new Promise((resolve) => {
       let late = false;
-      const stopTimer = startTimer(this.session.timing.releaseWaitMs, () => {
+      const { ttlMs, releaseWaitMs } = this.session.timing;
+      const stopTimer = startTimer(this.carriesOutcome(outcome) ? ttlMs : releaseWaitMs, () => {
         late = true;
-        resolve(this.#lossAt("abandoned"));
+        resolve(this.#lossAt("abandoned", outcome));
       });
       void settlement.then((result) => {
         stopTimer();
-        const loss = this.#lossAt(result);
+        const loss = this.#lossAt(result, outcome);
         if (late && loss && !this.lost && outcome !== "unused") warn(loss.message);
         resolve(loss);
       });
     });
   }
 
-  #lossAt(result: Settlement): LockLostError | undefined {
+  #lossAt(result: Settlement, outcome: Outcome): LockLostError | undefined {
     if (this.lost) return this.error();
-    if (result === "session-lost") return new LockLostError(this.terms.lock, "session-ended");
-    return result === "revoked" ? new LockLostError(this.terms.lock, "revoked") : undefined;
+    const detail = this.carriesOutcome(outcome) ? unrecorded : undefined;
+    if (result === "answered" || (result === "abandoned" && !detail)) return undefined;
+    const reasons = { revoked: "revoked", "session-lost": "session-ended", abandoned: "unreachable" } as const;
+    return new LockLostError(this.terms.lock, reasons[result], { detail });
   }
-}
-
-/** Runs a callback under the holdings, in a function of its own that a stack trace can identify. */
-export function runCallback<Held, T>(holdings: readonly Holding[], work: (held: Held) => T | PromiseLike<T>, held: Held): Promise<T> {
-  const callback = async (): Promise<T> => await work(held);
-  for (const holding of holdings) holding.callback = callback;
-  return callback();
 }
 
 /** Releases the holdings concurrently, and returns the first loss among them. */

@@ -17,7 +17,7 @@ const warned = new Set<string>();
 
 /**
  * Warns when a holder waits for its own lock. It runs only while requests are queued.
- * `AsyncLocalStorage` could tell that too, but before Node.js 24 it slows down every promise of the process.
+ * The async context cannot tell that, because a holder need not await a request that it has started.
  */
 export class NestingWatch {
   readonly #attempts: ReadonlySet<Attempt>;

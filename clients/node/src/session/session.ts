@@ -6,6 +6,7 @@ import type { GrantMessage, LockTerms, RequestId, SessionRef } from "../rpc/mess
 import { clearTimeout, setTimeout } from "../runtime.js";
 import { sleep, startTimer, within } from "../timers.js";
 import type { Link, Renewed, Report, Request, SessionListener, Transport } from "../transport.js";
+import { warn } from "../warning.js";
 import { Admission, type Load } from "./admission.js";
 import type { Attempt } from "./attempt.js";
 import { Holding, type Loss, type Outcome } from "./holding.js";
@@ -27,6 +28,8 @@ export class Session implements SessionListener, Load {
   renewedAt = 0;
   /** Whether requests are being sent. */
   isConnected = false;
+  /** Whether the client is closing, and only lets its running work finish. */
+  draining = false;
   readonly #admission = new Admission(this);
   /** The unsettled acquires, in the order in which they were made. */
   readonly #attempts = new Set<Attempt>();
@@ -36,6 +39,8 @@ export class Session implements SessionListener, Load {
   readonly #earlyRevocations = new Map<string, Loss>();
   /** The unanswered releases and cancellations, by the function that reports their result. */
   readonly #deliveries = new Set<(result: Settlement) => void>();
+  /** The unanswered releases that carry the outcome of a run. */
+  readonly #outcomes = new Set<Promise<Settlement>>();
   readonly #opening: Promise<void>;
   /** Cuts short the delay before `EndSession`. */
   readonly #closing = new Cancellation();
@@ -129,6 +134,9 @@ export class Session implements SessionListener, Load {
     const loss = this.#earlyRevocations.get(grant.number);
     if (loss) holding.markEnded(loss);
     this.#holdings.set(grant.number, holding);
+    if (grant.forgottenEarly && terms.rememberMs) {
+      warn(`lock ${JSON.stringify(terms.lock)} has forgotten ${grant.forgottenEarly} keys early, because it has too many: they can run again`);
+    }
     return holding;
   }
 
@@ -139,7 +147,10 @@ export class Session implements SessionListener, Load {
       // A refusal is final: the grant may have been revoked, or the cluster may be too old for refunds.
       await this.transport.call("RefundPeriod", { session: this.ref, token: holding.token }, this.ended).catch(() => {});
     }
-    const result = await this.deliver("Release", { grant: holding.number, failed: outcome !== "done" || holding.lost || undefined });
+    const delivery = this.deliver("Release", { grant: holding.number, failed: outcome !== "done" || holding.lost || undefined });
+    if (holding.carriesOutcome(outcome)) this.#outcomes.add(delivery);
+    const result = await delivery;
+    this.#outcomes.delete(delivery);
     this.#holdings.delete(holding.number);
     if (--this.#releases === 0) this.#onReleased?.();
     if (!this.#loss) this.#admission.resume();
@@ -176,11 +187,12 @@ export class Session implements SessionListener, Load {
     });
   }
 
-  /** Ends the session. It waits at most `waitMs` for pending releases, and as long again for the service. */
+  /** Ends the session. It waits for outcomes while the lease lasts, at most `waitMs` for other releases, and as long again for the service. */
   async close(waitMs: number): Promise<void> {
     if (!this.#open) await within(Math.min(waitMs, openingWaitMs), this.#opening);
     if (this.#mustExpire()) await within(waitMs, this.#releaseUndelayed());
-    // Ending the session first would lose the outcome of a once-per run.
+    // Ending the session first would lose the outcome of a run.
+    if (this.#outcomes.size > 0) await within(this.timing.ttlMs, Promise.all(this.#outcomes));
     if (this.#releases > 0) await within(waitMs, new Promise<void>((resolve) => (this.#onReleased = resolve)));
     this.#end({ reason: "closed" });
     this.#closing.cancel();
@@ -209,7 +221,7 @@ export class Session implements SessionListener, Load {
       case "expired":
         return this.#end(this.#obstacle ?? { reason: "expired" });
       case "ended":
-        return this.#end({ reason: "session-ended" });
+        return this.#end({ reason: "session-ended", detail: report.detail });
     }
   }
 
@@ -221,9 +233,9 @@ export class Session implements SessionListener, Load {
     this.#watchDeadline();
   }
 
-  /** A release or cancellation that keeps failing does not count, because ending the session has the same effect. */
+  /** A release or cancellation that keeps failing does not count, because ending the session has the same effect, except on a run. */
   #isIdle(): boolean {
-    return this.#attempts.size + this.#holdings.size <= this.#failingDeliveries;
+    return this.#outcomes.size === 0 && this.#attempts.size + this.#holdings.size <= this.#failingDeliveries;
   }
 
   #noteProgress(): void {

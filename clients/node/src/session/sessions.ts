@@ -4,6 +4,7 @@ import { failedAs } from "../rpc/call-error.js";
 import type { LockMessage } from "../rpc/messages.js";
 import { startTimeout } from "../timers.js";
 import type { Transport } from "../transport.js";
+import type { Holding } from "./holding.js";
 import { Session } from "./session.js";
 
 /** How long an unreachable service may delay the exit of the process. */
@@ -83,14 +84,25 @@ export class Sessions {
     return peek;
   }
 
-  /** Ends all grants for their holders, because the client is being closed. The locks stay held. */
-  markClosing(): void {
-    for (const holding of this.#current?.holdings ?? []) holding.markEnded({ reason: "closed" });
+  /** Reports whether a grant belongs to this client. */
+  owns(holding: Holding): boolean {
+    return holding.session.transport === this.transport;
+  }
+
+  /** Ends the chosen grants for their holders, because the client is being closed. The locks stay held. */
+  markClosing(chosen: (holding: Holding) => boolean): void {
+    if (!this.#current) return;
+    this.#current.draining = true;
+    for (const holding of this.#current.holdings) {
+      if (chosen(holding)) holding.markEnded({ reason: "closed" });
+    }
   }
 
   /** Tells the holders, after `markClosing`. */
   announceClosing(): void {
-    for (const holding of this.#current?.holdings ?? []) holding.notify();
+    for (const holding of this.#current?.holdings ?? []) {
+      if (holding.lost) holding.notify();
+    }
   }
 
   async close(): Promise<void> {

@@ -1,7 +1,7 @@
 import { monotonicMs } from "../clock.js";
 import { Queue } from "../queue.js";
 import { CallError, heldBy } from "../rpc/call-error.js";
-import type { GrantMessage, HolderMessage, LockMessage, LockTerms, Revocation } from "../rpc/messages.js";
+import type { GrantMessage, HolderMessage, LockMessage, LockTerms, Revocation, RunMessage } from "../rpc/messages.js";
 import { startTestTimer } from "./timers.js";
 
 const defaultRememberMs = 45 * 86_400_000;
@@ -26,8 +26,8 @@ export interface Claim {
   refused(error: CallError): void;
 }
 
-/** How a grant ends. `unused` gives back its period or key, and `lost` starts its lock-delay. */
-export type Ending = "succeeded" | "failed" | "unused" | "lost";
+/** How a grant ends. `unused` gives back its period or key, and `lost` starts its lock-delay. `ended` is a loss without that delay. */
+export type Ending = "succeeded" | "failed" | "unused" | "lost" | "ended";
 
 /** Issues the numbers and tokens of a service. */
 export interface Issuer {
@@ -43,6 +43,13 @@ interface Hold {
   stopTimer?: () => void;
 }
 
+interface Run {
+  readonly message: RunMessage;
+  readonly until: number;
+  /** While it is running, the attempt that a refund brings back. */
+  readonly earlier?: Run | undefined;
+}
+
 interface Closure {
   readonly until: number;
   readonly stopTimer: () => void;
@@ -55,7 +62,7 @@ export class MemoryLock {
   readonly #issuer: Issuer;
   readonly #queue = new Queue<Claim>();
   readonly #closures = new Map<"period" | "delay", Closure>();
-  readonly #runs = new Map<string, { succeeded: boolean; until: number }>();
+  readonly #runs = new Map<string, Run>();
   #limit = 1;
 
   constructor(name: string, issuer: Issuer) {
@@ -85,7 +92,7 @@ export class MemoryLock {
     if (hold) {
       hold.stopTimer?.();
       this.holds.delete(claim);
-      this.#record(claim.terms, hold.revoked && ending === "succeeded" ? "failed" : ending, monotonicMs() - hold.since);
+      this.#record(claim.terms, hold.revoked && (ending === "succeeded" || ending === "failed") ? "ended" : ending, monotonicMs() - hold.since);
     }
     this.#advance();
   }
@@ -110,9 +117,9 @@ export class MemoryLock {
   /** Returns why a claim may not even wait. */
   #refusal({ terms, waits }: Claim): CallError | undefined {
     const name = `lock ${JSON.stringify(this.#name)}`;
-    const run = terms.onceFor === undefined ? undefined : this.#runs.get(terms.onceFor);
-    if (run && Date.now() < run.until && (run.succeeded || !terms.retryFailed)) {
-      return new CallError("closed", `${name} has already run for ${JSON.stringify(terms.onceFor)}`);
+    const run = this.#lastRun(terms.onceFor)?.message;
+    if (run && (run.outcome === "succeeded" || !terms.retryFailed)) {
+      return new CallError("closed", `${name} has already run for ${JSON.stringify(terms.onceFor)}`, { run });
     }
     if ((terms.limit ?? 1) !== this.#limit) return new CallError("limit", `${name} is in use with a limit of ${this.#limit}`);
     if (this.#closures.has("period") || (this.#closures.has("delay") && !waits)) {
@@ -139,7 +146,7 @@ export class MemoryLock {
     const hold: Hold = { grant: { number, token, onceFor }, slot, since: monotonicMs(), revoked: false };
     this.holds.set(claim, hold);
     if (maxHoldMs) hold.stopTimer = startTestTimer(maxHoldMs, () => this.#endMaxHold(claim, hold));
-    if (onceFor !== undefined) this.#runs.set(onceFor, { succeeded: false, until: Infinity });
+    if (onceFor !== undefined) this.#startRun(onceFor, claim.owner);
     if (oncePerMs && !retryFailed) this.#close("period", oncePerMs * closedShare);
     claim.granted(hold.grant);
     if (onceFor !== undefined || oncePerMs) this.#refuseRuledOut();
@@ -153,12 +160,29 @@ export class MemoryLock {
   }
 
   #record({ onceFor, oncePerMs, retryFailed, rememberMs = defaultRememberMs, lockDelayMs }: LockTerms, ending: Ending, heldMs: number): void {
-    if (onceFor !== undefined && ending === "unused") this.#runs.delete(onceFor);
-    else if (onceFor !== undefined) this.#runs.set(onceFor, { succeeded: ending === "succeeded", until: Date.now() + rememberMs });
+    if (onceFor !== undefined) this.#endRun(onceFor, ending, rememberMs);
     if (oncePerMs && ending === "unused") this.#reopen("period");
     else if (oncePerMs && retryFailed && ending === "succeeded") this.#close("period", oncePerMs * closedShare - heldMs);
     if (lockDelayMs && ending === "lost") this.#close("delay", lockDelayMs);
     if (onceFor !== undefined || oncePerMs) this.#refuseRuledOut();
+  }
+
+  #lastRun(key: string | undefined): Run | undefined {
+    const run = key === undefined ? undefined : this.#runs.get(key);
+    return run && Date.now() < run.until ? run : undefined;
+  }
+
+  #startRun(key: string, { label, host }: Owner): void {
+    const earlier = this.#lastRun(key);
+    const attempts = (earlier?.message.attempts ?? 0) + 1;
+    this.#runs.set(key, { message: { key, outcome: "running", attempts, label, host }, until: Infinity, earlier });
+  }
+
+  #endRun(key: string, ending: Ending, rememberMs: number): void {
+    const { message, earlier } = this.#runs.get(key)!;
+    if (ending !== "unused") this.#runs.set(key, { message: { ...message, outcome: ending === "ended" ? "lost" : ending }, until: Date.now() + rememberMs });
+    else if (earlier) this.#runs.set(key, earlier);
+    else this.#runs.delete(key);
   }
 
   #close(cause: "period" | "delay", durationMs: number): void {

@@ -40,7 +40,7 @@ export class MemoryTransport implements Transport {
         this.#sessions.get(id)?.refund(token);
         return Promise.resolve({});
       case "EndSession":
-        this.#sessions.get(id)?.end("failed");
+        this.#sessions.get(id)?.end("ended");
         this.#sessions.delete(id);
         return Promise.resolve({});
       default:

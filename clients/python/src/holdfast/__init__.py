@@ -13,7 +13,7 @@ from ._block import Block
 from ._campaign import Campaign
 from ._client import Client
 from ._grant import Grant, LockSet, Member
-from ._info import Holder, LockInfo
+from ._info import Holder, LockInfo, Run
 from ._want import Gate, Want
 from .errors import (
     Busy,
@@ -51,6 +51,7 @@ __all__ = [
     "Member",
     "OutcomeUnknown",
     "Refused",
+    "Run",
     "Unavailable",
     "Want",
 ]

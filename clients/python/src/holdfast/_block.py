@@ -173,11 +173,12 @@ class Block(Generic[H]):
         try:
             entry = self._find_entry(statement)
             exits = isinstance(error, (KeyboardInterrupt, SystemExit))
-            entry.held._release(_has_failed(error), exits or _process.exiting)
+            failed = entry.held._fails_with(error)
+            entry.held._release(failed, exits or _process.exiting)
         except BaseException:
             if self._running:
                 entry = entry or self._find_entry(statement)
-                entry.held._begin_release(_has_failed(error), None)
+                entry.held._begin_release(error is not None, None)
             raise
         finally:
             self._unregister(entry)
@@ -195,7 +196,7 @@ class Block(Generic[H]):
         """Begin the release at once, because the statement's object is about to go."""
         entry = self._find_entry(statement)
         signal = TaskSignal() if asyncio._get_running_loop() else None
-        if not entry.held._begin_release(_has_failed(error), signal):
+        if not entry.held._begin_release(entry.held._fails_with(error), signal):
             signal = None
         interrupted = entry.interrupter is not None and entry.interrupter.stop()
         self._unregister(entry)
@@ -246,13 +247,6 @@ async def _await_release(
         if lost := held._lost():
             raise lost from error
     _report_loss(held, error)
-
-
-def _has_failed(error: BaseException | None) -> bool:
-    """Report whether work that ends with this exception, or with none, has failed."""
-    if isinstance(error, SystemExit):
-        return error.code not in (0, None)
-    return error is not None
 
 
 def _report_loss(held: Grant | LockSet, error: BaseException | None) -> None:

@@ -7,7 +7,15 @@ from ._addresses import Address
 from ._credentials import Credentials
 from ._dial import DIAL_SECONDS, Dial
 from ._http import Connection, Endpoint, Headers, Response
-from ._replies import Message, Misconfigured, NoAnswer, Retry, decode, network_failure
+from ._replies import (
+    Message,
+    Misconfigured,
+    NoAnswer,
+    Retry,
+    Superseded,
+    decode,
+    network_failure,
+)
 from ._time import now
 from .errors import Denied
 
@@ -142,7 +150,9 @@ class NetworkCaller:
             return dial.run(timeout)
         except RuntimeError as error:
             raise Retry(f"no thread can be started: {error}") from None
-        except Retry:
+        except Retry as error:
+            if network.in_session and network.identity.is_superseded(dial.foreign):
+                raise Superseded(str(error)) from None
             if network.in_session or not network.identity.adopt(dial.foreign):
                 raise
         finally:

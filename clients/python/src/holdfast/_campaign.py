@@ -3,17 +3,22 @@
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import TypeVar
 
 from ._acquisition import Acquisition
+from ._block import Block
 from ._callbacks import warn
 from ._grant import Grant
 from ._process import ProcessState
 from ._scope import Scope, calling_frame
 from ._signals import blocking_signal
-from ._time import Backoff
+from ._time import Backoff, now
 from ._want import Want
-from .errors import Denied, HeldByYou, HoldfastError, Invalid
+from ._work import call, call_async, check_work
+from .errors import Denied, HeldByYou, Invalid, Refused
+
+T = TypeVar("T")
 
 _MAX_PAUSE_SECONDS = 1.0
 
@@ -45,7 +50,8 @@ class Campaign:
             with rounds.running(attempt):
                 grant = attempt.acquire()
                 try:
-                    yield grant
+                    with rounds.term(grant):
+                        yield grant
                 finally:
                     grant.release()
             blocking_signal().wait(rounds.pause())
@@ -56,10 +62,48 @@ class Campaign:
             with rounds.running(attempt):
                 grant = await attempt.acquire_async()
                 try:
-                    yield grant
+                    with rounds.term(grant):
+                        yield grant
                 finally:
                     await grant.release_async()
             await asyncio.sleep(rounds.pause())
+
+
+def lead(campaign: Campaign, work: Callable[[Grant], T]) -> T | None:
+    """Call `work` in each term, until it ends during one or the client is closed."""
+    check_work(work, is_awaited=False)
+    rounds = _Rounds(campaign)
+    block = Block(campaign._state, Grant, [campaign._want], math.inf)
+    while not rounds.is_over():
+        with rounds.running(None), block as grant, rounds.term(grant):
+            return call(work, grant)
+        blocking_signal().wait(rounds.pause())
+    return None
+
+
+async def lead_async(
+    campaign: Campaign, work: Callable[[Grant], Awaitable[T]]
+) -> T | None:
+    """Like `lead`, for an async function."""
+    check_work(work, is_awaited=True)
+    rounds = _Rounds(campaign)
+    block = Block(campaign._state, Grant, [campaign._want], math.inf)
+    while not rounds.is_over():
+        with rounds.running(None):
+            async with block as grant:
+                with rounds.term(grant):
+                    return await call_async(work, grant)
+        await asyncio.sleep(rounds.pause())
+    return None
+
+
+def _is_stale(error: BaseException | None) -> bool:
+    """Report whether a gate has refused the token, which can precede the loss."""
+    for _ in range(10):  # causes can form a cycle
+        if isinstance(error, Refused):
+            return error.kind == "stale"
+        error = error and error.__cause__
+    return False
 
 
 class _Rounds:
@@ -70,6 +114,7 @@ class _Rounds:
         self._state = campaign._state()
         self._pauses = Backoff(_MAX_PAUSE_SECONDS)
         self._has_won = False
+        self._grant: Grant | None = None  # of the current round
         self._reported = ""
         if self._state.closed:
             raise Invalid("the client is closed")
@@ -79,33 +124,56 @@ class _Rounds:
         campaign = self._campaign
         attempt = Acquisition(self._state, Grant, [campaign._want], math.inf, scope)
         campaign._attempts.add(attempt)
-        if self._is_over():
+        if self.is_over():
             campaign._attempts.discard(attempt)
             return None
         return attempt
 
     @contextlib.contextmanager
-    def running(self, attempt: Acquisition[Grant]) -> Iterator[None]:
+    def term(self, grant: Grant) -> Iterator[None]:
+        """Enclose a primary's work, which closing the client ends at once."""
+        self._grant, self._has_won, began = grant, True, now()
+        try:
+            with grant._awaiting_loss():
+                yield
+        finally:
+            # Work that a gate refuses in every term must not make the loop spin.
+            if now() - began > _MAX_PAUSE_SECONDS:
+                self._reset()
+
+    @contextlib.contextmanager
+    def running(self, attempt: Acquisition[Grant] | None) -> Iterator[None]:
         """Enclose an attempt and its term. Suppress errors that the loop survives."""
+        self._grant = None
         try:
             yield
-        except HoldfastError as error:
-            if self._is_over():
-                return
-            if isinstance(error, (Invalid, Denied, HeldByYou)) and not self._has_won:
+        except Exception as error:  # a gate may raise its driver's own errors
+            if self._is_fatal(error):
                 raise
+            if self.is_over():
+                return
             if str(error) != self._reported:
                 self._reported = str(error)
                 warn(f"the campaign for {self._campaign._want.name!r} goes on: {error}")
         else:
-            self._has_won, self._reported = True, ""
-            self._pauses = Backoff(_MAX_PAUSE_SECONDS)
+            self._reset()
         finally:
-            self._campaign._attempts.discard(attempt)
+            if attempt:
+                self._campaign._attempts.discard(attempt)
 
     def pause(self) -> float:
         """Return the seconds before the next attempt."""
-        return 0.0 if self._is_over() else self._pauses.next_pause()
+        return 0.0 if self.is_over() else self._pauses.next_pause()
 
-    def _is_over(self) -> bool:
+    def is_over(self) -> bool:
+        """Report whether the candidate has stopped, or its client is closed."""
         return self._campaign._stopped or self._state.closed
+
+    def _is_fatal(self, error: Exception) -> bool:
+        if self._grant:
+            return not (self._grant._lost() or _is_stale(error))
+        mistakes = (Invalid, Denied, HeldByYou, TypeError, AttributeError, NameError)
+        return isinstance(error, mistakes) and not (self._has_won or self.is_over())
+
+    def _reset(self) -> None:
+        self._reported, self._pauses = "", Backoff(_MAX_PAUSE_SECONDS)

@@ -1,29 +1,33 @@
 """The public client."""
 
+import asyncio
 import functools
-import inspect
 import math
 import ssl as _ssl
+import threading
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Self
+from typing import Self, TypeVar
 
 from . import _settings, names
 from ._block import Block
 from ._callbacks import await_callbacks
-from ._campaign import Campaign
+from ._campaign import Campaign, lead, lead_async
 from ._grant import Grant, LockSet
 from ._info import LockInfo, lock_info_of
 from ._input import StrPath
 from ._native import process_identity, refuse_eventlet
 from ._network import Network
 from ._process import ProcessState, Query
-from ._scope import Stack
+from ._scope import Requester, Stack
 from ._signals import Signal, TaskSignal, blocking_signal, can_wait
 from ._time import Duration, seconds
 from ._transport import Transport, members
-from ._want import Gate, Want, check_function, merge
+from ._want import Gate, Want, merge
+from ._work import run_or_skip, run_or_skip_async
 from ._worker import Worker
-from .errors import Busy, Closed, HoldfastError, Invalid
+from .errors import HoldfastError, Invalid
+
+T = TypeVar("T")
 
 _INSPECT_SECONDS = 10.0
 
@@ -206,18 +210,7 @@ class Client:
 
         Return whether it ran. Exceptions of `work` propagate.
         """
-        check_function("work", work)
-        block = self._once(name, period, work, retry_failed, max_hold, arm)
-        started = False
-        try:
-            with block as grant:
-                started = True
-                if inspect.iscoroutine(work(grant)):
-                    raise Invalid("work returned a coroutine, which would not be run")
-        except (Busy, Closed):
-            if started:
-                raise
-        return started
+        return run_or_skip(self._once(name, period, retry_failed, max_hold, arm), work)
 
     async def run_once_async(
         self,
@@ -230,19 +223,74 @@ class Client:
         arm: Iterable[Gate] = (),
     ) -> bool:
         """Like `run_once`, for an async function. A loss cancels it."""
-        if not callable(work):
-            raise Invalid(f"work is {work!r:.80}: want an async function")
-        block = self._once(name, period, work, retry_failed, max_hold, arm)
-        started = False
-        try:
-            async with block as grant:
-                started = True
-                if inspect.isawaitable(result := work(grant)):
-                    await result
-        except (Busy, Closed):
-            if started:
-                raise
-        return started
+        block = self._once(name, period, retry_failed, max_hold, arm)
+        return await run_or_skip_async(block, work)
+
+    def run_once_for(
+        self,
+        name: str,
+        key: str,
+        work: Callable[[Grant], object],
+        *,
+        wait: Duration | None = 0,
+        remember: Duration | None = None,
+        retry_failed: bool = False,
+        max_hold: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> bool:
+        """Call `work(grant)` unless the key has run or the lock is held.
+
+        Return whether it ran. The options are those of `lock`.
+        """
+        block = self._once_for(name, key, wait, remember, retry_failed, max_hold, arm)
+        return run_or_skip(block, work)
+
+    async def run_once_for_async(
+        self,
+        name: str,
+        key: str,
+        work: Callable[[Grant], Awaitable[object]],
+        *,
+        wait: Duration | None = 0,
+        remember: Duration | None = None,
+        retry_failed: bool = False,
+        max_hold: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> bool:
+        """Like `run_once_for`, for an async function. A loss cancels it."""
+        block = self._once_for(name, key, wait, remember, retry_failed, max_hold, arm)
+        return await run_or_skip_async(block, work)
+
+    def lead(
+        self,
+        name: str,
+        work: Callable[[Grant], T],
+        *,
+        value: bytes | str | None = None,
+        lock_delay: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> T | None:
+        """Join the election `name`, and call `work(grant)` in each term as primary.
+
+        After a loss or an outage the candidate queues again, whatever `work` has
+        raised. If `work` returns or raises during its term, so does this call. It
+        returns None once the client is closed. The options are those of `lock`.
+        """
+        campaign = self.campaign(name, value=value, lock_delay=lock_delay, arm=arm)
+        return lead(campaign, work)
+
+    async def lead_async(
+        self,
+        name: str,
+        work: Callable[[Grant], Awaitable[T]],
+        *,
+        value: bytes | str | None = None,
+        lock_delay: Duration | None = None,
+        arm: Iterable[Gate] = (),
+    ) -> T | None:
+        """Like `lead`, for an async function. The end of a term cancels it."""
+        campaign = self.campaign(name, value=value, lock_delay=lock_delay, arm=arm)
+        return await lead_async(campaign, work)
 
     def campaign(
         self,
@@ -261,7 +309,7 @@ class Client:
         The body runs while this candidate is the primary. When it ends, the lock is
         released and the candidate queues again; outages only delay that. `break`,
         an exception, `Campaign.stop` and `close` end the loop. The options are
-        those of `lock`.
+        those of `lock`. Unlike `lead`, it does not survive a `LockLost` in the body.
         """
         want = Want(name, value=value, lock_delay=lock_delay, arm=arm)
         return Campaign(self._state, want)
@@ -281,20 +329,21 @@ class Client:
         return _lock_info(name, query)
 
     def close(self, *, grace: Duration = 10) -> None:
-        """End the session, which frees its locks.
+        """Let running work finish, and then end the session, which frees its locks.
 
-        Waits raise `Invalid`, and grants are lost. Blocks that run in other threads
-        or tasks keep their locks until they end, for at most `grace` seconds.
+        Waits and new calls raise `Invalid`. Running blocks and jobs lose their locks
+        only after `grace` seconds; primaries and callers of `wait_lost` do at once.
+        Inside a job this returns at once, and the session ends after that job.
         """
         signal = blocking_signal()
-        if self._begin_close(Stack(blocks_thread=True), grace, signal) and can_wait():
+        if self._begin_close(0, grace, signal) and can_wait():
             signal.wait()
             await_callbacks(0.5)
 
     async def close_async(self, *, grace: Duration = 10) -> None:
         """Like `close`, without blocking the event loop."""
         signal = TaskSignal()
-        if self._begin_close(Stack(blocks_thread=False), grace, signal):
+        if self._begin_close(id(asyncio.current_task()), grace, signal):
             await signal.future
 
     def __enter__(self) -> Self:
@@ -337,17 +386,37 @@ class Client:
         self,
         name: str,
         period: Duration,
-        work: Callable[[Grant], object],
         retry_failed: bool,
         max_hold: Duration | None,
         arm: Iterable[Gate],
     ) -> Block[Grant]:
-        _check_takes_grant(work)
         seconds("period", period, 0.001, math.inf)
         return self.lock(
             name,
             wait=0,
             once_per=period,
+            retry_failed=retry_failed,
+            max_hold=max_hold,
+            arm=arm,
+        )
+
+    def _once_for(
+        self,
+        name: str,
+        key: str,
+        wait: Duration | None,
+        remember: Duration | None,
+        retry_failed: bool,
+        max_hold: Duration | None,
+        arm: Iterable[Gate],
+    ) -> Block[Grant]:
+        if not isinstance(key, str):
+            raise Invalid(f"the key is {key!r:.80}: want str")
+        return self.lock(
+            name,
+            wait=wait,
+            once_for=key,
+            remember=remember,
             retry_failed=retry_failed,
             max_hold=max_hold,
             arm=arm,
@@ -360,13 +429,15 @@ class Client:
         state.worker.post(state.query, query, _INSPECT_SECONDS)
         return query
 
-    def _begin_close(self, caller: Stack, grace: Duration, signal: Signal) -> bool:
+    def _begin_close(self, task_id: int, grace: Duration, signal: Signal) -> bool:
         """Return whether there is anything to wait for."""
         limit, state = seconds("grace", grace, 0, math.inf), self._state()
         state.closed = True
         if not state.worker.running:
             return False
-        state.worker.post(state.close, caller, limit, signal)
+        stack = Stack(blocks_thread=not task_id)
+        caller = Requester(threading.get_ident(), task_id)
+        state.worker.post(state.close, stack, caller, limit, signal)
         return True
 
 
@@ -382,13 +453,3 @@ def _lock_info(name: str, query: Query) -> LockInfo:
 
 def _wait_seconds(wait: Duration | None) -> float:
     return math.inf if wait is None else seconds("wait", wait, 0, math.inf)
-
-
-def _check_takes_grant(work: Callable[[Grant], object]) -> None:
-    """Catch a wrong signature before it uses up the period."""
-    try:
-        inspect.signature(work).bind(None)
-    except TypeError:
-        raise Invalid("work must accept one argument, the grant") from None
-    except ValueError:
-        pass  # a built-in without a signature

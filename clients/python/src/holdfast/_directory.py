@@ -105,6 +105,7 @@ class Identity:
         self._mutex = new_mutex()
         self._own: Message = {}  # the status of one of its members
         self._missing_since: float | None = None
+        self._successor_since: float | None = None
 
     @property
     def incarnation(self) -> str:
@@ -117,7 +118,7 @@ class Identity:
         incarnation, has_state = status.get("incarnation"), "appliedIndex" in status
         with self._mutex:
             if self._own and incarnation == self.incarnation:
-                self._missing_since = None
+                self._missing_since = self._successor_since = None
                 return
             if not incarnation or not has_state:
                 raise Retry(f"{address} does not say which service it belongs to")
@@ -127,11 +128,25 @@ class Identity:
                     f"{domain:.32}, and HOLDFAST_SERVICE_DOMAIN requires {pinned}"
                 )
             if self._own:
+                if self._successor_since is None and self._succeeds_own(status):
+                    self._successor_since = now()
                 raise Retry(
                     f"{address} belongs to another lock service (incarnation "
                     f"{incarnation:.16}, not {self.incarnation})"
                 )
             self._own = status
+
+    def is_superseded(self, others: dict[Address, Message]) -> bool:
+        """Report whether a restored service has taken over. See `adopt` for `others`.
+
+        It may be granting this client's locks already. The delay keeps a short
+        fault from costing a lock while a restored copy runs beside the service.
+        """
+        with self._mutex:
+            since = self._successor_since
+            if since is None or now() - since < _ADOPTION_SECONDS:
+                return False
+            return any(map(self._succeeds_own, others.values()))
 
     def adopt(self, others: dict[Address, Message]) -> bool:
         """Move to a restored service, or to one at every configured address.
@@ -142,22 +157,26 @@ class Identity:
             if not self._own or not others:
                 return False
             if self._missing_since is None:
-                self._missing_since = now()
+                self._missing_since = self._successor_since or now()
             if now() - self._missing_since < _ADOPTION_SECONDS:
                 return False
             for status in others.values():
                 if self._replaces_own(status, others):
-                    self._own, self._missing_since = status, None
+                    self._own = status
+                    self._missing_since = self._successor_since = None
                     warn("the lock service was replaced; the client uses the new one")
                     return True
         return False
+
+    def _succeeds_own(self, status: Message) -> bool:
+        newer: bool = status.get("epoch", 0) > self._own.get("epoch", 0)
+        return newer and status.get("domain") == self._own.get("domain")
 
     def _replaces_own(self, status: Message, others: dict[Address, Message]) -> bool:
         pinned, domain = self._settings.domain, status.get("domain")
         if "appliedIndex" not in status or pinned and domain != pinned:
             return False
-        newer = status.get("epoch", 0) > self._own.get("epoch", 0)
-        return (newer and domain == self._own.get("domain")) or all(
+        return self._succeeds_own(status) or all(
             others.get(address, {}).get("incarnation") == status.get("incarnation")
             for address in self._settings.addresses
         )

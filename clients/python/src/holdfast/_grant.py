@@ -1,5 +1,6 @@
 """The handles that callers get: `Grant`, and `LockSet` with its members."""
 
+import contextlib
 import functools
 import math
 import sys
@@ -8,9 +9,9 @@ import weakref
 from collections.abc import Callable, Iterator
 
 from . import _process, names
-from ._callbacks import run_in_background
+from ._callbacks import run_in_background, warn
 from ._frameworks import check_django_transaction
-from ._lease import DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
+from ._lease import CLOSED, DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
 from ._process import Alarm, ProcessState, Query
 from ._replies import SessionLost
 from ._session import Session
@@ -50,14 +51,16 @@ class Held:
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lock is lost, and return True.
 
-        Return False after `timeout`, or if the lock is released.
+        Return False after `timeout`, or if the lock is released. A holder that
+        waits here while its client is closing loses the lock at once.
         """
         limit = _timeout_seconds(timeout)
         if not _end_of(self._holds):
             signal = blocking_signal()
             try:
                 self._watch(signal.set)
-                signal.wait(limit)
+                with self._awaiting_loss():
+                    signal.wait(limit)
             finally:
                 self._unwatch(signal.set)
         return self._lost() is not None
@@ -70,7 +73,8 @@ class Held:
             alarm = Alarm(self._state, limit, signal)
             try:
                 self._watch(signal.set)
-                await signal.future
+                with self._awaiting_loss():
+                    await signal.future
             finally:
                 alarm.cancel()
                 self._unwatch(signal.set)
@@ -87,6 +91,19 @@ class Held:
         owner._listeners.append(listener)
         self._watch(functools.partial(_notify, weakref.ref(listener)))
         listener.notify()
+
+    @contextlib.contextmanager
+    def _awaiting_loss(self) -> Iterator[None]:
+        """Enclose code that only a loss ends, and that a grace would not help."""
+        hold = self._holds[0]
+        hold.loss_waiters.append(None)
+        try:
+            if self._state.closed:
+                hold.end(CLOSED)
+                hold.wake_watchers()
+            yield
+        finally:
+            hold.loss_waiters.pop()
 
     def _watch(self, wake: Callable[[], object]) -> None:
         for hold in self._holds:
@@ -113,23 +130,30 @@ class Releasable(Held):
         # A release removes this. `__del__` would run for every grant, and would
         # swallow the exception of any signal handler that interrupts it.
         holds[0].guard = weakref.ref(self, functools.partial(_drop, session, holds))
+        # A job may be started by the handler of an error that is not its own.
+        self._earlier_error = sys.exception() if holds[0].want.has_outcome else None
 
-    def release(self, *, failed: bool = False) -> None:
+    def release(self, *, failed: bool | None = None) -> None:
         """Release the lock. Call it only after the work has stopped.
 
         It may be repeated, and also succeeds after a loss: call `check` first
         to learn of one. If the service does not answer within two call
-        timeouts, the release continues in the background. `failed` lets a run
-        with `retry_failed` be repeated.
+        timeouts, the release continues in the background.
+
+        With `once_for` or `retry_failed`, it waits while the lease lasts, and logs
+        a warning if the outcome was not confirmed. `failed` is that outcome. By
+        default the run has failed if an exception is being handled, as in `finally`.
         """
+        failed = self._is_failing() if failed is None else failed
         try:
             self._release(failed, _process.exiting)
         except BaseException:
             self._begin_release(failed, None)
             raise
 
-    async def release_async(self, *, failed: bool = False) -> None:
+    async def release_async(self, *, failed: bool | None = None) -> None:
         """Like `release`. The release completes even if the task is cancelled."""
+        failed = self._is_failing() if failed is None else failed
         try:
             signal = TaskSignal()
             if self._begin_release(failed, signal):
@@ -138,6 +162,24 @@ class Releasable(Held):
             self._begin_release(failed, None)
             raise
 
+    def _is_failing(self) -> bool:
+        error = sys.exception()
+        if not self._holds[0].want.has_outcome or error is self._earlier_error:
+            return False
+        return self._fails_with(error)
+
+    def _fails_with(self, error: BaseException | None) -> bool:
+        """Report whether work that ends with this exception, or none, has failed."""
+        hold = self._holds[0]
+        if isinstance(error, SystemExit) and error.code in (0, None):
+            # A signal handler may have raised it in the middle of the work.
+            if hold.want.has_outcome and not (hold.given_up or self._lease.inherited):
+                warn(
+                    f"the run of lock {hold.want.name!r} has failed, because an exit "
+                    "with status 0 interrupted it: to succeed, exit after the release"
+                )
+        return error is not None
+
     def _release(self, failed: bool, hurry: bool) -> None:
         """Release and wait. A process that is exiting is in a `hurry`."""
         signal, first = blocking_signal(), self._holds[0]
@@ -145,7 +187,10 @@ class Releasable(Held):
         if self._begin_release(failed, signal) and can_wait():
             if has_worked and "django.db" in sys.modules:
                 check_django_transaction([hold.want for hold in self._holds])
-            signal.wait(1 if hurry else self._state.settings.patience + 1)
+            if first.want.has_outcome and not (hurry and failed):
+                signal.wait(self._state.settings.ttl + 1)
+            else:
+                signal.wait(1 if hurry else self._state.settings.patience + 1)
 
     def _begin_release(self, failed: bool, signal: Signal | None) -> bool:
         """Return whether the release was begun, so that `signal` will be set."""

@@ -36,6 +36,32 @@ class LockInfo:
         return self.holders[0] if self.holders else None
 
 
+@dataclass(frozen=True)
+class Run:
+    """The latest attempt at a `once_for` key.
+
+    `outcome` is "running", "succeeded", "failed" or "lost". `label` and `host` are
+    empty for an old run.
+    """
+
+    key: str
+    outcome: str
+    attempts: int
+    label: str
+    host: str
+
+
+def run_of(message: dict[str, Any]) -> Run:
+    """Convert the API's Run."""
+    return Run(
+        key=message.get("key", ""),
+        outcome=message.get("outcome", ""),
+        attempts=message.get("attempts", 0),
+        label=message.get("label", ""),
+        host=message.get("host", ""),
+    )
+
+
 def holder_of(message: dict[str, Any]) -> Holder:
     """Convert the API's Holder."""
     token = message.get("token", "")

@@ -46,6 +46,8 @@ FORKED = Loss("forked")
 CLOSED = Loss("closed")
 DROPPED = Loss("dropped")
 SESSION_ENDED = Loss("session-ended")
+RESTORED = Loss("session-ended", "the service was restored from a backup")
+_UNRECORDED = "the outcome of the run may not be recorded"
 
 
 def revocations(reply: Message) -> dict[str, Loss]:
@@ -119,6 +121,8 @@ class Hold:
         self.given_up = False  # whether its work is known to have stopped
         self.announced = False  # whether its loss was logged
         self.guard: object = None  # notices that the caller has dropped the grant
+        # Calls that go on until the hold is lost, so that `close` must not wait.
+        self.loss_waiters: list[None] = []
         self._ends: list[Loss] = []
         self._watchers: list[Callable[[], object]] = []
 
@@ -146,10 +150,16 @@ class Hold:
         self.end(RELEASED)
         self.given_up, self.guard = True, None
 
+    def carries_outcome(self) -> bool:
+        """Report whether its release tells the service how a run has ended."""
+        return self.want.has_outcome and self.loss() in (None, RELEASED)
+
     def correct(self, loss: Loss) -> None:
         """Record that a release came too late."""
         if self._ends[0] is RELEASED:
-            self._ends[0] = loss
+            self._ends[0] = (
+                Loss(loss.cause, _UNRECORDED) if self.want.has_outcome else loss
+            )
 
     def watch(self, wake: Callable[[], object]) -> None:
         """Call `wake`, which must not block, when the hold ends or if it has."""

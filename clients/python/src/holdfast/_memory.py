@@ -41,6 +41,7 @@ class Claim:
     token: str = ""
     slot: int = 0
     granted_at: float = 0.0
+    attempts: int = 0
 
     @property
     def shared(self) -> bool:
@@ -66,6 +67,16 @@ class Claim:
             "heldMs": int((now() - self.granted_at) * 1000),
         }
 
+    def describe_run(self, outcome: str) -> Message:
+        """Return the API's Run."""
+        return {
+            "key": self.request["onceFor"],
+            "outcome": outcome,
+            "attempts": self.attempts,
+            "label": self.session.label,
+            "host": self.session.host,
+        }
+
 
 class Lock:
     """The holders, queue, periods and runs of one name."""
@@ -77,7 +88,7 @@ class Lock:
         self._limit = 1
         self._period_ends = 0.0
         self._delay_ends = 0.0
-        self._runs: dict[str, tuple[bool, float]] = {}  # success, and when to forget
+        self._runs: dict[str, tuple[Message, float]] = {}  # and when to forget each
 
     def acquire(self, claim: Claim) -> bool:
         """Grant, refuse or queue a claim. Return whether it was queued."""
@@ -100,18 +111,18 @@ class Lock:
             self._refuse(claim, "held-by-you" if own else "busy", "it is held")
         return False
 
-    def release(self, claim: Claim, succeeded: bool, confirmed: bool) -> None:
+    def release(self, claim: Claim, outcome: str, confirmed: bool) -> None:
         """End a grant. Unless its holder has `confirmed` that, a lock-delay starts."""
         self.holders.remove(claim)
         del claim.session.grants[claim.number]
         if not confirmed:
             delay_ends = now() + claim.seconds("lockDelayMs")
             self._delay_ends = max(self._delay_ends, delay_ends)
-        if succeeded and claim.request.get("retryFailed"):
+        if outcome == "succeeded" and claim.request.get("retryFailed"):
             self._start_period(claim)
         if key := claim.request.get("onceFor"):
             remember = claim.request.get("rememberMs", _REMEMBER_MS) / 1000
-            self._runs[key] = (succeeded, now() + remember)
+            self._runs[key] = (claim.describe_run(outcome), now() + remember)
         self.advance()
 
     def refund(self, claim: Claim) -> None:
@@ -156,16 +167,20 @@ class Lock:
         if now() < self._period_ends:
             self._refuse(claim, "closed", "it has run in this period")
             return True
-        key, retries = claim.request.get("onceFor"), claim.request.get("retryFailed")
-        if key is None:
-            return False
-        succeeded, forget_at = self._runs.get(key, (False, 0.0))
-        remembered = now() < forget_at
-        running = any(h.request.get("onceFor") == key for h in self.holders)
-        if (remembered and succeeded) or (not retries and (remembered or running)):
-            self._refuse(claim, "closed", f"it has run for {key!r}")
+        run, retries = self._last_run(claim), claim.request.get("retryFailed")
+        if run and (run["outcome"] == "succeeded" or not retries):
+            self._refuse(claim, "closed", f"it has run for {run['key']!r}", run=run)
             return True
         return False
+
+    def _last_run(self, claim: Claim) -> Message:
+        """Return the latest attempt at the claim's key, or an empty message."""
+        key = claim.request.get("onceFor", "")
+        for holder in self.holders:
+            if holder.request.get("onceFor") == key:
+                return holder.describe_run("running")
+        run, forget_at = self._runs.get(key, ({}, 0.0))
+        return run if now() < forget_at else {}
 
     def _start_period(self, claim: Claim) -> None:
         ends = claim.granted_at + 0.9 * claim.seconds("oncePerMs")
@@ -181,14 +196,15 @@ class Lock:
             mode = f"{'s' if claim.shared else 'x'}{claim.slot}"
             name = urllib.parse.quote(self.name)
             claim.token = f"{claim.number}@{_DOMAIN}.{_INCARNATION}.{mode}.{name}"
+        claim.attempts = self._last_run(claim).get("attempts", 0) + 1
         self.holders.append(claim)
         claim.session.grants[claim.number] = claim
         if not claim.request.get("retryFailed"):
             self._start_period(claim)
         claim.answer_with_grant()
 
-    def _refuse(self, claim: Claim, kind: str, reason: str) -> None:
-        info: Message = {"kind": kind, "opensInMs": self._opens_in_ms()}
+    def _refuse(self, claim: Claim, kind: str, reason: str, **more: Message) -> None:
+        info: Message = {"kind": kind, "opensInMs": self._opens_in_ms(), **more}
         info["message"] = f"lock {self.name!r}: {reason}"
         if self.holders:
             info["holder"] = self.holders[0].describe()

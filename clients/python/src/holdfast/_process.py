@@ -10,7 +10,7 @@ from ._native import process_identity
 from ._queues import LocalQueues
 from ._replies import SessionLost
 from ._request import Request
-from ._scope import Stack
+from ._scope import Requester, Stack
 from ._session import Session
 from ._settings import Settings
 from ._shortcut import Shortcut, ShortcutOffer
@@ -20,7 +20,7 @@ from ._transport import Call, Channel, Result, Transport
 from ._worker import Timer, Worker
 from .errors import Invalid, Unavailable
 
-EXIT_SECONDS = 2.0  # the longest that an exit waits for the service
+EXIT_SECONDS = 2.0  # how long an exit waits for the service, unless a run succeeded
 _READER_IDLE_SECONDS = 2.0
 _MAX_QUIET_SECONDS = 5.0
 
@@ -114,7 +114,14 @@ class ProcessState:
         if signal is None:
             return session.release(holds, failed, started, lambda: None, slot)
         notify = self.worker.notify
-        timer = self.worker.call_later(self.settings.patience, lambda: notify(signal))
+        is_run = started and holds[0].carries_outcome()
+
+        def give_up() -> None:
+            session.give_up_outcomes(holds)
+            notify(signal)
+
+        limit = self.settings.ttl if is_run else self.settings.patience
+        timer = self.worker.call_later(limit, give_up)
 
         def done() -> None:
             timer.cancel()
@@ -148,7 +155,9 @@ class ProcessState:
         else:
             channel.send(call)
 
-    def close(self, caller: Stack, grace: float, signal: Signal) -> None:
+    def close(
+        self, stack: Stack, caller: Requester, grace: float, signal: Signal
+    ) -> None:
         """Refuse new requests, end the sessions, and then set `signal`."""
         self.worker.notify_when_stopped(signal)
         self.closed = True
@@ -159,7 +168,8 @@ class ProcessState:
             query.finish(Invalid("the client is closed"))
         self._close_reader()
         for session in self._sessions:
-            session.close(caller, grace)
+            if not session.close(stack, caller, grace):
+                self.worker.notify(signal)
 
     def exit(self, signal: Signal) -> None:
         """End the session, unless daemon threads may be working under its locks."""
@@ -234,11 +244,15 @@ class ProcessState:
 def _exit() -> None:
     global exiting
     exiting = True
-    deadline, signals = now() + EXIT_SECONDS, []
+    began, signals = now(), {}
     for state in list(_instances):
         if state.identity == process_identity() and state.worker.running:
-            signals.append(ThreadSignal())
-            state.worker.post(state.exit, signals[-1])
-    for signal in signals:
-        signal.wait(max(deadline - now(), 0))
+            signals[state] = ThreadSignal()
+            state.worker.post(state.exit, signals[state])
+    for state, signal in signals.items():
+        signal.wait(max(began + EXIT_SECONDS - now(), 0))
+        # A signal may have interrupted the wait for a finished job's release.
+        session, deadline = state.current, began + state.settings.ttl
+        while session and session.owes_success() and now() < deadline:
+            signal.wait(0.1)
     await_callbacks(0.5)

@@ -3,9 +3,9 @@
 import os
 from collections.abc import Callable
 
-from ._lease import CLOSED, SESSION_ENDED, Lease
+from ._lease import CLOSED, RESTORED, SESSION_ENDED, Lease
 from ._native import SimpleQueue, take
-from ._replies import Message, Misconfigured, NoAnswer, Retry, SessionLost
+from ._replies import Message, Misconfigured, NoAnswer, Retry, SessionLost, Superseded
 from ._settings import Settings, default_label
 from ._time import Backoff, now
 from ._transport import Caller, Result, encode
@@ -100,6 +100,8 @@ class Renewal:
                 lease.renew(sent, self._call("KeepAlive", body))
             except SessionLost:
                 lease.end(SESSION_ENDED)
+            except Superseded:
+                lease.end(RESTORED)
             except Exception as error:
                 lease.failure = str(error)
                 due = now() + pauses.next_pause()

@@ -10,7 +10,7 @@ from typing import Any
 from . import errors
 from ._addresses import Address
 from ._http import NotHttp, Response
-from ._info import holder_of
+from ._info import holder_of, run_of
 
 Message = dict[str, Any]
 
@@ -45,6 +45,10 @@ class Misconfigured(Retry):
     """An attempt failed in a way that waiting is unlikely to cure."""
 
     denied = False
+
+
+class Superseded(Retry):
+    """The client's service is gone, and one that was restored from it answers."""
 
 
 class SessionLost(errors.HoldfastError):
@@ -92,7 +96,9 @@ def error_of(server: object, info: Message) -> errors.HoldfastError:
     if kind == "session-lost":
         return SessionLost(text)
     if kind == "closed":
-        return errors.Closed(text, int(info.get("opensInMs", 0)) / 1000)
+        closed = errors.Closed(text, int(info.get("opensInMs", 0)) / 1000)
+        closed.run = run_of(info["run"]) if "run" in info else None
+        return closed
     error = _ERRORS.get(kind, errors.HoldfastError)(text)
     if isinstance(error, errors.Busy) and "holder" in info:
         error.holder = holder = holder_of(info["holder"])

@@ -5,11 +5,12 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from ._callbacks import warn
+from ._closing import Closing
 from ._lanes import Lanes
 from ._lease import CLOSED, DROPPED, RELEASED, SESSION_ENDED, Hold, Lease, Loss
 from ._renewal import Renewal
 from ._replies import Message, SessionLost
-from ._scope import Scope, Stack
+from ._scope import Requester, Scope, Stack
 from ._settings import Settings
 from ._shortcut import Shortcut
 from ._time import now
@@ -50,8 +51,9 @@ class Session:
         self._releases: dict[Hold, list[Callable[[], None]]] = {}
         self._cleanups = 0  # releases and withdrawals that are under way
         self._when_settled: list[Callable[[], None]] = []
-        self._awaited: set[Hold] = set()  # running blocks that delay the closing
-        self._after_blocks: Callable[[], None] | None = None
+        # The releases that carry an outcome, and whether it is a success.
+        self._outcomes: dict[Hold, bool] = {}
+        self._closing: Closing | None = None
         self._used_at = now()
         self._renewal = Renewal(
             settings,
@@ -100,7 +102,16 @@ class Session:
         """Record a new grant."""
         hold = Hold(self.lease, want, grant, scope)
         self.holds_by_name.setdefault(want.name, []).append(hold)
+        if (keys := grant.get("forgottenEarly")) and "rememberMs" in want.fields:
+            warn(
+                f'lock "{want.name}" has forgotten {keys} keys early, '
+                "because it has too many: they can run again"
+            )
         return hold
+
+    def owes_success(self) -> bool:
+        """Report whether a successful run is still unrecorded. Any thread may ask."""
+        return any(self._outcomes.copy().values())
 
     def release(
         self,
@@ -128,8 +139,16 @@ class Session:
         self.announce(holds)
         for hold in holds:
             self._release(hold, failed, started, one_done, slot)
-        if self._after_blocks and not self._awaited:
-            self._after_blocks()
+        if self._closing:
+            self._closing.forget(holds)
+
+    def give_up_outcomes(self, holds: list[Hold]) -> None:
+        """Report a loss for each run whose release is still not confirmed."""
+        for hold in holds:
+            if hold in self._outcomes:
+                hold.correct(self.lease.loss() or Loss("unreachable"))
+                self.announce([hold])
+                del self._outcomes[hold]
 
     def drop(self, holds: list[Hold]) -> None:
         """Release after one TTL, which gives work that still runs time to end.
@@ -137,7 +156,8 @@ class Session:
         The service skips the lock-delay after a release, so that passes here too.
         """
         self.lose(holds, DROPPED)
-        self._awaited.difference_update(holds)
+        if self._closing:
+            self._closing.forget(holds)
         delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
         self.worker.call_later(
             self.settings.ttl + delay,
@@ -209,27 +229,13 @@ class Session:
         else:
             function()
 
-    def close(self, caller: Stack, grace: float) -> None:
-        """Tell the running blocks, wait for them, and then end the session."""
-        patience = self.settings.patience
+    def close(self, stack: Stack, caller: Requester, grace: float) -> bool:
+        """End the session after its work. Return whether the caller can wait."""
         if self.has_ended:
-            self.worker.call_later(patience, self._finish)
-            return
-        holds = self.holds()
-        own = {hold for hold in holds if hold.scope and caller.encloses(hold.scope)}
-        self.lose(holds, CLOSED)
-
-        def free_locks() -> None:
-            timer.cancel()
-            self._after_blocks = None
-            self.worker.call_later(patience, self._finish)
-            self._free_locks(own)
-
-        self._awaited = {hold for hold in holds if hold.scope} - own
-        self._after_blocks = free_locks
-        timer = self.worker.call_later(grace, free_locks)
-        if not self._awaited:
-            free_locks()
+            self.worker.call_later(self.settings.patience, self._finish)
+            return True
+        self._closing = self._closing or Closing(self, self._free_locks)
+        return self._closing.join(stack, caller, grace)
 
     def lost(self) -> None:
         """Handle the service's answer that the session is unknown."""
@@ -295,7 +301,12 @@ class Session:
     ) -> None:
         if hold in self._releases:
             return self._releases[hold].append(then)
-        if not self._unlist(hold) or self.has_ended:
+        if not self._unlist(hold):
+            return then()
+        if started and hold.carries_outcome():
+            self._outcomes[hold] = not failed
+        if self.has_ended:
+            self.give_up_outcomes([hold])
             return then()
         self._releases[hold] = [then]
         self.begin_cleanup()
@@ -304,6 +315,7 @@ class Session:
             fields += ',"failed":true'
 
         def released(reply: Message) -> None:
+            self._outcomes.pop(hold, None)
             if reply.get("ended"):
                 hold.correct(Loss("revoked"))
                 self.announce([hold])
@@ -321,7 +333,6 @@ class Session:
 
     def _unlist(self, hold: Hold) -> bool:
         """Remove a hold from the running ones. Return False if it was not there."""
-        self._awaited.discard(hold)
         holds = self.holds_by_name.get(hold.want.name, [])
         if hold not in holds:
             return False
@@ -341,6 +352,14 @@ class Session:
                 self._release(hold, True, True, lambda: None)
         # Ending the session first would turn a successful run into a failed one.
         self.when_settled(lambda: self.end(CLOSED))
+        self._limit_closing(now() + self.settings.ttl)
+
+    def _limit_closing(self, deadline: float) -> None:
+        """Wait for outcomes while the lease lasts, and briefly for everything else."""
+        if self._outcomes and now() < deadline:
+            self.worker.call_later(TICK_SECONDS, lambda: self._limit_closing(deadline))
+        else:
+            self.worker.call_later(self.settings.patience, self._finish)
 
     def _on_end(self, loss: Loss) -> None:
         self.has_ended = True
@@ -348,6 +367,7 @@ class Session:
         self._renewal.stop()
         if self._channel:
             self._channel.forget_all()
+        self.give_up_outcomes(list(self._outcomes))
         self.announce([*self.holds(), *self._releases])
         releases, self._releases = self._releases, {}
         for function in [f for functions in releases.values() for f in functions]:
@@ -356,7 +376,7 @@ class Session:
             request.session_ended()
         while self._when_settled:
             self._when_settled.pop(0)()
-        if loss is SESSION_ENDED or not self.is_open:
+        if loss.cause == SESSION_ENDED.cause or not self.is_open:
             self._finish()
         elif loss is CLOSED:
             self._tell_service()

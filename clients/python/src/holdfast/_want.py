@@ -73,6 +73,8 @@ class Want:
             raise Invalid("retry_failed requires once_per or once_for")
         self.name = name
         self.gates = _gates(arm)
+        # Whether the service records how the work has ended.
+        self.has_outcome = once_for is not None or retry_failed
         # The name and the options as fields of an AcquireRequest.
         self.fields: dict[str, Any] = {k: v for k, v in fields.items() if v is not None}
 

@@ -1,6 +1,6 @@
 """The exceptions of this package. All of them can be pickled."""
 
-from ._info import Holder
+from ._info import Holder, Run
 
 
 class HoldfastError(Exception):
@@ -29,11 +29,12 @@ class HeldByYou(Busy):
 class Closed(HoldfastError):
     """A once-per period or a lock-delay closes the lock for `opens_in` seconds.
 
-    It is also raised for a `once_for` key that has run.
+    It is also raised for a `once_for` key that has run. `run` then has the outcome.
     """
 
     kind = "closed"
     opens_in = 0.0
+    run: Run | None = None
 
     def __init__(self, message: str = "", opens_in: float = 0.0) -> None:
         super().__init__(message, opens_in)

@@ -90,7 +90,7 @@ class _Core:
             claims = [c for c in lock.holders if token in (None, c.token)]
             revoked = [self._mark_revoked(claim, "operator") for claim in claims]
             for claim in claims:
-                lock.release(claim, succeeded=False, confirmed=False)
+                lock.release(claim, "lost", confirmed=False)
             return revoked
 
     def advance(self) -> None:
@@ -155,8 +155,9 @@ class _Core:
     def _release(self, session: Session, request: Message) -> Message | None:
         revoked = session.revoked.pop(request["grant"], None)
         if claim := session.grants.get(request["grant"]):
-            succeeded = not revoked and not request.get("failed")
-            self._lock_of(claim).release(claim, succeeded, confirmed=True)
+            reported = "failed" if request.get("failed") else "succeeded"
+            outcome = "lost" if revoked else reported
+            self._lock_of(claim).release(claim, outcome, confirmed=True)
         return {"ended": bool(revoked and not claim)}
 
     def _cancel(self, session: Session, request: Message) -> Message | None:
@@ -165,7 +166,7 @@ class _Core:
             lock.queue.pop(claim, None)
             if claim.number in session.grants:
                 lock.refund(claim)
-                lock.release(claim, succeeded=False, confirmed=True)
+                lock.release(claim, "lost", confirmed=True)
             lock.advance()
         return None
 
@@ -180,7 +181,7 @@ class _Core:
         for claim in session.claims.values():
             self._lock_of(claim).queue.pop(claim, None)
         for claim in list(session.grants.values()):
-            self._lock_of(claim).release(claim, succeeded=False, confirmed=True)
+            self._lock_of(claim).release(claim, "lost", confirmed=True)
         return None
 
 

@@ -26,7 +26,10 @@ public interface Held extends AutoCloseable {
   /** Waits until the lock ends. Returns true for a loss, and false for a release. */
   boolean awaitLoss() throws InterruptedException;
 
-  /** Waits for a loss. Returns false after the timeout, or if the lock is released. */
+  /**
+   * Waits for a loss. Returns false after the timeout, or if the lock is released. A holder that
+   * waits here while its client is closing loses the lock at once.
+   */
   boolean awaitLoss(Duration timeout) throws InterruptedException;
 
   /** Calls the listener once, on another thread, if the lock is lost or has been lost. */
@@ -37,7 +40,8 @@ public interface Held extends AutoCloseable {
    *
    * <p>It may be repeated, succeeds after a loss, and works on an interrupted thread. If the
    * service does not answer within a third of the TTL, or 10 seconds, it continues in the
-   * background.
+   * background. With {@code onceFor} or {@code retryFailed}, it waits while the lease lasts, and
+   * logs a warning if the outcome was not confirmed.
    */
   void release();
 
@@ -48,7 +52,8 @@ public interface Held extends AutoCloseable {
    * Releases the lock, and then reports a loss. It cannot see exceptions of the work, so {@link
    * LockOptions#retryFailed} needs {@link HoldfastClient#withLock} or {@link #releaseAsFailed}.
    *
-   * @throws LockLostException if the lock was lost before its release
+   * @throws LockLostException if the lock was lost before its release, or a run's outcome was not
+   *     confirmed
    */
   @Override
   void close();

@@ -161,8 +161,12 @@ public interface HoldfastClient extends AutoCloseable {
   Lock asLock(String name, Gate... gates);
 
   /**
-   * Reports every grant as lost, waits a bounded time for their release, and ends the session.
-   * Calls that are waiting throw {@link InvalidException}. The client's threads end.
+   * Waits a bounded time for running work, reports the remaining grants as lost, and ends the
+   * session. Primaries and callers of {@link Held#awaitLoss} lose their locks at once. Calls that
+   * are waiting throw {@link InvalidException}. The client's threads end.
+   *
+   * <p>Inside the work of {@link #withLock} and its variants it returns at once, and the session
+   * ends after that work.
    *
    * @see Builder#closeTimeout
    */

@@ -251,6 +251,35 @@ class LockTest extends ClientFixture {
   }
 
   @Test
+  void aJobThatClosesItsClientCanFinish() throws Exception {
+    HoldfastClient closing = connect(builder().closeTimeout(HOUR));
+    assertTrue(closing.runOnceFor(name, "monday", grant -> closing.close()));
+    var refusal =
+        assertThrows(ClosedException.class, () -> other.acquire(name, DEFAULTS.onceFor("monday")));
+    assertEquals("succeeded", refusal.run().orElseThrow().outcome());
+  }
+
+  @Test
+  void aKeyThatNobodyRanIsNotSkipped() throws Exception {
+    assertTrue(client.runOnce(name, HOUR, Grant::check));
+    assertThrows(ClosedException.class, () -> client.runOnceFor(name, "monday", Grant::check));
+  }
+
+  @Test
+  void aCampaignSurvivesAGateThatIsDown() throws Exception {
+    List<Grant> armed = new ArrayList<>();
+    Gate gate =
+        grant -> {
+          armed.add(grant);
+          if (armed.size() == 1) {
+            throw new IllegalStateException("connection refused");
+          }
+        };
+    client.campaign(name, DEFAULTS.arm(gate), Grant::check);
+    assertEquals(2, armed.size());
+  }
+
+  @Test
   void closingEndsACampaignAndRefusesNewCalls() throws Exception {
     try (Grant primary = other.acquire(name)) {
       Background<Boolean> candidate =

@@ -179,19 +179,20 @@ class TwoBeansTest {
   // Spring lets a job on a platform thread finish, but stops the application under a virtual one.
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
-  void shutdownNeverFreesTheLockUnderAJob(boolean virtualThreads) {
+  void shutdownLetsAJobCommit(boolean virtualThreads) {
     start(List.of(), "spring.threads.virtual.enabled=" + virtualThreads);
     AtomicBoolean stopping = new AtomicBoolean();
     context.addApplicationListener(event -> stopping.set(true));
     CompletableFuture<Grant> started = new CompletableFuture<>();
     CompletableFuture<Boolean> committed = new CompletableFuture<>();
     boolean abandoned = virtualThreads && Runtime.version().feature() >= 21;
+    LockProvider provider = context.getBean(LockProvider.class);
     Runnable body =
         () -> {
           Grant grant = Grant.current(LOCK);
           annotate("job;");
           started.complete(grant);
-          TestServer.until("the shutdown", () -> abandoned ? !grant.isHeld() : stopping.get());
+          TestServer.until("the shutdown", () -> abandoned ? isClosing(provider) : stopping.get());
           assertTrue(isTaken());
         };
     Runnable job =
@@ -209,9 +210,16 @@ class TwoBeansTest {
     var unused = context.getBean(TaskScheduler.class).schedule(job, Instant.now());
     started.join();
     context.close();
-    assertEquals(!abandoned, committed.join());
-    assertEquals(abandoned ? "" : "job;", database.note());
+    assertTrue(committed.join());
+    assertEquals("job;", database.note());
     assertFalse(isTaken());
+  }
+
+  /** Asks on another thread, because a lock cannot be taken inside a transaction. */
+  private static boolean isClosing(LockProvider provider) {
+    return CompletableFuture.supplyAsync(() -> provider.lock(limits(LOCK, 0)))
+        .handle((lock, error) -> error != null)
+        .join();
   }
 
   private void start(List<Class<?>> configurations, String... properties) {

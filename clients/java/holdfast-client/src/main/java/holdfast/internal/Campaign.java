@@ -58,15 +58,16 @@ final class Campaign {
     for (int failures = 1; !sessions.isClosing(); failures++) {
       try {
         return acquirer.acquire(want, Clock.FOREVER);
-      } catch (HoldfastException e) {
+      } catch (RuntimeException e) {
         if (sessions.isClosing()) {
           break;
         }
         if (!isPassing(e)) {
           throw e;
         }
-        if (!Objects.equals(e.kind(), reported)) {
-          reported = e.kind();
+        String kind = e instanceof HoldfastException known ? known.kind() : e.getClass().getName();
+        if (!Objects.equals(kind, reported)) {
+          reported = kind;
           sessions.warn(
               "still campaigning for " + Checks.quote(want.name()) + ": " + e.getMessage());
         }
@@ -77,7 +78,10 @@ final class Campaign {
   }
 
   /** Before the first term, an error that points to a mistake ends the campaign. */
-  private boolean isPassing(HoldfastException error) {
+  private boolean isPassing(RuntimeException failure) {
+    if (!(failure instanceof HoldfastException error)) {
+      return true; // the application's own gate has failed
+    }
     if (error instanceof UnavailableException) {
       return hasLed || !sessions.isMisconfigured();
     }
@@ -91,6 +95,7 @@ final class Campaign {
   /** Runs the work for one term, and returns whether the term was lost. */
   private <E extends Exception> boolean serveTerm(DefaultGrant grant, LockedTask<E> work)
       throws E, InterruptedException {
+    grant.endOnClose();
     try (Grant.Scope scope = grant.enterBlock()) {
       work.run(grant);
     } catch (Exception e) {

@@ -99,7 +99,7 @@ public final class DefaultClient implements HoldfastClient {
           work.run(held);
           return true;
         };
-    DefaultGrant grant = acquirer.tryAcquire(new Want(name, options), waitOf(options, 0));
+    DefaultGrant grant = acquirer.acquireOrSkip(new Want(name, options), waitOf(options, 0));
     return grant != null && runBlock(grant, block);
   }
 
@@ -155,7 +155,8 @@ public final class DefaultClient implements HoldfastClient {
       }
       throw t;
     }
-    grant.close();
+    grant.release();
+    grant.checkNotLost();
     return result;
   }
 

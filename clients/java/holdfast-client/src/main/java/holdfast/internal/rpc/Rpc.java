@@ -77,6 +77,14 @@ public final class Rpc {
     return identity.clusterVersion();
   }
 
+  /**
+   * Returns whether a restored service has taken over, and may be granting this client's locks. The
+   * delay keeps a short fault from costing a lock while a restored copy runs beside the service.
+   */
+  public boolean isSuperseded() {
+    return identity.isSuperseded(servers.known(), ADOPTION_DELAY);
+  }
+
   /** Returns the pool for calls that need no connection of their own. */
   public Pool sharedPool() {
     return pool;
@@ -96,6 +104,7 @@ public final class Rpc {
           try {
             Json response = post(route, credentials, method, body, from, timeout, cancelled);
             servers.succeeded(route);
+            identity.answered();
             return response;
           } catch (RpcException e) {
             if (e.isTransient() && !cancelled.getAsBoolean()) {
@@ -347,6 +356,7 @@ public final class Rpc {
   }
 
   private RpcException unreachable(Route route, RpcException error) {
+    identity.missed(route.address);
     if (!error.isTimeout()) {
       servers.unreachable(route);
     } else if (!route.wasHeardWithin(PROBE_TIMEOUT)) {

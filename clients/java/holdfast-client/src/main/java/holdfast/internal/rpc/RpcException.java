@@ -10,6 +10,7 @@ import holdfast.Holder;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.LimitException;
+import holdfast.Run;
 import holdfast.UnavailableException;
 import holdfast.internal.Checks;
 import holdfast.internal.config.Address;
@@ -191,13 +192,24 @@ public final class RpcException extends Exception {
       case "busy" -> new BusyException(message + describe(holder), lock, holder);
       case "held-by-you" -> new HeldByYouException(message, lock, holder);
       case "closed" ->
-          new ClosedException(message, lock, Duration.ofMillis(info.number("opensInMs")));
+          new ClosedException(
+              message, lock, Duration.ofMillis(info.number("opensInMs")), earlierRun());
       case "limit" -> new LimitException(message);
       case "invalid", "unsupported" -> new InvalidException(message);
       case DENIED -> new DeniedException(message, getCause());
       case UNAVAILABLE -> new UnavailableException(message, getCause());
       default -> new HoldfastException(kind, message, getCause());
     };
+  }
+
+  private @Nullable Run earlierRun() {
+    if (!info.has("run")) {
+      return null;
+    }
+    Json run = info.object("run");
+    int attempts = (int) run.number("attempts");
+    return new Run(
+        run.text("key"), run.text("outcome"), attempts, run.text("label"), run.text("host"));
   }
 
   /** Returns the end of a message that names a holder, or "". */

@@ -44,6 +44,11 @@ final class Servers {
     return current;
   }
 
+  /** Returns the configured addresses and those of the members. */
+  synchronized List<Address> known() {
+    return List.copyOf(all);
+  }
+
   /** Multiplies a timeout while attempts keep running out, as on a slow link. */
   synchronized long stretch(long timeout) {
     return Clock.now() < slowUntil ? timeout << slowdown : timeout;

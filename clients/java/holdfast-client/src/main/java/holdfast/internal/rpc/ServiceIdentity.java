@@ -1,9 +1,13 @@
 package holdfast.internal.rpc;
 
+import holdfast.internal.Clock;
 import holdfast.internal.config.Address;
 import holdfast.internal.config.Settings;
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 
 /**
  * What a client knows about the one service that it belongs to. Two services do not exclude each
@@ -11,7 +15,12 @@ import java.util.Map;
  */
 final class ServiceIdentity {
   private final Settings settings;
+
+  // These describe the time since the client's own service last answered.
   private final Map<Address, Json> others = new HashMap<>();
+  private final Set<Address> missed = new HashSet<>();
+  private long successorSince = Clock.FOREVER;
+
   private volatile Json own = Json.EMPTY;
   private volatile long clusterVersion;
 
@@ -55,10 +64,13 @@ final class ServiceIdentity {
       }
       if (known) {
         others.put(address, status);
+        if (isSuccessor(status)) {
+          successorSince = Math.min(successorSince, Clock.now());
+        }
         throw RpcException.unavailable(describeOther(address, status), null);
       }
     }
-    others.clear();
+    answered();
     if (!known || complete) {
       own = status;
     }
@@ -71,21 +83,40 @@ final class ServiceIdentity {
    */
   synchronized boolean adoptReplacement() {
     for (Json other : others.values()) {
-      boolean restored =
-          other.text("domain").equals(own.text("domain"))
-              && other.number("epoch") > own.number("epoch");
       boolean everywhere =
           settings.addresses().stream()
               .map(address -> others.getOrDefault(address, Json.EMPTY).text("incarnation"))
               .allMatch(other.text("incarnation")::equals);
-      if (restored || everywhere) {
+      if (isSuccessor(other) || everywhere) {
         own = other;
         clusterVersion = other.number("clusterVersion");
-        others.clear();
+        answered();
         return true;
       }
     }
     return false;
+  }
+
+  /** Records an answer of the client's own service. */
+  synchronized void answered() {
+    others.clear();
+    missed.clear();
+    successorSince = Clock.FOREVER;
+  }
+
+  /** Records that no member was found at an address. */
+  synchronized void missed(Address address) {
+    missed.add(address);
+  }
+
+  /** Returns whether no address has had a member since a restored service answered, a while ago. */
+  synchronized boolean isSuperseded(List<Address> addresses, long delay) {
+    return successorSince <= Clock.now() - delay && missed.containsAll(addresses);
+  }
+
+  private boolean isSuccessor(Json other) {
+    return other.text("domain").equals(own.text("domain"))
+        && other.number("epoch") > own.number("epoch");
   }
 
   private String describeOther(Address address, Json status) {

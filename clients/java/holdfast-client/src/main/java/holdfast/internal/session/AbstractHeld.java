@@ -27,6 +27,9 @@ abstract class AbstractHeld implements Held {
   static void awaitFreed(List<Hold> holds) {
     long start = Clock.now();
     for (Hold hold : holds) {
+      if (hold.release.owesOutcome()) {
+        hold.release.awaitOutcome();
+      }
       hold.freed.awaitUninterruptibly(start + hold.session.settings.patience() - Clock.now());
     }
   }
@@ -64,10 +67,12 @@ abstract class AbstractHeld implements Held {
     Runnable wake = () -> ended.set(true);
     holds.forEach(hold -> hold.ended.onSet(wake));
     try {
+      holds.get(0).addLossWaiter();
       if (isHeld()) {
         ended.await(nanos);
       }
     } finally {
+      holds.get(0).lossWaiters.decrementAndGet();
       holds.forEach(hold -> hold.ended.remove(wake));
     }
     return loss() != null;
@@ -94,8 +99,17 @@ abstract class AbstractHeld implements Held {
 
   @Override
   public final void close() {
+    Hold first = holds.get(0);
+    boolean assumesSuccess = !first.finished;
     release(false);
     checkNotLost();
+    if (assumesSuccess && first.want.hasOutcome()) {
+      first.session.workers.warn(
+          "close() has recorded the run of lock "
+              + Checks.quote(first.want.name())
+              + " as a success, but cannot see exceptions: use withLock, or call release or"
+              + " releaseAsFailed first");
+    }
   }
 
   /** Returns the exception for a loss, or null if the locks are held or were released. */
@@ -127,7 +141,8 @@ abstract class AbstractHeld implements Held {
     hold.ended.onSet(workers.retries().step(notify));
   }
 
-  private void checkNotLost() {
+  /** Throws the exception of {@link #loss}, if there is one. */
+  public final void checkNotLost() {
     LockLostException loss = loss();
     if (loss != null) {
       throw loss;
@@ -149,6 +164,7 @@ abstract class AbstractHeld implements Held {
         Hold hold = holds.get(i);
         // A hold that is finished but not yet releasing has a delayed release, which stands.
         if (!hold.finished) {
+          hold.failed = failed;
           hold.finish();
           hold.release.start(failed);
         }

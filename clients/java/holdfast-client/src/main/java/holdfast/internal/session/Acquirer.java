@@ -36,6 +36,20 @@ public final class Acquirer {
     }
   }
 
+  /** Like {@link #tryAcquire}, but throws if the lock is closed for a key that nobody has run. */
+  public @Nullable DefaultGrant acquireOrSkip(Want want, long wait) throws InterruptedException {
+    try {
+      return acquire(want, wait);
+    } catch (BusyException e) {
+      return null;
+    } catch (ClosedException e) {
+      if (want.options().getOnceFor().isPresent() && e.run().isEmpty()) {
+        throw e;
+      }
+      return null;
+    }
+  }
+
   /** Acquires a set, whose members are in the order of acquisition. */
   public LockSet acquireAll(List<Want> wants, long wait) throws InterruptedException {
     return new DefaultLockSet(acquireInOrder(wants, wait));

@@ -37,6 +37,11 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     return makeCurrent();
   }
 
+  /** Makes the grant a primary's term, which closing the client ends at once. */
+  public void endOnClose() {
+    hold.addLossWaiter();
+  }
+
   @Override
   public String name() {
     return hold.want.name();
@@ -134,6 +139,10 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
         && blockThread == Thread.currentThread()
         && name().equals(lock)
         && isHeld();
+  }
+
+  boolean isRunningUnder(Sessions owner) {
+    return client == owner && blockThread == Thread.currentThread() && !hold.finished;
   }
 
   boolean isShared() {

@@ -5,6 +5,7 @@ import holdfast.internal.Outcome;
 import holdfast.internal.rpc.Json;
 import java.lang.ref.Reference;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
 
 /** The state of one grant. It does not keep the caller's handle alive. */
@@ -23,8 +24,14 @@ final class Hold {
 
   final Release release;
 
+  /** How many callers go on until the hold is lost, so that closing must not wait for them. */
+  final AtomicInteger lossWaiters = new AtomicInteger();
+
   /** Whether the holder has said that its work has stopped. */
   volatile boolean finished;
+
+  /** Set before {@link #finished}, because a closing client may then start the release itself. */
+  volatile boolean failed;
 
   /** When the client gives the grant up by itself. */
   volatile long expiresAt = Clock.FOREVER;
@@ -42,6 +49,14 @@ final class Hold {
     token = grant.text("token");
     tokenNumber = grant.number("tokenNumber");
     release = new Release(session, this);
+  }
+
+  /** Counts a caller that waits for the loss. Closing the client then ends the hold at once. */
+  void addLossWaiter() {
+    lossWaiters.incrementAndGet();
+    if (session.isClosing()) {
+      session.lease.lose(this, Loss.CLOSED);
+    }
   }
 
   /** Ends the hold for its holder, whose work has stopped. */

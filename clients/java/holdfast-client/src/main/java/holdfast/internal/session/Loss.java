@@ -16,6 +16,13 @@ record Loss(LossReason reason, String detail) {
   static final Loss REVOKED = new Loss(LossReason.REVOKED, "");
   static final Loss MAX_HOLD = new Loss(LossReason.MAX_HOLD, "");
   static final Loss SESSION_ENDED = new Loss(LossReason.SESSION_ENDED, "");
+  static final Loss RESTORED =
+      new Loss(LossReason.SESSION_ENDED, "the service was restored from a backup");
+
+  /** Returns the loss of a run whose release the service has not accepted. */
+  static Loss unrecorded(LossReason reason) {
+    return new Loss(reason, "the outcome of the run may not be recorded");
+  }
 
   boolean isRelease() {
     return reason == LossReason.RELEASED;

@@ -16,6 +16,9 @@ final class Release extends Retries.Step {
   // Not an AtomicBoolean, whose first compareAndSet in a process allocates.
   private final AtomicInteger starts = new AtomicInteger();
 
+  private final boolean hasOutcome;
+  private volatile boolean carriesOutcome;
+
   // One thread at a time uses these.
   private boolean failed;
   private boolean refundDue;
@@ -27,18 +30,22 @@ final class Release extends Retries.Step {
     super(session.workers.retries());
     this.session = session;
     this.hold = hold;
+    hasOutcome = hold.want.hasOutcome();
   }
 
   /** Frees a hold that has ended, unless that has begun. */
   void start(boolean failed) {
     if (starts.compareAndSet(0, 1)) {
       this.failed = failed;
+      Loss end = hold.ended.get();
+      carriesOutcome = hasOutcome && end != null && end.isRelease();
       run();
     }
   }
 
   /** Frees a hold whose work never started, and first refunds its period or key. */
   void startUnused() {
+    hold.failed = true;
     hold.finish();
     if (starts.compareAndSet(0, 1)) {
       failed = true;
@@ -49,6 +56,20 @@ final class Release extends Retries.Step {
 
   boolean isStarted() {
     return starts.get() > 0;
+  }
+
+  /** Returns whether the service has yet to confirm how a run has ended. */
+  boolean owesOutcome() {
+    return carriesOutcome && !hold.freed.isSet();
+  }
+
+  /** Waits for that confirmation while the lease lasts, and for one TTL at most. */
+  void awaitOutcome() {
+    hold.freed.awaitUninterruptibly(session.settings.ttl());
+    Loss loss = Loss.unrecorded(LossReason.UNREACHABLE);
+    if (hold.freed.set(loss)) {
+      session.lease.report(hold, loss, 0);
+    }
   }
 
   @Override
@@ -84,7 +105,7 @@ final class Release extends Retries.Step {
 
   private void complete(Call.Reply reply) {
     Loss found = lost ? Loss.RELEASED : lossFoundBy(reply);
-    if (!found.isRelease() && wasAlive) {
+    if (!found.isRelease() && (wasAlive || carriesOutcome)) {
       session.lease.report(hold, found, 0);
     }
     session.lease.remove(hold);
@@ -94,10 +115,17 @@ final class Release extends Retries.Step {
 
   private Loss lossFoundBy(Call.Reply reply) {
     if (reply.message().flag("ended")) {
-      return new Loss(LossReason.REVOKED, "found by the release");
+      return carriesOutcome
+          ? Loss.unrecorded(LossReason.REVOKED)
+          : new Loss(LossReason.REVOKED, "found by the release");
     }
-    boolean expelled =
-        reply.error() != null && Loss.SESSION_ENDED.equals(session.lease.ended.get());
-    return expelled ? Loss.SESSION_ENDED : Loss.RELEASED;
+    if (reply.error() == null) {
+      return Loss.RELEASED;
+    }
+    Loss end = session.lease.ended.get();
+    if (carriesOutcome) {
+      return Loss.unrecorded(end == null ? LossReason.UNREACHABLE : end.reason());
+    }
+    return end != null && end.reason() == LossReason.SESSION_ENDED ? end : Loss.RELEASED;
   }
 }

@@ -112,6 +112,15 @@ final class Session {
     addUser();
     try {
       lease.add(hold);
+      long keys = grant.number("forgottenEarly");
+      if (keys > 0 && !want.options().getRemember().isZero()) {
+        workers.warn(
+            "lock \""
+                + want.name()
+                + "\" has forgotten "
+                + keys
+                + " keys early, because it has too many: they can run again");
+      }
     } catch (Throwable t) {
       hold.release.startUnused();
       throw t;
@@ -141,14 +150,28 @@ final class Session {
     return call;
   }
 
-  /** Starts closing: tells the holders and the waiters. The lease is still renewed. */
+  /** Starts closing: ends the waits for locks and for losses. The lease is still renewed. */
   void beginClose() {
     closing = true;
-    lease.loseAll(Loss.CLOSED);
+    for (Hold hold : lease.holds()) {
+      if (hold.lossWaiters.get() > 0) {
+        lease.lose(hold, Loss.CLOSED);
+      }
+    }
     Channel open = channel;
     if (open != null) {
       open.abandonWaits();
     }
+  }
+
+  boolean isClosing() {
+    return closing;
+  }
+
+  /** Returns whether the outcome of a run is still being delivered. */
+  boolean owesOutcome() {
+    return !lease.ended.isSet()
+        && lease.holds().stream().anyMatch(hold -> hold.release.owesOutcome());
   }
 
   /** Returns whether the work under some hold may still be running. */
@@ -158,7 +181,9 @@ final class Session {
 
   /** Sends the releases that were to be delayed, so that their runs do not count as lost. */
   void releaseFinished() {
-    lease.holds().stream().filter(hold -> hold.finished).forEach(hold -> hold.release.start(false));
+    lease.holds().stream()
+        .filter(hold -> hold.finished)
+        .forEach(hold -> hold.release.start(hold.failed));
   }
 
   /** Returns whether nothing is under way, apart from holds that have not been released. */
@@ -287,6 +312,9 @@ final class Session {
             Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
         workers.recover();
         reportDropped();
+        if (rpc.isSuperseded()) {
+          lease.end(Loss.RESTORED);
+        }
         if (Clock.now() - lastUsedAt > settings.interval() && users.compareAndSet(0, RETIRED)) {
           lease.end(Loss.CLOSED);
         }

@@ -2,6 +2,7 @@ package holdfast.internal.session;
 
 import holdfast.InvalidException;
 import holdfast.internal.Clock;
+import holdfast.internal.CurrentGrants;
 import holdfast.internal.Outcome;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Settings;
@@ -22,6 +23,8 @@ import org.jspecify.annotations.Nullable;
 /** The sessions of one client: the current one, and earlier ones that are still ending. */
 public final class Sessions {
   private static final long POLL = 2 * Clock.MILLISECOND;
+  // How long work that has outlasted the grace keeps its locks after it was told.
+  private static final long STOP_TIME = Clock.SECOND;
   private static final long THREAD_PATIENCE = 2 * Clock.SECOND;
   private static final Call.Reply NO_MEMORY =
       new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
@@ -82,20 +85,41 @@ public final class Sessions {
                 .message());
   }
 
-  /** Tells the holders, waits for them, ends the session and stops all threads. */
+  /** Lets running work finish, ends the session and stops all threads. */
   public void close() {
-    if (!closing.set(true)) {
+    boolean first = closing.set(true);
+    if (settings.closeTimeout() > 0 && isCalledByWork()) {
+      if (first) {
+        // Not one of the workers, because closing waits for those.
+        Thread closer = new Thread(this::drain, "holdfast-close");
+        closer.setDaemon(true);
+        closer.start();
+      }
+    } else if (first) {
+      drain();
+    } else {
       closed.awaitUninterruptibly(
-          settings.closeTimeout() + 2 * settings.patience() + THREAD_PATIENCE);
-      return;
+          settings.closeTimeout() + settings.ttl() + 2 * settings.patience() + THREAD_PATIENCE);
     }
+  }
+
+  private boolean isCalledByWork() {
+    return CurrentGrants.all().stream()
+        .anyMatch(held -> held instanceof DefaultGrant grant && grant.isRunningUnder(this));
+  }
+
+  private void drain() {
     try {
       List<Session> sessions = List.copyOf(unfinished);
       sessions.forEach(Session::beginClose);
       awaitAll(sessions, session -> !session.hasRunningWork(), settings.closeTimeout());
+      sessions.forEach(session -> session.lease.loseAll(Loss.CLOSED));
+      long stopTime = Math.min(settings.closeTimeout(), STOP_TIME);
+      awaitAll(sessions, session -> !session.hasRunningWork(), stopTime);
       sessions.forEach(Session::releaseFinished);
       // Ending a session before its releases would turn a successful run into a lost one.
       awaitAll(sessions, Session::isSettled, settings.patience());
+      awaitAll(sessions, session -> !session.owesOutcome(), settings.ttl());
       sessions.forEach(session -> session.lease.end(Loss.CLOSED));
       awaitAll(sessions, session -> session.finished.isSet(), settings.patience());
       sessions.forEach(Session::abort);

@@ -64,6 +64,11 @@ public record Want(String name, LockOptions options) {
     return hasPeriod() || options.getOnceFor().isPresent();
   }
 
+  /** Returns whether the service records how the work has ended. */
+  boolean hasOutcome() {
+    return options.isRetryFailed() || options.getOnceFor().isPresent();
+  }
+
   boolean hasPeriod() {
     return !options.getOncePer().isZero();
   }

@@ -1,0 +1,79 @@
+"""Calls the application's function under a lock."""
+
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import TypeVar, cast
+
+from ._block import Block
+from ._grant import Grant
+from ._want import check_function
+from .errors import Busy, Closed, Invalid
+
+T = TypeVar("T")
+
+
+def check_work(work: Callable[[Grant], object], is_awaited: bool) -> None:
+    """Catch a function that would not run, before it uses up a period or a key."""
+    if not is_awaited:
+        check_function("work", work)
+    elif not callable(work):
+        raise Invalid(f"work is {work!r:.80}: want an async function")
+    if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
+        raise Invalid("work is a generator, whose body would not be run")
+    try:
+        inspect.signature(work).bind(None)
+    except TypeError:
+        raise Invalid("work must accept one argument, the grant") from None
+    except ValueError:
+        pass  # a built-in without a signature
+
+
+def call(work: Callable[[Grant], T], grant: Grant) -> T:
+    """Call a plain function."""
+    result = work(grant)
+    if inspect.iscoroutine(result):
+        raise Invalid("work returned a coroutine, which would not be run")
+    return result
+
+
+async def call_async(work: Callable[[Grant], Awaitable[T]], grant: Grant) -> T:
+    """Call a function, and await its result if that is possible."""
+    result: object = work(grant)
+    return cast(T, await result if inspect.isawaitable(result) else result)
+
+
+def run_or_skip(block: Block[Grant], work: Callable[[Grant], object]) -> bool:
+    """Return whether the work ran."""
+    check_work(work, is_awaited=False)
+    started = False
+    try:
+        with block as grant:
+            started = True
+            call(work, grant)
+    except (Busy, Closed) as error:
+        if started or not _is_skip(block, error):
+            raise
+    return started
+
+
+async def run_or_skip_async(
+    block: Block[Grant], work: Callable[[Grant], Awaitable[object]]
+) -> bool:
+    """Like `run_or_skip`, for an async function."""
+    check_work(work, is_awaited=True)
+    started = False
+    try:
+        async with block as grant:
+            started = True
+            await call_async(work, grant)
+    except (Busy, Closed) as error:
+        if started or not _is_skip(block, error):
+            raise
+    return started
+
+
+def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:
+    """A lock-delay or a period also refuses a key that nobody has run."""
+    if isinstance(error, Busy) or "onceFor" not in block._wants[0].fields:
+        return True
+    return error.run is not None

@@ -1,0 +1,147 @@
+"""The outcomes of jobs, and elections that survive their work's errors."""
+
+import asyncio
+import contextlib
+import pickle
+import sys
+
+import pytest
+from support import PATIENCE, until
+
+import holdfast
+
+
+def last_run(client, name):
+    with pytest.raises(holdfast.Closed) as caught:
+        client.acquire(name, once_for="monday")
+    return pickle.loads(pickle.dumps(caught.value)).run
+
+
+def take_away(server, name):
+    server.expel(server.lock(name)["holders"][0]["sessionId"])
+
+
+def test_run_once_for_skips_only_a_used_key_or_a_held_lock(client, other, server, name):
+    async def work(grant):
+        assert not await other.run_once_for_async(name, "tuesday", work)
+
+    with pytest.raises(ZeroDivisionError):
+        client.run_once_for(name, "monday", lambda grant: 1 / 0)
+    assert not client.run_once_for(name, "monday", print)
+    retry = client.run_once_for_async(name, "monday", work, retry_failed=True)
+    assert asyncio.run(retry)
+    run = last_run(other, name)
+    assert (run.key, run.outcome, run.attempts) == ("monday", "succeeded", 2)
+
+    delayed = other.acquire(name, lock_delay=3600)
+    take_away(server, name)
+    delayed.release()
+    with pytest.raises(holdfast.Closed):
+        client.run_once_for(name, "tuesday", print)
+
+
+@pytest.mark.parametrize("key, work", [(None, print), ("a", lambda grant: (yield))])
+def test_run_once_for_refuses_what_would_not_run_once(client, name, key, work):
+    with pytest.raises(holdfast.Invalid):
+        client.run_once_for(name, key, work)
+
+
+@pytest.mark.parametrize("code", [0, None])
+def test_an_exit_is_a_failure(client, name, code, caplog):
+    # A signal handler's sys.exit(0) used to count as a success.
+    with pytest.raises(SystemExit):
+        client.run_once(name, 3600, lambda grant: sys.exit(code), retry_failed=True)
+    assert client.run_once(name, 3600, lambda grant: None)
+    until(lambda: "exit with status 0" in caplog.text)
+
+
+@pytest.mark.parametrize(
+    "raises, failed, outcome",
+    [(True, None, "failed"), (False, None, "succeeded"), (True, False, "succeeded")],
+)
+def test_a_release_in_finally_sees_the_error(client, name, raises, failed, outcome):
+    try:
+        raise OSError("not an error of the job")
+    except OSError:
+        grant = client.acquire(name, once_for="monday", retry_failed=True)
+        with contextlib.suppress(KeyError):
+            try:
+                if raises:
+                    raise KeyError
+            finally:
+                grant.release(failed=failed)
+    assert last_run(client, name).outcome == outcome
+
+
+def test_a_job_that_closes_its_client_can_finish(client, other, name):
+    with client.lock(name, once_for="monday") as grant:
+        client.close(grace=PATIENCE)  # as a signal handler does
+        grant.check()
+    assert last_run(other, name).outcome == "succeeded"
+
+
+def test_close_waits_for_the_handle_of_a_job(client, other, server, name, pool):
+    grant = client.acquire(name, once_for="monday")
+    waiter = pool.submit(client.acquire, name)
+    server.await_waiters(name, 1)
+    closing = pool.submit(client.close, grace=PATIENCE)
+    assert isinstance(waiter.exception(PATIENCE), holdfast.Invalid)
+    grant.release()
+    closing.result(PATIENCE)
+    assert last_run(other, name).outcome == "succeeded"
+
+
+class RestartingGate:
+    calls = 0
+
+    def arm(self, grant):
+        self.calls += 1
+        if self.calls < 3:
+            raise ConnectionRefusedError
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_lead_survives_losses_but_not_other_errors(client, server, name, is_async):
+    def lead(work):
+        if is_async:
+            return asyncio.run(client.lead_async(name, work, arm=[RestartingGate()]))
+        return client.lead(name, work, arm=[RestartingGate()])
+
+    def fails_after_a_loss(grant):
+        take_away(server, name)
+        raise OSError
+
+    def is_refused(grant):
+        raise RuntimeError from holdfast.Refused("stale", "a newer holder has armed")
+
+    def returns_after_a_loss(grant):
+        take_away(server, name)
+
+    terms = [fails_after_a_loss, is_refused, returns_after_a_loss, lambda grant: 7]
+    assert lead(lambda grant: terms.pop(0)(grant)) == 7
+    with pytest.raises(ZeroDivisionError):
+        lead(lambda grant: 1 / 0)
+    assert server.is_free(name)
+
+
+def test_a_campaign_survives_a_gate_that_is_down(client, name):
+    gate = RestartingGate()
+    for _ in client.campaign(name, arm=[gate]):
+        break
+    assert gate.calls == 3
+
+
+def test_close_cancels_a_primary_at_once(client, name):
+    async def main():
+        elected = asyncio.Event()
+
+        async def work(grant):
+            elected.set()
+            await asyncio.Event().wait()
+
+        leading = asyncio.create_task(client.lead_async(name, work))
+        await elected.wait()
+        await asyncio.wait_for(client.close_async(grace=3600), PATIENCE)
+        assert await leading is None
+
+    asyncio.run(main())
