@@ -27,6 +27,7 @@ import (
 //	campaign  join the election Lock, with Value                 granted, in each term
 //	abandon   interrupt the acquire, in the language's own way   (no event of its own)
 //	check     check the grant                                    checked
+//	await     wait in the block until the lock is lost           awaited
 //	write     run SQL through the acquire's first gate           written
 //	release   leave the block, or resign and leave the election  released
 //	drop      forget a handle, and collect garbage               dropped
@@ -39,7 +40,7 @@ import (
 // A set supports only abandon and release. An adapter first prints "ready". It prints
 // "lost" when the client signals a loss. The Go adapter also prints "queued" when the client
 // learns that the acquire of a single lock is queued. With HOLDFAST_TEST_DOUBLE=1, an adapter
-// uses its client's test double.
+// uses its client's test double. HOLDFAST_TEST_GRACE_MS sets the grace of a shutdown.
 type command struct {
 	Op string `json:"op"`
 	ID int    `json:"id"` // of the acquire that the command belongs to
@@ -53,6 +54,7 @@ type command struct {
 	LockDelayMs int      `json:"lockDelayMs,omitempty"`
 	OncePerMs   int      `json:"oncePerMs,omitempty"`
 	OnceFor     string   `json:"onceFor,omitempty"`
+	RememberMs  int      `json:"rememberMs,omitempty"`
 	RetryFailed bool     `json:"retryFailed,omitempty"`
 	MaxHoldMs   int      `json:"maxHoldMs,omitempty"`
 	Arm         []string `json:"arm,omitempty"` // URLs of PostgreSQL databases and HTTP gates
@@ -66,6 +68,7 @@ type command struct {
 	// Unchecked writes with the token's text, so that only the database can refuse.
 	Unchecked bool `json:"unchecked,omitempty"`
 	Fail      bool `json:"fail,omitempty"` // release: leave the block with an error of kind WorkFailed
+	Exit      bool `json:"exit,omitempty"` // release: call the language's exit function with 0
 }
 
 // An event is a line from an adapter.
@@ -80,7 +83,7 @@ type event struct {
 	Waiters     int      `json:"waiters,omitempty"`
 
 	Error   string `json:"error,omitempty"`  // the Python name of the error's class, or Abandoned
-	Detail  string `json:"detail,omitempty"` // the cause of a loss, or the kind of a refusal
+	Detail  string `json:"detail,omitempty"` // the cause of a loss, the kind of a refusal, or the earlier run's outcome
 	Message string `json:"message,omitempty"`
 
 	RemainingMs float64 `json:"remainingMs,omitempty"`

@@ -62,14 +62,28 @@ func modes(s *stage) {
 	second.release()
 }
 
-// onceForAlone: a key runs once, or with retry-failed until it succeeds.
+// onceForAlone: a key runs once, or with retry-failed until it succeeds. A refusal has the
+// earlier run's outcome.
 func onceForAlone(s *stage) {
 	a := s.start(longTTL)
 	monday, retry := command{OnceFor: "monday"}, command{OnceFor: "monday", RetryFailed: true}
-	s.wantError(a.hold(monday).call(command{Op: "release", Fail: true}, "released"), "WorkFailed")
-	a.begin(monday).fails("Closed")
+	refused := func(c command, outcome string) {
+		s.Helper()
+		if e := a.begin(c).fails("Closed"); e.Detail != outcome {
+			s.Errorf("got %+v, want the outcome %q", e, outcome)
+		}
+	}
+	first := a.hold(monday)
+	refused(monday, "running")
+	s.wantError(first.call(command{Op: "release", Fail: true}, "released"), "WorkFailed")
+	refused(monday, "failed")
+	second := a.hold(retry)
+	second.takeAway()
+	second.lost("revoked")
+	second.releaseLost()
+	refused(monday, "lost")
 	a.hold(retry).release()
-	a.begin(retry).fails("Closed")
+	refused(retry, "succeeded")
 	a.hold(command{OnceFor: "tuesday"}).release()
 }
 

@@ -153,7 +153,7 @@ func (a *goAdapter) hold(ctx context.Context, c command, inbox <-chan command) {
 			emit(event{Event: "lost", ID: c.ID}, lost)
 		}
 	})
-	contended := false
+	contended, isJob := false, c.OnceFor != ""
 	for c := range inbox {
 		switch c.Op {
 		case "check":
@@ -168,11 +168,17 @@ func (a *goAdapter) hold(ctx context.Context, c command, inbox <-chan command) {
 		case "write":
 			emit(event{Event: "written", ID: c.ID}, writeThrough(gates[0].(*sqlgate.Postgres), g, c))
 		case "release":
+			if c.Exit {
+				os.Exit(0)
+			}
 			err, options := g.Err(), []holdfast.ReleaseOption(nil)
 			if c.Fail {
 				err, options = errWorkFailed, append(options, holdfast.Failed())
 			}
-			_ = g.Release(context.Background(), options...) // the test checks that the lock is freed
+			// For other locks, the test checks that they are freed.
+			if unconfirmed := g.Release(context.Background(), options...); err == nil && isJob {
+				err = unconfirmed
+			}
 			emit(event{Event: "released", ID: c.ID}, err)
 			return
 		}
@@ -262,6 +268,9 @@ func emit(e event, err error) {
 		e.Error, e.Detail, e.Message = "Other", string(fence.KindOf(err)), err.Error()
 		if lost, ok := errors.AsType[*holdfast.Lost](err); ok {
 			e.Detail = lost.Cause.String()
+		}
+		if run := cluster.RunOf(err); run != nil {
+			e.Detail = run.Outcome
 		}
 		for _, known := range errorNames {
 			if errors.Is(err, known.err) {

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"slices"
 	"strings"
 	"time"
 )
@@ -108,32 +107,40 @@ func droppedGrant(s *stage) {
 	a.leavesSession = true // ending it could skip the delay
 }
 
-// closeWaitsForBlocks: closing the client tells a running block, and frees its lock only
-// when it has ended. A waiter gives up.
+// closeWaitsForBlocks: a running block keeps its grant while the client closes, unless it
+// waits for a loss. Its lock is freed only when it has ended. A waiter gives up, and a
+// primary's term ends.
 func closeWaitsForBlocks(s *stage) {
-	a := s.start(longTTL)
-	g := a.hold(command{})
+	a := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+s.route(), longGrace)
+	g, idle := a.hold(command{}), a.anchor()
+	primary := a.begin(command{Op: "campaign", Lock: s.lock + "/election"}).granted()
 	waiter := a.queue(command{})
 	next := s.rivalQueues()
-	began := time.Now()
-	closing := a.begin(command{Op: "shutdown"})
-	g.lost("closed")
+	closing := a.beginShutdown()
 	a.receive(waiter.replies, "failed")
-	<-time.After(time.Second)
-	if !slices.Contains(s.holders(s.lock), a.label) && time.Since(began) < 10*time.Second {
+	a.receive(primary.replies, "released")
+	s.wantError(idle.call(command{Op: "await"}, "awaited"), "LockLost")
+	if len(s.holders(idle.lock)) == 0 {
 		s.Error("the lock was freed while the block still ran")
 	}
-	s.wantError(g.leave(), "", "LockLost")
+	idle.releaseLost()
+	g.valid()
+	closing.pending()
+	g.release()
 	a.receive(closing.replies, "closed")
 	next.granted().release()
 }
 
 // closeIsBounded: a block that never ends does not keep the client from closing.
 func closeIsBounded(s *stage) {
-	a := s.start(longTTL)
+	a := s.startWith(longTTL, nil, "HOLDFAST_SERVER="+s.route(), "HOLDFAST_TEST_GRACE_MS=2000")
 	g := a.hold(command{})
+	began := time.Now()
 	closing := a.begin(command{Op: "shutdown"})
 	g.lost("closed")
+	if took := time.Since(began); took < 1900*time.Millisecond {
+		s.Errorf("the loss was reported after %v, before the end of the grace", took)
+	}
 	a.receive(closing.replies, "closed")
 	s.wantError(g.leave(), "", "LockLost")
 	s.awaitFree()

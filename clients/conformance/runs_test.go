@@ -34,6 +34,25 @@ func onceFor(s *stage) {
 	ran("tuesday", cluster.RunSucceeded)
 }
 
+// forgottenKeys: a caller that relies on a long memory is warned when the lock has dropped
+// keys early. That takes over 10,000 runs, so the proxy adds the field.
+func forgottenKeys(s *stage) {
+	a := s.start(longTTL)
+	a.proxy.on("Acquire", func(c *call, _ int) *response {
+		res := c.forward()
+		if res != nil {
+			res.body = bytes.Replace(res.body, []byte(`"onceFor"`), []byte(`"forgottenEarly":7,"onceFor"`), 1)
+		}
+		return res
+	})
+	a.hold(command{Lock: s.lock + "/default", OnceFor: "monday"}).release()
+	a.hold(command{OnceFor: "monday", RememberMs: hourMs}).release()
+	s.until("the warning", func() bool { return strings.Contains(a.stderr.String(), s.lock+`" has forgotten 7 keys early`) })
+	if strings.Contains(a.stderr.String(), "/default") {
+		s.Error("a caller that set no time was warned")
+	}
+}
+
 // onceForOnOlderServers: an older server refuses the key, and an older leader ignores one
 // that a newer member forwards. Either way the work must not start. The Go client's test
 // is in engine/cluster.

@@ -34,6 +34,7 @@ var scenarios = []scenario{
 	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
 	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
+	{name: "ForgottenKeys", run: forgottenKeys, jsonOnly: true},
 	{name: "QueueOrder", run: queueOrder},
 	{name: "Vectors", run: followsVectors},
 	{name: "SetOrder", run: setOrder},

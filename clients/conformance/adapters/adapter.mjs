@@ -36,6 +36,7 @@ import { runInNewContext } from "node:vm";
  * @property {string} [sql]
  * @property {boolean} [unchecked]
  * @property {boolean} [fail]
+ * @property {boolean} [exit]
  */
 
 // Resolves the built package by its own name, and pg from its node_modules.
@@ -46,6 +47,7 @@ const holdfast = require("holdfast-client");
 const { TestService } = require("holdfast-client/testing");
 
 const clientOptions = { ttlMs: Number(process.argv[2]), label: process.argv[3] };
+const graceMs = process.env.HOLDFAST_TEST_GRACE_MS ? Number(process.env.HOLDFAST_TEST_GRACE_MS) : undefined;
 const double = process.env.HOLDFAST_TEST_DOUBLE === "1" ? new TestService() : undefined;
 const client = double?.client(clientOptions) ?? new holdfast.Client(clientOptions);
 
@@ -69,6 +71,8 @@ function emit(event, id, error, more = {}) {
     more.detail = error.reason;
   } else if (error instanceof holdfast.RefusedError) {
     more.detail = error.kind;
+  } else if (error instanceof holdfast.ClosedError) {
+    more.detail = error.run?.outcome;
   } else if (error instanceof holdfast.BusyError && error.holder) {
     more.holders = [error.holder.label];
   }
@@ -92,6 +96,18 @@ function openPostgres(connectionString) {
   const pool = new pg.Pool({ connectionString, allowExitOnIdle: true });
   pool.on("error", (error) => console.error(error));
   return new holdfast.PostgresGate(pool);
+}
+
+/**
+ * Returns a signal for a block's loss. Outside a job, using the grant's own would forgo the grace of a shutdown.
+ * @param {Grant} grant
+ * @param {string | undefined} onceFor
+ */
+function lossSignal(grant, onceFor) {
+  if (onceFor || graceMs === undefined) return grant.signal;
+  const controller = new AbortController();
+  grant.onLost((error) => controller.abort(error));
+  return controller.signal;
 }
 
 /** One acquire and its block, or one campaign. */
@@ -118,7 +134,7 @@ class Request {
       } else if (handle) {
         return this.keep(await client.acquire(lock, { ...options, ...terms }));
       } else {
-        await client.withLock(lock, { ...options, ...terms }, (grant) => this.block(grant.signal, this.enter(grant)));
+        await client.withLock(lock, { ...options, ...terms }, (grant) => this.block(lossSignal(grant, onceFor), this.enter(grant)));
       }
       emit("released", id);
     } catch (error) {
@@ -199,12 +215,17 @@ class Request {
   }
 
   /** @param {Command} command */
-  async serve({ op, id, operation, sql = "", unchecked, fail = false }) {
+  async serve({ op, id, operation, sql = "", unchecked, exit, fail = false }) {
     const { grant, gates: [gate] } = this;
     if (op === "abandon") {
       this.controller.abort();
+    } else if (exit) {
+      process.exit(0);
     } else if (op === "release") {
       this.leave?.(fail);
+    } else if (op === "await" && grant) {
+      await grant.waitLost();
+      emit("awaited", id, await errorOf(() => grant.check()));
     } else if (op === "lose" && grant && double) {
       double.lose(grant);
     } else if (op === "check" && grant) {
@@ -277,7 +298,7 @@ for await (const line of createInterface({ input: process.stdin })) {
   } else if (command.op === "hog") {
     void hog(command);
   } else if (command.op === "shutdown") {
-    void client.close().then(() => emit("closed", command.id));
+    void client.close({ graceMs }).then(() => emit("closed", command.id));
   } else if (command.op === "close") {
     exiting.abort();
     // The blocks of this adapter end only on command, so waiting for them would gain nothing.

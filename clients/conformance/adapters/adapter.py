@@ -26,6 +26,7 @@ DURATIONS = {
     "waitMs": "wait",
     "lockDelayMs": "lock_delay",
     "oncePerMs": "once_per",
+    "rememberMs": "remember",
     "maxHoldMs": "max_hold",
 }
 SETTINGS = {
@@ -34,6 +35,7 @@ SETTINGS = {
     "onceFor": "once_for",
     "retryFailed": "retry_failed",
 }
+GRACE = int(os.environ.get("HOLDFAST_TEST_GRACE_MS", 10_000)) / 1000
 HOGS = 32  # the largest size of a default executor
 
 output_lock = threading.Lock()
@@ -53,6 +55,8 @@ def emit(event: str, id: int, error: BaseException | None = None, **more: Any) -
         more.update(detail=error.cause)
     elif isinstance(error, holdfast.Refused):
         more.update(detail=error.kind)
+    elif isinstance(error, holdfast.Closed) and error.run:
+        more.update(detail=error.run.outcome)
     elif isinstance(error, holdfast.Busy) and error.holder:
         more.update(holders=[error.holder.label])
     with output_lock:
@@ -162,10 +166,15 @@ class Request:
             self.check(command.get("operation"))
         elif command["op"] == "write":
             self.write(command)
+        elif command["op"] == "await":
+            self.held.wait_lost()
+            emit("awaited", self.id, self.loss())
         elif command["op"] == "lose":
             self.lose()
         elif command["op"] == "drop":
             self.drop()
+        elif command.get("exit"):
+            sys.exit(0)
         elif command.get("fail"):
             raise WorkFailed
         return command["op"] not in ("release", "drop", "end-term")
@@ -248,7 +257,7 @@ class SyncAdapter:
             emit("hogged", command["id"])
 
     def shutdown(self, command: Message) -> None:
-        self.client.close()
+        self.client.close(grace=GRACE)
         emit("closed", command["id"])
 
     def campaign(self, request: Request) -> None:
@@ -318,7 +327,7 @@ class SyncAdapter:
             finally:
                 if on_main:
                     self.acquiring = None
-        except (Exception, KeyboardInterrupt) as error:
+        except (Exception, KeyboardInterrupt, SystemExit) as error:
             request.exit(error)
         else:
             request.exit(None)
@@ -375,7 +384,7 @@ class AsyncAdapter:
             async with request.lock(self.client) as held:
                 request.enter(held)
                 await serve_async(request, self.inboxes[request.id])
-        except (Exception, asyncio.CancelledError) as error:
+        except (Exception, asyncio.CancelledError, SystemExit) as error:
             request.exit(error)
         else:
             request.exit(None)
@@ -433,7 +442,7 @@ class AsyncAdapter:
         emit("hogged", command["id"])
 
     async def shutdown(self, command: Message) -> None:
-        await self.client.close_async()
+        await self.client.close_async(grace=GRACE)
         emit("closed", command["id"])
 
 

@@ -26,7 +26,10 @@ public final class Adapter {
   /** Takes the TTL in milliseconds and the label. */
   public static void main(String[] arguments) throws IOException {
     Duration ttl = Duration.ofMillis(Long.parseLong(arguments[0]));
-    try (HoldfastClient client = HoldfastClient.builder().ttl(ttl).label(arguments[1]).build()) {
+    HoldfastClient.Builder builder = HoldfastClient.builder().ttl(ttl).label(arguments[1]);
+    String grace = System.getenv().getOrDefault("HOLDFAST_TEST_GRACE_MS", "10000");
+    try (HoldfastClient client =
+        builder.closeTimeout(Duration.ofMillis(Long.parseLong(grace))).build()) {
       new Adapter(client).serve(new BufferedReader(new InputStreamReader(System.in, UTF_8)));
     }
   }

@@ -3,6 +3,7 @@ package holdfast.conformance;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import holdfast.BusyException;
+import holdfast.ClosedException;
 import holdfast.LockLostException;
 import holdfast.RefusedException;
 import holdfast.internal.rpc.Json;
@@ -44,6 +45,8 @@ final class Event {
       text("detail", lost.reason().code());
     } else if (error instanceof RefusedException refused) {
       text("detail", refused.kind());
+    } else if (error instanceof ClosedException closed) {
+      closed.run().ifPresent(run -> text("detail", run.outcome()));
     } else if (error instanceof BusyException busy) {
       busy.holder().ifPresent(holder -> texts("holders", List.of(holder.label())));
     }

@@ -86,6 +86,7 @@ final class Request {
     options = command.has("lockDelayMs") ? options.lockDelay(millis("lockDelayMs")) : options;
     options = command.has("oncePerMs") ? options.oncePer(millis("oncePerMs")) : options;
     options = command.has("onceFor") ? options.onceFor(command.text("onceFor")) : options;
+    options = command.has("rememberMs") ? options.remember(millis("rememberMs")) : options;
     options = command.flag("retryFailed") ? options.retryFailed() : options;
     return command.has("maxHoldMs") ? options.maxHold(millis("maxHoldMs")) : options;
   }
@@ -116,10 +117,18 @@ final class Request {
     grant.onLost(loss -> new Event("lost", id).error(loss).emit());
   }
 
-  private void serveBlock(Grant grant) {
+  private void serveBlock(Grant grant) throws InterruptedException {
     enter(grant);
     while (true) {
       Json next = takeIgnoringInterrupts();
+      if (next.text("op").equals("await")) {
+        grant.awaitLoss();
+        new Event("awaited", id).error(lossOf(grant)).emit();
+        continue;
+      }
+      if (next.flag("exit")) {
+        Runtime.getRuntime().exit(0);
+      }
       if (next.flag("fail")) {
         throw new WorkFailedException();
       }
