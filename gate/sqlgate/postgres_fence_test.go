@@ -143,7 +143,7 @@ func TestPostgresRoundTrips(t *testing.T) {
 	g := a.another(db)
 	want("the pool's second gate", 2, nil)
 	want("the first arming", 3, g.Arm(t.Context(), token(34)))
-	want("a later arming", 2, g.Arm(t.Context(), token(35)))
+	want("a later arming", 1, g.Arm(t.Context(), token(35)))
 	want("an empty transaction", 4, g.Do(t.Context(), token(35), nil, func(context.Context, *sql.Tx) error { return nil }))
 }
 

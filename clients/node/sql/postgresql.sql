@@ -116,7 +116,7 @@ IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfa
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
-) IS DISTINCT FROM 'e2c92488b53efb0136a13f065380415078de51926fcd4d6d48f769b5ef0bbcfe' THEN
+) IS DISTINCT FROM '0fe549091e45806b9a68faa67d6084afed41d6797014416af5c5b7655b65398d' THEN
 BEGIN
 IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -402,7 +402,8 @@ $body$;
 -- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
 -- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
 -- begins meanwhile, until the intent is visible.
-CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text, armed_by text) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
@@ -413,6 +414,7 @@ BEGIN
 		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
 		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
 		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
+		AND starts_with(m.token, m.number || '@' || m.domain) -- or the record is damaged
 		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
 	END IF;
 	IF superseded IS NULL THEN
@@ -423,7 +425,7 @@ BEGIN
 	END IF;
 	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
 	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
-	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = "holdfast".holdfast_guard_session()
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
 	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
 	RETURN true;
 END
@@ -438,7 +440,7 @@ DECLARE
 BEGIN
 	IF grace IS NULL OR grace < '0' THEN
 		RAISE EXCEPTION 'holdfast: the grace is %: want an interval such as 1 s', grace USING ERRCODE = 'invalid_parameter_value';
-	ELSIF "holdfast".holdfast_guard_try_arm(token) THEN
+	ELSIF "holdfast".holdfast_guard_try_arm(token, NULL) THEN
 		COMMIT; -- fails inside the caller's transaction
 		RETURN;
 	END IF;
@@ -571,8 +573,9 @@ $body$;
 
 -- Tags a transaction of the Go gate, which judges its tokens and queues their checks itself.
 -- It fails if a newer token is being armed. limited says that the transaction has an idle limit.
+-- Every write calls it and safety does not depend on it, so it saves the cost of a SET clause.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_enter(its_lock text, its_domain text, its_slot bigint, its_number bigint, limited boolean) RETURNS text
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+LANGUAGE plpgsql AS $body$
 BEGIN
 	PERFORM pg_advisory_xact_lock_shared(hashtextextended('"holdfast" ' || its_lock, its_slot) # limited::int);
 	IF current_setting('transaction_isolation') <> 'read committed' THEN

@@ -28,6 +28,9 @@ func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 // armOn judges t by the committed record. That needs no lock for a token that equals the
 // mark or is refused, because marks never fall.
 func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fence.Use) error {
+	if armed, err := g.tryArm(ctx, conn, t); armed || err != nil {
+		return err
+	}
 	verdict, r, err := g.judge(ctx, conn, t, use)
 	raised := false
 	for verdict == fence.Raise {
@@ -56,6 +59,31 @@ func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fen
 		g.sweep(ctx, conn) // a short-lived program never reaches sweepEvery
 	}
 	return nil
+}
+
+// tryArm arms in one statement if t follows a token that this gate has admitted, and there
+// is nothing to wait for. The server checks t against the stored domain and mark.
+func (g *Gate) tryArm(ctx context.Context, conn *sql.Conn, t fence.Token) (armed bool, err error) {
+	known, _ := g.admitted.Load(t.Slot)
+	last, _ := known.(admission)
+	if !last.drains {
+		return false, nil
+	}
+	if verdict, _ := fence.Judge(g.Guard, last.token.Domain, last.token, t, fence.ToWrite); verdict != fence.Raise {
+		return false, nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	err = conn.QueryRowContext(bounded, g.sql.tryArm, t.String(), g.Process).Scan(&armed)
+	switch {
+	case sqlState(err) == stateNoFunction: // an older schema was restored
+		return false, nil
+	case err != nil:
+		return false, g.hindered(ctx, conn, t, err, nil)
+	case armed:
+		g.admitted.Store(t.Slot, admission{t, t.String(), last.features})
+	}
+	return armed, nil
 }
 
 // supersede announces t, ends older transactions and raises the mark. Unless it reports

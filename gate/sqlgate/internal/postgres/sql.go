@@ -9,7 +9,7 @@ import (
 type postgresSQL struct {
 	load, state                   string
 	limit, limitDurably           string
-	announce, supersede           string
+	announce, supersede, tryArm   string
 	pin, activate                 string
 	lockGate, lockMark, lockMove  string
 	insertMark, updateMark        string
@@ -136,6 +136,7 @@ VALUES ($1, $2, $3, $4, $5, clock_timestamp(), $6) ON CONFLICT DO NOTHING`),
 		updateMark: fill(`UPDATE @.holdfast_gate_mark SET number = $4, token = $5, raised_at = clock_timestamp(), raised_by = $6
 WHERE lock = $1 AND domain = $2 AND slot = $3`),
 
+		tryArm:    fill(`SELECT CASE WHEN ` + hasSyncStandby + ` THEN false ELSE @.holdfast_guard_try_arm($1, $2) END`),
 		supersede: fill(`CALL @.holdfast_guard_supersede($1, $2, $3, $4, $5, $6::text::interval, $7::text::interval, $8, NULL)`),
 
 		enter:         fill(enterSQL(`@.holdfast_guard_enter($1, $2, $3, $5, false)`, false)),

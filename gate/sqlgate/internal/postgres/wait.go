@@ -15,17 +15,18 @@ import (
 
 // The SQLSTATEs that the gate knows. Those that begin with Z are its own.
 const (
-	stateRefused   = "ZHF01" // raised by the check at the commit
-	stateClosed    = "ZHF03" // by the first statement of a guarded transaction: look again
-	stateAstray    = "22P02" // by the last one: the transaction is another
-	stateNoToken   = "ZHF10" // by a guarded table
-	stateNoLock    = "55P03"
-	stateCancelled = "57014" // among others by statement_timeout
-	stateIdle      = "25P03" // idle_in_transaction_session_timeout
-	stateFailed    = "25P02" // a statement before failed the transaction
-	stateSerialize = "40001"
-	stateDeadlock  = "40P01"
-	statePrivilege = "42501"
+	stateRefused    = "ZHF01" // raised by the check at the commit
+	stateClosed     = "ZHF03" // by the first statement of a guarded transaction: look again
+	stateAstray     = "22P02" // by the last one: the transaction is another
+	stateNoToken    = "ZHF10" // by a guarded table
+	stateNoLock     = "55P03"
+	stateCancelled  = "57014" // among others by statement_timeout
+	stateIdle       = "25P03" // idle_in_transaction_session_timeout
+	stateFailed     = "25P02" // a statement before failed the transaction
+	stateSerialize  = "40001"
+	stateDeadlock   = "40P01"
+	stateNoFunction = "42883"
+	statePrivilege  = "42501"
 )
 
 // A codedError is an error that the server sent.

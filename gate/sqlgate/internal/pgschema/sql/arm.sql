@@ -129,7 +129,8 @@ $body$;
 -- Arms in one transaction in the usual case: a higher exclusive token of the active domain, and nothing
 -- to wait for. Otherwise it returns false. Its exclusive locks on the tags hold back a transaction that
 -- begins meanwhile, until the intent is visible.
-CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_try_arm(offered text, armed_by text) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 	tag bigint := hashtextextended('"holdfast" ' || part.lock, 0);
@@ -140,6 +141,7 @@ BEGIN
 		AND current_setting('transaction_isolation') = 'read committed' AND current_setting('transaction_read_only') = 'off' THEN
 		SELECT m.token INTO superseded FROM "holdfast".holdfast_gate AS g, "holdfast".holdfast_gate_mark AS m
 		WHERE g.lock = part.lock AND g.active = part.domain AND m.lock = part.lock AND m.domain = part.domain AND m.slot = 0 AND m.number < part.number
+		AND starts_with(m.token, m.number || '@' || m.domain) -- or the record is damaged
 		FOR SHARE OF g SKIP LOCKED FOR NO KEY UPDATE OF m SKIP LOCKED;
 	END IF;
 	IF superseded IS NULL THEN
@@ -150,7 +152,7 @@ BEGIN
 	END IF;
 	ignored := concat("holdfast".holdfast_guard_limit('lock_timeout', '3 s'), "holdfast".holdfast_guard_durable(), set_config('client_min_messages', 'warning', true));
 	PERFORM "holdfast".holdfast_guard_store_intent(offered, part.lock, part.domain, 0, part.number);
-	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = "holdfast".holdfast_guard_session()
+	UPDATE "holdfast".holdfast_gate_mark AS m SET number = part.number, token = offered, raised_at = clock_timestamp(), raised_by = coalesce(armed_by, "holdfast".holdfast_guard_session())
 	WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = 0;
 	RETURN true;
 END
@@ -165,7 +167,7 @@ DECLARE
 BEGIN
 	IF grace IS NULL OR grace < '0' THEN
 		RAISE EXCEPTION 'holdfast: the grace is %: want an interval such as 1 s', grace USING ERRCODE = 'invalid_parameter_value';
-	ELSIF "holdfast".holdfast_guard_try_arm(token) THEN
+	ELSIF "holdfast".holdfast_guard_try_arm(token, NULL) THEN
 		COMMIT; -- fails inside the caller's transaction
 		RETURN;
 	END IF;
