@@ -122,6 +122,23 @@ def test_a_signal_handler_can_close_the_client(server, name):
     assert server.is_free(name)
 
 
+def test_a_primary_that_closes_its_client_finishes_its_step(server, name):
+    """Closing from a signal handler passed the lock on in the middle of a step."""
+    code = f"""
+    client, rival = holdfast.Client(ttl=3600), holdfast.Client(ttl=3600)
+    def step(grant):
+        client.close()
+        print(grant.wait_lost())
+        try:
+            rival.acquire({name!r}, wait=0)
+        except holdfast.Busy:
+            print("still held")
+    client.lead({name!r}, step)
+    """
+    assert finish(start_python(code))[0] == "True\nstill held\n"
+    until(lambda: server.is_free(name))
+
+
 def test_eventlet_is_refused():
     code = """
     import sys, types

@@ -30,7 +30,8 @@ class Closing:
     def join(self, stack: Stack, caller: Requester, grace: float) -> bool:
         """Handle one call of `close`. Return whether its caller can wait for the end.
 
-        A job that closes its own client, as from a signal handler, goes on.
+        A job that closes its own client, as from a signal handler, goes on. A primary
+        is told to stop, but keeps its lock until it has finished its step.
         """
         holds = self._session.holds()
         own = {
@@ -39,13 +40,13 @@ class Closing:
             if stack.encloses(hold.scope)
             or (hold.scope is None and caller.may_be(hold.requester))
         }
-        in_job = grace > 0 and any(hold.want.has_outcome for hold in own)
+        goes_on = grace > 0 and any(h.want.has_outcome or h.loss_waiters for h in own)
         self._session.lose([hold for hold in holds if hold.loss_waiters], CLOSED)
         self._later(grace, lambda: self._end_grace(grace))
-        if not in_job:
+        if not goes_on:
             self._stopped |= {hold for hold in own if hold.scope}
             self.forget(list(own))
-        return not in_job
+        return not goes_on
 
     def forget(self, holds: list[Hold]) -> None:
         """Stop waiting for these holds."""
