@@ -99,7 +99,7 @@ export function planHandle(name: string, options: AcquireOptions): Plan {
   const result = planLock(name, options);
   const terms = result.wants[0]?.terms;
   if (terms?.retryFailed) {
-    throw new InvalidError("acquire cannot use retryFailed, because disposal does not see whether the work failed: use withLock or runOnce");
+    throw new InvalidError("acquire cannot use retryFailed, because disposal does not see whether the work failed: use withLock or runOnceFor");
   }
   if (terms?.onceFor) throw new InvalidError("acquire cannot use onceFor, because disposal does not see whether the work failed: use withLock");
   return result;

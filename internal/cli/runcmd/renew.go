@@ -93,7 +93,7 @@ func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, 
 			return err
 		}
 		if t, ok := exportedToken(h.Lock); ok && t != h.token {
-			return exit.Usagef("--handle %q has token %d of lock %q, but HOLDFAST_TOKEN has token %d, so the file belongs to another hold; use a separate file for each pipeline run",
+			return exit.Usagef("--handle %q has token %d of lock %q, but HOLDFAST_TOKEN has token %d, so the file belongs to another hold; use a separate file for each pipeline run, or unset HOLDFAST_TOKEN if it is left from an earlier one",
 				*path, h.token.Number, h.Lock, t.Number)
 		}
 		if flags.ValueOrEnv(cmd, "server") == "" {

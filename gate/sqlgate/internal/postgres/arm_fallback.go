@@ -58,7 +58,7 @@ func (g *Gate) raise(ctx context.Context, tx *sql.Tx, t fence.Token, use fence.U
 		if err != nil || done {
 			return err
 		}
-		// Somebody else made the first mark meanwhile: look at it.
+		// Another session inserted the first mark meanwhile, so judge t again.
 	}
 }
 

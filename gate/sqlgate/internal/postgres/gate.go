@@ -71,7 +71,7 @@ func quotedSchema(name string) (string, error) {
 func inSchema(text, schema string) string { return strings.ReplaceAll(text, "@.", schema+".") }
 
 // store writes the mark; it reports false if it found the first mark of the
-// slot made by somebody else.
+// slot made by another session.
 func (g *Gate) store(ctx context.Context, tx *sql.Tx, t fence.Token, replace bool) (bool, error) {
 	text := g.sql.insertMark
 	if replace {
@@ -202,7 +202,7 @@ func (g *Gate) inTx(ctx context.Context, conn *sql.Conn, do func(*sql.Tx) error)
 }
 
 // exclusively runs do in a transaction whose waits are bounded, and whose
-// commit is on disk when it returns. If somebody is in the way for too long,
+// commit is on disk when it returns. If another session blocks it for too long,
 // the error says who, and wraps fence.ErrUndrained.
 func (g *Gate) exclusively(ctx context.Context, conn *sql.Conn, t fence.Token, do func(context.Context, *sql.Tx) error) error {
 	bounded, cancel := context.WithTimeout(ctx, g.Bound)
