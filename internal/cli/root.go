@@ -72,8 +72,7 @@ Start a server with 'holdfast serve', then run a command under a lock with
 ` + exit.Help + `
 Some commands have more; see their --help.`
 	root.SilenceErrors, root.SilenceUsage = true, true
-	root.Version = buildinfo.Read().String()
-	root.SetVersionTemplate("{{.Version}}\n")
+	addVersionFlag(root)
 	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
@@ -83,6 +82,19 @@ Some commands have more; see their --help.`
 	flags.Install(root)
 	disableUnsupported(root, runtime.GOOS)
 	return root
+}
+
+// addVersionFlag adds --version. Cobra's own flag needs a template for our format, and
+// executing any template makes the linker keep every exported method of the program.
+func addVersionFlag(root *cobra.Command) {
+	wanted := root.Flags().BoolP("version", "v", false, "version for holdfast")
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*wanted {
+			return flags.RequireSubcommand(cmd, args)
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read())
+		return err
+	}
 }
 
 // completeArg returns the completion of a command's first argument, or nil.
