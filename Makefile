@@ -20,14 +20,23 @@ CLIENTS ?= python node java
 MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
+# Compiling takes most of a first run. Omitting DWARF saves an eighth of that, and a larger
+# heap for the compiler as much again. make check runs vet's analyzers. All targets share
+# these flags, so that no package compiles twice. For a debugger, use plain go build.
+FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=400' -vet=off
+export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env GOFLAGS 2>/dev/null)))
+LINK = -ldflags '-w -X main.version=$(VERSION)'
 
-.PHONY: help build dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
 
 build: ## build bin/holdfast
-	$(GO) build -ldflags '-X main.version=$(VERSION)' -o $(BIN) ./cmd/holdfast
+	$(GO) build $(LINK) -o $(BIN) ./cmd/holdfast
+
+install: ## install holdfast into Go's bin directory (GOBIN selects another)
+	$(GO) install $(LINK) ./cmd/holdfast
 
 VENV := $(CURDIR)/clients/python/.venv/bin
 
@@ -136,6 +145,10 @@ compat: venv ## compare the Go, Python, TypeScript and Java APIs, commands, prot
 	@internal/tools/require 'make compat' javac=default-jdk-headless
 	@$(NODE_CLIENT_DEPS)
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
+
+# The linters and the simulator allocate a great deal, and run faster with a larger heap.
+check test-simulator: export GOGC = 400
+check test-simulator: export GOMEMLIMIT = 3GiB
 
 CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install)
 
