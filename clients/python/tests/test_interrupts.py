@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dis
 import gc
 import signal
 import sys
@@ -27,11 +28,23 @@ def server(resources):
 
 @contextlib.contextmanager
 def interrupt_at_next(tried, only_record=False):
-    """Raise at the first call or line of the package that has not been tried."""
+    """Raise at the first place in the package that has not been tried.
+
+    A signal handler also runs in the middle of a line, when a call has returned.
+    Its exception once discarded a new grant there, which was reported as dropped.
+    """
+    after_call = {}
 
     def trace(frame, event, arg):
         if not frame.f_code.co_filename.startswith(SOURCE):
             return None
+        frame.f_trace_opcodes = True
+        if event == "opcode":
+            operation = dis.opname[frame.f_code.co_code[frame.f_lasti]]
+            if after_call.get(id(frame)) and operation.startswith("STORE_"):
+                event = "line"
+            if not operation.startswith("LOAD_FAST"):
+                after_call[id(frame)] = operation.startswith("CALL")
         place = (frame.f_code, frame.f_lasti, event, frame.f_back.f_code)
         if event in ("call", "line") and place not in tried:
             tried.add(place)

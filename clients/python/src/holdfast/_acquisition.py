@@ -145,6 +145,7 @@ class Acquisition(Generic[H]):
         for hold in request.holds:
             hold.requester = requester
         self.held = self._handle(self._state, request.session, request.holds)
+        self.held._take_ownership()
         return self.held
 
     def _check_nesting(self, request: Request, requester: Requester) -> None:

@@ -123,10 +123,9 @@ class Held:
 class Releasable(Held):
     """Owns its holds, and gives them up if it is garbage-collected."""
 
-    def __init__(
-        self, state: ProcessState, session: Session, holds: list[Hold]
-    ) -> None:
-        super().__init__(state, session, holds)
+    def _take_ownership(self) -> None:
+        """Call this once the handle is stored, where no exception can discard it."""
+        session, holds = self._session, self._holds
         # A release removes this. `__del__` would run for every grant, and would
         # swallow the exception of any signal handler that interrupts it.
         holds[0].guard = weakref.ref(self, functools.partial(_drop, session, holds))
