@@ -59,6 +59,23 @@ func TestTemplateChecksEachRowOfABulkWrite(t *testing.T) {
 	s.fails("ZHF13", a.fence(one)+`; DELETE FROM by_group;`+a.fence(two)+`; INSERT INTO by_group VALUES (1)`)
 }
 
+func TestInnerJobWritesTheTableOfTheOuterJob(t *testing.T) {
+	a := newApp(t)
+	a.addGuards()
+	const write = `UPDATE by_table SET id = 1`
+	outer, inner := tokenOf("c/1", 1), token(33)
+	s := a.connect(a.arm(outer), `BEGIN`, a.fence(outer, inner), write, `COMMIT`)
+	s.run(`BEGIN`, a.fence(inner)).fails("ZHF13", write).run(`ROLLBACK`)
+	s.run(`BEGIN`, `SAVEPOINT s`, a.fence(outer), `ROLLBACK TO s`, a.fence(inner)).fails("ZHF13", write).run(`ROLLBACK`)
+
+	for _, stale := range []*fence.Token{&outer, &inner} { // the commit still checks both
+		s.run(`BEGIN`, a.fence(outer), a.carry(inner), write)
+		stale.Number++
+		a.connect(fmt.Sprintf(`SELECT holdfast_guard_raise('%s')`, stale))
+		s.fails("ZHF01|ZHF15", `COMMIT`)
+	}
+}
+
 func TestPartialRestores(t *testing.T) {
 	source := installApp(shopAt(t, pgtest.Shared(t).Database(t)))
 	source.addGuards()

@@ -115,8 +115,8 @@ END;
 IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
-	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
-) IS DISTINCT FROM '0fe549091e45806b9a68faa67d6084afed41d6797014416af5c5b7655b65398d' THEN
+	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
+) IS DISTINCT FROM '0a1205ec9c0d3152e9d092ce585f90c56a90303f5ede22c41c881a93687b640c' THEN
 BEGIN
 IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -512,7 +512,7 @@ BEGIN
 END
 $body$;
 
--- Fences this transaction, and returns its ticket. Statements write under the last token.
+-- Fences this transaction, and returns its ticket. Rows under a lock template are written under the last token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
@@ -690,6 +690,26 @@ END IF;
 -- judges the token, queues the commit check, and records that in holdfast.admitted. A rollback to a
 -- savepoint undoes the settings and the check together.
 
+-- Reports whether the last token is of another lock, and holdfast_fence has queued the commit check
+-- of a token of this lock. Its caller fixes the search path.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_fenced_earlier(guarded text, last_token text) RETURNS boolean LANGUAGE plpgsql AS $body$
+DECLARE
+	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- the ticket, then schema || token
+	entry text;
+BEGIN
+	IF split_part(fenced[1], '/', 1) IS DISTINCT FROM pg_current_xact_id()::text THEN
+		RETURN false;
+	END IF;
+	FOREACH entry IN ARRAY fenced[2:] LOOP
+		CONTINUE WHEN NOT starts_with(entry, '"holdfast"');
+		IF ("holdfast".holdfast_guard_parse(substr(entry, length('"holdfast"') + 1))).lock = guarded THEN
+			RETURN ("holdfast".holdfast_guard_parse(last_token)).lock <> guarded;
+		END IF;
+	END LOOP;
+	RETURN false;
+END
+$body$;
+
 -- The trigger of guarded tables; its argument is the lock.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
@@ -707,11 +727,15 @@ BEGIN
 	END IF;
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	IF admitted <> TG_ARGV[0] || ' ' || carried THEN
-		PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
-		PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
+		-- A job under two locks may write the tables of both. That must not be recorded as
+		-- admitted, or the commit would skip the check of the last token.
+		IF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
+			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
+			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
+		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN
 		RETURN OLD;
@@ -800,7 +824,7 @@ DECLARE
 BEGIN
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: this row of table % is guarded by lock "%", and this transaction carries no fencing token', place, its_lock
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	RETURN "holdfast".holdfast_guard_verdict(its_lock, seen, offered);
 END

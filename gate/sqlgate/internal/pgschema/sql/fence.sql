@@ -21,7 +21,7 @@ BEGIN
 END
 $body$;
 
--- Fences this transaction, and returns its ticket. Statements write under the last token.
+-- Fences this transaction, and returns its ticket. Rows under a lock template are written under the last token.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_fence(tokens text[], ticket text DEFAULT NULL, idle interval DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE

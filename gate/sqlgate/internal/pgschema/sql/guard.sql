@@ -5,6 +5,26 @@
 -- judges the token, queues the commit check, and records that in holdfast.admitted. A rollback to a
 -- savepoint undoes the settings and the check together.
 
+-- Reports whether the last token is of another lock, and holdfast_fence has queued the commit check
+-- of a token of this lock. Its caller fixes the search path.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_fenced_earlier(guarded text, last_token text) RETURNS boolean LANGUAGE plpgsql AS $body$
+DECLARE
+	fenced text[] := string_to_array(current_setting('holdfast.fenced', true), ' '); -- the ticket, then schema || token
+	entry text;
+BEGIN
+	IF split_part(fenced[1], '/', 1) IS DISTINCT FROM pg_current_xact_id()::text THEN
+		RETURN false;
+	END IF;
+	FOREACH entry IN ARRAY fenced[2:] LOOP
+		CONTINUE WHEN NOT starts_with(entry, '"holdfast"');
+		IF ("holdfast".holdfast_guard_parse(substr(entry, length('"holdfast"') + 1))).lock = guarded THEN
+			RETURN ("holdfast".holdfast_guard_parse(last_token)).lock <> guarded;
+		END IF;
+	END LOOP;
+	RETURN false;
+END
+$body$;
+
 -- The trigger of guarded tables; its argument is the lock.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
@@ -22,11 +42,15 @@ BEGIN
 	END IF;
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	IF admitted <> TG_ARGV[0] || ' ' || carried THEN
-		PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
-		PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
+		-- A job under two locks may write the tables of both. That must not be recorded as
+		-- admitted, or the commit would skip the check of the last token.
+		IF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
+			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
+			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
+		END IF;
 	END IF;
 	IF TG_OP = 'DELETE' THEN
 		RETURN OLD;

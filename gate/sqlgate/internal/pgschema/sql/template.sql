@@ -14,7 +14,7 @@ DECLARE
 BEGIN
 	IF split_part(carried, ' ', 1) <> own THEN
 		RAISE EXCEPTION 'holdfast: this row of table % is guarded by lock "%", and this transaction carries no fencing token', place, its_lock
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	RETURN "holdfast".holdfast_guard_verdict(its_lock, seen, offered);
 END
