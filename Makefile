@@ -173,7 +173,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/tools/require-* $(CLIENT_SCRIPTS)
-	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8'
+	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/ormtest/python bench/clients internal/compat/clients
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python bench/clients examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py

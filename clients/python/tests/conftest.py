@@ -73,6 +73,8 @@ def environment(monkeypatch, server, tmp_path):
         "no_proxy": "*",
     }.items():
         monkeypatch.setenv(name, value)
+    # Otherwise each of the many child processes compiles the package again.
+    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
     monkeypatch.chdir(tmp_path)
 
 

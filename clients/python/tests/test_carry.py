@@ -157,12 +157,14 @@ def test_another_caught_error_is_logged(gate, tokens, connections, caplog):
 )
 def test_an_unobservable_commit_is_logged_once(url, tokens, driver, block):
     code = f"""
-    import {driver}, holdfast.gates
+    import {driver}, holdfast.gates, threading
     connection = {driver}.connect({url!r})
     gate = holdfast.gates.PostgresGate(lambda: {driver}.connect({url!r}), idle=600)
     for _ in range(2):
         with {block}:
             gate.carry(connection.cursor(), {tokens[1]!r})
+    for logging_thread in threading.enumerate()[1:]:
+        logging_thread.join()
     """
     assert finish(start_python(code))[1].count("use gate.fenced") == 1
 

@@ -2,16 +2,13 @@
 
 import asyncio
 import contextlib
-import os
-import subprocess
+import socket
 
 import pytest
 from proxy import Proxy
 from support import PATIENCE, REPOSITORY, Server, server_in_memory, until
 
 import holdfast
-
-RELEASE = "0cb21a2"
 
 
 async def serve_in_order(client, server, name, count):
@@ -70,7 +67,7 @@ def test_the_fallback_keeps_the_order_of_many_waits(connect, server, name):
 def test_the_fallback_has_more_waits_than_connections(
     connect, other, server, name, monkeypatch
 ):
-    monkeypatch.setattr("holdfast._unary._MAX_WAITS", 2)
+    monkeypatch.setattr("holdfast._network.unary._MAX_WAITS", 2)
     names = [f"{name} {i}" for i in range(5)]
 
     async def main(client):
@@ -106,22 +103,25 @@ def test_a_proxy_that_refuses_the_upgrade(connect, other, server, name, upgrades
     assert "Acquire" in proxy.methods and not server.sessions(name)
 
 
-def released_binary(directory):
-    """Return a server without the upgrade. internal/compat keeps it in one place."""
-    binary = REPOSITORY / "bin/releases" / RELEASE / "holdfast"
-    if not binary.exists():
-        archive = subprocess.check_output(["git", "-C", REPOSITORY, "archive", RELEASE])
-        subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
-        partial = f"{binary}.{os.getpid()}"
-        flags = ["-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false"]
-        build = ["go", "-C", directory, "build", *flags, "-o", partial]
-        subprocess.run([*build, "./cmd/holdfast"], check=True)
-        os.rename(partial, binary)
-    return binary
+def test_a_wait_with_a_limit_outlasts_an_outage(
+    connect, server, name, pool, caplog, monkeypatch
+):
+    """It ended after five seconds, so a job failed during a restart of the server."""
+    monkeypatch.setattr("holdfast._session.renewal._OPEN_SECONDS", 0.05)
+    with socket.socket() as dead:
+        dead.bind(("127.0.0.1", 0))
+        with Proxy(f"127.0.0.1:{dead.getsockname()[1]}") as proxy:
+            with connect(proxy.address) as client:
+                with pytest.raises(holdfast.Unavailable):
+                    client.acquire(name)
+                waiting = pool.submit(client.acquire, name, wait=PATIENCE)
+                until(lambda: "trying again" in caplog.text)
+                proxy.upstream = server.address
+                waiting.result(PATIENCE).release()
 
 
-def test_a_released_server(connect, tmp_path, tmp_path_factory, monkeypatch, name):
-    binary = released_binary(tmp_path_factory.mktemp("release"))
+def test_a_server_without_the_upgrade(connect, tmp_path, monkeypatch, name):
+    binary = REPOSITORY / "bin/releases/0cb21a2/holdfast"  # make releases builds it
     monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(binary))
     with Server(tmp_path) as released:
         address = released.ready().address

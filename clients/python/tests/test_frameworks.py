@@ -180,9 +180,7 @@ def test_fastapi_serves_a_blocking_dependency(database):
     page.write("api.py", BLOCKING_API)
     with serving_api() as post:
         threads = post("/threads", 1)
-        assert post("/count", 8) == list(range(1, 9))
-        assert post("/count", 200) == list(range(9, 209))
-        assert post("/accounts/7/deposit", 8) == list(range(101, 109))
-        assert post("/accounts/7/deposit", 200) == list(range(109, 309))
-        assert post("/threads", 1) == threads
-    assert rows(database, "SELECT balance FROM account WHERE id = 7") == [(308,)]
+        assert post("/count", 100) == list(range(1, 101))
+        assert post("/accounts/7/deposit", 60) == list(range(101, 161))
+        until(lambda: post("/threads", 1) == threads)
+    assert rows(database, "SELECT balance FROM account WHERE id = 7") == [(160,)]

@@ -112,7 +112,7 @@ def test_an_exception_at_every_line_leaves_nothing_held(
     kept = []  # the tracebacks must not be what releases the lock
     tried, count = set(), -1
     gc.collect()  # the finalizers of other tests' objects must not be interrupted
-    if kind == "new":  # only the lines that start a client are left
+    if kind in ("new", "set"):  # only the places that a plain block lacks are left
         with interrupt_at_next(tried, only_record=True):
             use_block(client.lock(name))
     while count < len(tried):

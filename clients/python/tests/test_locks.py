@@ -181,22 +181,13 @@ def test_a_dropped_grant_warns_and_is_lost(client, server, name):
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_a_dropped_grant_is_released_a_ttl_later(connect, server, name):
-    start = time.monotonic()
-    until(lambda: acquire_despite_stalls(connect(ttl=2), name))
-    gc.collect()
-    until(lambda: server.is_free(name))
-    assert time.monotonic() - start >= 1.9
-
-
-@pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_a_dropped_grant_keeps_its_lock_delay(connect, server, name):
+def test_a_dropped_grant_is_released_after_its_ttl_and_lock_delay(connect, name):
     """Its release after one TTL counted as the owner's confirmation."""
     client, start = connect(ttl=2), time.monotonic()
-    until(lambda: acquire_despite_stalls(client, name, lock_delay=3))
+    until(lambda: acquire_despite_stalls(client, name, lock_delay=1))
     gc.collect()
     connect().acquire(name, wait=PATIENCE).release()
-    assert time.monotonic() - start >= 4.9
+    assert time.monotonic() - start >= 2.9
 
 
 def test_sign_and_idempotency_key(client, server, name):

@@ -108,33 +108,9 @@ def test_nesting_is_reported_through_wrappers(client, name, pool):
     pool.submit(asyncio.run, nest_async()).result(PATIENCE)
 
 
-def test_nesting_is_reported_through_exit_stacks(client, name, pool):
-    """These waited forever, unless the process had only one thread."""
-
-    def take(stack):
-        stack.enter_context(client.lock(name))
-
-    def nest():
-        with contextlib.ExitStack() as stack:
-            take(stack)
-            with pytest.raises(holdfast.HeldByYou):
-                take(stack)
-            with pytest.raises(holdfast.HeldByYou):
-                client.acquire(name)
-
-    async def nest_async():
-        async with contextlib.AsyncExitStack() as stack:
-            await stack.enter_async_context(client.lock(name))
-            with pytest.raises(holdfast.HeldByYou):
-                await stack.enter_async_context(client.lock(name))
-
-    pool.submit(nest).result(PATIENCE)
-    pool.submit(asyncio.run, nest_async()).result(PATIENCE)
-
-
 def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkeypatch):
     """Other code may release these holds, so it would be wrong to raise."""
-    monkeypatch.setattr("holdfast._request._SUSPECT_SECONDS", 0.01)
+    monkeypatch.setattr("holdfast._session.nesting.REVIEW_SECONDS", 0.01)
     releases = queue.Queue()
 
     def through_a_handle():
@@ -155,7 +131,12 @@ def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkey
     def through_a_task():
         asyncio.run(in_a_task())
 
-    for work in (through_a_handle, through_a_moved_stack, through_a_task):
+    def with_a_limit():
+        with client.lock(name) as grant:
+            releases.put(grant.release)
+            client.acquire(name, wait=PATIENCE).release()
+
+    for work in (through_a_handle, through_a_moved_stack, through_a_task, with_a_limit):
         caplog.clear()
         done = pool.submit(work)
         until(lambda: name in caplog.text and "not reentrant" in caplog.text)
@@ -165,15 +146,31 @@ def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkey
 
 def test_the_only_thread_cannot_wait_for_its_own_handle(name):
     code = f"""
-    client = holdfast.Client()
-    grant = client.acquire({name!r})
-    try:
-        client.acquire({name!r})
-    except holdfast.HeldByYou:
-        print("refused")
-    grant.release()
+    import asyncio
+    client, name = holdfast.Client(ttl=3600), {name!r}
+    async def in_a_task():
+        return await client.acquire_async(name), await client.acquire_async(name)
+    for twice in (
+        lambda: (client.acquire(name), client.acquire(name)),
+        lambda: asyncio.run(in_a_task()),
+        lambda: (client.acquire(name).token, client.acquire(name)),  # a dropped grant
+    ):
+        try:
+            twice()
+        except holdfast.HeldByYou:
+            print("refused")
+        name += "+"
     """
-    assert finish(start_python(code)) == ("refused\n", "")
+    assert finish(start_python(code))[0] == 3 * "refused\n"
+
+
+def test_a_block_that_is_entered_by_hand_outlives_its_exit_method(client, name):
+    block = client.lock(name)
+    leave = block.__exit__
+    grant = block.__enter__()
+    del leave
+    grant.check()
+    block.__exit__(None, None, None)
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")

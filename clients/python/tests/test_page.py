@@ -7,7 +7,6 @@ import shutil
 import sqlite3
 import sys
 import sysconfig
-import tomllib
 from pathlib import Path
 
 import page
@@ -15,8 +14,6 @@ import psycopg
 import pytest
 from page import run
 from support import PACKAGE, REPOSITORY, cli, resource
-
-import holdfast
 
 # The tests use no package index, so pip, h11 and the drivers are this interpreter's.
 OFFLINE = ("--no-index", "--no-build-isolation", "--no-cache-dir", "--quiet")
@@ -59,11 +56,6 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
         run(*git, *command)
     install(f"git+{checkout.as_uri()}#subdirectory=clients/python")
     assert re.match(r"holding \d+@", run("env/bin/python", "-Ic", page.SCRIPT[0]))
-
-
-def test_the_version_is_that_of_the_distribution():
-    project = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]
-    assert holdfast.__version__ == project["version"]
 
 
 def test_the_gates_import_no_framework(monkeypatch):

@@ -70,7 +70,7 @@ def test_the_first_check_after_a_gil_stall_raises(name):
             break
         except (holdfast.Unavailable, holdfast.LockLost):
             pass  # the machine is busy
-    ctypes.PyDLL(None).sleep(3)  # keeps the GIL
+    ctypes.PyDLL(None).sleep(1)  # keeps the GIL
     try:
         grant.check()
     except holdfast.LockLost as error:

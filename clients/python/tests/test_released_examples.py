@@ -52,6 +52,9 @@ def test_scripts(pages, database):
 @pytest.mark.parametrize("release", ["377cdad"])
 def test_django_and_fastapi(pages, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
+    if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
+        tests = Path("shop/tests.py").read_text()
+        page.write("shop/tests.py", tests.replace("._callbacks", "._runtime.callbacks"))
     for block in blocks_of(pages):
         if match := re.match(r"# (\S+\.py)\n", block):
             page.write(match[1], page.patient(block))

@@ -10,7 +10,7 @@ from proxy import Proxy
 from support import PATIENCE, Server, finish, start_python, until
 
 import holdfast
-from holdfast._signals import TaskSignal
+from holdfast._runtime.signals import TaskSignal
 
 GEVENT = """
 import gevent, os, time
@@ -110,7 +110,7 @@ def test_an_idle_worker_skips_ticks_but_misses_no_message(client, name, monkeypa
         worker.post_for(TaskSignal(), handled.put, None)
         handled.get(timeout=PATIENCE)
 
-    monkeypatch.setattr("holdfast._process._MAX_QUIET_SECONDS", 3600)
+    monkeypatch.setattr("holdfast._session.process._MAX_QUIET_SECONDS", 3600)
     worker, handled = client._state().worker, queue.Queue()
     with client.lock(name):
         until(lambda: worker._idle)

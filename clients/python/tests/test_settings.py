@@ -145,7 +145,7 @@ def test_tls_mistakes_name_their_cause(
     connect, server, tls, tls_files, monkeypatch, name
 ):
     with pytest.raises(holdfast.Unavailable, match="does not speak TLS"):
-        connect(server.address).acquire(name)
+        connect(server.address).acquire(name, wait=3600)
     install(tls, "foreign", "HOLDFAST_CERT")
     with pytest.raises(holdfast.Invalid, match="certificate and its key"):
         connect()

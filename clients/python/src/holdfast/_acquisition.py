@@ -3,18 +3,19 @@
 import asyncio
 import inspect
 import math
-import threading
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from ._frameworks import extra_pool_thread
 from ._grant import Grant, LockSet, Member
-from ._process import ProcessState
-from ._request import Request
-from ._scope import Requester, Scope, Stack
-from ._signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._runtime.scope import Requester, Scope, current_requester
+from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._session import nesting
+from ._session.frameworks import extra_pool_thread
+from ._session.lease import Hold
+from ._session.process import ProcessState
+from ._session.request import Request
 from ._want import Gate, Want
-from .errors import HeldByYou, Invalid, Unavailable
+from .errors import Invalid, Unavailable
 
 H = TypeVar("H", Grant, LockSet)
 
@@ -37,13 +38,16 @@ class Acquisition(Generic[H]):
         scope: Scope | None,
     ) -> None:
         self.held: H | None = None
-        self.scope = scope
+        self._scope = scope
         self._state = state
         self._handle: type[H] = handle
         self._wants = wants
         self._wait = wait
         self._request: Request | None = None
         self._interrupted = False
+        # The locks whose holds may be the caller's own.
+        self._suspects: dict[Want, list[Hold]] = {}
+        self._review_in = math.inf
 
     def acquire(self) -> H:
         """Like `run`, but abandon the attempt if it fails."""
@@ -66,11 +70,12 @@ class Acquisition(Generic[H]):
         if not can_wait():
             raise Unavailable("a lock cannot be acquired in a finalizer at this point")
         signal = blocking_signal()
-        requester = Requester(threading.get_ident(), 0)
+        requester = current_requester(None)
         request = self._start(signal, requester)
         if not signal.wait(_SHORT_WAIT_SECONDS):
             with extra_pool_thread():
-                signal.wait()
+                while not signal.wait(self._review_in):
+                    self._review(requester)
         held = self._take(request, requester)
         for want in self._wants:
             for gate in want.gates:
@@ -82,9 +87,12 @@ class Acquisition(Generic[H]):
     async def run_async(self) -> H:
         """Acquire and arm, without blocking the event loop."""
         signal = TaskSignal()
-        task_id = id(asyncio.current_task(signal.loop))
-        requester = Requester(threading.get_ident(), task_id)
+        requester = current_requester(signal.loop)
         request = self._start(signal, requester)
+        while self._suspects and not signal.future.done():
+            await asyncio.wait([signal.future], timeout=self._review_in)
+            if not signal.future.done():
+                self._review(requester)
         await signal.future
         held = self._take(request, requester)
         for want in self._wants:
@@ -125,8 +133,8 @@ class Acquisition(Generic[H]):
         return self.held is not None and isinstance(error, Exception)
 
     def _start(self, signal: Signal, requester: Requester) -> Request:
-        request = Request(self._state, self._wants, self._wait, self.scope, signal)
-        if self._wait == math.inf:
+        request = Request(self._state, self._wants, self._wait, self._scope, signal)
+        if self._wait:
             self._check_nesting(request, requester)
         self._request = request
         request.submit()
@@ -150,30 +158,25 @@ class Acquisition(Generic[H]):
 
     def _check_nesting(self, request: Request, requester: Requester) -> None:
         """Raise `HeldByYou` if an endless wait would be for the caller's own hold."""
-        session, stack = self._state.current, None
+        session = self._state.current
         for want in self._wants:
             holds = session and session.holds_by_name.get(want.name)
             limit = want.fields.get("limit", 1)
             if not session or not holds or len(holds) < limit or session.lease.loss():
                 continue
-            stack = stack or Stack(blocks_thread=not requester.task_id)
-            running = [hold for hold in holds[:] if hold.is_in_use()]
-            own = [hold for hold in running if stack.prevents_release(hold.scope)]
-            if len(own) < limit:
-                suspects = [h for h in running if requester.may_be(h.requester)]
-                if len(suspects) >= limit:
-                    request.suspects += suspects
-                continue
-            if "shared" in want.fields and all("shared" in h.want.fields for h in own):
+            holds = [hold for hold in holds[:] if hold.is_in_use()]
+            suspects = [hold for hold in holds if requester.may_be(hold.requester)]
+            if self._wait == math.inf and nesting.is_nested(want, holds, requester):
                 # It can join at once, but must not queue behind a writer.
                 request.try_only.append(want.name)
-                continue
-            error = HeldByYou(
-                f"lock {want.name!r} is already held by the code that is asking for "
-                "it: locks are not reentrant"
-            )
-            error.lock = want.name
-            raise error
+            elif len(suspects) >= limit:
+                self._suspects[want] = suspects
+                self._review_in = min(nesting.REVIEW_SECONDS, self._wait / 2)
+
+    def _review(self, requester: Requester) -> None:
+        self._review_in = nesting.REVIEW_SECONDS
+        for want, holds in self._suspects.items():
+            nesting.review(want, holds, requester, self._wait)
 
 
 class _Arming:

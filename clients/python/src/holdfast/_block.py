@@ -9,13 +9,13 @@ from collections.abc import Callable, Coroutine
 from types import FrameType, TracebackType
 from typing import Any, Generic, TypeVar, cast
 
-from . import _process
 from ._acquisition import Acquisition, H
 from ._grant import Grant, LockSet
-from ._process import ProcessState
-from ._scope import Scope, calling_frame
-from ._signals import TaskSignal
-from ._statement import Statement, per_statement
+from ._runtime.scope import Scope, calling_frame, current_requester
+from ._runtime.signals import TaskSignal
+from ._runtime.statement import Statement, per_statement
+from ._session import process
+from ._session.process import ProcessState
 from ._want import Want
 from .errors import Invalid
 
@@ -26,9 +26,9 @@ class _Entry:
     """A block that is running."""
 
     __slots__ = ("held", "scope", "interrupter")
+    held: Grant | LockSet  # set before it is listed as running
 
-    def __init__(self, held: Grant | LockSet, scope: Scope) -> None:
-        self.held = held
+    def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self.interrupter: _Interrupter | None = None
 
@@ -55,12 +55,11 @@ class Block(Generic[H]):
         self._running: dict[_Entry, None] = {}
 
     def __enter__(self) -> H:
-        scope, entry = Scope(calling_frame(), in_task=False), None
-        acquisition = self._prepare(scope)
+        entry = self._new_entry(calling_frame(), in_task=False)
+        acquisition = self._prepare(entry.scope)
         try:
-            held = acquisition.run()
-            entry = _Entry(held, scope)
-            self._register(entry)
+            entry.held = held = acquisition.run()
+            self._running[entry] = None
             return held
         except BaseException as error:
             self._unregister(entry)
@@ -77,13 +76,12 @@ class Block(Generic[H]):
         self._leave(None, kind, error, traceback)
 
     async def __aenter__(self) -> H:
-        scope, entry = Scope(calling_frame(), in_task=True), None
-        acquisition = self._prepare(scope)
+        entry = self._new_entry(calling_frame(), in_task=True)
+        acquisition = self._prepare(entry.scope)
         try:
-            held = await acquisition.run_async()
-            entry = _Entry(held, scope)
+            entry.held = held = await acquisition.run_async()
             entry.interrupter = _Interrupter(held)
-            self._register(entry)
+            self._running[entry] = None
             return held
         except BaseException as error:
             self._unregister(entry)
@@ -131,11 +129,16 @@ class Block(Generic[H]):
     def _prepare(self, scope: Scope | None) -> Acquisition[H]:
         return Acquisition(self._state(), self._handle, self._wants, self._wait, scope)
 
-    def _register(self, entry: _Entry) -> None:
-        self._running[entry] = None
-        for site in entry.scope.sites[:1]:
-            if statement := self._starting.pop(site.frame_id, None):
-                statement.entered(entry, site, self._on_skipped_exit)
+    def _new_entry(self, frame: FrameType | None, in_task: bool) -> _Entry:
+        statement = self._starting.pop(id(frame), None)
+        if statement is None or frame is None:
+            return _Entry(Scope(frame, in_task))
+        # Code that has looked up `__exit__` by hand may drop it while it works.
+        is_with = statement.line == frame.f_lineno
+        statement.entry = entry = _Entry(Scope(frame, in_task, owns_block=is_with))
+        if is_with:
+            statement.on_skip = self._on_skipped_exit
+        return entry
 
     def _unregister(self, entry: _Entry | None) -> None:
         if entry:
@@ -158,9 +161,15 @@ class Block(Generic[H]):
         leaving: FrameType | None = sys._getframe()
         while leaving and leaving.f_globals is globals():
             leaving = leaving.f_back
-        scope = Scope(leaving, in_task=True)
+        frames = {site.frame_id for site in Scope(leaving, in_task=False).sites}
+        caller = current_requester(asyncio._get_running_loop())
+
+        def similarity(entry: _Entry) -> tuple[bool, bool]:
+            same_frame = any(site.frame_id in frames for site in entry.scope.sites)
+            return same_frame, caller.may_be(entry.held._holds[0].requester)
+
         # In case of doubt the oldest wins, which cannot be the successor of another.
-        return max(entries, key=lambda entry: entry.scope.similarity(scope))
+        return max(entries, key=similarity)
 
     def _leave(
         self,
@@ -174,7 +183,7 @@ class Block(Generic[H]):
             entry = self._find_entry(statement)
             exits = isinstance(error, (KeyboardInterrupt, SystemExit))
             failed = entry.held._fails_with(error)
-            entry.held._release(failed, exits or _process.exiting)
+            entry.held._release(failed, exits or process.exiting)
         except BaseException:
             if self._running:
                 entry = entry or self._find_entry(statement)

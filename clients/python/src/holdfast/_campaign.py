@@ -8,12 +8,12 @@ from typing import TypeVar
 
 from ._acquisition import Acquisition
 from ._block import Block
-from ._callbacks import warn
 from ._grant import Grant
-from ._process import ProcessState
-from ._scope import Scope, calling_frame
-from ._signals import blocking_signal
-from ._time import Backoff, now
+from ._runtime.callbacks import warn
+from ._runtime.scope import Scope, calling_frame
+from ._runtime.signals import blocking_signal
+from ._runtime.time import Backoff, now
+from ._session.process import ProcessState
 from ._want import Want
 from ._work import call, call_async, check_work
 from .errors import Denied, HeldByYou, Invalid, Refused

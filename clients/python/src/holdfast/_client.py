@@ -1,30 +1,29 @@
 """The public client."""
 
-import asyncio
 import functools
 import math
 import ssl as _ssl
-import threading
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Self, TypeVar
 
-from . import _settings, names
+from . import names
 from ._block import Block
-from ._callbacks import await_callbacks
 from ._campaign import Campaign, lead, lead_async
+from ._config import settings as _settings
+from ._config.input import StrPath
 from ._grant import Grant, LockSet
 from ._info import LockInfo, lock_info_of
-from ._input import StrPath
-from ._native import process_identity, refuse_eventlet
-from ._network import Network
-from ._process import ProcessState, Query
-from ._scope import Requester, Stack
-from ._signals import Signal, TaskSignal, blocking_signal, can_wait
-from ._time import Duration, seconds
-from ._transport import Transport, members
+from ._network.network import Network
+from ._rpc.transport import Transport, members
+from ._runtime.callbacks import await_callbacks
+from ._runtime.native import process_identity, refuse_eventlet
+from ._runtime.scope import Stack
+from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait
+from ._runtime.time import Duration, seconds
+from ._runtime.worker import Worker
+from ._session.process import ProcessState, Query
 from ._want import Gate, Want, merge
 from ._work import run_or_skip, run_or_skip_async
-from ._worker import Worker
 from .errors import HoldfastError, Invalid
 
 T = TypeVar("T")
@@ -336,14 +335,14 @@ class Client:
         Inside a job this returns at once, and the session ends after that job.
         """
         signal = blocking_signal()
-        if self._begin_close(0, grace, signal) and can_wait():
+        if self._begin_close(grace, signal) and can_wait():
             signal.wait()
             await_callbacks(0.5)
 
     async def close_async(self, *, grace: Duration = 10) -> None:
         """Like `close`, without blocking the event loop."""
         signal = TaskSignal()
-        if self._begin_close(id(asyncio.current_task()), grace, signal):
+        if self._begin_close(grace, signal):
             await signal.future
 
     def __enter__(self) -> Self:
@@ -429,15 +428,14 @@ class Client:
         state.worker.post(state.query, query, _INSPECT_SECONDS)
         return query
 
-    def _begin_close(self, task_id: int, grace: Duration, signal: Signal) -> bool:
+    def _begin_close(self, grace: Duration, signal: Signal) -> bool:
         """Return whether there is anything to wait for."""
         limit, state = seconds("grace", grace, 0, math.inf), self._state()
         state.closed = True
         if not state.worker.running:
             return False
-        stack = Stack(blocks_thread=not task_id)
-        caller = Requester(threading.get_ident(), task_id)
-        state.worker.post(state.close, stack, caller, limit, signal)
+        stack = Stack(blocks_thread=not isinstance(signal, TaskSignal))
+        state.worker.post(state.close, stack, limit, signal)
         return True
 
 

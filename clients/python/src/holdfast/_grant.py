@@ -8,18 +8,20 @@ import warnings
 import weakref
 from collections.abc import Callable, Iterator
 
-from . import _process, names
-from ._callbacks import run_in_background, warn
-from ._frameworks import check_django_transaction
-from ._lease import CLOSED, DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
-from ._process import Alarm, ProcessState, Query
-from ._replies import SessionLost
-from ._session import Session
-from ._settings import check_text
-from ._signals import Signal, TaskSignal, blocking_signal, can_wait, gevent_hub
-from ._time import Duration, seconds
-from ._transport import members
-from ._want import check_function
+from . import names
+from ._config.input import check_function
+from ._config.settings import check_text
+from ._rpc.replies import SessionLost
+from ._rpc.transport import members
+from ._runtime.callbacks import run_in_background, warn
+from ._runtime.signals import Signal, TaskSignal, blocking_signal, can_wait, gevent_hub
+from ._runtime.time import Duration, seconds
+from ._session import process
+from ._runtime.worker import Timer
+from ._session.frameworks import check_django_transaction
+from ._session.lease import CLOSED, DROPPED, FORKED, RELEASED, SESSION_ENDED, Hold, Loss
+from ._session.process import ProcessState, Query
+from ._session.session import Session
 from .errors import HoldfastError, Invalid, LockLost
 
 
@@ -70,7 +72,8 @@ class Held:
         limit = _timeout_seconds(timeout)
         if not _end_of(self._holds):
             signal = TaskSignal()
-            alarm = Alarm(self._state, limit, signal)
+            alarm, worker = Timer(signal.set), self._state.worker
+            worker.post(worker.schedule, limit, alarm)  # the loop's clock may be frozen
             try:
                 self._watch(signal.set)
                 with self._awaiting_loss():
@@ -145,7 +148,7 @@ class Releasable(Held):
         """
         failed = self._is_failing() if failed is None else failed
         try:
-            self._release(failed, _process.exiting)
+            self._release(failed, process.exiting)
         except BaseException:
             self._begin_release(failed, None)
             raise
@@ -185,7 +188,7 @@ class Releasable(Held):
         has_worked = not (failed or first.given_up)
         if self._begin_release(failed, signal) and can_wait():
             if has_worked and "django.db" in sys.modules:
-                check_django_transaction([hold.want for hold in self._holds])
+                check_django_transaction(self._holds)
             if first.want.has_outcome and not (hurry and failed):
                 signal.wait(self._state.settings.ttl + 1)
             else:
@@ -340,7 +343,7 @@ class _Listener:
             self._hub.loop.run_callback_threadsafe(spawn, call)
 
     def __del__(self) -> None:
-        if not _process.exiting and not self._holds[0].lease.inherited:
+        if not process.exiting and not self._holds[0].lease.inherited:
             self.notify()
 
 
@@ -370,7 +373,7 @@ def _loss_of(holds: list[Hold]) -> LockLost | None:
 def _drop(session: Session, holds: list[Hold], _: object) -> None:
     """Handle a grant that was garbage-collected without a release."""
     lease = session.lease
-    if _process.exiting or holds[0].given_up or lease.inherited or lease.loss():
+    if process.exiting or holds[0].given_up or lease.inherited or lease.loss():
         return
     for hold in holds:
         hold.end(DROPPED)

@@ -6,9 +6,9 @@ import urllib.parse
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from ._replies import Message, error_of
-from ._time import now
-from ._transport import Result
+from ._rpc.replies import Message, error_of
+from ._rpc.transport import Result
+from ._runtime.time import now
 
 # All doubles share a domain, and their numbers follow the time of day. So a gate
 # in a test database accepts the tokens of later tests and later runs.

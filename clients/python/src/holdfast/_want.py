@@ -2,16 +2,14 @@
 
 import base64
 import copy
-import inspect
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from . import names
-from ._time import Duration, seconds
+from ._config.input import check_function
+from ._grant import Member
+from ._runtime.time import Duration, seconds
 from .errors import Invalid
-
-if TYPE_CHECKING:
-    from ._grant import Member
 
 _MAX_PERMITS = 10_000
 _MAX_VALUE_BYTES = 4096
@@ -23,7 +21,7 @@ _MAX_KEY_BYTES = 128
 class Gate(Protocol):
     """Anything that `arm=` accepts."""
 
-    def arm(self, grant: "Member", /) -> None:
+    def arm(self, grant: Member, /) -> None:
         """Refuse older tokens from now on, or raise."""
 
 
@@ -111,14 +109,6 @@ def merge(entries: Iterable[str | Want], arm: Iterable[Gate]) -> list[Want]:
     if not members:
         raise Invalid("the lock set is empty")
     return [members[name] for name in names.order(members)]
-
-
-def check_function(name: str, function: object) -> None:
-    """Raise `Invalid` unless calling `function` runs its body."""
-    if not callable(function):
-        raise Invalid(f"{name} is {function!r:.80}: want a function")
-    if inspect.iscoroutinefunction(function):
-        raise Invalid(f"{name} is async and would not be awaited: want a plain def")
 
 
 def _gates(arm: Iterable[Gate]) -> list[Gate]:

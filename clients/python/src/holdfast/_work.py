@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar, cast
 
 from ._block import Block
+from ._config.input import check_function
 from ._grant import Grant
-from ._want import check_function
 from .errors import Busy, Closed, Invalid
 
 T = TypeVar("T")

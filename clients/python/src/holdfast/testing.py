@@ -11,17 +11,18 @@ Its clients are real ones. Only the network and the server are replaced.
 import json
 from collections.abc import Callable
 
-from . import _settings, names
+from . import names
 from ._client import Client
-from ._lease import revocations
+from ._config import settings as _settings
 from ._memory import Claim, Lock, Session
-from ._native import new_mutex
-from ._process import ProcessState
-from ._replies import Message, SessionLost
-from ._signals import Signal, blocking_signal
-from ._time import Duration, now
-from ._transport import Call, Caller, Channel, Result
-from ._worker import Worker
+from ._rpc.replies import Message, SessionLost
+from ._rpc.transport import Call, Caller, Channel, Result
+from ._runtime.native import new_mutex
+from ._runtime.signals import Signal, blocking_signal
+from ._runtime.time import Duration, now
+from ._runtime.worker import Worker
+from ._session.lease import revocations
+from ._session.process import ProcessState
 from .errors import HoldfastError, Invalid
 
 __all__ = ["Service"]
@@ -123,14 +124,14 @@ class _Core:
                 return Invalid("the test double cannot sign tokens")
             if session_id not in self._sessions:
                 return SessionLost("the session has ended")
-            handle = {
+            handlers: dict[str, Callable[[Session, Message], Message | None]] = {
                 "KeepAlive": self._keep_alive,
                 "Release": self._release,
                 "Cancel": self._cancel,
                 "RefundPeriod": self._refund,
                 "EndSession": self._end,
-            }[method]
-            return handle(self._sessions[session_id], request) or {}
+            }
+            return handlers[method](self._sessions[session_id], request) or {}
 
     def _lock(self, name: str) -> Lock:
         return self._locks.setdefault(name, Lock(name))
@@ -142,7 +143,7 @@ class _Core:
         entry = {"grant": claim.number, "cause": cause, "by": "the test"}
         return claim.session.revoked.setdefault(claim.number, entry)
 
-    def _keep_alive(self, session: Session, _: Message) -> Message | None:
+    def _keep_alive(self, session: Session, _: Message) -> Message:
         claims = session.grants.values()
         for claim in claims:
             if 0 < claim.seconds("maxHoldMs") <= now() - claim.granted_at:
@@ -152,7 +153,7 @@ class _Core:
             "contended": [c.number for c in claims if self._lock_of(c).queue],
         }
 
-    def _release(self, session: Session, request: Message) -> Message | None:
+    def _release(self, session: Session, request: Message) -> Message:
         revoked = session.revoked.pop(request["grant"], None)
         if claim := session.grants.get(request["grant"]):
             reported = "failed" if request.get("failed") else "succeeded"
@@ -160,7 +161,7 @@ class _Core:
             self._lock_of(claim).release(claim, outcome, confirmed=True)
         return {"ended": bool(revoked and not claim)}
 
-    def _cancel(self, session: Session, request: Message) -> Message | None:
+    def _cancel(self, session: Session, request: Message) -> None:
         if claim := session.claims.pop(request["request"]["lane"], None):
             lock = self._lock_of(claim)
             lock.queue.pop(claim, None)
@@ -168,25 +169,22 @@ class _Core:
                 lock.refund(claim)
                 lock.release(claim, "lost", confirmed=True)
             lock.advance()
-        return None
 
-    def _refund(self, session: Session, request: Message) -> Message | None:
+    def _refund(self, session: Session, request: Message) -> None:
         for claim in session.grants.values():
             if claim.token == request["token"]:
                 self._lock_of(claim).refund(claim)
-        return None
 
-    def _end(self, session: Session, _: Message) -> Message | None:
+    def _end(self, session: Session, _: Message) -> None:
         del self._sessions[session.id]
         for claim in session.claims.values():
             self._lock_of(claim).queue.pop(claim, None)
         for claim in list(session.grants.values()):
             self._lock_of(claim).release(claim, "lost", confirmed=True)
-        return None
 
 
 class _Transport:
-    """Connects one client to the core."""
+    """Connects one client to the core. It needs no connection, so it is a caller."""
 
     def __init__(self, core: _Core, worker: Worker) -> None:
         self.in_session = False
@@ -194,17 +192,12 @@ class _Transport:
         self._worker = worker
 
     def caller(self) -> Caller:
-        return _Caller(self._core)
+        return self
 
     def channel(
         self, session: Message | None, on_reconnect: Callable[[], None]
     ) -> Channel:
         return _Channel(self._core, self._worker, session["id"] if session else "")
-
-
-class _Caller:
-    def __init__(self, core: _Core) -> None:
-        self._core = core
 
     def call(self, method: str, body: str, timeout: float) -> Message:
         request = json.loads(body)
@@ -234,7 +227,7 @@ class _Channel:
         if call.method != "Acquire":
             answer(self._core.call(call.method, self._session_id, request))
         elif self._core.acquire(self._session_id, request, answer):
-            self._worker.post(self._mark_queued, call)
+            self._worker.post(call.mark_queued)
 
     def reserve(self) -> None:
         return None
@@ -255,7 +248,3 @@ class _Channel:
         if call in self._open:
             self._open.remove(call)
             call.on_result(result)
-
-    def _mark_queued(self, call: Call) -> None:
-        if call in self._open:
-            call.mark_queued()

@@ -8,7 +8,7 @@ import secrets
 import time
 from pathlib import Path
 
-from .._input import StrPath
+from .._config.input import StrPath
 from ..errors import OutcomeUnknown, Refused
 from . import _record
 from ._fence import Holder, Policy, Token, content_bytes, token_of

@@ -10,7 +10,7 @@ import urllib.parse
 from typing import Any
 
 from .._grant import Member
-from .._time import Duration, now, seconds
+from .._runtime.time import Duration, now, seconds
 from ..errors import Invalid, OutcomeUnknown, Refused, Unavailable
 from ._fence import Holder, token_of
 

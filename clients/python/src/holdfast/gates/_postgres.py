@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Generic, TypeVar
 
 from .._grant import LockSet
-from .._time import Duration, seconds
+from .._runtime.time import Duration, seconds
 from ..errors import Invalid
 from ._fence import Holder, token_of
 from ._pg import blocking, errors, foreign, maintenance

@@ -7,8 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from .._input import StrPath
-from .._want import check_function
+from .._config.input import StrPath, check_function
 from ..errors import Invalid, Refused
 from ._fence import (
     Holder,
@@ -135,7 +134,9 @@ class SQLiteGate:
             if not self._source.exists():
                 raise self._no_gate()
             uri = self._source.as_uri() + "?mode=rw"
-            return sqlite3.connect(uri, _BOUND_SECONDS, isolation_level=None, uri=True)
+            return sqlite3.connect(
+                uri, timeout=_BOUND_SECONDS, isolation_level=None, uri=True
+            )
         db = self._source()
         if not isinstance(db, sqlite3.Connection):
             raise Invalid(f"the function returned {db!r:.80}: want a connection")

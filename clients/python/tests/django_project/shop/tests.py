@@ -77,8 +77,8 @@ class Shared:
             return warn.call_count
 
         with (
-            mock.patch("holdfast._callbacks._warned", set()),
-            mock.patch("holdfast._callbacks.warn") as warn,
+            mock.patch("holdfast._runtime.callbacks._warned", set()),
+            mock.patch("holdfast._runtime.callbacks.warn") as warn,
         ):
             self.assertEqual(release(contextlib.nullcontext), 0)
             self.assertEqual(release(transaction.atomic, shared=True), 0)

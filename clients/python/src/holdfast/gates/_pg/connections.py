@@ -7,8 +7,8 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar
 
-from ..._callbacks import warn_once
-from ..._time import now
+from ..._runtime.callbacks import warn_once
+from ..._runtime.time import now
 from ...errors import Invalid
 from . import blocking, pools
 from .adapter import Adapter, Status

@@ -19,18 +19,26 @@ _STATUSES = {_IDLE: Status.ENDED, _IN_ERROR: Status.FAILED}
 _CANCEL_SECONDS = 5.0
 
 
-class Psycopg(Adapter):
-    """A blocking connection of psycopg or psycopg2."""
+class _Driver(Adapter):
+    """A driver's own connection."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
-        self._previous_autocommit = False
 
     async def driver(self) -> Any:
         return self._connection
 
+    def status(self) -> Status:
+        return driver_status(self._connection)
+
     def in_transaction(self) -> bool:
-        return driver_status(self._connection) in (Status.OPEN, Status.FAILED)
+        return self.status() in (Status.OPEN, Status.FAILED)
+
+
+class Psycopg(_Driver):
+    """A blocking connection of psycopg or psycopg2."""
+
+    _previous_autocommit = False
 
     async def autocommits(self) -> bool:
         return bool(self._connection.autocommit) and not self.in_transaction()
@@ -59,9 +67,6 @@ class Psycopg(Adapter):
     async def begin(self) -> None:
         # Without autocommit, statements that follow a stray COMMIT can be undone.
         self._previous_autocommit = await self._swap_autocommit(False)
-
-    def status(self) -> Status:
-        return driver_status(self._connection)
 
     async def commit(self) -> None:
         try:
@@ -171,20 +176,11 @@ class AsyncPsycopg(Psycopg3):
         await self._connection.set_autocommit(value)
 
 
-class Asyncpg(Adapter):
+class Asyncpg(_Driver):
     """A connection of asyncpg."""
 
     asynchronous = True
-
-    def __init__(self, connection: Any) -> None:
-        self._connection = connection
-        self._transaction: Any = None
-
-    async def driver(self) -> Any:
-        return self._connection
-
-    def in_transaction(self) -> bool:
-        return driver_status(self._connection) is Status.OPEN
+    _transaction: Any = None
 
     async def autocommits(self) -> bool:
         return not self._connection.is_in_transaction()
@@ -211,9 +207,6 @@ class Asyncpg(Adapter):
     async def begin(self) -> None:
         self._transaction = self._connection.transaction()
         await self._transaction.start()
-
-    def status(self) -> Status:
-        return driver_status(self._connection)
 
     async def commit(self) -> None:
         await self._transaction.commit()

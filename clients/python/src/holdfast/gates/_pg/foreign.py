@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..._callbacks import warn, warn_once
+from ..._runtime.callbacks import warn, warn_once
 from ...errors import Refused
 from . import blocking, errors
 from .adapter import Adapter, Status

@@ -7,7 +7,7 @@ autocommit mode. In that mode, writes after a stray COMMIT could not be undone.
 import sys
 from typing import Any
 
-from ..._native import original
+from ..._runtime.native import original
 from .adapter import Row
 
 _FATAL_ERROR = 7  # of libpq's ExecStatusType

@@ -7,8 +7,8 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from ..._callbacks import warn_once
-from ..._time import now
+from ..._runtime.callbacks import warn_once
+from ..._runtime.time import now
 from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Token
 from . import errors

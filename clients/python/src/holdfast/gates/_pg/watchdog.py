@@ -6,8 +6,8 @@ All calls share one thread, because starting a thread costs as much as a stateme
 import contextlib
 from collections.abc import Callable
 
-from ..._native import new_mutex, original, process_identity, start_thread
-from ..._time import now
+from ..._runtime.native import new_mutex, original, process_identity, start_thread
+from ..._runtime.time import now
 
 _INTERVAL_SECONDS = 0.2
 _sleep = original("time", "sleep")

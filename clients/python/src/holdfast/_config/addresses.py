@@ -1,0 +1,118 @@
+"""Parses lists of server addresses."""
+
+import ipaddress
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ..errors import Invalid
+from .input import clean, is_blank
+
+_MAX_ADDRESSES = 64
+_DEFAULT_PORT = 7433
+_SCHEME_USES_TLS = {
+    "tcp": None,
+    "grpc": None,
+    "http": False,
+    "https": True,
+    "grpcs": True,
+}
+_HOST_PORT = re.compile(r"(?:\[([^\[\]]+)\]|([\w.-]*)):([^:]*)")
+
+
+class Address(NamedTuple):
+    """One server."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}"
+
+    def is_loopback(self) -> bool:
+        """Report whether the address certainly stays on this machine."""
+        try:
+            ip = ipaddress.ip_address(self.host)
+        except ValueError:
+            return self.host.lower() == "localhost"
+        return (getattr(ip, "ipv4_mapped", None) or ip).is_loopback
+
+
+def parse(
+    setting: str, servers: str | Sequence[str]
+) -> tuple[list[Address], bool | None]:
+    """Return the addresses, and whether their scheme asks for TLS, if it says."""
+    addresses: list[Address] = []
+    schemes: set[bool] = set()
+    for item in _split(setting, servers):
+        try:
+            address, tls = _parse_one(item)
+        except ValueError as error:
+            shown = re.sub(r"(^|(?<=://))[^/]*@", "...@", item)[:120]
+            raise Invalid(
+                f"{setting}: the address {shown!r} {error}: "
+                "want host:port, such as 127.0.0.1:7433"
+            ) from None
+        if address in addresses:
+            raise Invalid(f"{setting} lists {address} twice")
+        addresses.append(address)
+        if tls is not None:
+            schemes.add(tls)
+    if not 1 <= len(addresses) <= _MAX_ADDRESSES:
+        raise Invalid(
+            f"{setting} has {len(addresses)} addresses: want 1 to {_MAX_ADDRESSES}"
+        )
+    if len(schemes) > 1:
+        raise Invalid(f"{setting} mixes http and https: use one scheme")
+    return addresses, schemes.pop() if schemes else None
+
+
+def parse_advertised(text: str) -> Address | None:
+    """Return an address that a server has named, or None if it is not valid."""
+    try:
+        return _parse_one(text)[0]
+    except ValueError:
+        return None
+
+
+def _split(setting: str, servers: str | Sequence[str]) -> list[str]:
+    if not isinstance(servers, str):
+        try:
+            servers = ",".join(servers)
+        except TypeError:
+            raise Invalid(f'{setting}: want "host:port", or a list of such') from None
+    text = clean(servers)
+    is_ipv6 = re.fullmatch(r"\[[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*\]", text)
+    if text.startswith("[") and text.endswith("]") and not is_ipv6:
+        text = text[1:-1]
+    text = "".join(" " if is_blank(char) or char in ",;" else char for char in text)
+    return [item for item in map(clean, text.split()) if item]
+
+
+def _parse_one(item: str) -> tuple[Address, bool | None]:
+    scheme, is_url, rest = item.rpartition("://")
+    if is_url and scheme.lower() not in _SCHEME_USES_TLS:
+        raise ValueError("has an unknown scheme")
+    rest = rest.rstrip("/")
+    if re.search("[/?#@]", rest):
+        raise ValueError("has a path, a query or credentials")
+    if not is_url and (":" not in rest or rest.endswith("]")):
+        rest = f"{rest}:{_DEFAULT_PORT}"  # in a URL, 80 or 443 could be meant
+    match = _HOST_PORT.fullmatch(rest)
+    if not match:
+        raise ValueError("has an invalid host" if ":" in rest else "has no port")
+    host, port = match[1] or match[2], match[3]
+    if not host:
+        raise ValueError("has no host")
+    if not re.fullmatch("[0-9]{1,5}", port) or not 0 < int(port) < 65536:
+        raise ValueError("has no port from 1 to 65535")
+    if host.isdigit():
+        raise ValueError("has no host")
+    try:
+        if match[1]:
+            ipaddress.ip_address(host)
+        host = host.encode("idna").decode()
+    except ValueError:
+        raise ValueError("has an invalid host") from None
+    return Address(host, int(port)), _SCHEME_USES_TLS.get(scheme.lower())

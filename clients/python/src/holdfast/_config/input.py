@@ -1,0 +1,128 @@
+"""Reads settings and small files in the spellings that the CLI accepts."""
+
+import inspect
+import os
+import re
+import textwrap
+import unicodedata
+
+from ..errors import Invalid
+
+StrPath = str | os.PathLike[str]
+
+_BOM = "\ufeff"
+_QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
+_MAX_FILE_BYTES = 1 << 20
+_VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})")
+_PEM_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.S)
+
+
+def is_blank(char: str) -> bool:
+    """Report whether a character is white space or invisible formatting."""
+    return char.isspace() or unicodedata.category(char) == "Cf"
+
+
+def trim(text: str) -> str:
+    """Remove blank characters from both ends."""
+    return text.strip("".join(filter(is_blank, set(text))))
+
+
+def clean(text: str) -> str:
+    """Trim, and remove the enclosing quotes that env files leave."""
+    text = trim(text)
+    for quotes in _QUOTES:
+        if text[:1] == quotes[0] and text.find(quotes[1], 1) == len(text) - 1:
+            return trim(text[1:-1])
+    return text
+
+
+def getenv(name: str) -> str:
+    """Return a variable as written, or "" if it is blank.
+
+    An env file can leave a byte order mark or a space in the variable's name.
+    """
+    value = os.environ.get(name)
+    if value is None:
+        value = next((v for k, v in os.environ.items() if trim(k) == name), "")
+    return value if clean(value) else ""
+
+
+def resolve_path(setting: str, written: StrPath) -> str:
+    """Return an absolute path. Unless it exists as written, expand ~ and $NAME."""
+    if not isinstance(written, (str, os.PathLike)):
+        raise Invalid(f"{setting} has the type {type(written).__name__}: want a path")
+
+    def expand(match: re.Match[str]) -> str:
+        if value := clean(getenv(match[1] or match[2])):
+            return value
+        raise Invalid(f"{setting}: the variable {match[0]} is not set, or is empty")
+
+    path = os.fspath(written)
+    if not os.path.lexists(path):
+        path = os.path.expanduser(_VARIABLE.sub(expand, clean(path)))
+    if not path:
+        raise Invalid(f"{setting} is empty: want a path")
+    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+
+
+class SettingFile:
+    """A file that a setting names, and that may be replaced at any time."""
+
+    def __init__(self, setting: str, path: StrPath) -> None:
+        self._setting = setting
+        self._path = resolve_path(setting, path)
+        self._pipe_content: bytes | None = None
+
+    def __str__(self) -> str:
+        return f"{self._setting} ({self._path})"
+
+    def text(self) -> str:
+        """Return the content, decoded from UTF-8 or UTF-16, with plain newlines."""
+        data, encoding = self._read(), "utf-8"
+        if data[:2] == b"\xff\xfe" or data[1:2] == b"\0":
+            encoding = "utf-16-le"
+        elif data[:2] == b"\xfe\xff" or data[:1] == b"\0":
+            encoding = "utf-16-be"
+        text = data.decode(encoding, errors="replace")
+        return re.sub("\r\n?", "\n", text).replace(_BOM, "")
+
+    def pem(self) -> str:
+        """Return the PEM blocks in canonical form. A damaged one is an error."""
+        # PEM is ASCII, so dropping all else also decodes UTF-16.
+        text = self._read().decode("ascii", errors="ignore").replace("\0", "")
+        text = re.sub(r"(?m)^[ \t]*#.*", "", re.sub("\r\n?", "\n", text))
+        if re.search("-----(BEG|END)", _PEM_BLOCK.sub("", text)):
+            raise Invalid(f"{self} has a PEM block without its BEGIN or END line")
+        lines = []
+        for kind, body in _PEM_BLOCK.findall(text):
+            if "ENCRYPTED" in kind or "ENCRYPTED" in body:
+                raise Invalid(f"{self} is encrypted: remove the passphrase")
+            body = re.sub(r"\s|\\[nr]", "", body)
+            lines += [f"-----BEGIN {kind}-----", *textwrap.wrap(body, 64)]
+            lines.append(f"-----END {kind}-----")
+        if not lines:
+            raise Invalid(f"{self} is empty or not in PEM format")
+        return "\n".join(lines) + "\n"
+
+    def _read(self) -> bytes:
+        if self._pipe_content is not None:
+            return self._pipe_content
+        try:
+            with open(self._path, "rb") as file:
+                data = file.read(_MAX_FILE_BYTES + 1)
+        except (OSError, ValueError) as error:
+            cause = getattr(error, "strerror", error)
+            raise Invalid(f"{self} cannot be read: {cause}") from None
+        if len(data) > _MAX_FILE_BYTES:
+            raise Invalid(f"{self} is longer than {_MAX_FILE_BYTES} bytes")
+        if not os.path.isfile(self._path):
+            self._pipe_content = data  # a second read would block or find nothing
+        return data
+
+
+def check_function(name: str, function: object) -> None:
+    """Raise `Invalid` unless calling `function` runs its body."""
+    if not callable(function):
+        raise Invalid(f"{name} is {function!r:.80}: want a function")
+    if inspect.iscoroutinefunction(function):
+        raise Invalid(f"{name} is async and would not be awaited: want a plain def")

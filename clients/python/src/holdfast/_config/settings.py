@@ -1,0 +1,162 @@
+"""Combines a client's arguments with the environment, and validates them."""
+
+import os
+import re
+import socket
+import ssl
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from .._runtime.time import Duration, seconds
+from ..errors import Invalid
+from . import addresses as _addresses
+from .credentials import CredentialFiles
+from .input import SettingFile, StrPath, clean, getenv
+
+_DEFAULT_SERVER = "127.0.0.1:7433"
+_MAX_LABEL_BYTES = 256
+
+
+@dataclass(frozen=True)
+class Settings:
+    """A client's validated settings. Durations are in seconds."""
+
+    addresses: list[_addresses.Address]
+    files: CredentialFiles
+    ttl: float
+    label: str
+    host: str
+    max_waits: int | None
+    domain: str  # the service's required domain, or ""
+
+    @property
+    def interval(self) -> float:
+        """The time between keepalives."""
+        return self.ttl / 6
+
+    def call_timeout(self, timeouts: int) -> float:
+        """The time for one attempt, after `timeouts` attempts that ran out."""
+        first = min(max(self.interval, 0.5), 2.5)
+        return min(first * 1.5 ** min(timeouts, 10), max(self.ttl / 2, 5))
+
+    @property
+    def margin(self) -> float:
+        """How long before the end of the TTL the client gives up."""
+        return self.ttl / 10
+
+    @property
+    def patience(self) -> float:
+        """How long a caller waits for a release or a cancellation."""
+        return min(2 * self.interval, 10)
+
+    @property
+    def max_backoff(self) -> float:
+        """The longest pause between two attempts."""
+        return min(self.interval / 4, 0.5)
+
+
+def load(
+    servers: str | Sequence[str] | None,
+    ttl: Duration,
+    label: str,
+    context: ssl.SSLContext | None,
+    auth_token_file: StrPath | None,
+    max_waits: int | None,
+) -> Settings:
+    """Return the settings for the arguments of `Client`."""
+    setting = "servers"
+    if servers is None:
+        setting = "HOLDFAST_SERVER"
+        servers = getenv(setting) or _DEFAULT_SERVER
+    addresses, scheme_tls = _addresses.parse(setting, servers)
+    files = replace(_tls_files(context, scheme_tls), token=_token_file(auth_token_file))
+    if files.tls and scheme_tls is False:
+        source = "ssl" if context else "HOLDFAST_CA"
+        raise Invalid(
+            f"{setting} has an http URL, but {source} turns TLS on: "
+            "use https, or remove the TLS settings"
+        )
+    for address in addresses:
+        if files.token and not files.tls and not address.is_loopback():
+            raise Invalid(
+                f"refusing to send the token to {address} unencrypted: "
+                "set HOLDFAST_CA or ssl, or use an https address"
+            )
+    settings = without_servers(ttl, label, max_waits)
+    return replace(settings, addresses=addresses, files=files, domain=_domain())
+
+
+def without_servers(ttl: Duration, label: str, max_waits: int | None) -> Settings:
+    """Return the settings that do not concern the network."""
+    if max_waits is not None and (type(max_waits) is not int or max_waits < 1):
+        raise Invalid(f"max_waits is {max_waits!r}: want a whole number from 1")
+    check_text("label", label)
+    host = socket.gethostname().encode(errors="ignore").decode()
+    ttl = round(seconds("ttl", ttl, 1, 86400), 3)
+    return Settings([], CredentialFiles(), ttl, label, host, max_waits, "")
+
+
+def default_label() -> str:
+    """Describe this process by its program and its ID."""
+    directory, program = os.path.split(sys.argv[0] if sys.argv else "")
+    if program == "__main__.py":
+        program = os.path.basename(directory)
+    program = "".join(filter(str.isprintable, program))[:50]
+    if not program or program.startswith("-"):
+        program = "python"
+    return f"{program} (pid {os.getpid()})"
+
+
+def check_text(name: str, text: str) -> None:
+    """Raise `Invalid` unless the service accepts `text` as a label or audience."""
+    if not isinstance(text, str) or re.search("[\0-\x1f\x7f-\x9f\ud800-\udfff]", text):
+        raise Invalid(f"{name} is {text!r:.80}: want a str without control characters")
+    if len(text.encode()) > _MAX_LABEL_BYTES:
+        raise Invalid(f"{name} is longer than {_MAX_LABEL_BYTES} bytes")
+
+
+def _domain() -> str:
+    domain = clean(getenv("HOLDFAST_SERVICE_DOMAIN")).lower()
+    if domain and not re.fullmatch("[0-9a-f]{32}", domain):
+        raise Invalid(
+            f"HOLDFAST_SERVICE_DOMAIN is {domain!r:.80}: want 32 hexadecimal digits"
+        )
+    return domain
+
+
+def _variable_file(name: str) -> SettingFile | None:
+    return SettingFile(name, path) if (path := getenv(name)) else None
+
+
+def _token_file(path: StrPath | None) -> SettingFile | None:
+    if path is not None:
+        return SettingFile("auth_token_file", path)
+    own = _variable_file("HOLDFAST_AUTH_TOKEN_FILE")
+    return own or _variable_file("HOLDFAST_OPERATOR_TOKEN_FILE")
+
+
+def _tls_files(context: ssl.SSLContext | None, https: bool | None) -> CredentialFiles:
+    if context is not None:
+        if not isinstance(context, ssl.SSLContext):
+            raise Invalid(
+                f"ssl is {context!r}: want an ssl.SSLContext, "
+                "such as ssl.create_default_context(cafile=...)"
+            )
+        if context.protocol == ssl.PROTOCOL_TLS_SERVER:
+            raise Invalid("ssl is a context for servers: want one for clients")
+        return CredentialFiles(tls=True, context=context)
+    system = clean(getenv("HOLDFAST_CA")) == "system"
+    ca = None if system else _variable_file("HOLDFAST_CA")
+    cert, key = _variable_file("HOLDFAST_CERT"), _variable_file("HOLDFAST_KEY")
+    tls = bool(ca or system or https)
+    if not cert and not key:
+        return CredentialFiles(tls=tls, ca=ca)
+    if not cert or not key:
+        raise Invalid("HOLDFAST_CERT and HOLDFAST_KEY must be set together")
+    if not tls:
+        raise Invalid(
+            "HOLDFAST_CERT and HOLDFAST_KEY require HOLDFAST_CA: set it to the CA "
+            'file that signed the server\'s certificate, or to "system"'
+        )
+    return CredentialFiles(tls=True, ca=ca, cert_and_key=(cert, key))

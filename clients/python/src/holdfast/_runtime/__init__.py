@@ -1,0 +1,1 @@
+"""Threads, clocks, logging and the identity of callers."""

@@ -1,0 +1,1 @@
+"""The rules of sessions, requests and holds, for any transport."""

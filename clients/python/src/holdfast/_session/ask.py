@@ -1,0 +1,113 @@
+"""One acquire as the service sees it, from its lane to its answer or withdrawal."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from .._rpc.replies import Message, SessionLost
+from .._rpc.transport import Call, Result, encode
+from ..errors import Busy, Closed, HoldfastError, Invalid
+from .lease import Terms
+from .shortcut import Shortcut
+
+if TYPE_CHECKING:
+    from .session import Session
+
+_NO_KEYS = "once_for needs cluster version 7: upgrade every member of the service"
+
+
+class Ask:
+    """It gets no result if its session ends first."""
+
+    def __init__(
+        self,
+        session: "Session",
+        want: Terms,
+        waits: bool,
+        on_result: Callable[[Result], None],
+    ) -> None:
+        self.waits = waits
+        self._session = session
+        self._want = want
+        self._on_result = on_result
+        self._call: Call | None = None
+        self._lane = 0
+        self._request_id = ""
+        self._on_withdrawn: Callable[[], None] | None = None
+
+    @property
+    def queued(self) -> bool:
+        """Whether the service is known to have queued the request."""
+        return self._call is not None and self._call.queued
+
+    def start(self, shortcut: Shortcut | None = None) -> None:
+        """Send the request once a lane is free, unless its caller has sent it."""
+        session, want = self._session, self._want
+        if shortcut is None and session.lanes.exhausted:
+            session.without_lane[self] = None
+            return
+        lane = shortcut.lane if shortcut else session.lanes.take()
+        self._lane, self._request_id = lane
+        session.waits += self.waits
+        fields = acquire_fields(self._request_id, want, self.waits)
+        self._call = call = Call("Acquire", fields, self._answered)
+        call.lock, call.waits = want.name, self.waits
+        call.slot = shortcut.slot if shortcut else None
+        session.send(call)
+
+    def withdraw(self, then: Callable[[], None] | None = None) -> None:
+        """Undo the request, and call `then` once that is confirmed."""
+        self._on_withdrawn = then
+        if self._call is None:
+            del self._session.without_lane[self]
+            if then:
+                then()
+            return
+        self._session.forget(self._call)
+        self._cancel()
+
+    def _answered(self, result: Result) -> None:
+        self._call = None
+        if isinstance(result, SessionLost):
+            return self._session.lost()
+        key = self._want.fields.get("onceFor")
+        if key and _ignores_key(result, key):
+            result = Invalid(_NO_KEYS)
+        if isinstance(result, (dict, Busy, Closed)):
+            self._free_lane()
+        else:
+            self._cancel()  # an earlier attempt may have been queued
+        self._on_result(result)
+
+    def _cancel(self) -> None:
+        self._session.begin_cleanup()
+        self._session.insist("Cancel", self._request_id, lambda _: self._withdrawn())
+
+    def _withdrawn(self) -> None:
+        self._free_lane()
+        if self._on_withdrawn:
+            self._on_withdrawn()
+        self._session.end_cleanup()
+
+    def _free_lane(self) -> None:
+        session = self._session
+        session.waits -= self.waits
+        session.lanes.free(self._lane)
+        if session.without_lane:
+            session.without_lane.popitem(last=False)[0].start()
+
+
+def acquire_fields(request_id: str, want: Terms, waits: bool) -> str:
+    """Return the fields of an acquire."""
+    if len(want.fields) == 1:
+        fields = f'{request_id},"lock":{encode(want.name)}'
+    else:
+        fields = f"{request_id},{encode(want.fields)[1:-1]}"
+    # The server's own timer would die with the connection.
+    return f'{fields},"waitForever":true' if waits else fields
+
+
+def _ignores_key(result: Message | HoldfastError, key: str) -> bool:
+    """Report whether an older server has refused or ignored the key."""
+    if isinstance(result, HoldfastError):
+        return isinstance(result, Invalid) and 'unknown field "onceFor"' in str(result)
+    return not result.get("ended") and result["grant"].get("onceFor") != key

@@ -1,0 +1,235 @@
+"""The part of a client that belongs to one process."""
+
+import atexit
+import weakref
+from collections.abc import Callable
+
+from .._config.settings import Settings
+from .._rpc.replies import SessionLost
+from .._rpc.transport import Call, Channel, Result, Transport
+from .._runtime.callbacks import await_callbacks
+from .._runtime.native import process_identity
+from .._runtime.scope import Stack
+from .._runtime.signals import Signal, ThreadSignal
+from .._runtime.time import now
+from .._runtime.worker import Worker
+from ..errors import Invalid, Unavailable
+from .lease import CLOSED, Hold
+from .queues import LocalQueues
+from .request import Request
+from .session import Session
+from .shortcut import Shortcut, ShortcutOffer
+
+EXIT_SECONDS = 2.0  # how long an exit waits for the service, unless a run succeeded
+_READER_IDLE_SECONDS = 2.0
+_MAX_QUIET_SECONDS = 5.0
+
+_instances: "weakref.WeakSet[ProcessState]" = weakref.WeakSet()
+exiting = False
+
+
+class Query:
+    """A single call. The caller reads `result` after its signal."""
+
+    def __init__(
+        self, method: str, fields: str, session: Session | None, signal: Signal
+    ) -> None:
+        self.method = method
+        self.fields = fields
+        self.session = session
+        self.signal = signal
+        self.result: Result = {}
+        self.finish: Callable[[Result], None] = lambda result: None
+
+
+class ProcessState:
+    """A worker with its sessions and requests. A forked child makes its own.
+
+    Its methods run on the worker thread.
+    """
+
+    def __init__(
+        self, settings: Settings, connect: Callable[[Worker], Transport]
+    ) -> None:
+        self.settings = settings
+        self.identity = process_identity()
+        self.worker = Worker(self)
+        self.shortcuts = ShortcutOffer(self.worker)
+        self.closed = False
+        self.current: Session | None = None
+        self.requests: dict[Request, None] = {}
+        self.waiting: set[Request] = set()  # only if there is a limit
+        self.queues = LocalQueues()
+        self._transport = connect(self.worker)
+        self._sessions: list[Session] = []
+        self._queries: set[Query] = set()
+        self._reader: Channel | None = None  # for calls without a session
+        self._read_at = 0.0
+        _instances.add(self)
+
+    def session(self) -> Session:
+        """Return the current session, or start one."""
+        if self.current:
+            self.current.check()  # its requests go first to the next one
+        if self.current is None or self.current.has_ended:
+            self.current = Session(self.settings, self.worker, self._transport)
+            self._sessions.append(self.current)
+        return self.current
+
+    def release(
+        self,
+        session: Session,
+        holds: list[Hold],
+        failed: bool,
+        started: bool,
+        signal: Signal | None,
+        shortcut: Shortcut | None = None,
+    ) -> None:
+        """Release the holds. Set `signal` when that is done, or takes too long."""
+        slot = None
+        if shortcut:
+            shortcut.return_lane()
+            slot = shortcut.slot
+        if signal is None:
+            return session.release(holds, failed, started, lambda: None, slot)
+        notify = self.worker.notify
+        is_run = started and holds[0].carries_outcome()
+
+        def give_up() -> None:
+            session.give_up_outcomes(holds)
+            notify(signal)
+
+        limit = self.settings.ttl if is_run else self.settings.patience
+        timer = self.worker.call_later(limit, give_up)
+
+        def done() -> None:
+            timer.cancel()
+            notify(signal)
+
+        session.release(holds, failed, started, done, slot)
+
+    def query(self, query: Query, timeout: float) -> None:
+        """Make a call, and give up after `timeout` seconds."""
+        channel = query.session or self._open_reader()
+
+        def finish(result: Result) -> None:
+            if query in self._queries:
+                self._queries.remove(query)
+                self._read_at = now()
+                timer.cancel()
+                channel.forget(call)
+                query.result = result
+                self.worker.notify(query.signal)
+
+        def give_up() -> None:
+            cause = call.failure or "the service did not answer in time"
+            finish(Unavailable(f"{query.method}: {cause}"))
+
+        call, query.finish = Call(query.method, query.fields, finish), finish
+        self._queries.add(query)
+        timer = self.worker.call_later(timeout, give_up)
+        if self.closed and query.session is None:
+            finish(Invalid("the client is closed"))
+            self._close_reader()
+        else:
+            channel.send(call)
+
+    def close(self, stack: Stack, grace: float, signal: Signal) -> None:
+        """Refuse new requests, end the sessions, and then set `signal`."""
+        self.worker.notify_when_stopped(signal)
+        self.closed = True
+        # The newest go first, so that none is admitted in the place of another.
+        for request in reversed(list(self.requests)):
+            request.fail(Invalid("the client is closed"))
+        for query in list(self._queries):
+            query.finish(Invalid("the client is closed"))
+        self._close_reader()
+        for session in self._sessions:
+            if not session.close(stack, grace):
+                self.worker.notify(signal)
+
+    def exit(self, signal: Signal) -> None:
+        """End the session, unless daemon threads may be working under its locks."""
+        for request in reversed(list(self.requests)):
+            request.abandon(None)  # only a daemon thread can be waiting
+        self._queries.clear()
+        self._close_reader()
+        session = self.current
+
+        def end() -> None:
+            if session and (session.has_ended or session.holds_by_name):
+                return signal.set()
+            if session:
+                session.end(CLOSED)
+            self.worker.notify_when_stopped(signal)
+
+        if session and not session.finished:
+            session.when_settled(end)
+        else:
+            signal.set()
+
+    def before_sleep(self) -> None:
+        """Offer a shortcut, unless a new request might have to queue or fail."""
+        if self.current and not (self.requests or self.closed):
+            self.shortcuts.offer(self.current)
+
+    def after_sleep(self) -> None:
+        """Take the shortcut back."""
+        self.shortcuts.retract()
+
+    def is_busy(self) -> bool:
+        """Report whether the worker is still needed."""
+        if self._reader or self.requests:
+            return True
+        for session in self._sessions:
+            if not session.finished:
+                return True
+        return bool(self._queries)
+
+    def tick(self) -> None:
+        """Check the sessions' time limits, and forget what has ended."""
+        for session in self._sessions[:]:
+            session.tick()
+        self._sessions = [session for session in self._sessions if not session.finished]
+        for query in list(self._queries):
+            if query.session and query.session.has_ended:
+                query.finish(SessionLost("the session has ended"))
+        if self._reader:
+            self._reader.tick()
+            if not self._queries and now() - self._read_at > _READER_IDLE_SECONDS:
+                self._close_reader()
+
+    def quiet_seconds(self) -> float:
+        """Return for how long no tick is needed."""
+        if self.requests or self._queries or self._reader:
+            return 0.0
+        limits = [session.quiet_seconds() for session in self._sessions]
+        return min([_MAX_QUIET_SECONDS, *limits])
+
+    def _open_reader(self) -> Channel:
+        if self._reader is None:
+            self._reader = self._transport.channel(None, lambda: None)
+        return self._reader
+
+    def _close_reader(self) -> None:
+        if self._reader:
+            self._reader.close()
+            self._reader = None
+
+
+@atexit.register
+def _exit() -> None:
+    global exiting
+    exiting = True
+    began, signals = now(), {}
+    for state in list(_instances):
+        if state.identity == process_identity() and state.worker.running:
+            signals[state] = ThreadSignal()
+            state.worker.post(state.exit, signals[state])
+    for state, signal in signals.items():
+        signal.wait(max(began + EXIT_SECONDS - now(), 0))
+        # A signal may have interrupted the wait for a finished job's release.
+        session, deadline = state.current, began + state.settings.ttl
+        while session and session.owes_success() and now() < deadline:
+            signal.wait(0.1)
+    await_callbacks(0.5)

@@ -1,0 +1,250 @@
+"""Acquires one lock or a set, on the worker thread."""
+
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from .._rpc.transport import Result
+from .._runtime.callbacks import warn_once
+from .._runtime.scope import Scope
+from .._runtime.signals import Signal
+from .._runtime.time import now
+from .._runtime.worker import Timer
+from ..errors import Busy, Closed, HoldfastError, Invalid, Limit, Unavailable
+from .ask import Ask, acquire_fields
+from .lease import Hold, Terms
+from .queues import MAX_WAITS
+from .session import Session
+from .shortcut import Shortcut
+
+if TYPE_CHECKING:
+    from .process import ProcessState
+
+_MIN_OPEN_SECONDS = 1.0
+_POLL_SECONDS = 1.0  # between tries, while the session can take no further wait
+
+
+class Request:
+    """One call of `acquire` or `lock_all`. It ends with all holds or none.
+
+    The caller creates it, and reads `holds` or `error` after its signal.
+    """
+
+    def __init__(
+        self,
+        state: "ProcessState",
+        wants: Sequence[Terms],
+        wait: float,
+        scope: Scope | None,
+        signal: Signal,
+    ) -> None:
+        self.holds: list[Hold] = []
+        self.error: HoldfastError | None = None
+        self.session: Session | None = None
+        self.try_only: list[str] = []  # locks for which it must not wait
+        self._state = state
+        self._wants = wants
+        self._want = wants[0]
+        self._wait = wait
+        self._scope = scope
+        self._signal: Signal | None = signal
+        self._started_at = 0.0
+        self._is_pending = False
+        self._may_wait = wait > 0
+        self._over_limit = False  # whether max_waits keeps it from waiting
+        self._in_queue = False
+        self._ask: Ask | None = None
+        self._shortcut: Shortcut | None = None  # used for the first ask
+        self._is_withdrawing = False
+        self._was_queued = False  # whether the service has confirmed a whole wait
+        self._timer: Timer | None = None
+
+    def submit(self) -> None:
+        """Hand the request to the worker. Only this runs on the caller's thread."""
+        state = self._state
+        if state.settings.max_waits is None and (shortcut := state.shortcuts.take()):
+            waits = self._wants_to_wait()
+            fields = acquire_fields(shortcut.lane[1], self._want, waits)
+            shortcut.send("Acquire", fields, self._start, shortcut)
+        else:
+            state.worker.post_for(self._signal, self._start, None)
+
+    def ask(self) -> None:
+        """Ask for the next lock, as soon as the session is open."""
+        if not self._is_pending or self._ask or self._is_withdrawing:
+            return
+        if self.session is None:
+            self.session = self._state.session()
+            self.session.requests[self] = None
+        session, shortcut, self._shortcut = self.session, self._shortcut, None
+        if shortcut and shortcut.session is not session:
+            shortcut = None
+        if session.is_open:
+            waits = self._wants_to_wait() and session.waits < MAX_WAITS
+            self._ask = Ask(session, self._want, waits, self._answered)
+            self._ask.start(shortcut)
+
+    def fail(self, error: HoldfastError) -> None:
+        """Give the caller an error, once the locks that it has are released."""
+        if self._is_pending:
+            error.lock = error.lock or self._want.name
+            self.error = error
+            self.abandon(self._signal)
+
+    def abandon(self, signal: Signal | None) -> None:
+        """Undo the request, whatever its state, and then set `signal`."""
+        self._signal = None
+        if ask := self._ask:
+            self._ask = None
+            ask.withdraw()
+        self._finish()
+        if self.holds and self.session:
+            self._state.release(self.session, self.holds, True, False, signal)
+        elif signal:
+            self._state.worker.notify(signal)
+
+    def session_ended(self) -> None:
+        """Ask again in a new session, unless that cannot help."""
+        session = self.session
+        if session is None or not self._is_pending:
+            return
+        self._ask, self._is_withdrawing = None, False
+        # A wait without a limit is the default, and must not hide a wrong address.
+        awaits_server = self._may_wait and self._wait < math.inf
+        if self.holds:
+            self._check_members()
+        elif session.failure and not (awaits_server and session.may_open_later()):
+            self.fail(session.opening_failure())
+        else:
+            if session.failure:
+                warn_once(f"{session.failure}; trying again until the wait is over")
+            del session.requests[self]
+            self.session = None
+            self.ask()
+
+    def _start(self, shortcut: Shortcut | None) -> None:
+        state, self._shortcut = self._state, shortcut
+        self._is_pending, self._started_at = True, now()
+        if self._wait and (limit := state.settings.max_waits):
+            self._over_limit = len(state.waiting) >= limit
+            if not self._over_limit:
+                state.waiting.add(self)
+        state.requests[self] = None
+        if state.closed:
+            return self.fail(Invalid("the client is closed"))
+        if 0 < self._wait < math.inf:
+            self._timer = state.worker.call_later(self._wait, self._end_wait)
+        self._begin_lock()
+
+    def _wants_to_wait(self) -> bool:
+        if self._over_limit or self._want.name in self.try_only:
+            return False
+        return self._may_wait
+
+    def _begin_lock(self) -> None:
+        self._in_queue = self._wants_to_wait()
+        if not self._in_queue or self._state.queues.enter(self._want.name, self):
+            self.ask()
+
+    def _leave_queue(self) -> None:
+        if self._in_queue:
+            self._in_queue = False
+            self._state.queues.leave(self._want.name, self)
+
+    def _finish(self) -> None:
+        if not self._is_pending:
+            return
+        self._is_pending = False
+        del self._state.requests[self]
+        self._state.waiting.discard(self)
+        if self.session:
+            del self.session.requests[self]
+        if self._timer:
+            self._timer.cancel()
+        self._leave_queue()
+
+    def _answered(self, result: Result) -> None:
+        assert self.session and self._ask
+        waited, self._ask = self._ask.waits, None
+        if isinstance(result, HoldfastError):
+            return self._refused(result, waited)
+        if self.session.lease.loss():
+            return self.session.check()
+        if result.get("ended"):
+            return self.ask()
+        hold = self.session.add_hold(self._want, result["grant"], self._scope)
+        self.holds.append(hold)
+        if len(self.holds) < len(self._wants):
+            self._leave_queue()
+            self._want, self._was_queued = self._wants[len(self.holds)], False
+            hold.watch(lambda: self._state.worker.post(self._check_members))
+            return self._begin_lock()
+        self._finish()
+        if signal := self._signal:
+            self._signal = None  # it leads to the caller's task, and so to the grant
+            self._state.worker.notify(signal)
+
+    def _refused(self, error: HoldfastError, waited: bool) -> None:
+        fields = self._want.fields
+        has_run = isinstance(error, Closed) and fields.keys() & {"oncePerMs", "onceFor"}
+        if waited or has_run or not isinstance(error, (Busy, Closed)):
+            self.fail(error)
+        elif self._wants_to_wait():
+            self._state.worker.call_later(_POLL_SECONDS, self.ask)
+        elif self._wait and not self._may_wait:
+            self.fail(self._timed_out(error))
+        elif self._over_limit and isinstance(error, Busy):
+            self.fail(
+                Limit(
+                    f"cannot wait for lock {self._want.name!r}: this client already "
+                    f"has {self._state.settings.max_waits} waits; raise max_waits"
+                )
+            )
+        else:
+            self.fail(error)
+
+    def _check_members(self) -> None:
+        """Fail if an earlier member of the set is lost."""
+        if self._is_pending:
+            for hold in self.holds:
+                if loss := hold.loss():
+                    return self.fail(loss.error(hold.want.name))
+
+    def _end_wait(self) -> None:
+        """Withdraw the wait and try once more, to get the service's own verdict."""
+        self._may_wait = False
+        ask, worker = self._ask, self._state.worker
+        if ask and ask.waits:
+            queued = ask.queued
+
+            def try_once() -> None:
+                self._is_withdrawing, self._was_queued = False, queued
+                self.ask()
+
+            self._ask, self._is_withdrawing = None, True
+            ask.withdraw(try_once)
+        self._leave_queue()
+        self.ask()
+        if self.session and not self.session.is_open:
+            left = self._started_at + _MIN_OPEN_SECONDS - now()
+            self._timer = worker.call_later(left, self._end_opening)
+        else:
+            self._end_opening()
+
+    def _end_opening(self) -> None:
+        if self.session and not self.session.is_open:
+            return self.fail(self.session.opening_failure())
+        patience = self._state.settings.patience
+        self._timer = self._state.worker.call_later(patience, self._give_up)
+
+    def _give_up(self) -> None:
+        if self._was_queued:
+            return self.fail(self._timed_out(None))
+        problem = "the service did not answer within the wait"
+        self.fail(Unavailable(f"acquire {self._want.name!r}: {problem}"))
+
+    def _timed_out(self, refusal: HoldfastError | None) -> Busy:
+        message = f"lock {self._want.name!r} was not granted within {self._wait:g} s"
+        error = Busy(f"{message} ({refusal})" if refusal else message)
+        error.holder = refusal.holder if isinstance(refusal, Busy) else None
+        return error

@@ -1,0 +1,403 @@
+"""One session: its holds, their release, and its end."""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from .._config.settings import Settings
+from .._rpc.replies import Message, SessionLost
+from .._rpc.transport import Call, Channel, Result, Slot, Transport, members
+from .._runtime.callbacks import warn
+from .._runtime.scope import Scope, Stack
+from .._runtime.time import now
+from .._runtime.worker import TICK_SECONDS, Worker
+from ..errors import HoldfastError, Unavailable
+from .closing import Closing
+from .lanes import Lanes
+from .lease import CLOSED, DROPPED, RELEASED, SESSION_ENDED, Hold, Lease, Loss, Terms
+from .renewal import Renewal
+from .shortcut import Shortcut
+
+if TYPE_CHECKING:
+    from .ask import Ask
+    from .request import Request
+
+
+class Session:
+    """Opens at once, and ends when it is idle, lost or closed.
+
+    Its methods run on the worker thread. Callers only read `holds_by_name`.
+    """
+
+    def __init__(
+        self, settings: Settings, worker: Worker, transport: Transport
+    ) -> None:
+        self.settings = settings
+        self.worker = worker
+        self.lease = Lease(settings.ttl - settings.margin)
+        self.lanes = Lanes()
+        self.spare_lanes: list[tuple[int, str]] = []  # taken for shortcuts
+        self.waits = 0  # asks that the service may have queued
+        self.without_lane: "OrderedDict[Ask, None]" = OrderedDict()
+        self.requests: "dict[Request, None]" = {}  # in the order of their arrival
+        self.holds_by_name: dict[str, list[Hold]] = {}  # those not being released
+        self.is_open = False
+        self.has_ended = False  # whether the end of the lease has been handled
+        self.finished = False  # whether nothing is left to tell the service
+        self.failure: HoldfastError | None = None  # why it could not be opened
+        self._transport = transport
+        self._channel: Channel | None = None
+        self._releases: dict[Hold, list[Callable[[], None]]] = {}
+        self._cleanups = 0  # releases and withdrawals that are under way
+        self._when_settled: list[Callable[[], None]] = []
+        # The releases that carry an outcome, and whether it is a success.
+        self._outcomes: dict[Hold, bool] = {}
+        self._closing: Closing | None = None
+        self._used_at = now()
+        self._renewal = Renewal(
+            settings,
+            transport.caller(),
+            self.lease,
+            lambda result: worker.post(self._opened, result),
+            lambda: worker.post(self.check),
+        )
+        try:
+            worker.start_helper(self._renewal.run)
+        except RuntimeError as error:
+            worker.post(self._opened, Unavailable(f"no thread can be started: {error}"))
+
+    def holds(self) -> list[Hold]:
+        """Return the holds whose work may still be running."""
+        return [hold for holds in self.holds_by_name.values() for hold in holds]
+
+    def opening_failure(self) -> HoldfastError:
+        """Describe why the session is not open."""
+        error = self.failure or self._renewal.failure
+        if error is None:
+            servers = ", ".join(map(str, self.settings.addresses))
+            return Unavailable(f"{servers} did not answer within the wait")
+        return type(error)(*error.args)  # several callers may share the failure
+
+    def may_open_later(self) -> bool:
+        """Report whether the opening failed for lack of a server, not for a mistake."""
+        return self.failure is self._renewal.failure
+
+    def send(self, call: Call) -> None:
+        """Start a call. It gets no result if the session ends first."""
+        if self._channel and not self.has_ended:
+            self._channel.send(call)
+
+    def forget(self, call: Call) -> None:
+        """Stop resending a call."""
+        if self._channel and not self.has_ended:
+            self._channel.forget(call)
+
+    def make_shortcut(self) -> Shortcut | None:
+        """Reserve what a caller needs to send one call itself."""
+        if self.has_ended or self._channel is None or self.lanes.exhausted:
+            return None
+        if slot := self._channel.reserve():
+            lane = self.spare_lanes.pop() if self.spare_lanes else self.lanes.take()
+            return Shortcut(self, slot, lane)
+        return None
+
+    def add_hold(self, want: Terms, grant: Message, scope: Scope | None) -> Hold:
+        """Record a new grant."""
+        hold = Hold(self.lease, want, grant, scope)
+        self.holds_by_name.setdefault(want.name, []).append(hold)
+        if (keys := grant.get("forgottenEarly")) and "rememberMs" in want.fields:
+            warn(
+                f'lock "{want.name}" has forgotten {keys} keys early, '
+                "because it has too many: they can run again"
+            )
+        return hold
+
+    def owes_success(self) -> bool:
+        """Report whether a successful run is still unrecorded. Any thread may ask."""
+        return any(self._outcomes.copy().values())
+
+    def release(
+        self,
+        holds: list[Hold],
+        failed: bool,
+        started: bool,
+        then: Callable[[], None],
+        slot: Slot | None = None,
+    ) -> None:
+        """Release the holds, and call `then` when all are confirmed or cannot be.
+
+        Unless the work has `started`, a period or a key is refunded first. With
+        a `slot`, the caller has written the release of its only hold.
+        """
+        left = len(holds)
+
+        def one_done() -> None:
+            nonlocal left
+            left -= 1
+            if left == 0:
+                then()
+
+        for hold in holds:
+            hold.give_up()
+        self.announce(holds)
+        for hold in holds:
+            self._release(hold, failed, started, one_done, slot)
+        if self._closing:
+            self._closing.forget(holds)
+
+    def give_up_outcomes(self, holds: list[Hold]) -> None:
+        """Report a loss for each run whose release is still not confirmed."""
+        for hold in holds:
+            if hold in self._outcomes:
+                hold.correct(self.lease.loss() or Loss("unreachable"))
+                self.announce([hold])
+                del self._outcomes[hold]
+
+    def drop(self, holds: list[Hold]) -> None:
+        """Release after one TTL, which gives work that still runs time to end.
+
+        The service skips the lock-delay after a release, so that passes here too.
+        """
+        self.lose(holds, DROPPED)
+        if self._closing:
+            self._closing.forget(holds)
+        delay = max(hold.want.fields.get("lockDelayMs", 0) for hold in holds) / 1000
+        self.worker.call_later(
+            self.settings.ttl + delay,
+            lambda: self.release(holds, True, True, lambda: None),
+        )
+
+    def lose(self, holds: list[Hold], loss: Loss) -> None:
+        """End the holds that are still held, and tell their listeners."""
+        for hold in holds:
+            hold.end(loss)
+        self.announce(holds)
+
+    def announce(self, holds: Iterable[Hold]) -> None:
+        """Wake the listeners of the holds that have ended, and log the losses."""
+        lost = []
+        for hold in holds:
+            if (loss := hold.loss()) and not hold.announced:
+                hold.wake_watchers()
+                if loss is not RELEASED:
+                    hold.announced = True
+                    lost.append((hold.want.name, loss))
+        if lost:
+            name, loss = lost[0]
+            more = f", and {len(lost) - 1} more" if lost[1:] else ""
+            warn(f"{loss.error(name)}{more}")
+
+    def insist(
+        self,
+        method: str,
+        fields: str,
+        then: Callable[[Message], None],
+        slot: Slot | None = None,
+        tries: int = 0,
+    ) -> None:
+        """Repeat a call that frees something, whatever the error."""
+
+        def answered(result: Result) -> None:
+            if not isinstance(result, HoldfastError):
+                then(result)
+            elif isinstance(result, SessionLost):
+                self.lost()
+            elif result.kind == "not-held":
+                then({"ended": True})
+            else:
+                pause = min(0.02 * 2 ** min(tries, 20), self.settings.interval)
+                self.worker.call_later(
+                    pause, lambda: self.insist(method, fields, then, None, tries + 1)
+                )
+
+        call = Call(method, fields, answered)
+        call.slot = slot
+        self.send(call)
+
+    def begin_cleanup(self) -> None:
+        """Count a release or a withdrawal, which keeps the session open."""
+        self._cleanups += 1
+
+    def end_cleanup(self) -> None:
+        """Undo `begin_cleanup`."""
+        self._cleanups -= 1
+        self._used_at = now()
+        while self._when_settled and self._cleanups == 0:
+            self._when_settled.pop(0)()
+
+    def when_settled(self, function: Callable[[], None]) -> None:
+        """Call a function once no release or withdrawal is under way."""
+        if self._cleanups and not self.has_ended:
+            self._when_settled.append(function)
+        else:
+            function()
+
+    def close(self, stack: Stack, grace: float) -> bool:
+        """End the session after its work. Return whether the caller can wait."""
+        if self.has_ended:
+            self.worker.call_later(self.settings.patience, self._finish)
+            return True
+        self._closing = self._closing or Closing(self, self._free_locks)
+        return self._closing.join(stack, grace)
+
+    def lost(self) -> None:
+        """Handle the service's answer that the session is unknown."""
+        for hold in self._releases:
+            hold.correct(SESSION_ENDED)
+        self.end(SESSION_ENDED)
+
+    def end(self, loss: Loss) -> None:
+        """End the lease, with all its holds."""
+        self.lease.end(loss)
+        self.check()
+
+    def check(self) -> None:
+        """Act on revocations, and on the end of the lease."""
+        if self.has_ended:
+            return
+        if loss := self.lease.loss():
+            self._on_end(loss)
+        elif self.lease.revoked:
+            self.announce(self.holds())
+
+    def tick(self) -> None:
+        """Check the lease, the channel, and whether the session is idle."""
+        self.check()
+        if self._channel:
+            self._channel.tick()
+        if self.has_ended:
+            return
+        if (left := self.lease.remaining()) < TICK_SECONDS:
+            self.worker.call_later(left, self.check)
+        if self.requests or self.holds_by_name or self._cleanups:
+            self._used_at = now()
+        elif now() - self._used_at > self.settings.interval:
+            self.end(CLOSED)
+
+    def quiet_seconds(self) -> float:
+        """Return for how long no tick is needed, if there are no requests."""
+        if self._cleanups:
+            return 0.0
+        left = self.lease.remaining()
+        if self.holds_by_name:
+            return left
+        return min(left, self._used_at + self.settings.interval - now())
+
+    def _opened(self, result: Result) -> None:
+        if isinstance(result, HoldfastError):
+            self.failure = result
+            return self.end(Loss("unreachable", str(result)))
+        if self.has_ended:
+            return
+        self.is_open = self._transport.in_session = True
+        self._channel = self._transport.channel(result, self._renewal.renew_now)
+        for request in list(self.requests):
+            request.ask()
+
+    def _release(
+        self,
+        hold: Hold,
+        failed: bool,
+        started: bool,
+        then: Callable[[], None],
+        slot: Slot | None = None,
+    ) -> None:
+        if hold in self._releases:
+            return self._releases[hold].append(then)
+        if not self._unlist(hold):
+            return then()
+        if started and hold.carries_outcome():
+            self._outcomes[hold] = not failed
+        if self.has_ended:
+            self.give_up_outcomes([hold])
+            return then()
+        self._releases[hold] = [then]
+        self.begin_cleanup()
+        fields = f'"grant":"{hold.number}"'
+        if failed or hold.loss() is not RELEASED:
+            fields += ',"failed":true'
+
+        def released(reply: Message) -> None:
+            self._outcomes.pop(hold, None)
+            if reply.get("ended"):
+                hold.correct(Loss("revoked"))
+                self.announce([hold])
+            for function in self._releases.pop(hold):
+                function()
+            self.end_cleanup()
+
+        def release(_: object = None) -> None:
+            self.insist("Release", fields, released, slot)
+
+        if not started and hold.want.fields.keys() & {"oncePerMs", "onceFor"}:
+            self.send(Call("RefundPeriod", members(token=hold.token), release))
+        else:
+            release()
+
+    def _unlist(self, hold: Hold) -> bool:
+        """Remove a hold from the running ones. Return False if it was not there."""
+        holds = self.holds_by_name.get(hold.want.name, [])
+        if hold not in holds:
+            return False
+        holds.remove(hold)
+        if not holds:
+            del self.holds_by_name[hold.want.name]
+        return True
+
+    def _free_locks(self, stopped: set[Hold]) -> None:
+        """End the session for `close`. Work that may still run keeps its lock-delay."""
+        holds = self.holds()
+        delayed = {h for h in holds if "lockDelayMs" in h.want.fields} - stopped
+        for hold in holds:
+            if not delayed:
+                self._unlist(hold)  # the end of the session frees it
+            elif hold not in delayed:
+                self._release(hold, True, True, lambda: None)
+        # Ending the session first would turn a successful run into a failed one.
+        self.when_settled(lambda: self.end(CLOSED))
+        self._limit_closing(now() + self.settings.ttl)
+
+    def _limit_closing(self, deadline: float) -> None:
+        """Wait for outcomes while the lease lasts, and briefly for everything else."""
+        if self._outcomes and now() < deadline:
+            self.worker.call_later(TICK_SECONDS, lambda: self._limit_closing(deadline))
+        else:
+            self.worker.call_later(self.settings.patience, self._finish)
+
+    def _on_end(self, loss: Loss) -> None:
+        self.has_ended = True
+        self._transport.in_session = False
+        self._renewal.stop()
+        if self._channel:
+            self._channel.forget_all()
+        self.give_up_outcomes(list(self._outcomes))
+        self.announce([*self.holds(), *self._releases])
+        releases, self._releases = self._releases, {}
+        for function in [f for functions in releases.values() for f in functions]:
+            function()
+        for request in list(self.requests):
+            request.session_ended()
+        while self._when_settled:
+            self._when_settled.pop(0)()
+        if loss.cause == SESSION_ENDED.cause or not self.is_open:
+            self._finish()
+        elif loss is CLOSED:
+            self._tell_service()
+        else:  # the work is still stopping
+            self.worker.call_later(self.settings.margin, self._tell_service)
+
+    def _tell_service(self) -> None:
+        """End the session at the service, so that others need not wait for the TTL."""
+        delayed = any("lockDelayMs" in hold.want.fields for hold in self.holds())
+        if delayed or self._channel is None:
+            return self._finish()  # an expiry starts the lock-delay; an end skips it
+        self._channel.send(Call("EndSession", "", lambda _: self._finish()))
+        self.worker.call_later(self.settings.ttl, self._finish)
+
+    def _finish(self) -> None:
+        self.finished = True
+        if not self.has_ended:
+            self.end(CLOSED)
+        if channel := self._channel:
+            self._channel = None
+            channel.close()
