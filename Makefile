@@ -133,10 +133,10 @@ test-portable: ## test the process supervision that macOS uses, on Linux
 	$(INTEGRATION) -tags integration,portable -count 1 -run '$(PORTABLE)' ./cmd/holdfast
 
 # make test runs the first seed of the progress test.
-test-simulator: build
+test-simulator: build planted-overlay
 	$(BIN) sim --seeds $(SIMWORLDS)
 	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
-	$(GO) test -vet=off -timeout 60m -tags planted,integration -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
+	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
@@ -161,7 +161,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	@for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff) || exit 1; done
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
 	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
-	bin/lint -tags planted,integration ./internal/cli/simcmd ./internal/planted ./sim/... ./cmd/holdfast
+	bin/lint -tags planted,integration ./internal/cli/simcmd ./sim/... ./cmd/holdfast
 	internal/tools/web/install
 	internal/tools/web/node_modules/.bin/tsc -p internal/tools/web
 	internal/tools/web/install $(ETCD_CLIENTS)
@@ -241,8 +241,17 @@ chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); so
 steady: build ## hold one lock for STEADYTIME (90m) under light load and faults, and check that no resource grows
 	$(GO) run ./chaos/steady -holdfast $(BIN) -for $(STEADYTIME)
 
-sim-planted: ## disable each protocol rule in turn and check that the simulator notices (SEED sets the first seed)
-	@HOLDFAST_PLANTED=all HOLDFAST_SEED=$(SEED) $(GO) test -tags planted,integration -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim/internal/bugs -v | grep -v '^=== '
+PLANTED := -tags planted,integration -overlay bin/planted/overlay.json
+
+.PHONY: planted-overlay build-planted
+planted-overlay:
+	@$(GO) run ./internal/planted/overlay
+
+build-planted: planted-overlay ## build bin/holdfast-planted, which has sim --plant NAME
+	$(GO) build $(PLANTED) -o $(BIN)-planted ./cmd/holdfast
+
+sim-planted: planted-overlay ## plant each bug in turn and check that it is caught (BUG selects one, SEED sets the first seed)
+	@HOLDFAST_PLANTED=$(or $(BUG),all) HOLDFAST_SEED=$(SEED) $(GO) test -vet=off $(PLANTED) -timeout 0 -count 1 -run '^TestEachPlantedBugIsCaught$$' ./sim/internal/bugs -v | grep -v '^=== '
 
 fuzz: ## run each fuzz target for a minute
 	internal/tools/fuzz 1m

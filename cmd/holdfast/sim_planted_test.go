@@ -35,3 +35,12 @@ func TestPlantedFailureIsShrunkAndReplayed(t *testing.T) {
 		t.Errorf("%s: code %d, %s", clean, code, stdout)
 	}
 }
+
+// A misspelled bug planted nothing, and the run reported that nothing was violated.
+func TestUnknownPlantedBugIsRefused(t *testing.T) {
+	t.Parallel()
+	code, _, stderr := runSim(t, "--seed", "1", "--plant", "B3-typo")
+	if code != exit.Usage || !strings.Contains(stderr, `no bug "B3-typo"`) {
+		t.Errorf("code %d, stderr %q", code, stderr)
+	}
+}

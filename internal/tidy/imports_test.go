@@ -3,6 +3,7 @@
 package tidy
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,7 @@ import (
 var (
 	public = []string{"", "fence", "driver", "engine", "gate", "elect", "shard", "adaptor"}
 	// leaves belong to no layer, and import none.
-	leaves  = []string{"internal/asynclog", "internal/input", "internal/pki", "internal/planted", "internal/platform"}
+	leaves  = []string{"internal/asynclog", "internal/input", "internal/pki", "internal/platform"}
 	product = slices.Concat(public, leaves, []string{"wire", "server", "sim", "internal/foreign"})
 
 	stateMachines = []string{"server/core", "server/lease", "server/replica"}
@@ -43,7 +44,7 @@ var allowedImports = map[string][]string{
 	"internal/client":              with(leaves, "fence", "driver"),
 	"internal/client/clientconfig": with(leaves, "server/tlsfiles"),
 	"internal/client/inflight":     nil,
-	"internal/client/watchdog":     {"internal/planted", "internal/client/inflight"},
+	"internal/client/watchdog":     {"internal/client/inflight"},
 	"internal/foreign":             with(leaves, "", "driver", "engine", "internal/client"),
 	"internal/sessionconn":         {"wire"},
 
@@ -57,14 +58,14 @@ var allowedImports = map[string][]string{
 	// The server.
 	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
-	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/planted"},
-	"server/lease":    {"server/core", "internal/planted"},
+	"server/core":     {"internal/node/keyspace", "internal/node/policy"},
+	"server/lease":    {"server/core"},
 	"server/peer":     nil,
-	"server/replica":  {"server/core", "internal/planted"},
+	"server/replica":  {"server/core"},
 	"server/store":    {"internal/platform"},
 	"server/tlsfiles": {"internal/input", "internal/pki"},
 
-	"internal/node":                   with(stateMachines, "internal/planted"),
+	"internal/node":                   stateMachines,
 	"internal/node/policy":            nil,
 	"internal/node/policy/policyfile": {"internal/node/policy", "fence", "internal/input"},
 
@@ -72,7 +73,7 @@ var allowedImports = map[string][]string{
 	"cmd/holdfast":       {"internal/cli"},
 	"internal/cli":       with(product, "lab", "internal/harness", "internal/client/clientconfig", "internal/node/policy"),
 	"internal/harness":   product,
-	"sim":                with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "internal/planted", "fence", "gate/memgate"),
+	"sim":                with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "fence", "gate/memgate"),
 	"lab":                with(product, "internal/harness"),
 	"lab/internal/shots": {"internal/harness/proc", "internal/testkit/browser"},
 	"examples":           public,
@@ -90,6 +91,7 @@ var allowedImports = map[string][]string{
 	"internal/release":                      {"internal/cli"},
 	"clients":                               nil,
 	"internal/compat":                       nil,
+	"internal/planted":                      nil,
 	"internal/tidy":                         nil,
 	"internal/tools":                        nil,
 	"deploy":                                nil,
@@ -97,7 +99,6 @@ var allowedImports = map[string][]string{
 	"internal/asynclog": nil,
 	"internal/input":    nil,
 	"internal/pki":      nil,
-	"internal/planted":  nil,
 	"internal/platform": nil,
 }
 
@@ -166,6 +167,9 @@ func TestImportRules(t *testing.T) {
 			continue
 		}
 		for _, imp := range s.imports() {
+			if within(imp, module+"/internal/planted") && bytes.HasPrefix(s.text, []byte("//go:build planted\n")) {
+				continue // this file is not part of the product
+			}
 			if target, ours := folderOf(imp); ours && !mayImport(folder, target, s.test) {
 				t.Errorf("%s imports %s, but %q may import only %q", s.path, imp, rule, allowedImports[rule])
 			}
@@ -181,6 +185,7 @@ func TestImportRulesRefuseUpwardImports(t *testing.T) {
 		{"wire", "server/core"}, {"internal/client/watchdog", "fence"}, {"internal/client/endpoint", ""},
 		{"internal/node/nodeloop", "server"}, {"internal/cli/servecmd", "internal/testkit/testwait"},
 		{"internal/harness/proc", "internal/testkit/testwait"}, {"internal/input", "fence"},
+		{"server/core", "internal/planted"}, {"sim", "internal/planted"}, {"internal/cli", "internal/planted"},
 	} {
 		if mayImport(c.folder, c.target, false) {
 			t.Errorf("%q may import %q", c.folder, c.target)

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"time"
-
-	"holdfast/internal/planted"
 )
 
 // acquire grants, queues or refuses a request.
@@ -35,17 +33,19 @@ func (t *step) acquire(c Acquire) Result {
 	}
 	next := *l
 	if !l.inUse() {
-		next.limit = max(c.Limit, 1)
+		next.limit = max(c.Limit, 1) // fixed for as long as anyone holds or waits
 	}
 	if k := t.cannotAsk(&next, c); k != 0 {
 		return t.settleRefused(c.Session, c.Request, wanted, t.acquireRefusal(k, &next, c))
 	}
-	if at, ok := t.room(&next, c.Shared); ok && (next.waiters == 0 || c.Shared && planted.On("I5-reader-overtakes")) {
-		r := t.grantTo(next, &a, at)
-		t.began(&a)
-		return r
+	at, fits := t.room(&next, c.Shared)
+	if !fits || next.waiters != 0 {
+		// Even a reader that fits must queue, or readers could starve a waiting writer.
+		return t.join(next, a)
 	}
-	return t.join(next, a)
+	granted := t.grantTo(next, &a, at)
+	t.began(&a)
+	return granted
 }
 
 // checkAcquire returns the rule that the request breaks by itself, or 0.

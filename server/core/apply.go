@@ -3,8 +3,6 @@ package core
 import (
 	"fmt"
 	"slices"
-
-	"holdfast/internal/planted"
 )
 
 // Apply applies one entry of the log and says all that it did. Each entry is
@@ -37,23 +35,19 @@ func (s *State) ApplyInto(a *Applied, e Entry) (err error) {
 	if e.Index <= s.index {
 		return &HaltError{Index: e.Index, Kind: ErrOutOfOrder, Msg: fmt.Sprintf("entry %d has already been applied", s.index)}
 	}
+	// A replica that skipped an unknown command would diverge from those that know it.
+	// It halts instead, before any part of the entry takes effect (D9).
 	for _, c := range e.Commands {
-		if !s.knows(c) && !planted.On("D9-unknown-skipped") {
+		if !s.knows(c) {
 			return &HaltError{Index: e.Index, Kind: ErrUnknownCommand, Msg: fmt.Sprintf("%T: start a newer binary", c)}
 		}
 	}
 	s.index = e.Index
+	// The clock never goes back, although Raft's own entries carry no time (B2).
 	s.clock = max(s.clock, e.Header.Clock)
-	if planted.On("B2-not-the-maximum") {
-		s.clock = e.Header.Clock
-	}
 	a.Results = slices.Grow(a.Results, len(e.Commands))
 	t := step{State: s, out: a}
 	for _, c := range e.Commands {
-		if planted.On("D9-unknown-skipped") && !s.knows(c) {
-			a.Results = append(a.Results, Result{Status: Done})
-			continue
-		}
 		a.Results = append(a.Results, t.run(c))
 		t.finish()
 	}

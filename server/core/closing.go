@@ -1,10 +1,6 @@
 package core
 
-import (
-	"time"
-
-	"holdfast/internal/planted"
-)
+import "time"
 
 // share is the part of a once-per period for which the lock is closed: the
 // rest is for skew and latency (B13).
@@ -38,11 +34,15 @@ func (t *step) close(name string, by SessionID, cause Cause, opensAt Clock) {
 	}
 }
 
-// reopen opens a lock if it is this closing that ended (B8); a late one does
-// nothing.
+// reopen opens a lock whose lock-delay or once-per period has passed.
 func (t *step) reopen(c Reopen) Result {
 	l, ok := t.lock(c.Lock)
-	if !ok || !l.closed() || l.closing != c.Closing && !planted.On("B8-reopens-any") {
+	if !ok || !l.closed() {
+		return Result{Status: Done}
+	}
+	if l.closing != c.Closing {
+		// The lock was closed again after this command was proposed, and the newer
+		// closing must last for its full time (B8).
 		return Result{Status: Done}
 	}
 	t.clearClosing(l, "")

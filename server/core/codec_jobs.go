@@ -1,7 +1,5 @@
 package core
 
-import "holdfast/internal/planted"
-
 // jobKind is kindOf for the commands of [JobsVersion], except acquires.
 func jobKind(c Command) uint64 {
 	switch c.(type) {
@@ -95,15 +93,13 @@ func (x *codec) runsOf(s *State, l *lock) {
 	if x.format < ArchiveVersion && l.job != nil && len(runs) == 0 {
 		runs = []*Run{s.archive.firstDue(l.job).run()} // an older release refuses a backup with an empty lock
 	}
-	if planted.On("D8-no-runs") {
-		runs = l.job.without(func(r *Run) bool { return r != runs[len(runs)-1] })
-	}
 	n := x.count(len(runs), MaxRuns+1, "runs")
 	if !x.writing {
 		runs = make([]*Run, n)
 	}
 	for i, stored := range runs {
-		if r := x.run(stored); !x.writing {
+		r := x.run(stored)
+		if !x.writing {
 			runs[i] = r
 		}
 	}

@@ -3,8 +3,6 @@ package core
 import (
 	"math"
 	"slices"
-
-	"holdfast/internal/planted"
 )
 
 func (x *codec) outcome(o *outcome) {
@@ -111,8 +109,8 @@ func (x *codec) stateLocks(s *State) {
 	}
 }
 
-// oneLock is a lock with its holders and its queue. Reading, l.name is that of
-// the lock before; it returns the name.
+// oneLock writes or reads a lock with its holders and its queue, and returns its name.
+// When reading, l.name is the name of the previous lock, which must sort before it.
 func (x *codec) oneLock(s *State, l lock) string {
 	before := l.name
 	x.text(&l.name, MaxLockName, "name")
@@ -122,16 +120,13 @@ func (x *codec) oneLock(s *State, l lock) string {
 	x.revision(&l.created, s.revision, "creation")
 	x.u32(&l.limit, "limit")
 	x.flag(&l.sealed, "sealed")
-	some := l.hasValue()
-	x.flag(&some, "has a value")
-	if some {
+	hasValue := l.hasValue()
+	x.flag(&hasValue, "has a value")
+	if hasValue {
 		x.revision(&l.modified, s.revision, "modification")
 		x.value(&l.value, MaxValue, "value")
 		x.u64(&l.valueGrant)
 		x.session(&l.valueSession)
-	}
-	if l.inUse() && planted.On("D8-no-closings") {
-		l.closing, l.cause, l.opensAt = 0, 0, 0
 	}
 	closed := l.closed()
 	x.flag(&closed, "closed")
@@ -141,10 +136,10 @@ func (x *codec) oneLock(s *State, l lock) string {
 		x.clock(&l.opensAt, "opening")
 		x.period(&l)
 	}
-	if (some || closed) && x.format >= PolicyVersion {
+	if (hasValue || closed) && x.format >= PolicyVersion {
 		x.owner(&l.owner)
 	}
-	if x.reading() && (some != l.hasValue() || some != (l.value != nil) || closed != l.closed()) {
+	if x.reading() && (hasValue != l.hasValue() || hasValue != (l.value != nil) || closed != l.closed()) {
 		x.corrupt("revision 0 of a value or a closing, or no value")
 	}
 	if x.reading() && l.valueSession != 0 {
@@ -205,9 +200,6 @@ func (x *codec) oneHolder(g grantRules, told Grant) (Grant, grantRules) {
 	x.flag(&g.revoked, "revoked")
 	if g.revoked {
 		x.clock(&g.revokedAt, "revocation")
-		if x.reading() && planted.On("D8-no-mark-clock") {
-			g.revokedAt = 0
-		}
 		x.u8((*uint8)(&g.cause), uint8(ByMaxHold), "revocation's cause")
 		x.text(&g.by, MaxLabel, "revocation's operator")
 		x.u64(&g.burnt)
@@ -267,16 +259,13 @@ func (x *codec) oneWait(w wait, s *State) *wait {
 	return &w
 }
 
-// stateEvents is the ring. Its revisions follow one another up to the
-// present one, so only the number of them is written.
+// stateEvents writes or reads the recent events. Their revisions are consecutive and
+// end at the current one, so only the number of revisions is stored.
 func (x *codec) stateEvents(s *State) {
 	x.what, x.nth = "events", 0
 	groups := uint64(0)
 	if first, ok := s.events.oldest(); ok {
 		groups = uint64(s.revision-first.Revision) + 1
-	}
-	if planted.On("D8-no-events") {
-		groups = 0
 	}
 	x.below(&groups, uint64(s.revision), "number of revisions with events")
 	if x.writing {

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"slices"
 
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/policy"
-	"holdfast/internal/planted"
 )
 
 // The encoding of a state: "HS", the format's version, the head, sessions with
@@ -131,7 +129,7 @@ func newerVersion(v, supports uint32) string {
 	return fmt.Sprintf("cluster version %d: this binary applies up to %d; start a newer one", v, supports)
 }
 
-// state is everything between format and checksum.
+// state writes or reads everything between the format number and the checksum.
 func (x *codec) state(s *State) {
 	x.what = "head"
 	x.fixed(s.domain[:])
@@ -144,9 +142,6 @@ func (x *codec) state(s *State) {
 	x.below(&s.counter, MaxCounter, "counter")
 	x.revision(&s.revision, math.MaxInt64, "revision")
 	x.clock(&s.clock, "clock")
-	if x.reading() && planted.On("D8-no-clock") {
-		s.clock = 0
-	}
 	x.u32(&s.version, "version")
 	if !x.writing && s.version > s.supports {
 		x.fail(ErrNewerFormat, "%s", newerVersion(s.version, s.supports))
@@ -185,8 +180,8 @@ func (x *codec) stateSessions(s *State) {
 	}
 }
 
-// oneSession is a session with its tombstones and lanes. Reading, v.id is that
-// of the session before; it returns the ID.
+// oneSession writes or reads a session with its tombstones and lanes, and returns its ID.
+// When reading, v.id is the ID of the previous session, which must be lower.
 func (x *codec) oneSession(s *State, v session, who identity) SessionID {
 	before := v.id
 	x.session(&v.id)
@@ -206,7 +201,6 @@ func (x *codec) oneSession(s *State, v session, who identity) SessionID {
 	x.text(&who.label, MaxLabel, "label")
 	x.text(&who.host, MaxLabel, "host")
 	x.clock(&who.opened, "opening clock")
-	v.suspected = v.suspected && !planted.On("D8-no-suspicions")
 	x.flag(&v.suspected, "suspected")
 	if v.suspected {
 		x.clock(&v.since, "suspicion")
@@ -259,9 +253,6 @@ func (x *codec) tombsOf(s *State, v *session) {
 
 func (x *codec) lanesOf(s *State, v *session) {
 	all := s.lanesOf(v.id)
-	if planted.On("D8-no-lanes") {
-		all = slices.DeleteFunc(all, func(l lane) bool { return l.outcome.status != Waiting })
-	}
 	n := x.count(len(all), MaxPerSession, "lanes")
 	for i := 0; i < n && x.err == nil; i++ {
 		l := lane{session: v.id}
@@ -275,7 +266,7 @@ func (x *codec) lanesOf(s *State, v *session) {
 		if !x.reading() {
 			continue
 		}
-		if max, ok := s.lanes.Max(); ok && !laneLess(max, l) {
+		if previous, ok := s.lanes.Max(); ok && !laneLess(previous, l) {
 			x.corrupt("lanes are not in order")
 		}
 		s.lanes.ReplaceOrInsert(l)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"holdfast/internal/node/policy"
-	"holdfast/internal/planted"
 )
 
 // Extend raises a session's TTL (B15). It does nothing if the TTL is that long already.
@@ -26,7 +25,8 @@ func (t *step) extend(c Extend) Result {
 	case !live:
 		return refuse(ruleSessionLost)
 	case slices.ContainsFunc(t.TakenBack(x.id), func(g Taken) bool { return g.Held }):
-		return refuse(ruleExtendRevoked) // it is freed one TTL after the revocation (B11)
+		// A revoked grant is freed after one TTL, which its holder must not prolong (B11).
+		return refuse(ruleExtendRevoked)
 	case c.TTL <= x.who.ttl:
 		return Result{Status: Done}
 	case x.who.withdrawn != 0 || t.owner(x.who.owner) == policy.Nobody:
@@ -37,10 +37,8 @@ func (t *step) extend(c Extend) Result {
 	x.who = new(*x.who)
 	x.who.ttl = c.TTL
 	// An expiry under the old TTL may follow in the log, while keepalives are already
-	// answered with the new one. Without its suspicion it does nothing (B4).
-	if !planted.On("B15-suspicion-stays") {
-		x.suspected, x.since = false, 0
-	}
+	// answered with the new one. Clearing the suspicion voids that expiry (B15).
+	x.suspected, x.since = false, 0
 	t.sessions.ReplaceOrInsert(x)
 	t.touchSession(x.id)
 	return Result{Status: Done}

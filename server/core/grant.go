@@ -1,11 +1,7 @@
 package core
 
-import "holdfast/internal/planted"
-
-// grantTo makes a grant at a spot that room found; l is the lock as it is to
-// be, without this holder. The number is the next of the counter (invariant
-// 1), and the session is looked up here, in the command that grants
-// (invariant 3).
+// grantTo grants a request at the spot that room found, and stores l with the new
+// holder. The grant takes the counter's next number, so it is above all earlier ones.
 func (t *step) grantTo(l lock, a *ask, at spot) Result {
 	x, live := t.session(a.session)
 	number, ok := t.nextNumber()
@@ -16,12 +12,13 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 		Number: number, Generation: number, Incarnation: t.incarnation, Session: a.session,
 		Lock: a.lock, Slot: at.slot, Shared: a.shared, Since: t.clock,
 	}, grantRules{terms: a.terms})
-	told := &g.Grant
-	if at.generation != 0 && !planted.On("A1-token-of-its-own") {
-		told.Generation = at.generation // A1: the token of a shared run is its first grant's
+	if at.generation != 0 {
+		// Shared holders all use the first one's token. With tokens of their own, the
+		// newest would fence off the others (A1).
+		g.Generation = at.generation
 	}
 	if a.maxHold != 0 {
-		told.EndsAt = later(t.clock, a.maxHold)
+		g.EndsAt = later(t.clock, a.maxHold)
 	}
 	t.indexGrant(g)
 	x.held++
@@ -36,19 +33,20 @@ func (t *step) grantTo(l lock, a *ask, at spot) Result {
 		t.startRun(&l, g, a.occurrence, x.who)
 	}
 	t.putLock(&l)
-	t.record(a.session, a.request, a.asked, outcome{status: Granted, grant: told})
+	t.record(a.session, a.request, a.asked, outcome{status: Granted, grant: &g.Grant})
 	e := grantEvent(EventGranted, g)
 	e.Value, e.OnceFor = a.value, a.key()
 	t.emitBy(x, &e)
 	t.touchGrant(g)
-	return t.withAttempt(Result{Status: Granted, Grant: told}, l.job)
+	return t.withAttempt(Result{Status: Granted, Grant: &g.Grant}, l.job)
 }
 
-// began applies the rules that come with the beginning of a grant (B13, B14), after
-// its holder was told.
+// began keeps others from repeating the work of a new grant, under the same once-for
+// key or in the same once-per period. It is called after the holder has been answered.
 func (t *step) began(a *ask) {
 	t.refuseWaiters(a.lock, a.key())
-	if a.oncePer != 0 && !a.retryFailed && !planted.On("B13-open-after-the-grant") {
+	// With retry-failed, only a success uses up the period, so endGrant closes the lock.
+	if a.oncePer != 0 && !a.retryFailed {
 		t.close(a.lock, a.session, CauseOncePer, later(t.clock, share(a.oncePer)))
 	}
 }
@@ -65,14 +63,11 @@ type end struct {
 
 // isConfirmed reports whether the holder itself wanted the end.
 func (e end) isConfirmed() bool {
-	if planted.On("B8-no-delay-after-expiry") && e.cause == CauseExpired || planted.On("B8-no-delay-after-revoke") && e.cause != CauseExpired {
-		return true
-	}
 	return e.confirmed || e.cause == CauseEnded
 }
 
-// endGrant ends a grant and what belongs to it: its value (A6), and the rules
-// that its end calls for. The caller settles the lock, unless nothing is left of it.
+// endGrant removes a grant and the value that it published, and closes the lock if the
+// grant's terms require that. If the lock remains, the caller must settle it.
 func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	l := *t.mustLock(g.Lock)
 	t.removeGrant(&l, g)
@@ -82,16 +77,15 @@ func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	t.sessions.ReplaceOrInsert(x)
 	ev := grantEvent(EventReleased, g)
 	ev.Cause, ev.By, ev.Burnt = e.cause, e.by, e.burnt
-	ev.OnceFor, ev.Failed = t.endRun(&l, g, e), e.failed && t.version >= JobsVersion
+	ev.OnceFor = t.endRun(&l, g, e)
+	ev.Failed = e.failed && t.version >= JobsVersion
 	t.emitBy(x, &ev)
 	t.touchGrant(g)
-	if planted.On("D5-changed-in-place") {
-		if stored, _ := t.locks.Get(lockEntry{name: g.Lock}); stored.full != nil {
-			stored.full.holders = l.holders
-		}
+
+	if l.holders == 0 {
+		l.sealed = false // the next holder starts a new generation
 	}
-	l.sealed = l.sealed && l.holders != 0
-	if l.valueGrant == g.Number && !planted.On("A6-value-outlives-its-grant") {
+	if l.valueGrant == g.Number {
 		t.clearValue(&l, g.Session, e.cause)
 	}
 	if !l.inUse() && !l.stored() && g.grantRules == noRules {
@@ -102,10 +96,10 @@ func (t *step) endGrant(g *grant, e end) (lockRemains bool) {
 	t.refuseWaiters(g.Lock, ev.OnceFor)
 	switch {
 	case !e.isConfirmed() && g.lockDelay != 0:
+		// The holder may still be working, so the next one has to wait (B8).
 		t.close(g.Lock, g.Session, CauseLockDelay, later(t.clock, g.lockDelay))
-	case e.cause == CauseReleased && g.retryFailed && planted.On("B13-from-the-end"):
-		t.close(g.Lock, g.Session, CauseOncePer, later(t.clock, share(g.oncePer)))
-	case e.cause == CauseReleased && (!e.failed || planted.On("B13-failure-closes")) && g.retryFailed:
+	case e.cause == CauseReleased && !e.failed && g.retryFailed:
+		// The period counts from the grant, or each run would delay the next (B13).
 		t.close(g.Lock, g.Session, CauseOncePer, later(g.Since, share(g.oncePer)))
 	}
 	return true

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"holdfast/internal/planted"
 )
 
 // An acquire with a key (OnceFor) starts a run of that key, and the lock refuses the
@@ -99,7 +97,8 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 	if running == nil {
 		return ""
 	}
-	if e.cause == CauseCancelled && !planted.On("B14-cancel-uses-the-key") { // the client never acted on the grant (C2)
+	if e.cause == CauseCancelled {
+		// The client never acted on the grant, so the key is not used up (C2).
 		t.setRuns(l, l.job.without(func(r *Run) bool { return r == running }))
 		return running.Key
 	}
@@ -116,7 +115,7 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 	if len(j.runs) > MaxRuns {
 		oldest := 0
 		if j.runs[0] == j.lastSuccess() {
-			oldest = 1
+			oldest = 1 // the last success stays, however many failures follow it
 		}
 		if t.version >= ArchiveVersion {
 			t.archiveRun(j, j.runs[oldest])
@@ -158,9 +157,9 @@ func (s *State) withAttempt(r Result, j *job) Result {
 // release it to acknowledge the revocation, whatever became of the work.
 func outcomeOf(g *grant, e end) RunOutcome {
 	switch {
-	case (e.cause != CauseReleased || g.revoked) && !planted.On("B14-lost-run-succeeds"):
+	case e.cause != CauseReleased || g.revoked:
 		return RunLost
-	case e.failed && !planted.On("B14-failure-succeeds"):
+	case e.failed:
 		return RunFailed
 	}
 	return RunSucceeded
@@ -169,7 +168,7 @@ func outcomeOf(g *grant, e end) RunOutcome {
 // refuseWaiters refuses the waiters for a key whose run has just started or ended.
 // The caller settles the lock.
 func (t *step) refuseWaiters(name, key string) {
-	if key == "" || planted.On("B14-waiter-runs-again") {
+	if key == "" {
 		return
 	}
 	l := t.mustLock(name)
@@ -234,9 +233,6 @@ func (t *step) clearRun(c ClearRun) Result {
 }
 
 func (t *step) forgetRuns(c ForgetRuns) Result {
-	if planted.On("B14-forgotten-early") {
-		c.Until = later(c.Until, MaxPeriod)
-	}
 	for n := 0; n < MaxForgotten; {
 		j, ok := t.dueJobs.Min()
 		if !ok || j.due > c.Until {
@@ -251,7 +247,10 @@ func (t *step) forgetRuns(c ForgetRuns) Result {
 			return more
 		})
 		exempt := j.exempt()
-		due = append(due, j.without(func(r *Run) bool { return r.Outcome == RunRunning || r.ForgetAt() > c.Until || r == exempt })...)
+		stays := func(r *Run) bool {
+			return r.Outcome == RunRunning || r.ForgetAt() > c.Until || r == exempt
+		}
+		due = append(due, j.without(stays)...)
 		t.forget(t.mustLock(j.lock), CauseExpired, "", due)
 		n += len(due)
 	}

@@ -1,11 +1,9 @@
 package core
 
-import "holdfast/internal/planted"
-
-// admit applies rule C1 to a request: ok says that it is to be executed now;
-// otherwise r is its answer. A request that is executed must be recorded in
-// the same command. What it asks for must be the same in every copy; a is zero
-// for a cancel, which may meet any.
+// admit makes a request take effect once, however often it arrives (C1). If ok is true,
+// the request is new, and the caller must execute and record it in the same command.
+// Otherwise r is its answer. a is the request's fingerprint, which must be the same in
+// every copy. A cancel passes the zero value, which matches any request.
 func (t *step) admit(id SessionID, req Request, a asked) (r Result, ok bool) {
 	x, live := t.nativeSession(id)
 	switch {
@@ -20,18 +18,20 @@ func (t *step) admit(id SessionID, req Request, a asked) (r Result, ok bool) {
 	switch {
 	case !used && x.lanes >= MaxPerSession:
 		return refuse(ruleLanes), false
-	case planted.On("C1-copy-executed") && used && req.N == n.last && n.outcome.status != Waiting,
-		planted.On("C1-late-copy-executed") && used && req.N < n.last && n.outcome.status != Waiting:
+	case !used:
 		return Result{}, true
-	case !used || req.N > n.last && n.outcome.status != Waiting:
-		return Result{}, true
-	case req.N > n.last:
-		// The lane's owner may go on only after a final answer. To let it
-		// pass would lose the waiting request, which nothing could name.
+	case req.N > n.last && n.outcome.status == Waiting:
+		// A lane remembers one request. If this one replaced a request that still
+		// waits, the client could neither repeat nor cancel that one.
 		return refuse(ruleLaneBusy), false
+	case req.N > n.last:
+		return Result{}, true
 	case req.N < n.last:
+		// This is a late copy. The client had its answer before it sent the next request.
 		return Result{Status: Settled, Last: n.last}, false
-	case n.asked != a && a.kind != 0 && n.outcome.status != Cancelled && !planted.On("C1-names-not-compared"):
+	case n.asked != a && a.kind != 0 && n.outcome.status != Cancelled:
+		// A different request reuses the number. The stored answer could give it the
+		// grant of another lock.
 		return n.falseRetry(a), false
 	}
 	return t.remembered(n), false
@@ -92,10 +92,9 @@ func (s *State) waitOn(n lane) *wait {
 	return w
 }
 
-// cancel settles a request (C2). Afterwards the request holds nothing and
-// waits for nothing, and no late copy of it changes that: the answer is
-// Cancelled, also for one that had been refused. What cannot be taken back, a
-// value that was put or deleted, is answered with its outcome.
+// cancel withdraws a request, so that it holds nothing and waits for nothing (C2). The
+// answer is Cancelled, even if the request had been refused. A put or delete that has
+// taken effect cannot be undone, and is answered with its outcome.
 func (t *step) cancel(c Cancel) Result {
 	cancelled := outcome{status: Cancelled}
 	n, used := t.lanes.Get(lane{session: c.Session, lane: c.Request.Lane})
@@ -107,14 +106,12 @@ func (t *step) cancel(c Cancel) Result {
 	}
 	if !live || !used || n.last != c.Request.N {
 		r, unseen := t.admit(c.Session, c.Request, asked{})
-		if unseen && planted.On("C2-unseen-not-recorded") {
-			return cancelled.result()
+		if !unseen {
+			return r
 		}
-		if unseen {
-			t.record(c.Session, c.Request, asked{}, cancelled)
-			return cancelled.result()
-		}
-		return r
+		// The cancel has overtaken its request, which must do nothing when it arrives.
+		t.record(c.Session, c.Request, asked{}, cancelled)
+		return cancelled.result()
 	}
 	switch n.outcome.status {
 	case Waiting:
@@ -122,9 +119,10 @@ func (t *step) cancel(c Cancel) Result {
 		t.leave(w, CauseCancelled, cancelled)
 		t.settle(w.lock)
 	case Granted:
+		// The client ignores a grant after it has cancelled, and would never release it.
 		number := n.outcome.grant.Number
 		t.record(c.Session, c.Request, asked{}, cancelled)
-		if g, held := t.grant(number); held && !planted.On("C2-granted-stays") {
+		if g, held := t.grant(number); held {
 			t.cancelGrant(g)
 			t.settle(g.Lock)
 		} else if d, gone := t.tombs.Get(tombOf(number)); gone {

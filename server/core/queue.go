@@ -1,7 +1,5 @@
 package core
 
-import "holdfast/internal/planted"
-
 // spot is where a lock has room: a slot, and the generation that a shared
 // holder joins there (0: it begins a new one).
 type spot struct {
@@ -9,34 +7,42 @@ type spot struct {
 	generation uint64
 }
 
-// room says whether one more holder fits now, by invariant 2, the closing and
-// the seal; it does not look at the queue.
+// room is the rule of mutual exclusion (invariant 2). It reports whether the lock can
+// take one more holder now, and where. The caller checks whose turn it is.
 func (s *State) room(l *lock, shared bool) (at spot, ok bool) {
 	switch {
 	case l.closed():
+		// Nobody gets the lock during a lock-delay or a once-per period.
 		return spot{}, false
 	case l.holders == 0:
 		return spot{}, true
 	case l.limit > 1:
+		// A semaphore gives each holder a slot of its own.
 		if uint32(l.holders) >= l.limit {
 			return spot{}, false
 		}
 		return spot{slot: s.freeSlot(l.name)}, true
-	case !shared && !planted.On("I2-writer-joins-readers") || l.sealed && !planted.On("B11-sealed-run-joined"):
+	case !shared:
+		// A writer holds the lock alone.
+		return spot{}, false
+	case l.sealed:
+		// One of the readers was revoked, so gates may already refuse the token that
+		// a new reader would share with them (B11).
 		return spot{}, false
 	}
 	first, ok := s.firstHolder(l.name)
 	if !ok {
 		broken("lock %q counts %d holders and has none", l.name, l.holders)
 	}
+	// A reader joins other readers, but never a writer.
 	return spot{generation: first.Generation}, first.Shared
 }
 
 // freeSlot returns the lowest slot that nobody holds.
 func (s *State) freeSlot(name string) (free uint32) {
 	s.eachHolder(name, func(g *grant) bool {
-		if g.Slot != free || planted.On("A5-slot-taken") {
-			return false
+		if g.Slot != free {
+			return false // holders come in slot order, so this is the first gap
 		}
 		free++
 		return true
@@ -44,9 +50,9 @@ func (s *State) freeSlot(name string) (free uint32) {
 	return free
 }
 
-// settle hands the lock on while the head of its queue finds room (invariants
-// 4 and 5), and forgets the lock if nothing is left of it. Every command that
-// may have made room calls it before it ends.
+// settle grants the lock to its waiters in queue order, until one does not fit, and drops
+// the lock if it is unused. Every command that may have made room must call it, because
+// nothing else wakes a waiter (invariants 4 and 5).
 func (t *step) settle(name string) {
 	for {
 		l, ok := t.lock(name)
@@ -58,9 +64,6 @@ func (t *step) settle(name string) {
 			return
 		}
 		head := t.head(name)
-		if planted.On("I5-last-first") {
-			head = t.tail(name)
-		}
 		at, ok := t.room(l, head.shared)
 		switch {
 		case !ok:
@@ -70,7 +73,8 @@ func (t *step) settle(name string) {
 			t.leave(head, CauseClosed, outcome{status: Refused, refusal: r})
 		default:
 			t.unqueue(head)
-			t.notify(head, t.grantTo(*t.mustLock(name), &head.ask, at))
+			granted := t.grantTo(*t.mustLock(name), &head.ask, at)
+			t.notify(head, granted)
 			t.began(&head.ask)
 		}
 	}
@@ -78,22 +82,20 @@ func (t *step) settle(name string) {
 
 // tidy drops what a lock without waiters no longer needs.
 func (t *step) tidy(l *lock) {
-	switch {
-	case l.holders != 0:
-	case l.stored():
-		if l.limit != 0 {
-			next := *l
-			next.limit = 0
-			t.putLock(&next)
-		}
-	default:
+	if l.holders != 0 {
+		return
+	}
+	if !l.stored() {
+		// Tokens come from one counter for all locks, so they keep rising if this lock
+		// is created again (A2).
 		old, _ := t.locks.Delete(lockEntry{name: l.name})
 		t.chargeLock(old.full, -1) // the stored entry may still have its value
-		if planted.On("A2-counter-restarts") {
-			if last, any := t.grants.Max(); any {
-				t.counter = last.key & MaxCounter // as high as what is held
-			}
-		}
+		return
+	}
+	if l.limit != 0 {
+		next := *l
+		next.limit = 0 // the next acquire chooses the limit
+		t.putLock(&next)
 	}
 }
 
@@ -104,17 +106,6 @@ func (s *State) head(name string) *wait {
 		broken("lock %q counts waiters and has none", name)
 	}
 	return w
-}
-
-// tail returns the last of a queue that is not empty, for a planted bug.
-func (s *State) tail(name string) (last *wait) {
-	ascendFrom(s.waits.BTreeG, &wait{ask: ask{lock: name}}, func(w *wait) bool {
-		if w.lock == name {
-			last = w
-		}
-		return w.lock == name
-	})
-	return last
 }
 
 // indexWait adds a wait to the trees that find it.

@@ -1,9 +1,8 @@
 package core
 
-import "holdfast/internal/planted"
-
-// revoke takes a grant from its holder (B11). A repeated one is already done;
-// one that names a grant which is not held shows who holds the lock.
+// revoke takes a grant from its holder, either at once or gracefully: one command marks
+// the grant, and a later one frees it (B11). Repeating a revoke changes nothing. If the
+// grant is not held, the answer names the lock's holder.
 func (t *step) revoke(c Revoke) Result {
 	if k := checkRevoke(c); k != 0 {
 		return refuse(k)
@@ -14,11 +13,10 @@ func (t *step) revoke(c Revoke) Result {
 	}
 	switch {
 	case c.Now:
+		// The holder may still be writing. A new number gives the operator a higher
+		// token, with which to fence it off.
 		burnt, _ := t.nextNumber()
 		t.seal(g, burnt)
-		if planted.On("B11-no-burn") {
-			burnt = g.Generation
-		}
 		return t.free(g, c.Cause, c.By, burnt)
 	case c.Free && !g.revoked:
 		return t.about(ruleNotMarked, t.mustLock(c.Lock)).refused()
@@ -76,12 +74,11 @@ func (t *step) mark(g *grant, c Revoke) Result {
 	return Result{Status: Done, Number: next.burnt, Revision: t.rev()}
 }
 
-// seal closes a shared run to newcomers once a number was burnt on it: the run
-// has one token, its first grant's (A1), so whoever joined would get a token
-// that is dead at every gate where the revocation token was armed. A later
-// acquire waits as behind an exclusive holder, until the generation has ended.
+// seal keeps new readers out of a generation in which a grant was revoked. They would
+// share its token, which is stale at every gate that has seen the revocation token.
+// They wait for the next generation instead.
 func (t *step) seal(g *grant, burnt uint64) {
-	if !g.Shared || burnt == 0 || planted.On("B11-not-sealed") {
+	if !g.Shared || burnt == 0 {
 		return
 	}
 	l := *t.mustLock(g.Lock)

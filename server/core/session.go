@@ -1,10 +1,6 @@
 package core
 
-import (
-	"slices"
-
-	"holdfast/internal/planted"
-)
+import "slices"
 
 func (s *State) session(id SessionID) (session, bool) { return s.sessions.Get(session{id: id}) }
 
@@ -17,7 +13,7 @@ func (s *State) mustSession(id SessionID) session {
 	return x
 }
 
-// open starts a session, or names the one that the same secret opened (B12).
+// open starts a session, or returns the one that has the same secret.
 func (t *step) open(c Open) Result {
 	switch {
 	case c.ID == 0:
@@ -31,7 +27,8 @@ func (t *step) open(c Open) Result {
 	case !textFits(c.Host):
 		return refuse(ruleHost)
 	}
-	if old, ok := t.secrets.Get(secret{hash: c.SecretHash}); ok && !planted.On("B12-opens-anew") {
+	if old, repeated := t.secrets.Get(secret{hash: c.SecretHash}); repeated {
+		// A client that retries after a lost answer must not get a second session (B12).
 		return Result{Status: Done, Session: old.id}
 	}
 	if _, taken := t.session(c.ID); taken {
@@ -107,28 +104,27 @@ func (t *step) clear(c Clear) Result {
 	return r
 }
 
-// expire ends a session that is still suspected since exactly then (B4).
+// expire ends a session that has been silent since c.Since.
 func (t *step) expire(c Expire) Result {
 	x, ok := t.session(c.ID)
 	switch {
 	case !ok:
 		return Result{Status: Done}
-	case (!x.suspected || x.since != c.Since) && !planted.On("B4-any-since"):
+	case !x.suspected || x.since != c.Since:
+		// The lease was renewed after this expiry was proposed (B4).
 		return refuse(ruleNotSuspected)
 	}
-	t.settleAll(t.endSession(c.ID, CauseExpired, ""))
+	touched := t.endSession(c.ID, CauseExpired, "")
+	t.settleAll(touched)
 	return Result{Status: Done}
 }
 
-// endSession removes a session and everything that belongs to it (invariant
-// 3). It returns the names of the locks that the caller must settle, in the
-// same command, once nothing of any ending session is left in a queue.
+// endSession removes a session and everything that belongs to it (invariant 3). It
+// returns the locks that the caller must settle. A command that ends several sessions
+// settles after the last, or it could grant a lock to a session that is about to end.
 func (t *step) endSession(id SessionID, cause Cause, by string) (touched []string) {
 	t.emitOf(id, Event{Kind: EventEnded, Cause: cause, By: by})
 	for _, w := range t.waitsOf(id) {
-		if planted.On("I3-waiter-outlives-its-session") {
-			break
-		}
 		t.leave(w, cause, outcome{status: Refused, refusal: &refusal{rule: ruleSessionLost, lock: w.lock}})
 		touched = append(touched, w.lock)
 	}

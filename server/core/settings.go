@@ -3,8 +3,6 @@ package core
 import (
 	"slices"
 	"unicode/utf8"
-
-	"holdfast/internal/planted"
 )
 
 // raiseEpoch begins a new run of numbers after a start that was not by quorum
@@ -48,9 +46,8 @@ func (t *step) raiseEpoch(c RaiseEpoch) Result {
 // setVersion raises the cluster version (invariant 9).
 func (t *step) setVersion(c SetVersion) Result {
 	switch {
-	case c.Version > t.supports && planted.On("D9-unknown-skipped"):
-		return Result{Status: Done}
 	case c.Version > t.supports:
+		// This replica would apply later entries by older rules, and diverge.
 		panic(&HaltError{Kind: ErrNewerFormat, Msg: newerVersion(c.Version, t.supports)})
 	case c.Version < t.version:
 		return refuse(ruleVersion)

@@ -8,7 +8,6 @@ import (
 
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/policy"
-	"holdfast/internal/planted"
 )
 
 // degree of most trees: at most 31 items a node, so that the first change
@@ -125,9 +124,9 @@ func (s *State) setPendingLimit(n int) {
 	s.sessions.limit, s.lanes.limit, s.grants.limit, s.grantsBySess.limit, s.locks.limit = n, n, n, n, n
 }
 
-// Clone returns a version of the state that later changes of s do not touch;
-// its cost is bounded whatever the size. It is called where Apply is called;
-// the clone may then be read anywhere.
+// Clone returns a copy that later changes of s do not affect. The trees are copied on
+// write, so the cost does not grow with the state. Call it on the goroutine that calls
+// Apply; any goroutine may then read the copy.
 func (s *State) Clone() *State {
 	c := *s
 	c.scratch = nil
@@ -136,9 +135,7 @@ func (s *State) Clone() *State {
 	c.removed = slices.Clone(s.removed)
 	c.sessions = s.sessions.Clone()
 	c.secrets = s.secrets.Clone()
-	if c.lanes = s.lanes; !planted.On("D5-tree-shared") {
-		c.lanes = s.lanes.Clone()
-	}
+	c.lanes = s.lanes.Clone()
 	c.grants = s.grants.Clone()
 	c.grantsByLock = s.grantsByLock.Clone()
 	c.grantsBySess = s.grantsBySess.Clone()

@@ -1,7 +1,5 @@
 package core
 
-import "holdfast/internal/planted"
-
 // put sets a lock's value, whether or not anyone holds the lock.
 func (t *step) put(c Put) Result {
 	var wanted asked
@@ -22,7 +20,8 @@ func (t *step) put(c Put) Result {
 	foreign := c.Guarded && t.ReplacesPublished(c)
 	endsWith, allowed := t.putRight(c)
 	switch {
-	case c.Token != 0 && !t.isCurrent(c.Lock, c.Token) && !planted.On("A6-stale-token-taken"):
+	case c.Token != 0 && !t.isCurrent(c.Lock, c.Token):
+		// A former holder must not overwrite its successor's value (A6).
 		k = ruleStale
 	case c.Conditional && l.modified != c.IfRevision:
 		k = ruleConflict
@@ -89,7 +88,7 @@ func (t *step) delete(c Delete) Result {
 		k = ruleStale
 	case !ok:
 		k = ruleNoLock
-	case l.inUse() && !planted.On("A6-deleted-while-held"):
+	case l.inUse():
 		k = ruleInUse
 	case c.Conditional && l.modified != c.IfRevision:
 		k = ruleConflict

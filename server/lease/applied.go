@@ -1,9 +1,6 @@
 package lease
 
-import (
-	"holdfast/internal/planted"
-	"holdfast/server/core"
-)
+import "holdfast/server/core"
 
 // Applied follows the log: it is called after each entry is applied, with the
 // state after it. The instant of the call is when a session that the entry
@@ -161,12 +158,13 @@ func (m *Machine) followSessions(now Instant, st *core.State, ids []core.Session
 			m.hear(s, now)
 			m.place(s)
 		case ok:
-			if t.TTL != s.ttl && !planted.On("B15-old-ttl-kept") {
+			if t.TTL != s.ttl { // the session was extended
 				s.ttl = t.TTL
 				s.dropByTTL()
 			}
 			if t.Suspected != s.suspected || t.Since != s.since {
-				s.suspected, s.since, s.notBefore = t.Suspected, t.Since, 0
+				s.suspected, s.since = t.Suspected, t.Since
+				s.notBefore = 0
 			}
 			m.place(s)
 		}

@@ -2,10 +2,8 @@ package lease
 
 import (
 	"cmp"
-	"math"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -230,8 +228,6 @@ func (m *Machine) proposeExpiries(eff *Effects) {
 			switch {
 			case m.hold == holdNone:
 				m.expire(eff, t)
-			case planted.On("B9-hold-without-limit"):
-				m.deferred.set(t, math.MaxInt64)
 			case t.s != nil:
 				m.deferred.set(t, t.at+core.Clock(t.s.ttl/4))
 			default:
@@ -239,7 +235,11 @@ func (m *Machine) proposeExpiries(eff *Effects) {
 			}
 		}
 	}
-	for t := m.deferred.top(); t != nil && (m.hold == holdNone || t.at <= m.time.clock) && !m.full(eff); t = m.deferred.top() {
+	for t := m.deferred.top(); t != nil; t = m.deferred.top() {
+		due := m.hold == holdNone || t.at <= m.time.clock
+		if !due || m.full(eff) {
+			return
+		}
 		m.expire(eff, t)
 	}
 }

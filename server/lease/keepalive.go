@@ -3,7 +3,6 @@ package lease
 import (
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -213,7 +212,7 @@ func (m *Machine) cleared(s *session) {
 // TTL returns the TTL of a session, or false if this leader does not know it.
 func (m *Machine) TTL(id core.SessionID) (time.Duration, bool) {
 	s := m.sessions[id]
-	if !m.leading || s == nil || planted.On("B15-old-ttl-kept") { // that bug must not reach the client too
+	if !m.leading || s == nil {
 		return 0, false
 	}
 	return s.ttl, true

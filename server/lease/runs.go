@@ -1,9 +1,6 @@
 package lease
 
-import (
-	"holdfast/internal/planted"
-	"holdfast/server/core"
-)
+import "holdfast/server/core"
 
 // runTimer is the one timer for all remembered runs (B14). The state orders them, so
 // the machine needs only the first.
@@ -21,7 +18,8 @@ func (m *Machine) followRuns(st *core.State) {
 }
 
 func (m *Machine) placeRuns() {
-	if r := &m.runs; r.any && !r.inFlight && !planted.On("B14-never-forgotten") {
+	r := &m.runs
+	if r.any && !r.inFlight {
 		r.heap.set(&r.due, r.next)
 	} else {
 		r.due.drop()

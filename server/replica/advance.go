@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -113,12 +112,14 @@ func (a Append) Merge(b Append) (joined Append, ok bool) {
 	return joined, true
 }
 
-// follow compares raft's role with the one last told. When leadership is
-// lost, or was won anew in another term, what was proposed is unknown.
+// follow reports a change of Raft's role. When a leader's term ends, the outcome of its
+// pending proposals is unknown, even if it has been elected again.
 func (m *Machine) follow(eff Effects) {
 	st := m.node.BasicStatus()
 	now := Role{Term: st.GetTerm(), Leader: st.Lead, Elected: st.RaftState == raft.StateLeader}
-	now.Leads = now.Elected && (m.appliedTerm == now.Term || planted.On("B3-leads-before-it-applied"))
+	// A new leader's state may lack committed entries until it has applied one of its
+	// own term, so it must not serve before then (B3).
+	now.Leads = now.Elected && m.appliedTerm == now.Term
 	if m.role.Elected && (!now.Elected || now.Term != m.role.Term) {
 		m.abandon(eff)
 	}
@@ -168,12 +169,10 @@ func (m *Machine) apply(e *raftpb.Entry, eff Effects) {
 	case changesMembers(e):
 		out.Entry, err = m.changeMembers(e)
 	case own.cmds != nil && bytes.Equal(own.data, e.GetData()):
+		// This replica proposed the entry, and need not decode it.
 		out.Entry.Header, out.Entry.Commands = own.header, own.cmds
-	case len(e.GetData()) > 0 || planted.On("D9-raft-has-no-entries"):
+	case len(e.GetData()) > 0: // Raft's own entries are empty
 		out.Entry, err = core.DecodeEntry(e.GetIndex(), e.GetTerm(), e.GetData())
-	}
-	if planted.On("B1-own-term-only") && e.GetType() == raftpb.EntryNormal && m.elected() && e.GetTerm() < m.node.BasicStatus().GetTerm() {
-		out.Entry.Commands = nil
 	}
 	out.Proposal = own.handle
 	delete(m.placed, e.GetIndex())
@@ -187,7 +186,8 @@ func (m *Machine) apply(e *raftpb.Entry, eff Effects) {
 		m.halt(&HaltError{Index: e.GetIndex(), Err: err})
 		return
 	}
-	out.Did, m.appliedTerm = m.did, e.GetTerm()
+	out.Did = m.did
+	m.appliedTerm = e.GetTerm()
 	eff.Applied(out)
 	m.follow(eff)
 }

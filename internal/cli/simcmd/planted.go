@@ -5,12 +5,16 @@ package simcmd
 import (
 	"github.com/spf13/pflag"
 
+	"holdfast/internal/planted"
 	"holdfast/sim"
 )
 
 func init() {
 	plantBug = sim.Plant
 	plantFlag = func(f *pflag.FlagSet, bug *string) {
-		f.StringVar(bug, "plant", "", "the bug to plant, by its `NAME`")
+		f.Func("plant", "the bug to plant, by its `NAME`", func(name string) error {
+			*bug = name
+			return planted.Plant(name) // refuses an unknown name before any worker starts
+		})
 	}
 }

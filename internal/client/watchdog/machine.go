@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/internal/client/inflight"
-	"holdfast/internal/planted"
 )
 
 // An Instant is a time on the client's clock, which counts suspend: a duration
@@ -176,12 +175,11 @@ func (m *Machine) buffer() (acts []Action) {
 	return acts
 }
 
-// Deadline is the instant at which the session is over unless a keepalive is
-// answered before (B10).
+// Deadline returns the instant at which the client gives up the session, unless a
+// keepalive is answered first.
 func (m *Machine) Deadline() Instant {
-	if planted.On("B10-no-margin") {
-		return m.good + m.set.TTL
-	}
+	// The margin makes the client stop before the service frees its locks, even if
+	// their clocks run at slightly different rates (B10).
 	return m.good + m.set.TTL - m.set.Margin
 }
 
@@ -330,19 +328,18 @@ func (m *Machine) Tick(now Moment) []Action {
 	return m.turn(now, m.expire(now, m.buffer()))
 }
 
-// Settle tells what became of a call. The shell tells it once for each call,
-// also for one that was given up. Calls that are not known are ignored.
+// Settle takes the result of a call. The caller reports each call once, even one that
+// was aborted. Unknown calls are ignored.
 func (m *Machine) Settle(now Moment, id CallID, r Reply) []Action {
 	acts := m.buffer()
 	c, known := m.calls.Get(uint64(id))
-	if !planted.On("B10-late-answer-revives") || c.kind != CallKeepalive || r.Verdict != Done {
-		acts = m.expire(now, acts)
+	// Check the deadline first, so that a late answer cannot revive a lost lease (B10).
+	acts = m.expire(now, acts)
+	if known {
+		m.calls.Delete(uint64(id))
+		acts = m.settle(now, c, r, acts)
 	}
-	if !known {
-		return m.turn(now, acts)
-	}
-	m.calls.Delete(uint64(id))
-	return m.turn(now, m.settle(now, c, r, acts))
+	return m.turn(now, acts)
 }
 
 // SettleLate tells the answer to a call that was settled, or is about to be, as having

@@ -3,8 +3,6 @@ package watchdog
 import (
 	"slices"
 	"strings"
-
-	"holdfast/internal/planted"
 )
 
 // settle applies the reply to a call that is no longer in flight.
@@ -64,9 +62,9 @@ func (m *Machine) settleKeepalive(now Moment, c call, r Reply, acts []Action) []
 	}
 	newest := c.sent >= m.good
 	if newest {
-		if m.good = c.sent; planted.On("B10-from-answer") {
-			m.good = now.At
-		} // an answer counts from the instant before its call, however late
+		// The service may have renewed the lease at any time after the call was sent.
+		// Counting from the answer would let the client outlast the lease (B10).
+		m.good = c.sent
 		m.pulse.failures = 0
 		if m.pulse.call == 0 {
 			m.pulse.next = max(now.At, c.sent+m.set.Interval)
@@ -77,6 +75,7 @@ func (m *Machine) settleKeepalive(now Moment, c call, r Reply, acts []Action) []
 		if i, known := m.slots[rev.Grant]; known {
 			acts = m.revoke(now, i, rev, acts)
 		} else if newest {
+			// The revocation may have overtaken its grant. Keep it for settleAcquire.
 			m.early = append(m.early, rev)
 		}
 	}
@@ -107,18 +106,23 @@ func (m *Machine) contend(by CallID, ids []string, acts []Action) []Action {
 // contended reports whether the last keepalive said that somebody waits.
 func (m *Machine) contended(g *grant) bool { return g.contended != 0 && g.contended == m.told }
 
-// revoke: the holder must stop, and acknowledges by its release (B11).
+// revoke tells the holder to stop. Its release then acknowledges the revocation (B11).
 func (m *Machine) revoke(now Moment, slot int, rev Revocation, acts []Action) []Action {
-	if g := &m.grants[slot]; g.lost != 0 || g.asked || planted.On("B11-holder-goes-on") {
-		return acts
+	g := &m.grants[slot]
+	if g.lost != 0 || g.asked {
+		return acts // the grant is already lost, or is being released
 	}
 	return m.lose(now.At, slot, rev.Cause, rev.By, acts)
 }
 
 func (m *Machine) settleAcquire(now Moment, c call, r Reply, acts []Action) []Action {
 	i := int(c.request.Lane)
-	if !m.isOpen(c.request) || m.lanes[i].request.cancelling && !planted.On("C2-acts-on-a-late-grant") {
-		return acts // the cancel's answer settles it (C2)
+	if !m.isOpen(c.request) {
+		return acts
+	}
+	if m.lanes[i].request.cancelling {
+		// The cancel releases whatever was granted, so this answer must not be used (C2).
+		return acts
 	}
 	if _, known := m.slots[r.Grant]; known && r.Verdict == Done {
 		r.Verdict = Retry // another request's grant is no answer to this one
@@ -128,7 +132,10 @@ func (m *Machine) settleAcquire(now Moment, c call, r Reply, acts []Action) []Ac
 		m.drop(i)
 		slot := m.add(r.Grant)
 		acts = append(acts, Action{Kind: Granted, Request: c.request, Grant: r.Grant, Slot: slot})
-		first, _ := slices.BinarySearchFunc(m.early, r.Grant, func(rev Revocation, id string) int { return strings.Compare(rev.Grant, id) })
+		// Apply any revocation that arrived before the grant.
+		first, _ := slices.BinarySearchFunc(m.early, r.Grant, func(rev Revocation, id string) int {
+			return strings.Compare(rev.Grant, id)
+		})
 		for _, rev := range m.early[first:] {
 			if rev.Grant != r.Grant {
 				break
@@ -146,7 +153,9 @@ func (m *Machine) settleAcquire(now Moment, c call, r Reply, acts []Action) []Ac
 			q.call, q.callAt = 0, 0
 			q.failures++
 			q.retryAt = now.At + m.backoff(now, q.failures)
-			if waited := !q.try && now.At-c.sent > m.set.CallTimeout; waited || !q.failing {
+			// A call that lasted this long was probably queued, which is not an outage.
+			waited := !q.try && now.At-c.sent > m.set.CallTimeout
+			if waited || !q.failing {
 				q.failing, q.failingAt, q.failures = true, now.At, 1
 			}
 		})
@@ -183,7 +192,7 @@ func (m *Machine) settleRelease(now Moment, c call, r Reply, acts []Action) []Ac
 		return acts
 	}
 	switch {
-	case r.Verdict == Done || r.Verdict == Retry && planted.On("C3-release-not-repeated"):
+	case r.Verdict == Done:
 		m.forget(i)
 		return append(acts, Action{Kind: GrantReleased, Grant: c.grant, Slot: i})
 	case m.grants[i].call != c.id:
@@ -192,6 +201,8 @@ func (m *Machine) settleRelease(now Moment, c call, r Reply, acts []Action) []Ac
 		// Trying the same again is no use; Release may be called again.
 		m.changeGrant(i, func(g *grant) { g.call, g.callAt, g.release = 0, 0, false })
 	default:
+		// The release may not have arrived. Without a retry, the session's keepalives
+		// would hold the lock forever (C3).
 		m.changeGrant(i, func(g *grant) {
 			g.call, g.callAt = 0, 0
 			g.failures++
@@ -201,21 +212,21 @@ func (m *Machine) settleRelease(now Moment, c call, r Reply, acts []Action) []Ac
 	return acts
 }
 
-// cancel turns the request of a lane into one that is being cancelled.
+// cancel schedules the cancellation of a lane's request. Aborting the call is not enough,
+// because the service could still grant the lock, and nobody would release it (C2).
 func (m *Machine) cancel(now Moment, lane int, acts []Action) []Action {
 	q := m.lanes[lane].request
 	if q.cancelling {
 		return acts
 	}
-	if planted.On("C2-cancel-not-sent") {
-		m.drop(lane)
-		return append(acts, Action{Kind: Settled, Request: q.id})
-	}
 	if q.call != 0 {
 		acts = append(acts, Action{Kind: Abort, Call: q.call})
 	}
 	m.changeRequest(lane, func(q *request) {
-		q.cancelling, q.call, q.callAt, q.failures, q.retryAt = true, 0, 0, 0, now.At
+		q.cancelling = true
+		q.call, q.callAt = 0, 0
+		q.failures = 0
+		q.retryAt = now.At
 	})
 	return acts
 }

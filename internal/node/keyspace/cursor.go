@@ -1,7 +1,5 @@
 package keyspace
 
-import "holdfast/internal/planted"
-
 // Cursor is a watcher's position in the history. It holds no events, so a slow
 // watcher costs no memory.
 type Cursor struct {
@@ -60,8 +58,5 @@ func (c *Cursor) missedNothing(s *Store) bool {
 // Progress returns the revision up to which the cursor has read every event, and
 // whether that is the store's. Clients resume after it, so it must not run ahead.
 func (c *Cursor) Progress(s *Store) (revision int64, caughtUp bool) {
-	if planted.On("K3-early-progress") {
-		return s.revision, true
-	}
 	return min(c.Next-1, s.revision), c.Next > s.revision
 }

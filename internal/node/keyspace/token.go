@@ -5,8 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"strings"
-
-	"holdfast/internal/planted"
 )
 
 const (
@@ -59,7 +57,8 @@ type Token struct {
 // Token returns the token of a lock's holder. The store must come from a
 // linearizable read. The error wraps [ErrNotHolder].
 func (s *Store) Token(q TokenQuery) (Token, error) {
-	kv, queue := s.Get(q.Key), len(q.Prefix) > 0
+	kv := s.Get(q.Key)
+	queue := len(q.Prefix) > 0
 	var reason string
 	switch {
 	case kv == nil:
@@ -76,7 +75,7 @@ func (s *Store) Token(q TokenQuery) (Token, error) {
 		return Token{q.Lock(), tokenNumber(kv.ModRevision), kv}, nil
 	case !bytes.HasPrefix(q.Key, q.Prefix):
 		reason = "it does not start with the prefix"
-	case s.oldest(q.Prefix) != kv && !planted.On("K4-token-for-waiter"):
+	case s.oldest(q.Prefix) != kv: // a waiter's token would fence off the holder
 		reason = "it is not the oldest key under the prefix"
 	case kv.CreateRevision>>counterBits != s.Epoch():
 		reason = "it was created before the last restore"

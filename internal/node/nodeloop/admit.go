@@ -1,10 +1,6 @@
 package nodeloop
 
-import (
-	"fmt"
-
-	"holdfast/internal/planted"
-)
+import "fmt"
 
 // accept answers a request or puts it in the queue where it waits.
 func (l *Loop) accept(r Request) {
@@ -27,8 +23,6 @@ func (l *Loop) accept(r Request) {
 		l.refuse(r, queueFull(len(l.leases.keepalives)))
 	case r.Read != nil && l.reads.len() >= l.queueLimit(r):
 		l.refuse(r, queueFull(l.reads.len()))
-	case planted.On("C5-follower-vouches") && r.OnPulse != nil && !l.leading && l.State().HasSession(r.Session):
-		r.OnPulse(l.keepaliveResponse(r.Session))
 	case r.OnPulse != nil:
 		l.keepalive(r)
 	case stale && l.State().Index() > 0:

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"holdfast/internal/node/keyspace"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -32,7 +31,8 @@ func (l *Loop) nextBatch() (items []proposal) {
 	var keys keyspace.Pending
 	for _, e := range q.inFlight {
 		// Each unapplied command may add a grant or wait that endCost cannot see.
-		data, ends = data+e.data, ends+len(e.items)
+		data += e.data
+		ends += len(e.items)
 		for _, p := range e.items {
 			ends += keyCost(st, &keys, p.cmd)
 		}
@@ -42,14 +42,17 @@ func (l *Loop) nextBatch() (items []proposal) {
 	for _, queue := range []*[]proposal{&q.lease, &q.urgent, &q.ordinary} {
 		for i, p := range *queue {
 			cost := endCost(st, p.cmd) + keyCost(st, &keys, p.cmd)
-			bytes, ends = bytes+size(p.cmd), ends+cost
+			ends += cost
+			bytes += size(p.cmd)
 			// An older cluster version cannot apply audit records.
-			audited := p.audit != nil && (st.Version() >= core.VersionOf(*p.audit) || planted.On("I9-proposed-too-soon"))
+			audited := p.audit != nil && st.Version() >= core.VersionOf(*p.audit)
 			if audited {
 				bytes += size(*p.audit)
 			}
-			tooCostly := (cost > 0 || len(q.inFlight) > 0) && ends > l.cfg.EntryEnds && !planted.On("D8-work-without-bound")
-			if len(items) > 0 && (len(items) >= l.cfg.EntryCommands || bytes > MaxEntryBytes || tooCostly) {
+			// The loop answers no keepalive while it applies an entry, so limit that work.
+			tooCostly := (cost > 0 || len(q.inFlight) > 0) && ends > l.cfg.EntryEnds
+			full := len(items) >= l.cfg.EntryCommands || bytes > MaxEntryBytes || tooCostly
+			if full && len(items) > 0 {
 				clear((*queue)[:i])
 				*queue = (*queue)[i:]
 				return items
@@ -60,7 +63,8 @@ func (l *Loop) nextBatch() (items []proposal) {
 				q.answer(p, Answer{Err: err})
 				continue
 			}
-			items, data = append(items, p), data+dataBytes(p.cmd)
+			items = append(items, p)
+			data += dataBytes(p.cmd)
 			if audited {
 				items = append(items, proposal{cmd: *p.audit, reply: func(Answer) {}})
 			}

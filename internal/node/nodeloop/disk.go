@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/planted"
 	"holdfast/server/replica"
 )
 
@@ -83,13 +82,12 @@ func (l *Loop) flushAppends() {
 		a := jobs[0].Append
 		if a.Snapshot != nil {
 			l.snapshot.received = a.Snapshot.GetMetadata().GetIndex()
-		} else if planted.On("D1-append-before-sync") {
-			l.fail(l.replica.StorageDone(*a, effects{l}))
 		}
 		l.submit(jobs[0])
 	}
 	clear(l.disk.appends)
-	l.disk.appends, l.disk.flushDue = l.disk.appends[:0], false
+	l.disk.appends = l.disk.appends[:0]
+	l.disk.flushDue = false
 }
 
 func awaited(j DiskJob) bool { return !j.Append.Deferrable() }
@@ -119,7 +117,8 @@ func (l *Loop) collectDisk() {
 			l.log.Info("disk recovered")
 		case j.Append.Snapshot != nil:
 			l.snapshotReceived(j)
-		case !planted.On("D1-append-before-sync"):
+		default:
+			// Only now may Raft acknowledge the append: a crash can no longer lose it (D1).
 			l.fail(l.replica.StorageDone(*j.Append, effects{l}))
 		}
 	}

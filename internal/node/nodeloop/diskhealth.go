@@ -4,8 +4,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"holdfast/internal/planted"
 )
 
 const (
@@ -82,7 +80,7 @@ func (l *Loop) checkDiskLatency() {
 	}
 	d.slow = age
 	l.HandOver("a disk write is stalled")
-	if age > 2*l.DiskTimeout() && !d.silent && !planted.On("D2-speaks-on") {
+	if age > 2*l.DiskTimeout() && !d.silent {
 		d.silent = true
 		l.log.Warn("disk write stalled: the node sends no messages and accepts no new work until the disk recovers", "for", age)
 	}

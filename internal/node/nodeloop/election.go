@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/planted"
 	"holdfast/server/replica"
 )
 
@@ -39,15 +38,11 @@ func (c candidate) beats(o candidate) bool {
 func (l *Loop) peerDown(id uint64) {
 	l.advance() // messages of this turn may have changed the leader
 	role := l.replica.Role()
-	if id != role.Leader || role.Elected || planted.On("D10-no-early-election") {
+	if id != role.Leader || role.Elected {
 		return
 	}
 	l.log.Info("the leader is down; starting an early election", "leader", replica.Called(l.Member(id)), "term", role.Term)
 	l.election = earlyElection{leader: id, term: role.Term, until: l.now() + l.electionTimeout()}
-	if planted.On("D10-no-pre-vote") {
-		l.replica.Step(replica.Message{Group: 1, Message: &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &id}})
-		l.election = earlyElection{}
-	}
 }
 
 // checkElection starts a round of the early election if one is due, or ends it.
@@ -74,26 +69,35 @@ func (l *Loop) electionAdmits(m replica.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
 		if m.GetTerm() >= e.term {
-			*e = earlyElection{}
+			*e = earlyElection{} // there is a live leader
 		}
 	case raftpb.MsgVote:
 		e.retryAt = l.now() + l.electionTimeout()/4
 	case raftpb.MsgPreVoteResp:
-		if !m.GetReject() && e.best.id == l.cfg.ID {
-			e.retryAt = l.now() + l.electionTimeout()/4 // the vote itself is still to come
+		if m.GetReject() {
+			return true
 		}
-		return m.GetReject() || e.best.id == l.cfg.ID || e.best.id == 0 || planted.On("D10-no-tie-break")
+		if e.best.id == l.cfg.ID {
+			e.retryAt = l.now() + l.electionTimeout()/4 // the vote itself is still to come
+			return true
+		}
+		// A node that supports a better candidate drops its own pre-votes, or the two
+		// could split the vote.
+		return e.best.id == 0
 	case raftpb.MsgPreVote:
 		l.advance() // this node may have just become a candidate
-		if role := l.replica.Role(); m.GetTerm() <= role.Term || role.Leader != 0 || planted.On("D10-no-tie-break") {
-			return true
+		role := l.replica.Role()
+		if m.GetTerm() <= role.Term || role.Leader != 0 {
+			return true // the request is not part of this election
 		}
 		e.retryAt = l.now() + l.electionTimeout()/4
-		if c := (candidate{m.GetFrom(), m.GetLogTerm(), m.GetIndex()}); !e.best.beats(c) {
-			e.best = c
+		sender := candidate{m.GetFrom(), m.GetLogTerm(), m.GetIndex()}
+		if !e.best.beats(sender) {
+			e.best = sender
 			return true
 		}
-		if e.best.id == l.cfg.ID && !planted.On("D10-request-not-repeated") {
+		if e.best.id == l.cfg.ID {
+			// The sender may have ignored this node's request while it still had a leader.
 			l.replica.Campaign()
 		}
 		return false

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"holdfast/internal/node/keyspace"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 )
 
@@ -23,7 +22,7 @@ func LeaseKeepalive(lease int64, arrived time.Duration, reply func(Pulse)) Reque
 // Keyspace commands have no request identity and may be sent again only then.
 func Unapplied(err error) bool {
 	if errors.Is(err, ErrUnknownOutcome) {
-		return planted.On("K2-write-resubmitted")
+		return false // the next leader may still commit it
 	}
 	_, notLeader := errors.AsType[*NotLeaderError](err)
 	return notLeader || errors.Is(err, ErrOverloaded) || errors.Is(err, ErrStopped) || errors.Is(err, ErrTooNew)

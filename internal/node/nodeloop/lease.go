@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/lease"
 )
@@ -40,7 +39,9 @@ func (l *Loop) turnLease(now time.Duration) {
 	l.reads.leaseWaits = l.reads.leaseWaits || eff.Confirm
 	l.leases.wakeAt = eff.Wake
 	l.answerKeepalives(eff.Answers)
-	if eff.Transfer && !planted.On("B9-keeps-its-office") {
+	if eff.Transfer {
+		// The log clock skips pauses, so a leader that is mostly paused would keep dead
+		// holders' locks for too long (B9).
 		l.yieldAfterPauses()
 	}
 	if eff.Drain {

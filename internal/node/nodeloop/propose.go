@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -93,7 +92,8 @@ func (l *Loop) propose(now time.Duration) {
 	if ready && l.lingers(now) {
 		return
 	}
-	if q.linger.until = 0; !ready {
+	q.linger.until = 0
+	if !ready {
 		return
 	}
 	items := l.nextBatch()
@@ -121,18 +121,11 @@ func (l *Loop) propose(now time.Duration) {
 		l.lease.Dropped(fromLease)
 		return
 	}
+	// Clients are answered when the entry is applied. Until it commits, a change of
+	// leader can still discard it (D1).
 	q.inFlight = append(q.inFlight, e)
 	l.lease.Proposed(revokes)
 	notify(l.cfg.Observer.Proposed, cmds)
-	if planted.On("D1-grant-before-commit") {
-		st := l.State().Clone()
-		did, _ := st.Apply(core.Entry{Index: st.Index() + 1, Term: l.replica.Role().Term, Commands: cmds})
-		for i, r := range did.Results {
-			if r.Status == core.Granted {
-				items[i].reply(Answer{Result: r, Domain: st.Domain()})
-			}
-		}
-	}
 }
 
 // proposeError translates the replica's refusal to append.
@@ -189,12 +182,8 @@ func (q *proposals) answerWaiter(key waiterKey, a Answer) {
 }
 
 func (l *Loop) failProposals(items []proposal, err error) {
-	a := Answer{Err: err}
-	if planted.On("C4-unknown-is-no") && errors.Is(err, ErrUnknownOutcome) {
-		a = Answer{Result: core.Result{Status: core.Refused, Refusal: &core.Refusal{Reason: core.Busy}}}
-	}
 	for _, p := range items {
-		l.proposals.answer(p, a)
+		l.proposals.answer(p, Answer{Err: err})
 	}
 }
 

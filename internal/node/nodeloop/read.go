@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -51,7 +50,7 @@ func (l *Loop) confirmLeadership(now time.Duration) {
 	r := &l.reads
 	due := r.leaseWaits || len(r.waiting) > 0
 	if n := len(r.rounds); n > 0 {
-		due = now-r.rounds[n-1].askedAt >= l.electionTimeout() && !planted.On("C4-read-asked-once")
+		due = now-r.rounds[n-1].askedAt >= l.electionTimeout()
 	}
 	if !l.leading || !due {
 		return

@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 )
@@ -94,7 +93,7 @@ func (l *Loop) checkSpace() {
 }
 
 func (l *Loop) compacting() bool {
-	return l.space.level >= spaceCompact && !planted.On("D3-no-compaction")
+	return l.space.level >= spaceCompact
 }
 
 // compact drops what the newest snapshot makes obsolete if space is short, and
@@ -114,19 +113,22 @@ func (l *Loop) measureSpace() {
 func (l *Loop) spaceMeasured(j DiskJob) {
 	s := &l.space
 	s.measuring--
-	s.unmeasured, s.measureAt = 0, l.now()+l.cfg.SpaceInterval
+	s.unmeasured = 0
+	s.measureAt = l.now() + l.cfg.SpaceInterval
 	if !l.snapshot.busy {
 		s.staging, s.saved = 0, l.snapshot.savedBytes
 	}
-	if j.Err != nil || planted.On("D3-no-watermark") {
+	if j.Err != nil {
 		l.log.Warn("measuring free disk space failed", "error", j.Err)
 		s.reserve = 0
 		return
 	}
 	// An unknown part of the snapshot in progress is on disk already.
 	free := int64(min(j.Free, math.MaxInt64/2))
-	s.free, s.reserve = min(max(s.free, free), free+s.staging), int64(j.Reserve)
-	if l.gradeSpace(); s.level >= spaceNoData {
+	s.free = min(max(s.free, free), free+s.staging)
+	s.reserve = int64(j.Reserve)
+	l.gradeSpace()
+	if s.level >= spaceNoData {
 		s.measureAt = l.now() + l.cfg.SpaceInterval/10 // notice soon when space returns
 	}
 	if s.level >= spaceLow {

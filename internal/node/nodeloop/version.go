@@ -1,9 +1,6 @@
 package nodeloop
 
-import (
-	"holdfast/internal/planted"
-	"holdfast/server/core"
-)
+import "holdfast/server/core"
 
 // upgrade is the leader's progress towards a new cluster version.
 type upgrade struct {
@@ -14,7 +11,7 @@ type upgrade struct {
 
 // supports returns the newest cluster version that a member can apply, or 0.
 func (l *Loop) supports(id uint64) uint32 {
-	if id == l.cfg.ID || planted.On("I9-raised-too-soon") || planted.On("D9-unknown-skipped") {
+	if id == l.cfg.ID {
 		return l.State().Supports()
 	}
 	return l.cfg.Peers.Peer(id).Supports

@@ -3,11 +3,10 @@
 package bugs
 
 import (
+	"cmp"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"testing/cryptotest"
 
 	"holdfast/internal/planted"
+	"holdfast/internal/planted/table"
 	"holdfast/sim"
 	"holdfast/sim/internal/spec"
 )
@@ -32,110 +32,101 @@ func firstSeed(t *testing.T) uint64 {
 	return n
 }
 
-// hunt runs seeds with a bug until one fails that passes without it, and prints a row
-// of the result table.
-func hunt(t *testing.T, b bug) {
-	defer planted.Plant("")
-	run := func(bug string, seed uint64) []spec.Violation {
-		planted.Plant(bug)
-		cryptotest.SetGlobalRandom(t, seed)
-		return sim.Run(b.setup(seed), nil).Violations
+// TestEachPlantedBugIsCaught plants the quick bugs, or what HOLDFAST_PLANTED names: one
+// bug, or "all" as in make sim-planted. It prints a row for each.
+func TestEachPlantedBugIsCaught(t *testing.T) {
+	bugs, err := table.Load()
+	if err != nil {
+		t.Fatal(err)
 	}
-	for n := range b.within {
+	named := func(name string) table.Bug {
+		i := slices.IndexFunc(bugs, func(b table.Bug) bool { return b.Name == name })
+		if i < 0 {
+			t.Fatalf("internal/planted/table has no bug %q", name)
+		}
+		return bugs[i]
+	}
+	for name := range searches {
+		if b := named(name); b.Test != "" {
+			t.Errorf("the search for %s is unused, because %s catches it", name, b.Test)
+		}
+	}
+	which := os.Getenv("HOLDFAST_PLANTED")
+	if which != "" && which != "all" {
+		catch(t, named(which))
+		return
+	}
+	fmt.Println("| bug | what is weaker | seeds | of at most | violated property, or test | after |\n|---|---|--:|--:|---|--:|")
+	for _, b := range bugs {
+		if which == "all" {
+			t.Run(b.Name, func(t *testing.T) { catchInChild(t, b) })
+		} else if searches[b.Name].quick {
+			t.Run(b.Name, func(t *testing.T) { catch(t, b) })
+		}
+	}
+}
+
+func catch(t *testing.T, b table.Bug) {
+	if b.Test != "" {
+		catchByTest(t, b)
+	} else {
+		catchBySimulation(t, b)
+	}
+}
+
+// catchBySimulation runs seeds with a bug until one fails that passes without it.
+func catchBySimulation(t *testing.T, b table.Bug) {
+	s := searches[b.Name]
+	seeds := cmp.Or(s.within, defaultSeeds)
+	run := func(bug string, seed uint64) []spec.Violation {
+		if err := planted.Plant(bug); err != nil {
+			t.Fatal(err)
+		}
+		cryptotest.SetGlobalRandom(t, seed)
+		return sim.Run(s.setup(seed), nil).Violations
+	}
+	for n := range seeds {
 		seed := firstSeed(t) + uint64(n)
-		found := run(b.name, seed)
+		found := run(b.Name, seed)
 		if len(found) == 0 {
 			continue
 		}
 		if len(run("", seed)) == 0 {
-			fmt.Printf("| `%s` | %s | %d | %d | %s | %.1f s |\n", b.name, b.describe(), n+1, b.within, found[0].Property.Text(), found[0].At.Seconds())
+			fmt.Printf("| `%s` | %s | %d | %d | %s | %.1f s |\n", b.Name, b.Description, n+1, seeds, found[0].Property.Text(), found[0].At.Seconds())
 			return
 		}
 		t.Errorf("seed %d also fails without the bug", seed)
 	}
-	t.Errorf("not caught in %d seeds", b.within)
+	t.Errorf("not caught in %d seeds", seeds)
 }
 
-// TestEachPlantedBugIsCaught plants the quick bugs, or what HOLDFAST_PLANTED names: one
-// bug, or "all" as in make sim-planted.
-func TestEachPlantedBugIsCaught(t *testing.T) {
-	which := os.Getenv("HOLDFAST_PLANTED")
-	if which != "" && which != "all" {
-		i := slices.IndexFunc(caught, func(b bug) bool { return b.name == which })
-		if i < 0 {
-			t.Fatalf("HOLDFAST_PLANTED=%q: want all or the name of a bug", which)
-		}
-		hunt(t, caught[i])
-		return
+// catchByTest requires a bug's test to pass without it and fail with it. It passes no
+// build tags, so the test must be one that make test runs.
+func catchByTest(t *testing.T, b table.Bug) {
+	run := func(bug string) ([]byte, error) {
+		cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay=bin/planted/overlay.json", "-vet=off", "-count=1", "-run=^"+b.Test+"$", "./"+b.TestDir)
+		cmd.Dir = "../../.."
+		cmd.Env = append(cmd.Environ(), planted.Env+"="+bug)
+		return cmd.CombinedOutput()
 	}
-	fmt.Println("| bug | what is weaker | seeds | of at most | violated property | after |\n|---|---|--:|--:|---|--:|")
-	for _, b := range caught {
-		if which == "all" {
-			t.Run(b.name, func(t *testing.T) { huntInChild(t, b) })
-		} else if b.quick {
-			t.Run(b.name, func(t *testing.T) { hunt(t, b) })
-		}
+	if out, err := run(""); err != nil {
+		t.Fatalf("%s fails without the bug: %v\n%s", b.Test, err, out)
 	}
+	if out, _ := run(b.Name); !strings.Contains(string(out), "--- FAIL: "+b.Test) {
+		t.Fatalf("not caught by %s:\n%s", b.Test, out)
+	}
+	fmt.Printf("| `%s` | %s | | | `%s` in %s | |\n", b.Name, b.Description, b.Test, b.TestDir)
 }
 
-// huntInChild hunts in parallel with other tests. That takes a process, because the
+// catchInChild runs catch in parallel with other tests. That takes a process, because the
 // planted bug and Raft's randomness are global.
-func huntInChild(t *testing.T, b bug) {
+func catchInChild(t *testing.T, b table.Bug) {
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestEachPlantedBugIsCaught$")
-	cmd.Env = append(os.Environ(), "HOLDFAST_PLANTED="+b.name)
+	cmd.Env = append(os.Environ(), "HOLDFAST_PLANTED="+b.Name)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	fmt.Print(strings.TrimSuffix(string(out), "PASS\n"))
-}
-
-func (b bug) describe() string {
-	if b.focusText == "" {
-		return b.what
-	}
-	return b.what + " (worlds with " + b.focusText + ")"
-}
-
-// The table and the code name the same bugs, and docs/testing.md lists those that the
-// simulator misses.
-func TestEachBugIsPlantedAndDocumented(t *testing.T) {
-	repository := os.DirFS("../../..")
-	read := func(path string) string {
-		text, err := fs.ReadFile(repository, path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	known := map[string]bool{}
-	for _, b := range slices.Concat(caught, missed) {
-		if known[b.name] || b.what == "" {
-			t.Errorf("%s is in the table twice, or has no description", b.name)
-		}
-		known[b.name] = true
-	}
-	for _, b := range missed {
-		if !strings.Contains(read("docs/testing.md"), "`"+b.name+"`") {
-			t.Errorf("docs/testing.md does not mention %s", b.name)
-		}
-	}
-	found := map[string]bool{}
-	on := regexp.MustCompile(`planted\.On\("([^"]+)"\)`)
-	for _, dir := range []string{"sim/internal/*", "server/*", "internal/client/*", "internal/node/*"} {
-		files, _ := fs.Glob(repository, dir+"/*.go") // fails only for a malformed pattern
-		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
-			for _, m := range on.FindAllStringSubmatch(read(file), -1) {
-				if found[m[1]] = true; !known[m[1]] {
-					t.Errorf("%s plants %s, which is not in the table", file, m[1])
-				}
-			}
-		}
-	}
-	for name := range known {
-		if !found[name] {
-			t.Errorf("%s is planted nowhere", name)
-		}
-	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // setup returns the setup of a seed with the bug's focus.
-func (b bug) setup(seed uint64) spec.Setup {
+func (b search) setup(seed uint64) spec.Setup {
 	s := spec.Draw(seed)
 	s.KeyClients = 0 // only the keyspace's bugs need them
 	if b.focus != nil {
@@ -99,15 +99,6 @@ func stalls(s *spec.Setup) {
 
 // manyLocks provides locks of each kind.
 func manyLocks(s *spec.Setup) { s.Clients, s.Locks = 12, 12 }
-
-// reopens replaces a lock's closing while its reopen is in flight. With one server, the slow disk
-// alone sets a command's latency.
-func reopens(s *spec.Setup) {
-	s.Servers, s.Clients, s.Locks, s.TTL = 1, 20, 16, 3*time.Second
-	s.Margin = s.TTL / 10
-	only(spec.DiskSlow, spec.RevokeNow, spec.EndSession)(s)
-	s.Rates[spec.DiskSlow], s.Rates[spec.RevokeNow] = 3600, 10_000
-}
 
 // impatient combines slow cancels with bursts of requests.
 func impatient(s *spec.Setup) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/planted"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/sim/internal/random"
@@ -103,11 +102,6 @@ func (l *Lock) state() fence.State {
 func (l *Lock) move(m fence.Move) error {
 	if err := fence.JudgeMove(l.state(), m); err != nil {
 		return err
-	}
-	if planted.On("E4-old-marks-dropped") {
-		for _, r := range l.Slots {
-			r.Marks = nil
-		}
 	}
 	l.Active = m.To
 	l.Slots[m.Token.Slot].raise(m.Token)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 	"holdfast/sim/internal/random"
@@ -198,12 +197,6 @@ func (w *Workload) wipe(r *rand.Rand) {
 		return
 	}
 	w.LogFault(spec.Wipe, "%s", s.Name)
-	if planted.On("D7-wiped-keeps-its-id") {
-		s.Crash()
-		s.BlankDisk(w.Incarnation, s.Members)
-		w.RestartLater(s)
-		return
-	}
 	s.Decommission()
 	w.changeMembers(replica.Change{Kind: replica.Remove, Member: core.Member{ID: s.ID}}, replica.ErrNoMember, func(done bool) {
 		if !done {

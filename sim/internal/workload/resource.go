@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/fence"
-	"holdfast/internal/planted"
 	"holdfast/sim/internal/random"
 	"holdfast/sim/internal/spec"
 	"holdfast/sim/internal/world"
@@ -87,7 +86,7 @@ type effect func() world.Response
 // enter runs a step, or queues it if the gate is blocked. A fault may pause it before or after
 // its check.
 func (r *Resource) enter(v Access) {
-	if r.Blocked && !(v.what == world.GateArms && planted.On("E1-arm-past-a-write")) {
+	if r.Blocked {
 		r.Waiting = append(r.Waiting, v)
 		return
 	}
@@ -114,10 +113,9 @@ func (r *Resource) enter(v Access) {
 // block pauses a step after its check, which keeps all others waiting.
 func (r *Resource) block(v Access, long time.Duration) {
 	r.Blocked = true
-	does, end := v.admit(), r.w.Now+long
-	if !planted.On("E5-door-held") {
-		long = min(long, r.w.TTL/2) // then the resource aborts the step
-	}
+	does := v.admit()
+	end := r.w.Now + long
+	long = min(long, r.w.TTL/2) // then the resource aborts the step
 	r.w.UndoAfter(long, func() {
 		if r.w.Now >= end || r.w.Healed {
 			does()
@@ -158,15 +156,8 @@ func (l *Lock) guard() fence.Guard {
 // offer presents a token to the gate, through its text form.
 func (r *Resource) offer(shown fence.Token, use fence.Use) error {
 	t, err := fence.ParseToken(shown.String())
-	if planted.On("A3-bare-number") {
-		t, err = r.readBare(shown.String()), nil
-	}
 	if err != nil {
 		return err
-	}
-	if planted.On("E2-no-gate") {
-		r.raise(t)
-		return nil
 	}
 	v, err := fence.Judge(r.lock.guard(), r.lock.Active, r.Mark(t.Domain), t, use)
 	if v == fence.Raise {
@@ -179,9 +170,6 @@ func (r *Resource) offer(shown fence.Token, use fence.Use) error {
 func (r *Resource) arm(h *Grant) effect {
 	if r.lock.returning {
 		r.lock.moveBack(h)
-	}
-	if planted.On("E3-not-armed") {
-		return respond(world.Response{Version: r.Version})
 	}
 	if err := r.offer(h.Token, fence.ToArm); err != nil {
 		r.w.Logf("%s: arm refused: %v", r.Name, err)
@@ -201,9 +189,6 @@ func (r *Resource) write(h *Grant, base int) effect {
 		r.w.Logf("%s: write refused: %v", r.Name, err)
 		r.w.Hooks.Refused(r, h)
 		return respond(world.Response{Retry: true})
-	}
-	if planted.On("E1-check-then-write") {
-		return func() world.Response { return r.writeLater(h, base) }
 	}
 	return func() world.Response {
 		if h.Token.Mode == fence.Exclusive {

@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"holdfast/internal/planted"
 	"holdfast/server/backup"
 	"holdfast/server/core"
 	"holdfast/sim/internal/random"
@@ -73,9 +72,6 @@ func (w *Workload) restartFrom(st *core.State, term uint64, r *rand.Rand) {
 	s := w.NewServer(r)
 	s.Joining = false
 	epoch, err := backup.NextEpoch(st.Epoch(), restoreDate, w.operator.above)
-	if planted.On("A4-nothing-above") {
-		epoch, err = backup.NextEpoch(st.Epoch(), restoreDate, 0)
-	}
 	if err != nil {
 		w.Violate(spec.NoStart, "restore: %v", err)
 		return

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/fence"
 	"holdfast/internal/client/watchdog"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/sim/internal/random"
 	"holdfast/sim/internal/spec"
@@ -171,10 +170,6 @@ func (h *Grant) Resource() *Resource { return h.Lock.Slots[h.Token.Slot] }
 
 // arm raises the mark of the gate, and reads.
 func (h *Grant) arm() {
-	if planted.On("E3-arm-after-read") {
-		h.readAndArm()
-		return
-	}
 	h.callResource(world.GateArms, func(r *Resource) effect { return r.arm(h) }, func(a world.Response) {
 		if a.Retry { // refused
 			h.release(true)
@@ -279,9 +274,6 @@ func (h *Grant) lose(cause watchdog.Cause) {
 func (h *Grant) release(failed bool) {
 	if h.over {
 		return
-	}
-	if planted.On("E2-mark-falls") {
-		h.Resource().Marks = nil
 	}
 	h.Session.Client.w.Hooks.Stopped(h)
 	h.finish()

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/internal/client/watchdog"
 	"holdfast/internal/node/nodeloop"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 	"holdfast/sim/internal/random"
@@ -161,7 +160,7 @@ func (s *Server) command(m Message) nodeloop.Request {
 	return nodeloop.Request{Command: m.Cmd, Audit: m.Audit, OnAnswer: func(a nodeloop.Answer) {
 		switch r := a.Result; {
 		case s.failed(m, a.Err) || !a.Final():
-		case isOpen && r.Status == core.Done && r.Session != open.ID && !planted.On("B12-found-is-not-heard"):
+		case isOpen && r.Status == core.Done && r.Session != open.ID:
 			m.Session = r.Session // a repeated open must renew the session that it finds
 			s.submit(s.keepalive(m))
 		default:
@@ -240,7 +239,9 @@ func (s *Server) forward(m Message, lead *Server) {
 	}
 	s.w.Observer.Forwarding(s, m)
 	on := m
-	on.MayForward, on.From, on.Forwarded = planted.On("C5-passed-on-again"), &s.Process, true
+	on.From = &s.Process
+	on.Forwarded = true
+	on.MayForward = false // or members that disagree about the leader could forward in a loop
 	life := s.Life
 	on.Respond = func(a Response) {
 		if s.Up && s.Life == life {

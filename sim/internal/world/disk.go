@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/node/nodeloop"
-	"holdfast/internal/planted"
 	"holdfast/server/replica"
 	"holdfast/sim/internal/random"
 	"holdfast/sim/internal/spec"
@@ -117,12 +116,6 @@ func (d *Disk) syncs(hs *raftpb.HardState) bool {
 // Submit implements nodeloop.Disk.
 func (d *Disk) Submit(j Job) {
 	d.Server.DiskJobs = append(d.Server.DiskJobs, j.Submitted)
-	if j.Snapshot != nil && planted.On("D4-snapshot-beside-the-log") {
-		d.write(j)
-		d.done = append(d.done, j)
-		d.Server.wake()
-		return
-	}
 	d.jobs = append(d.jobs, j)
 	d.work()
 }
@@ -194,9 +187,6 @@ func (d *Disk) finish(life uint64) {
 		d.Server.w.Observer.SpaceMeasured(d)
 	case d.broken:
 		j.Err, kinds = errDisk, 0 // nothing of it is written
-	case d.Fail&kinds != 0 && planted.On("D3-error-ignored"):
-		d.Fail = 0
-		d.writePrefix(j)
 	case d.Fail&kinds != 0:
 		d.Fail, d.broken, j.Err = 0, true, errDisk
 	case d.Full.Level() == noSpace && kinds&probes == 0 && (j.Append == nil || len(j.Append.Entries) > 0):
@@ -228,9 +218,8 @@ func (d *Disk) Last() uint64 { return d.Snap.GetMetadata().GetIndex() + uint64(l
 
 // syncOnStart makes everything durable that a starting server reads.
 func (d *Disk) syncOnStart() {
-	if !planted.On("D3-no-renewal") {
-		d.unsyncedAbove, d.Hard = 0, d.soft
-	}
+	d.unsyncedAbove = 0
+	d.Hard = d.soft
 }
 
 // write makes a call durable.
@@ -244,7 +233,7 @@ func (d *Disk) write(j Job) {
 		}
 		d.add(a.Entries)
 		if a.HardState != nil {
-			d.soft = d.keptState(a)
+			d.soft = a.HardState
 		}
 		if sync {
 			d.Hard = d.soft
@@ -309,9 +298,6 @@ func (d *Disk) writePrefix(j Job) {
 // crash keeps a random prefix of the unanswered calls. A loss of power may also lose unsynced
 // data.
 func (d *Disk) crash(power bool) {
-	if planted.On("D4-log-cut-first") {
-		d.cutEarly()
-	}
 	keep := 0
 	if !d.broken && len(d.jobs) > 0 {
 		keep = d.rng.IntN(len(d.jobs) + 1)

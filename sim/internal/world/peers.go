@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/node/nodeloop"
-	"holdfast/internal/planted"
 	"holdfast/server/core"
 	"holdfast/server/replica"
 	"holdfast/sim/internal/random"
@@ -66,7 +65,7 @@ func (s *Server) sendSnapshot(m replica.Message, to *Server, status nodeloop.Pee
 	ended := false
 	report := func(ok bool) func() {
 		return s.WhenRunning(func() {
-			if !ended && !planted.On("D6-no-report") {
+			if !ended {
 				ended = true
 				s.events.Snapshots = append(s.events.Snapshots, nodeloop.SnapshotReport{To: m.GetTo(), OK: ok})
 				s.wake()
@@ -87,7 +86,9 @@ func (s *Server) sendSnapshot(m replica.Message, to *Server, status nodeloop.Pee
 // incarnation, have the expected IDs, and support each other's cluster version.
 func (s *Server) deliver(m replica.Message, to *Server, status nodeloop.PeerStatus) bool {
 	switch {
-	case !to.Up || (to.ID != m.GetTo() || to.Incarnation != s.Incarnation) && !planted.On("D7-no-handshake"):
+	case !to.Up:
+		return false
+	case to.ID != m.GetTo() || to.Incarnation != s.Incarnation:
 		return false
 	case status.Supports < to.Replica.State().Version() || to.supports < s.Replica.State().Version():
 		return false

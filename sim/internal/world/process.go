@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"holdfast/internal/planted"
 	"holdfast/sim/internal/random"
 )
 
@@ -135,7 +134,7 @@ func (p *Process) Pause(sleep bool) (resume func()) {
 	}
 	p.Paused++
 	clock := 0
-	if sleep && (!p.CountsSleep || planted.On("B10-clock-stops-in-sleep")) {
+	if sleep && !p.CountsSleep {
 		clock = 1
 	}
 	p.sleeping += clock
@@ -144,7 +143,8 @@ func (p *Process) Pause(sleep bool) (resume func()) {
 		if p.Life != life {
 			return // it has restarted
 		}
-		if p.Paused--; p.Paused == 0 {
+		p.Paused--
+		if p.Paused == 0 {
 			p.SteadySince = p.w.Now
 			p.PausedBefore.Duration += p.w.Now - p.pausedAt
 			p.PausedBefore.Count++

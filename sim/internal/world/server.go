@@ -90,7 +90,7 @@ func (s *Server) Boot() {
 		return
 	}
 	s.memory = memory{
-		Replica: m, Lease: lease.NewWeakened(lease.Config{Tick: s.w.Tick}, leaseWeakening()),
+		Replica: m, Lease: lease.New(lease.Config{Tick: s.w.Tick}),
 		inbox: nodeloop.Inbox{Limit: s.w.Pending}, peers: map[uint64]nodeloop.PeerStatus{},
 	}
 	s.Loop = nodeloop.New(nodeloop.Config{

@@ -1,0 +1,61 @@
+// Command overlay writes copies of the source files with the planted bugs, and the file
+// that makes the go command compile them instead. Run it in the repository's root:
+//
+//	go run ./internal/planted/overlay
+//	go build -tags planted -overlay bin/planted/overlay.json ./cmd/holdfast
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"holdfast/internal/planted/table"
+)
+
+const outputDir = "bin/planted"
+
+func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "overlay:", err)
+		os.Exit(1)
+	}
+}
+
+func run() error {
+	bugs, err := table.Load()
+	if err != nil {
+		return err
+	}
+	copies, err := table.Apply(os.DirFS("."), bugs)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, b := range bugs {
+		names = append(names, b.Name)
+	}
+	copies["internal/planted/compiled.go"] = fmt.Sprintf("package planted\n\nfunc init() { compiled = %#v }\n", names)
+
+	replace := map[string]string{}
+	for path, text := range copies {
+		// The suffix keeps the copies out of ./... and away from the linters.
+		replace[path] = filepath.Join(outputDir, path+".planted")
+		if err := write(replace[path], []byte(text)); err != nil {
+			return err
+		}
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return err
+	}
+	return write(filepath.Join(outputDir, "overlay.json"), overlay)
+}
+
+func write(path string, data []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(path, data, 0o644)
+}
