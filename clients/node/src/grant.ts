@@ -158,7 +158,7 @@ export class Grant extends HeldLock implements AsyncDisposable {
 
 /** A callback that takes the signal may run until it aborts. Only a job is known to end by itself. */
 export function noteSignalUse(holding: Holding): void {
-  if (holding.callback && !holding.isJob && !holding.terms.oncePerMs) holding.awaitLoss();
+  if (holding.hasCallback && !holding.isJob && !holding.terms.oncePerMs) holding.awaitLoss();
 }
 
 /** Returns a signal that aborts when the first of the holdings ends. */

@@ -5,7 +5,7 @@ import type { LockMessage } from "./rpc/messages.js";
 export interface CurrentHolder extends Holder {
   /** Its fencing token. */
   readonly token: string;
-  /** The number in that token. */
+  /** The number in that token. `JSON.stringify` writes it as a string. */
   readonly tokenNumber: bigint;
   readonly shared: boolean;
   readonly heldMs: number;
@@ -33,7 +33,9 @@ export function tokenNumberOf(token: string): bigint {
 /** Converts the service's description of a lock. */
 export function lockStateOf(lock: string, message: LockMessage): LockState {
   const holders = (message.holders ?? []).map(({ label = "", host = "", token, shared = false, heldMs = 0 }) => {
-    return { label, host, token, tokenNumber: tokenNumberOf(token), shared, heldMs: Number(heldMs) };
+    const holder = { label, host, token, tokenNumber: tokenNumberOf(token), shared, heldMs: Number(heldMs) };
+    // JSON has no bigint. The method is not enumerable, so the holder can still be compared and cloned.
+    return Object.defineProperty(holder, "toJSON", { value: () => ({ ...holder, tokenNumber: String(holder.tokenNumber) }) });
   });
   const valueBytes = message.value === undefined ? undefined : Buffer.from(message.value, "base64");
   return { lock, holders, value: valueBytes?.toString(), valueBytes, waiters: message.waiters ?? 0, opensInMs: Number(message.opensInMs ?? 0) };

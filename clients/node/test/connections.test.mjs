@@ -28,7 +28,9 @@ test("HOLDFAST_SERVER accepts the CLI's spellings", async (t) => {
 describe("failures", { concurrency: true }, () => {
   test("an address that refuses connections is named", async () => {
     const servers = await unusedAddress();
-    await assert.rejects(new Client({ servers }).acquire("a"), { code: "unavailable", message: new RegExp(`${servers}.*ECONNREFUSED`) });
+    const client = new Client({ servers });
+    const failure = { code: "unavailable", message: new RegExp(`${servers}.*ECONNREFUSED`) };
+    await Promise.all([{}, { waitMs: 7000 }].map((options) => assert.rejects(client.acquire("a", options), failure)));
   });
 
   test("a silent first address leaves time for the next, however long the TTL is", async (t) => {
@@ -45,7 +47,7 @@ describe("failures", { concurrency: true }, () => {
       const other = createHttpServer((_, response) => response.writeHead(status, { connection: "close" }).end(`{"n":${++requests}}`));
       t.after(() => other.close());
       const client = new Client({ servers: await listen(other) });
-      await assert.rejects(client.acquire("a"), { code: "unavailable", message: /check that it is a Holdfast client port/ });
+      await assert.rejects(client.acquire("a", { waitMs: 600_000 }), { code: "unavailable", message: /check that it is a Holdfast client port/ });
       assert.ok(requests < 4); // More than one only if a stall made it time out.
     });
   }

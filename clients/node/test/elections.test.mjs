@@ -53,15 +53,16 @@ describe("lead", { concurrency: true }, () => {
     assert.equal(await server.client(t).lead("refused", () => terms.shift()()), "second");
   });
 
-  test("it outlasts an outage", async (t) => {
+  test("it outlasts an outage, and so does a wait with a limit", async (t) => {
     const servers = await unusedAddress();
     const client = new Client({ servers, ttlMs: 120_000 });
     const logged = warning(/campaign for "late" continues/);
     const result = client.lead("late", () => "primary");
+    const job = client.withLock("job", { waitMs: 600_000 }, () => "ran");
     await logged;
     const late = await Server.start("--listen", servers);
     t.after(() => client.close().then(late.stop));
-    assert.equal(await result, "primary");
+    assert.deepEqual(await Promise.all([result, job]), ["primary", "ran"]);
   });
 });
 
@@ -72,6 +73,8 @@ test("inspect describes a lock, and tryAcquire returns null while it is taken", 
   const { holders, value, valueBytes, opensInMs } = await client.inspect("seen");
   assert.deepEqual([holders[0].label, holders[0].token, holders[0].tokenNumber], ["owner", grant.token, grant.tokenNumber]);
   assert.equal(grant.tokenNumber, BigInt((await server.lock("seen")).holders[0].tokenNumber));
+  assert.deepEqual(JSON.parse(JSON.stringify(holders)), [{ ...holders[0], tokenNumber: String(grant.tokenNumber) }]);
+  assert.deepEqual(globalThis.structuredClone(holders), holders);
   assert.deepEqual([value, valueBytes.length, opensInMs > 0], ["grün", 5, true]);
   assert.equal(await client.tryAcquire("seen"), null);
   await grant.release();

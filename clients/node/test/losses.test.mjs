@@ -68,6 +68,11 @@ describe("close", { concurrency: true }, () => {
     assert.equal((await server.lock("inside")).runs[0].outcome, "succeeded");
   });
 
+  test("any other callback can await it too", async (t) => {
+    const client = server.client(t);
+    await client.withLock("plain", () => client.inspect("plain").then(() => client.close({ graceMs: Infinity })));
+  });
+
   test("a callback that does not end keeps its lock-delay, and the other locks are freed", async (t) => {
     const client = server.client(t, { ttlMs: 8000 });
     await new Promise((resolve) => client.withLock("stuck", { lockDelayMs: 3_600_000 }, () => new Promise(() => resolve())));

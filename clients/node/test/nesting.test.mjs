@@ -55,12 +55,12 @@ test("a request beside a grant from acquire is logged after a minute", async (t)
 });
 
 // Any wait of 3 s for a lock of the same client was reported.
-test("requests that the holder does not await are not logged", async (t) => {
+test("requests from outside the holder are not logged", async (t) => {
   const client = newClient(t);
   const emitWarning = t.mock.method(process, "emitWarning");
   const waiters = [];
   const holder = client.withLock("busy", async () => {
-    waiters.push(client.withLock("busy", () => {}));
+    while ((await client.inspect("busy")).waiters < 2) await sleep(1);
     for (const end = sweeps + 10; sweeps < end; ) await sleep(1);
   });
   while ((await client.inspect("busy")).holders.length === 0) await setImmediate();

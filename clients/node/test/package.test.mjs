@@ -32,16 +32,13 @@ async function assertShipsScript(installed) {
   assert.equal(await installed.run("script.cjs", script), readFileSync(join(packageDir, "sql/postgresql.sql"), "utf8").repeat(3));
 }
 
-test("the tarball runs the page's first example", async () => {
-  assert.equal(await project.run("pay.mjs", pageExample, env), "1 paid\n");
-  await server.untilFree("invoices");
-  await assertShipsScript(project);
-});
+// page.test.mjs runs the page's examples from the tarball.
+test("the tarball has the install script", () => assertShipsScript(project));
 
 test("a git URL installs a package that runs the page's first example", async () => {
   // The repository has the working tree's files, so that the test also covers uncommitted changes.
   const repository = temporaryDirectory();
-  const filter = (path) => !/^(node_modules|dist|build-.*\.tmp)$/.test(relative(packageDir, path));
+  const filter = (path) => !/^(node_modules|dist|test|build-.*\.tmp)$/.test(relative(packageDir, path));
   cpSync(packageDir, join(repository, "clients/node"), { recursive: true, filter });
   for (const name of ["package.json", ".gitignore"]) cpSync(join(repositoryDir, name), join(repository, name));
   const git = (...args) => run("git", ["-c", "user.name=test", "-c", "user.email=test@example.invalid", ...args], { cwd: repository });

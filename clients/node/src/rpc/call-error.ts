@@ -71,6 +71,9 @@ export class CallError extends Error {
   }
 }
 
+/** A call has given up for lack of a server, and not because of a mistake in the settings. */
+export class OutageError extends CallError {}
+
 /** Reports whether `error` is a failed call of one of these kinds. */
 export function failedAs(error: unknown, ...kinds: string[]): error is CallError {
   return error instanceof CallError && kinds.includes(error.kind);
@@ -80,7 +83,8 @@ export function failedAs(error: unknown, ...kinds: string[]): error is CallError
 export function givenUp(errors: readonly CallError[]): CallError {
   const causes = [...new Set(errors.map((error) => error.message))].join("; ");
   if (errors.every((error) => error.kind === "certificate-rejected")) return new CallError("denied", causes);
-  return new CallError("unavailable", `the Holdfast service is unavailable: ${causes}`);
+  const Failure = errors.every((error) => error.misconfigured) ? CallError : OutageError;
+  return new Failure("unavailable", `the Holdfast service is unavailable: ${causes}`);
 }
 
 /** Returns the error that a frame from `address` reports. */

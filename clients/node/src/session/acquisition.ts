@@ -1,11 +1,12 @@
 import type { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import { BusyError, LimitError, UnavailableError } from "../errors.js";
-import { CallError, failedAs, heldBy } from "../rpc/call-error.js";
+import { CallError, OutageError, failedAs, heldBy } from "../rpc/call-error.js";
 import type { LockMessage, LockTerms } from "../rpc/messages.js";
 import { setImmediate } from "../runtime.js";
 import { processHold, startTimeout, within } from "../timers.js";
 import { Attempt, type Caller } from "./attempt.js";
+import { enclosingHoldings } from "./callbacks.js";
 import type { Holding } from "./holding.js";
 import type { Sessions } from "./sessions.js";
 
@@ -14,8 +15,9 @@ const graceMs = 1000;
 /** How many attempts in a row may end with their session or grant right after they were made. */
 const maxQuickRetries = 5;
 
-/** The time that a call may spend waiting. It starts to run when the client is connected. */
+/** The time that a call may spend waiting. It starts to run when the client is connected, or has failed to connect. */
 export class WaitBudget {
+  readonly #createdAt = monotonicMs();
   #deadline: number | undefined;
 
   constructor(readonly totalMs: number) {}
@@ -26,6 +28,14 @@ export class WaitBudget {
 
   get spent(): boolean {
     return this.totalMs === 0 || (this.#deadline !== undefined && monotonicMs() >= this.#deadline);
+  }
+
+  /** Counts the time that connecting has taken, and reports whether some is left to try again. */
+  outlastsOutage(): boolean {
+    // A wait without a limit is the default, and must not hide a wrong address.
+    if (this.totalMs === Infinity) return false;
+    this.#deadline ??= this.#createdAt + this.totalMs;
+    return !this.spent;
   }
 
   remainingMs(): number {
@@ -45,6 +55,7 @@ export function acquire(sessions: Sessions, terms: LockTerms, budget: WaitBudget
 
 /** One caller's wait for one lock. It never yields between attempts, so callers keep their order. */
 class Acquisition implements Caller {
+  readonly enclosing = enclosingHoldings();
   #attempt!: Attempt;
   #unsubscribe: (() => void) | undefined;
   #stopTimer: (() => void) | undefined;
@@ -53,12 +64,14 @@ class Acquisition implements Caller {
   #ending = false;
   #retriedAt = -Infinity;
   #quickRetries = 0;
+  /** Why the last session could not be opened. */
+  #outage: OutageError | undefined;
 
   constructor(
     private readonly sessions: Sessions,
     private readonly terms: LockTerms,
     private readonly budget: WaitBudget,
-    readonly resolve: (holding: Holding) => void,
+    private readonly resolve: (holding: Holding) => void,
     private readonly reject: (reason: unknown) => void,
   ) {}
 
@@ -87,6 +100,10 @@ class Acquisition implements Caller {
 
   refused(error: CallError): void {
     const { lock } = this.terms;
+    if (error instanceof OutageError && this.#attempt.session.id === undefined && this.budget.outlastsOutage()) {
+      this.#outage = error;
+      return this.#restart();
+    }
     // With time left, the request was a try only because of maxWaits.
     if (this.#attempt.waits || this.budget.spent || !failedAs(error, "busy", "held-by-you", "closed")) return this.#fail(error.toPublic(lock));
     if (this.#mayWait()) return this.#restart();
@@ -145,6 +162,7 @@ class Acquisition implements Caller {
     const attempt = this.#attempt;
     if (this.#ending || this.#expired || !attempt.waits) return;
     this.#expired = true;
+    if (this.#outage && !attempt.session.isConnected) return this.#fail(this.#outage.toPublic(this.terms.lock));
     if (attempt.heldBack) return this.#timeOut();
     // Others may have been refused because of a grant that is on its way, so nobody else would run the job.
     if (this.terms.oncePerMs !== undefined || this.terms.onceFor !== undefined) attempt.reconfirm();

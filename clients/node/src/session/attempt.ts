@@ -11,8 +11,8 @@ const refundWaitMs = 750;
 
 /** The caller on whose behalf an attempt is made. */
 export interface Caller {
-  /** The function that resolves the promise which the caller awaits. */
-  readonly resolve: (holding: Holding) => void;
+  /** The holdings whose callbacks have led to the request. */
+  readonly enclosing: readonly Holding[];
   /** The session is open, so the time for waiting begins to run. */
   connected(): void;
   queued(): void;

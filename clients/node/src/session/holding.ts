@@ -25,8 +25,8 @@ export class Holding {
   readonly token: string;
   /** Whether a loss is certain to be reported in another way than by a warning. */
   reported = false;
-  /** The function that awaits the callback which runs under it, if one does. Its call rejects after a loss. */
-  callback: (() => unknown) | undefined;
+  /** Whether a callback runs under it, whose call rejects after a loss. */
+  hasCallback = false;
   /** How many callers go on until it is lost, so that a grace would not help them. */
   #lossWaiters = 0;
   #loss: Loss | undefined;
@@ -112,7 +112,7 @@ export class Holding {
   notify(): void {
     if (this.ended.cancelled) return;
     // A callback may run on for long after a loss, except when its client is being closed.
-    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.callback && this.#loss?.reason === "closed");
+    const expected = this.reported || this.#releasing || this.#observers > 0 || (this.hasCallback && this.#loss?.reason === "closed");
     if (this.lost && !expected) warn(this.error().message);
     this.ended.cancel();
   }

@@ -1,4 +1,3 @@
-import { setImmediate } from "../runtime.js";
 import { startTimer } from "../timers.js";
 import { warn } from "../warning.js";
 import type { Attempt } from "./attempt.js";
@@ -10,14 +9,13 @@ const examinedInSweep = 2;
 /** Not all nesting can be seen, so a grant that keeps its own client waiting for this long is reported too. */
 const suspiciousMs = 60_000;
 const maxWarnings = 100;
-const maxStackFrames = 200;
 
 /** The warnings that have been logged. */
 const warned = new Set<string>();
 
 /**
- * Warns when a holder waits for its own lock. It runs only while requests are queued.
- * The async context cannot tell that, because a holder need not await a request that it has started.
+ * Warns when a holder may be waiting for its own lock. It runs only while requests are queued.
+ * Nesting is never certain, because a holder need not await a request that it has started.
  */
 export class NestingWatch {
   readonly #attempts: ReadonlySet<Attempt>;
@@ -45,7 +43,12 @@ export class NestingWatch {
     this.start();
     for (const [lock, { holdings, attempts }] of this.#contendedLocks()) {
       const due = attempts.filter((attempt) => this.#count(attempt) === examinedInSweep);
-      if (due.length > 0) void examine(lock, holdings, due);
+      if (due.some(({ caller }) => caller?.enclosing.some((holding) => holdings.includes(holding)))) {
+        warnOnce(
+          `the holder of lock ${JSON.stringify(lock)} waits for its own nested request for that lock, ` +
+            "unless it does not await that request. Locks are not reentrant",
+        );
+      }
       const sweeps = holdings.reduce((most, holding) => Math.max(most, this.#count(holding)), 0);
       if (sweeps * sweepIntervalMs < suspiciousMs) continue;
       warnOnce(
@@ -75,49 +78,6 @@ export class NestingWatch {
     this.#sweeps.set(key, sweeps);
     return sweeps;
   }
-}
-
-/** Warns if the callback of a holding awaits one of the attempts. */
-async function examine(lock: string, holdings: readonly Holding[], attempts: readonly Attempt[]): Promise<void> {
-  // A stack trace identifies a function only by its name.
-  const names = new Set<string | null>();
-  for (const { callback, number } of holdings) {
-    if (!callback) continue;
-    if (!callback.name.startsWith("holder of grant ")) Object.defineProperty(callback, "name", { value: `holder of grant ${number}` });
-    names.add(callback.name);
-  }
-  if (names.size === 0) return;
-  for (const attempt of attempts) {
-    await new Promise((resolve) => setImmediate(resolve)); // Thousands of stack traces in one turn would block the event loop.
-    const { caller } = attempt;
-    if (!caller || !(await awaitersOf(caller.resolve)).some((name) => names.has(name))) continue;
-    return warnOnce(`the holder of lock ${JSON.stringify(lock)} waits for its own nested request for that lock. Locks are not reentrant`);
-  }
-}
-
-/**
- * Returns the names of the async functions that await the promise of `resolve`, directly or through each other.
- * V8 adds them to the stack trace of a job whose result would go to `resolve`. This job never has a result.
- * The list ends early at a promise that is awaited in several places.
- */
-function awaitersOf(resolve: (value: never) => void): Promise<(string | null)[]> {
-  return new Promise((report) => {
-    const job = (): Promise<never> => {
-      report(callSites().map((site) => site.getFunctionName()));
-      return new Promise(() => {});
-    };
-    void Promise.resolve().then(job).then(resolve);
-  });
-}
-
-function callSites(): NodeJS.CallSite[] {
-  const settings = { stackTraceLimit: maxStackFrames, prepareStackTrace: (_: Error, sites: NodeJS.CallSite[]) => sites };
-  const saved = Object.keys(settings).map((key): [string, unknown] => [key, Reflect.get(Error, key)]);
-  // Unlike an assignment, Reflect.set does not throw if Error is frozen.
-  for (const [key, value] of Object.entries(settings)) Reflect.set(Error, key, value);
-  const stack: unknown = new Error().stack;
-  for (const [key, value] of saved) Reflect.set(Error, key, value);
-  return Array.isArray(stack) ? (stack as NodeJS.CallSite[]) : [];
 }
 
 function warnOnce(message: string): void {
