@@ -210,6 +210,24 @@ func TestRunsAndExtensionsSurviveTheLeader(t *testing.T) {
 	})
 }
 
+func TestRunKeepsItsDurationAcrossAFailover(t *testing.T) {
+	t.Parallel()
+	virtual.Test(t, func(t *testing.T) {
+		members := startServers(t, 3)
+		w := members[1]
+		w.recording()
+		a := w.open("a", time.Hour)
+		g := a.start(onceFor("mon"))
+		<-time.After(time.Minute)
+		members[0].shutdown()
+		<-time.After(5 * time.Second)
+		a.release(g)
+		if ago := wire.FromMillis(a.wantRan("mon").GetEndedAgoMs()); ago > 15*time.Second {
+			t.Errorf("a run that has just ended is said to have ended %v ago", ago)
+		}
+	})
+}
+
 // The log's clock stops between a backup and its restore. The age of a run must not, or
 // monitoring would take an old success for a recent one.
 func TestRunsSurviveARestore(t *testing.T) {

@@ -209,6 +209,9 @@ func (s *State) indexJob(j *job, sign int64) {
 		s.jobs.Delete(j)
 	}
 	s.chargeRuns(j, sign)
+	if j.running() != nil {
+		s.running += sign
+	}
 	switch {
 	case j.due == 0:
 	case sign > 0:
@@ -234,6 +237,9 @@ func (s *State) chargeRuns(j *job, sign int64) {
 		}
 	}
 }
+
+// HasRunningJob reports whether any run is in progress.
+func (s *State) HasRunningJob() bool { return s.running > 0 }
 
 // NextForget returns when the leader must propose [ForgetRuns], if any run is due.
 func (s *State) NextForget() (Clock, bool) {
@@ -291,10 +297,14 @@ func rememberFits(d time.Duration) bool { return d >= MinRemember && d <= MaxPer
 // checkJobs panics unless the runs and their indexes agree with the locks and queues.
 func (s *State) checkJobs() {
 	jobs, due, waits, archived := 0, 0, 0, 0
+	var running int64
 	s.eachLock("", func(l *lock) bool {
 		if j := l.job; j != nil {
 			s.checkRuns(l)
 			archived += j.archived
+			if j.running() != nil {
+				running++
+			}
 			listed, _ := s.jobs.Get(j)
 			must(listed == j, "lock %q: missing from the index of jobs", l.name)
 			if jobs++; j.due != 0 {
@@ -318,6 +328,7 @@ func (s *State) checkJobs() {
 	})
 	must(archived == s.archive.byKey.Len() && archived == s.archive.byDue.Len(), "the archive has a run without a lock")
 	must(jobs == s.jobs.Len() && due == s.dueJobs.Len() && waits == s.waitsByKey.Len(), "an index of runs has an extra entry")
+	must(running == s.running, "%d runs are in progress, but %d are counted", running, s.running)
 	must(jobs+waits == 0 || s.version >= JobsVersion, "runs at cluster version %d", s.version)
 }
 

@@ -67,6 +67,7 @@ type State struct {
 
 	archive   archive
 	runTotals RunTotals
+	running   int64 // runs in progress; derived
 
 	keyState
 

@@ -291,6 +291,11 @@ func (m *Machine) tickEvery() time.Duration {
 			}
 		}
 	}
+	if m.runs.running {
+		// A new leader continues from the last logged time. Without ticks, a long run on
+		// a quiet cluster would lose all of its duration so far.
+		every = min(cmp.Or(every, most), most)
+	}
 	if t := m.runs.heap.top(); t != nil {
 		// Time that a change of leader loses only makes a run remembered for longer.
 		left := min(max(time.Duration(t.at-m.time.clock)/100, least), 10*time.Minute)

@@ -9,11 +9,13 @@ type runTimer struct {
 	due      timer
 	next     core.Clock // of the first run, if any
 	any      bool
+	running  bool // a run is in progress
 	inFlight bool // a ForgetRuns
 }
 
 func (m *Machine) followRuns(st *core.State) {
 	m.runs.next, m.runs.any = st.NextForget()
+	m.runs.running = st.HasRunningJob()
 	m.placeRuns()
 }
 
