@@ -69,6 +69,7 @@ var searches = map[string]search{
 	"B14-forgotten-early":        {quick: true, focus: jobs},
 	"B14-never-forgotten":        {focus: jobs},
 	"B15-old-ttl-kept":           {quick: true, focus: all(jobs, often(spec.Restart, spec.CutClient))},
+	"B15-suspicion-stays":        {within: 50, focus: all(jobs, lostKeepalives)},
 
 	"C1-copy-executed":        {quick: true, focus: often(spec.Duplicate, spec.RepeatCall)},
 	"C1-late-copy-executed":   {within: 50, focus: often(spec.Duplicate, spec.RepeatCall)},

@@ -200,3 +200,10 @@ func rareStutters(s *spec.Setup) {
 	s.Servers, s.Clients, s.KeyClients, s.Faulty = 3, 5, 0, 5*time.Minute
 	s.Rates = spec.Rates{spec.Stutter: 150}
 }
+
+// lostKeepalives makes the leader suspect sessions whose clients are still starting jobs.
+func lostKeepalives(s *spec.Setup) {
+	s.Servers, s.Clients, s.Locks, s.TTL = 1, 30, 30, time.Second
+	s.Margin = s.TTL / 10
+	s.Rates = spec.Rates{spec.Drop: 200_000}
+}

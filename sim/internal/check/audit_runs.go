@@ -126,4 +126,20 @@ func (a *audit) extend(c core.Extend, r core.Result) {
 	}
 }
 
+// checkExtensions requires that an entry's extensions have voided their sessions' suspicions.
+// It looks at the state, because the early expiry that could follow is too rare to wait for.
+func (a *audit) checkExtensions(commands []core.Command, st *core.State) {
+	for _, c := range commands {
+		extend, ok := c.(core.Extend)
+		if !ok {
+			continue
+		}
+		model := a.sessions[extend.Session]
+		actual, _ := st.SessionTiming(extend.Session)
+		if model != nil && !model.suspected && actual.Suspected {
+			a.ck.Violate(spec.BrokenState, "session %d is still suspected after its extension", a.ck.SessionNumber(extend.Session))
+		}
+	}
+}
+
 func (ck *Checker) ttlOf(id core.SessionID) time.Duration { return max(ck.w.TTL, ck.extended[id]) }

@@ -89,6 +89,7 @@ func (ck *Checker) firstApplied(s *world.Server, a replica.Applied) {
 	b.clock = st.Clock()
 	ck.audit.apply(a, st.Clock())
 	ck.audit.checkRuns(st)
+	ck.audit.checkExtensions(a.Entry.Commands, st)
 	ck.keys.apply(a, st.Keys())
 	ck.entered()
 	if len(a.Entry.Commands) > 0 && !slices.ContainsFunc(a.Entry.Commands, changesMembers) { // membership changes bypass the pipeline
