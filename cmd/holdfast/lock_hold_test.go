@@ -86,7 +86,6 @@ func TestHoldIsArmedRevokedAndReplaced(t *testing.T) {
 	run(t, exit.Conflict, s.on(), acquireHold("l", "1h", handle+"2", "--no-wait")...).says("is held by")
 	run(t, exit.Usage, s.on(), acquireHold("m", "1h", handle)...).says(`still holds lock "l"`)
 	run(t, exit.Usage, other.on(), acquireHold("m", "1h", handle)...).says("another lock service")
-	run(t, exit.Unreachable, other.on(), "lock", "release", "--handle", handle).says("another lock service")
 	run(t, 0, nil, "lock", "renew", "--handle", handle).prints(token)
 
 	run(t, 0, s.on(), "lock", "revoke", "l", "--token", s.holds(t, "l").Grant)

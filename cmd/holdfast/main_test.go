@@ -24,6 +24,9 @@ const binaryVariable = "HOLDFAST_TEST_IS_HOLDFAST"
 // soakVariable selects the long forms of tests.
 const soakVariable = "HOLDFAST_SOAK"
 
+// plantedVariable names the active bug in a build with planted bugs.
+const plantedVariable = "HOLDFAST_TEST_PLANTED"
+
 // withServers runs the tests. Integration tests replace it to stop shared servers.
 var withServers = func(run func() int) int { return run() }
 
@@ -38,7 +41,7 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	for _, e := range os.Environ() {
-		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, "HOLDFAST_") && name != soakVariable {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, "HOLDFAST_") && name != soakVariable && name != plantedVariable {
 			os.Unsetenv(name) // the tests' own settings only
 		}
 	}

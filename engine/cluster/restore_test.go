@@ -92,8 +92,10 @@ func TestUnrelatedServiceIsAdoptedOnlyAfterTheLease(t *testing.T) {
 		g := must[*holdfast.Grant](t)(c.Acquire(t.Context(), "job", AcquireOptions{}))
 		a.Retarget(other.addr)
 		b.Retarget(other.addr)
+		// Stopping takes time. Read the deadline first, because that of a lost grant is zero.
+		deadline := time.Now().Add(g.Deadline())
 		own.stop()
-		wantLossBetween(t, g, g.Deadline(), time.Minute)
+		wantLossBetween(t, g, time.Until(deadline), time.Minute)
 		<-time.After(10 * time.Second)
 		acquireAndRelease(t, c, "job")
 	})

@@ -132,6 +132,26 @@ func TestDetachedSessionOutlivesItsClient(t *testing.T) {
 	})
 }
 
+// A revoked grant's session lives on, so a successful keepalive does not prove that the lock is held.
+func TestRenewDetachedReportsARevocation(t *testing.T) {
+	t.Parallel()
+	for name, o := range map[string]RevokeOptions{"graceful": {}, "immediate": {Now: true, By: "carol"}} {
+		virtual.Run(t, name, func(t *testing.T) {
+			ctx := t.Context()
+			c := newClient(t, startService(t).addr, nil)
+			g := must[*holdfast.Grant](t)(c.Acquire(ctx, "deploy", AcquireOptions{}))
+			proof := must[string](t)(c.SessionProof(g))
+			testutil.Check(t, c.Detach(ctx, g, time.Hour))
+			<-g.Context().Done()
+			testutil.Check(t, g.Release(ctx))
+			must[*Revoked](t)(c.Revoke(ctx, "deploy", g.Token().Number, o))
+			if _, err := c.RenewDetached(ctx, proof, g.Token()); driver.KindOf(err) != driver.NotHeld {
+				t.Errorf("got %v, want an error of kind NotHeld", err)
+			}
+		})
+	}
+}
+
 func TestOnceForAsksForTheClusterVersionOnce(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 	"holdfast/driver/drivertest"
 	"holdfast/engine/cluster/internal/dial"
 	"holdfast/engine/cluster/internal/mux"
+	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 	"holdfast/internal/testkit/virtual"
 )
 
@@ -17,6 +19,8 @@ import (
 type world struct {
 	op   *Client
 	addr string
+	// upgraded makes each driver start on an upgraded connection, which has its own encoder.
+	upgraded bool
 }
 
 func newWorld(t testing.TB, addr string) world { return world{op: newClient(t, addr, nil), addr: addr} }
@@ -34,7 +38,23 @@ func (d owningDriver) Close() error { d.mux.Close(); return nil }
 func (w world) Driver(t testing.TB) driver.Fenced {
 	m := mux.New(mux.Config{Config: dial.Config{Endpoints: strings.Split(w.addr, ","), Dial: virtual.NetDialer(t)}})
 	m.Start()
+	if w.upgraded {
+		upgradeMux(t, m)
+	}
 	return owningDriver{m.Engine(), m}
+}
+
+// upgradeMux keeps m busy until its messages travel on a second connection.
+func upgradeMux(t testing.TB, m *mux.Mux) {
+	testwait.Until(t, "the upgrade", func() bool {
+		ready := must[*mux.Stream](t)(m.Stream(t.Context(), nil)).Upgraded()
+		s, err := m.Open(t.Context(), driver.OpenRequest{TTL: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		testutil.Check(t, s.End(t.Context()))
+		return ready
+	})
 }
 
 func (w world) Waiters(t testing.TB, lock string) int {
@@ -101,6 +121,22 @@ func TestRevocable(t *testing.T) {
 func TestFenced(t *testing.T) {
 	t.Parallel()
 	drivertest.Fenced(t, virtualTime, func(t testing.TB) drivertest.World { return startWorld(t) })
+}
+
+func startUpgradedWorld(t testing.TB) world {
+	w := startWorld(t)
+	w.upgraded = true
+	return w
+}
+
+func TestUpgradedRevocable(t *testing.T) {
+	t.Parallel()
+	drivertest.Revocable(t, virtualTime, func(t testing.TB) drivertest.RevocableWorld { return startUpgradedWorld(t) })
+}
+
+func TestUpgradedFenced(t *testing.T) {
+	t.Parallel()
+	drivertest.Fenced(t, virtualTime, func(t testing.TB) drivertest.World { return startUpgradedWorld(t) })
 }
 
 var claims = drivertest.Claims{

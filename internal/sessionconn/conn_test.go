@@ -17,23 +17,35 @@ import (
 	pb "holdfast/wire/holdfastv1"
 )
 
-// fill sets a random subset of the singular fields of m.
+// fill sets a random subset of the fields of m.
 func fill(r *rand.Rand, m protoreflect.Message) {
 	all := m.Descriptor().Fields()
 	for _, i := range r.Perm(all.Len())[:r.IntN(all.Len()+1)] {
-		text := strings.Repeat("é", r.IntN(1<<r.IntN(15)))
-		switch f := all.Get(i); {
-		case f.IsList():
-		case f.Kind() == protoreflect.MessageKind:
-			fill(r, m.Mutable(f).Message())
-		default:
-			m.Set(f, protoreflect.ValueOf(map[protoreflect.Kind]any{
-				protoreflect.BoolKind: true, protoreflect.StringKind: text, protoreflect.BytesKind: []byte(text),
-				protoreflect.Uint32Kind: r.Uint32() >> r.IntN(32), protoreflect.Uint64Kind: r.Uint64() >> r.IntN(64),
-				protoreflect.EnumKind: protoreflect.EnumNumber(1), protoreflect.Int32Kind: int32(r.Uint32()),
-			}[f.Kind()]))
+		f := all.Get(i)
+		if !f.IsList() {
+			m.Set(f, randomValue(r, f.Kind(), m.NewField(f)))
+			continue
+		}
+		list := m.Mutable(f).List()
+		for range 1 + r.IntN(2) {
+			list.Append(randomValue(r, f.Kind(), list.NewElement()))
 		}
 	}
+}
+
+// randomValue returns a value of the same type as empty.
+func randomValue(r *rand.Rand, kind protoreflect.Kind, empty protoreflect.Value) protoreflect.Value {
+	if kind == protoreflect.MessageKind {
+		fill(r, empty.Message())
+		return empty
+	}
+	bits := r.IntN(1 + r.IntN(15)) // most texts are short, but a few need a length of three bytes
+	text := strings.Repeat("é", r.IntN(1<<bits))
+	return protoreflect.ValueOf(map[protoreflect.Kind]any{
+		protoreflect.BoolKind: true, protoreflect.StringKind: text, protoreflect.BytesKind: []byte(text),
+		protoreflect.Uint32Kind: r.Uint32() >> r.IntN(32), protoreflect.Uint64Kind: r.Uint64() >> r.IntN(64),
+		protoreflect.EnumKind: protoreflect.EnumNumber(1), protoreflect.Int32Kind: int32(r.Uint32()),
+	}[kind])
 }
 
 func plainMessages() (*pb.SessionRequest, *pb.SessionResponse) {
@@ -77,9 +89,7 @@ func TestEveryFieldSurvives(t *testing.T) {
 		renewals := &pb.KeepAlivesResponse{}
 		for range random.IntN(20) {
 			p := new(pb.SessionPulse)
-			if fill(random, p.ProtoReflect()); p.Alive != nil && random.IntN(4) == 0 {
-				p.Alive.Contended = []uint64{1}
-			}
+			fill(random, p.ProtoReflect())
 			renewals.Pulses = append(renewals.Pulses, p)
 		}
 		res.Frames = append(res.Frames, &pb.ServerFrame{Id: 3, Body: &pb.ServerFrame_KeepAlives{KeepAlives: renewals}})
