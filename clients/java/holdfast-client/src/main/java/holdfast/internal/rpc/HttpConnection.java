@@ -94,6 +94,7 @@ final class HttpConnection implements AutoCloseable {
       if (!line.matches()) {
         throw new ProtocolException("the response is not HTTP/1.1");
       }
+      socket.answered();
       int status = Integer.parseInt(line.group(2));
       Map<String, String> headers = readHeaders();
       if (status == 101 || status == 204 || status == 304) {

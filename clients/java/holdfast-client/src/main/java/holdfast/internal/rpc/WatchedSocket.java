@@ -2,10 +2,13 @@ package holdfast.internal.rpc;
 
 import holdfast.internal.Clock;
 import java.io.FilterInputStream;
+import java.io.FilterOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.OutputStream;
 import java.net.Proxy;
 import java.net.Socket;
+import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.util.Set;
 
@@ -15,6 +18,7 @@ final class WatchedSocket extends Socket {
 
   private final Set<WatchedSocket> open;
   private volatile Watch watch;
+  private volatile boolean answered;
 
   /** Creates an unconnected socket, which is in the set until it is closed. */
   WatchedSocket(Set<WatchedSocket> open, Watch watch) {
@@ -26,6 +30,29 @@ final class WatchedSocket extends Socket {
 
   void watch(Watch watch) {
     this.watch = watch;
+  }
+
+  /** Records that the server has answered a request, and so has accepted the handshake. */
+  void answered() {
+    answered = true;
+  }
+
+  @Override
+  public OutputStream getOutputStream() throws IOException {
+    return new FilterOutputStream(super.getOutputStream()) {
+      @Override
+      public void write(byte[] buffer, int offset, int length) throws IOException {
+        try {
+          out.write(buffer, offset, length);
+        } catch (SocketException e) {
+          // A server that rejects a certificate sends an alert and closes. The read that follows
+          // reports that alert, or else the broken connection.
+          if (answered) {
+            throw e;
+          }
+        }
+      }
+    };
   }
 
   @Override
