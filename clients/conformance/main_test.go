@@ -50,7 +50,7 @@ var languages = []language{
 	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true, hasDouble: true},
 	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true, eventLoop: true, hasDouble: true},
 	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true, eventLoop: true, hasDouble: true},
-	{name: "java", command: []string{"../java/conformance/adapter"}, prepare: buildJava, json: true},
+	{name: "java", command: []string{"../java/conformance/adapter"}, prepare: buildJava, json: true, hasDouble: true},
 }
 
 // variants returns the languages, and each again on its fallback and on its test double.

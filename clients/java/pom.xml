@@ -23,6 +23,7 @@
     <module>holdfast-client</module>
     <module>holdfast-spring</module>
     <module>holdfast-shedlock</module>
+    <module>holdfast-spring-boot-starter</module>
     <module>ormtest</module>
     <module>conformance</module>
   </modules>
@@ -106,6 +107,7 @@
           <artifactId>maven-surefire-plugin</artifactId>
           <version>3.5.4</version>
           <configuration>
+            <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
             <!-- JUnit's limit interrupts a test. The other one ends a test that ignores that. -->
             <systemPropertyVariables>
               <junit.jupiter.execution.timeout.default>4m</junit.jupiter.execution.timeout.default>
@@ -124,6 +126,10 @@
         <plugin>
           <artifactId>maven-source-plugin</artifactId>
           <version>3.3.1</version>
+        </plugin>
+        <plugin>
+          <artifactId>maven-javadoc-plugin</artifactId>
+          <version>3.11.2</version>
         </plugin>
         <plugin>
           <artifactId>maven-dependency-plugin</artifactId>
@@ -263,6 +269,27 @@
               <execution>
                 <goals>
                   <goal>jar-no-fork</goal>
+                </goals>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-javadoc-plugin</artifactId>
+            <configuration>
+              <skippedModules>holdfast-test-support,holdfast-ormtest,holdfast-conformance</skippedModules>
+              <excludePackageNames>holdfast.internal,holdfast.internal.*</excludePackageNames>
+              <doclint>all,-missing</doclint>
+              <detectOfflineLinks>false</detectOfflineLinks>
+              <legacyMode>true</legacyMode>
+              <additionalJOptions>
+                <option>-J-XX:TieredStopAtLevel=1</option>
+                <option>-J-XX:+UseSerialGC</option>
+              </additionalJOptions>
+            </configuration>
+            <executions>
+              <execution>
+                <goals>
+                  <goal>jar</goal>
                 </goals>
               </execution>
             </executions>

@@ -28,12 +28,7 @@
   <dependencies>
     <dependency>
       <groupId>holdfast</groupId>
-      <artifactId>holdfast-spring</artifactId>
-      <version>${project.version}</version>
-    </dependency>
-    <dependency>
-      <groupId>holdfast</groupId>
-      <artifactId>holdfast-shedlock</artifactId>
+      <artifactId>holdfast-spring-boot-starter</artifactId>
       <version>${project.version}</version>
     </dependency>
     <dependency>
@@ -50,11 +45,15 @@
   <build>
     <sourceDirectory>${maven.multiModuleProjectDirectory}/boot-app/src/main/java</sourceDirectory>
     <testSourceDirectory>${maven.multiModuleProjectDirectory}/boot-app/src/test/java</testSourceDirectory>
+    <resources>
+      <resource>
+        <directory>${maven.multiModuleProjectDirectory}/boot-app/src/main/resources</directory>
+      </resource>
+    </resources>
     <plugins>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <configuration>
-          <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
         </configuration>
       </plugin>

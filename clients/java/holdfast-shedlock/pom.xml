@@ -29,6 +29,12 @@
       <artifactId>holdfast-test-support</artifactId>
       <scope>test</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-web</artifactId>
+      <version>6.2.19</version>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 
   <build>

@@ -36,6 +36,12 @@
       <version>6.6.53.Final</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-aop</artifactId>
+      <version>6.2.19</version>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 
   <build>

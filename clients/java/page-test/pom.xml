@@ -11,7 +11,7 @@
   </parent>
 
   <artifactId>holdfast-page-test</artifactId>
-  <description>Builds and runs the examples of docs/java.md outside the checkout</description>
+  <description>Builds and runs the examples of the Java and Spring guides outside the checkout</description>
 
   <properties>
     <maven.deploy.skip>true</maven.deploy.skip>

@@ -14,6 +14,7 @@ func TestVersionsAgree(t *testing.T) {
 		{"clients/python/src/holdfast/__init__.py", `__version__ = "(.*)"`},
 		{"package.json", `"version": "(.*)"`},
 		{"docs/java.md", `<version>(.*)</version>`},
+		{"docs/spring.md", `<version>(.*)</version>`},
 		{"clients/node/package.json", `"version": "(.*)"`},
 		{"clients/node/package-lock.json", `"name": "holdfast-client",\s+"version": "(.*)"`},
 		{"clients/java/pom.xml", `holdfast-parent</artifactId>\s+<version>(.*)</version>`},

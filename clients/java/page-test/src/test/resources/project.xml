@@ -40,6 +40,21 @@
       <groupId>org.flywaydb</groupId>
       <artifactId>flyway-database-postgresql</artifactId>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-test</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter-api</artifactId>
+    </dependency>
     <!-- DEPENDENCIES -->
   </dependencies>
+
+  <repositories>
+    <repository>
+      <id>holdfast</id>
+      <url>file://${project.basedir}/../holdfast-maven</url>
+    </repository>
+  </repositories>
 </project>

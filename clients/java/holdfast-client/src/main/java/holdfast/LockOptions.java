@@ -120,6 +120,18 @@ public final class LockOptions {
     return new LockOptions(changed);
   }
 
+  /**
+   * Gives this grant a TTL of up to one day, if that is longer than the client's. It then survives
+   * longer pauses and outages, but also outlives a dead process for that long.
+   *
+   * <p>Each TTL takes a session, and a client may use 64 at a time.
+   */
+  public LockOptions minTtl(Duration ttl) {
+    Values changed = values.copy();
+    changed.minTtl = Checks.between("minTtl", ttl, Duration.ZERO, Duration.ofDays(1));
+    return new LockOptions(changed);
+  }
+
   /** Keeps a minimum interval between runs: the grant closes the lock for 90% of the period. */
   public LockOptions oncePer(Duration period) {
     Values changed = values.copy();
@@ -185,6 +197,11 @@ public final class LockOptions {
     return values.lockDelay;
   }
 
+  /** Returns the minimum TTL, or zero for none. */
+  public Duration getMinTtl() {
+    return values.minTtl;
+  }
+
   /** Returns the once-per period, or zero for none. */
   public Duration getOncePer() {
     return values.oncePer;
@@ -223,6 +240,7 @@ public final class LockOptions {
     byte @Nullable [] value;
     Duration maxHold = Duration.ZERO;
     Duration lockDelay = Duration.ZERO;
+    Duration minTtl = Duration.ZERO;
     Duration oncePer = Duration.ZERO;
     @Nullable String onceFor;
     Duration remember = Duration.ZERO;
@@ -237,6 +255,7 @@ public final class LockOptions {
       copy.value = value;
       copy.maxHold = maxHold;
       copy.lockDelay = lockDelay;
+      copy.minTtl = minTtl;
       copy.oncePer = oncePer;
       copy.onceFor = onceFor;
       copy.remember = remember;

@@ -4,7 +4,6 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import holdfast.internal.Checks;
 import java.net.URLDecoder;
-import java.net.URLEncoder;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
@@ -65,7 +64,7 @@ public final class Token {
     try {
       if (match.matches()) {
         Token token = new Token(match);
-        if (isLock(token.lock) && escape(token.lock).equals(match.group("lock"))) {
+        if (isLock(token.lock) && Checks.escape(token.lock).equals(match.group("lock"))) {
           return token;
         }
       }
@@ -129,13 +128,5 @@ public final class Token {
   private static boolean isLock(String name) {
     return name.getBytes(UTF_8).length <= Checks.MAX_NAME_BYTES
         && name.chars().noneMatch(Character::isISOControl);
-  }
-
-  private static String escape(String name) {
-    return URLEncoder.encode(name, UTF_8)
-        .replace("+", "%20")
-        .replace("*", "%2A")
-        .replace("%2F", "/")
-        .replace("%7E", "~");
   }
 }

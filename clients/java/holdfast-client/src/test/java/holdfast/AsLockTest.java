@@ -1,5 +1,6 @@
 package holdfast;
 
+import static holdfast.testsupport.TestServer.until;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -44,6 +45,12 @@ class AsLockTest extends ClientFixture {
     assertThrows(IllegalMonitorStateException.class, lock::unlock);
     assertTrue(lock.tryLock());
     lock.unlock();
+  }
+
+  @Test
+  void lockOfAThreadThatHasEndedIsLogged() throws Exception {
+    assertTrue(new Background<>(client.asLock(name)::tryLock).result());
+    until("the warning", () -> warned(name, "has ended without unlocking"));
   }
 
   @Test

@@ -28,7 +28,8 @@ final class Shop {
           "holdfast.server=" + TestServer.shared().address(),
           "spring.datasource.url=" + DATABASE.jdbcUrl(),
           "spring.datasource.hikari.maximum-pool-size=1",
-          "spring.main.banner-mode=off");
+          "spring.main.banner-mode=off",
+          "spring.profiles.active=shop");
 
   // No renewal is due, so the client does not learn that it has been superseded.
   private static final ApplicationContext CONTEXT =

@@ -30,7 +30,6 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -108,9 +107,14 @@ abstract class TransactionCases {
   }
 
   @Test
-  void rollbackOnlyDoesNotLookLikeACommit() {
-    Runnable body = () -> transactions.executeWithoutResult(TransactionStatus::setRollbackOnly);
-    assertMentions("rollback-only", assertRefused("aborted", () -> jobs.locked(body)));
+  void rollbackThatTheWorkAsksForIsNoError() {
+    jobs.locked(
+        () ->
+            transactions.executeWithoutResult(
+                status -> {
+                  audit("skipped");
+                  status.setRollbackOnly();
+                }));
   }
 
   @Test

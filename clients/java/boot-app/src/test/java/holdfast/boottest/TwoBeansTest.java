@@ -98,7 +98,7 @@ class TwoBeansTest {
 
   @Test
   void jobsAreFencedAndTheClientEndsWithTheContext() {
-    start(List.of(), "spring.main.lazy-initialization=true");
+    start(List.of());
     jobs.lockedAndTransactional(() -> annotate("fenced;"));
     Runnable late =
         () -> {
@@ -116,7 +116,7 @@ class TwoBeansTest {
   }
 
   @Test
-  void innerTransactionsAreFenced() {
+  void innerTransactionsOfTheGatesManagerAreFenced() {
     start(List.of(TwoManagers.class));
     Runnable body =
         () -> {
@@ -142,11 +142,10 @@ class TwoBeansTest {
     }
     assertEquals("new;nested;", database.note());
     assertEquals(List.of(), database.takeAudit());
+    assertManagerOfAnotherDataSourceIsLeftAlone();
   }
 
-  @Test
-  void managerOfAnotherDataSourceIsLeftAlone() {
-    start(List.of(TwoManagers.class));
+  private void assertManagerOfAnotherDataSourceIsLeftAlone() {
     var manager = context.getBean("reportManager", JdbcTransactionManager.class);
     var reports = new JdbcTemplate(manager.getDataSource());
     Runnable body =
@@ -156,7 +155,7 @@ class TwoBeansTest {
           transact(PROPAGATION_REQUIRED, () -> annotate("fenced;"));
         };
     jobs.locked(() -> new TransactionTemplate(manager).executeWithoutResult(status -> body.run()));
-    assertEquals("fenced;", database.note());
+    assertEquals("new;nested;fenced;", database.note());
   }
 
   @Test
@@ -180,7 +179,10 @@ class TwoBeansTest {
   @ParameterizedTest
   @ValueSource(booleans = {false, true})
   void shutdownLetsAJobCommit(boolean virtualThreads) {
-    start(List.of(), "spring.threads.virtual.enabled=" + virtualThreads);
+    start(
+        List.of(),
+        "spring.threads.virtual.enabled=" + virtualThreads,
+        "spring.main.lazy-initialization=false");
     AtomicBoolean stopping = new AtomicBoolean();
     context.addApplicationListener(event -> stopping.set(true));
     CompletableFuture<Grant> started = new CompletableFuture<>();
@@ -230,6 +232,10 @@ class TwoBeansTest {
                 "spring.datasource.url=" + database.jdbcUrl(), "spring.main.banner-mode=off")
             .properties("spring.datasource.hikari.maximum-pool-size=2")
             .properties("spring.lifecycle.timeout-per-shutdown-phase=2m")
+            .properties(
+                "spring.profiles.active=shop",
+                "holdfast.enabled=false",
+                "spring.main.lazy-initialization=true")
             .properties(properties)
             .run();
     jdbc = context.getBean(JdbcTemplate.class);

@@ -7,6 +7,7 @@ import holdfast.Holder;
 import holdfast.HoldfastClient;
 import holdfast.LockInfo;
 import holdfast.internal.rpc.Json;
+import holdfast.testing.TestService;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -16,6 +17,9 @@ import java.util.Map;
 
 /** Reads commands, and runs each acquire on a thread of its own. */
 public final class Adapter {
+  /** Replaces the servers if HOLDFAST_TEST_DOUBLE is 1. */
+  static final TestService DOUBLE = new TestService();
+
   private final HoldfastClient client;
   private final Map<Long, Request> requests = new HashMap<>();
 
@@ -28,8 +32,9 @@ public final class Adapter {
     Duration ttl = Duration.ofMillis(Long.parseLong(arguments[0]));
     HoldfastClient.Builder builder = HoldfastClient.builder().ttl(ttl).label(arguments[1]);
     String grace = System.getenv().getOrDefault("HOLDFAST_TEST_GRACE_MS", "10000");
-    try (HoldfastClient client =
-        builder.closeTimeout(Duration.ofMillis(Long.parseLong(grace))).build()) {
+    builder.closeTimeout(Duration.ofMillis(Long.parseLong(grace)));
+    boolean usesDouble = "1".equals(System.getenv("HOLDFAST_TEST_DOUBLE"));
+    try (HoldfastClient client = usesDouble ? DOUBLE.client(arguments[1]) : builder.build()) {
       new Adapter(client).serve(new BufferedReader(new InputStreamReader(System.in, UTF_8)));
     }
   }

@@ -174,6 +174,10 @@ final class Request {
   }
 
   private void use(Grant grant, Json next) {
+    if (next.text("op").equals("lose")) {
+      Adapter.DOUBLE.lose(grant);
+      return;
+    }
     if (next.text("op").equals("check")) {
       Event event = new Event("checked", id).error(lossOf(grant));
       event.literal("remainingMs", grant.remaining().toMillis());

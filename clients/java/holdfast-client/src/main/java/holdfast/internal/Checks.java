@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
 import holdfast.InvalidException;
+import java.net.URLEncoder;
 import java.text.Normalizer;
 import java.time.Duration;
 import java.util.regex.Matcher;
@@ -26,6 +27,15 @@ public final class Checks {
               + "\\x{fff0}-\\x{fff8}\\x{13439}-\\x{1343f}\\x{e0000}-\\x{e0fff}]");
 
   private Checks() {}
+
+  /** Returns a lock's name as it appears in a token. */
+  public static String escape(String name) {
+    return URLEncoder.encode(name, UTF_8)
+        .replace("+", "%20")
+        .replace("*", "%2A")
+        .replace("%2F", "/")
+        .replace("%7E", "~");
+  }
 
   /** Checks a lock's name or a once-for key. */
   public static void name(String what, String name, int maxBytes) {

@@ -7,9 +7,14 @@ import holdfast.InvalidException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
 
-/** Records which grants are current on each thread. */
+/** Records which grants are bound to each thread. */
 public final class CurrentGrants {
+  /** The role of the grants that {@link Grant#current} returns. Frameworks define other roles. */
+  public static final Object CURRENT = new Object();
+
   // Another thread may close a scope. An empty list does not keep this class loader alive.
   private static final ThreadLocal<List<Binding>> BINDINGS =
       ThreadLocal.withInitial(CopyOnWriteArrayList::new);
@@ -18,21 +23,60 @@ public final class CurrentGrants {
 
   /** Makes a grant current on this thread. */
   public static Grant.Scope bind(Grant grant) {
+    return bind(grant, CURRENT);
+  }
+
+  /** Binds a grant to this thread in a role. */
+  public static Grant.Scope bind(Grant grant, Object role) {
     List<Binding> bindings = BINDINGS.get();
-    Binding binding = new Binding(bindings, grant);
+    Binding binding = new Binding(bindings, grant, role);
     bindings.add(binding);
     return binding;
   }
 
-  /** Returns this thread's grants, outermost first. */
+  /** Returns this thread's current grants, outermost first. */
   public static List<Grant> all() {
     List<Grant> grants = new ArrayList<>();
     for (Binding binding : BINDINGS.get()) {
-      if (!binding.closed) {
+      if (!binding.closed && binding.role == CURRENT) {
         grants.add(binding.grant);
       }
     }
     return List.copyOf(grants);
+  }
+
+  /** Returns the bindings that fence this thread's writes, outermost first. */
+  public static List<Binding> fencing() {
+    List<Binding> bindings = BINDINGS.get();
+    return bindings.isEmpty() ? List.of() : bindings.stream().filter(Binding::isFencing).toList();
+  }
+
+  /** Runs work whose writes are fenced only by the grants that it binds itself. */
+  public static <T extends @Nullable Object> T unfenced(Supplier<T> work) {
+    try (Grant.Scope scope = suspendFencing()) {
+      return work.get();
+    }
+  }
+
+  /** Stops the present bindings from fencing until the scope is closed. */
+  public static Grant.Scope suspendFencing() {
+    List<Binding> suspended = fencing();
+    suspended.forEach(binding -> binding.suspended = true);
+    return () -> suspended.forEach(binding -> binding.suspended = false);
+  }
+
+  /** Runs a task, and ends the bindings that it leaves on this thread. */
+  public static void runTask(Runnable task) {
+    List<Binding> earlier = List.copyOf(BINDINGS.get());
+    try {
+      task.run();
+    } finally {
+      for (Binding binding : BINDINGS.get()) {
+        if (!earlier.contains(binding)) {
+          binding.close();
+        }
+      }
+    }
   }
 
   /** Returns this thread's innermost grant of a lock. */
@@ -50,14 +94,33 @@ public final class CurrentGrants {
             + ": run the work under withLock, asLock or ShedLock, or pass the grant to it");
   }
 
-  private static final class Binding implements Grant.Scope {
+  /** A grant's time on one thread. */
+  public static final class Binding implements Grant.Scope {
     private final List<Binding> bindings;
     private final Grant grant;
+    private final Object role;
     private volatile boolean closed;
+    private volatile boolean suspended;
 
-    Binding(List<Binding> bindings, Grant grant) {
+    private Binding(List<Binding> bindings, Grant grant, Object role) {
       this.bindings = bindings;
       this.grant = grant;
+      this.role = role;
+    }
+
+    /** Returns the grant. */
+    public Grant grant() {
+      return grant;
+    }
+
+    /** Returns the role in which the grant was bound. */
+    public Object role() {
+      return role;
+    }
+
+    /** Returns whether the grant fences the thread's writes now. */
+    public boolean isFencing() {
+      return !closed && !suspended;
     }
 
     @Override

@@ -16,6 +16,7 @@ import holdfast.LockedFunction;
 import holdfast.LockedTask;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.LocalService;
 import holdfast.internal.rpc.RpcException;
 import holdfast.internal.session.Acquirer;
 import holdfast.internal.session.DefaultGrant;
@@ -30,7 +31,7 @@ import java.util.Optional;
 import java.util.concurrent.locks.Lock;
 import org.jspecify.annotations.Nullable;
 
-/** The client of a real service. */
+/** The implementation of the client. */
 public final class DefaultClient implements HoldfastClient {
   private final Settings settings;
   private final Sessions sessions;
@@ -39,10 +40,20 @@ public final class DefaultClient implements HoldfastClient {
 
   /** Loads the credentials, and makes no connection. */
   public DefaultClient(Settings settings) {
+    this(settings, null);
+  }
+
+  /** Creates a client that uses the local service, if there is one, instead of the network. */
+  public DefaultClient(Settings settings, @Nullable LocalService local) {
     this.settings = settings;
-    sessions = new Sessions(settings);
+    sessions = new Sessions(settings, local);
     acquirer = new Acquirer(sessions);
     views = new LockViews(acquirer);
+  }
+
+  /** Returns the sessions, for health checks and metrics. */
+  public Sessions sessions() {
+    return sessions;
   }
 
   @Override

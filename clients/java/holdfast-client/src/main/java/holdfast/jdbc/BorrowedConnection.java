@@ -3,6 +3,7 @@ package holdfast.jdbc;
 import static java.lang.System.Logger.Level.DEBUG;
 
 import holdfast.InvalidException;
+import holdfast.internal.SelfFencing;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -41,6 +42,9 @@ final class BorrowedConnection implements AutoCloseable {
   private static BorrowedConnection borrow(Connection connection, SqlTask<SQLException> setUp)
       throws SQLException {
     try {
+      if (connection.isWrapperFor(SelfFencing.class)) {
+        connection.unwrap(SelfFencing.class).stopFencing();
+      }
       BorrowedConnection borrowed = new BorrowedConnection(connection);
       if (!borrowed.autoCommit) {
         requireNoWrites(connection);

@@ -168,9 +168,7 @@ public final class PostgresGate implements Gate {
     beforeAcquire(grant.name());
     grant.check();
     try (BorrowedConnection borrowed = borrowForStatements()) {
-      if (!sql.arm(borrowed.connection(), grant.token())) {
-        throw new OutcomeUnknownException("the standbys have not confirmed that the gate is armed");
-      }
+      raiseMark(borrowed.connection(), grant);
     } catch (SQLException e) {
       if (Thread.interrupted()) {
         throw new InterruptedException("interrupted while arming the PostgreSQL gate");
@@ -179,6 +177,36 @@ public final class PostgresGate implements Gate {
       throw armingFailure(e);
     }
     armingListeners.forEach(listener -> listener.accept(grant));
+  }
+
+  /**
+   * Arms the database that this connection leads to, for a framework that routes connections. It
+   * commits whatever the connection has sent before, and throws the errors of {@link #arm}.
+   */
+  public void armOn(Connection connection, Grant grant) {
+    try {
+      boolean autoCommit = connection.getAutoCommit();
+      int networkTimeout = connection.getNetworkTimeout();
+      connection.setAutoCommit(true);
+      try {
+        connection.setNetworkTimeout(Runnable::run, (int) GateSql.ARM_TIMEOUT.toMillis());
+        raiseMark(connection, grant);
+      } finally {
+        if (!connection.isClosed()) {
+          connection.setAutoCommit(autoCommit);
+          connection.setNetworkTimeout(Runnable::run, networkTimeout);
+        }
+      }
+    } catch (SQLException e) {
+      sql.throwIfRefused(e);
+      throw armingFailure(e);
+    }
+  }
+
+  private void raiseMark(Connection connection, Grant grant) throws SQLException {
+    if (!sql.arm(connection, grant.token())) {
+      throw new OutcomeUnknownException("the standbys have not confirmed that the gate is armed");
+    }
   }
 
   /**

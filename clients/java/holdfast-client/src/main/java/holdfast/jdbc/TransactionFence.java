@@ -122,8 +122,12 @@ public final class TransactionFence implements AutoCloseable {
     }
   }
 
-  /** PostgreSQL reports success, with a warning, if its wait for the standbys is cancelled. */
-  void confirmStandbys() {
+  /**
+   * Replaces {@link #afterCommit} if nothing has used the connection between {@link #beforeCommit}
+   * and the commit, and saves a query.
+   */
+  public void confirmStandbys() {
+    // PostgreSQL reports success, with a warning, if its wait for the standbys is cancelled.
     try {
       if (hasStandbys && !reachedStandbys()) {
         throw new OutcomeUnknownException(

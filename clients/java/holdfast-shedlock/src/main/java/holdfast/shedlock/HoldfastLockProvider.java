@@ -1,5 +1,6 @@
 package holdfast.shedlock;
 
+import static java.lang.System.Logger.Level.WARNING;
 import static java.util.Objects.requireNonNull;
 
 import holdfast.Gate;
@@ -7,17 +8,22 @@ import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
-import holdfast.LockLostException;
+import holdfast.LimitException;
 import holdfast.LockOptions;
+import holdfast.UnavailableException;
+import holdfast.internal.Checks;
 import java.time.Duration;
-import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A ShedLock provider whose locks have fencing tokens. A job's grant is {@linkplain Grant#current
@@ -30,13 +36,20 @@ import net.javacrumbs.shedlock.support.LockException;
  * }
  * }</pre>
  *
- * <p>A job that outlasts {@code lockAtMostFor} loses its grant. The lock of a dead process is freed
- * after the client's TTL instead, but not before {@code lockAtLeastFor} has passed.
+ * <p>A job that outlasts {@code lockAtMostFor} loses its grant. If a job with a gate is paused or
+ * dead, its lock is freed after the client's TTL, but not before {@code lockAtLeastFor} has passed.
+ * A job without a gate has {@code lockAtMostFor} as its TTL: see {@link #withEarlyTakeover}.
  */
 public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoCloseable {
+  private static final Duration MAX_TTL = Duration.ofDays(1);
+  private static final Duration MAX_LOCK_DELAY = Duration.ofDays(400);
+
   private final HoldfastClient client;
   private final boolean ownsClient;
   private final Function<String, ? extends List<? extends Gate>> gates;
+  private final @Nullable Predicate<String> earlyTakeover;
+  private final @Nullable LockProvider previous;
+  private final AtomicBoolean warned = new AtomicBoolean();
 
   /** Creates a provider that arms no gates. Its jobs are fenced only where they pass the token. */
   public HoldfastLockProvider(HoldfastClient client) {
@@ -50,7 +63,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider(
       HoldfastClient client, Function<String, ? extends List<? extends Gate>> gates) {
-    this(client, gates, false);
+    this(client, gates, false, null, null);
   }
 
   /**
@@ -61,16 +74,55 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider(
       HoldfastClient.Builder settings, Function<String, ? extends List<? extends Gate>> gates) {
-    this(settings.build(), gates, true);
+    this(settings.build(), gates, true, null, null);
   }
 
   private HoldfastLockProvider(
       HoldfastClient client,
       Function<String, ? extends List<? extends Gate>> gates,
-      boolean ownsClient) {
+      boolean ownsClient,
+      @Nullable Predicate<String> earlyTakeover,
+      @Nullable LockProvider previous) {
     this.client = requireNonNull(client, "client");
     this.gates = requireNonNull(gates, "gates");
     this.ownsClient = ownsClient;
+    this.earlyTakeover = earlyTakeover;
+    this.previous = previous;
+  }
+
+  /**
+   * Returns a copy that lets another node take over exactly these locks after the client's TTL. The
+   * others outlive the last contact with their holder by {@code lockAtMostFor}. Leave out jobs with
+   * effects that no gate can refuse, such as sending mail.
+   *
+   * @param names tests a lock's name; by default, the locks that have a gate pass
+   */
+  public HoldfastLockProvider withEarlyTakeover(Predicate<String> names) {
+    return new HoldfastLockProvider(
+        client, gates, ownsClient, requireNonNull(names, "names"), previous);
+  }
+
+  /**
+   * Returns a copy that also takes each lock from another provider. Use it for as long as any node
+   * uses that provider alone.
+   */
+  public HoldfastLockProvider withPreviousProvider(LockProvider provider) {
+    return new HoldfastLockProvider(
+        client, gates, ownsClient, earlyTakeover, requireNonNull(provider, "provider"));
+  }
+
+  /**
+   * Moves a lock's grant from the thread that took it to a task, which any thread may run. The task
+   * must still unlock it.
+   *
+   * @throws InvalidException if the lock is another provider's, or was taken inside a transaction
+   */
+  public static Runnable handOver(SimpleLock lock, Runnable work) {
+    if (lock instanceof JobLock job) {
+      return job.handOver(requireNonNull(work, "work"));
+    }
+    throw new InvalidException(
+        "cannot hand over this lock: take it from Holdfast's provider, outside a transaction");
   }
 
   /** Closes the client if this provider has built it. Spring calls this when its context ends. */
@@ -89,20 +141,68 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
-    Optional<Grant> acquired;
-    try {
-      acquired = client.tryAcquire(configuration.getName(), optionsFor(configuration));
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-      throw new LockException("interrupted while acquiring " + configuration.getName(), e);
-    }
-    return acquired.isPresent() ? start(acquired.get(), configuration) : Optional.empty();
-  }
-
-  private LockOptions optionsFor(LockConfiguration configuration) {
     String name = configuration.getName();
     List<? extends Gate> toArm = requireNonNull(gates.apply(name), () -> "the gates of " + name);
-    LockOptions options = LockOptions.noWait().arm(toArm);
+    boolean early = earlyTakeover == null ? !toArm.isEmpty() : earlyTakeover.test(name);
+    PreviousLock other = previous == null ? null : new PreviousLock(previous, configuration);
+    LockOptions options = optionsFor(configuration, other).arm(toArm);
+    Duration limit = configuration.getLockAtMostFor();
+    Optional<SimpleLock> lock = Optional.empty();
+    try {
+      Optional<Grant> grant =
+          early ? client.tryAcquire(name, options) : acquireFor(limit, name, options);
+      if (grant.isPresent()) {
+        lock = JobLock.start(grant.get(), other, limit);
+      }
+      return lock;
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new LockException("interrupted while acquiring " + name, e);
+    } finally {
+      if (lock.isEmpty() && other != null) {
+        other.unlock();
+      }
+    }
+  }
+
+  /** Keeps others out for the limit if this process stops, as far as the service allows that. */
+  private Optional<Grant> acquireFor(Duration limit, String name, LockOptions options)
+      throws InterruptedException {
+    // A long TTL is better than a lock-delay: a job that continues after a pause or an outage
+    // can still commit, and its unlock opens the lock at once.
+    Duration ttl = shorter(limit, MAX_TTL);
+    Duration delay = shorter(limit, MAX_LOCK_DELAY);
+    String refusal = "";
+    for (LockOptions choice :
+        List.of(options.minTtl(ttl).lockDelay(delay.minus(ttl)), options.lockDelay(delay))) {
+      try {
+        return client.tryAcquire(name, choice);
+      } catch (LimitException e) {
+        refusal = String.valueOf(e.getMessage());
+      } catch (UnavailableException e) {
+        // A service whose storage quota is used up refuses a long lock-delay as overloaded.
+        if (choice.getLockDelay().isZero()) {
+          throw e;
+        }
+        refusal = String.valueOf(e.getMessage());
+      }
+    }
+    Optional<Grant> grant = client.tryAcquire(name, options);
+    if (!warned.getAndSet(true)) {
+      System.getLogger("holdfast")
+          .log(
+              WARNING,
+              "jobs such as "
+                  + Checks.quote(name)
+                  + " can be taken over after the client's TTL, before their lockAtMostFor: "
+                  + refusal);
+    }
+    return grant;
+  }
+
+  private static LockOptions optionsFor(
+      LockConfiguration configuration, @Nullable PreviousLock other) {
+    LockOptions options = other == null ? LockOptions.noWait() : LockOptions.noWait().arm(other);
     Duration minimum = configuration.getLockAtLeastFor();
     if (minimum.isZero() || minimum.isNegative()) {
       return options;
@@ -111,77 +211,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
     return options.oncePer(minimum.multipliedBy(10).dividedBy(9).plusMillis(1));
   }
 
-  private static Optional<SimpleLock> start(Grant grant, LockConfiguration configuration) {
-    Grant.Scope scope = null;
-    try {
-      grant.expireAfter(configuration.getLockAtMostFor());
-      scope = grant.makeCurrent();
-      return Optional.of(new JobLock(grant, scope, Duration.ZERO));
-    } catch (RuntimeException | Error e) {
-      if (scope != null) {
-        scope.close();
-      }
-      grant.release();
-      throw e;
-    }
-  }
-
-  /** A job's lock until it is unlocked or extended. Either may happen on another thread. */
-  private static final class JobLock implements SimpleLock {
-    private final Grant grant;
-    private final Grant.Scope scope;
-    private final long createdNanos = System.nanoTime();
-
-    // A period cannot be made longer, so the minimum of an extension delays the release.
-    private final Duration minimumHold;
-
-    private volatile boolean valid = true;
-
-    JobLock(Grant grant, Grant.Scope scope, Duration minimumHold) {
-      this.grant = grant;
-      this.scope = scope;
-      this.minimumHold = minimumHold;
-    }
-
-    /** A loss is only logged, by the client: throwing here would replace the job's own error. */
-    @Override
-    public void unlock() {
-      requireValid();
-      valid = false;
-      scope.close();
-      Duration remaining =
-          minimumHold.isZero() // nothing is allocated then, so a full heap cannot stop the release
-              ? minimumHold
-              : minimumHold.minusNanos(System.nanoTime() - createdNanos);
-      if (remaining.isNegative() || remaining.isZero()) {
-        grant.release();
-      } else {
-        grant.releaseAfter(remaining);
-      }
-    }
-
-    /**
-     * A lock that cannot be extended stays valid, unlike in ShedLock's {@code AbstractSimpleLock}.
-     * ShedLock unlocks it after the job, and only that ends the lost grant's time on the thread.
-     */
-    @Override
-    public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
-      requireValid();
-      var limits =
-          new LockConfiguration(Instant.now(), grant.name(), lockAtMostFor, lockAtLeastFor);
-      try {
-        grant.expireAfter(limits.getLockAtMostFor());
-      } catch (LockLostException e) {
-        return Optional.empty();
-      }
-      valid = false;
-      return Optional.of(new JobLock(grant, scope, limits.getLockAtLeastFor()));
-    }
-
-    private void requireValid() {
-      if (!valid) {
-        throw new IllegalStateException("lock " + grant.name() + " was unlocked or extended");
-      }
-    }
+  private static Duration shorter(Duration a, Duration b) {
+    return a.compareTo(b) < 0 ? a : b;
   }
 }

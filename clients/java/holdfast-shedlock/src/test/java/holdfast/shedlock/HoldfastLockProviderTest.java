@@ -12,14 +12,19 @@ import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.LockLostException;
+import holdfast.LockOptions;
 import holdfast.LossReason;
 import holdfast.UnavailableException;
 import holdfast.testsupport.TestServer;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -27,8 +32,11 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.api.parallel.Execution;
 import org.junit.jupiter.api.parallel.ExecutionMode;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 @Execution(ExecutionMode.CONCURRENT)
 class HoldfastLockProviderTest {
@@ -160,6 +168,99 @@ class HoldfastLockProviderTest {
       var unreachable = new HoldfastLockProvider(cutOff);
       assertThrows(UnavailableException.class, () -> unreachable.lock(limits(HOUR, ZERO)));
     }
+  }
+
+  // A job without a gate was taken over after the client's TTL, and both runs committed.
+  @Test
+  void jobWithoutAGateOutlastsTheTtlUnlessItOptsOut() {
+    Duration ttl = Duration.ofMinutes(5);
+    try (HoldfastClient brief = connect(TestServer.shared(), ttl)) {
+      var ungated = new HoldfastLockProvider(brief);
+      var gated = new HoldfastLockProvider(brief, lock -> List.<Gate>of(grant -> {}));
+      assertTrue(lease(ungated).compareTo(ttl) > 0);
+      assertTrue(lease(gated.withEarlyTakeover(lock -> false)).compareTo(ttl) > 0);
+      assertTrue(lease(gated).compareTo(ttl) < 0);
+      assertTrue(lease(ungated.withEarlyTakeover(name::equals)).compareTo(ttl) < 0);
+    }
+  }
+
+  @Test
+  void abandonedJobKeepsItsLockAfterTheTtl() throws InterruptedException {
+    var settings = HoldfastClient.builder().environment(TestServer.shared().environment());
+    SimpleLock lock;
+    try (var dying =
+        new HoldfastLockProvider(
+            settings.ttl(SECOND.multipliedBy(6)).closeTimeout(ZERO), unused -> List.of())) {
+      lock = dying.lock(limits(HOUR, ZERO)).orElseThrow();
+    }
+    assertEquals(
+        Optional.empty(),
+        otherClient.tryAcquire(name, LockOptions.waitAtMost(SECOND.multipliedBy(8))));
+    lock.unlock();
+  }
+
+  @ParameterizedTest
+  @CsvSource({"1d, false", "1s, true"})
+  void policyThatLimitsTheTtlDoesNotStopAJob(
+      String maxClosing, boolean freeAfterALoss, @TempDir Path directory) throws IOException {
+    String secret = UUID.randomUUID().toString();
+    Path token = Files.writeString(Files.createTempFile(directory, "job", ".token"), secret);
+    String policy =
+        "roles: {all: [{allow: [operate, lock], locks: ['*']}]}\nidentities: {job: {roles: [all], tokens: ["
+            + secret
+            + "], quotas: {max-ttl: 5m, max-closing: "
+            + maxClosing
+            + "}}}";
+    Path file = Files.writeString(Files.createTempFile(directory, "policy", ".yaml"), policy);
+    try (TestServer server = TestServer.start()) {
+      server.cli("auth", "apply", file.toString());
+      var settings =
+          HoldfastClient.builder().environment(server.environment()).authTokenFile(token);
+      try (var limited =
+          new HoldfastLockProvider(settings.ttl(Duration.ofMinutes(5)), lock -> List.of())) {
+        SimpleLock lock = limited.lock(limits(HOUR, ZERO)).orElseThrow();
+        server.cli(
+            "lock",
+            "revoke",
+            name,
+            "--now",
+            "--token",
+            Grant.current(name).token(),
+            "--auth-token-file",
+            token.toString());
+        assertEquals(freeAfterALoss, isFree(limited));
+        lock.unlock();
+      }
+    }
+  }
+
+  @Test
+  void handOverMovesTheGrantToTheWorker() {
+    SimpleLock lock = provider.lock(limits(HOUR, ZERO)).orElseThrow();
+    Runnable task =
+        HoldfastLockProvider.handOver(
+            lock,
+            () -> {
+              Grant.current(name).check();
+              lock.unlock();
+              assertEquals(List.of(), Grant.allCurrent());
+            });
+    assertEquals(List.of(), Grant.allCurrent());
+    CompletableFuture.runAsync(task).join();
+  }
+
+  @Test
+  void busyPreviousProviderUsesUpNoMinimum() {
+    var both = new HoldfastLockProvider(client).withPreviousProvider(limits -> Optional.empty());
+    assertEquals(Optional.empty(), both.lock(limits(HOUR, HOUR)));
+    assertTrue(isFree(other));
+  }
+
+  private Duration lease(LockProvider asking) {
+    SimpleLock lock = asking.lock(limits(HOUR, ZERO)).orElseThrow();
+    Duration remaining = Grant.current(name).remaining();
+    lock.unlock();
+    return remaining;
   }
 
   private boolean isFree(LockProvider asking) {

@@ -1,16 +1,18 @@
 package holdfast.spring;
 
+import static holdfast.internal.spring.PostgresDialect.isTrue;
+import static java.util.Objects.requireNonNull;
+
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.OutcomeUnknownException;
-import holdfast.RefusedException;
+import holdfast.internal.spring.PostgresDialect;
+import holdfast.internal.spring.Replicas;
 import holdfast.jdbc.PostgresGate;
 import holdfast.jdbc.TransactionFence;
 import java.sql.Connection;
-import java.sql.ResultSet;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.util.Map;
 import java.util.Optional;
 import javax.sql.DataSource;
@@ -21,7 +23,6 @@ import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionSystemException;
-import org.springframework.transaction.support.AbstractTransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -38,7 +39,6 @@ final class FencedTransaction implements AutoCloseable {
   private boolean commitRequested;
   private boolean commitChecked;
   private boolean rollbackOnly;
-  private boolean markedByCaller;
 
   private FencedTransaction() {}
 
@@ -48,6 +48,13 @@ final class FencedTransaction implements AutoCloseable {
     FencedTransaction fenced = new FencedTransaction();
     try {
       Connection connection = connectionOf(dataSource);
+      if (DataSources.isRouted(dataSource)) {
+        // Acquiring has armed only the database that was selected then.
+        PostgresDialect dialect = new PostgresDialect(grant -> requireNonNull(grants.get(grant)));
+        for (Grant grant : grants.keySet()) {
+          dialect.arm(connection, grant); // the statements below report any obstacle
+        }
+      }
       // Spring's flag is only a hint, which the driver may ignore.
       if (transaction.isReadOnly() && isTrue(connection, "SHOW transaction_read_only")) {
         awaitReplica(connection, grants);
@@ -118,8 +125,6 @@ final class FencedTransaction implements AutoCloseable {
 
   void beforeRollback(TransactionExecution transaction) {
     rollbackOnly = transaction.isRollbackOnly();
-    markedByCaller =
-        transaction instanceof AbstractTransactionStatus status && status.isLocalRollbackOnly();
   }
 
   void afterRollback(@Nullable Throwable rollbackFailure) {
@@ -135,9 +140,7 @@ final class FencedTransaction implements AutoCloseable {
     if (cause == null && fence != null && (rollbackOnly || rollbackFailure != null)) {
       cause = fence.explain(null).orElse(null);
     }
-    if (cause == null && markedByCaller) {
-      cause = new RefusedException("aborted", "the transaction was marked as rollback-only");
-    }
+
     if (cause != null) {
       // Spring attaches the work's own exception, if there is one, only to this type.
       throw new TransactionSystemException(String.valueOf(cause.getMessage()), cause);
@@ -212,13 +215,6 @@ final class FencedTransaction implements AutoCloseable {
           Replicas.awaitArming(connection, entry.getValue(), entry.getKey());
         }
       }
-    }
-  }
-
-  private static boolean isTrue(Connection connection, String sql) throws SQLException {
-    try (Statement query = connection.createStatement();
-        ResultSet row = query.executeQuery(sql)) {
-      return row.next() && row.getBoolean(1);
     }
   }
 }

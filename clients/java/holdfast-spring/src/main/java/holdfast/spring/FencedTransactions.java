@@ -5,19 +5,31 @@ import static java.util.Objects.requireNonNull;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.Held;
+import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.LockSet;
 import holdfast.RefusedException;
+import holdfast.internal.CurrentGrants;
+import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Dialect;
+import holdfast.internal.spring.Jpa;
+import holdfast.internal.spring.PersistenceContexts;
+import holdfast.internal.spring.PostgresDialect;
+import holdfast.internal.spring.ShutdownOrder;
 import holdfast.jdbc.PostgresGate;
+import java.lang.annotation.Annotation;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.WeakHashMap;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.PropertyAccessorFactory;
@@ -26,6 +38,9 @@ import org.springframework.beans.factory.BeanFactoryAware;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
@@ -48,22 +63,25 @@ import org.springframework.util.ClassUtils;
  * <p>As a bean, it adds itself to the transaction managers of the gate's data source. Otherwise,
  * pass it to the manager's {@code addListener}. It needs Spring 6.1 or later.
  *
- * <p>A fenced transaction returns normally only if it was committed under current tokens. Spring
- * may wrap the error, so use {@link RefusedException#find}. Statements outside a transaction are
- * not fenced.
+ * <p>A fenced transaction returns normally only if it was committed under current tokens, or the
+ * work has asked for its rollback. Spring may wrap the error, so use {@link RefusedException#find}.
+ * Statements outside a transaction are not fenced.
  *
  * <p>Entities that the thread's open persistence context read before the lock are reloaded after
  * arming, and transactions under the lock do not read from the second-level cache.
  */
 public final class FencedTransactions
     implements TransactionExecutionListener, BeanFactoryAware, SmartInitializingSingleton {
-  private static final boolean HAS_JPA =
-      isPresent("jakarta.persistence.EntityManager")
-          && isPresent("org.springframework.orm.jpa.EntityManagerHolder");
+  private static final String ENABLE_LOCKS =
+      "net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock";
 
   private final PostgresGate gate;
+
+  // This is also the role in which run and call bind their grants.
+  private final DataSource dataSource;
+
+  private final boolean fencesConnections;
   private final Optional<PersistenceContexts> jpa;
-  private final ThreadLocal<List<Grant>> explicitGrants = ThreadLocal.withInitial(List::of);
 
   // Weak, because Spring reports no end of a transaction after some failures of other callbacks.
   private final Map<TransactionExecution, FencedTransaction> running =
@@ -77,7 +95,11 @@ public final class FencedTransactions
   /** Creates the listener. From now on, the gate refuses to be armed inside a transaction. */
   public FencedTransactions(PostgresGate gate) {
     this.gate = requireNonNull(gate, "gate");
-    this.jpa = HAS_JPA ? Optional.of(new PersistenceContexts(gate.dataSource())) : Optional.empty();
+    this.dataSource = DataSources.resource(gate.dataSource());
+    this.jpa = Jpa.contexts(other -> DataSources.resource(other).equals(dataSource));
+    Optional<LazyConnectionDataSourceProxy> lazy = DataSources.lazyRouting(dataSource);
+    this.fencesConnections = lazy.isPresent();
+    lazy.ifPresent(this::fenceConnections);
     gate.addPrecondition(this::requireNoTransaction);
     if (jpa.isPresent()) {
       gate.addPrecondition(jpa.get()::prepareToWait);
@@ -114,15 +136,14 @@ public final class FencedTransactions
   public <T extends @Nullable Object> T call(Held held, Supplier<T> work) {
     requireNoTransaction();
     held.check();
-    List<Grant> enclosing = explicitGrants.get();
-    List<Grant> all = new ArrayList<>(enclosing);
-    all.addAll(held instanceof LockSet set ? set.grants() : List.of((Grant) held));
-    refreshOnce(all);
-    explicitGrants.set(all);
+    List<Grant> grants = held instanceof LockSet set ? set.grants() : List.of((Grant) held);
+    refreshOnce(grants);
+    List<Grant.Scope> scopes = new ArrayList<>();
     try {
+      grants.forEach(grant -> scopes.add(CurrentGrants.bind(grant, dataSource)));
       return work.get();
     } finally {
-      explicitGrants.set(enclosing);
+      scopes.forEach(Grant.Scope::close);
     }
   }
 
@@ -142,23 +163,33 @@ public final class FencedTransactions
     Map<String, TransactionManager> managers =
         BeanFactoryUtils.beansOfTypeIncludingAncestors(
             requireNonNull(beans), TransactionManager.class);
-    boolean found = false;
-    for (TransactionManager manager : managers.values()) {
+    List<String> unfenced = new ArrayList<>(managers.keySet());
+    for (Map.Entry<String, TransactionManager> named : managers.entrySet()) {
+      TransactionManager manager = named.getValue();
       if (manager instanceof ConfigurableTransactionManager configurable) {
         var listeners = new ArrayList<>(configurable.getTransactionExecutionListeners());
         listeners.remove(this);
         if (usesGatesDataSource(manager)) {
           listeners.add(this);
-          found = true;
+          unfenced.remove(named.getKey());
         }
         configurable.setTransactionExecutionListeners(listeners);
       }
     }
-    if (!found) {
+    if (unfenced.size() == managers.size()) {
       throw new InvalidException(
           "no transaction manager uses the gate's DataSource, so nothing would be fenced: "
               + "create the PostgresGate with the DataSource of one of "
               + managers.keySet());
+    }
+    System.getLogger("holdfast")
+        .log(
+            unfenced.isEmpty() ? System.Logger.Level.INFO : System.Logger.Level.WARNING,
+            "this FencedTransactions does not fence "
+                + (unfenced.isEmpty() ? "" : "the transaction managers " + unfenced + ", ")
+                + "managers that are not beans, EntityManager.getTransaction(), or statements outside a transaction: holdfast-spring-boot-starter does");
+    if (beans instanceof ConfigurableListableBeanFactory configurable) {
+      ShutdownOrder.apply(configurable);
     }
   }
 
@@ -181,8 +212,10 @@ public final class FencedTransactions
       if (jpa.isPresent()) {
         jpa.get().bypassSharedCaches();
       }
-      FencedTransaction.begin(transaction, gate.dataSource(), grants)
-          .ifPresent(fenced -> running.put(transaction, fenced));
+      if (!fencesConnections) {
+        FencedTransaction.begin(transaction, dataSource, grants)
+            .ifPresent(fenced -> running.put(transaction, fenced));
+      }
     }
   }
 
@@ -202,6 +235,8 @@ public final class FencedTransactions
     try (FencedTransaction fenced = running.remove(transaction)) {
       if (fenced != null) {
         fenced.afterCommit(commitFailure);
+      } else if (fencesConnections) {
+        throwOwnCause(commitFailure);
       }
     }
   }
@@ -234,27 +269,45 @@ public final class FencedTransactions
     }
   }
 
-  private static boolean isPresent(String className) {
-    return ClassUtils.isPresent(className, FencedTransactions.class.getClassLoader());
+  /** A statement at the start of a transaction would fix its route before the work selects one. */
+  private void fenceConnections(LazyConnectionDataSourceProxy lazy) {
+    Dialect dialect = new PostgresDialect(grant -> armedGate(grant).orElse(gate));
+    var fencing = new DataSourceFencing(this::isCarried, source -> dialect, /* required= */ false);
+    lazy.setTargetDataSource(fencing.wrap(requireNonNull(lazy.getTargetDataSource())));
+  }
+
+  private static void throwOwnCause(@Nullable Throwable error) {
+    for (Throwable next = error; next != null; next = next.getCause()) {
+      if (next instanceof HoldfastException own) {
+        throw own;
+      }
+    }
+  }
+
+  private boolean isCarried(CurrentGrants.Binding binding) {
+    return binding.role() == dataSource
+        || (binding.role() == CurrentGrants.CURRENT && armedGate(binding.grant()).isPresent());
   }
 
   /** Returns the grants in the order of carrying, each with the gate that has its idle limit. */
   private Map<Grant, PostgresGate> grantsToCarry() {
     Map<Grant, PostgresGate> grants = new LinkedHashMap<>();
-    for (Grant grant : Grant.allCurrent()) {
-      armedGate(grant).ifPresent(armed -> grants.put(grant, armed));
-    }
-    for (Grant grant : explicitGrants.get()) {
-      grants.remove(grant);
-      grants.put(grant, armedGate(grant).orElse(gate));
-    }
+    CurrentGrants.fencing().stream()
+        .filter(this::isCarried)
+        .sorted(Comparator.comparing(binding -> binding.role() == dataSource))
+        .map(CurrentGrants.Binding::grant)
+        .forEach(
+            grant -> {
+              grants.remove(grant);
+              grants.put(grant, armedGate(grant).orElse(gate));
+            });
     return grants;
   }
 
   private Optional<PostgresGate> armedGate(Grant grant) {
     for (Gate armed : grant.gates()) {
       if (armed instanceof PostgresGate postgres
-          && postgres.dataSource().equals(gate.dataSource())) {
+          && DataSources.resource(postgres.dataSource()).equals(dataSource)) {
         return Optional.of(postgres);
       }
     }
@@ -265,16 +318,29 @@ public final class FencedTransactions
   private boolean usesGatesDataSource(TransactionManager manager) {
     BeanWrapper properties = PropertyAccessorFactory.forBeanPropertyAccess(manager);
     return properties.isReadableProperty("dataSource")
-        && gate.dataSource().equals(properties.getPropertyValue("dataSource"));
+        && dataSource.equals(properties.getPropertyValue("dataSource"));
   }
 
   private void requireNoTransaction() {
     if (TransactionSynchronizationManager.isActualTransactionActive()
-        && TransactionSynchronizationManager.hasResource(gate.dataSource())) {
+        && TransactionSynchronizationManager.hasResource(dataSource)) {
       throw new InvalidException(
           "a lock that is taken inside a transaction is released before the commit: take it "
-              + "outside the transaction. If one method has both @SchedulerLock and "
-              + "@Transactional, use @EnableSchedulerLock(order = 0) to put the lock first");
+              + "outside the transaction. "
+              + (hasLockOrder()
+                  ? "Call the job from code that is not @Transactional, or use holdfast-spring-boot-starter"
+                  : "If one method has both @SchedulerLock and @Transactional, use @EnableSchedulerLock(order = 0) to put the lock first"));
     }
+  }
+
+  private boolean hasLockOrder() {
+    ListableBeanFactory factory = beans;
+    if (factory == null || !ClassUtils.isPresent(ENABLE_LOCKS, null)) {
+      return false;
+    }
+    var type = ClassUtils.resolveClassName(ENABLE_LOCKS, null).asSubclass(Annotation.class);
+    return Stream.of(factory.getBeanNamesForAnnotation(type))
+        .map(name -> AnnotationUtils.getValue(factory.findAnnotationOnBean(name, type), "order"))
+        .anyMatch(order -> order instanceof Integer number && number <= 0);
   }
 }

@@ -13,6 +13,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -26,11 +27,14 @@ import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** Follows docs/java.md as a new user would, in a Maven project outside the checkout. */
+/**
+ * Follows the Java and Spring guides as a new user would, in a Maven project outside the checkout.
+ */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
   private static final Path PAGE = CLIENT.resolve("../../docs/java.md");
+  private static final Path SPRING_PAGE = CLIENT.resolve("../../docs/spring.md");
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
@@ -45,18 +49,40 @@ class PageTest {
   @Timeout(value = 10, unit = MINUTES)
   void buildProject(@TempDir Path temporary) throws Exception {
     directory = temporary;
-    page = Files.readString(PAGE);
+    page = Files.readString(PAGE) + Files.readString(SPRING_PAGE);
     prepareEnvironment();
     copyCheckout();
-    shell(directory, commands(page, "mvn"));
+    // This builds the folder of make dist, whose own test checks the Javadoc.
+    String deploy =
+        " -Pdist -Dmaven.javadoc.skip deploy -DaltDeploymentRepository=dist::file:$PWD/holdfast-maven";
+    shell(directory, commands(page, "mvn").replace(" install", deploy));
     project = directory.resolve("shop");
     writeExamples(page, project.resolve("src/main/java/example"));
+    append("java/example/Examples.java", template("StarterExample.java.txt"));
+    append("resources/application.properties", blocks(page, "properties").collect(joining()));
+    append(
+        "java/db/migration/V2__Install_holdfast.java",
+        blocks(page, "java").filter(code -> code.startsWith("package")).collect(joining()));
     String dependencies = blocks(page, "xml").collect(joining());
     Files.writeString(
         project.resolve("pom.xml"),
         template("project.xml").replace("<!-- DEPENDENCIES -->", dependencies));
     shell(project, "mvn -B -q compile dependency:build-classpath -Dmdep.outputFile=classpath");
-    environment.put("LIBRARIES", Files.readString(project.resolve("classpath")));
+    String libraries = Files.readString(project.resolve("classpath"));
+    environment.put("WITH_STARTER", libraries);
+    environment.put(
+        "NO_DATABASE",
+        libraries.replaceAll(
+            ":[^:]*(jdbc|spring-tx|flyway|integration|transaction|persistence|boot-sql)[^:/]*\\.jar",
+            ""));
+    environment.put(
+        "LIBRARIES", libraries.replaceAll(":[^:]*(holdfast-spring-boot-starter|flyway)[^:]*", ""));
+  }
+
+  private void append(String source, String text) throws IOException {
+    Path file = project.resolve("src/main").resolve(source);
+    Files.createDirectories(file.getParent());
+    Files.writeString(file, text, StandardOpenOption.CREATE, StandardOpenOption.APPEND);
   }
 
   @Test
@@ -64,7 +90,9 @@ class PageTest {
     try (TestServer server = TestServer.start();
         TestDatabase database = TestDatabase.create()) {
       use(server, database);
-      runSpringExamples(project, "target/classes:$LIBRARIES"); // Flyway installs the gate
+      // Flyway installs the gate.
+      runSpringExamples(project, "target/classes:$WITH_STARTER", "example.StarterExample");
+      java(project, "target/classes:$NO_DATABASE", "example.NoDatabaseExample");
       shell(directory, commands(page, "holdfast"));
       runPlainExamples(project, "target/classes:$LIBRARIES", database);
     }
@@ -92,14 +120,14 @@ class PageTest {
           TestDatabase database = TestDatabase.create()) {
         use(server, database);
         shell(directory, commands(releasedPage, "holdfast"));
-        runSpringExamples(tree, classPath);
+        runSpringExamples(tree, classPath, "example.SpringExamples");
         runPlainExamples(tree, classPath, database);
       }
     }
   }
 
-  private void runSpringExamples(Path root, String classPath) throws Exception {
-    String output = java(root, classPath, "example.SpringExamples");
+  private void runSpringExamples(Path root, String classPath, String main) throws Exception {
+    String output = java(root, classPath, main);
     assertTrue(output.contains("holding the registry's lock"), output);
   }
 
@@ -158,7 +186,7 @@ class PageTest {
   private static void writeExamples(String page, Path sources) throws IOException {
     String classes = blocks(page, "java").filter(code -> code.startsWith("@")).collect(joining());
     String statements =
-        blocks(page, "java").filter(code -> !code.startsWith("@")).collect(joining());
+        blocks(page, "java").filter(code -> !code.matches("(?s)(@|package).*")).collect(joining());
     String components =
         Pattern.compile("@Component\nclass (\\w+)")
             .matcher(classes)

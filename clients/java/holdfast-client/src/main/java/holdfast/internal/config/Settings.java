@@ -81,8 +81,8 @@ public record Settings(
     return ttl / 6;
   }
 
-  /** Returns how long before the end of the TTL the client gives up. */
-  public long margin() {
+  /** Returns how long before the end of a TTL the client gives up. */
+  public static long margin(long ttl) {
     return ttl / 10;
   }
 

@@ -27,6 +27,9 @@ public final class Channel {
 
     /** The channel has a new connection, possibly to a new leader. */
     void reconnected();
+
+    /** A service in this process has sent a keepalive response unasked. */
+    void renewed(Json response);
   }
 
   private final Rpc rpc;
@@ -51,12 +54,25 @@ public final class Channel {
     this.workers = workers;
     this.session = session;
     this.listener = listener;
-    unary = new UnaryCarrier(this, rpc, workers, session);
+    LocalService local = rpc.local;
+    unary =
+        local == null
+            ? new UnaryCarrier(this, rpc, workers, session)
+            : call -> local.submit(call.method, request("," + call.fields), call.reply());
   }
 
   /** Starts the thread that connects and reads. */
   public void start() {
-    workers.start("reader", this::run);
+    if (rpc.local == null) {
+      workers.start("reader", this::run);
+    } else {
+      rpc.local.attach(request(""), listener::renewed);
+      install(unary);
+    }
+  }
+
+  private Json request(String fields) {
+    return Json.ofRequest("{" + session.field() + fields + "}");
   }
 
   /**

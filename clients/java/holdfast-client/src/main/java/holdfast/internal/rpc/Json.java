@@ -1,5 +1,8 @@
 package holdfast.internal.rpc;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.Objects.requireNonNull;
+
 import com.fasterxml.jackson.core.JsonFactory;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
@@ -38,11 +41,22 @@ public final class Json {
     }
   }
 
+  static Json ofRequest(String body) {
+    return requireNonNull(parse(body.getBytes(UTF_8)));
+  }
+
   /** Returns text as a JSON string. */
   public static String quote(String text) {
     StringBuilder quoted = new StringBuilder(text.length() + 2).append('"');
     JsonStringEncoder.getInstance().quoteAsString(text, quoted);
     return quoted.append('"').toString();
+  }
+
+  /** Returns a copy with a field: an object, a list of objects or texts, or a scalar. */
+  public Json with(String name, Object value) {
+    Map<String, Object> copy = new HashMap<>(fields);
+    copy.put(name, value instanceof Json || value instanceof List ? value : value.toString());
+    return new Json(copy);
   }
 
   /** Returns whether the field is present. */

@@ -40,6 +40,7 @@ public final class Rpc {
   final Servers servers;
   final Rotation rotation;
   final Pool pool = new Pool();
+  final @Nullable LocalService local;
   private final ServiceIdentity identity;
   private final Dialer dialer;
   private volatile String unreached = "";
@@ -58,13 +59,10 @@ public final class Rpc {
    */
   public record Answer(Json message, long sentAt) {}
 
-  /** Loads the credentials, and makes no connection. */
-  public Rpc(Settings settings, Workers workers) {
-    this(settings, workers, InetAddress::getAllByName);
-  }
-
-  Rpc(Settings settings, Workers workers, Resolver.Lookup lookup) {
-    Resolver resolver = new Resolver(workers, lookup);
+  /** Loads the credentials, and makes no connection. A local service replaces the servers. */
+  public Rpc(Settings settings, Workers workers, @Nullable LocalService local) {
+    Resolver resolver = new Resolver(workers, InetAddress::getAllByName);
+    this.local = local;
     this.settings = settings;
     rotation = new Rotation(settings.credentials(), workers::warn);
     servers = new Servers(settings, resolver);
@@ -74,7 +72,7 @@ public final class Rpc {
 
   /** Returns the highest cluster version that a member has reported. */
   public long clusterVersion() {
-    return identity.clusterVersion();
+    return local != null ? Long.MAX_VALUE : identity.clusterVersion();
   }
 
   /**
@@ -98,6 +96,9 @@ public final class Rpc {
   /** Makes one attempt of a call. It fails early if the server turns out to be silent. */
   public Json call(Method method, String body, Pool from, long timeout, BooleanSupplier cancelled)
       throws RpcException {
+    if (local != null) {
+      return local.call(method, Json.ofRequest(body));
+    }
     Route route = servers.current();
     return withCredentials(
         credentials -> {

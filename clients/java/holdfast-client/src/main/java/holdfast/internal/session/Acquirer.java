@@ -62,12 +62,18 @@ public final class Acquirer {
         gate.beforeAcquire(want.name());
       }
     }
-    long deadline = Clock.now() + wait;
+    long start = Clock.now();
+    long deadline = start + wait;
     List<Hold> holds = new ArrayList<>(wants.size());
     try {
-      for (Want want : wants) {
-        boolean noWait = wait == 0 || (wait == Clock.FOREVER && joinsOwnSharedHold(want));
-        holds.add(new Request(sessions, want, holds, noWait, deadline).run());
+      try {
+        for (Want want : wants) {
+          boolean noWait = wait == 0 || (wait == Clock.FOREVER && joinsOwnSharedHold(want));
+          holds.add(new Request(sessions, want, holds, noWait, deadline).run());
+        }
+      } finally {
+        sessions.statistics.waits.increment();
+        sessions.statistics.waitNanos.add(Clock.now() - start);
       }
       return arm(holds);
     } catch (Throwable t) {

@@ -15,14 +15,12 @@ import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.RpcException;
 import java.time.Duration;
 import java.util.List;
-import org.jspecify.annotations.Nullable;
 
 /** The caller's handle of one hold. */
 public final class DefaultGrant extends AbstractHeld implements Grant {
   final Hold hold;
   private final Sessions client;
   private final Session session;
-  private volatile @Nullable Thread blockThread;
 
   DefaultGrant(Sessions client, Hold hold) {
     super(List.of(hold));
@@ -33,7 +31,7 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
 
   /** Makes the grant current, and records that only this thread will release it. */
   public Scope enterBlock() {
-    blockThread = Thread.currentThread();
+    hold.owner = Thread.currentThread();
     return makeCurrent();
   }
 
@@ -136,13 +134,13 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
 
   boolean isEnclosingBlock(Sessions owner, String lock) {
     return client == owner
-        && blockThread == Thread.currentThread()
+        && hold.owner == Thread.currentThread()
         && name().equals(lock)
         && isHeld();
   }
 
   boolean isRunningUnder(Sessions owner) {
-    return client == owner && blockThread == Thread.currentThread() && !hold.finished;
+    return client == owner && hold.owner == Thread.currentThread() && !hold.finished;
   }
 
   boolean isShared() {

@@ -42,6 +42,9 @@ final class Hold {
   /** The caller's handle, which is enqueued if it is collected. */
   volatile @Nullable Reference<?> handle;
 
+  /** The only thread that can release the hold, if there is one. */
+  volatile @Nullable Thread owner;
+
   Hold(Session session, Want want, Json grant) {
     this.session = session;
     this.want = want;

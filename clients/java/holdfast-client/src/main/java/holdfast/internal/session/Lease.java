@@ -3,6 +3,7 @@ package holdfast.internal.session;
 import holdfast.LossReason;
 import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
+import holdfast.internal.Statistics;
 import holdfast.internal.rpc.Json;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -28,6 +29,7 @@ final class Lease {
 
   private final long length;
   private final Consumer<String> warn;
+  private final Statistics statistics;
   private final AtomicReference<Term> term = new AtomicReference<>(new Term(Clock.FOREVER, null));
   private final Map<Long, Hold> holds = new ConcurrentSkipListMap<>();
   private volatile Map<Long, Loss> revoked = Map.of();
@@ -36,7 +38,8 @@ final class Lease {
 
   private record Term(long deadline, @Nullable Loss loss) {}
 
-  Lease(long length, Consumer<String> warn) {
+  Lease(long length, Consumer<String> warn, Statistics statistics) {
+    this.statistics = statistics;
     this.length = length;
     this.warn = warn;
   }
@@ -153,6 +156,7 @@ final class Lease {
   }
 
   void report(Hold hold, Loss loss, int others) {
+    statistics.losses.add(others + 1L);
     String message = loss.toException(hold.want.name()).getMessage();
     warn.accept(message + (others > 0 ? ", and " + others + " more" : ""));
   }

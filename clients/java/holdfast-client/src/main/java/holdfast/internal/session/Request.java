@@ -65,7 +65,7 @@ final class Request {
   Hold run() throws InterruptedException {
     for (int attempt = 1; ; attempt++) {
       checkCaller();
-      Session session = sessions.retain();
+      Session session = sessions.retain(want.options().getMinTtl());
       try {
         awaitOpening(session);
         checkOnceForSupport();

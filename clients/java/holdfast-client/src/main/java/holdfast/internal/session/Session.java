@@ -2,8 +2,10 @@ package holdfast.internal.session;
 
 import holdfast.LossReason;
 import holdfast.internal.Backoff;
+import holdfast.internal.Checks;
 import holdfast.internal.Clock;
 import holdfast.internal.Outcome;
+import holdfast.internal.Statistics;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
@@ -51,6 +53,7 @@ final class Session {
   volatile @Nullable RpcException openFailure;
 
   private final Rpc rpc;
+  private final long ttl;
   private final AtomicInteger users = new AtomicInteger();
   private final ReferenceQueue<Object> dropped = new ReferenceQueue<>();
   private volatile long lastUsedAt = Clock.now();
@@ -67,11 +70,13 @@ final class Session {
     }
   }
 
-  Session(Settings settings, Rpc rpc, Workers workers) {
+  /** A longer TTL than the settings' changes only the deadline, and not the pace of any call. */
+  Session(Settings settings, long ttl, Rpc rpc, Workers workers, Statistics statistics) {
+    this.ttl = ttl;
     this.settings = settings;
     this.rpc = rpc;
     this.workers = workers;
-    lease = new Lease(settings.ttl() - settings.margin(), workers::warn);
+    lease = new Lease(ttl - Settings.margin(ttl), workers::warn, statistics);
     lease.ended.onSet(() -> opened.set(false));
   }
 
@@ -251,7 +256,7 @@ final class Session {
           "{\"secret\":\""
               + secret
               + "\",\"ttlMs\":"
-              + settings.ttl() / Clock.MILLISECOND
+              + ttl / Clock.MILLISECOND
               + ",\"label\":"
               + Json.quote(settings.label())
               + ",\"host\":"
@@ -295,6 +300,11 @@ final class Session {
           public void reconnected() {
             renewer.hurry();
           }
+
+          @Override
+          public void renewed(Json response) {
+            lease.renew(Clock.now(), response);
+          }
         };
     Channel open = new Channel(rpc, workers, ref, listener);
     lease.ended.onSet(open::close);
@@ -312,6 +322,7 @@ final class Session {
             Math.max(Math.min(lease.remaining(), TICK), Clock.MILLISECOND));
         workers.recover();
         reportDropped();
+        reportEndedThreads();
         if (rpc.isSuperseded()) {
           lease.end(Loss.RESTORED);
         }
@@ -338,6 +349,21 @@ final class Session {
     }
   }
 
+  private void reportEndedThreads() {
+    for (Hold hold : lease.holds()) {
+      Thread owner = hold.owner;
+      if (owner != null && !owner.isAlive() && !hold.finished) {
+        hold.owner = null;
+        workers.warn(
+            "thread "
+                + Checks.quote(owner.getName())
+                + " has ended without unlocking "
+                + Checks.quote(hold.want.name())
+                + "; the lock stays held until the client is closed");
+      }
+    }
+  }
+
   /** Tells the service, so that others need not wait for the TTL. */
   private void end(SessionRef ref) {
     LossReason reason = Objects.requireNonNull(lease.ended.get()).reason();
@@ -345,13 +371,16 @@ final class Session {
       return;
     }
     if (reason != LossReason.CLOSED) {
-      long stopped = Clock.now() + settings.margin(); // the work is still stopping
+      long stopped = Clock.now() + Settings.margin(settings.ttl()); // the work is still stopping
       while (Clock.now() < stopped && !aborted && (!closing || hasRunningWork())) {
         LockSupport.parkNanos(20 * Clock.MILLISECOND);
       }
     }
     if (lease.holds().stream().anyMatch(hold -> !hold.finished && hold.want.hasLockDelay())) {
       return; // an expiry starts the lock-delay, which EndSession would skip
+    }
+    if (ttl > settings.ttl() && hasRunningWork()) {
+      return; // that work has asked to keep others out for the whole TTL
     }
     long deadline = Clock.now() + settings.ttl();
     BooleanSupplier cancelled = () -> aborted || Clock.now() > deadline;

@@ -1,27 +1,35 @@
 package holdfast.internal.session;
 
 import holdfast.InvalidException;
+import holdfast.LimitException;
 import holdfast.internal.Clock;
 import holdfast.internal.CurrentGrants;
 import holdfast.internal.Outcome;
+import holdfast.internal.Statistics;
 import holdfast.internal.Workers;
 import holdfast.internal.config.Settings;
 import holdfast.internal.rpc.Call;
 import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.LocalService;
 import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.Rpc;
 import holdfast.internal.rpc.RpcException;
+import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.ConcurrentSkipListMap;
 import java.util.function.BooleanSupplier;
 import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
-/** The sessions of one client: the current one, and earlier ones that are still ending. */
+/**
+ * The sessions of one client: the current one for each TTL, and earlier ones that are still ending.
+ */
 public final class Sessions {
+  private static final int MAX_TTLS = 64;
   private static final long POLL = 2 * Clock.MILLISECOND;
   // How long work that has outlasted the grace keeps its locks after it was told.
   private static final long STOP_TIME = Clock.SECOND;
@@ -29,10 +37,14 @@ public final class Sessions {
   private static final Call.Reply NO_MEMORY =
       new Call.Reply(Json.EMPTY, RpcException.unavailable("the process is out of memory", null));
 
+  /** The client's counters. */
+  public final Statistics statistics = new Statistics();
+
   final Settings settings;
   final Rpc rpc;
   private final Workers workers = new Workers();
-  private final AtomicReference<@Nullable Session> current = new AtomicReference<>();
+  private final Map<Long, Session> current = new ConcurrentSkipListMap<>();
+  private volatile @Nullable Session latest;
   private final Set<Session> unfinished = ConcurrentHashMap.newKeySet();
   private final Outcome<Boolean> closing = new Outcome<>();
   private final Outcome<Boolean> closed = new Outcome<>();
@@ -43,9 +55,9 @@ public final class Sessions {
   }
 
   /** Loads the credentials, and starts nothing. */
-  public Sessions(Settings settings) {
+  public Sessions(Settings settings, @Nullable LocalService local) {
     this.settings = settings;
-    rpc = new Rpc(settings, workers);
+    rpc = new Rpc(settings, workers, local);
   }
 
   /** Returns whether the client is being closed, or has been. */
@@ -55,7 +67,7 @@ public final class Sessions {
 
   /** Returns whether the last session could not be opened because the settings are wrong. */
   public boolean isMisconfigured() {
-    Session session = current.get();
+    Session session = latest;
     RpcException failure = session == null ? null : session.openFailure;
     return failure != null && failure.isMisconfigured();
   }
@@ -63,6 +75,28 @@ public final class Sessions {
   /** Sleeps for a number of nanoseconds, but not beyond the client's closing. */
   public void pause(long nanos) throws InterruptedException {
     closing.await(nanos);
+  }
+
+  /** Returns the number of grants that are held. */
+  public long held() {
+    return unfinished.stream()
+        .flatMap(session -> session.lease.holds().stream())
+        .filter(hold -> hold.remaining() > 0)
+        .count();
+  }
+
+  /** Throws unless the client has a session, or can open one. */
+  public void checkSession() throws InterruptedException {
+    Session session = retain(Duration.ZERO);
+    try {
+      session.opened.await(Clock.FOREVER);
+      RpcException failure = session.openFailure;
+      if (failure != null) {
+        throw failure.toPublic("");
+      }
+    } finally {
+      session.discharge();
+    }
   }
 
   /** Logs a warning. */
@@ -136,17 +170,24 @@ public final class Sessions {
     }
   }
 
-  /** Returns the current session, which it has retained, or starts one. */
-  Session retain() {
+  /** Returns the current session for a TTL, which it has retained, or starts one. */
+  Session retain(Duration minTtl) {
+    long ttl = Math.max(settings.ttl(), minTtl.toMillis() * Clock.MILLISECOND);
     while (true) {
       checkOpen();
-      Session session = current.get();
-      if (session != null && session.retain()) {
-        return session;
+      Session session = current.get(ttl);
+      if (session != null) {
+        if (session.retain()) {
+          return session;
+        }
+        current.remove(ttl, session);
       }
-      Session next = new Session(settings, rpc, workers);
-      if (next.retain() && current.compareAndSet(session, next)) {
-        start(next);
+      if (ttl != settings.ttl() && current.size() > MAX_TTLS) {
+        throw new LimitException("the client already uses " + MAX_TTLS + " values of minTtl");
+      }
+      Session next = new Session(settings, ttl, rpc, workers, statistics);
+      if (next.retain() && current.putIfAbsent(ttl, next) == null) {
+        start(next, ttl);
         return next;
       }
     }
@@ -185,14 +226,16 @@ public final class Sessions {
     }
   }
 
-  private void start(Session session) {
+  private void start(Session session, long ttl) {
+    latest = session;
     try {
+      session.finished.onSet(() -> current.remove(ttl, session));
       session.finished.onSet(() -> unfinished.remove(session));
       unfinished.add(session);
       checkOpen(); // closing may not have seen this session
       workers.start("session", session::run);
     } catch (Throwable t) {
-      current.compareAndSet(session, null);
+      current.remove(ttl, session);
       session.opened.set(false);
       session.finished.set(true);
       throw t;
@@ -200,8 +243,7 @@ public final class Sessions {
   }
 
   private boolean hasNoSession() {
-    Session session = current.get();
-    return session == null || session.lease.remaining() == 0;
+    return current.values().stream().allMatch(session -> session.lease.remaining() == 0);
   }
 
   private void awaitAll(List<Session> sessions, Predicate<Session> condition, long timeout) {

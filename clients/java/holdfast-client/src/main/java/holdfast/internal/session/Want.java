@@ -56,7 +56,7 @@ public record Want(String name, LockOptions options) {
 
   /** Returns whether the options have more than a wait and gates. */
   public static boolean hasLockOptions(LockOptions options) {
-    return !optionFields(options).isEmpty();
+    return !optionFields(options).isEmpty() || !options.getMinTtl().isZero();
   }
 
   /** Returns whether a grant uses up a period or a key. */

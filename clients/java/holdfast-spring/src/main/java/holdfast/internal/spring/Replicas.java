@@ -1,4 +1,4 @@
-package holdfast.spring;
+package holdfast.internal.spring;
 
 import holdfast.Grant;
 import holdfast.UnavailableException;
@@ -10,14 +10,15 @@ import java.time.Duration;
 /**
  * Keeps a read-only transaction that is routed to a replica from missing earlier holders' writes.
  */
-final class Replicas {
+public final class Replicas {
   private static final Duration MAX_WAIT = Duration.ofSeconds(5);
   private static final long POLL_MILLIS = 10;
 
   private Replicas() {}
 
   /** Waits until the replica has replayed the arming. The work must not have begun. */
-  static void awaitArming(Connection replica, PostgresGate gate, Grant grant) throws SQLException {
+  public static void awaitArming(Connection replica, PostgresGate gate, Grant grant)
+      throws SQLException {
     long start = System.nanoTime();
     while (gate.isBehind(replica, grant)) {
       if (System.nanoTime() - start > MAX_WAIT.toNanos()) {

@@ -1,4 +1,4 @@
-package holdfast.spring;
+package holdfast.internal.spring;
 
 import holdfast.InvalidException;
 import jakarta.persistence.CacheRetrieveMode;
@@ -7,6 +7,7 @@ import jakarta.persistence.EntityManager;
 import jakarta.persistence.RollbackException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.function.Predicate;
 import javax.sql.DataSource;
 import org.springframework.dao.DataAccessException;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
@@ -22,20 +23,20 @@ import org.springframework.util.ClassUtils;
  *
  * <p>This class is loaded only if JPA is present.
  */
-final class PersistenceContexts {
+public final class PersistenceContexts {
   static final String REMEDY = "take the lock first, or set spring.jpa.open-in-view=false";
 
   private static final boolean HAS_HIBERNATE =
       ClassUtils.isPresent("org.hibernate.Session", PersistenceContexts.class.getClassLoader());
 
-  private final DataSource dataSource;
+  private final Predicate<DataSource> dataSources;
 
-  PersistenceContexts(DataSource dataSource) {
-    this.dataSource = dataSource;
+  PersistenceContexts(Predicate<DataSource> dataSources) {
+    this.dataSources = dataSources;
   }
 
   /** Refuses what cannot be refreshed, and frees the connections that the lock's holder needs. */
-  void prepareToWait() {
+  public void prepareToWait() {
     for (EntityManager manager : bound(/* inTransaction= */ false)) {
       if (!isHibernate(manager)) {
         throw new InvalidException(
@@ -51,7 +52,7 @@ final class PersistenceContexts {
   }
 
   /** Reloads the entities, unless that would discard changes that were made under the lock. */
-  void refresh() {
+  public void refresh() {
     for (EntityManager manager : bound(/* inTransaction= */ false)) {
       bypassSharedCache(manager);
       if (isHibernate(manager) && !HibernateSessions.isDirty(manager)) {
@@ -62,12 +63,12 @@ final class PersistenceContexts {
   }
 
   /** Makes the transaction that has just begun read from the database. */
-  void bypassSharedCaches() {
+  public void bypassSharedCaches() {
     bound(/* inTransaction= */ true).forEach(PersistenceContexts::bypassSharedCache);
   }
 
   /** Sends the writes that the commit would send, and fails with the error that it would have. */
-  void flush(TransactionStatus transaction) {
+  public void flush(TransactionStatus transaction) {
     try {
       for (EntityManager manager : bound(/* inTransaction= */ true)) {
         if (!isHibernate(manager) || HibernateSessions.flushesAtCommit(manager)) {
@@ -109,6 +110,6 @@ final class PersistenceContexts {
   private boolean hasOtherDataSource(Object factory) {
     return factory instanceof EntityManagerFactoryInfo info
         && info.getDataSource() != null
-        && !dataSource.equals(info.getDataSource());
+        && !dataSources.test(info.getDataSource());
   }
 }

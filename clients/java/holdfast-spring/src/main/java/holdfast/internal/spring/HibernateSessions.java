@@ -1,4 +1,4 @@
-package holdfast.spring;
+package holdfast.internal.spring;
 
 import holdfast.InvalidException;
 import jakarta.persistence.EntityManager;

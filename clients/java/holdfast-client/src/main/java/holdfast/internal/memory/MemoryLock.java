@@ -1,0 +1,239 @@
+package holdfast.internal.memory;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Token;
+import holdfast.internal.Checks;
+import holdfast.internal.Clock;
+import holdfast.internal.rpc.Call;
+import holdfast.internal.rpc.Json;
+import holdfast.internal.rpc.RpcException;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.jspecify.annotations.Nullable;
+
+/** The rules of one lock: its holders, its queue, its period and its keys. */
+final class MemoryLock {
+  private static final long DEFAULT_REMEMBER = Duration.ofDays(45).toNanos();
+  private static final long REVOCATION_GRACE = 15 * Clock.SECOND;
+
+  /** How a claim ends. */
+  enum Ending {
+    SUCCEEDED,
+    FAILED,
+    /** The work never started, so its period or key is refunded. */
+    UNUSED,
+    /** The grant was lost, and its holder has confirmed that. */
+    ABANDONED,
+    /** The grant was lost, and its lock-delay starts. */
+    LOST
+  }
+
+  /** The latest attempt at a key. While it is running, a refund restores the earlier one. */
+  private record KeyRun(Json message, long until, @Nullable KeyRun earlier) {}
+
+  private final MemoryService service;
+  private final List<Claim> holders = new ArrayList<>();
+  private final Deque<Claim> queue = new ArrayDeque<>();
+  private final Map<String, KeyRun> runs = new HashMap<>();
+  private long limit = 1;
+  private long periodUntil;
+  private long delayUntil;
+
+  MemoryLock(MemoryService service) {
+    this.service = service;
+  }
+
+  List<Claim> holders() {
+    return List.copyOf(holders);
+  }
+
+  boolean isContended() {
+    return !queue.isEmpty();
+  }
+
+  /** Grants, refuses or queues a claim. */
+  void add(Claim claim) {
+    if (holders.isEmpty() && queue.isEmpty()) {
+      limit = claim.limit();
+    }
+    if (refuseIfRuledOut(claim)) {
+      return;
+    }
+    if (queue.isEmpty() && hasRoom(claim)) {
+      grant(claim);
+    } else if (claim.waits()) {
+      queue.add(claim);
+      notifyHolders();
+    } else {
+      refuseAsBusy(claim);
+    }
+  }
+
+  /** Removes a claim from the queue, or ends its grant. */
+  void end(Claim claim, Ending ending) {
+    queue.remove(claim);
+    if (holders.remove(claim)) {
+      recordEnd(claim, ending);
+    }
+    advance();
+  }
+
+  Json describe() {
+    Json lock = Json.EMPTY.with("waiters", queue.size());
+    for (Claim holder : holders) {
+      if (holder.request.has("value")) {
+        lock = lock.with("value", holder.request.text("value"));
+      }
+    }
+    return lock.with("holders", holders.stream().map(Claim::asHolder).toList());
+  }
+
+  private boolean hasRoom(Claim claim) {
+    if (closedFor() > 0) {
+      return false;
+    }
+    if (holders.isEmpty()) {
+      return true;
+    }
+    return claim.isShared() == holders.get(0).isShared()
+        && (claim.isShared() || holders.size() < limit);
+  }
+
+  private long closedFor() {
+    return Math.max(periodUntil, delayUntil) - Clock.now();
+  }
+
+  /** Refuses a claim that may not even wait, and returns whether it did. */
+  private boolean refuseIfRuledOut(Claim claim) {
+    KeyRun run = lastRun(claim);
+    long closedFor = closedFor();
+    if (run != null
+        && (!claim.retriesFailed() || run.message().text("outcome").equals("succeeded"))) {
+      Json info = Json.EMPTY.with("run", run.message());
+      refuse(claim, "closed", "has already run for " + Checks.quote(claim.key()), info);
+    } else if (claim.limit() != limit) {
+      refuse(claim, "limit", "is in use with a limit of " + limit, Json.EMPTY);
+    } else if (Clock.now() < periodUntil || (closedFor > 0 && !claim.waits())) {
+      Json info = Json.EMPTY.with("opensInMs", closedFor / Clock.MILLISECOND);
+      refuse(claim, "closed", "is closed by a period or a lock-delay", info);
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  private void refuseAsBusy(Claim claim) {
+    boolean own = holders.stream().anyMatch(holder -> holder.session == claim.session);
+    Json info =
+        holders.isEmpty() ? Json.EMPTY : Json.EMPTY.with("holder", holders.get(0).asHolder());
+    refuse(claim, own ? "held-by-you" : "busy", "is held", info);
+  }
+
+  private static void refuse(Claim claim, String kind, String reason, Json info) {
+    claim.refuse(
+        RpcException.refusal(kind, "lock " + Checks.quote(claim.lock()) + " " + reason, info));
+  }
+
+  private void grant(Claim claim) {
+    while (!claim.isShared() && holders.stream().anyMatch(other -> other.slot == claim.slot)) {
+      claim.slot++;
+    }
+    claim.number = service.nextNumber();
+    claim.grantedAt = Clock.now();
+    claim.token =
+        claim.isShared() && !holders.isEmpty() ? holders.get(0).token : service.token(claim);
+    holders.add(claim);
+    claim.session.grants.put(claim.number, claim);
+    if (claim.nanos("maxHoldMs") > 0) {
+      service.schedule(claim.nanos("maxHoldMs"), () -> endMaxHold(claim));
+    }
+    if (!claim.key().isEmpty()) {
+      startRun(claim);
+    }
+    if (!claim.retriesFailed()) {
+      startPeriod(claim);
+    }
+    Json grant =
+        Json.EMPTY
+            .with("number", claim.number)
+            .with("token", claim.token)
+            .with("tokenNumber", Token.parse(claim.token).number())
+            .with("onceFor", claim.key());
+    claim.reply.set(new Call.Reply(Json.EMPTY.with("grant", grant), null));
+  }
+
+  private void endMaxHold(Claim claim) {
+    if (holders.contains(claim)) {
+      claim.revoked = "max-hold";
+      service.report(claim.session);
+      service.schedule(REVOCATION_GRACE, () -> end(claim, Ending.LOST));
+    }
+  }
+
+  private void startPeriod(Claim claim) {
+    periodUntil = Math.max(periodUntil, claim.grantedAt + claim.nanos("oncePerMs") / 10 * 9);
+  }
+
+  private void recordEnd(Claim claim, Ending ending) {
+    if (!claim.key().isEmpty()) {
+      endRun(claim, ending);
+    }
+    if (ending == Ending.SUCCEEDED) {
+      startPeriod(claim);
+    } else if (ending == Ending.UNUSED && claim.nanos("oncePerMs") > 0) {
+      periodUntil = 0;
+    } else if (ending == Ending.LOST && claim.nanos("lockDelayMs") > 0) {
+      delayUntil = Math.max(delayUntil, Clock.now() + claim.nanos("lockDelayMs"));
+      service.schedule(claim.nanos("lockDelayMs"), this::advance);
+    }
+  }
+
+  private @Nullable KeyRun lastRun(Claim claim) {
+    KeyRun run = runs.get(claim.key());
+    return run != null && Clock.now() < run.until() ? run : null;
+  }
+
+  private void startRun(Claim claim) {
+    KeyRun earlier = lastRun(claim);
+    long attempts = earlier == null ? 1 : earlier.message().number("attempts") + 1;
+    Json message = claim.session.identity.with("key", claim.key()).with("attempts", attempts);
+    runs.put(claim.key(), new KeyRun(message.with("outcome", "running"), Clock.FOREVER, earlier));
+  }
+
+  private void endRun(Claim claim, Ending ending) {
+    KeyRun run = requireNonNull(runs.remove(claim.key()));
+    if (ending != Ending.UNUSED) {
+      String outcome =
+          switch (ending) {
+            case SUCCEEDED -> "succeeded";
+            case FAILED -> "failed";
+            default -> "lost";
+          };
+      long remember =
+          claim.request.has("rememberMs") ? claim.nanos("rememberMs") : DEFAULT_REMEMBER;
+      Json message = run.message().with("outcome", outcome);
+      runs.put(claim.key(), new KeyRun(message, Clock.now() + remember, null));
+    } else if (run.earlier() != null) {
+      runs.put(claim.key(), run.earlier());
+    }
+  }
+
+  private void advance() {
+    queue.removeIf(this::refuseIfRuledOut);
+    while (!queue.isEmpty() && hasRoom(queue.element())) {
+      grant(queue.remove());
+      queue.removeIf(this::refuseIfRuledOut);
+    }
+    notifyHolders();
+  }
+
+  private void notifyHolders() {
+    holders().stream().map(holder -> holder.session).distinct().forEach(service::report);
+  }
+}

@@ -1,0 +1,120 @@
+package holdfast.shedlock;
+
+import holdfast.Grant;
+import holdfast.LockLostException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Optional;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import org.jspecify.annotations.Nullable;
+
+/** A job's lock until it is unlocked or extended. Either may happen on another thread. */
+final class JobLock implements SimpleLock {
+  private static final boolean HAS_SPRING_WEB =
+      isPresent("org.springframework.web.context.request.RequestContextHolder");
+
+  private final Grant grant;
+  private final @Nullable PreviousLock previous;
+  private final long createdNanos = System.nanoTime();
+
+  // A period cannot be made longer, so the minimum of an extension delays the release.
+  private final Duration minimumHold;
+
+  private volatile Grant.Scope scope;
+  private volatile boolean valid = true;
+
+  private JobLock(
+      Grant grant, @Nullable PreviousLock previous, Grant.Scope scope, Duration minimumHold) {
+    this.grant = grant;
+    this.previous = previous;
+    this.scope = scope;
+    this.minimumHold = minimumHold;
+  }
+
+  /** Makes the grant current. If that fails, the grant is released. */
+  static Optional<SimpleLock> start(Grant grant, @Nullable PreviousLock previous, Duration limit) {
+    Grant.Scope scope = null;
+    try {
+      grant.expireAfter(limit);
+      scope = grant.makeCurrent();
+      if (HAS_SPRING_WEB) {
+        WebRequests.closeAfterRequest(scope);
+      }
+      return Optional.of(new JobLock(grant, previous, scope, Duration.ZERO));
+    } catch (RuntimeException | Error e) {
+      if (scope != null) {
+        scope.close();
+      }
+      grant.release();
+      throw e;
+    }
+  }
+
+  /** Takes the grant from its thread, and returns a task that runs under it. */
+  Runnable handOver(Runnable work) {
+    requireValid();
+    scope.close();
+    return () -> {
+      try (Grant.Scope bound = grant.makeCurrent()) {
+        scope = bound;
+        work.run();
+      }
+    };
+  }
+
+  /** A loss is only logged, by the client: throwing here would replace the job's own error. */
+  @Override
+  public void unlock() {
+    requireValid();
+    valid = false;
+    scope.close();
+    Duration remaining =
+        minimumHold.isZero() // nothing is allocated then, so a full heap cannot stop the release
+            ? minimumHold
+            : minimumHold.minusNanos(System.nanoTime() - createdNanos);
+    if (remaining.isNegative() || remaining.isZero()) {
+      grant.release();
+    } else {
+      grant.releaseAfter(remaining);
+    }
+    if (previous != null) {
+      previous.unlock();
+    }
+  }
+
+  /**
+   * A lock that cannot be extended stays valid, unlike in ShedLock's {@code AbstractSimpleLock}.
+   * ShedLock unlocks it after the job, and only that ends the lost grant's time on the thread.
+   */
+  @Override
+  public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
+    requireValid();
+    var limits = new LockConfiguration(Instant.now(), grant.name(), lockAtMostFor, lockAtLeastFor);
+    if (previous != null && !previous.extend(lockAtMostFor, lockAtLeastFor)) {
+      return Optional.empty();
+    }
+    try {
+      grant.expireAfter(limits.getLockAtMostFor());
+    } catch (LockLostException e) {
+      return Optional.empty();
+    }
+    valid = false;
+    return Optional.of(new JobLock(grant, previous, scope, limits.getLockAtLeastFor()));
+  }
+
+  private void requireValid() {
+    if (!valid) {
+      throw new IllegalStateException("lock " + grant.name() + " was unlocked or extended");
+    }
+  }
+
+  private static boolean isPresent(String className) {
+    try {
+      Class.forName(className, false, JobLock.class.getClassLoader());
+      return true;
+    } catch (ClassNotFoundException e) {
+      return false;
+    }
+  }
+}

@@ -1,0 +1,149 @@
+package holdfast.boot;
+
+import static java.lang.System.Logger.Level.DEBUG;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.HoldfastException;
+import holdfast.InvalidException;
+import holdfast.internal.Checks;
+import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Dialect;
+import holdfast.internal.spring.Jpa;
+import holdfast.internal.spring.PersistenceContexts;
+import holdfast.internal.spring.PostgresDialect;
+import holdfast.internal.spring.UnguardedDialect;
+import holdfast.jdbc.PostgresGate;
+import holdfast.spring.FencedTransactions;
+import holdfast.testing.TestService;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.function.SingletonSupplier;
+
+/** The gate of all the application's data sources. They carry the grants that have armed it. */
+final class DataSourceGate implements Gate, TransactionExecutionListener {
+  private final HoldfastProperties.Databases settings;
+  private final boolean inMemory;
+  private final DataSourceFencing fencing;
+  private final SingletonSupplier<Optional<DataSourceFencing.Source>> primary;
+  private final Optional<PersistenceContexts> jpa = Jpa.contexts(dataSource -> true);
+
+  private final Gate outsideTransactions =
+      new Gate() {
+        @Override
+        public void beforeAcquire(String lock) {
+          if (!inMemory && TransactionSynchronizationManager.isActualTransactionActive()) {
+            throw new InvalidException(
+                "lock "
+                    + Checks.quote(lock)
+                    + " is taken inside a transaction, and would be released before the commit: take it outside");
+          }
+          if (jpa.isPresent()) {
+            jpa.get().prepareToWait();
+          }
+        }
+
+        @Override
+        public void arm(Grant grant) {
+          DataSourceGate.this.arm(grant);
+        }
+      };
+
+  DataSourceGate(HoldfastProperties.Databases settings, ListableBeanFactory beans) {
+    this.settings = settings;
+    inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
+    boolean required = settings.mode() == HoldfastProperties.Mode.REQUIRED && !inMemory;
+    fencing = new DataSourceFencing(binding -> isArmedBy(binding.grant()), this::dialect, required);
+    primary =
+        SingletonSupplier.of(
+            () ->
+                Optional.ofNullable(beans.getBeanProvider(DataSource.class).getIfUnique())
+                    .map(fencing::source));
+  }
+
+  /**
+   * Returns the gates that jobs arm: those of the application's own beans, or else the starter's.
+   */
+  static List<Gate> forJobs(BeanFactory beans) {
+    List<Gate> gates = new ArrayList<>();
+    beans.getBeanProvider(FencedTransactions.class).forEach(own -> gates.add(own.gate()));
+    beans.getBeanProvider(FencingPostProcessor.class).forEach(all -> gates.add(all.gate()));
+    return gates;
+  }
+
+  DataSourceFencing fencing() {
+    return fencing;
+  }
+
+  boolean isEnabled() {
+    return settings.mode() != HoldfastProperties.Mode.OFF;
+  }
+
+  /** Returns this gate for locks other than ShedLock's, whose release cannot wait for a commit. */
+  Gate outsideTransactions() {
+    return outsideTransactions;
+  }
+
+  /**
+   * Arms the main database now, because the job may read its replica first. Others follow at their
+   * first use.
+   */
+  @Override
+  public void arm(Grant grant) {
+    if (!isEnabled()) {
+      return;
+    }
+    if (TransactionSynchronizationManager.isActualTransactionActive()) {
+      if (jpa.isPresent()) {
+        jpa.get().bypassSharedCaches();
+      }
+      return; // asking for a connection could fix the transaction's route
+    }
+    try {
+      Optional<DataSourceFencing.Source> source = primary.obtain();
+      if (source.isPresent()) {
+        source.get().armCurrentDatabase(grant);
+      }
+    } catch (HoldfastException e) {
+      throw e;
+    } catch (SQLException | RuntimeException e) {
+      // A routing data source may have no database until the job selects one.
+      System.getLogger("holdfast").log(DEBUG, "the database will be armed at its first use", e);
+    }
+    if (jpa.isPresent()) {
+      try (Grant.Scope scope = grant.makeCurrent()) {
+        jpa.get().refresh();
+      }
+    }
+  }
+
+  @Override
+  public void afterBegin(TransactionExecution transaction, @Nullable Throwable beginFailure) {
+    if (jpa.isPresent() && beginFailure == null && !fencing.bindings().isEmpty()) {
+      jpa.get().bypassSharedCaches();
+    }
+  }
+
+  private boolean isArmedBy(Grant grant) {
+    return grant.gates().contains(this) || grant.gates().contains(outsideTransactions);
+  }
+
+  private Dialect dialect(DataSource dataSource) {
+    PostgresGate plain = new PostgresGate(dataSource, settings.schema());
+    Duration idleLimit = settings.idleLimit();
+    PostgresGate gate = idleLimit == null ? plain : plain.withIdleLimit(idleLimit);
+    return inMemory
+        ? new UnguardedDialect(gate, settings.schema())
+        : new PostgresDialect(grant -> gate, /* allowsCaughtErrors= */ true);
+  }
+}

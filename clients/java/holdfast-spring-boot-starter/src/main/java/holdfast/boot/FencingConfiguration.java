@@ -1,0 +1,40 @@
+package holdfast.boot;
+
+import holdfast.Gate;
+import holdfast.internal.spring.Grants;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
+import org.springframework.core.task.TaskDecorator;
+
+/** Fences the application's data sources, unless it uses {@link FencedTransactions}. */
+@Configuration(proxyBeanMethods = false)
+@ConditionalOnClass(name = "org.springframework.jdbc.datasource.DelegatingDataSource")
+@ConditionalOnMissingBean(type = "holdfast.spring.FencedTransactions")
+final class FencingConfiguration {
+  @Bean
+  static FencingPostProcessor holdfastFencingPostProcessor(
+      Environment environment, ConfigurableListableBeanFactory beans) {
+    // A post-processor must not depend on other beans, so it binds its own copy.
+    var settings =
+        Binder.get(environment)
+            .bindOrCreate("holdfast.fencing", HoldfastProperties.Databases.class);
+    return new FencingPostProcessor(new DataSourceGate(settings, beans), beans);
+  }
+
+  @Bean
+  @ConditionalOnMissingBean
+  Gate holdfastGate(FencingPostProcessor processor) {
+    return processor.gate().outsideTransactions();
+  }
+
+  @Bean
+  @ConditionalOnMissingBean
+  TaskDecorator holdfastTaskDecorator() {
+    return task -> Grants.passTo(task, role -> Grants.INHERITED);
+  }
+}

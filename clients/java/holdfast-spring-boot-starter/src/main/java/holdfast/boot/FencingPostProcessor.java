@@ -1,0 +1,142 @@
+package holdfast.boot;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Grant;
+import holdfast.internal.CurrentGrants;
+import holdfast.internal.spring.DataSourceFencing;
+import java.lang.reflect.Modifier;
+import java.lang.reflect.Proxy;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Set;
+import java.util.WeakHashMap;
+import java.util.concurrent.ConcurrentHashMap;
+import javax.sql.DataSource;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.jspecify.annotations.Nullable;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.core.Ordered;
+import org.springframework.jdbc.datasource.SmartDataSource;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.transaction.ConfigurableTransactionManager;
+import org.springframework.util.ClassUtils;
+
+/** Wraps each data source bean, and exempts Spring Batch's records from fencing. */
+final class FencingPostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
+  private static final String JOB_REPOSITORY =
+      "org.springframework.batch.core.repository.JobRepository";
+
+  private final DataSourceGate gate;
+  private final ConfigurableListableBeanFactory beans;
+  private final Set<DataSource> wrapped =
+      Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+  private final Set<String> seen = ConcurrentHashMap.newKeySet();
+  private final @Nullable Class<?> jobRepository;
+
+  FencingPostProcessor(DataSourceGate gate, ConfigurableListableBeanFactory beans) {
+    this.gate = gate;
+    this.beans = beans;
+    ClassLoader loader = beans.getBeanClassLoader();
+    jobRepository =
+        ClassUtils.isPresent(JOB_REPOSITORY, loader)
+            ? ClassUtils.resolveClassName(JOB_REPOSITORY, loader)
+            : null;
+  }
+
+  DataSourceGate gate() {
+    return gate;
+  }
+
+  @Override
+  public int getOrder() {
+    return HIGHEST_PRECEDENCE;
+  }
+
+  @Override
+  public Object postProcessAfterInitialization(Object bean, String name) {
+    if (!gate.isEnabled()) {
+      return bean;
+    }
+    if (bean instanceof DataSource dataSource) {
+      return wrapBean(dataSource, name);
+    }
+    if (bean instanceof ConfigurableTransactionManager manager) {
+      var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
+      listeners.add(gate);
+      manager.setTransactionExecutionListeners(listeners);
+    } else if (jobRepository != null && jobRepository.isInstance(bean)) {
+      return unfenced(bean);
+    }
+    return bean;
+  }
+
+  /** Names the data sources that were created too early, or registered as finished objects. */
+  @Override
+  public void afterSingletonsInstantiated() {
+    for (String name : beans.getBeanNamesForType(DataSource.class, false, false)) {
+      if (gate.isEnabled()
+          && beans.containsSingleton(name)
+          && !seen.contains(name)
+          && !beans.isFactoryBean(name)) {
+        gate.fencing()
+            .reportUnfenced("the bean " + name, "it was created before Spring's post-processors");
+      }
+    }
+  }
+
+  private DataSource wrapBean(DataSource bean, String name) {
+    seen.add(name);
+    if (bean instanceof TransactionAwareDataSourceProxy proxy) {
+      // Transaction managers bypass this proxy, and use its target.
+      proxy.setTargetDataSource(wrap(requireNonNull(proxy.getTargetDataSource())));
+      return bean;
+    }
+    if (bean instanceof SmartDataSource) {
+      gate.fencing().reportUnfenced("the bean " + name, "its users share one connection");
+      return bean;
+    }
+    if (DataSourceFencing.canKeepClass(bean)
+        || Proxy.isProxyClass(bean.getClass())
+        || Modifier.isPrivate(bean.getClass().getModifiers())
+        || isDeclaredAsInterface(name)) {
+      return wrap(bean);
+    }
+    gate.fencing()
+        .reportUnfenced(
+            "the bean " + name, "its class cannot be proxied: declare it as a DataSource");
+    return bean;
+  }
+
+  /** A bean that is another one under a second name must remain the same object. */
+  private DataSource wrap(DataSource dataSource) {
+    if (wrapped.contains(dataSource)) {
+      return dataSource;
+    }
+    DataSource proxy = gate.fencing().wrap(dataSource);
+    wrapped.add(proxy);
+    return proxy;
+  }
+
+  private boolean isDeclaredAsInterface(String name) {
+    return beans.containsBeanDefinition(name)
+        && beans.getMergedBeanDefinition(name).getResolvableType().toClass().isInterface();
+  }
+
+  /** Batch can restart a job only if it could record the failure. */
+  private static Object unfenced(Object repository) {
+    MethodInterceptor exempt =
+        invocation -> {
+          try (Grant.Scope scope = CurrentGrants.suspendFencing()) {
+            return invocation.proceed();
+          }
+        };
+    ProxyFactory factory = new ProxyFactory(repository);
+    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(repository));
+    factory.addAdvice(exempt);
+    return factory.getProxy();
+  }
+}

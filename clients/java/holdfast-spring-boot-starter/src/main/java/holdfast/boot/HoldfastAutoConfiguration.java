@@ -1,0 +1,70 @@
+package holdfast.boot;
+
+import static java.lang.System.Logger.Level.WARNING;
+
+import holdfast.HoldfastClient;
+import holdfast.InvalidException;
+import holdfast.internal.spring.ShutdownOrder;
+import holdfast.testing.TestService;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.AutoConfigureOrder;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.context.ApplicationListener;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Lazy;
+import org.springframework.context.event.ContextClosedEvent;
+import org.springframework.core.Ordered;
+
+/** Provides a client, a ShedLock provider and fencing, unless the application declares its own. */
+@AutoConfiguration
+@AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE) // so that it also backs off from other starters
+@ConditionalOnProperty(name = "holdfast.enabled", matchIfMissing = true)
+@EnableConfigurationProperties(HoldfastProperties.class)
+@Import({
+  FencingConfiguration.class,
+  ShedLockConfiguration.class,
+  MonitoringConfiguration.Boot3Health.class,
+  MonitoringConfiguration.Boot4Health.class,
+  MonitoringConfiguration.Meters.class
+})
+public final class HoldfastAutoConfiguration {
+  HoldfastAutoConfiguration() {}
+
+  @Bean
+  @ConditionalOnMissingBean
+  @ConditionalOnProperty("holdfast.in-memory")
+  TestService holdfastTestService(HoldfastProperties properties) {
+    // The condition also matches values that mean false, such as "off".
+    if (!properties.inMemory()) {
+      throw new InvalidException("holdfast.in-memory must be true or false");
+    }
+    return new TestService();
+  }
+
+  @Bean
+  @Lazy(false) // a wrong setting must stop the start
+  @ConditionalOnMissingBean
+  HoldfastClient holdfastClient(
+      HoldfastProperties properties, ObjectProvider<TestService> services) {
+    if (!properties.enabled()) {
+      throw new InvalidException("holdfast.enabled must be true or false");
+    }
+    TestService service = services.getIfAvailable();
+    if (service == null) {
+      return properties.newClient();
+    }
+    System.getLogger("holdfast").log(WARNING, "locks are in memory, and exclude no other process");
+    return service.client();
+  }
+
+  @Bean
+  ApplicationListener<ContextClosedEvent> holdfastShutdownOrder(
+      ConfigurableListableBeanFactory beans) {
+    return event -> ShutdownOrder.apply(beans);
+  }
+}

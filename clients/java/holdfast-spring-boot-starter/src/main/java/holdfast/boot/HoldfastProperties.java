@@ -1,0 +1,141 @@
+package holdfast.boot;
+
+import holdfast.HoldfastClient;
+import holdfast.InvalidException;
+import holdfast.internal.Checks;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.regex.Pattern;
+import org.jspecify.annotations.Nullable;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+
+/**
+ * The starter's settings.
+ *
+ * @param enabled Whether to configure Holdfast.
+ * @param server Addresses of the service, as host:port. The default is 127.0.0.1:7433.
+ * @param ttl How long locks outlive the last contact with this process.
+ * @param closeTimeout How long running work keeps its locks after the client has begun to close.
+ * @param label Describes this process to operators. The default is its name and process ID.
+ * @param ca File with the certificates that the service must be signed by. It turns TLS on.
+ * @param cert File with the certificate of this client.
+ * @param key File with the private key of this client.
+ * @param authTokenFile File with a bearer token.
+ * @param serviceDomain Fence domain that the service must have.
+ * @param inMemory Whether to keep locks in memory, for tests. They then exclude no other process.
+ * @param fencing Settings for databases.
+ * @param shedlock Settings for jobs.
+ */
+@ConfigurationProperties(prefix = "holdfast", ignoreUnknownFields = false)
+record HoldfastProperties(
+    @DefaultValue("true") boolean enabled,
+    @Nullable List<String> server,
+    @DefaultValue("15s") Duration ttl,
+    @DefaultValue("10s") Duration closeTimeout,
+    @Nullable String label,
+    @Nullable String ca,
+    @Nullable String cert,
+    @Nullable String key,
+    @Nullable String authTokenFile,
+    @Nullable String serviceDomain,
+    boolean inMemory,
+    @DefaultValue Databases fencing,
+    @DefaultValue Jobs shedlock) {
+
+  private static final Pattern SETTING =
+      Pattern.compile("HOLDFAST_([A-Z_]+)|^(ttl|closeTimeout|label|servers)\\b");
+
+  enum Mode {
+    AUTO,
+    REQUIRED,
+    OFF
+  }
+
+  /**
+   * Settings for databases.
+   *
+   * @param mode Whether work that cannot be fenced logs a warning (auto) or fails (required). With
+   *     off, no data source is wrapped.
+   * @param schema Schema of the gate.
+   * @param idleLimit How long a fenced transaction may be idle. By default there is no limit.
+   */
+  record Databases(
+      @DefaultValue("auto") Mode mode,
+      @DefaultValue("holdfast") String schema,
+      @Nullable Duration idleLimit) {
+    Databases {
+      if (!schema.matches("[a-z_][a-z0-9_]{0,62}")) {
+        throw new InvalidException(
+            "holdfast.fencing.schema is " + Checks.quote(schema) + ": want a lower-case SQL name");
+      }
+      if (idleLimit != null) {
+        Checks.between(
+            "holdfast.fencing.idle-limit", idleLimit, Duration.ofMillis(1), Duration.ofDays(1));
+      }
+    }
+  }
+
+  /**
+   * Settings for jobs.
+   *
+   * @param earlyTakeover Locks that another node may take over after the TTL instead of
+   *     lockAtMostFor. An asterisk matches any text.
+   * @param keepOldProvider Whether jobs take their locks from both Holdfast and the application's
+   *     own LockProvider, during a rolling migration.
+   */
+  record Jobs(@DefaultValue List<String> earlyTakeover, boolean keepOldProvider) {
+    Jobs {
+      if (earlyTakeover.equals(List.of("true"))) {
+        throw new InvalidException(
+            "holdfast.shedlock.early-takeover is true: want lock names, or * for all");
+      }
+    }
+  }
+
+  /** Builds the client. Its errors name properties instead of variables. */
+  HoldfastClient newClient() {
+    Map<String, String> environment = new HashMap<>(System.getenv());
+    override(environment, "HOLDFAST_CA", ca);
+    override(environment, "HOLDFAST_CERT", cert);
+    override(environment, "HOLDFAST_KEY", key);
+    override(environment, "HOLDFAST_AUTH_TOKEN_FILE", authTokenFile);
+    override(environment, "HOLDFAST_SERVICE_DOMAIN", serviceDomain);
+    var builder =
+        HoldfastClient.builder().environment(environment).ttl(ttl).closeTimeout(closeTimeout);
+    if (server != null) {
+      builder.servers(server);
+    }
+    if (label != null) {
+      builder.label(label);
+    }
+    try {
+      return builder.build();
+    } catch (InvalidException e) {
+      String message =
+          SETTING
+              .matcher(String.valueOf(e.getMessage()))
+              .replaceAll(match -> property(match.group()));
+      throw new InvalidException(message.replace(" or sslContext", ""), e.getCause());
+    }
+  }
+
+  private static String property(String setting) {
+    return switch (setting) {
+      case "servers" -> "holdfast.server";
+      case "closeTimeout" -> "holdfast.close-timeout";
+      default ->
+          "holdfast." + setting.replace("HOLDFAST_", "").replace('_', '-').toLowerCase(Locale.ROOT);
+    };
+  }
+
+  private static void override(
+      Map<String, String> environment, String name, @Nullable String value) {
+    if (value != null) {
+      environment.put(name, value);
+    }
+  }
+}

@@ -1,0 +1,73 @@
+package holdfast.internal.spring;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.internal.SelfFencing;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Shows a {@link ConnectionFence} the calls of a connection and its statements that matter to it.
+ */
+final class ConnectionProxy implements InvocationHandler {
+  private final Connection target;
+  private final ConnectionFence fence;
+
+  private ConnectionProxy(Connection target, ConnectionFence fence) {
+    this.target = target;
+    this.fence = fence;
+  }
+
+  static Connection wrap(Connection target, ConnectionFence fence) {
+    return Proxies.of(Connection.class, target, new ConnectionProxy(target, fence));
+  }
+
+  @Override
+  public @Nullable Object invoke(Object proxy, Method method, Object[] arguments)
+      throws SQLException {
+    ConnectionFence.JdbcCall call = () -> Proxies.forward(target, method, arguments);
+    return switch (method.getName()) {
+      case "createStatement" -> wrapStatement(proxy, call.run(), "");
+      case "prepareStatement", "prepareCall" ->
+          wrapStatement(proxy, call.run(), (String) arguments[0]);
+      case "commit" -> fence.commit(call);
+      case "rollback" -> arguments.length == 0 ? fence.rollback(call) : call.run();
+      case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
+      case "setSavepoint" -> fence.use(call);
+      case "close" -> fence.close(call);
+      case "isWrapperFor" ->
+          arguments[0] == SelfFencing.class || target.isWrapperFor((Class<?>) arguments[0]);
+      case "unwrap" -> arguments[0] == SelfFencing.class ? fence : unwrap(arguments[0], call);
+      default -> call.run();
+    };
+  }
+
+  /** A driver's own interface can write without a statement, as PostgreSQL's COPY does. */
+  private @Nullable Object unwrap(Object type, ConnectionFence.JdbcCall call) throws SQLException {
+    return type == Connection.class ? call.run() : fence.use(call);
+  }
+
+  private Statement wrapStatement(Object connection, @Nullable Object created, String prepared) {
+    Statement statement = (Statement) requireNonNull(created);
+    return Proxies.of(
+        Statement.class,
+        statement,
+        (proxy, method, arguments) -> {
+          String name = method.getName();
+          if (!name.startsWith("execute")) {
+            return name.equals("getConnection")
+                ? connection
+                : Proxies.forward(statement, method, arguments);
+          }
+          String sql =
+              arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
+          boolean repeatable = !name.endsWith("Batch"); // a failed batch is emptied
+          return fence.execute(
+              statement, sql, repeatable, () -> Proxies.forward(statement, method, arguments));
+        });
+  }
+}

@@ -1,0 +1,208 @@
+package holdfast.internal.spring;
+
+import static java.lang.System.Logger.Level.WARNING;
+
+import holdfast.Grant;
+import holdfast.InvalidException;
+import holdfast.internal.Checks;
+import holdfast.internal.CurrentGrants;
+import holdfast.internal.CurrentGrants.Binding;
+import java.lang.reflect.Field;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.WeakHashMap;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.LongAdder;
+import java.util.function.Function;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.util.ClassUtils;
+
+/** Wraps data sources, and arms each database before a grant's first statement in it. */
+public final class DataSourceFencing {
+  private static final int MAX_WARNINGS = 1000;
+
+  private final Predicate<Binding> applies;
+  private final Function<DataSource, Dialect> dialects;
+  private final boolean required;
+  private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+  private final LongAdder refusals = new LongAdder();
+
+  // For each grant, the databases that it has used, and whether each is armed.
+  private final Map<Grant, Map<Database, Boolean>> visited =
+      Collections.synchronizedMap(new WeakHashMap<>());
+
+  /** Some drivers send the read-only transactions of one URL to a replica. */
+  private record Database(String url, boolean readOnly) {}
+
+  /**
+   * Creates the wrapper.
+   *
+   * @param applies selects the grants that are to be carried
+   * @param required whether work that cannot be fenced fails, instead of logging a warning
+   */
+  public DataSourceFencing(
+      Predicate<Binding> applies, Function<DataSource, Dialect> dialects, boolean required) {
+    this.applies = applies;
+    this.dialects = dialects;
+    this.required = required;
+  }
+
+  /** Returns a proxy that has the data source's class if that {@link #canKeepClass can be kept}. */
+  public DataSource wrap(DataSource target) {
+    Source source = source(target);
+    MethodInterceptor fence =
+        invocation -> {
+          Object result = invocation.proceed();
+          return result instanceof Connection connection
+                  && invocation.getMethod().getReturnType() == Connection.class
+              ? ConnectionProxy.wrap(connection, new ConnectionFence(connection, source))
+              : result;
+        };
+    ProxyFactory factory = new ProxyFactory(target);
+    factory.setProxyTargetClass(canKeepClass(target));
+    factory.addAdvice(fence);
+    return (DataSource) factory.getProxy();
+  }
+
+  /** Returns whether a subclass that passes calls on can stand in for the object. */
+  public static boolean canKeepClass(Object target) {
+    Class<?> type = ClassUtils.getUserClass(target);
+    return !Modifier.isFinal(type.getModifiers())
+        && !Modifier.isPrivate(type.getModifiers())
+        && Stream.of(type.getDeclaredFields()).noneMatch(DataSourceFencing::isExposed)
+        && Stream.of(type.getDeclaredConstructors())
+            .anyMatch(each -> !Modifier.isPrivate(each.getModifiers()))
+        && Stream.of(type.getMethods())
+            .filter(method -> method.getDeclaringClass() != Object.class)
+            .map(Method::getModifiers)
+            .noneMatch(flags -> Modifier.isFinal(flags) && !Modifier.isStatic(flags));
+  }
+
+  /** Returns the means to arm the databases of a data source. */
+  public Source source(DataSource dataSource) {
+    return new Source(dataSource);
+  }
+
+  /** Returns this thread's bindings whose tokens are to be carried. */
+  public List<Binding> bindings() {
+    List<Binding> all = CurrentGrants.fencing();
+    if (all.isEmpty()) {
+      return all;
+    }
+    return all.stream()
+        .filter(applies)
+        .filter(each -> each.role() != Grants.INHERITED || !Grants.isReleased(each.grant()))
+        .toList();
+  }
+
+  /** Returns how many statements and commits have been refused. */
+  public long refusals() {
+    return refusals.sum();
+  }
+
+  /** Logs once that something is not fenced, or throws if fencing is required. */
+  public void reportUnfenced(String what, String reason) {
+    String message = "cannot fence " + what + ": " + reason;
+    if (required) {
+      throw new InvalidException(message);
+    }
+    if (warnings.size() < MAX_WARNINGS && warnings.add(message)) {
+      System.getLogger("holdfast").log(WARNING, message);
+    }
+  }
+
+  private static String urlOf(Connection connection) throws SQLException {
+    return String.valueOf(connection.getMetaData().getURL());
+  }
+
+  /** Other classes could read such a field from the proxy, where it is not set. */
+  private static boolean isExposed(Field field) {
+    return !field.isSynthetic()
+        && (field.getModifiers() & (Modifier.PRIVATE | Modifier.PROTECTED | Modifier.STATIC)) == 0;
+  }
+
+  /** One data source, which may lead to several databases. */
+  public final class Source {
+    final Dialect dialect;
+    private final DataSource dataSource;
+
+    private Source(DataSource dataSource) {
+      this.dataSource = dataSource;
+      dialect = dialects.apply(dataSource);
+    }
+
+    /** Arms the database to which the data source leads now, on a connection of its own. */
+    public void armCurrentDatabase(Grant grant) throws SQLException {
+      try (Grant.Scope scope = CurrentGrants.suspendFencing();
+          Connection connection = dataSource.getConnection()) {
+        arm(connection, grant, /* inTransaction= */ false);
+      }
+    }
+
+    /** Arms the connection's database once, and returns whether it can check the grant. */
+    boolean arm(Connection connection, Grant grant, boolean inTransaction) throws SQLException {
+      Map<Database, Boolean> databases =
+          visited.computeIfAbsent(grant, unused -> new ConcurrentHashMap<>());
+      String product = connection.getMetaData().getDatabaseProductName();
+      // Other drivers send a query for the flag.
+      Database database =
+          new Database(urlOf(connection), dialect.supports(product) && connection.isReadOnly());
+      Boolean known = databases.get(database);
+      if (known != null) {
+        return known;
+      }
+      Optional<String> obstacle;
+      if (!dialect.supports(product)) {
+        obstacle = Optional.of("there is no gate for " + product);
+      } else if (!grant.isHeld()) {
+        return true; // the grant's own check refuses its writes
+      } else {
+        obstacle = inTransaction ? armBeside(connection, grant) : dialect.arm(connection, grant);
+      }
+      if (obstacle.isPresent()) {
+        reportUnfenced(connection, obstacle.get());
+      }
+      databases.put(database, obstacle.isEmpty());
+      return obstacle.isEmpty();
+    }
+
+    List<Binding> bindings() {
+      return DataSourceFencing.this.bindings();
+    }
+
+    void countRefusal() {
+      refusals.increment();
+    }
+
+    void reportUnfenced(Connection connection, String reason) throws SQLException {
+      DataSourceFencing.this.reportUnfenced("database " + connection.getCatalog(), reason);
+    }
+
+    /** Arming commits, so a transaction that is older than the lock needs a second connection. */
+    private Optional<String> armBeside(Connection connection, Grant grant) throws SQLException {
+      if (connection.getTransactionIsolation() <= Connection.TRANSACTION_READ_COMMITTED) {
+        try (Grant.Scope scope = CurrentGrants.suspendFencing();
+            Connection other = dataSource.getConnection()) {
+          if (urlOf(other).equals(urlOf(connection))) {
+            return dialect.arm(other, grant);
+          }
+        }
+      }
+      return Optional.of(
+          "a transaction chose its snapshot or its route before lock "
+              + Checks.quote(grant.name())
+              + " was taken: take the lock first");
+    }
+  }
+}

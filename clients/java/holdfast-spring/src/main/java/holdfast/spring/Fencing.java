@@ -1,0 +1,40 @@
+package holdfast.spring;
+
+import holdfast.Grant;
+import holdfast.internal.CurrentGrants;
+import holdfast.internal.spring.Grants;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+import org.springframework.core.task.TaskDecorator;
+
+/**
+ * Changes which work a job's tokens cover. It works with the starter and with {@link
+ * FencedTransactions}.
+ */
+public final class Fencing {
+  private Fencing() {}
+
+  /**
+   * Runs work whose transactions do not carry this thread's tokens, so that a job can record its
+   * failure after a loss. A transaction that is already open stays fenced: begin a new one.
+   */
+  public static void runUnfenced(Runnable work) {
+    try (Grant.Scope scope = CurrentGrants.suspendFencing()) {
+      work.run();
+    }
+  }
+
+  /** Like {@link #runUnfenced}, and returns the work's result. */
+  public static <T extends @Nullable Object> T callUnfenced(Supplier<T> work) {
+    return CurrentGrants.unfenced(work);
+  }
+
+  /**
+   * Returns a decorator that runs each task under the grants of the thread that submits it, and
+   * leaves no grant on the executor's thread. The job must wait for its tasks, because they cannot
+   * begin a write after its lock is released.
+   */
+  public static TaskDecorator taskDecorator() {
+    return task -> Grants.passTo(task, role -> role);
+  }
+}
