@@ -136,7 +136,21 @@ def test_possible_nesting_waits_and_is_logged(client, name, pool, caplog, monkey
             releases.put(grant.release)
             client.acquire(name, wait=PATIENCE).release()
 
-    for work in (through_a_handle, through_a_moved_stack, through_a_task, with_a_limit):
+    async def await_helper(start):
+        async with client.lock(name) as grant:
+            releases.put(grant.release)
+            await (await asyncio.create_task(start())).release_async()
+
+    for work in (
+        through_a_handle,
+        through_a_moved_stack,
+        through_a_task,
+        with_a_limit,
+        lambda: asyncio.run(await_helper(lambda: client.acquire_async(name))),
+        lambda: asyncio.run(
+            await_helper(lambda: asyncio.to_thread(client.acquire, name))
+        ),
+    ):
         caplog.clear()
         done = pool.submit(work)
         until(lambda: name in caplog.text and "not reentrant" in caplog.text)

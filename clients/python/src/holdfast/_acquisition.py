@@ -151,7 +151,7 @@ class Acquisition(Generic[H]):
                 request.error = self._request = None
         assert request.session
         for hold in request.holds:
-            hold.requester = requester
+            nesting.assign(hold, requester)
         self.held = self._handle(self._state, request.session, request.holds)
         self.held._take_ownership()
         return self.held
@@ -165,7 +165,7 @@ class Acquisition(Generic[H]):
             if not session or not holds or len(holds) < limit or session.lease.loss():
                 continue
             holds = [hold for hold in holds[:] if hold.is_in_use()]
-            suspects = [hold for hold in holds if requester.may_be(hold.requester)]
+            suspects = [hold for hold in holds if nesting.may_own(hold, requester)]
             if self._wait == math.inf and nesting.is_nested(want, holds, requester):
                 # It can join at once, but must not queue behind a writer.
                 request.try_only.append(want.name)

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from contextvars import ContextVar
 
 from .._runtime.callbacks import warn
 from .._runtime.native import is_only_thread
@@ -10,6 +11,19 @@ from ..errors import HeldByYou
 from .lease import DROPPED, Hold, Terms
 
 REVIEW_SECONDS = 2.0
+# The numbers of the latest grants of this code, and of the code that started its task.
+_acquired: ContextVar[tuple[str, ...]] = ContextVar("holdfast_acquired", default=())
+
+
+def assign(hold: Hold, caller: Requester) -> None:
+    """Record that the caller has received the hold."""
+    hold.requester = caller
+    _acquired.set((*_acquired.get()[-15:], hold.number))
+
+
+def may_own(hold: Hold, caller: Requester) -> bool:
+    """Report whether the caller acquired the hold, or was started by its holder."""
+    return caller.may_be(hold.requester) or hold.number in _acquired.get()
 
 
 def is_nested(want: Terms, holds: list[Hold], caller: Requester) -> bool:
@@ -29,7 +43,7 @@ def is_nested(want: Terms, holds: list[Hold], caller: Requester) -> bool:
 
 
 def review(want: Terms, holds: list[Hold], caller: Requester, wait: float) -> None:
-    """Report a long wait for holds that the same thread or task has acquired."""
+    """Report a long wait for holds that the caller may own."""
     # This comes first, because another thread can release a hold and then end.
     is_alone = is_only_thread()
     if is_alone and caller.task_id:
@@ -43,7 +57,7 @@ def review(want: Terms, holds: list[Hold], caller: Requester, wait: float) -> No
         holds[0].nesting_logged = True
         warn(
             f"lock {want.name!r} is awaited by the thread or task that acquired it, "
-            "which waits for itself unless other code releases it: "
+            "or by one that it started, so the holder may be waiting for itself: "
             "locks are not reentrant"
         )
 
