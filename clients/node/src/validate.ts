@@ -44,6 +44,9 @@ export function checkFlag(name: string, value: unknown): boolean {
 /** Checks a required function. */
 export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== "function") throw invalid(name, value, "a function");
+  if (Object.prototype.toString.call(value).endsWith("GeneratorFunction]")) {
+    throw new InvalidError(`${name} is a generator, whose body would not be run: want a plain or async function`);
+  }
 }
 
 /** Checks a short text, such as a label. */

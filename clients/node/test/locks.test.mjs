@@ -110,6 +110,7 @@ test("runOnce runs once per period, and again after a failure with retryFailed",
 test("runOnceFor skips only a used key or a held lock", async (t) => {
   const client = server.client(t);
   await assert.rejects(client.runOnceFor("keys", undefined, assert.fail), { code: "invalid" });
+  await assert.rejects(client.runOnceFor("keys", "monday", async function* () {}), /generator/);
   await assert.rejects(client.runOnceFor("keys", "monday", () => Promise.reject(new RangeError())), RangeError);
   assert.equal(await client.runOnceFor("keys", "monday", assert.fail), false);
   const nested = async () => assert.equal(await client.runOnceFor("keys", "tuesday", assert.fail), false);

@@ -125,6 +125,8 @@ def test_a_lock_decorates_functions(service, name):
             plain(1)
         with pytest.raises(holdfast.Invalid, match="generator"):
             client.lock(name)(lambda: (yield))
+        with pytest.raises(holdfast.Invalid, match="generator"):
+            client.lock(name)(contextlib.contextmanager(lambda: (yield)))()
         with pytest.raises(holdfast.Invalid, match="coroutine"):
             client.lock(name)(lambda: asyncio.sleep(0))()
         assert not client.inspect(name).holders

@@ -20,6 +20,7 @@ from ._want import Want
 from .errors import Invalid
 
 F = TypeVar("F", bound=Callable[..., Any])
+_LAZY = ("__enter__", "__aenter__", "gi_frame", "ag_frame")  # such results run later
 
 
 class _Entry:
@@ -104,6 +105,7 @@ class Block(Generic[H]):
         tests = (inspect.isgeneratorfunction, inspect.isasyncgenfunction)
         if any(is_generator(function) for is_generator in tests):
             raise Invalid("a lock cannot decorate a generator: use with inside it")
+        wraps_generator = any(test(inspect.unwrap(function)) for test in tests)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             with self:
@@ -114,6 +116,8 @@ class Block(Generic[H]):
                         "the function returned a coroutine, which would run without "
                         "the lock: decorate the async function itself"
                     )
+                if wraps_generator and any(hasattr(result, name) for name in _LAZY):
+                    raise Invalid("the generator would run after the lock's release")
                 return result
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
