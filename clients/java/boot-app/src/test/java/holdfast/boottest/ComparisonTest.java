@@ -25,12 +25,17 @@ import io.micrometer.core.instrument.MeterRegistry;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
+import java.sql.ResultSet;
+import java.sql.SQLException;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
+import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockExtender;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
@@ -45,8 +50,10 @@ import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.task.support.TaskExecutorAdapter;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
@@ -65,6 +72,7 @@ class ComparisonTest {
     SECOND_POOL,
     ENTITY_TRANSACTION,
     COPY,
+    UPDATABLE_RESULT,
     ASYNC_HELPER,
     INNER_JOB,
     JOB_IN_A_TRANSACTION
@@ -116,6 +124,7 @@ class ComparisonTest {
       case SECOND_POOL -> jobs.interest(() -> withOwnManager(bank.reportPool(), pause));
       case ENTITY_TRANSACTION -> jobs.interest(() -> withEntityTransaction(bank, pause));
       case COPY -> jobs.interest(() -> bank.transact(pause, () -> copy(bank)));
+      case UPDATABLE_RESULT -> jobs.interest(() -> insertRow(bank, pause));
       case ASYNC_HELPER -> jobs.interest(() -> jobs.help(steps(insert, pause)).join());
       case INNER_JOB -> jobs.interest(() -> jobs.fees(() -> bank.transact(persist, pause)));
       case JOB_IN_A_TRANSACTION ->
@@ -192,12 +201,40 @@ class ComparisonTest {
   }
 
   @Test
-  void transactionMayCallAJobTwice() {
+  void transactionMayCallAJobRepeatedly() {
     assertOnBoth(
-        "[job, job] []",
+        "[job, job, job] []",
         bank -> {
           Runnable job = () -> bank.jobs.interest(() -> bank.insert("job"));
-          bank.transact(job, job);
+          bank.transact(job, job, () -> bank.transact(job));
+        });
+  }
+
+  @Test
+  void manyJobsSetNoLimitsOnTheirCaller() {
+    var executor = new DefaultLockingTaskExecutor(NEW.bean(LockProvider.class));
+    Duration limit = Duration.ofMinutes(10);
+    NEW.transact(
+        () -> {
+          for (int i = 0; i < 34; i++) {
+            executor.executeWithLock(
+                steps(),
+                new LockConfiguration(Instant.now(), "customer/" + i, limit, Duration.ZERO));
+          }
+          assertTrue(Grant.current("customer/0").remaining().compareTo(limit) > 0);
+          assertEquals(
+              "1d",
+              NEW.jdbc.queryForObject("SHOW idle_in_transaction_session_timeout", String.class));
+        });
+  }
+
+  @Test
+  void helperWithItsOwnLockOutlivesAStaleJob() {
+    assertOnBoth(
+        "[fees, next] [next]",
+        bank -> {
+          Runnable fees = () -> bank.jobs.fees(() -> bank.insert("fees"));
+          bank.jobs.interest(steps(bank::takeOver, () -> bank.jobs.help(fees).join()));
         });
   }
 
@@ -282,6 +319,18 @@ class ComparisonTest {
                 assertExcludes(other, both);
                 assertExcludes(both, other);
               }
+              // JPA binds its connection like this, and the old provider tried to unlock on it.
+              DataSource dataSource = context.getBean(DataSource.class);
+              Connection closed = dataSource.getConnection();
+              closed.close();
+              TransactionSynchronizationManager.bindResource(
+                  dataSource, new ConnectionHolder(closed));
+              try {
+                assertExcludes(both, OLD.jobs);
+              } finally {
+                TransactionSynchronizationManager.unbindResource(dataSource);
+              }
+              assertExcludes(OLD.jobs, both);
             });
   }
 
@@ -333,6 +382,24 @@ class ComparisonTest {
       manager.persist(Posting.of("job"));
       pause.run();
       manager.getTransaction().commit();
+    }
+  }
+
+  private static void insertRow(Bank bank, Runnable pause) {
+    try (Connection pooled = bank.reportPool().getConnection()) {
+      Connection connection = pooled.getMetaData().getConnection();
+      connection.setAutoCommit(true);
+      ResultSet rows =
+          connection
+              .createStatement(ResultSet.TYPE_FORWARD_ONLY, ResultSet.CONCUR_UPDATABLE)
+              .executeQuery("SELECT * FROM posting");
+      rows.moveToInsertRow();
+      rows.updateString("id", "1");
+      rows.updateString("note", "job");
+      pause.run();
+      rows.insertRow();
+    } catch (SQLException e) {
+      throw new IllegalStateException(e);
     }
   }
 

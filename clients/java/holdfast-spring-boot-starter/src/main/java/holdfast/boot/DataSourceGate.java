@@ -25,6 +25,7 @@ import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -120,7 +121,9 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
       // A routing data source may have no database until the job selects one.
       System.getLogger("holdfast").log(DEBUG, "the database will be armed at its first use", e);
     }
-    if (jpa.isPresent()) {
+    // After a commit, its listeners still use the connection that a refresh would close.
+    var resources = TransactionSynchronizationManager.getResourceMap().values();
+    if (jpa.isPresent() && resources.stream().noneMatch(ConnectionHolder.class::isInstance)) {
       try (Grant.Scope scope = grant.makeCurrent()) {
         jpa.get().refresh();
       }

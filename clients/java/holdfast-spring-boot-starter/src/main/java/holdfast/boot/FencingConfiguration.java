@@ -1,7 +1,6 @@
 package holdfast.boot;
 
 import holdfast.Gate;
-import holdfast.internal.spring.Grants;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -32,9 +31,12 @@ final class FencingConfiguration {
     return processor.gate().outsideTransactions();
   }
 
+  /**
+   * The post-processor makes each decorator pass grants on, so Boot's executors need to have one.
+   */
   @Bean
   @ConditionalOnMissingBean
   TaskDecorator holdfastTaskDecorator() {
-    return task -> Grants.passTo(task, role -> Grants.INHERITED);
+    return task -> task;
   }
 }

@@ -5,6 +5,7 @@ import static java.util.Objects.requireNonNull;
 import holdfast.Grant;
 import holdfast.internal.CurrentGrants;
 import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Grants;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.util.ArrayList;
@@ -20,12 +21,13 @@ import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.Ordered;
+import org.springframework.core.task.TaskDecorator;
 import org.springframework.jdbc.datasource.SmartDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.util.ClassUtils;
 
-/** Wraps each data source bean, and exempts Spring Batch's records from fencing. */
+/** Wraps each data source and task decorator, and exempts Spring Batch's records from fencing. */
 final class FencingPostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
   private static final String JOB_REPOSITORY =
       "org.springframework.batch.core.repository.JobRepository";
@@ -64,6 +66,9 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
     if (bean instanceof DataSource dataSource) {
       return wrapBean(dataSource, name);
     }
+    if (bean instanceof TaskDecorator && canProxy(bean, name)) {
+      return inheriting(bean);
+    }
     if (bean instanceof ConfigurableTransactionManager manager) {
       var listeners = new ArrayList<>(manager.getTransactionExecutionListeners());
       listeners.add(gate);
@@ -99,16 +104,20 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
       gate.fencing().reportUnfenced("the bean " + name, "its users share one connection");
       return bean;
     }
-    if (DataSourceFencing.canKeepClass(bean)
-        || Proxy.isProxyClass(bean.getClass())
-        || Modifier.isPrivate(bean.getClass().getModifiers())
-        || isDeclaredAsInterface(name)) {
-      return wrap(bean);
+    return canProxy(bean, name) ? wrap(bean) : bean;
+  }
+
+  private boolean canProxy(Object bean, String name) {
+    Class<?> type = bean.getClass();
+    boolean unnamed =
+        type.isSynthetic() || Proxy.isProxyClass(type) || Modifier.isPrivate(type.getModifiers());
+    if (unnamed || DataSourceFencing.canKeepClass(bean) || isDeclaredAsInterface(name)) {
+      return true;
     }
     gate.fencing()
         .reportUnfenced(
-            "the bean " + name, "its class cannot be proxied: declare it as a DataSource");
-    return bean;
+            "the bean " + name, "its class cannot be proxied: declare it by its interface");
+    return false;
   }
 
   /** A bean that is another one under a second name must remain the same object. */
@@ -134,9 +143,29 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
             return invocation.proceed();
           }
         };
-    ProxyFactory factory = new ProxyFactory(repository);
-    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(repository));
-    factory.addAdvice(exempt);
+    return proxy(repository, exempt);
+  }
+
+  private static Object inheriting(Object decorator) {
+    return proxy(
+        decorator,
+        invocation -> {
+          Object[] arguments = invocation.getArguments();
+          if (invocation.getMethod().getName().equals("decorate")
+              && arguments.length == 1
+              && arguments[0] instanceof Runnable task) {
+            // The application's decorator still sees the original task.
+            return Grants.passTo(
+                task, (Runnable) requireNonNull(invocation.proceed()), role -> Grants.INHERITED);
+          }
+          return invocation.proceed();
+        });
+  }
+
+  private static Object proxy(Object target, MethodInterceptor advice) {
+    ProxyFactory factory = new ProxyFactory(target);
+    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(target));
+    factory.addAdvice(advice);
     return factory.getProxy();
   }
 }

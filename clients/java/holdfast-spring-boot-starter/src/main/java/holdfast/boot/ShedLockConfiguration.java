@@ -72,7 +72,7 @@ final class ShedLockConfiguration {
         new HoldfastLockProvider(beans.getBean(HoldfastClient.class), name -> gates)
             .withEarlyTakeover(name -> PatternMatchUtils.simpleMatch(early, name));
     if (old != null) {
-      provider = provider.withPreviousProvider(old);
+      provider = provider.withPreviousProvider(HAS_JDBC ? new DetachedLockProvider(old) : old);
     }
     return HAS_JDBC ? new TransactionalLockProvider(provider) : provider;
   }

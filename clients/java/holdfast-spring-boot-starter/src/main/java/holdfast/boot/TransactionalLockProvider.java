@@ -1,7 +1,11 @@
 package holdfast.boot;
 
+import holdfast.Grant;
+import holdfast.LockLostException;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -15,7 +19,10 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * the commit. Spring may put a method's {@code @Transactional} around its {@code @SchedulerLock}.
  */
 final class TransactionalLockProvider implements ExtensibleLockProvider {
+  private static final Duration COMMIT_TIME = Duration.ofHours(1);
+
   private final LockProvider provider;
+  private final Map<String, KeptLock> keptLocks = new ConcurrentHashMap<>();
 
   TransactionalLockProvider(LockProvider provider) {
     this.provider = provider;
@@ -23,29 +30,32 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
 
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
+    KeptLock earlier = keptLocks.get(configuration.getName());
+    if (earlier != null && earlier.reuse(configuration)) {
+      return Optional.of(earlier);
+    }
     if (!TransactionSynchronizationManager.isActualTransactionActive()
         || !TransactionSynchronizationManager.isSynchronizationActive()) {
       return provider.lock(configuration);
     }
-    for (var registered : TransactionSynchronizationManager.getSynchronizations()) {
-      if (registered instanceof KeptLock kept && kept.reuse(configuration)) {
-        return Optional.of(kept);
-      }
-    }
+
     return provider
         .lock(configuration)
         .map(
             lock -> {
               KeptLock kept = new KeptLock(configuration, lock);
               TransactionSynchronizationManager.registerSynchronization(kept);
+              keptLocks.put(configuration.getName(), kept);
               return kept;
             });
   }
 
   /** Unlocks when both the job and the transaction have ended. */
-  private static final class KeptLock implements SimpleLock, TransactionSynchronization {
+  private final class KeptLock implements SimpleLock, TransactionSynchronization {
     private final LockConfiguration configuration;
 
+    private final Thread thread = Thread.currentThread();
+    private final Grant grant;
     private SimpleLock lock;
     private boolean jobEnded;
     private boolean transactionEnded;
@@ -53,13 +63,14 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
     KeptLock(LockConfiguration configuration, SimpleLock lock) {
       this.configuration = configuration;
       this.lock = lock;
+      grant = Grant.current(configuration.getName());
     }
 
     /** A transaction that calls a job twice must not be kept out by its own first call. */
     synchronized boolean reuse(LockConfiguration next) {
       boolean reusable =
           jobEnded
-              && next.getName().equals(configuration.getName())
+              && thread.equals(Thread.currentThread())
               && !configuration.getLockAtLeastUntil().isAfter(ClockProvider.now())
               && extend(next.getLockAtMostFor(), next.getLockAtLeastFor()).isPresent();
       if (reusable) {
@@ -80,11 +91,19 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
       jobEnded = true;
       if (transactionEnded) {
         lock.unlock();
+        return;
+      }
+      try {
+        // The job has ended in time, so its limit must not roll back a slower caller.
+        grant.expireAfter(configuration.getLockAtMostFor().plus(COMMIT_TIME));
+      } catch (LockLostException e) {
+        // The commit reports the loss.
       }
     }
 
     @Override
     public synchronized void afterCompletion(int status) {
+      keptLocks.remove(configuration.getName(), this);
       transactionEnded = true;
       if (jobEnded) {
         lock.unlock();

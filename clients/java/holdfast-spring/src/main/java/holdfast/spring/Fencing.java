@@ -35,6 +35,6 @@ public final class Fencing {
    * begin a write after its lock is released.
    */
   public static TaskDecorator taskDecorator() {
-    return task -> Grants.passTo(task, role -> role);
+    return task -> Grants.passTo(task, task, role -> role);
   }
 }

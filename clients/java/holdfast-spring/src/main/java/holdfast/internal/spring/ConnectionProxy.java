@@ -6,14 +6,19 @@ import holdfast.internal.SelfFencing;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Set;
 import org.jspecify.annotations.Nullable;
 
 /**
  * Shows a {@link ConnectionFence} the calls of a connection and its statements that matter to it.
  */
 final class ConnectionProxy implements InvocationHandler {
+  private static final Set<String> ROW_WRITES = Set.of("insertRow", "updateRow", "deleteRow");
+
   private final Connection target;
   private final ConnectionFence fence;
 
@@ -34,6 +39,7 @@ final class ConnectionProxy implements InvocationHandler {
       case "createStatement" -> wrapStatement(proxy, call.run(), "");
       case "prepareStatement", "prepareCall" ->
           wrapStatement(proxy, call.run(), (String) arguments[0]);
+      case "getMetaData" -> wrapMetaData(proxy, target.getMetaData());
       case "commit" -> fence.commit(call);
       case "rollback" -> arguments.length == 0 ? fence.rollback(call) : call.run();
       case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
@@ -51,6 +57,34 @@ final class ConnectionProxy implements InvocationHandler {
     return type == Connection.class ? call.run() : fence.use(call);
   }
 
+  private static DatabaseMetaData wrapMetaData(Object connection, DatabaseMetaData metaData) {
+    return Proxies.of(
+        DatabaseMetaData.class,
+        metaData,
+        (proxy, method, arguments) ->
+            method.getName().equals("getConnection")
+                ? connection
+                : Proxies.forward(metaData, method, arguments));
+  }
+
+  /** Other results stay unwrapped, so that reading rows costs nothing more. */
+  private @Nullable Object wrapIfUpdatable(Statement statement, @Nullable Object result)
+      throws SQLException {
+    if (!(result instanceof ResultSet rows)
+        || statement.getResultSetConcurrency() != ResultSet.CONCUR_UPDATABLE) {
+      return result;
+    }
+    return Proxies.of(
+        ResultSet.class,
+        rows,
+        (proxy, method, arguments) -> {
+          ConnectionFence.JdbcCall call = () -> Proxies.forward(rows, method, arguments);
+          return ROW_WRITES.contains(method.getName())
+              ? fence.execute(statement, "", /* repeatable= */ false, call)
+              : call.run();
+        });
+  }
+
   private Statement wrapStatement(Object connection, @Nullable Object created, String prepared) {
     Statement statement = (Statement) requireNonNull(created);
     return Proxies.of(
@@ -61,13 +95,13 @@ final class ConnectionProxy implements InvocationHandler {
           if (!name.startsWith("execute")) {
             return name.equals("getConnection")
                 ? connection
-                : Proxies.forward(statement, method, arguments);
+                : wrapIfUpdatable(statement, Proxies.forward(statement, method, arguments));
           }
           String sql =
               arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
           boolean repeatable = !name.endsWith("Batch"); // a failed batch is emptied
-          return fence.execute(
-              statement, sql, repeatable, () -> Proxies.forward(statement, method, arguments));
+          ConnectionFence.JdbcCall call = () -> Proxies.forward(statement, method, arguments);
+          return wrapIfUpdatable(statement, fence.execute(statement, sql, repeatable, call));
         });
   }
 }

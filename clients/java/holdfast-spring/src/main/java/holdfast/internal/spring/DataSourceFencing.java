@@ -100,10 +100,12 @@ public final class DataSourceFencing {
     if (all.isEmpty()) {
       return all;
     }
-    return all.stream()
-        .filter(applies)
-        .filter(each -> each.role() != Grants.INHERITED || !Grants.isReleased(each.grant()))
-        .toList();
+    // A task that has a lock of its own does not depend on the job that started it.
+    List<Binding> own =
+        all.stream().filter(applies).filter(each -> each.role() != Grants.INHERITED).toList();
+    return own.isEmpty()
+        ? all.stream().filter(applies).filter(each -> !Grants.isReleased(each.grant())).toList()
+        : own;
   }
 
   /** Returns how many statements and commits have been refused. */

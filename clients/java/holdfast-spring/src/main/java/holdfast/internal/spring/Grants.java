@@ -20,10 +20,10 @@ public final class Grants {
   private Grants() {}
 
   /** Returns a task that runs under this thread's grants, in roles that follow from their own. */
-  public static Runnable passTo(Runnable task, UnaryOperator<Object> role) {
+  public static Runnable passTo(Runnable submitted, Runnable task, UnaryOperator<Object> role) {
     // A schedule outlives the job that has set it up.
     List<CurrentGrants.Binding> bindings =
-        task instanceof ScheduledFuture ? List.of() : CurrentGrants.fencing();
+        submitted instanceof ScheduledFuture ? List.of() : CurrentGrants.fencing();
     return () ->
         CurrentGrants.runTask(
             () -> {

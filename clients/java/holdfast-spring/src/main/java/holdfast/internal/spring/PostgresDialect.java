@@ -14,12 +14,14 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.Optional;
 import java.util.function.Function;
 
 /** Fences with the PostgreSQL gate. */
 public class PostgresDialect implements Dialect {
   private static final String TRANSACTION_FAILED = "25P02";
+  private static final int MAX_TOKENS_WITHOUT_LIMIT = 32;
   private static final String READ_ONLY = "25006";
 
   private final Function<Grant, PostgresGate> gates;
@@ -113,6 +115,7 @@ public class PostgresDialect implements Dialect {
   private final class FencedBlock implements Transaction {
     private final Connection connection;
     private Optional<TransactionFence> fence = Optional.empty();
+    private int tokens;
 
     FencedBlock(Connection connection) {
       this.connection = connection;
@@ -120,10 +123,16 @@ public class PostgresDialect implements Dialect {
 
     @Override
     public void carry(Grant grant) throws SQLException {
+      PostgresGate gate = gates.apply(grant);
+      tokens++;
+      if (tokens > MAX_TOKENS_WITHOUT_LIMIT) {
+        // The default would be 1.5 s. A shorter limit of an earlier token still applies.
+        gate = gate.withIdleLimit(Duration.ofDays(1));
+      }
       if (fence.isEmpty()) {
-        fence = Optional.of(gates.apply(grant).fence(connection, grant));
+        fence = Optional.of(gate.fence(connection, grant));
       } else {
-        gates.apply(grant).carry(connection, grant);
+        gate.carry(connection, grant);
       }
     }
 
