@@ -61,7 +61,7 @@ func TestIdempotencyKeyIsTheOperations(t *testing.T) {
 		t.Error("another lock, or another operation, has the same key")
 	}
 
-	page, err := os.ReadFile("docs/no-gate.md")
+	page, err := os.ReadFile("docs/guides/no-gate.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestIdempotencyKeyIsTheOperations(t *testing.T) {
 	recipe, _, _ = strings.Cut(recipe, "```")
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", recipe+`key "$1" "$2"`, "sh", lock, operation).CombinedOutput()
 	if got := strings.TrimSpace(string(out)); err != nil || got != want {
-		t.Errorf("the recipe of docs/no-gate.md says %s, %v: want %s", got, err, want)
+		t.Errorf("the recipe of docs/guides/no-gate.md says %s, %v: want %s", got, err, want)
 	}
 }
 

@@ -76,7 +76,7 @@ func (l *FencedLocker) acquireAll(ctx context.Context, wants []Want, try bool) (
 // use. The caller must release it; otherwise it is abandoned like a [Grant].
 //
 // Separate gates do not commit together: a holder that has lost a lock may write one
-// resource and be refused at the next. See docs/lock-sets.md.
+// resource and be refused at the next. See docs/guides/lock-sets.md.
 type Set struct {
 	s *locker.Set
 }

@@ -90,7 +90,7 @@ func newRelease(t *testing.T) release {
 	args := []string{"cluster", "init", "--dir", r.secrets}
 	var servers []string
 	for i, h := range r.hosts {
-		r.dns = append(r.dns, fmt.Sprintf("holdfast-%d.%s", i, find(t, "../docs/deploy.md", `domain=(\S+)`)), string(h))
+		r.dns = append(r.dns, fmt.Sprintf("holdfast-%d.%s", i, find(t, "../docs/operate/deploy.md", `domain=(\S+)`)), string(h))
 		args = append(args, fmt.Sprintf("holdfast-%d=%s", i, h))
 		servers = append(servers, string(h)+":7433")
 	}
@@ -183,7 +183,7 @@ func (r release) awaitReady(t *testing.T, pod podSpec) {
 	}
 }
 
-// The test follows docs/deploy.md: bootstrap, renew certificates, replace a lost volume, and restart.
+// The test follows docs/operate/deploy.md: bootstrap, renew certificates, replace a lost volume, and restart.
 func TestHelmChart(t *testing.T) {
 	r, pod := newRelease(t), render(t, "replicas=3")
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}

@@ -215,6 +215,6 @@ func TestChartOnKubernetes(t *testing.T) {
 		t.Errorf("only %d members were ready during an upgrade or rollback", fewest)
 	}
 
-	example := find(t, "../docs/elect.md", "(?s)```yaml\n(.*?)```")
+	example := find(t, "../docs/guides/elections.md", "(?s)```yaml\n(.*?)```")
 	run(t, "kubectl", "apply", "-n", "locks", "--dry-run=server", "--validate=false", "-f", write(t, t.TempDir()+"/scheduler.yaml", example))
 }

@@ -17,7 +17,7 @@ import (
 	"holdfast/gate/memgate"
 )
 
-// This file holds the code of docs/go.md, which internal/tidy compares with the page.
+// This file holds the code of docs/clients/go.md, which internal/tidy compares with the page.
 // The tests in guide_linux_test.go run it against a server.
 
 // work is what a program does while it holds a lock.

@@ -4,5 +4,5 @@
 //
 // Use it for external effects that a fencing token cannot guard, such as a payment or
 // an email. For a resource that you control, prefer a gate, which also stops a stale
-// holder from performing different operations. See docs/no-gate.md.
+// holder from performing different operations. See docs/guides/no-gate.md.
 package idempotency

@@ -166,7 +166,7 @@ func TestRepeatedReleaseSparesTheNextClaim(t *testing.T) {
 
 // The guide's statements debit the account once, however often they run.
 func TestGuideChargesOnce(t *testing.T) {
-	page, err := os.ReadFile("../docs/no-gate.md")
+	page, err := os.ReadFile("../docs/guides/no-gate.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// step is a block of docs/api.md that is run, and the one with what it prints:
+// step is a block of docs/reference/api.md that is run, and the one with what it prints:
 // each line literal text with placeholders.
 type step struct {
 	line   int
@@ -70,7 +70,7 @@ func TestThePageOfTheAPI(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Fatalf("this test needs curl (apt-get install curl): %v", err)
 	}
-	page, err := os.ReadFile("../docs/api.md")
+	page, err := os.ReadFile("../docs/reference/api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,16 +105,16 @@ func TestThePageOfTheAPI(t *testing.T) {
 	for i, s := range all {
 		got := strings.Split(strings.TrimRight(outputs[i], "\n"), "\n")
 		if len(s.expect) == 0 {
-			t.Errorf("docs/api.md:%d: the block has no expected output", s.line)
+			t.Errorf("docs/reference/api.md:%d: the block has no expected output", s.line)
 			continue
 		}
 		if len(got) != len(s.expect) {
-			t.Errorf("docs/api.md:%d: %d lines, want %d:\n%s", s.line, len(got), len(s.expect), outputs[i])
+			t.Errorf("docs/reference/api.md:%d: %d lines, want %d:\n%s", s.line, len(got), len(s.expect), outputs[i])
 			continue
 		}
 		for j := range got {
 			if ok, err := regexp.MatchString("^(?:"+placeholders.Replace(regexp.QuoteMeta(s.expect[j]))+")$", got[j]); err != nil || !ok {
-				t.Errorf("docs/api.md:%d: line %d (%v):\n got %s\nwant %s", s.line, j+1, err, got[j], s.expect[j])
+				t.Errorf("docs/reference/api.md:%d: line %d (%v):\n got %s\nwant %s", s.line, j+1, err, got[j], s.expect[j])
 			}
 		}
 	}

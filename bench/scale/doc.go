@@ -3,7 +3,7 @@
 // latency of an acquire and release as the state grows, a snapshot and a follower restart.
 // Otherwise it also measures member replacement, leader failure, backup and a
 // restart of all nodes. With -baseline it repeats the short form on an older
-// binary. make bench-scale runs it; docs/performance.md has the figures.
+// binary. make bench-scale runs it; docs/reference/performance.md has the figures.
 //
 // The sessions share a few connections (line.go), which batch frames as the Go
 // client does and send keepalives every sixth of the TTL and after a leader change.

@@ -221,7 +221,7 @@ func timeoutsGrow(s *stage) {
 }
 
 // TestSlowDisks has every client open a session and hold a lock while each sync takes 1.5 s,
-// which docs/guarantees.md allows for a TTL of 15 s or more.
+// which docs/reference/guarantees.md allows for a TTL of 15 s or more.
 func TestSlowDisks(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(c *localcluster.Config) { c.Flags = append(c.Flags, "--election-timeout", "5s") })

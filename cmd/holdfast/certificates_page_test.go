@@ -20,7 +20,7 @@ import (
 // pageBlock takes the blocks of a page that are run, and what each prints.
 var pageBlock = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```\n\n<!-- expect -->\n```text\n(.*?)```\n")
 
-// TestThePageOfCertificates runs docs/certificates.md as it stands, in one
+// TestThePageOfCertificates runs docs/operate/certificates.md as it stands, in one
 // shell, with the real binary and openssl. Only the ports are replaced, by free ones.
 func TestThePageOfCertificates(t *testing.T) {
 	t.Parallel()
@@ -29,7 +29,7 @@ func TestThePageOfCertificates(t *testing.T) {
 			t.Fatalf("this test needs %s (apt-get install %s): %v", tool, tool, err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/certificates.md")
+	page, err := os.ReadFile("../../docs/operate/certificates.md")
 	if err != nil {
 		t.Fatal(err)
 	}

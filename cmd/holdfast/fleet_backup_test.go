@@ -89,7 +89,7 @@ func (p *fleet) dial() *cluster.Client {
 }
 
 // from makes a cluster of three from a data directory that restore or recover
-// has made, as docs/backup.md says. The first node listens where first did, if
+// has made, as docs/operate/backup.md says. The first node listens where first did, if
 // it is not nil.
 func fleetFrom(t *testing.T, data string, first *localcluster.Node) *fleet {
 	t.Helper()

@@ -288,7 +288,7 @@ func (l *certLoad) end() {
 
 // Certificates of clients, of the ports and of members are replaced on three
 // nodes under load: by others of the same CA, then by those of another CA, as
-// docs/certificates.md says. Whoever is connected stays so, and whoever connects
+// docs/operate/certificates.md says. Whoever is connected stays so, and whoever connects
 // afterwards sees the new ones.
 //
 // It is not parallel: its load would be one for the tests that measure times.

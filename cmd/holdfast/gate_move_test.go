@@ -14,7 +14,7 @@ import (
 	"holdfast/internal/foreign"
 )
 
-// Moving from one engine to another, as docs/engines.md says.
+// Moving from one engine to another, as docs/guides/engines.md says.
 func TestMoveToAnotherEngine(t *testing.T) {
 	t.Parallel()
 	const lock = "moving"

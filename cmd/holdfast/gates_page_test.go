@@ -174,7 +174,7 @@ func gateRecipe(t *testing.T, name string) string {
 	pages, err := filepath.Glob("../../docs/gates/*.md")
 	noError(t, err)
 	recipe := regexp.MustCompile("(?s)<!-- recipe: " + name + " -->\n```\\w+\n(.*?)```")
-	for _, path := range append(pages, "../../docs/gates.md") {
+	for _, path := range pages {
 		page, err := os.ReadFile(path)
 		noError(t, err)
 		if m := recipe.FindSubmatch(page); m != nil {

@@ -18,7 +18,7 @@ import (
 	"holdfast/internal/testkit/testutil"
 )
 
-// TestGatesFromAShell runs the shell examples of docs/gates.md. Only the
+// TestGatesFromAShell runs the shell examples of docs/gates/README.md. Only the
 // addresses are replaced.
 func TestGatesFromAShell(t *testing.T) {
 	t.Parallel()

@@ -23,11 +23,11 @@ var pauses = map[string]string{
 	"echo second":    `holdfast lock get invoices -o json | tr -d ' ' | grep '"waiters":1'`,
 }
 
-// TestGettingStarted runs the sh blocks of docs/getting-started.md in one shell
+// TestGettingStarted runs the sh blocks of docs/start/getting-started.md in one shell
 // and compares the output with its text blocks. Only the port is replaced.
 func TestGettingStarted(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/getting-started.md")
+	page, err := os.ReadFile("../../docs/start/getting-started.md")
 	noError(t, err)
 	blocks := map[string]string{}
 	for _, m := range regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1) {

@@ -31,7 +31,7 @@ import (
 // operating is the page for operators.
 func operating(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/operations.md")
+	text, err := os.ReadFile("../../docs/operate/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,13 +88,13 @@ identities: {ops: {roles: admin, tokens: ops-3f9c1e7a5b8d2046c1e7}, anonymous: {
 		}
 		listed[m[1]] = true
 		if !known[m[1]] {
-			t.Errorf("docs/operations.md lists %s, which no server has", m[1])
+			t.Errorf("docs/operate/monitoring.md lists %s, which no server has", m[1])
 		}
 	}
 	for name := range known {
 		switch {
 		case strings.HasPrefix(name, "holdfast_") && !listed[name]:
-			t.Errorf("docs/operations.md does not list %s", name)
+			t.Errorf("docs/operate/monitoring.md does not list %s", name)
 		case !strings.HasPrefix(name, "holdfast_") && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") && !strings.HasPrefix(name, "promhttp_"):
 			t.Errorf("the metric %s has a name of its own kind", name)
 		}

@@ -17,7 +17,7 @@ import (
 	"holdfast/driver"
 )
 
-// Claims are an engine's properties as listed in docs/engines.md. [Capabilities] and
+// Claims are an engine's properties as listed in docs/guides/engines.md. [Capabilities] and
 // the outage suites verify them. They are not used at run time, where capabilities
 // are expressed as types.
 type Claims struct {

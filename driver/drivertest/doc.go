@@ -4,7 +4,7 @@
 // otherwise. Engines with revocation must also pass [Revocable]. Engines with servers
 // must also pass [Endpoints], and [Outages] or [EfficiencyOutages]. Cases cannot be
 // skipped. [Capabilities] verifies the claims that "make engines-table" writes to
-// docs/engines.md.
+// docs/guides/engines.md.
 //
 // The engine supplies a test harness, called a [World]. The suites run the real
 // holdfast client over a [Link] that drops, delays and rejects calls, then check the

@@ -120,7 +120,7 @@ func TestSetMemberOptions(t *testing.T) {
 	})
 }
 
-// This is the recipe for hierarchies in docs/lock-sets.md.
+// This is the recipe for hierarchies in docs/guides/lock-sets.md.
 func TestParentLockWaitsForItsChildren(t *testing.T) {
 	t.Parallel()
 	virtual.Test(t, func(t *testing.T) {

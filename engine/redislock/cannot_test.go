@@ -12,7 +12,7 @@ import (
 	"holdfast/internal/testkit/redistest"
 )
 
-// What this engine cannot do is shown here, so that docs/engines.md can say it: if
+// What this engine cannot do is shown here, so that docs/guides/engines.md can say it: if
 // one of these tests fails because the second client does not get the lock, the
 // page is wrong.
 

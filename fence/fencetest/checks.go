@@ -6,7 +6,7 @@ type check struct {
 	run  func(*world)
 }
 
-// checks is the contract. The letters are rules of docs/protocol.md.
+// checks is the contract. The letters are rules of docs/internals/protocol.md.
 var checks = []check{
 	// The verdict (E2).
 	{"EqualIsAccepted", checkEqual},
@@ -20,7 +20,7 @@ var checks = []check{
 	{"Slots", checkSlots},
 	{"LockNames", checkLockNames},
 
-	// The mark (docs/architecture.md).
+	// The mark (docs/internals/architecture.md).
 	{"MarkSurvivesReopen", checkReopen},
 	{"FailedWritesKeepTheMark", checkFailedWrites},
 	{"FirstWritePins", checkFirstWrite},

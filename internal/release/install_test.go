@@ -106,7 +106,7 @@ func TestInstallFromGitURL(t *testing.T) {
 	if required := sh(t, app, "cat go.mod"); strings.Contains(required, "go.etcd.io") {
 		t.Errorf("the library brings the server's dependencies:\n%s", required)
 	}
-	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/install.md", "go install holdfast/cmd/holdfast")))
+	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/start/install.md", "go install holdfast/cmd/holdfast")))
 	contains(t, sh(t, app, `"$GOBIN/holdfast" version`), sh(t, repos, "git -C holdfast.git rev-parse --short=12 HEAD"))
 	runExample(t, app, "holdfast")
 	drill(t, os.Getenv("GOBIN")+"/holdfast")

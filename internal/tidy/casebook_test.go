@@ -20,12 +20,12 @@ var (
 	caseTest = regexp.MustCompile(`\b(?:Test)?Casebook((?:C\d\d_)+)\w+`)
 )
 
-// TestCasebookMap holds docs/casebook.md to the tree: every case has its row;
+// TestCasebookMap holds internal/testkit/casebook.md to the tree: every case has its row;
 // a row names only tests that exist, under their own case; every test that
 // names a case stands in the row of that case; and a row without a test says
 // what the case waits for, or why it cannot apply.
 func TestCasebookMap(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs", "casebook.md"))
+	text, err := os.ReadFile(filepath.Join(root, "internal", "testkit", "casebook.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestCasebookMap(t *testing.T) {
 		rows[m[1]] = m[2]
 	}
 	if len(rows) != cases {
-		t.Errorf("docs/casebook.md has %d rows: want %d", len(rows), cases)
+		t.Errorf("internal/testkit/casebook.md has %d rows: want %d", len(rows), cases)
 	}
 	exist := casebookTests(t)
 	for id, row := range rows {

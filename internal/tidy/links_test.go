@@ -85,6 +85,13 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// releaseTests also read the pages of released commits, which lay directly in docs.
+var releaseTests = []string{
+	"clients/java/page-test/src/test/java/holdfast/pagetest/PageTest.java",
+	"clients/node/test/releases.test.mjs",
+	"internal/compat/schema_test.go",
+}
+
 // TestCitedPagesExist checks the pages that messages, comments and scripts cite.
 func TestCitedPagesExist(t *testing.T) {
 	pages := markdown(t)
@@ -93,6 +100,9 @@ func TestCitedPagesExist(t *testing.T) {
 			continue
 		}
 		for _, m := range citedPage.FindAllStringSubmatch(text, -1) {
+			if path.Dir(m[1]) == "docs" && slices.Contains(releaseTests, name) {
+				continue
+			}
 			if err := resolve(pages, m[1], m[2]); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}

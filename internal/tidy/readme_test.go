@@ -44,17 +44,17 @@ func TestReadmeExample(t *testing.T) {
 // TestReadmeJava checks that the README's Java code is from the Spring guide, whose code is run.
 func TestReadmeJava(t *testing.T) {
 	pages := tracked(t, "*.md")
-	guide := strings.Join(strings.Fields(pages["docs/spring.md"]), " ")
+	guide := strings.Join(strings.Fields(pages["docs/clients/spring.md"]), " ")
 	_, code, found := strings.Cut(pages["README.md"], "```java\n")
 	if code, _, _ = strings.Cut(code, "```"); !found || !strings.Contains(guide, strings.Join(strings.Fields(code), " ")) {
 		t.Errorf("the README's Java code is not in the guide:\n%s", code)
 	}
 }
 
-// TestGoGuideExamples checks that the Go code of docs/go.md is the code that package
+// TestGoGuideExamples checks that the Go code of docs/clients/go.md is the code that package
 // examples tests.
 func TestGoGuideExamples(t *testing.T) {
-	page := tracked(t, "docs/go.md")["docs/go.md"]
+	page := tracked(t, "docs/clients/go.md")["docs/clients/go.md"]
 	tested := strings.Join(strings.Fields(tracked(t, "examples/guide_test.go")["examples/guide_test.go"]), " ")
 	shown := 0
 	for _, m := range codeBlock.FindAllStringSubmatch(page, -1) {
@@ -71,10 +71,10 @@ func TestGoGuideExamples(t *testing.T) {
 	}
 }
 
-// TestNoGateExamples holds the Go code of docs/no-gate.md to the examples that
+// TestNoGateExamples holds the Go code of docs/guides/no-gate.md to the examples that
 // run.
 func TestNoGateExamples(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "no-gate.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "no-gate.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,10 +101,10 @@ func TestNoGateExamples(t *testing.T) {
 	}
 }
 
-// TestAdaptorExamples holds the Go code of docs/adaptors.md to the adaptors'
+// TestAdaptorExamples holds the Go code of docs/guides/adaptors.md to the adaptors'
 // examples, which run.
 func TestAdaptorExamples(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "adaptors.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "adaptors.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 // @ts-check
 /**
- * A small client of the lock service's public API (docs/api.md), which the lab passes on: who holds the lock, who waits,
+ * A small client of the lock service's public API (docs/reference/api.md), which the lab passes on: who holds the lock, who waits,
  * and how long the service would still wait for the holder. It asks GetLock on each event of the watch, and now and then
  * in between, to notice a service that no longer answers.
  */

@@ -8,7 +8,7 @@
 // [Restore] and [Recover] raise the epoch, so that new tokens are higher than all
 // that the old service issued. They end all sessions, choose a new incarnation and
 // write a data directory whose only member is a new node. A crash leaves no usable
-// partial directory. See docs/backup.md.
+// partial directory. See docs/operate/backup.md.
 //
 // The package never contacts a running node.
 package backup

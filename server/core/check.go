@@ -7,7 +7,7 @@ import (
 )
 
 // Check returns an error that wraps [ErrInvariant] and names the number, if
-// the state breaks one of the invariants of docs/architecture.md in a way that a state
+// the state breaks one of the invariants of docs/internals/architecture.md in a way that a state
 // alone can show: 2, 3 and 4 wholly; of 1, 5, 6 and 7 what a single state has
 // of them (no number above the counter, queues in order of arrival, one entry
 // a grant number, one wait a waiting lane). It looks at everything, so it is

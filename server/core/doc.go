@@ -8,7 +8,7 @@
 // The state also contains the keyspace of the etcd API (keys.go).
 //
 // Start reading at [Command] and [State.Apply]. The types in items.go and
-// [State.Check] state the invariants, numbered as in docs/architecture.md. Each
+// [State.Check] state the invariants, numbered as in docs/internals/architecture.md. Each
 // operation has its own file, codec*.go encodes entries and snapshots, and view.go
 // provides read access. The transcripts in testdata show each rule with an example.
 package core

@@ -23,7 +23,7 @@ const grantDegree = 32
 //
 // Everything lives in flat copy-on-write trees, of which the busiest are behind a [table].
 // A value in a tree is never changed, a change inserts a new one, so that versions can share them (D5).
-// The invariants that bind fields are numbered as in docs/architecture.md; [State.Check]
+// The invariants that bind fields are numbered as in docs/internals/architecture.md; [State.Check]
 // tests them.
 type State struct {
 	domain      [16]byte

@@ -1,4 +1,4 @@
-// Installs the package outside the checkout, in each way that docs/typescript.md names.
+// Installs the package outside the checkout, in each way that docs/clients/typescript.md names.
 import assert from "node:assert/strict";
 import { cpSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
@@ -15,7 +15,7 @@ after(() => Promise.all([server.stop(), postgres.stop()]));
 await createExampleTables(postgres);
 
 const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: postgres.url };
-const pageExample = patient(examplesOf("docs/typescript.md")[0]);
+const pageExample = patient(examplesOf("docs/clients/typescript.md")[0]);
 const readmeExample = patient(examplesOf("clients/node/README.md")[0]);
 
 /** An example with require in place of import. */

@@ -51,7 +51,7 @@ Values and keys are in clear text; secrets and credentials are hashed. Only
 operators may take a backup, and the service keeps running meanwhile.
 
 FILE appears only after the backup has been verified and synced to disk, and only
-its owner can read it. "-" writes to standard output. See docs/backup.md for
+its owner can read it. "-" writes to standard output. See docs/operate/backup.md for
 scheduled backups.
 
 Use 'holdfast backup verify FILE' to check a backup offline, and

@@ -13,14 +13,14 @@ func TestVersionsAgree(t *testing.T) {
 		{"clients/python/pyproject.toml", `(?m)^version = "(.*)"`},
 		{"clients/python/src/holdfast/__init__.py", `__version__ = "(.*)"`},
 		{"package.json", `"version": "(.*)"`},
-		{"docs/java.md", `<version>(.*)</version>`},
-		{"docs/spring.md", `<version>(.*)</version>`},
+		{"docs/clients/java.md", `<version>(.*)</version>`},
+		{"docs/clients/spring.md", `<version>(.*)</version>`},
 		{"clients/node/package.json", `"version": "(.*)"`},
 		{"clients/node/package-lock.json", `"name": "holdfast-client",\s+"version": "(.*)"`},
 		{"clients/java/pom.xml", `holdfast-parent</artifactId>\s+<version>(.*)</version>`},
 		{"deploy/helm/holdfast/Chart.yaml", `(?m)^(?:version: |appVersion: v)(.*)`},
-		{"docs/operations.md", `\| (\S+) \| This tree \|`},
-		{"docs/typescript.md", `holdfast-client-([\d.]+)\.tgz`},
+		{"docs/operate/monitoring.md", `\| (\S+) \| This tree \|`},
+		{"docs/clients/typescript.md", `holdfast-client-([\d.]+)\.tgz`},
 		{"README.md", `\[release ([\d.]+)\]`},
 	} {
 		text, err := os.ReadFile(filepath.Join("../../..", c.file))

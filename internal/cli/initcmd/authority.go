@@ -123,7 +123,7 @@ func (a *authority) issue(template x509.Certificate, life lifetime) (*pki.Pair, 
 func (a *authority) rotate(name string) error {
 	old := a.signer
 	if old.Cert.MaxPathLenZero {
-		return fmt.Errorf("the authority in %s.pem may not sign another authority: replace it by hand, as docs/certificates.md describes", a.file)
+		return fmt.Errorf("the authority in %s.pem may not sign another authority: replace it by hand, as docs/operate/certificates.md describes", a.file)
 	}
 	// Verifiers tell the two apart by name.
 	next, err := pki.NewCA(name + " " + time.Now().Format(time.DateOnly) + " " + rand.Text()[:6])

@@ -57,7 +57,7 @@ func (s *serveSettings) register(fs *pflag.FlagSet, listen string) {
 	fs.Var(flags.ListenAddress(&s.listen), "listen", "`host:port` to listen on; port 0 picks a free one")
 	fs.Var(flags.ListenAddress(&s.metricsListen), "metrics-listen", "also serve /healthz, /readyz and /metrics on this `host:port`, over plain HTTP")
 	fs.StringVar(&s.allowedHosts, "allowed-hosts", "", "accept these names (`host,…`) in the Host header; otherwise a loopback port without TLS accepts only IP addresses and localhost")
-	fs.Var(flags.ListenAddresses(&s.etcdListen), "etcd-listen", "serve the etcd v3 API on these addresses, `host:port,…`, with the TLS settings of --listen; see docs/etcd-api.md")
+	fs.Var(flags.ListenAddresses(&s.etcdListen), "etcd-listen", "serve the etcd v3 API on these addresses, `host:port,…`, with the TLS settings of --listen; see docs/guides/etcd-api.md")
 	fs.StringVar(&s.etcdAdvertise, "etcd-advertise", "", "`host:port` where etcd clients reach this node; required when --etcd-listen is a wildcard")
 	s.log.Register(fs)
 	flags.AddBool(fs, &s.pprof, "pprof", "serve Go's profiles under /debug/pprof/")
@@ -80,15 +80,15 @@ func NewServe() *cobra.Command {
 
 Each setting is taken from its flag, then from the environment (HOLDFAST_DATA,
 HOLDFAST_LOG_LEVEL, …; empty variables are ignored), then from the YAML file named
-by --config, whose keys are the flag names. See docs/configuration.md.
+by --config, whose keys are the flag names. See docs/reference/configuration.md.
 
 --cert and --key enable TLS and allow non-loopback addresses; --ca also requires
 client certificates. The files are reloaded when they change; see
-docs/certificates.md. --sequencer-key enables signed tokens.
+docs/operate/certificates.md. --sequencer-key enables signed tokens.
 
 Until you apply an access policy with 'holdfast auth apply', every client may use
 every lock. Every local user is then also an operator, unless you set
---operator-token-file or --operator-cert-name. See docs/access-control.md.
+--operator-token-file or --operator-cert-name. See docs/operate/access-control.md.
 
 'holdfast cluster init' generates the settings of a TLS cluster. To set one up
 yourself, start each node with its own --name and the same --initial-cluster.
@@ -106,7 +106,7 @@ SIGHUP is ignored: certificate and token files are reloaded when they change.
 	cmd.Flags().StringVar(&s.data, "data", defaultData, "`directory` of the node's data; created if missing")
 	cmd.Flags().StringVar(&config, "config", "", "YAML `file` with settings")
 	flags.AddBool(cmd.Flags(), &check, "check", "only validate the settings, certificates and keys; open no port and leave the data alone")
-	flags.AddBool(cmd.Flags(), &s.console, "console", "serve the web console at /console; see docs/console.md")
+	flags.AddBool(cmd.Flags(), &s.console, "console", "serve the web console at /console; see docs/operate/console.md")
 	cmd.Flags().Var(flags.Int(&s.snapshotEvery, lowestSnapshotEvery, highestSnapshotEvery), "snapshot-every", "write a snapshot after this many log `entries`, or after 64 MiB of log")
 	s.register(cmd.Flags(), remote.DefaultServer)
 	s.tls.register(cmd.Flags())

@@ -18,7 +18,7 @@ import (
 	"holdfast/internal/harness/proc"
 )
 
-// A page runs the code blocks of docs/production.md in one shell. Only the network is
+// A page runs the code blocks of docs/operate/production.md in one shell. Only the network is
 // replaced, by a random one on loopback. The rotations for which the page refers to other
 // pages are added from testdata/rotation.md.
 type page struct {
@@ -31,7 +31,7 @@ type page struct {
 var headingOrBlock = regexp.MustCompile("(?m)^#+ (.*)$|(?s:^```sh\n(.*?)^```$)")
 
 func openPage(t *testing.T) *page {
-	root, text := t.TempDir(), string(must(os.ReadFile("../../../docs/production.md"))(t))
+	root, text := t.TempDir(), string(must(os.ReadFile("../../../docs/operate/production.md"))(t))
 	const rotate = "## Rotate credentials\n"
 	text = strings.Replace(text, rotate, string(must(os.ReadFile("testdata/rotation.md"))(t))+rotate, 1)
 	p := &page{net: fmt.Sprintf("127.%d.%d", 1+rand.N(254), rand.N(256)), dir: filepath.Join(root, "holdfast-cluster"), program: filepath.Join(root, "holdfast")}

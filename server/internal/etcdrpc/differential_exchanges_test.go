@@ -63,7 +63,7 @@ var oversized = []exchange{
 	{"put of 3 MiB", "etcdserverpb.KV.Put", "POST /v3/kv/put", `{"key":"YTI=","value":"` + strings.Repeat("A", 4<<20) + `"}`},
 }
 
-// intended lists the differences that docs/etcd-api.md describes. In the exchanges that
+// intended lists the differences that docs/guides/etcd-api.md describes. In the exchanges that
 // match, it rewrites etcd's transcript into Holdfast's.
 var intended = []struct{ exchanges, etcd, holdfast string }{
 	{`^HTTP watch`, `(canceled=true.*)\nstays open`, "$1\nends"},

@@ -101,7 +101,7 @@ func limitOf(err error) string {
 }
 
 func unsupported(name string) error {
-	return status.Errorf(codes.Unimplemented, "holdfast: %q is not part of the supported etcd API; see docs/etcd-api.md", service.Clip(name))
+	return status.Errorf(codes.Unimplemented, "holdfast: %q is not part of the supported etcd API; see docs/guides/etcd-api.md", service.Clip(name))
 }
 
 // resultKinds gives the metrics of etcd calls the result labels of native calls.

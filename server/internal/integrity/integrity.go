@@ -121,7 +121,7 @@ func (c *Checker) Close(err error, name string) error {
 	case errors.Is(err, replica.ErrRolledBack):
 		err = fmt.Errorf("%w; it was probably started from an old copy or a volume snapshot; %s", err, advice)
 	case errors.Is(err, replica.ErrDiverged):
-		err = fmt.Errorf("%w; if any member was started from an old copy, tokens may have been issued twice: keep this directory, and see 'Old copies of a data directory' in docs/backup.md; otherwise %s", err, advice)
+		err = fmt.Errorf("%w; if any member was started from an old copy, tokens may have been issued twice: keep this directory, and see 'Old copies of a data directory' in docs/operate/backup.md; otherwise %s", err, advice)
 	default:
 		return err
 	}

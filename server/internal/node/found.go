@@ -119,7 +119,7 @@ func (i *identity) decide(p *peer.Plan) bool {
 }
 
 // founding is a new node that looks for the other founders (D7). Why it is
-// done so, and what each crash leaves, is in docs/decisions/membership.md.
+// done so, and what each crash leaves, is in server/internal/node/decisions.md.
 type founding struct {
 	newcomer
 	plan *peer.Plan // this node's own, if it is the one that makes it

@@ -33,8 +33,8 @@ import org.junit.jupiter.params.provider.ValueSource;
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 class PageTest {
   private static final Path CLIENT = Path.of("..").toAbsolutePath().normalize();
-  private static final Path PAGE = CLIENT.resolve("../../docs/java.md");
-  private static final Path SPRING_PAGE = CLIENT.resolve("../../docs/spring.md");
+  private static final Path PAGE = CLIENT.resolve("../../docs/clients/java.md");
+  private static final Path SPRING_PAGE = CLIENT.resolve("../../docs/clients/spring.md");
   private static final String QUICK_START = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 
   private static final String JAVAC =
