@@ -186,9 +186,10 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 fmt: ## format all Go files
 	git ls-files '*.go' | xargs gofmt -w
 
-generate: ## regenerate the code derived from the .proto files
+generate: ## regenerate the code derived from the .proto files, and the manual's tables
 	@internal/tools/require 'make generate' jq=jq protoc=protobuf-compiler
 	internal/tools/generate
+	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./internal/tidy -write-tables
 
 bench: bench-programs ## compare with etcd, ZooKeeper and Redis, then measure scale and gates (BENCHFLAGS=-help)
 	@internal/tools/require 'make bench' redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java

@@ -1,5 +1,5 @@
 // Command chaos injects faults into a cluster of real processes, and checks the
-// results from outside. Run it with make chaos; docs/internals/testing.md describes the faults
+// results from outside. Run it with make chaos; README.md describes the faults
 // and the checks.
 //
 // It starts three and then five servers, and several clients, each in its own network

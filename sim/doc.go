@@ -5,7 +5,7 @@
 // The node loop, the state machines, the client's session machine and the gate rules are
 // production code. The rest is under internal: world (clocks, processes, disks, network),
 // workload (clients, operator, fault schedule), check, and bugs. Package explore
-// complements this with an exhaustive search. See docs/internals/testing.md.
+// complements this with an exhaustive search. See README.md.
 //
 // # Differences from a real server
 //

@@ -5,7 +5,7 @@ package sim
 import "holdfast/internal/planted"
 
 // Plant enables the named bug in all later runs; "" enables none. It panics if
-// this build does not have the bug: docs/internals/testing.md says how to compile the bugs in.
+// this build does not have the bug: sim/README.md says how to compile the bugs in.
 func Plant(bug string) {
 	if err := planted.Plant(bug); err != nil {
 		panic(err)

@@ -10,14 +10,21 @@
 // corrupt data. gocron neither passes a token to a job nor tells it of a lost lock.
 // [Locker.Task] does both: it passes the grant and a context that ends with the lock.
 //
-// # Running once per period
+// # Running each occurrence once
 //
 // gocron releases the lock when a run ends. If two machines' clocks differ by more
-// than the job's duration, both run it in turn. To prevent this, the Holdfast service
-// can keep the lock closed for 0.9 of the period from the grant, whatever the result:
+// than the job's duration, both run it in turn. gocron does not tell a locker which
+// occurrence is due. To prevent the second run, use no distributed locker, and take the
+// lock inside the job with a key that names the occurrence:
 //
-//	once, err := cluster.AcquireOptions{OncePer: time.Hour}.Option()
-//	locker := gocronlock.Fenced(client.Locker(), once)
+//	today := time.Now().UTC().Format(time.DateOnly)
+//	once, err := cluster.AcquireOptions{OnceFor: today}.Option()
+//	err = client.Locker().Run(ctx, "billing", bill, once) // ErrClosed if it has run
+//
+// # Keeping a minimum interval
+//
+// A locker with the option OncePer keeps the lock closed for 0.9 of that period from
+// the grant. Do not use it for a schedule, because a late run cancels the next one.
 //
 // With RetryFailed, the lock stays open after a run that failed or that gocron
 // skipped after locking. This requires [Locker.Task], which reports the result. For

@@ -3,8 +3,6 @@
 package main
 
 import (
-	"context"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,27 +14,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-
-	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/servecmd"
-	"holdfast/internal/testkit/servertest"
-	"holdfast/server"
-	"holdfast/server/tlsfiles"
-	"holdfast/server/tlsfiles/tlstest"
 )
-
-// operating is the page for operators.
-func operating(t *testing.T) string {
-	t.Helper()
-	text, err := os.ReadFile("../../docs/operate/monitoring.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
-}
 
 // block is the page's first block of a language.
 func block(t *testing.T, page, language string) string {
@@ -49,98 +29,12 @@ func block(t *testing.T, page, language string) string {
 	return text + "\n"
 }
 
-var metricName = regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)")
-
-// The page has every metric of a real server, and no other.
-func TestOperatingHasEveryMetric(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	ca := tlstest.NewCA(t, "test")
-	cert, key, caFile := ca.Write(dir, "server", tlstest.Certificate{})
-	reg := prometheus.NewRegistry()
-	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s := servertest.Start(t, server.Config{Registry: reg, TLS: tlsfiles.Files{Cert: cert, Key: key}})
-	set, err := tlsfiles.Open(tlsfiles.Files{CA: caFile}, tlsfiles.Options{Role: tlsfiles.Client})
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Metrics with labels show once they have a value.
-	c, err := cluster.Dial(t.Context(), s.Addr(), &cluster.Options{TLSNow: set.Client})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close(context.Background())
-	takes(t, c, "a", cluster.AcquireOptions{})
-	_ = c.ExpelSession(t.Context(), 1, "a test")
-	_, _ = c.Status(t.Context())
-	// The metrics about identities need a policy, and a caller that may read every lock.
-	if _, err := c.ApplyPolicy(t.Context(), `
-roles: {admin: [{allow: operate, locks: "*"}], monitor: [{allow: read, locks: "*"}]}
-identities: {ops: {roles: admin, tokens: ops-3f9c1e7a5b8d2046c1e7}, anonymous: {roles: monitor, quotas: {sessions: 5}}}`, ""); err != nil {
-		t.Fatal(err)
-	}
-
-	known := metricsOf(t, reg, s.Addr(), set.Client())
-	listed := map[string]bool{}
-	for _, m := range metricName.FindAllStringSubmatch(operating(t), -1) {
-		if listed[m[1]] {
-			t.Errorf("%s is listed twice", m[1])
-		}
-		listed[m[1]] = true
-		if !known[m[1]] {
-			t.Errorf("docs/operate/monitoring.md lists %s, which no server has", m[1])
-		}
-	}
-	for name := range known {
-		switch {
-		case strings.HasPrefix(name, "holdfast_") && !listed[name]:
-			t.Errorf("docs/operate/monitoring.md does not list %s", name)
-		case !strings.HasPrefix(name, "holdfast_") && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") && !strings.HasPrefix(name, "promhttp_"):
-			t.Errorf("the metric %s has a name of its own kind", name)
-		}
-	}
-	if len(listed) < 25 {
-		t.Errorf("only %d metrics are listed", len(listed))
-	}
-}
-
-// metricsOf names the metrics of a server: those that it could show, and those
-// that it shows.
-func metricsOf(t *testing.T, reg *prometheus.Registry, addr string, secure *tls.Config) map[string]bool {
-	t.Helper()
-	described := make(chan *prometheus.Desc, 1000)
-	go func() { reg.Describe(described); close(described) }()
-	known := map[string]bool{}
-	for d := range described {
-		_, rest, _ := strings.Cut(d.String(), `fqName: "`)
-		name, _, _ := strings.Cut(rest, `"`)
-		known[name] = true
-	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: secure}}
-	defer client.CloseIdleConnections()
-	res, err := client.Get("https://" + addr + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode != http.StatusOK {
-		t.Fatalf("GET /metrics: %d, %v", res.StatusCode, err)
-	}
-	for _, line := range strings.Split(string(text), "\n") {
-		if name, ok := strings.CutPrefix(line, "# TYPE "); ok {
-			known[strings.Fields(name)[0]] = true
-		}
-	}
-	return known
-}
-
 // The page's configuration starts a server, with a directory and a port of the
 // test's own.
 func TestOperatingConfiguration(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	text := block(t, operating(t), "yaml")
+	text := block(t, readFile("../../docs/reference/configuration.md"), "yaml")
 	text = strings.Replace(text, "/var/lib/holdfast", filepath.Join(dir, "data"), 1)
 	text = strings.Replace(text, "127.0.0.1:7433", "127.0.0.1:0", 1)
 	path := filepath.Join(dir, "holdfast.yaml")
@@ -208,7 +102,7 @@ func TestOperatingUnitAndContainer(t *testing.T) {
 // The log lines on the page are in the server's source.
 func TestOperatingLogLines(t *testing.T) {
 	t.Parallel()
-	_, logs, _ := strings.Cut(operating(t), "\n## Logs\n")
+	_, logs, _ := strings.Cut(readFile("../../docs/operate/monitoring.md"), "\n## Logs\n")
 	logs, _, _ = strings.Cut(logs, "\n## ")
 	var source strings.Builder
 	var files []string

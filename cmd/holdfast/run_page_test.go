@@ -13,8 +13,8 @@ import (
 	"holdfast/internal/cli/exit"
 )
 
-// A recipeShell runs the sh blocks of docs/guides/jobs.md unchanged. The programs that they name
-// append their command line and token to the file "log", and fail while "broken" exists.
+// A recipeShell runs the sh blocks of the pages on jobs and pipelines unchanged.
+// The programs that they name append their command line and token to the file "log", and fail while "broken" exists.
 type recipeShell struct {
 	*service
 	t        *testing.T
@@ -35,7 +35,8 @@ func newRecipeShell(t *testing.T) *recipeShell {
 // blocks returns the n sh blocks under a heading.
 func (r *recipeShell) blocks(heading string, n int) (blocks []string) {
 	r.t.Helper()
-	_, section, _ := strings.Cut(readFile("../../docs/guides/jobs.md"), "# "+heading+"\n")
+	pages := readFile("../../docs/guides/jobs.md") + readFile("../../docs/guides/pipelines.md")
+	_, section, _ := strings.Cut(pages, "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, m[1])

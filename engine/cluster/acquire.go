@@ -88,7 +88,7 @@ func (o AcquireOptions) Option() (holdfast.HoldOption, error) {
 	return holdfast.WithExtension(&extension{o}), nil
 }
 
-// maxValue is the longest value of a lock, in bytes (docs/internals/architecture.md).
+// maxValue is the longest value of a lock, in bytes (docs/reference/api.md).
 const maxValue = 4096
 
 // check refuses what makes no sense together, where the client can say it

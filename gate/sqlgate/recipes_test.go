@@ -106,8 +106,10 @@ func mariaClient(s serverShop) (arm, write string, run func(script, token string
 			"mariadb", "--no-defaults", "-uroot", "-h127.0.0.1", fmt.Sprint("-P", mariatest.Shared(s.T).Port()), path.Base(s.dsn))
 	}
 	blocks := codeBlocks(s.T, "mariadb", "Other languages", "sql")
-	s.must(run(blocks[0], ""))
-	return blocks[1], blocks[2], run
+	procedures, err := os.ReadFile("../../deploy/mariadb/procedures.sql")
+	s.must(err)
+	s.must(run(string(procedures), ""))
+	return blocks[0], blocks[1], run
 }
 
 func mariaRecipe(t *testing.T, lock string) recipe {

@@ -119,6 +119,7 @@ var allowedInTests = map[string][]string{
 	"internal/client":   {"engine/memlock"},
 	"internal/compat":   with(product, "idempotency", "internal/cli", "internal/node/policy"),
 	"internal/foreign":  {"server/tlsfiles"},
+	"internal/tidy":     {"internal/cli", "server"},
 	"server":            {"engine/cluster"},
 	"shard":             {"server", "gate"},
 	"sim":               {"engine/memlock"},

@@ -109,3 +109,13 @@ func TestCitedPagesExist(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexListsEveryPage(t *testing.T) {
+	pages := tracked(t, "docs/*.md")
+	for name := range pages {
+		page := strings.TrimPrefix(name, "docs/")
+		if page != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+page+")") {
+			t.Errorf("docs/README.md does not list %s", page)
+		}
+	}
+}

@@ -41,16 +41,6 @@ func TestReadmeExample(t *testing.T) {
 	}
 }
 
-// TestReadmeJava checks that the README's Java code is from the Spring guide, whose code is run.
-func TestReadmeJava(t *testing.T) {
-	pages := tracked(t, "*.md")
-	guide := strings.Join(strings.Fields(pages["docs/clients/spring.md"]), " ")
-	_, code, found := strings.Cut(pages["README.md"], "```java\n")
-	if code, _, _ = strings.Cut(code, "```"); !found || !strings.Contains(guide, strings.Join(strings.Fields(code), " ")) {
-		t.Errorf("the README's Java code is not in the guide:\n%s", code)
-	}
-}
-
 // TestGoGuideExamples checks that the Go code of docs/clients/go.md is the code that package
 // examples tests.
 func TestGoGuideExamples(t *testing.T) {

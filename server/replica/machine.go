@@ -49,7 +49,7 @@ type Config struct {
 	Supports uint32
 }
 
-// Limits of what raft keeps in flight (docs/internals/architecture.md: no frame exceeds 4 MiB).
+// Limits of what raft keeps in flight (server/README.md: no frame exceeds 4 MiB).
 const (
 	maxAppendBytes      = 1 << 20
 	maxInflightAppends  = 64

@@ -53,7 +53,7 @@
 //
 // To show that a protocol rule is needed, [Config] can remove it: with lease.Weakening
 // on the server, with [ClientWeakening] on the client, or with [Rewrite], which changes
-// a command before core applies it. docs/internals/testing.md lists the limits of the search,
+// a command before core applies it. README.md lists the limits of the search,
 // and the test that notices the removal of each rule. With all rules in place, the
 // latest expiry that the search finds is at 1.7 T.
 //

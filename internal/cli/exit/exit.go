@@ -11,21 +11,23 @@ import (
 )
 
 // Exit codes of all subcommands. They follow sysexits.h, and the shell from 126 up.
+// make generate copies the comments to the manual.
 const (
-	OK            = 0
-	Failure       = 1  // refused, or failed for a reason without a code
-	Usage         = 64 // EX_USAGE
-	Missing       = 66 // EX_NOINPUT: no such lock or session
-	Unreachable   = 69 // EX_UNAVAILABLE: no server reachable
-	Conflict      = 75 // EX_TEMPFAIL: not acquired
-	Permanent     = 78 // EX_CONFIG: a server that fails so at each start
-	Lost          = 79 // the lock was lost while the command ran
-	Unmet         = 80 // sim: nothing violated, but a situation was never met
-	TokenEnded    = 81 // a token whose grant has ended
-	TokenForeign  = 82 // a token that the service did not mint, or sign
-	NotExecutable = 126
-	NotFound      = 127
-	Signal        = 128 // + signal number
+	OK            = 0   // success
+	Failure       = 1   // refused or failed; see stderr
+	Usage         = 64  // invalid flags, arguments or configuration
+	Missing       = 66  // no such lock, value, session or backup file
+	Unreachable   = 69  // no server is reachable, TLS failed, or there is no quorum
+	Hung          = 70  // serve: the node hung for 10 s; restart it, and report it with the log
+	Conflict      = 75  // the lock is held or closed, or a limit is reached
+	Permanent     = 78  // serve: a failure that a restart will not fix; see the last log lines
+	Lost          = 79  // the lock was lost while the command ran
+	Unmet         = 80  // sim: no violation, but a required situation never occurred
+	TokenEnded    = 81  // the token's grant has ended, or the etcd key does not hold its lock
+	TokenForeign  = 82  // the token was not issued by this service
+	NotExecutable = 126 // the command is not executable
+	NotFound      = 127 // the command was not found
+	Signal        = 128 // is added to the number of the signal that ended the command
 )
 
 // Help lists the exit codes of most commands.

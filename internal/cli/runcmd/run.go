@@ -137,7 +137,7 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	f.waitFlags.register(cmd)
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
-	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "run at most once per period across all hosts; later attempts exit with 75 immediately")
+	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "minimum interval: close the lock for 0.9 of this time from the grant; for a schedule, use --once-for")
 	fs.StringVar(&f.onceFor, "once-for", "", "run at most once for this `key` across all hosts, such as a date; at most 128 bytes")
 	durationFlag(cmd, &f.remember, "remember", time.Second, maxPeriod, "with --once-for: how long the service remembers this run (default 45d)")
 	flags.AddBool(fs, &f.retryFailed, "retry-failed", "with --once-for or --once-per: a run that failed may be repeated")

@@ -63,7 +63,7 @@ finds in ` + simShrinkTime.String() + ` and a replay command. That command may r
 --clients, --locks, --servers, --faulty, --skip, --variant and --until.
 
 sim needs no server, opens no port and writes only the --transcript file. See
-docs/internals/testing.md for the checkers, the transcript format and the simulator's limits.
+sim/README.md for the checkers, the transcript format and the simulator's limits.
 
 ` + simExitTable,
 		Example: "  holdfast sim --seed 42\n  holdfast sim --seed 42 --transcript run.txt\n  holdfast sim --seeds 1000\n" +

@@ -20,7 +20,7 @@ var (
 
 // moveSteps returns the numbered steps of the documented move.
 func moveSteps(t *testing.T) []string {
-	_, section, _ := strings.Cut(string(must(os.ReadFile("../../../docs/guides/etcd-api.md"))(t)), "\n### Moving from etcd\n")
+	_, section, _ := strings.Cut(string(must(os.ReadFile("../../../docs/guides/patroni.md"))(t)), "\n## Moving from etcd\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	return listItem.FindAllString(section, -1)
 }
