@@ -20,7 +20,7 @@ var checks = []check{
 	{"Slots", checkSlots},
 	{"LockNames", checkLockNames},
 
-	// The mark (docs/internals/architecture.md).
+	// The mark (internal/README.md).
 	{"MarkSurvivesReopen", checkReopen},
 	{"FailedWritesKeepTheMark", checkFailedWrites},
 	{"FirstWritePins", checkFirstWrite},

@@ -92,7 +92,7 @@ export class Client implements AsyncDisposable {
     }
   }
 
-  /** Runs `work` at most once per period among all clients. Resolves to false if it is running or has run. */
+  /** Runs `work` and closes the lock for 0.9 of the period. Resolves to false if it is held or closed. */
   async runOnce(name: string, options: RunOnceOptions, work: Work<Grant, unknown>): Promise<boolean> {
     const plan = planOnce(name, options);
     checkFunction("the callback", work);

@@ -1,4 +1,4 @@
-// Checks the types of every example in docs/clients/typescript.md and its two subpages, and runs it.
+// Checks the types of every example in docs/clients/typescript.md and its subpage, and runs it.
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -33,7 +33,7 @@ const orms = {
   postgres: [`import postgres from "postgres"; const sql = postgres();`, "(tx) => tx`UPDATE invoice SET paid = true`"],
 };
 
-const [first, ...others] = ["", "-orms", "-testing"].flatMap((topic) => examplesOf(`docs/clients/typescript${topic}.md`));
+const [first, ...others] = ["", "-orms"].flatMap((topic) => examplesOf(`docs/clients/typescript${topic}.md`));
 const titled = (title) => others.find((code) => code.toLowerCase().startsWith(`// ${title}`));
 /** The examples that begin with a title stand alone. The others continue the first. */
 const continuations = others.filter((code) => !code.startsWith("// "));
