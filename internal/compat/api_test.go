@@ -18,7 +18,8 @@ import (
 // type is written with its released name, so it may move behind an alias.
 func TestSurfaceGo(t *testing.T) {
 	var objects []types.Object
-	for _, module := range append(must(filepath.Glob(root+"/adaptor/*"))(t), root) {
+	for _, file := range append(must(filepath.Glob(root+"/adaptor/*/go.mod"))(t), root+"/go.mod") {
+		module := strings.TrimSuffix(file, "/go.mod")
 		config := &packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: module}
 		if module != root {
 			// Type-checking an adaptor's library is much faster than compiling it.

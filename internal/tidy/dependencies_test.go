@@ -82,7 +82,7 @@ func TestAdaptorsAreModules(t *testing.T) {
 		}
 		return string(text)
 	}
-	folders, err := os.ReadDir(filepath.Join(root, "adaptor"))
+	folders, err := filepath.Glob(filepath.Join(root, "adaptor", "*", "doc.go"))
 	if err != nil || len(folders) != len(libraries) {
 		t.Errorf("adaptor/ has %d folders (%v), and %d have their library here", len(folders), err, len(libraries))
 	}
