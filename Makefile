@@ -20,10 +20,10 @@ CLIENTS ?= python node java
 MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
-# Compiling takes most of a first run. Omitting DWARF saves an eighth of that, and a larger
-# heap for the compiler as much again. make check runs vet's analyzers. All targets share
-# these flags, so that no package compiles twice. For a debugger, use plain go build.
-FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=400' -vet=off
+# Compiling takes most of a first run, so omit DWARF, and let the compiler collect garbage
+# only when it nears 2 GiB. make check runs vet's analyzers. All targets share these flags,
+# so that no package compiles twice. For a debugger, use plain go build.
+FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -vet=off
 export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env GOFLAGS 2>/dev/null)))
 LINK = -ldflags '-w -X main.version=$(VERSION)'
 
