@@ -75,6 +75,7 @@ test-virtual: test-runner ## run only the tests that use virtual time
 test-runner:
 	@$(GO) build -C internal/tools -o ../../bin/testrun ./testrun
 
+REQUIRE_MYSQL := internal/tools/require-conda --prefix databases mysqld=mysql-server=8.4
 PATRONI_NEEDS := patroni=patroni initdb=postgresql /usr/lib/python3/dist-packages/etcd=python3-etcd
 ETCD_CLIENTS  := internal/compat/etcdclients/testdata
 
@@ -86,6 +87,7 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
 	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
 	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client jnativescan=openjdk=25
+	@$(REQUIRE_MYSQL) mongod=mongodb=8
 	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client
 	@internal/tools/require-venv
 	$(NODE_CLIENT_DEPS)
@@ -172,7 +174,7 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/ormtest/python bench/clients internal/compat/clients
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python bench/clients examples/python internal/compat/clients
@@ -213,6 +215,7 @@ bench-shards: build ## measure how fast shards move after a join or a crash, and
 
 bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server
+	@$(REQUIRE_MYSQL)
 	$(GO) run ./bench/gates
 
 bench-clients: bench-programs ## compare each client's lock, and a whole fenced job, with its language's usual locks (9 minutes; CLIENTFLAGS=-help)

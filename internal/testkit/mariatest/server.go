@@ -17,29 +17,31 @@ import (
 	"holdfast/internal/harness/proc"
 )
 
-// A Server is one running MariaDB.
+// A Server is one running MariaDB or MySQL.
 type Server struct {
 	dir    string // data in data/, the socket in the directory itself
 	port   int
 	free   func() // gives the port back
 	server proc.Program
+
+	isMySQL bool
 }
 
-// Start makes a server and starts it. Each option is a server setting
+// Start makes a MariaDB server and starts it. Each option is a server setting
 // ("--log-bin"). The caller calls Stop.
-func Start(options ...string) (*Server, error) { return start(false, options) }
+func Start(options ...string) (*Server, error) { return start((*Server).create, false, options) }
 
 // StartOnDisk is Start for measurements: the data is below the temporary
 // directory (TMPDIR).
-func StartOnDisk(options ...string) (*Server, error) { return start(true, options) }
+func StartOnDisk(options ...string) (*Server, error) { return start((*Server).create, true, options) }
 
-func start(onDisk bool, options []string) (*Server, error) {
+func start(create func(*Server, bool, []string) error, onDisk bool, options []string) (*Server, error) {
 	addrs, free, err := port.Reserve(1)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{port: int(netip.MustParseAddrPort(addrs[0]).Port()), free: free}
-	if err = s.create(onDisk, options); err == nil {
+	if err = create(s, onDisk, options); err == nil {
 		err = s.Run()
 	}
 	if err != nil {
@@ -103,6 +105,9 @@ func (s *Server) awaitReady() error {
 
 // openTCP lets root in over the loopback, as over the socket.
 func (s *Server) openTCP() error {
+	if s.isMySQL {
+		return nil // its data directory already has that user
+	}
 	return s.exec("CREATE OR REPLACE USER root@127.0.0.1", "GRANT ALL ON *.* TO root@127.0.0.1 WITH GRANT OPTION")
 }
 

@@ -27,8 +27,15 @@ func query(t *testing.T, db *sql.DB, text string) (answer string) {
 // The server answers on both ways, keeps what was committed over a crash, and
 // gives each test a database of its own.
 func TestServer(t *testing.T) {
-	s := mariatest.Shared(t)
+	t.Run("MariaDB", func(t *testing.T) { testServer(t, mariatest.Shared(t), true) })
+	t.Run("MySQL", func(t *testing.T) { testServer(t, mariatest.SharedMySQL(t), false) })
+}
+
+func testServer(t *testing.T, s *mariatest.Server, isMariaDB bool) {
 	first, second := open(t, s.Database(t)), open(t, s.Database(t))
+	if version := query(t, first, `SELECT version()`); strings.Contains(version, "MariaDB") != isMariaDB {
+		t.Errorf("the server's version is %s", version)
+	}
 	name := query(t, first, `SELECT database()`)
 	if other := query(t, second, `SELECT database()`); other == name {
 		t.Errorf("two tests share the database %s", name)

@@ -8,35 +8,52 @@ import (
 	"testing"
 )
 
-// shared is the server of this test binary.
-var shared struct {
+// A sharedServer is started by the first test that needs it.
+type sharedServer struct {
 	once   sync.Once
 	server *Server
 	err    error
-	made   atomic.Int64 // databases
 }
 
-// Shared returns the server that the tests of this binary share; the first call
-// starts it. It needs [Main].
+var (
+	sharedMariaDB, sharedMySQL sharedServer
+	databaseCount              atomic.Int64
+)
+
+func (s *sharedServer) get(t testing.TB, start func(...string) (*Server, error)) *Server {
+	t.Helper()
+	s.once.Do(func() { s.server, s.err = start() })
+	if s.err != nil {
+		t.Fatal(s.err)
+	}
+	return s.server
+}
+
+// Shared returns the MariaDB server that the tests of this binary share; the first
+// call starts it. It needs [Main].
 func Shared(t testing.TB) *Server {
 	t.Helper()
-	shared.once.Do(func() { shared.server, shared.err = Start() })
-	if shared.err != nil {
-		t.Fatal(shared.err)
-	}
-	return shared.server
+	return sharedMariaDB.get(t, Start)
 }
 
-// Main calls run, which runs the tests, and stops the shared server. It returns
+// SharedMySQL is [Shared] for MySQL.
+func SharedMySQL(t testing.TB) *Server {
+	t.Helper()
+	return sharedMySQL.get(t, StartMySQL)
+}
+
+// Main calls run, which runs the tests, and stops the shared servers. It returns
 // the exit code.
 func Main(run func() int) int {
 	code := run()
-	if shared.server == nil {
-		return code
-	}
-	if err := shared.server.Stop(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return max(code, 1)
+	for _, server := range []*Server{sharedMariaDB.server, sharedMySQL.server} {
+		if server == nil {
+			continue
+		}
+		if err := server.Stop(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			code = max(code, 1)
+		}
 	}
 	return code
 }
@@ -45,7 +62,7 @@ func Main(run func() int) int {
 // the server is.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
-	name := fmt.Sprintf("test_%d", shared.made.Add(1))
+	name := fmt.Sprintf("test_%d", databaseCount.Add(1))
 	if err := s.exec("CREATE DATABASE " + name + " CHARACTER SET utf8mb4"); err != nil {
 		t.Fatal(err)
 	}
