@@ -95,6 +95,7 @@ deps: ## check for the programs that test-all needs; as root on Debian, install 
 	internal/tools/web/install $(ETCD_CLIENTS)
 	internal/tools/web/install clients/node/test/runtimes
 	clients/ormtest/node/install
+	clients/recipetest/install
 	@internal/tools/require 'the Java client' $(JAVA_NEEDS)
 	clients/java/build
 
@@ -152,7 +153,7 @@ compat: venv ## compare the Go, Python, TypeScript and Java APIs, commands, prot
 check test-simulator: export GOGC = 400
 check test-simulator: export GOMEMLIMIT = 3GiB
 
-CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install)
+CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install recipetest/install)
 
 check: ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
 	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
@@ -177,7 +178,8 @@ check: ## check compatibility, formatting, lint, types, other platforms, imports
 	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/ormtest/python bench/clients internal/compat/clients
-	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python bench/clients examples/python internal/compat/clients
+	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients examples/python internal/compat/clients
+	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
