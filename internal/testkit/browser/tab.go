@@ -140,8 +140,25 @@ func (t *Tab) Go(address string) error {
 	return t.do(chromedp.Navigate(address))
 }
 
-// Reload loads the page again.
-func (t *Tab) Reload() error { return t.do(chromedp.Reload()) }
+// Reload loads the page again. The browser learns of a change of the URL's fragment later
+// than the page does, and would reload the earlier URL, so Reload first waits until they agree.
+func (t *Tab) Reload() error {
+	ctx, cancel := context.WithTimeout(t.ctx, limit)
+	defer cancel()
+	for {
+		address, err := Eval[string](t, "location.href")
+		if err != nil {
+			return err
+		}
+		history, err := chromedp.Run(ctx, chromedp.NavigationEntries())
+		if err != nil {
+			return fmt.Errorf("waiting for %s to enter the history: %w", address, err)
+		}
+		if history.Entries[history.CurrentIndex].URL == address {
+			return t.do(chromedp.Reload())
+		}
+	}
+}
 
 // Eval evaluates a JavaScript expression in the page, awaiting it if it is a
 // promise, and decodes its JSON value into T.

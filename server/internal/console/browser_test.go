@@ -113,6 +113,7 @@ func (s scenario) markup() {
 	s.clients.send(request)
 	s.find("<img")
 	s.click("tbody a")
+	s.shows(holders, "<b>label</b>")
 	check(s.t, s.Reload())
 	s.shows("main", name, "<b>label</b>", "<i>host</i>", `<script>é\u202e`)
 	s.click(holders + " button")
