@@ -144,11 +144,12 @@ func heavyMessageFaults(w *workload.Workload) bool {
 	return w.Rates[spec.Drop]+w.Rates[spec.Delay] > 2000
 }
 
-// recentPeerLoss reports whether a targeted fault has recently dropped a Raft message.
+// recentPeerLoss reports whether a Raft message was dropped recently. A leader that has only a
+// bare majority then commits nothing until its next heartbeat.
 func recentPeerLoss(w *workload.Workload, within time.Duration) bool {
 	for _, from := range w.Servers {
 		for _, to := range w.Servers {
-			if l := w.Net.Link(&from.Process, &to.Process); l.Missed > 0 && w.Now-l.MissedAt <= within {
+			if l := w.Net.Link(&from.Process, &to.Process); l.DroppedAt > 0 && w.Now-l.DroppedAt <= within {
 				return true
 			}
 		}

@@ -30,6 +30,8 @@ type link struct {
 	// Missed counts the recent messages that targeted faults dropped, the last at MissedAt.
 	Missed   int
 	MissedAt time.Duration
+	// DroppedAt is when it last lost a message without being cut, or 0.
+	DroppedAt time.Duration
 }
 
 // NoteLoss records a dropped message. Two in a row count as a cut, because a client notices each
@@ -141,6 +143,9 @@ func (n *network) Send(what Traffic, from, to *Process, arrive, lost func()) {
 		gone = true
 	}
 	if gone {
+		if l.Cuts == 0 {
+			l.DroppedAt = w.Now
+		}
 		if lost != nil && n.Rng.IntN(2) == 0 {
 			w.After(random.Between(n.Rng, time.Millisecond, w.TTL/2), lost)
 		}
