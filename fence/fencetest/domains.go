@@ -2,6 +2,7 @@ package fencetest
 
 import (
 	"errors"
+	"slices"
 
 	"holdfast/fence"
 )
@@ -101,20 +102,25 @@ func (w *world) moveRefused(g Gate, m fence.Move) {
 }
 
 func checkMoveRefused(w *world) {
-	g := w.open(Options{Slots: 2})
+	g := w.open(Options{Slots: w.slots()})
 	slot1 := but(exclusive(4), func(t *fence.Token) { t.Slot = 1 })
 	w.moveRefused(g, fence.Move{From: domainA, To: domainB, Token: ofB(1)}) // never armed
 	w.mustArm(g, exclusive(5))
-	w.mustArm(g, slot1)
-	all := []fence.Token{slot1, exclusive(5)}
+	var others []fence.Token
+	if !w.h.ExclusiveOnly {
+		w.mustArm(g, slot1)
+		others = []fence.Token{slot1}
+	}
+	with := func(t fence.Token) []fence.Token { return append(slices.Clone(others), t) }
+	all := with(exclusive(5))
 	forked := but(exclusive(5), func(t *fence.Token) { t.Incarnation = incY })
 	for _, m := range []fence.Move{
 		{From: domainA, Expected: nil, To: domainB, Token: ofB(1)},
-		{From: domainA, Expected: []fence.Token{exclusive(5)}, To: domainB, Token: ofB(1)},
+		{From: domainA, Expected: all[1:], To: domainB, Token: ofB(1)},
 		{From: domainA, Expected: []fence.Token{exclusive(5), exclusive(5)}, To: domainB, Token: ofB(1)},
-		{From: domainA, Expected: []fence.Token{exclusive(4), slot1}, To: domainB, Token: ofB(1)},
-		{From: domainA, Expected: []fence.Token{exclusive(6), slot1}, To: domainB, Token: ofB(1)},
-		{From: domainA, Expected: []fence.Token{forked, slot1}, To: domainB, Token: ofB(1)},
+		{From: domainA, Expected: with(exclusive(4)), To: domainB, Token: ofB(1)},
+		{From: domainA, Expected: with(exclusive(6)), To: domainB, Token: ofB(1)},
+		{From: domainA, Expected: with(forked), To: domainB, Token: ofB(1)},
 		{From: domainB, Expected: all, To: domainA, Token: exclusive(9)},
 		{From: domainA, Expected: all, To: domainA, Token: exclusive(9)},
 		{From: domainA, Expected: all, To: domainB, Token: exclusive(9)},

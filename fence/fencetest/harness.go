@@ -28,6 +28,9 @@ type Harness struct {
 	ArmBound time.Duration
 	// Rounds is the number of races between two first writers. Default 200.
 	Rounds int
+	// ExclusiveOnly is for a gate that accepts only exclusive tokens of a lock with one
+	// permit. The checks SharedAllowed and Slots do not apply, and the others use such tokens.
+	ExclusiveOnly bool
 }
 
 // A Resource is a guarded resource under test. It must be safe for concurrent use.
@@ -83,6 +86,9 @@ type Entry struct {
 func Run(t *testing.T, h Harness) {
 	t.Helper()
 	for _, c := range checks {
+		if h.ExclusiveOnly && (c.name == "SharedAllowed" || c.name == "Slots") {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) { c.run(newWorld(t, h)) })
 	}
 }

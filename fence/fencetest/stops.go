@@ -162,6 +162,10 @@ func checkStopFinal(w *world) {
 // token out (E5).
 func checkCrowd(w *world) {
 	const crowd = 6
+	older, options := sharedToken(1), Options{AllowShared: true}
+	if w.h.ExclusiveOnly {
+		older, options = exclusive(1), Options{}
+	}
 	type end struct {
 		writes int
 		err    error
@@ -171,8 +175,8 @@ func checkCrowd(w *world) {
 	quit := make(chan struct{})
 	defer stop.Do(func() { close(quit) })
 	for range crowd {
-		g := w.open(Options{AllowShared: true})
-		w.mustArm(g, sharedToken(1))
+		g := w.open(options)
+		w.mustArm(g, older)
 		go func() {
 			var e end
 			for e.err == nil {
@@ -182,7 +186,7 @@ func checkCrowd(w *world) {
 					return
 				default:
 				}
-				err := g.Write(w.ctx, Write{Token: sharedToken(1), Value: "crowd"})
+				err := g.Write(w.ctx, Write{Token: older, Value: "crowd"})
 				if err == nil {
 					e.writes++
 				} else if !errors.Is(err, fence.ErrUndrained) { // another of the crowd was in the way
@@ -198,7 +202,7 @@ func checkCrowd(w *world) {
 			ends <- e
 		}()
 	}
-	newer := w.open(Options{AllowShared: true})
+	newer := w.open(options)
 	for range crowd / 2 { // the crowd is at work
 		<-writing
 	}
@@ -211,14 +215,14 @@ func checkCrowd(w *world) {
 	written := 0
 	for range crowd {
 		e := <-ends
-		w.wantStale("a writer of the crowd", e.err, sharedToken(1), exclusive(2))
+		w.wantStale("a writer of the crowd", e.err, older, exclusive(2))
 		written += e.writes
 	}
 	ledger := w.resource.Ledger(w)
 	if len(ledger) != written || armed != written {
 		w.Fatalf("the ledger had %d entries when Arm returned and has %d now; the crowd wrote %d: want all the same", armed, len(ledger), written)
 	}
-	if i := slices.IndexFunc(ledger, func(e Entry) bool { return e.Token != sharedToken(1) }); i >= 0 {
-		w.Fatalf("entry %d of the ledger has token %s, want %s", i, ledger[i].Token, sharedToken(1))
+	if i := slices.IndexFunc(ledger, func(e Entry) bool { return e.Token != older }); i >= 0 {
+		w.Fatalf("entry %d of the ledger has token %s, want %s", i, ledger[i].Token, older)
 	}
 }

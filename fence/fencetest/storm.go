@@ -31,20 +31,19 @@ type cut struct {
 const (
 	stormWorkers = 8
 	stormCalls   = 12
-	stormSlots   = 2
 )
 
 func checkStorm(w *world) {
 	s := &storm{world: w, accepted: map[string]fence.Token{}, refused: map[string]error{}, best: map[uint32]fence.Token{}}
 	var calls []func()
 	for worker := range stormWorkers {
-		g := w.open(Options{Slots: stormSlots})
+		g := w.open(Options{Slots: w.slots()})
 		calls = append(calls, func() { s.work(g, worker) })
 	}
 	together(calls...)
 	s.verify()
 	for slot, t := range s.best {
-		if mark := w.show(w.open(Options{Slots: stormSlots})).Mark(domainA, slot); mark != t {
+		if mark := w.show(w.open(Options{Slots: w.slots()})).Mark(domainA, slot); mark != t {
 			w.Fatalf("slot %d: the mark is %s, but the highest token that was let in is %s", slot, mark, t)
 		}
 	}
@@ -60,7 +59,7 @@ func (s *storm) work(g Gate, worker int) {
 		return seed % n
 	}
 	for i := range stormCalls {
-		t := but(exclusive(1+uint64(i)/2+next(5)), func(t *fence.Token) { t.Slot = uint32(next(stormSlots)) })
+		t := but(exclusive(1+uint64(i)/2+next(5)), func(t *fence.Token) { t.Slot = uint32(next(uint64(s.slots()))) })
 		if next(3) == 0 {
 			s.armed(g, t, g.Arm(s.ctx, t))
 			continue

@@ -69,6 +69,14 @@ func (w *world) open(o Options) Gate {
 	return g
 }
 
+// slots is the number of permits for a check that uses several if the gate has them.
+func (w *world) slots() uint32 {
+	if w.h.ExclusiveOnly {
+		return 1
+	}
+	return 2
+}
+
 // exclusive makes a token of the usual lock, domain and incarnation.
 func exclusive(number uint64) fence.Token {
 	return fence.Token{Domain: domainA, Incarnation: incX, Lock: lockName, Mode: fence.Exclusive, Number: number}
