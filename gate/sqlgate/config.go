@@ -27,7 +27,7 @@ var (
 	// ErrStatement is wrapped when Do, a Snapshot or a MariaTx rejects a statement.
 	ErrStatement = core.ErrStatement
 	// ErrChanged reports a conflict; call Do again. On SQLite, another write with the
-	// same token committed after the callback's snapshot. On PostgreSQL and MariaDB,
+	// same token committed after the callback's snapshot. On the other databases,
 	// there was a serialization failure or deadlock.
 	ErrChanged = core.ErrChanged
 	// ErrSnapshotClosed is returned by a Snapshot after its function ended.
@@ -37,7 +37,8 @@ var (
 	ErrTransaction = core.ErrTransaction
 	// ErrAborted is wrapped when PostgreSQL rolled the transaction back, because the
 	// callback ignored a failed statement or the connection was lost. The server closes
-	// the connection of a transaction that is idle for too long.
+	// the connection of a transaction that is idle for too long. On MySQL, it reports a
+	// connection that was lost before the commit.
 	ErrAborted = core.ErrAborted
 	// ErrOutcomeUnknown is wrapped when the commit's result is unknown. Either all
 	// statements were applied or none; read the data to find out.

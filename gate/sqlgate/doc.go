@@ -3,8 +3,8 @@
 //
 // It uses database/sql and imports no driver. There is one type per database, because
 // their callbacks differ: [Gate] for [SQLite] 3.37 or newer in WAL mode, [Postgres]
-// for PostgreSQL 13 or newer, and [MariaDB] for MariaDB 10.6 or newer. MySQL is not
-// supported.
+// for PostgreSQL 13 or newer, [MySQL] for MySQL and MariaDB, and [MariaDB] for shared
+// tokens or several permits on MariaDB.
 //
 // # SQLite
 //
@@ -38,6 +38,11 @@
 // neither holds the gate's locks nor stalls a commit. The next holder ends its
 // transaction. [Postgres.DoTx] does the same for a transaction that an
 // ORM began. Package pgxgate provides the same gate for native pgx.
+//
+// # MySQL
+//
+// [NewMySQL] takes the place of NewPostgres. The transaction locks the mark from its first
+// statement, and the next holder kills its connection if it does not end.
 //
 // # MariaDB
 //

@@ -41,3 +41,9 @@ func (g *MariaDB) SetBetween(f func(ctx context.Context) string) { g.gate.Before
 
 // SetBound changes how long the gate waits, after New has had its own time.
 func (g *MariaDB) SetBound(d time.Duration) { g.gate.Bound = d }
+
+// SetReached has f called at each point of the gate's steps.
+func (g *MySQL) SetReached(f func(ctx context.Context, point string)) { g.gate.Reached = f }
+
+// SetBound changes how long the gate waits, after New has had its own time.
+func (g *MySQL) SetBound(d time.Duration) { g.gate.Bound = d }

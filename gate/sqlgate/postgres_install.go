@@ -5,6 +5,7 @@ import (
 	"database/sql"
 
 	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/mysql"
 	"holdfast/gate/sqlgate/internal/postgres"
 )
 
@@ -103,7 +104,10 @@ func UnguardTableSQL(schema, table string) (string, error) {
 // table or committing. It returns [fence.KindNone] for other errors, and for a valid
 // token that is not yet armed; in that case, arm it and restart the transaction.
 func RefusalKind(err error) fence.Kind {
-	return postgres.RefusalKind(err)
+	if kind := postgres.RefusalKind(err); kind != fence.KindNone {
+		return kind
+	}
+	return postgres.KindOfState(mysql.SQLState(err))
 }
 
 // GuardRefusal converts a guarded table's error to a refusal for a [fence.Reporter].

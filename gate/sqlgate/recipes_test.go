@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,7 +16,6 @@ import (
 	"holdfast/fence/fencetest"
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/harness/venv"
-	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 )
 
@@ -97,26 +95,17 @@ gate.write(token, ("UPDATE invoice SET paid = TRUE WHERE id = ?", [7]))`
 	}, g.Show, undoPayment}
 }
 
-// mariaClient installs the guide's procedures and returns its scripts and a client for them.
-func mariaClient(s serverShop) (arm, write string, run func(script, token string) error) {
+// recipe runs the page's plain SQL. Neither the install nor the calls may depend on the session's sql_mode.
+func (f flavour) recipe(t *testing.T, lock string) recipe {
+	const mode = "SET sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES';\n"
+	s := emptyShop(t, f.shared(t))
 	s.exec(createInvoices)
 	s.exec(insertInvoices)
-	run = func(script, token string) error {
-		return feed(strings.NewReplacer("TOKEN", token, "invoices", s.config.Lock).Replace(script),
-			"mariadb", "--no-defaults", "-uroot", "-h127.0.0.1", fmt.Sprint("-P", mariatest.Shared(s.T).Port()), path.Base(s.dsn))
-	}
-	blocks := codeBlocks(s.T, "mariadb", "Other languages", "sql")
-	procedures, err := os.ReadFile("../../deploy/mariadb/procedures.sql")
-	s.must(err)
-	s.must(run(string(procedures), ""))
-	return blocks[0], blocks[1], run
-}
-
-func mariaRecipe(t *testing.T, lock string) recipe {
-	s := onMariaDB(t)
-	s.config.Lock = lock
-	arm, write, run := mariaClient(s)
-	return recipe{s.tester, func(token string) error { return run(arm+write, token) }, s.another(s.admin).Show, undoPayment}
+	s.must(s.client("root", mode+sqlgate.MySQLInstallSQL()))
+	script := mode + codeBlocks(t, "mysql", "Plain SQL", "sql")[0]
+	return recipe{s.tester, func(token string) error {
+		return s.client(s.name, strings.NewReplacer("TOKEN", token, "invoices", lock).Replace(script))
+	}, s.open(lock).Show, undoPayment}
 }
 
 func psqlRecipe(s *pgShop, c sqlgate.Config, heading, undo string) recipe {
@@ -166,7 +155,7 @@ func offers(lock string) []string {
 		at(6, ".x0.", ".r0."), at(5), at(7),
 		"", "33", " " + high, high + " ", high + "\n", "0" + high, "-" + high, "9223372036854775808@" + rest, strings.ToUpper(high),
 		at(9, "@01", "@00"), at(9, ".x0.", ".x00."), at(9, ".x0.", ".y0."), at(9, ".x0.", ".x4294967296."), at(9, "%3A", ":"), at(9, "%3A", "%3a"),
-		high + "%", high + "%41", high + "%0A", high + "%FF", high + "@", high + strings.Repeat("n", 512),
+		high + "%", high + "%3", high + "%3G", high + "!20", high + "%41", high + "%0A", high + "%FF", high + "@", high + strings.Repeat("n", 512),
 		"9223372036854775807@" + rest,
 	}
 }
@@ -175,7 +164,7 @@ func offers(lock string) []string {
 // and marks of a Go gate.
 func TestRecipesJudgeAsTheGate(t *testing.T) {
 	const lock = "größe:7 a.b@100%"
-	for name, setUp := range map[string]func(*testing.T, string) recipe{"SQLite": sqliteRecipe, "MariaDB": mariaRecipe, "table": tableRecipe, "rows": rowRecipe} {
+	for name, setUp := range map[string]func(*testing.T, string) recipe{"SQLite": sqliteRecipe, "MySQL": mysqlFlavour.recipe, "MariaDB": mariaFlavour.recipe, "table": tableRecipe, "rows": rowRecipe} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := setUp(t, lock)
@@ -205,30 +194,6 @@ func TestRecipesJudgeAsTheGate(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A program in another language and a gate refuse each other's stale writes.
-func TestMariaDBAnotherLanguage(t *testing.T) {
-	s := onMariaDB(t)
-	arm, write, run := mariaClient(s)
-	write = strings.Replace(write, "UPDATE invoice SET paid = TRUE WHERE id = 1", "INSERT INTO ledger (token, value) VALUES ('TOKEN', 'plain')", 1)
-	want := func(state, script string, n uint64) {
-		t.Helper()
-		if err := run(script, token(n).String()); (err == nil) != (state == "") || !strings.Contains(fmt.Sprint(err), state) {
-			t.Errorf("token %d: got %v, want SQLSTATE %q", n, err, state)
-		}
-	}
-	want("ZHF19", write, 33)
-	want("", arm+write, 33)
-	err := s.gate.Write(t.Context(), fencetest.Write{Token: token(33), Value: "late", Inside: func() { want("", "SET autocommit = 0;"+arm, 34) }})
-	s.wantError("an overtaken Do", err, fence.ErrRefused)
-	want("ZHF15", arm, 33)
-	want("ZHF01", write, 33)
-	want("", write, 34)
-	s.must(s.write(35, "by the gate"))
-	want("ZHF01", write, 34)
-	want("2D000", strings.Replace(write, "holdfast_commit", "holdfast_arm", 1), 35)
-	s.wantValues("plain", "plain", "by the gate")
 }
 
 func TestSQLiteAnotherLanguage(t *testing.T) {

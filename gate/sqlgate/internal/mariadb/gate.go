@@ -169,10 +169,14 @@ func (g *Gate) Show(ctx context.Context) (s fence.State, err error) {
 	return s, err
 }
 
-// state reads everything the gate remembers of its lock, in one statement.
-func (g *Gate) state(ctx context.Context, q core.Queryer) (s fence.State, err error) {
+func (g *Gate) state(ctx context.Context, q core.Queryer) (fence.State, error) {
+	return readState(ctx, &g.Base, q, g.sql)
+}
+
+// readState reads everything the gate remembers of its lock, in one statement.
+func readState(ctx context.Context, g *core.Base, q core.Queryer, texts mariaSQL) (s fence.State, err error) {
 	s.Guard = g.Guard
-	rows, err := q.QueryContext(ctx, g.sql.state())
+	rows, err := q.QueryContext(ctx, texts.state())
 	if err != nil {
 		return s, fmt.Errorf("gate %s: cannot read the marks: %w", g.Guard.Gate, err)
 	}

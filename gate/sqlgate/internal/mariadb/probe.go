@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -65,7 +64,7 @@ func (g *Gate) checkServer(ctx context.Context, conn *sql.Conn) (string, error) 
 	}
 	found := mariaVersion.FindStringSubmatch(version)
 	if found == nil {
-		return "", core.CannotFence("server version is %q: MySQL lacks MariaDB's compound statements and idle transaction timeout", core.Clip(version))
+		return "", core.CannotFence("server version is %q: MySQL lacks MariaDB's compound statements and idle transaction timeout: use NewMySQL or the gate kind mysql", core.Clip(version))
 	}
 	major, _ := strconv.Atoi(found[1])
 	minor, _ := strconv.Atoi(found[2])
@@ -120,29 +119,23 @@ UNION ALL SELECT 'AUTOCOMMIT', @@autocommit`)
 // ensure makes or checks the tables, and the rows of this lock and of the
 // probes.
 func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
-	have, err := g.columns(ctx, conn)
+	have, err := columns(ctx, conn)
 	if err == nil && have != mariaColumns {
-		for text := range strings.SplitSeq(strings.TrimRight(mariaSchema, ";\r\n"), ";") {
+		for _, text := range Tables() {
 			if err := core.Exec(ctx, conn, text); err != nil {
 				return core.CannotFence("cannot create the gate's tables: %w", err)
 			}
 		}
-		have, err = g.columns(ctx, conn)
+		have, err = columns(ctx, conn)
 	}
 	switch {
 	case err != nil:
 		return err
 	case have != mariaColumns:
-		return fmt.Errorf("%w: the holdfast_gate tables have columns %q, want %q: they were altered or created by another version", fence.ErrRecord, have, mariaColumns)
+		return alteredError(have)
 	}
 	for _, lock := range []string{"''", g.sql.lock} {
-		// Another gate may hold the row. Unlike a subquery of IF, this read does not wait for it.
-		var found int
-		err := conn.QueryRowContext(ctx, `SELECT COUNT(*) FROM `+g.sql.at+`holdfast_gate WHERE lock_name = `+lock).Scan(&found)
-		if err == nil && found == 0 {
-			err = core.Exec(ctx, conn, g.sql.addLock(lock))
-		}
-		if err != nil {
+		if err := ensureRow(ctx, conn, g.sql, lock); err != nil {
 			return core.CannotFence("the database cannot be written: %w", err)
 		}
 	}
@@ -152,7 +145,21 @@ func (g *Gate) ensure(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-func (g *Gate) columns(ctx context.Context, conn *sql.Conn) (string, error) {
+func ensureRow(ctx context.Context, conn *sql.Conn, texts mariaSQL, lock string) error {
+	// Another gate may hold the row. Unlike a subquery of IF, this read does not wait for it.
+	var found int
+	err := conn.QueryRowContext(ctx, `SELECT COUNT(*) FROM `+texts.at+`holdfast_gate WHERE lock_name = `+lock).Scan(&found)
+	if err == nil && found == 0 {
+		err = core.Exec(ctx, conn, texts.addLock(lock))
+	}
+	return err
+}
+
+func alteredError(have string) error {
+	return fmt.Errorf("%w: the holdfast_gate tables have columns %q, want %q: they were altered or created by another version", fence.ErrRecord, have, mariaColumns)
+}
+
+func columns(ctx context.Context, conn *sql.Conn) (string, error) {
 	rows, err := conn.QueryContext(ctx, `SELECT CONCAT(table_name, '.', column_name, ' ', column_type) FROM information_schema.COLUMNS
 WHERE table_schema = DATABASE() AND table_name IN ('holdfast_gate', 'holdfast_gate_intent', 'holdfast_gate_mark', 'holdfast_gate_step') ORDER BY table_name, ordinal_position`)
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"encoding/hex"
 	"fmt"
-	"math/big"
 	"regexp"
 	"strconv"
 	"time"
@@ -157,10 +156,6 @@ END`, q.announce(t), pin, q.at, q.lock, hexText(t.Domain.String()), changed, q.s
 // so that their sum tells every change; and while the gate's row is locked
 // there is none.
 func (q mariaSQL) move(s fence.State, m fence.Move, by string) string {
-	sum := new(big.Int)
-	for _, mark := range s.Marks {
-		sum.Add(sum, new(big.Int).SetUint64(mark.Token.Number))
-	}
 	return fmt.Sprintf(`BEGIN NOT ATOMIC
 	DECLARE serves varbinary(64);
 	DECLARE marks decimal(65);
@@ -172,7 +167,7 @@ func (q mariaSQL) move(s fence.State, m fence.Move, by string) string {
 	%[6]s;
 	UPDATE %[1]sholdfast_gate SET active = %[7]s WHERE lock_name = %[2]s;
 	COMMIT;
-END`, q.at, q.lock, hexText(s.Active.String()), sum, changed, q.store(m.Token, by), hexText(m.To.String()))
+END`, q.at, q.lock, hexText(s.Active.String()), SumOfMarks(s), changed, q.store(m.Token, by), hexText(m.To.String()))
 }
 
 // enter begins the transaction of step id, unless a newer token was announced.

@@ -115,8 +115,11 @@ func literal(what, text string) (string, error) {
 }
 
 // RefusalKind implements sqlgate.RefusalKind.
-func RefusalKind(err error) fence.Kind {
-	switch sqlState(err) {
+func RefusalKind(err error) fence.Kind { return KindOfState(sqlState(err)) }
+
+// KindOfState returns the kind of refusal that a SQLSTATE stands for, also on MySQL.
+func KindOfState(state string) fence.Kind {
+	switch state {
 	case stateNoToken, "ZHF11":
 		return fence.KindMalformed
 	case "ZHF12":

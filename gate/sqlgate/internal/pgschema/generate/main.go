@@ -1,4 +1,4 @@
-// Command generate writes the clients' copies of the install script. make generate runs
+// Command generate writes the clients' copies of the install scripts. make generate runs
 // it in the repository's root.
 package main
 
@@ -6,12 +6,18 @@ import (
 	"log"
 	"os"
 
+	"holdfast/gate/sqlgate/internal/mysql"
 	"holdfast/gate/sqlgate/internal/pgschema"
 )
 
 func main() {
-	for _, path := range pgschema.Copies {
-		if err := os.WriteFile(path, []byte(pgschema.Install(pgschema.Default)), 0o644); err != nil {
+	write(pgschema.Copies, pgschema.Install(pgschema.Default))
+	write(mysql.Copies, mysql.InstallScript().String())
+}
+
+func write(paths []string, script string) {
+	for _, path := range paths {
+		if err := os.WriteFile(path, []byte(script), 0o644); err != nil {
 			log.Fatal(err)
 		}
 	}

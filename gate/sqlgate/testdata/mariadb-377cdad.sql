@@ -1,4 +1,4 @@
--- The MariaDB gate for programs that use plain SQL. See docs/gates/mariadb.md.
+-- The procedures that the MariaDB page of release 377cdad told users to install.
 DELIMITER //
 CREATE OR REPLACE PROCEDURE holdfast_judge(guarded blob, offered blob, writing bool, OUT n decimal(19), OUT d blob) SQL SECURITY INVOKER
 BEGIN

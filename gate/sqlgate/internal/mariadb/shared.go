@@ -1,0 +1,50 @@
+package mariadb
+
+// The MySQL gate keeps its marks in the same tables. This file has the parts that it shares.
+
+import (
+	"context"
+	"database/sql"
+	"math/big"
+	"strings"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+)
+
+// Tables returns the statements that create the gate's tables.
+func Tables() []string { return strings.Split(strings.TrimRight(mariaSchema, ";\r\n"), ";") }
+
+// AddLock checks the columns of the gate's tables, and creates the lock's row if it has none.
+func AddLock(ctx context.Context, conn *sql.Conn, lock string) error {
+	have, err := columns(ctx, conn)
+	if err != nil {
+		return err
+	}
+	// MySQL does not show the display width of an integer.
+	widths := strings.NewReplacer("int(10)", "int", "int(20)", "int")
+	if widths.Replace(have) != widths.Replace(mariaColumns) {
+		return alteredError(have)
+	}
+	return ensureRow(ctx, conn, mariaSQL{}, hexText(lock))
+}
+
+// State reads the marks of g's lock from the connection's current database.
+func State(ctx context.Context, g *core.Base, q core.Queryer) (fence.State, error) {
+	return readState(ctx, g, q, mariaSQL{lock: hexText(g.Guard.Lock)})
+}
+
+// SumOfMarks returns a number that changes whenever a mark rises.
+func SumOfMarks(s fence.State) *big.Int {
+	sum := new(big.Int)
+	for _, mark := range s.Marks {
+		sum.Add(sum, new(big.Int).SetUint64(mark.Token.Number))
+	}
+	return sum
+}
+
+// ServerError returns the number and SQLSTATE of a server's error, or zero values for any other.
+func ServerError(err error) (number int, state string) { return mariaError(err) }
+
+// Busy reports whether err is a deadlock, a lock timeout or a write conflict.
+func Busy(err error) bool { return mariaBusy(err) }

@@ -1,0 +1,79 @@
+package mysql
+
+import (
+	"fmt"
+
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/mariadb"
+)
+
+// The SQLSTATEs of the procedures that are not refusals of a token.
+const (
+	stateChanged     = "ZHF03"
+	stateEnded       = "ZHF04"
+	stateUnarmed     = "ZHF19"
+	stateCannotFence = "ZHF30"
+	stateUndrained   = "55P03"
+)
+
+// The servers' error numbers.
+const (
+	databaseDenied  = 1044
+	noDatabase      = 1046
+	syntaxError     = 1064
+	tableDenied     = 1142
+	columnDenied    = 1143
+	noTable         = 1146
+	lockTimeout     = 1205
+	readOnly        = 1290
+	noProcedure     = 1305
+	procedureDenied = 1370
+	triggerDenied   = 1419
+)
+
+// SQLState returns the SQLSTATE of a server's error, or "" for any other.
+func SQLState(err error) string {
+	_, state := mariadb.ServerError(err)
+	return state
+}
+
+func errorNumber(err error) int {
+	number, _ := mariadb.ServerError(err)
+	return number
+}
+
+// advise wraps ErrCannotFence and a remedy around an error of the gate's own statements
+// that an operator must fix. It returns other errors unchanged.
+func advise(err error) error {
+	if SQLState(err) == stateCannotFence {
+		return core.CannotFence("%w", err)
+	}
+	switch errorNumber(err) {
+	case noTable, noProcedure:
+		return core.CannotFence("%w: run holdfast gate sql install", err)
+	case databaseDenied, tableDenied, columnDenied, procedureDenied:
+		return core.CannotFence("%w: GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE on the database", err)
+	case noDatabase:
+		return core.CannotFence("%w: name the database in the DSN", err)
+	case readOnly:
+		return core.CannotFence("%w: connect to the primary", err)
+	}
+	return err
+}
+
+// adviseInstaller is advise for the statements of a script.
+func adviseInstaller(err error) error {
+	switch errorNumber(err) {
+	case noTable:
+		return err // the table to guard
+	case syntaxError:
+		return core.CannotFence("the gate needs MySQL 8.0.29 or MariaDB 10.6, or newer: %w", err)
+	case databaseDenied, tableDenied, procedureDenied:
+		return core.CannotFence("%w: run holdfast gate sql install as a user with CREATE, CREATE ROUTINE, ALTER ROUTINE and EXECUTE, and TRIGGER for a guard", err)
+	case triggerDenied:
+		return fmt.Errorf("with a binary log, changing a guard needs SUPER or log_bin_trust_function_creators: %w", err)
+	case lockTimeout:
+		return fmt.Errorf("an open transaction blocks the change; try again: %w", err)
+	}
+	return advise(err)
+}

@@ -1,0 +1,202 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"holdfast/fence"
+	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/mariadb"
+)
+
+// procedureTime is added to the deadline of a call that limits its own waits in the server.
+const procedureTime = 5 * time.Second
+
+// A Gate implements sqlgate.MySQL.
+type Gate struct {
+	core.Base
+	// armed saves Do from arming again. The server still judges every transaction.
+	armed atomic.Pointer[fence.Token]
+}
+
+// New checks db, installs the gate if necessary, and opens it for c.Lock.
+func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
+	g := &Gate{}
+	c, err := g.Init(db, c)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Bound+procedureTime)
+	defer cancel()
+	err = migrate(ctx, db, "gate "+c.Name, func(conn *sql.Conn) error {
+		if err := prepare(ctx, conn); err != nil {
+			return err
+		}
+		if err := mariadb.AddLock(ctx, conn, c.Lock); err != nil {
+			return advise(err)
+		}
+		return advise(g.pin(ctx, conn, c.Domain))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+// pin makes d the active domain of a gate that has none.
+func (g *Gate) pin(ctx context.Context, conn *sql.Conn, d fence.Domain) error {
+	if d == (fence.Domain{}) {
+		return nil
+	}
+	for {
+		// Read first, because the update would wait for every open fenced transaction.
+		s, err := mariadb.State(ctx, &g.Base, conn)
+		if err != nil || s.Active == d {
+			return err
+		}
+		if s.Active != (fence.Domain{}) {
+			return fmt.Errorf("the database serves domain %s, not %s: move it first", s.Active, d)
+		}
+		err = core.Exec(ctx, conn, fmt.Sprintf(`UPDATE holdfast_gate SET active = '%s' WHERE lock_name = x'%x' AND LENGTH(active) = 0`, d, g.Guard.Lock))
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (g *Gate) call(procedure string, t fence.Token) string {
+	return fmt.Sprintf("CALL %s(x'%x', x'%x')", procedure, g.Guard.Lock, t.String())
+}
+
+func (g *Gate) wrap(err error) error { return fmt.Errorf("gate %s: %w", g.Guard.Gate, err) }
+
+// Arm implements sqlgate.MySQL.Arm.
+func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
+	err := g.arm(ctx, t, fence.ToArm)
+	g.Report(ctx, fence.ToArm, t, err)
+	return err
+}
+
+func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
+	if err := t.Validate(); err != nil {
+		return g.wrap(err)
+	}
+	return g.WithConn(ctx, t, func(conn *sql.Conn) error {
+		deadline := time.Now().Add(g.Bound)
+		ctx, cancel := context.WithDeadline(ctx, deadline.Add(procedureTime))
+		defer cancel()
+		// A token that may not write must not raise the mark through Do.
+		if err := g.judge(ctx, conn, t, use); err != nil {
+			return err
+		}
+		err := core.Exec(ctx, conn, g.call("holdfast_arm", t))
+		for SQLState(err) == stateUndrained && time.Now().Before(deadline) {
+			err = core.Exec(ctx, conn, g.call("holdfast_arm", t))
+		}
+		switch state := SQLState(err); {
+		case err == nil:
+			g.armed.Store(&t)
+			return nil
+		case state == stateUndrained:
+			return g.undrained(t, err)
+		case ctx.Err() != nil:
+			return &core.BrokenConnError{Err: g.undrained(t, context.Cause(ctx))}
+		case strings.HasPrefix(state, "ZHF"):
+			if refusal := g.judge(ctx, conn, t, use); refusal != nil {
+				return refusal
+			}
+		}
+		// An interrupted procedure leaves its transaction open.
+		return &core.BrokenConnError{Err: g.wrap(advise(err))}
+	})
+}
+
+func (g *Gate) undrained(t fence.Token, err error) error {
+	by := "an older transaction"
+	if _, id, found := strings.Cut(err.Error(), "has not ended: connection "); found && id != "unknown" {
+		by += " on connection " + id + " (ending it needs the same database user or CONNECTION_ADMIN)"
+	}
+	return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: err}
+}
+
+// judge returns the refusal of t by the committed record, with the tokens that do not fit
+// into a server's error message. It takes no locks, so only the procedures can accept a token.
+func (g *Gate) judge(ctx context.Context, q core.Queryer, t fence.Token, use fence.Use) error {
+	var (
+		r                     core.Record
+		number                sql.NullInt64
+		active, token, intent sql.NullString
+	)
+	err := q.QueryRowContext(ctx, fmt.Sprintf(`SELECT g.active, m.number, m.token, i.token FROM (SELECT 1) AS one
+LEFT JOIN holdfast_gate AS g ON g.lock_name = x'%[1]x'
+LEFT JOIN holdfast_gate_mark AS m ON m.lock_name = x'%[1]x' AND m.domain = '%[2]s' AND m.slot = 0
+LEFT JOIN holdfast_gate_intent AS i ON i.lock_name = x'%[1]x' AND i.domain = '%[2]s' AND i.slot = 0`,
+		g.Guard.Lock, t.Domain)).Scan(&active, &number, &token, &intent)
+	if err != nil {
+		return g.wrap(fmt.Errorf("read the mark: %w", advise(err)))
+	}
+	if number.Valid && !active.Valid {
+		return g.Damaged("the row of lock %q is missing", g.Guard.Lock)
+	}
+	if err := g.ParseRecord(&r, active.String, number, token); err != nil {
+		return err
+	}
+	_, err = g.Verdict(r, intent, t, use)
+	return err
+}
+
+// Show implements sqlgate.MySQL.Show.
+func (g *Gate) Show(ctx context.Context) (fence.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, g.Bound+procedureTime)
+	defer cancel()
+	return mariadb.State(ctx, &g.Base, g.DB)
+}
+
+// Move implements sqlgate.MySQL.Move.
+func (g *Gate) Move(ctx context.Context, m fence.Move) error {
+	err := g.WithConn(ctx, m.Token, func(conn *sql.Conn) error { return g.move(ctx, conn, m) })
+	g.Report(ctx, fence.ToMove, m.Token, err)
+	if err == nil {
+		g.LogMove(ctx, m)
+	}
+	return err
+}
+
+func (g *Gate) move(ctx context.Context, conn *sql.Conn, m fence.Move) error {
+	deadline := time.Now().Add(g.Bound)
+	ctx, cancel := context.WithDeadline(ctx, deadline.Add(procedureTime))
+	defer cancel()
+	for {
+		s, err := mariadb.State(ctx, &g.Base, conn)
+		if err != nil {
+			return err
+		}
+		if err := fence.JudgeMove(s, m); err != nil {
+			return err
+		}
+		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL holdfast_move(x'%x', '%s', %s, '%s', %d, x'%x')`,
+			g.Guard.Lock, m.From, mariadb.SumOfMarks(s), m.To, m.Token.Number, m.Token.String()))
+		switch {
+		case err == nil:
+			return nil
+		case SQLState(err) == stateChanged:
+			continue
+		case errors.Is(advise(err), core.ErrCannotFence):
+			return g.wrap(advise(err))
+		case !mariadb.Busy(err):
+			return &core.BrokenConnError{Err: g.wrap(fmt.Errorf("%w: %w", core.ErrOutcomeUnknown, err))}
+		case time.Now().After(deadline):
+			return g.undrained(m.Token, err)
+		}
+		// No successor in the old domain will come to end a paused holder.
+		err = core.Exec(ctx, conn, fmt.Sprintf(`CALL holdfast_evict(x'%x', '%s', %d, @holdfast_blocker)`, g.Guard.Lock, m.From, s.Mark(m.From, 0).Number+1))
+		if err != nil {
+			return &core.BrokenConnError{Err: g.wrap(advise(err))}
+		}
+	}
+}
