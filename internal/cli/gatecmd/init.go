@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/cli/output"
@@ -27,7 +28,8 @@ existing gate keeps its marks. No lock service is contacted.
   file      creates the directory .NAME.holdfast beside the file
   sqlite    creates the database if needed, switches it to WAL mode, adds tables
   postgres  installs the gate for all locks, as 'gate sql install' does
-  mariadb   adds tables
+  mysql     does the same on MySQL or MariaDB
+  mariadb   adds tables for the Go gate sqlgate.NewMariaDB
   redis     creates the gate's key
   s3        creates the object, or takes over an existing one with --adopt
   http      checks the running gate, which creates its own marks
@@ -65,6 +67,13 @@ Exit codes:
 }
 
 func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
+	if target.IsMySQL() && !cmd.Flags().Changed("lock") {
+		if err := checkMySQLFlags(cmd); err != nil {
+			return err
+		}
+		_, err := applyMySQL(cmd, sqlgate.InstallMySQL)
+		return err
+	}
 	if target.IsPostgres() && !cmd.Flags().Changed("lock") {
 		d, err := target.OpenDatabase(cmd)
 		if err != nil {

@@ -23,22 +23,23 @@ import (
 )
 
 func gateSQLCmd() *cobra.Command {
-	return flags.Group("sql", "Install the PostgreSQL gate, and guard tables", gateSQLInstallCmd(), gateSQLUninstallCmd())
+	return flags.Group("sql", "Install the PostgreSQL or MySQL gate, and guard tables", gateSQLInstallCmd(), gateSQLUninstallCmd())
 }
 
 // guardFlags say which table of which database.
 type guardFlags struct {
-	table, schema string
-	print         bool
+	kind, table, schema string
+	print               bool
 }
 
 func addGuardFlags(cmd *cobra.Command) *guardFlags {
 	o := &guardFlags{}
 	f := cmd.Flags()
-	f.String("dsn", "", "`address` of the database, as the table's owner: postgres://user@host/database (default $"+flags.EnvName("dsn")+")")
-	f.StringVar(&o.table, "table", "", "`NAME` of the table, optionally schema-qualified")
-	f.StringVar(&o.schema, "schema", sqlgate.DefaultSchema, "the schema with the gate's own tables")
-	flags.AddBool(f, &o.print, "print", "print the migration as a psql script without applying it")
+	f.String("dsn", "", "`address` of the database, as the table's owner: postgres://user@host/database or mysql://user@host/database (default $"+flags.EnvName("dsn")+")")
+	f.Var(flags.Choice(&o.kind, "mysql", "postgres"), "kind", "type of the database; mysql includes MariaDB (default: that of --dsn, or postgres)")
+	f.StringVar(&o.table, "table", "", "`NAME` of the table; on PostgreSQL, optionally schema-qualified")
+	f.StringVar(&o.schema, "schema", sqlgate.DefaultSchema, "PostgreSQL: the schema with the gate's own tables")
+	flags.AddBool(f, &o.print, "print", "print the migration as a psql or mysql script without applying it")
 	return o
 }
 
@@ -60,16 +61,30 @@ func (o *guardFlags) migrate(cmd *cobra.Command, text func() (string, error), ap
 		_, err := fmt.Fprint(cmd.OutOrStdout(), migration)
 		return err
 	}
+	applyTo := o.applyPostgres
+	if o.isMySQL(cmd) {
+		applyTo = applyMySQL
+	}
+	database, err := applyTo(cmd, apply)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s of database %s %s\n", subject, output.Printable(database), done)
+	return err
+}
+
+// applyPostgres changes the database of --dsn, and returns its name.
+func (o *guardFlags) applyPostgres(cmd *cobra.Command, apply func(context.Context, *sql.DB) error) (string, error) {
 	dsn := flags.ValueOrEnv(cmd, "dsn")
 	if dsn == "" {
-		return exit.Usagef("--dsn is missing: want postgres://user@host/database, or --print to see the migration only")
+		return "", exit.Usagef("--dsn is missing: want postgres://user@host/database, mysql://user@host/database, or --print to see the migration only")
 	}
 	config, err := input.Postgres(dsn, pgx.ParseConfig)
 	if err != nil {
-		return exit.Usagef("--dsn: %w", err)
+		return "", exit.Usagef("--dsn: %w", err)
 	}
 	if schema, ok := config.RuntimeParams["holdfast_schema"]; ok && schema != o.schema {
-		return exit.Usagef("the DSN names the schema %s: pass it as --schema", output.Quote(schema))
+		return "", exit.Usagef("the DSN names the schema %s: pass it as --schema", output.Quote(schema))
 	}
 	delete(config.RuntimeParams, "holdfast_schema")
 	config.RuntimeParams["application_name"] = "holdfast gate sql"
@@ -84,11 +99,10 @@ func (o *guardFlags) migrate(cmd *cobra.Command, text func() (string, error), ap
 	db := stdlib.OpenDB(*config)
 	defer db.Close()
 	if err := apply(cmd.Context(), db); err != nil {
-		return err
+		return "", err
 	}
 	fmt.Fprint(cmd.ErrOrStderr(), warnings.String())
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s of database %s %s\n", subject, output.Printable(config.Database), done)
-	return err
+	return config.Database, nil
 }
 
 const installHelp = `Creates or upgrades the gate's tables and functions. One install lets clients fence
@@ -108,6 +122,10 @@ A table has one guard: installing again replaces and enables it, and
 'holdfast gate sql uninstall' removes it. The table's owner and superusers can
 bypass the guard.
 
+A mysql:// DSN selects the gate for MySQL and MariaDB. There the next holder needs
+the same database user or CONNECTION_ADMIN, and a guard does not see TRUNCATE or
+cascades. --schema, --slots, --shared and --row-token do not apply.
+
 `
 
 func gateSQLInstallCmd() *cobra.Command {
@@ -119,6 +137,7 @@ func gateSQLInstallCmd() *cobra.Command {
 		Short: "Install the gate in a database, and optionally guard a table",
 		Long:  installHelp + exit.Help,
 		Example: "  holdfast gate sql install --dsn postgres://owner@localhost/shop\n" +
+			"  holdfast gate sql install --dsn mysql://owner@localhost/shop\n" +
 			"  holdfast gate sql install --print >holdfast.sql\n" +
 			"  holdfast gate sql install --table invoice --lock invoices --print >guard.sql\n" +
 			"  holdfast gate sql install --table orders --lock-template 'customer/{customer_id}' --print\n" +
@@ -133,6 +152,9 @@ func gateSQLInstallCmd() *cobra.Command {
 	f.StringVar(&rows.Token, "row-token", "", "guard each row separately, storing its mark in this `COLUMN` (added if missing)")
 	f.StringVar(&rows.Lock, "lock-template", "", "the `NAME` of a row's lock, with columns in braces: account/{id}")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.isMySQL(cmd) {
+			return o.installMySQL(cmd, config.Lock, rows.Lock)
+		}
 		if rows != (sqlgate.Rows{}) {
 			return o.installRows(cmd, rows)
 		}
@@ -201,6 +223,9 @@ gate's marks and the guards of other tables are unaffected.
 	}
 	o := addGuardFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if o.isMySQL(cmd) {
+			return o.uninstallMySQL(cmd)
+		}
 		text := func() (string, error) { return sqlgate.UnguardTableSQL(o.schema, o.table) }
 		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
 			return sqlgate.UnguardTable(ctx, db, o.schema, o.table)

@@ -33,7 +33,7 @@ type Config struct {
 	Slots      uint32 // of the lock; 0: as one
 	TrustLocks bool   // files: locks hold there, though the gate does not know it
 	Create     bool   // create the gate if the resource has none
-	Unique     bool   // PostgreSQL, to arm: accept a new lock, and refuse several gates of the lock, even if one is in the default schema
+	Unique     bool   // PostgreSQL and MySQL, to arm: accept a new lock, and refuse several gates of the lock, even if one is in the default schema
 	Adopt      bool   // S3, with Create: take over a plain object
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.
@@ -56,7 +56,8 @@ type gateKind struct {
 var kinds = []gateKind{
 	{name: "file", flag: pathFlag, open: openFile, want: "the guarded file"},
 	{name: "http", flag: pathFlag, open: OpenHTTP, want: "the file given as --marks or --control to a running holdfast gate http; to arm, also the gate's URL"},
-	{name: "mariadb", flag: DSNFlag, open: openMariaDB, want: "mysql://user:password@host:port/database"},
+	{name: "mariadb", flag: DSNFlag, open: openMariaDB, want: wantMySQL},
+	{name: "mysql", flag: DSNFlag, open: openMySQL, want: wantMySQL},
 	{name: "postgres", flag: DSNFlag, open: openPostgres, want: "postgres://user@host/database, or host=… dbname=…"},
 	{name: "redis", flag: DSNFlag, open: openRedis, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
 	{name: "s3", flag: endpointFlag, open: openS3, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; uses the standard AWS credentials"},

@@ -1,0 +1,86 @@
+package gatecmd
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/flags"
+	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/cli/output"
+)
+
+const mysqlTakeoverNote = "Fenced transactions have no time limit: the next holder ends them, which needs the same database user or CONNECTION_ADMIN."
+
+// isMySQL reports whether --kind, or else the DSN, selects MySQL.
+func (o *guardFlags) isMySQL(cmd *cobra.Command) bool {
+	if o.kind != "" {
+		return o.kind == "mysql"
+	}
+	// A script that prints PostgreSQL's migration must not depend on the environment.
+	if o.print && !cmd.Flags().Changed("dsn") {
+		return false
+	}
+	return strings.HasPrefix(strings.ToLower(flags.ValueOrEnv(cmd, "dsn")), "mysql:")
+}
+
+// checkMySQLFlags refuses the flags that only other gates have.
+func checkMySQLFlags(cmd *cobra.Command) error {
+	for _, name := range []string{"schema", "slots", "shared", "row-token", "trust-locks", "adopt", "path", "endpoint"} {
+		if cmd.Flags().Changed(name) {
+			return exit.Usagef("--%s does not apply to the MySQL gate", name)
+		}
+	}
+	return nil
+}
+
+func (o *guardFlags) installMySQL(cmd *cobra.Command, lock, template string) error {
+	if err := checkMySQLFlags(cmd); err != nil {
+		return err
+	}
+	changed := cmd.Flags().Changed
+	switch {
+	case changed("lock") && changed("lock-template"):
+		return exit.Usagef("--lock is for a table with one lock: omit it or --lock-template")
+	case changed("lock-template"):
+		text := func() (string, error) { return sqlgate.GuardMySQLGroupsSQL(o.table, template) }
+		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
+			return sqlgate.GuardMySQLGroups(ctx, db, o.table, template)
+		}, "is guarded by locks "+output.Quote(template))
+	case changed("lock") || changed("table"):
+		if err := flags.CheckLockName(lock); err != nil {
+			return fmt.Errorf("--lock: %w", err)
+		}
+		text := func() (string, error) { return sqlgate.GuardMySQLTableSQL(o.table, lock) }
+		return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
+			return sqlgate.GuardMySQLTable(ctx, db, o.table, lock)
+		}, "is guarded by lock "+output.Quote(lock))
+	}
+	text := func() (string, error) { return sqlgate.MySQLInstallSQL(), nil }
+	return o.migrate(cmd, text, sqlgate.InstallMySQL, "the gate", "is ready to fence any lock\n"+mysqlTakeoverNote)
+}
+
+func (o *guardFlags) uninstallMySQL(cmd *cobra.Command) error {
+	if err := checkMySQLFlags(cmd); err != nil {
+		return err
+	}
+	text := func() (string, error) { return sqlgate.UnguardMySQLTableSQL(o.table) }
+	return o.run(cmd, text, func(ctx context.Context, db *sql.DB) error {
+		return sqlgate.UnguardMySQLTable(ctx, db, o.table)
+	}, "is not guarded")
+}
+
+// applyMySQL changes the database of --dsn, and returns its name.
+func applyMySQL(cmd *cobra.Command, apply func(context.Context, *sql.DB) error) (string, error) {
+	db, name, err := gateopen.OpenMySQLDatabase(cmd)
+	if err != nil {
+		return "", err
+	}
+	defer db.Close()
+	return name, apply(cmd.Context(), db)
+}
