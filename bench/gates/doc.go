@@ -5,7 +5,7 @@
 //	go run ./bench/gates -only postgres -time 10s
 //
 // There is one writer, as a lock has one holder, and the table shows its latency. Data
-// is stored under TMPDIR, and synced as each resource normally does. PostgreSQL and
+// is stored under TMPDIR, and synced as each resource normally does. PostgreSQL, MySQL and
 // MariaDB are real servers with fsync on. Redis is a real server without persistence,
 // and S3 is a server in this process.
 //

@@ -16,6 +16,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
+	"holdfast/internal/testkit/mariatest"
 )
 
 // A kind is a gate to measure.
@@ -33,7 +34,8 @@ var kinds = []kind{
 	{"PostgreSQL, any driver", openPostgres(sqlgate.NewPostgres)},
 	{"PostgreSQL, bulk", openBulk(false)},
 	{"PostgreSQL, bulk, lock template", openBulk(true)},
-	{"MariaDB", openMariaDB},
+	{"MySQL", onServer(startMySQL, mysqlWrite)},
+	{"MariaDB", onServer(mariatest.StartOnDisk, mariaDBWrite)},
 	{"Redis", openRedis},
 	{"file", openFile},
 	{"HTTP middleware, marks in memory", openHTTP},
