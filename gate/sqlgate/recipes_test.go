@@ -95,13 +95,15 @@ gate.write(token, ("UPDATE invoice SET paid = TRUE WHERE id = ?", [7]))`
 	}, g.Show, undoPayment}
 }
 
-// recipe runs the page's plain SQL. Neither the install nor the calls may depend on the session's sql_mode.
+// recipe runs the page's plain SQL. Neither the install nor the calls may depend on sql_mode
+// or the database's character set.
 func (f flavour) recipe(t *testing.T, lock string) recipe {
 	const mode = "SET sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES';\n"
 	s := emptyShop(t, f.shared(t))
+	s.exec(`ALTER DATABASE CHARACTER SET latin1`)
 	s.exec(createInvoices)
 	s.exec(insertInvoices)
-	s.must(s.client("root", mode+sqlgate.MySQLInstallSQL()))
+	s.must(s.client("root", "SET NAMES latin1;"+mode+sqlgate.MySQLInstallSQL()))
 	script := mode + codeBlocks(t, "mysql", "Plain SQL", "sql")[0]
 	return recipe{s.tester, func(token string) error {
 		return s.client(s.name, strings.NewReplacer("TOKEN", token, "invoices", lock).Replace(script))
