@@ -26,7 +26,12 @@ const worker = bundle({ entryPoints: ["src/renewal/worker.ts"], format: "cjs" })
 const entries = { index: "./src/index.ts", testing: "./src/testing/index.ts" };
 const contents = Object.values(entries).map((path) => `export * from "${path}";\n`).join("");
 const script = readFileSync("sql/postgresql.sql", "utf8");
-const library = { stdin: { contents, resolveDir: "." }, define: { WORKER_SOURCE: JSON.stringify(worker), POSTGRESQL_SCRIPT: JSON.stringify(script) } };
+const define = {
+  WORKER_SOURCE: JSON.stringify(worker),
+  POSTGRESQL_SCRIPT: JSON.stringify(script),
+  MYSQL_SCRIPT: JSON.stringify(readFileSync("sql/mysql.sql", "utf8")),
+};
+const library = { stdin: { contents, resolveDir: "." }, define };
 write("postgresql.sql", script);
 
 // Both entry points take their exports from one library, so each class exists once. Node.js loads the CommonJS build

@@ -37,7 +37,7 @@ export class HeldLock {
     this.token = holding.token;
   }
 
-  /** The number in the token, for a store that compares tokens itself. It rises with each grant, and has up to 63 bits. */
+  /** The number in the token, of up to 63 bits. Comparing numbers does not fence a write: use a gate, or `stamp` (docs/gates/document-stores.md). */
   get tokenNumber(): bigint {
     return tokenNumberOf(this.token);
   }

@@ -1,4 +1,4 @@
-// Checks the types of every example in docs/clients/typescript.md and its subpage, and runs it.
+// Checks the types of every example in docs/clients/typescript.md and its subpage, and runs it. mysql-gate.test.mjs runs those for MySQL.
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -45,6 +45,18 @@ const pgProgram = `
   ${patient(titled("pg"))}
   await pool.end();`;
 
+/** With either kind of pool, `tx` has mysql2's own type. */
+const mysqlProgram = `
+  import { drizzle } from "drizzle-orm/mysql2";
+  import { createPool } from "mysql2";
+  ${orms.knex[0]}
+  ${titled("pay-mysql")}
+  ${titled("with knex")}
+  await gate.transaction("", (tx) => tx.execute<mysql.ResultSetHeader>("").then(() => drizzle(tx)), { isolation: "serializable" });
+  await new MySQLGate(createPool("")).transaction("", (tx) => tx.query<mysql.RowDataPacket[]>("").then((): mysql.PoolConnection => tx));
+  // @ts-expect-error A connection is not a pool.
+  new MySQLGate(await mysql.createConnection(""));`;
+
 /** The first example and its continuations, each in a block of its own. */
 function program() {
   const imports = /^import .*\n/gm;
@@ -59,6 +71,7 @@ test("the examples have correct types, in both module systems", async () => {
   const files = {
     "examples.mts": program(),
     "migration.mts": titled("migrations/"),
+    "mysql.mts": mysqlProgram,
     "pg.mts": pgProgram,
     "testing.mts": titled("import.test"),
     "commonjs.cts": `import { Client } from "holdfast-client";\nexport const token: Promise<string> = new Client().withLock("a", (grant) => grant.token);`,

@@ -43,6 +43,7 @@ const steps = {
   sql: ({ text }, { orm, tx }) => orm.sql(tx, text),
   carry: ({ lock }, { gate, tx }) => gate.carry(tx, grants.get(lock)),
   try: (step, scope) => runSteps(step.steps, scope).catch(() => {}),
+  batch: (step, scope) => Promise.all(step.steps.map((inner) => runSteps([inner], scope))),
   fail: () => Promise.reject(new ApplicationError("the application failed")),
   pause() {
     print({ paused: true });
@@ -69,14 +70,19 @@ const commands = {
   async block(command) {
     const orm = await database(command.database);
     const gate = orm.gate({ idleTimeoutMs: command.idleMs || undefined });
+    const held = command.also ? [command.lock, ...command.also].map((lock) => grants.get(lock)) : grants.get(command.lock);
     let work;
     try {
-      await gate.transaction(grants.get(command.lock), (tx) => (work = runSteps(command.steps, { orm, gate, tx })));
+      await gate.transaction(held, (tx) => (work = runSteps(command.steps, { orm, gate, tx })));
     } finally {
       // postgres.js reports a closed connection without waiting for the callback, which may be paused.
       await work?.catch(() => {});
       await lastPause;
     }
+  },
+  async unfenced(command) {
+    const orm = await database(command.database);
+    await runSteps(command.steps, { orm, tx: orm.db });
   },
   async "no-transaction"(command) {
     const orm = await database(command.database);

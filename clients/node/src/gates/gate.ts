@@ -43,6 +43,12 @@ export function listOf(fenced: Fenced | Iterable<Fenced>): [Fenced, ...Fenced[]]
   return all as [Fenced, ...Fenced[]];
 }
 
+/** Returns the name of the lock, if there is only one. */
+export function soleLock([first, ...others]: readonly Fenced[]): string | undefined {
+  if (first === undefined || others.length > 0) return undefined;
+  return typeof first === "string" ? tokenOf(first).lock : first.lock;
+}
+
 /** Returns how long a gate may wait on behalf of a grant: the rest of its lease. */
 export function leaseMs(fenced: Fenced): number {
   return typeof fenced === "string" ? assumedLeaseMs : fenced.remainingMs();

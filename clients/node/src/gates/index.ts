@@ -1,11 +1,16 @@
 export type { Fenced, Gate } from "./gate.js";
 export { HttpGate } from "./http.js";
 export type { HttpGateOptions } from "./http.js";
+export type { MySQLConnection, MySQLPool } from "./mysql/connections.js";
+export { MySQLGate } from "./mysql/mysql-gate.js";
 export type { PostgresGateOptions } from "./postgres/database.js";
-export { refusalOf } from "./postgres/driver-errors.js";
 export { postgresInstallSql } from "./postgres/install.js";
 export { OrmGate } from "./postgres/orm-gate.js";
 export type { OrmGateOptions, OrmTransaction } from "./postgres/orm-gate.js";
 export type { PostgresConnection, PostgresPool } from "./postgres/pg-connection.js";
 export { PostgresGate } from "./postgres/pg-gate.js";
-export type { SqlExecutor, TransactionOptions } from "./postgres/pg-gate.js";
+export type { SqlExecutor } from "./postgres/pg-gate.js";
+export { refusalOf } from "./refusal.js";
+export type { TransactionOptions } from "./sql/options.js";
+export { stamp } from "./stamp.js";
+export type { Stamp } from "./stamp.js";

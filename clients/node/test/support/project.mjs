@@ -25,7 +25,7 @@ export class Project {
     this.write("package.json", "{}");
     await run("npm", ["install", "--prefer-offline", "--no-audit", "--no-fund", source], { cwd: this.dir, timeout: 0 });
     this.link(packageDir, ["@types/node"]);
-    this.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "@types/pg", "drizzle-orm", "knex", "kysely", "pg", "postgres", "sequelize", "typeorm"]);
+    this.link(ormDir, ["@prisma/adapter-pg", "@prisma/client", "@types/pg", "drizzle-orm", "knex", "kysely", "mysql2", "pg", "postgres", "sequelize", "typeorm"]);
     return this;
   }
 

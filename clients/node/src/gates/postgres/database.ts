@@ -5,7 +5,9 @@ import { backoffMs, sleep, within } from "../../timers.js";
 import { checkDuration } from "../../validate.js";
 import { warn } from "../../warning.js";
 import { type Fenced, armWithinLease, tokenOf } from "../gate.js";
-import { asRefusal, conflictStates, driverMessage, otherTransactionState, retryDisconnects, sqlState } from "./driver-errors.js";
+import { retryDisconnects } from "../sql/driver-errors.js";
+import { inquiryMs } from "../sql/waits.js";
+import { asRefusal, conflictStates, driverMessage, isDisconnect, otherTransactionState, sqlState } from "./driver-errors.js";
 import { type ObservedPool, explainSilence, observePool, watchStarvation } from "./pool.js";
 import { type ReplicationFacts, type SchemaFacts, type ServerFacts, Statements } from "./statements.js";
 import { answerColumn, answerPrefix, carryIdleMs, lockInsideState } from "./statements.js";
@@ -35,8 +37,6 @@ interface Access {
 
 /** How long the standbys may take to confirm a commit that has returned. */
 const standbyWaitMs = 3000;
-/** How long a question about a finished transaction may take, including the wait for a connection. */
-const inquiryMs = 15_000;
 /** The schema or its functions do not exist. */
 const notInstalledStates = /^(3F000|42883)$/;
 /** Wrong credentials, database or privileges, which a retry would not change. */
@@ -72,7 +72,7 @@ export class Database {
   constructor({ query, pool, seesWarnings }: Access, { schema = "holdfast", idleTimeoutMs }: PostgresGateOptions) {
     this.statements = new Statements(schema, checkDuration("idleTimeoutMs", idleTimeoutMs, 1, 2 ** 31 - 1));
     this.#seesWarnings = seesWarnings;
-    this.#query = (sql) => retryDisconnects(() => query(sql));
+    this.#query = (sql) => retryDisconnects(() => query(sql), isDisconnect);
     this.#pool = pool;
     if (pool) observePool(pool);
   }

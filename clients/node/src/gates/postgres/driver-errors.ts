@@ -1,21 +1,5 @@
 import { OutcomeUnknownError, RefusedError, messageOf, stringProperty } from "../../errors.js";
-
-const refusalKinds = new Map([
-  ["ZHF01", "stale"],
-  ["ZHF10", "malformed"],
-  ["ZHF11", "malformed"],
-  ["ZHF12", "domain"],
-  ["ZHF13", "lock"],
-  ["ZHF14", "slot"],
-  ["ZHF15", "stale"],
-  ["ZHF16", "fork"],
-  ["ZHF17", "shared"],
-  ["ZHF18", "revocation"],
-  ["ZHF19", "unarmed"],
-  ["ZHF20", "bad-record"],
-  ["ZHF21", "expired"],
-  ["ZHF22", "template"],
-]);
+import { layersOf, refusalKinds } from "../sql/driver-errors.js";
 
 /** An earlier statement has failed. */
 export const abortedState = "25P02";
@@ -32,21 +16,6 @@ const disconnectStates = /^(08|25P0[34]|57P0)/;
 const disconnectCodes = /^(ECONNRESET|EPIPE|ETIMEDOUT|CONNECTION_(CLOSED|ENDED|DESTROYED)|P1017)$/;
 /** `pg` and TypeORM give these errors no code. */
 const disconnectMessages = /(Connection terminated( unexpectedly)?|is not queryable|^ConnectionClosed)$|^[\w ]*[Qq]uery runner (was )?already released/;
-/** Errors can refer to each other in a cycle. */
-const maxDepth = 8;
-
-/** Returns an error and the errors that ORMs have wrapped in it, outermost first. */
-function layersOf(error: unknown): object[] {
-  const layers: object[] = [];
-  while (typeof error === "object" && error !== null && layers.length < maxDepth) {
-    layers.push(error);
-    const { original, driverError, meta, driverAdapterError, cause, name } = error as Record<string, unknown>;
-    // Drizzle and Prisma use `cause`. So do applications, whose errors must stay their own.
-    const wrapsCause = "params" in error || name === "DriverAdapterError";
-    error = wrapsCause ? cause : (original ?? driverError ?? driverAdapterError ?? meta);
-  }
-  return layers;
-}
 
 /** Returns what the server reported, whichever library has wrapped it. */
 function serverErrorOf(error: unknown): { state: string; message: string } | undefined {
@@ -89,32 +58,8 @@ export function isUnreplicatedNotice(notice: unknown): boolean {
   return stringProperty(notice, "routine") === "SyncRepWaitForLSN";
 }
 
-/**
- * Repeats an attempt that failed like a closed connection, twice at most. A pool may hand out a dead
- * connection, and postgres.js 3 gives a closed connection's error to the first statement on its successor.
- */
-export async function retryDisconnects<T>(attempt: () => PromiseLike<T>, isSafe = (): boolean => true): Promise<T> {
-  for (let retries = 0; ; retries++) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (retries === 2 || !isDisconnect(error) || !isSafe()) throw error;
-    }
-  }
-}
-
 /** Translates a driver's or ORM's error, if it is a refusal. */
 export function asRefusal(cause: unknown, lock: string | undefined): RefusedError | undefined {
   const kind = refusalKinds.get(sqlState(cause));
   return kind === undefined ? undefined : new RefusedError(kind, driverMessage(cause), { lock, cause });
-}
-
-/** Returns the gate's refusal that an error is or was caused by, whichever driver or ORM has wrapped it. */
-export function refusalOf(error: unknown): RefusedError | undefined {
-  for (let depth = 0; depth < maxDepth && typeof error === "object" && error !== null; depth++) {
-    const refusal = layersOf(error).find((layer) => layer instanceof RefusedError) ?? asRefusal(error, undefined);
-    if (refusal) return refusal;
-    error = (error as Error).cause;
-  }
-  return undefined;
 }

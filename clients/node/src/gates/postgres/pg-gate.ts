@@ -1,24 +1,17 @@
 import { InvalidError } from "../../errors.js";
 import { checkFunction, checkKeys, invalid } from "../../validate.js";
 import { warn } from "../../warning.js";
-import { type Fenced, type Gate, listOf, tokenOf } from "../gate.js";
+import { type Fenced, type Gate, listOf, soleLock, tokenOf } from "../gate.js";
+import { type TransactionOptions, isolationOf } from "../sql/options.js";
 import { findClient, watchCommit } from "./commit-watch.js";
 import { Database, type PostgresGateOptions, type Query } from "./database.js";
 import { asPgClient } from "./pg-client.js";
 import { Checkout, type PostgresConnection, type PostgresPool } from "./pg-connection.js";
 import type { ObservedPool } from "./pool.js";
-import { type Driver, FencedTransaction, soleLock } from "./transaction.js";
-
-/** The options of a transaction. */
-export interface TransactionOptions {
-  /** Default: the database's. */
-  isolation?: "read committed" | "repeatable read" | "serializable" | undefined;
-}
+import { type Driver, FencedTransaction } from "./transaction.js";
 
 /** Runs one statement in an open transaction: a `pg` client, or a function that calls an ORM. */
 export type SqlExecutor = { query(sql: string): PromiseLike<unknown> } | ((sql: string) => PromiseLike<unknown>);
-
-const isolationLevels = ["read committed", "repeatable read", "serializable"];
 
 /** The handle of each connection on which a callback of `transaction` is running. */
 const handles = new Map<unknown, PostgresConnection>();
@@ -64,7 +57,8 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
     options: TransactionOptions = {},
   ): Promise<T> {
     checkFunction("the callback", work);
-    const begin = beginStatement(options);
+    const isolation = isolationOf(options);
+    const begin = isolation === undefined ? "BEGIN" : `BEGIN ISOLATION LEVEL ${isolation}`;
     const grants = listOf(fenced);
     let current: Checkout<Connection>;
     const driver: Driver<Connection> = {
@@ -116,12 +110,4 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
         "success, and a rollback to an earlier savepoint removes the token. Use OrmGate",
     );
   }
-}
-
-function beginStatement(options: TransactionOptions): string {
-  checkKeys("options", options, ["isolation"]);
-  const { isolation } = options;
-  if (isolation === undefined) return "BEGIN";
-  if (!isolationLevels.includes(isolation)) throw invalid("isolation", isolation, `one of: ${isolationLevels.join(", ")}`);
-  return `BEGIN ISOLATION LEVEL ${isolation}`;
 }

@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { stringProperty } from "../../errors.js";
-import { startTimeout } from "../../timers.js";
+import { fullPoolAdvice, watchStuck } from "../sql/waits.js";
 import type { Query } from "./database.js";
 
 /** The part of a `pg.Pool` that the gate observes. */
@@ -22,10 +22,6 @@ const receivers = new Map<string, ObservedClient | undefined>();
 /** The number of the latest checkout of each client and pool, counted over all pools. */
 const checkoutNumbers = new WeakMap<object, number>();
 let checkouts = 0;
-
-/** An arming fails if the pool hands out no connection for this long. */
-const starvationMs = 3000;
-const starvationPollMs = 1000;
 
 /**
  * Keeps a client's `error` events, which a successor or an idle limit causes, from crashing the process.
@@ -97,15 +93,7 @@ export class OrmCheckout {
 
 /** Calls `onStarved` once the pool has stopped handing out connections. The result ends the watch. */
 export function watchStarvation(pool: ObservedPool | undefined, query: Query, onStarved: () => void): () => void {
-  const isStuck = pool ? stuckByCounters(pool) : stuckByProbe(query);
-  let stuckMs = 0;
-  const poll = (): void => {
-    stuckMs = isStuck() ? stuckMs + starvationPollMs : 0;
-    if (stuckMs >= starvationMs) onStarved();
-    else stop = startTimeout(starvationPollMs, poll);
-  };
-  let stop = startTimeout(starvationPollMs, poll);
-  return () => stop();
+  return watchStuck(pool ? stuckByCounters(pool) : stuckByProbe(query), onStarved);
 }
 
 /** The result reports whether callers are waiting, and none has been served since its last call. */
@@ -132,7 +120,6 @@ function stuckByProbe(query: Query): () => boolean {
 
 /** Says why a statement has not been answered. */
 export function explainSilence(pool: ObservedPool | undefined): string {
-  const advice = "take the lock before a connection or transaction, so that waiters hold none";
-  if (pool?.waitingCount) return `all ${pool.totalCount} connections of the pool are in use: ${advice}`;
-  return pool ? "PostgreSQL did not answer" : `PostgreSQL did not answer, or all connections of the pool are in use: ${advice}`;
+  if (pool?.waitingCount) return `all ${pool.totalCount} connections of the pool are in use: ${fullPoolAdvice}`;
+  return pool ? "PostgreSQL did not answer" : `PostgreSQL did not answer, or all connections of the pool are in use: ${fullPoolAdvice}`;
 }

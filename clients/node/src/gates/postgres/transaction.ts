@@ -1,10 +1,10 @@
-import { Cancellation } from "../../cancellation.js";
-import { InvalidError, LockLostError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
-import { startTimer } from "../../timers.js";
-import { type Fenced, leaseMs, listOf, tokenOf } from "../gate.js";
+import { InvalidError, LockLostError } from "../../errors.js";
+import { type Fenced, listOf, soleLock, tokenOf } from "../gate.js";
+import { type Failure, FencedBlock } from "../sql/block.js";
+import { endedError, nextTurn } from "../sql/handle.js";
+import { rollbackMs } from "../sql/waits.js";
 import { type Database, type Query, ask } from "./database.js";
-import { abortedState, isDisconnect, retryDisconnects, sqlState } from "./driver-errors.js";
-import { HandleGuard, awaitAll, endedError, nextTurn } from "./handle.js";
+import { abortedState, isDisconnect, sqlState } from "./driver-errors.js";
 import { clientOf, withoutCache } from "./orms.js";
 import { type Commit, Outcome } from "./outcome.js";
 import { CommitListener, type PgClient, Streams, asPgClient } from "./pg-client.js";
@@ -36,70 +36,31 @@ interface Opened {
   client: PgClient | undefined;
 }
 
-/** What the gate's callback returns to the library, which passes it on after a successful commit. */
-const receipt = "holdfast: ready to commit";
-/** How long a rollback may take on a connection whose cursors the gate cannot close. */
-const rollbackMs = 5000;
-
-/** The transactions whose callbacks are running, of every gate. */
-const running = new Set<FencedTransaction<unknown>>();
-
-/** One fenced transaction. {@link run} resolves only if it has committed under current tokens. */
-export class FencedTransaction<Tx> {
+/** A fenced block on PostgreSQL. */
+export class FencedTransaction<Tx> extends FencedBlock<Tx> {
   readonly #database: Database;
   readonly #driver: Driver<Tx>;
-  readonly #grants: [Fenced, ...Fenced[]];
   /** The grants that `carry` has added. */
   readonly #carried: Fenced[] = [];
   /** All tokens in the order of their use, by the gate that added them. */
   readonly #tokens = new Map<Database, string[]>();
-  readonly #lock: string | undefined;
-  readonly #guard = new HandleGuard();
-  /** Ends the wait for the library. */
-  readonly #abandoned = new Cancellation();
-  #stopTimer = (): void => {};
-  #carryFailure: unknown;
-  #begun = false;
+  readonly #outcome: Outcome;
   #streams: Streams | undefined;
   #opened: Opened | undefined;
   #commit: Commit | undefined;
-  /** Why the gate had the library roll back. The library may throw the rollback's error instead. */
-  #failure: { error: unknown; disconnected: boolean } | undefined;
 
   constructor(database: Database, driver: Driver<Tx>, fenced: Fenced | Iterable<Fenced>) {
+    super(fenced, { isDisconnect, beginsOnOpen: driver.defer !== undefined, explainSilence: () => database.explainSilence() });
     this.#database = database;
     this.#driver = driver;
-    this.#grants = listOf(fenced);
-    this.#tokens.set(database, this.#grants.map((grant) => tokenOf(grant).token));
-    this.#lock = soleLock(this.#grants);
+    this.#tokens.set(database, [...this.initialTokens]);
+    this.#outcome = new Outcome(database, this.#tokens, this.lock);
   }
 
   /** Returns the running transaction that gave `handle` to its callback. */
   static of(handle: unknown): FencedTransaction<unknown> | undefined {
-    for (const transaction of running) {
-      if (transaction.#guard.owns(handle)) return transaction;
-    }
-    return undefined;
-  }
-
-  async run<T>(work: (tx: Tx) => T | PromiseLike<T>): Promise<T> {
-    const outcome = new Outcome(this.#database, this.#tokens, this.#lock);
-    let result: T | undefined;
-    let returned;
-    try {
-      returned = await this.#transact(async (tx) => {
-        result = await awaitAll(work(this.#guard.wrap(withoutCache(tx))));
-      });
-      if (this.#failure) throw this.#failure.error;
-    } catch (thrown) {
-      this.#driver.checkout?.discardIfKept();
-      if (this.#commit) throw await outcome.explainCommit(thrown, this.#commit);
-      const { error, disconnected } = this.#failure ?? { error: thrown, disconnected: isDisconnect(thrown) };
-      throw await outcome.explainRollback(error, disconnected);
-    }
-    if (!this.#commit) throw outcome.endedEarly();
-    await outcome.confirm(this.#commit, returned === receipt);
-    return result as T;
+    const block = FencedBlock.owning(handle);
+    return block instanceof FencedTransaction ? (block as FencedTransaction<unknown>) : undefined;
   }
 
   /** Adds tokens through the gate of `database`, which may have another schema. */
@@ -117,80 +78,30 @@ export class FencedTransaction<Tx> {
       await opened.query(await this.#addStatement(database, tokens, opened));
     } catch (cause) {
       const error = database.explain(cause, lock);
-      this.#carryFailure ??= error;
+      this.carryFailure ??= error;
       throw error;
     }
   }
 
   async #addStatement(database: Database, tokens: readonly string[], { query, ticket }: Opened): Promise<string> {
     const { statements } = database;
-    return (await database.hasFence(query, this.#lock)) ? statements.fence(tokens, ticket) : statements.carry(tokens);
+    return (await database.hasFence(query, this.lock)) ? statements.fence(tokens, ticket) : statements.carry(tokens);
   }
 
-  /** Has the library run the transaction. The wait for a connection is bounded, because waiters for the lock may hold them all. */
-  async #transact(work: (tx: Tx) => Promise<void>): Promise<unknown> {
-    const abandoned = this.#abandoned;
-    const body = async (tx: Tx): Promise<unknown> => {
-      abandoned.throwIfCancelled();
-      if (this.#begun) throw new InvalidError("the transaction function ran its callback twice: retry gate.transaction instead");
-      await this.#guard.unlessEnded(() => this.#body(tx, work));
-      return receipt;
-    };
-    const limitMs = leaseMs(this.#grants[0]);
-    this.#stopTimer = startTimer(limitMs, () => {
-      const message = `the transaction did not begin within ${Math.round(limitMs)} ms: ${this.#database.explainSilence()}`;
-      abandoned.cancel(new UnavailableError(message, { lock: this.#lock }));
-    });
-    try {
-      const hasNotBegun = (): boolean => !this.#begun && !abandoned.cancelled;
-      return await abandoned.race(retryDisconnects(() => this.#driver.transaction(body), hasNotBegun));
-    } finally {
-      this.#stopTimer();
-      // A library that was abandoned has not ended the transaction, and must still get to roll it back.
-      if (!abandoned.cancelled) this.#guard.end();
-      this.#commit?.orm?.listener?.stop();
-      running.delete(this);
-    }
+  protected transact(body: (tx: Tx) => Promise<unknown>): PromiseLike<unknown> {
+    return this.#driver.transaction(body);
   }
 
-  async #body(tx: Tx, work: (tx: Tx) => Promise<void>): Promise<void> {
-    this.#begun = true;
-    const query: Query = (sql) => (this.#guard.ended ? Promise.reject(endedError()) : this.#driver.query(sql, tx));
-    // The gate's own driver has yet to send its BEGIN.
-    if (!this.#driver.defer) this.#stopTimer();
-    try {
-      this.#opened = await this.#open(tx, query);
-      this.#stopTimer();
-      this.#abandoned.throwIfCancelled();
-      running.add(this);
-      try {
-        await work(tx);
-      } finally {
-        running.delete(this);
-        this.#guard.seal();
-      }
-      await this.#streams?.finish();
-      this.#requireCommittable();
-      await this.#close(this.#opened);
-    } catch (error) {
-      const connectionWasDead = this.#driver.defer && !this.#opened && isDisconnect(error);
-      if (connectionWasDead) this.#begun = false;
-      else await this.#prepareRollback(error, query);
-      throw error;
-    }
+  protected handleOf(tx: Tx): Tx {
+    return withoutCache(tx);
   }
 
-  async #prepareRollback(error: unknown, query: Query): Promise<void> {
-    if (this.#guard.ended) return;
-    this.#stopTimer();
-    if (this.#streams) await this.#streams.close();
-    else this.#stopTimer = startTimer(rollbackMs, () => this.#abandoned.cancel(error));
-    // The callback's own network calls fail with the same codes as the connection does.
-    const disconnected = isDisconnect(error) && !(await isConnected(query));
-    if (!this.#guard.ended) this.#failure = { error, disconnected };
+  #queryIn(tx: Tx): Query {
+    return (sql) => (this.guard.ended ? Promise.reject(endedError()) : this.#driver.query(sql, tx));
   }
 
-  async #open(tx: Tx, query: Query): Promise<Opened> {
+  protected async open(tx: Tx): Promise<void> {
+    const query = this.#queryIn(tx);
     const { statements } = this.#database;
     const { defer, checkout } = this.#driver;
     const send: (sql: string) => unknown = defer ?? query;
@@ -199,16 +110,16 @@ export class FencedTransaction<Tx> {
       await send(statements.requireOutermost);
       const client = asPgClient(await checkout?.identify(query)) ?? (await clientOf(tx));
       if (client) observeClient(client);
-      const hasFence = await this.#database.hasFence(query, this.#lock);
+      const hasFence = await this.#database.hasFence(query, this.lock);
       if (!hasFence) await send(statements.carry(tokens));
       const { ticket, role } = await ask<TransactionFacts>(query, hasFence ? statements.open(tokens) : statements.describeTransaction());
       const xid = ticket === readOnlyTicket ? undefined : ticket.split("/", 1)[0];
       if (xid === undefined) await this.#requirePrimary(query);
       else if (hasFence && !defer) await query(statements.describeTransaction(xid)); // Fails in autocommit mode.
       this.#streams = client && new Streams(client);
-      return { query, xid, ticket: hasFence ? ticket : undefined, role, client };
+      this.#opened = { query, xid, ticket: hasFence ? ticket : undefined, role, client };
     } catch (error) {
-      throw this.#database.explain(error, this.#lock);
+      throw this.#database.explain(error, this.lock);
     }
   }
 
@@ -216,23 +127,15 @@ export class FencedTransaction<Tx> {
     const { replica } = await ask<{ replica: boolean }>(query, this.#database.statements.describeReplica);
     if (!replica) return;
     const message = "the transaction is on a read replica, which may lack the previous holder's writes: use the primary, and no readOnly option";
-    throw new InvalidError(message, { lock: this.#lock });
-  }
-
-  /** Throws if the client already knows that the transaction must not commit. */
-  #requireCommittable(): void {
-    if (this.#guard.disconnect) throw this.#guard.disconnect;
-    this.#grants.forEach(tokenOf); // Commit nothing under a lock that is known to be lost.
-    if (this.#carryFailure !== undefined) {
-      const message = `carry failed, and the callback caught its error: ${messageOf(this.#carryFailure)}`;
-      const kind = this.#carryFailure instanceof RefusedError ? this.#carryFailure.kind : "aborted";
-      throw new RefusedError(kind, message, { lock: this.#lock, cause: this.#carryFailure });
-    }
-    this.#carried.forEach(requireHeldUntilCommit);
+    throw new InvalidError(message, { lock: this.lock });
   }
 
   /** Lets the transaction commit only if it is still the gate's, and with a check of every token. */
-  async #close(opened: Opened): Promise<void> {
+  protected async close(): Promise<void> {
+    await this.#streams?.finish();
+    this.requireCommittable();
+    this.#carried.forEach(requireHeldUntilCommit);
+    const opened = this.#opened!;
     const { query, xid, ticket, role, client } = opened;
     const { statements } = this.#database;
     const checks = ticket === undefined ? [statements.describeTransaction(xid)] : [];
@@ -246,14 +149,26 @@ export class FencedTransaction<Tx> {
     }
     const { synchronous } = await ask<{ synchronous: boolean }>(query, statements.prepareCommit(role));
     for (const check of checks) await query(check);
-    if (!this.#guard.ended) this.#commit = { xid, orm: { synchronous, listener: client && new CommitListener(client) } };
+    if (!this.guard.ended) this.#commit = { xid, orm: { synchronous, listener: client && new CommitListener(client) } };
   }
-}
 
-/** Returns the name of the lock, if there is only one. */
-export function soleLock([first, ...others]: readonly Fenced[]): string | undefined {
-  if (first === undefined || others.length > 0) return undefined;
-  return typeof first === "string" ? tokenOf(first).lock : first.lock;
+  protected async prepareRollback(tx: Tx, error: unknown): Promise<boolean> {
+    if (this.#streams) await this.#streams.close();
+    else this.abandonAfter(rollbackMs, () => error);
+    return isDisconnect(error) && !(await isConnected(this.#queryIn(tx)));
+  }
+
+  protected explain(thrown: unknown, { error, disconnected }: Failure): Promise<unknown> {
+    this.#commit?.orm?.listener?.stop();
+    this.#driver.checkout?.discardIfKept();
+    return this.#commit ? this.#outcome.explainCommit(thrown, this.#commit) : this.#outcome.explainRollback(error, disconnected);
+  }
+
+  protected override async confirm(acknowledged: boolean): Promise<void> {
+    if (!this.#commit) throw this.#outcome.endedEarly();
+    this.#commit.orm?.listener?.stop();
+    await this.#outcome.confirm(this.#commit, acknowledged);
+  }
 }
 
 function requireHeldUntilCommit(grant: Fenced): void {

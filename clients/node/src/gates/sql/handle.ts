@@ -2,7 +2,6 @@ import { EventEmitter } from "node:events";
 import { Cancellation } from "../../cancellation.js";
 import { InvalidError } from "../../errors.js";
 import { sleep } from "../../timers.js";
-import { isDisconnect } from "./driver-errors.js";
 
 type Callable = (...args: unknown[]) => unknown;
 
@@ -22,8 +21,18 @@ const originals = new WeakMap<object, object>();
 export class HandleGuard {
   readonly #proxies = new WeakMap<object, object>();
   readonly #ended = new Cancellation();
+  readonly #isDisconnect: (error: unknown) => boolean;
   #sealed = false;
   #disconnect: Error | undefined;
+
+  constructor(isDisconnect: (error: unknown) => boolean) {
+    this.#isDisconnect = isDisconnect;
+  }
+
+  /** Whether the callback's calls are refused. */
+  get sealed(): boolean {
+    return this.#sealed;
+  }
 
   /** The error of a statement that found the connection closed. */
   get disconnect(): Error | undefined {
@@ -113,7 +122,7 @@ export class HandleGuard {
       return await this.#ended.race(new Promise((resolve, reject) => void statement.then(resolve, reject)));
     } catch (error) {
       if (error === undefined && this.ended) throw endedError();
-      if (isDisconnect(error)) {
+      if (this.#isDisconnect(error)) {
         this.#disconnect ??= error as Error;
         this.seal();
       }
@@ -130,7 +139,7 @@ export class HandleGuard {
     const guardedWork = (inner: unknown): Promise<unknown> => this.unlessEnded(() => awaitAll(work(this.wrap(inner))));
     const nested = Promise.resolve(Reflect.apply(method, self, [...args.slice(0, -1), guardedWork]));
     return this.#ended.race(nested).catch(async (error: unknown) => {
-      if (isDisconnect(error)) await nextTurn(); // The library's own SAVEPOINT may have found the connection closed.
+      if (this.#isDisconnect(error)) await nextTurn(); // The library's own SAVEPOINT may have found the connection closed.
       throw this.ended ? endedError() : error;
     });
   }
@@ -167,7 +176,7 @@ function callMethod(target: object, key: string | symbol, args: unknown[]): unkn
   return Reflect.apply(Reflect.get(target, key) as Callable, target, args);
 }
 
-function isPlainPromise(value: unknown): value is Promise<unknown> {
+export function isPlainPromise(value: unknown): value is Promise<unknown> {
   return isObject(value) && value.constructor?.name === "Promise";
 }
 

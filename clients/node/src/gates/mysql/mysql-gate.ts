@@ -1,0 +1,85 @@
+import { Cancellation } from "../../cancellation.js";
+import { HoldfastError, InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { checkFunction } from "../../validate.js";
+import { type Fenced, type Gate, armWithinLease, tokenOf } from "../gate.js";
+import { retryDisconnects } from "../sql/driver-errors.js";
+import { type TransactionOptions, isolationOf } from "../sql/options.js";
+import { MySQLBlock } from "./block.js";
+import { Connections, type MySQLConnection, type MySQLPool } from "./connections.js";
+import { isConflict, isDisconnect, signalOf } from "./driver-errors.js";
+import { install } from "./install.js";
+
+/** Has MySQL or MariaDB check the fencing tokens of mysql2's transactions. The database needs `holdfast gate sql install`. */
+export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> implements Gate {
+  readonly #connections: Connections<Connection>;
+
+  /** @param pool - A pool of `mysql2/promise` or of `mysql2`. With both, transactions get a promise connection. */
+  constructor(pool: MySQLPool<Connection>, options: Record<string, undefined> = {}) {
+    this.#connections = new Connections(pool);
+    if (Object.values(options).some((value) => value !== undefined)) {
+      throw new InvalidError("MySQLGate has no options: its procedures are in the pool's database, and it sets no idle limit");
+    }
+  }
+
+  /** Does what `holdfast gate sql install` does, for a migration. It can be repeated, and keeps the armed tokens. */
+  install(): Promise<void> {
+    return this.#connections.use(new Cancellation(), ({ connection }) => install(connection));
+  }
+
+  /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
+  async arm(fenced: Fenced): Promise<void> {
+    const { token, lock } = tokenOf(fenced);
+    const attempt = async (signal: AbortSignal): Promise<void> => {
+      try {
+        await retryDisconnects(() => this.#callArm(token, signal), isDisconnect);
+      } catch (cause) {
+        if (cause instanceof HoldfastError) throw cause;
+        if (signalOf(cause)?.state === "55P03" || isConflict(cause)) throw new RefusedError("undrained", messageOf(cause), { lock, cause });
+        throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${messageOf(cause)}`, { lock, cause });
+      }
+    };
+    await armWithinLease(fenced, attempt, () => this.#connections.explainSilence());
+  }
+
+  async #callArm(token: string, signal: AbortSignal): Promise<void> {
+    const connections = this.#connections;
+    const cancellation = new Cancellation();
+    cancellation.follow(Cancellation.of(signal));
+    const stopWatching = connections.watchStarvation(() => cancellation.cancel(new Error(connections.explainSilence())));
+    try {
+      await connections.use(cancellation, (checkout) => {
+        stopWatching();
+        return checkout.call("holdfast_arm", token);
+      });
+    } finally {
+      stopWatching();
+    }
+  }
+
+  /**
+   * Runs `work` in a transaction that commits only if all tokens are still current. The
+   * work must not commit or roll back, nor run DDL, which commits.
+   *
+   * @param fenced - A grant, the text of a token, a lock set or an array.
+   * @throws `RefusedError` if a token was refused, and `OutcomeUnknownError` if the commit was not confirmed.
+   */
+  async transaction<T>(fenced: Fenced | Iterable<Fenced>, work: (tx: Connection) => T | PromiseLike<T>, options: TransactionOptions = {}): Promise<T> {
+    checkFunction("the callback", work);
+    return new MySQLBlock(this.#connections, fenced, isolationOf(options)).run(work);
+  }
+
+  /**
+   * Checks that a running {@link transaction} began with these tokens. Code for PostgreSQL calls this
+   * to select one of several locks, but on MySQL every statement writes under all of them.
+   *
+   * @throws `InvalidError` for another token, and for a transaction that the gate did not begin.
+   */
+  carry(tx: Connection, fenced: Fenced | Iterable<Fenced>): Promise<void> {
+    return new Promise((resolve) => {
+      const block = MySQLBlock.owning(tx);
+      if (!(block instanceof MySQLBlock)) throw new InvalidError("carry did not get a running fenced transaction: on MySQL, only gate.transaction begins one");
+      block.requireCarried(fenced);
+      resolve();
+    });
+  }
+}

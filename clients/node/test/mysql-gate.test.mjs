@@ -1,0 +1,234 @@
+// What is particular to mysql2 and to ORMs on MySQL. clients/ormtest has the cases that all languages share.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { symlinkSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { after, beforeEach, test } from "node:test";
+import { MySQLGate, refusalOf } from "holdfast-client";
+import { startMySQL } from "./support/mysql.mjs";
+import { installOrms, ormDir } from "./support/orms.mjs";
+import { packageDir, patienceMs, until } from "./support/processes.mjs";
+import { Project, examplesOf } from "./support/project.mjs";
+import { Server } from "./support/server.mjs";
+
+const [server, database] = await Promise.all([Server.start(), startMySQL(), installOrms()]);
+const load = createRequire(join(ormDir, "package.json"));
+const connectionOptions = { uri: database.url, connectTimeout: patienceMs };
+const admin = load("mysql2/promise").createPool(connectionOptions);
+const knex = load("knex")({ client: "mysql2", connection: connectionOptions });
+after(async () => {
+  await Promise.all([admin.end(), knex.destroy()]);
+  await Promise.all([server.stop(), database.stop()]);
+});
+
+await new MySQLGate(admin).install();
+for (const table of ["item", "invoice"]) await admin.query("CREATE TABLE ?? (id int PRIMARY KEY, paid bool)", [table]);
+beforeEach(() => admin.query("DELETE FROM item"));
+
+const insertion = (id, table = "item") => `INSERT INTO ${table} (id) VALUES (${id})`;
+const ids = (table = "item") => knex(table).orderBy("id").pluck("id");
+/** More than the socket's buffers hold. */
+const manyRows = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 500) SELECT REPEAT('x', 65536) FROM n";
+let locks = 0;
+
+/** Returns a gate on a pool of one connection, and a function that runs a block under an armed grant. */
+async function setUp(t, { driver = "mysql2/promise", lock = `lock/${++locks}`, ...options } = {}) {
+  const pool = load(driver).createPool({ ...connectionOptions, connectionLimit: 1, ...options });
+  t.after(() => (pool.promise?.() ?? pool).end());
+  const [gate, client] = [new MySQLGate(pool), server.client(t)];
+  const grant = await client.acquire(lock, { arm: [gate] });
+  return { pool, gate, client, grant, fenced: (work, blockOptions) => gate.transaction(grant, work, blockOptions) };
+}
+
+/** Arms a newer token of the grant's lock. */
+async function supersede(client, grant) {
+  await grant.release();
+  await client.withLock(grant.lock, { arm: [new MySQLGate(admin)] }, () => {});
+}
+
+test("a callback pool with unusual options serves parallel blocks", async (t) => {
+  const options = { driver: "mysql2", charset: "latin1", namedPlaceholders: true, rowsAsArray: true, multipleStatements: true };
+  const { fenced } = await setUp(t, { ...options, lock: "客户 '\\ ? :id; --" });
+  await Promise.all([1, 2, 3].map((id) => fenced((tx) => [id, id + 3].map((n) => tx.execute(insertion(":n"), { n })))));
+  assert.deepEqual(await ids(), [1, 2, 3, 4, 5, 6]);
+});
+
+test("installing again does not disturb a running block", async (t) => {
+  const { fenced } = await setUp(t);
+  await fenced((tx) => new MySQLGate(admin).install().then(() => tx.query(insertion(1))));
+  assert.deepEqual(await ids(), [1]);
+});
+
+test("wrong arguments are refused", async (t) => {
+  const connection = await admin.getConnection();
+  t.after(() => connection.release());
+  for (const pool of [undefined, database.url, knex, connection, connection.connection]) assert.throws(() => new MySQLGate(pool), /not a pool/);
+  assert.throws(() => new MySQLGate(admin, { idleTimeoutMs: 1 }), /no options/);
+});
+
+test("the isolation level lasts for one block, and the session keeps its settings", async (t) => {
+  const { pool, fenced } = await setUp(t);
+  const readAfterInsert = (id) => async (tx) => {
+    await admin.query(insertion(id));
+    return (await tx.query("SELECT id FROM item WHERE id = ?", [id]))[0].length;
+  };
+  await pool.query("SET autocommit = 0");
+  assert.equal(await fenced(readAfterInsert(1), { isolation: "read committed" }), 1);
+  await pool.query("SET completion_type = 'CHAIN'");
+  assert.equal(await fenced(readAfterInsert(2)), 0);
+  await fenced(() => {});
+  assert.deepEqual((await pool.query("SELECT @@autocommit AS autocommit"))[0], [{ autocommit: 0 }]);
+});
+
+test("a transaction that was left open in the pool is not committed", async (t) => {
+  const { pool, gate, grant, fenced } = await setUp(t);
+  for (const use of [() => fenced(() => {}), () => gate.arm(grant)]) {
+    await pool.query("BEGIN");
+    await pool.query(insertion(1));
+    await assert.rejects(use(), { code: "invalid", message: /already open/ });
+    await use();
+  }
+  assert.deepEqual(await ids(), []);
+});
+
+test("the callback cannot end the transaction or release its connection", async (t) => {
+  const { fenced } = await setUp(t);
+  const mistakes = ["commit", "beginTransaction", "release", "changeUser", "end", "close"].map((method) => (tx) => tx[method]());
+  mistakes.push((tx) => tx.connection.release(), (tx) => tx.query("DO ?", [1], () => {}));
+  for (const mistake of mistakes) await assert.rejects(fenced((tx) => tx.query(insertion(1)).then(() => mistake(tx))), { code: "invalid" });
+  assert.deepEqual(await ids(), []);
+});
+
+test("nothing that the callback kept can write after the block", async (t) => {
+  const { fenced } = await setUp(t);
+  const [tx, core, prepared, db] = await fenced(async (tx) => {
+    const [prepared, db] = [await tx.prepare(insertion("?")), load("drizzle-orm/mysql2").drizzle(tx)];
+    await Promise.all([prepared.execute([1]), db.execute(insertion(2))]);
+    await (await tx.prepare("DO 1")).close();
+    return [tx, tx.connection, prepared, db];
+  });
+  for (const late of [() => tx.query(insertion(3)), () => core.query(insertion(4)), () => prepared.execute([5]), () => db.execute(insertion(6))]) {
+    await assert.rejects(async () => late(), (error) => /has ended/.test((error.cause ?? error).message));
+  }
+  assert.deepEqual(await ids(), [1, 2]);
+});
+
+test("a statement that fails after the callback has returned rolls the block back", async (t) => {
+  const { fenced } = await setUp(t);
+  const forgetful = (tx) => [1, 1].forEach((id) => tx.query(insertion(id)).catch(() => {}));
+  await assert.rejects(fenced(forgetful), { kind: "aborted", message: /Duplicate/ });
+  assert.deepEqual(await ids(), []);
+});
+
+test("nothing commits after a release, or after the callback's own network error", async (t) => {
+  const { grant, fenced } = await setUp(t);
+  const reset = Object.assign(new Error("reset"), { code: "ECONNRESET" });
+  await assert.rejects(fenced((tx) => tx.query(insertion(1)).then(() => Promise.reject(reset))), reset);
+  await assert.rejects(fenced((tx) => tx.query(insertion(1)).then(() => grant.release())), { code: "lock-lost" });
+  assert.deepEqual(await ids(), []);
+});
+
+test("carry accepts only the locks with which its block began", async (t) => {
+  const { pool, gate, client, grant, fenced } = await setUp(t);
+  const other = await client.acquire("other", { arm: [gate] });
+  await gate.transaction([grant, other], (tx) => gate.carry(tx, other).then(() => tx.query(insertion(1))));
+  await assert.rejects(fenced((tx) => gate.carry(tx, other).catch(() => tx.query(insertion(2)))), /pass all locks/);
+  await assert.rejects(gate.carry(pool, grant), { code: "invalid" });
+  assert.deepEqual(await ids(), [1]);
+});
+
+test("waits end, and leave the pool usable", { concurrency: true }, async (t) => {
+  const fullPool = t.test("for a full pool", async (t) => {
+    const { pool, gate, grant, fenced } = await setUp(t);
+    const connection = await pool.getConnection();
+    await assert.rejects(gate.arm(grant), { code: "unavailable", message: /not armed: all connections of the pool are in use/ });
+    connection.release();
+    await fenced(() => {});
+  });
+  const unread = t.test("for an unread stream", async (t) => {
+    const { fenced } = await setUp(t);
+    await assert.rejects(fenced((tx) => once(tx.connection.query(manyRows).stream(), "readable")), /left a stream open/);
+    assert.deepEqual(await fenced((tx) => tx.connection.query("SELECT 1 AS n").stream().toArray()), [{ n: 1 }]);
+  });
+  const killed = t.test("for the rows of a connection that a successor has killed", async (t) => {
+    const { gate, client, grant } = await setUp(t);
+    const read = async (tx) => {
+      const rows = tx.connection.query(manyRows).stream()[Symbol.asyncIterator]();
+      await rows.next();
+      await supersede(client, grant);
+      for await (const row of rows) assert.ok(row);
+    };
+    await assert.rejects(gate.transaction(grant.token, read), { kind: "stale" });
+  });
+  await Promise.all([fullPool, unread, killed]);
+});
+
+test("the page's examples run", async () => {
+  const [program, recipe] = ["// pay-mysql", "// With Knex"].map((title) => examplesOf("docs/clients/typescript.md").find((code) => code.startsWith(title)));
+  const project = new Project();
+  project.link(ormDir, ["knex", "mysql2"]);
+  symlinkSync(packageDir, join(project.dir, "node_modules/holdfast-client"));
+  const env = { HOLDFAST_SERVER: server.address, DATABASE_URL: database.url };
+  await admin.query(insertion(1, "invoice"));
+  await project.run("pay-mysql.mjs", program, env);
+  assert.deepEqual(await knex("invoice").pluck("paid"), [1]);
+
+  await admin.query(insertion(2, "invoice"));
+  await database.install("--table", "invoice", "--lock", "invoices");
+  const withKnex = `import createKnex from "knex";
+    const knex = createKnex({ client: "mysql2", connection: process.env.DATABASE_URL });
+    ${program.replace(/^await client.*^\);$/ms, recipe)}
+    await knex.destroy();`;
+  await project.run("knex.mjs", withKnex, env);
+  assert.deepEqual(await knex("invoice").pluck("paid"), [1, 1]);
+});
+
+/** Each returns a function that runs a transaction of the ORM, whose callback gets a function for statements. */
+const orms = {
+  knex: () => (work) => knex.transaction((tx) => work(async (text, values) => tx.raw(text, values))),
+  sequelize(t) {
+    const sequelize = new (load("sequelize").Sequelize)(database.url, { logging: false });
+    t.after(() => sequelize.close());
+    return (work) => sequelize.transaction((transaction) => work((text, replacements) => sequelize.query(text, { replacements, transaction })));
+  },
+  async typeorm(t) {
+    const source = await new (load("typeorm").DataSource)({ type: "mysql", url: database.url }).initialize();
+    t.after(() => source.destroy());
+    return (work) => source.transaction((manager) => work((text, values) => manager.query(text, values)));
+  },
+};
+
+/** Has InnoDB roll back the transaction of `query`, which it chooses because that has written less. */
+async function loseDeadlock(query) {
+  await query(insertion(1));
+  const rival = await knex.transaction();
+  await rival("item").insert(Array.from({ length: 200 }, (_, i) => ({ id: i + 2 })));
+  await Promise.all([rival.raw(insertion(1)), assert.rejects(query(insertion(2)), /Deadlock/)]).finally(() => rival.rollback());
+}
+
+for (const [name, open] of Object.entries(orms)) {
+  test(`the recipe fences a guarded table through ${name}`, async (t) => {
+    await admin.query(`CREATE TABLE ${name} LIKE item`);
+    await database.install("--table", name, "--lock", name);
+    const [transaction, { client, grant }] = await Promise.all([open(t), setUp(t, { lock: name })]);
+    const write = (id, before) =>
+      transaction(async (query) => {
+        await query("CALL holdfast_carry(?, ?)", [Buffer.from(grant.lock), grant.token]);
+        await before?.(query);
+        await query(insertion(id, name));
+        await query("CALL holdfast_seal()");
+      });
+    await write(1);
+    await assert.rejects(write(2, loseDeadlock), /ZHF10|rollback has been called/);
+    const takeOver = async (query) => {
+      await query(insertion(3, name));
+      await supersede(client, grant);
+    };
+    await assert.rejects(write(4, takeOver), /connection|ECONNRESET|EPIPE|released|socket/i);
+    // The ORM's pool may hand out the closed connection again.
+    const refusal = await until("a refusal", () => write(5).catch(refusalOf));
+    assert.equal(refusal.kind, "stale");
+    assert.deepEqual(await ids(name), [1]);
+  });
+}
