@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/harness/venv"
+	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
 	"holdfast/internal/testkit/testbin"
@@ -25,7 +26,9 @@ import (
 
 var serve = flag.Bool("serve", false, "do not run pytest, but print the variables for it and wait for the end of the input")
 
-func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
+func TestMain(m *testing.M) {
+	os.Exit(mariatest.Main(func() int { return pgtest.Main(m) }))
+}
 
 // TestPytest starts the resources that the gates guard, and runs pytest with their
 // addresses. PYTEST_ADDOPTS selects tests, as in "-k fork". When pytest is run directly,
@@ -38,6 +41,7 @@ func TestPytest(t *testing.T) {
 
 	env := []string{
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
+		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
 		"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
 		"HOLDFAST_TEST_S3=" + s3.URL,

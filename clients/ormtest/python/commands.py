@@ -14,7 +14,9 @@ import protocol
 from protocol import Message
 
 import holdfast
-from holdfast.gates import PostgresGate
+from holdfast.gates import MySQLGate, PostgresGate
+
+Gate = MySQLGate | PostgresGate
 
 
 class Database(abc.ABC):
@@ -43,10 +45,17 @@ class Database(abc.ABC):
     @abc.abstractmethod
     async def execute(self, connection: Any, sql: str) -> None: ...
 
+    def new_gate(self, command: Message) -> Gate:
+        return PostgresGate(self.source, idle=protocol.idle_of(command))
+
+    def unfenced(self) -> Any:
+        """Like `connect`, for statements that commit without the gate."""
+        return self.connect()
+
     async def close(self) -> None:
         """Close an asynchronous pool, which must not outlive its event loop."""
 
-    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: Gate, grant: holdfast.Grant) -> Any:
         """Give the gate something that has no transaction, and return it."""
         async with self.enter(gate.fenced(self.source, grant)):
             return self.source
@@ -83,7 +92,7 @@ class Runner:
         self._grants: dict[str, holdfast.Grant] = {}
 
     async def handle(self, command: Message) -> Message:
-        lock = command["lock"]
+        lock = command.get("lock", "")
         if command["do"] == "acquire":
             self._grants[lock] = await self._row.call(self._client, "acquire", lock)
             return {"token": self._grants[lock].token}
@@ -95,8 +104,9 @@ class Runner:
             self._databases[name] = self._row()
             await self._databases[name].open(name)
         self._database = self._databases[name]
-        self._gate = PostgresGate(self._database.source, idle=protocol.idle_of(command))
-        await self._use_gate(command["do"], lock, command.get("steps", []))
+        self._gate = self._database.new_gate(command)
+        carries = [{"do": "carry", "lock": other} for other in command.get("also", [])]
+        await self._use_gate(command["do"], lock, carries + command.get("steps", []))
         return {}
 
     async def close(self) -> None:
@@ -109,6 +119,9 @@ class Runner:
             await database.call(gate, "arm", self._grants[lock])
         elif action == "no-transaction":
             await self._run(await database.misuse(gate, self._grants[lock]), steps)
+        elif action == "unfenced":
+            async with enter(database.unfenced()) as connection:
+                await self._run(connection, steps)
         elif action == "block":
             async with enter(database.connect()) as connection:
                 async with enter(gate.fenced(connection, self._grants[lock])):
@@ -137,6 +150,8 @@ class Runner:
                 case "try":
                     with contextlib.suppress(Exception):
                         await self._run(connection, step["steps"])
+                case "batch":
+                    await self._run_all(connection, step["steps"])
                 case "savepoint":
                     async with self._row.enter(self._database.savepoint(connection)):
                         await self._run(connection, step["steps"])
@@ -145,6 +160,16 @@ class Runner:
                     await self._row.call(self._gate, "carry", connection, grant)
                 case other:
                     raise NotImplementedError(other)
+
+    async def _run_all(self, connection: Any, steps: list[Message]) -> None:
+        errors = []
+        for step in steps:
+            try:
+                await self._run(connection, [step])
+            except Exception as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
 
 async def serve(row: type[Database]) -> None:

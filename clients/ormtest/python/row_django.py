@@ -1,4 +1,4 @@
-"""Django's ORM, on psycopg."""
+"""Django's ORM, on psycopg and on mysqlclient."""
 
 import contextlib
 import urllib.parse
@@ -11,16 +11,18 @@ from django.conf import settings
 from django.db import connections, models, transaction
 
 import holdfast
-from holdfast.gates import PostgresGate
+from holdfast.gates import MySQLGate
 
 
 def _settings_of(text: str) -> dict[str, object]:
     url = urllib.parse.urlsplit(text)
+    backend = "mysql" if url.scheme == "mysql" else "postgresql"
     return {
-        "ENGINE": "django.db.backends.postgresql",
+        "ENGINE": f"django.db.backends.{backend}",
         "HOST": url.hostname,
         "PORT": url.port,
         "USER": url.username,
+        "PASSWORD": url.password or "",
         "NAME": url.path.lstrip("/"),
     }
 
@@ -54,7 +56,12 @@ class Django(commands.Database):
         with connection.cursor() as cursor:
             cursor.execute(sql)
 
-    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: commands.Gate, grant: holdfast.Grant) -> Any:
         with self.source.cursor() as cursor:
             gate.carry(cursor, grant)
         return self.source
+
+
+class MySQL(Django):
+    def new_gate(self, command: protocol.Message) -> commands.Gate:
+        return MySQLGate(self.source)

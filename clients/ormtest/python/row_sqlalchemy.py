@@ -1,4 +1,4 @@
-"""SQLAlchemy's Session on psycopg, Connection on psycopg2, AsyncSession on asyncpg."""
+"""SQLAlchemy's sessions and connections, each on another driver."""
 
 import uuid
 from typing import Any
@@ -10,7 +10,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 import holdfast
-from holdfast.gates import PostgresGate
+from holdfast.gates import MySQLGate
 
 POOL: dict[str, Any] = {"pool_size": 2, "max_overflow": 0}
 
@@ -57,10 +57,22 @@ class Orm(commands.Database):
     async def execute(self, connection: Any, sql: str) -> None:
         connection.execute(sqlalchemy.text(sql))
 
-    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: commands.Gate, grant: holdfast.Grant) -> Any:
         engine = self.source.execution_options(isolation_level="AUTOCOMMIT")
         with Session(engine) as session, gate.fenced(session, grant):
             return session
+
+
+class MySQL(Orm):
+    async def open(self, name: str) -> None:
+        url = sqlalchemy.make_url(protocol.URLS[name]).set(drivername="mysql+pymysql")
+        self.source = sqlalchemy.create_engine(url, **POOL)
+
+    def new_gate(self, command: protocol.Message) -> commands.Gate:
+        return MySQLGate(self.source)
+
+    def unfenced(self) -> Any:
+        return self.source.begin()
 
 
 class Core(Orm):
@@ -100,7 +112,7 @@ class AsyncOrm(Orm):
     async def close(self) -> None:
         await self.source.dispose()
 
-    async def misuse(self, gate: PostgresGate, grant: holdfast.Grant) -> Any:
+    async def misuse(self, gate: commands.Gate, grant: holdfast.Grant) -> Any:
         engine = self.source.execution_options(isolation_level="AUTOCOMMIT")
         async with AsyncSession(engine) as session, gate.fenced(session, grant):
             return session

@@ -1,4 +1,4 @@
-"""Runs the commands of the table of PostgreSQL cases. ../doc.go defines them.
+"""Runs the commands of the tables of cases. ../doc.go defines them.
 
 Usage: runner.py ROW
 """
@@ -19,6 +19,8 @@ ROWS = {
     "asyncpg": ("row_asyncpg", "Asyncpg"),
     "psycopg": ("row_psycopg", "Psycopg"),
     "psycopg-async": ("row_psycopg", "AsyncPsycopg"),
+    "mysql-django": ("row_django", "MySQL"),
+    "mysql-sqlalchemy": ("row_sqlalchemy", "MySQL"),
 }
 
 

@@ -38,6 +38,7 @@ def install(source):
     assert installed.is_relative_to(Path("env").resolve())
     assert (installed / "py.typed").exists()
     assert (installed / "gates/postgresql.sql").exists()
+    assert (installed / "gates/mysql.sql").exists()
     (metadata,) = installed.parent.glob("holdfast_client-*/METADATA")
     assert "License-Expression: Apache-2.0" in metadata.read_text()
 
@@ -60,9 +61,10 @@ def test_a_git_url_installs_and_runs_the_first_example(checkout):
 
 def test_the_gates_import_no_framework(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
-    code = "import sys; from holdfast.gates import PostgresGate; print(*sys.modules)"
+    code = "import sys; from holdfast.gates import *; print(*sys.modules)"
     loaded = run(sys.executable, "-c", code).split()
-    assert not {"asyncpg", "django", "psycopg", "sqlalchemy"}.intersection(loaded)
+    libraries = {"asyncpg", "django", "MySQLdb", "psycopg", "pymysql", "sqlalchemy"}
+    assert not libraries.intersection(loaded)
 
 
 def test_the_example_of_a_lost_lock(monkeypatch):

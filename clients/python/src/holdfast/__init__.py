@@ -28,6 +28,7 @@ from .errors import (
     Refused,
     Unavailable,
 )
+from .gates._stamp import Stamp, stamp
 
 __version__ = "0.5.0"
 
@@ -52,6 +53,8 @@ __all__ = [
     "OutcomeUnknown",
     "Refused",
     "Run",
+    "Stamp",
     "Unavailable",
     "Want",
+    "stamp",
 ]

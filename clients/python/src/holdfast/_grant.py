@@ -230,7 +230,7 @@ class Member(Held):
     def token_number(self) -> int:
         """The token's number, which rises from one holder to the next.
 
-        Use it to compare tokens in a store that has no gate.
+        Comparing numbers does not fence a write: use a gate, or `holdfast.stamp`.
         """
         return int(self.token.partition("@")[0])
 

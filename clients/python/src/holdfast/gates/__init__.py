@@ -9,11 +9,20 @@ to be lost they raise `LockLost`; a token that the resource rejects raises
 import importlib
 from typing import TYPE_CHECKING
 
-__all__ = ["FileGate", "HttpGate", "PostgresGate", "RedisGate", "S3Gate", "SQLiteGate"]
+__all__ = [
+    "FileGate",
+    "HttpGate",
+    "MySQLGate",
+    "PostgresGate",
+    "RedisGate",
+    "S3Gate",
+    "SQLiteGate",
+]
 
 if TYPE_CHECKING:
     from ._file import FileGate
     from ._http import HttpGate
+    from ._mysql import MySQLGate
     from ._postgres import PostgresGate
     from ._redis import RedisGate
     from ._s3 import S3Gate

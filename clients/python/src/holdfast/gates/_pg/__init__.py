@@ -1,5 +1,1 @@
-"""The parts of `PostgresGate`.
-
-The logic exists once, as coroutines. An adapter for a blocking library never
-suspends, so `blocking.run` can execute the same coroutines without an event loop.
-"""
+"""The parts of `PostgresGate` that are specific to PostgreSQL."""

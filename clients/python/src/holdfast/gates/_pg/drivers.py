@@ -6,9 +6,10 @@ import types
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
+from ..._runtime.time import now
+from .._sql.adapter import Adapter, Row, Statement, Status, plain_row, pyformat
 from . import libpq
-from .adapter import Adapter, Row, Statement, Status
-from .adapter import inline, plain_row, pyformat, script
+from .literals import inline, script
 
 # Values of libpq's PGTransactionStatusType.
 _IDLE = 0
@@ -17,6 +18,12 @@ _IN_ERROR = 3
 _STATUSES = {_IDLE: Status.ENDED, _IN_ERROR: Status.FAILED}
 
 _CANCEL_SECONDS = 5.0
+
+# Seconds since the transaction began. If it has written, since the session began.
+_AGE = """SELECT extract(epoch FROM clock_timestamp() - CASE
+    WHEN pg_current_xact_id_if_assigned() IS NULL THEN now()
+    ELSE (SELECT backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid())
+    END)::float8"""
 
 
 class _Driver(Adapter):
@@ -79,9 +86,12 @@ class Psycopg(_Driver):
             await self._call(self._connection.rollback)
             await self._restore_autocommit(self._previous_autocommit)
 
-    async def commit_settings(self) -> None:
-        """Commit the transaction in which a new connection was set up."""
+    async def commit_settings(self, started: float) -> bool:
+        row = await self.query(_AGE) if self.status() is Status.OPEN else None
+        if not row or row[0] is None or row[0] > now() - started:
+            return False
         await self._call(self._connection.commit)
+        return True
 
     def _cursor(self) -> Any:
         if hasattr(self._connection, "row_factory"):
@@ -220,6 +230,8 @@ def driver_adapter(connection: Any) -> Adapter | None:
     if hasattr(connection, "is_in_transaction"):
         return Asyncpg(connection)
     if not all(hasattr(connection, name) for name in ("autocommit", "info", "cursor")):
+        return None
+    if callable(connection.autocommit):  # mysqlclient has the same names
         return None
     if inspect.iscoroutinefunction(connection.commit):
         return AsyncPsycopg(connection)

@@ -4,10 +4,8 @@ import contextlib
 from collections.abc import Iterator
 
 from ...errors import HoldfastError, Refused
+from .._sql import verdicts
 
-OTHER_TRANSACTION = "ZHF04"
-NO_TOKEN = "ZHF10"
-STALE = "ZHF15"
 IN_TRANSACTION = "25001"
 IN_FAILED_TRANSACTION = "25P02"
 IDLE_TOO_LONG = "25P03"
@@ -19,25 +17,8 @@ NOT_INSTALLED = ("3F000", "42883")
 # After these errors, which concern the connection or the server, a commit may stand.
 UNCERTAIN = ("08", "40003", "53", "57", "58", "XX")
 
-_KIND_OF_STATE = {
-    "ZHF01": "stale",
-    NO_TOKEN: "malformed",
-    "ZHF11": "malformed",
-    "ZHF12": "domain",
-    "ZHF13": "lock",
-    "ZHF14": "slot",
-    STALE: "stale",
-    "ZHF16": "fork",
-    "ZHF17": "shared",
-    "ZHF18": "revocation",
-    "ZHF19": "unarmed",
-    "ZHF20": "bad-record",
-    "ZHF21": "expired",
-    "ZHF22": "template",
-}
 _LIBRARIES = ("psycopg.", "psycopg2.", "asyncpg.", "sqlalchemy.", "django.db.")
 _MAX_WRAPPERS = 4
-ARM_ADVICE = "pass the gate in arm=[gate]"
 
 
 def from_database(error: BaseException) -> bool:
@@ -66,11 +47,9 @@ def with_hint(error: BaseException) -> str:
 
 def refusal(error: BaseException) -> Refused | None:
     """Return the refusal that an SQL error stands for, if any."""
-    kind = _KIND_OF_STATE.get(state(error))
-    if not kind or isinstance(error, HoldfastError):
+    if isinstance(error, HoldfastError):
         return None
-    advice = f"{ARM_ADVICE}: " if kind == "unarmed" else ""
-    return Refused(kind, advice + message(error))
+    return verdicts.refusal(state(error), message(error))
 
 
 @contextlib.contextmanager

@@ -14,11 +14,13 @@ from typing import Any
 
 from ..._runtime.callbacks import warn, warn_once
 from ...errors import Refused
-from . import blocking, errors
-from .adapter import Adapter, Status
-from .connections import Source, adapt
-from .django import unwrap
+from .._sql import blocking
+from .._sql.adapter import Adapter, Status
+from .._sql.connections import Source
+from .._sql.django import unwrap
+from . import errors
 from .drivers import Psycopg, driver_status, last_error
+from .orms import POSTGRES
 from .transaction import Claim, find_refusal
 
 _WAS_ABORTED = "SELECT pg_xact_status($1::text::xid8) = 'aborted'"
@@ -154,7 +156,7 @@ class _Hook:
             return self._end_failed(looks_like_success=True)
         if status is Status.OPEN:
             try:
-                blocking.run(self._restore_tokens(adapt(self._owner, False)))
+                blocking.run(self._restore_tokens(POSTGRES.adapt(self._owner, False)))
             except BaseException:
                 with contextlib.suppress(Exception):  # the first error says more
                     self._owner.rollback()

@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from ..._runtime.native import original
-from .adapter import Row
+from .._sql.adapter import Row
 
 _FATAL_ERROR = 7  # of libpq's ExecStatusType
 _select = original("select", "select")

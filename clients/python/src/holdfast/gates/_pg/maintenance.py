@@ -5,8 +5,8 @@ import secrets
 from collections.abc import AsyncIterator
 
 from ...errors import Invalid, Refused
+from .._sql.adapter import Adapter, Status
 from . import errors
-from .adapter import Adapter, Status
 
 # The active guards of this role's tables: the schemas of those that obey
 # holdfast_unguarded, and the triggers of those from earlier releases.

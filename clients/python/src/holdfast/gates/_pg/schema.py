@@ -11,10 +11,10 @@ from ..._runtime.callbacks import warn_once
 from ..._runtime.time import now
 from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Token
+from .._sql.adapter import Adapter, Row, Statement
+from .._sql.watchdog import Deadline
 from . import errors
-from .adapter import Adapter, Row, Statement
 from .drivers import server_warnings
-from .watchdog import Deadline
 
 _ARM_SECONDS = 10.0
 # How soon a process that found an older schema notices an upgrade.

@@ -1,23 +1,22 @@
-"""A transaction that ends normally only if it committed under current tokens."""
+"""The fenced block on PostgreSQL, where COMMIT checks the tokens."""
 
-import asyncio
 import contextlib
 import itertools
 from collections.abc import Sequence
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple
 
-from ..._grant import LockSet, Member
-from ...errors import HoldfastError, Invalid, LockLost, OutcomeUnknown, Refused
+from ..._grant import LockSet
+from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Holder, Token, token_of
+from .._sql import verdicts
+from .._sql.adapter import Adapter, Statement, Status
+from .._sql.block import ENDED_EARLY, ORM_OBJECTIONS, Block
+from .._sql.block import holders_of, require_transaction
+from .._sql.connections import Source
 from . import errors
-from .adapter import Adapter, Statement, Status
-from .connections import Source, Work, already_in_transaction
 from .drivers import driver_status, interrupt, is_busy, last_error, server_warnings
 from .schema import Entry, Schema
 
-T = TypeVar("T")
-
-_EXPLAIN_SECONDS = 5.0
 # The setting makes sure that a cancelled wait for the standbys sends its warning.
 _BEFORE_COMMIT = """SELECT pg_current_xact_id_if_assigned()::text AS transaction,
     set_config('client_min_messages', 'warning', true) AS ignored"""
@@ -30,13 +29,19 @@ _IS_STANDBY = "SELECT pg_is_in_recovery()"
 _STATUS = """SELECT pg_xact_status($1::text::xid8) FROM pg_sleep(
     CASE pg_xact_status($1::text::xid8) WHEN 'in progress' THEN 0.25 ELSE 0 END)"""
 _READ_ONLY = "read-only"  # the ticket of a transaction that cannot write
-_ENDED_EARLY = "the block must not commit or roll back its transaction by itself"
-# What Django and SQLAlchemy raise for a statement after the transaction's end.
-_ORM_OBJECTIONS = (
-    "TransactionManagementError",
-    "InvalidRequestError",
-    "PendingRollbackError",
-)
+# What COMMIT would do to a transaction that carries a token.
+_IMITATE_COMMIT = """DO $$ BEGIN
+    SET CONSTRAINTS ALL IMMEDIATE;
+    SET CONSTRAINTS ALL DEFERRED;
+    SET LOCAL holdfast.token = '';
+    SET LOCAL holdfast.admitted = '';
+    SET LOCAL holdfast.deferred = '';
+    SET LOCAL holdfast.fenced = '';
+    SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;
+    SET LOCAL tcp_user_timeout TO DEFAULT;
+    SET LOCAL lock_timeout TO DEFAULT;
+    SET LOCAL client_min_messages TO DEFAULT;
+END $$"""
 
 
 class Claim(NamedTuple):
@@ -49,22 +54,12 @@ class Claim(NamedTuple):
 
 def claims_of(schema: Schema, grant: Holder | LockSet) -> list[Claim]:
     """Return a claim for each lock. Raise `LockLost` for a grant that has ended."""
-    holders: list[Holder] = list(grant) if isinstance(grant, LockSet) else [grant]
-    return [Claim(schema, holder, token_of(holder)) for holder in holders]
-
-
-# The running blocks of all gates, by the ID of their driver's connection.
-_running: dict[int, "Transaction"] = {}
-
-
-def running_on(driver: object) -> "Transaction | None":
-    """Return the fenced block that a driver's connection is running, if any."""
-    return _running.get(id(driver))
+    return [Claim(schema, holder, token_of(holder)) for holder in holders_of(grant)]
 
 
 async def carry_bare(adapter: Adapter, claims: Sequence[Claim]) -> str:
     """Add tokens to a transaction that other code manages, and return its ID."""
-    await _require_transaction(adapter)
+    await require_transaction(adapter)
     # Earlier changes belong to the earlier token, if there is one.
     if adapter.has_buffered_writes() and await adapter.query(_HAS_TOKEN) == (True,):
         await adapter.flush()
@@ -72,11 +67,6 @@ async def carry_bare(adapter: Adapter, claims: Sequence[Claim]) -> str:
         transaction = await claim.schema.carry(adapter, claim.token)
     await adapter.refresh()
     return transaction
-
-
-async def _require_transaction(adapter: Adapter) -> None:
-    if await adapter.autocommits():
-        raise Invalid("the connection is in autocommit mode: want a transaction")
 
 
 async def find_refusal(
@@ -89,49 +79,34 @@ async def find_refusal(
             for claim in claims:
                 armed = await claim.schema.is_armed(adapter, claim.token)
                 if wants_armed and not armed:
-                    found = Refused("unarmed", errors.ARM_ADVICE)
+                    found = Refused("unarmed", verdicts.ARM_ADVICE)
     except Refused as refused:
         # Row guards of release 0.1.0 give another refusal for every token.
         return refused if refused.kind == "stale" else None
     return found
 
 
-class Transaction:
+class Transaction(Block):
     """One run of a fenced block."""
 
     def __init__(self, source: Source, claims: list[Claim]) -> None:
-        self._source = source
+        super().__init__(source)
         self._claims = claims
-        self._adapter: Adapter
-        self._driver: object = None
         self._entry = Entry("", "", "")
-        self._caught_error = False
         # What `carry` did in the block. A rollback to a savepoint may have undone it.
         self._added: list[Claim] = []
-        self._carry_failure: Exception | None = None
-        self._committing = False
+        self._warnings: list[str] = []
 
-    async def begin(self, adapter: Adapter, isolation: str | None = None) -> None:
-        """Begin the transaction. Unless this raises, the caller must call `end`."""
-        if adapter.in_transaction():
-            raise already_in_transaction(adapter)
-        self._adapter = adapter
-        await adapter.begin()
-        try:
-            self._driver = await adapter.driver()
-            await _require_transaction(adapter)
-            if isolation and not adapter.in_test:  # a test's transaction has begun
-                await adapter.query(f"SET TRANSACTION ISOLATION LEVEL {isolation}")
-            tokens = [claim.token for claim in self._claims]
-            self._entry = await self._claims[0].schema.enter(adapter, tokens)
-            if self._entry.ticket == _READ_ONLY:
-                if await adapter.query(_IS_STANDBY) == (True,):
-                    raise Invalid("the connection leads to a replica: want the primary")
-            _running[id(self._driver)] = self
-            adapter.refuse_old_reads()
-            await adapter.refresh()
-        except BaseException as error:
-            _raise(await self._abort(error), error)
+    def _holders(self) -> list[Holder]:
+        return [claim.holder for claim in self._claims + self._added]
+
+    async def _enter(self) -> None:
+        adapter = self._adapter
+        tokens = [claim.token for claim in self._claims]
+        self._entry = await self._claims[0].schema.enter(adapter, tokens)
+        if self._entry.ticket == _READ_ONLY:
+            if await adapter.query(_IS_STANDBY) == (True,):
+                raise Invalid("the connection leads to a replica: want the primary")
 
     async def carry(
         self, adapter: Adapter, schema: Schema, grant: Holder | LockSet
@@ -151,49 +126,20 @@ class Transaction:
             self._carry_failure = self._carry_failure or error
             raise
 
-    async def end(self, error: BaseException | None) -> None:
-        """Commit, or roll back after the block's error and raise any better one."""
-        if error is None:
-            await self._commit()
-        elif (failure := await self._abort(error)) is not error:
-            raise failure from error
+    async def _interrupt(self) -> None:
+        await interrupt(self._driver)
 
-    def _unregister(self) -> None:
-        # After a stray commit, a pool may have passed the connection on.
-        if _running.get(id(self._driver)) is self:
-            del _running[id(self._driver)]
+    def _last_error(self) -> str:
+        return last_error(self._driver)
 
-    async def _abort(self, error: BaseException) -> BaseException:
-        """Roll back, and return the error to raise."""
-        self._unregister()
-        try:
-            failure = self._translate(error)
-            if self._driver and self._adapter.status() is not Status.ENDED:
-                await interrupt(self._driver)
-        finally:
-            with contextlib.suppress(Exception):  # the first error says more
-                await self._adapter.rollback(error)
-        return await self._explain(failure)
-
-    async def _prepare_commit(self) -> None:
-        """Make sure that COMMIT can only commit the transaction that has the tokens.
-
-        After an error that the block caught, it would roll back and succeed.
-        """
+    async def _seal(self) -> None:
         adapter = self._adapter
-        if self._carry_failure:
-            cause = f"carry failed, and the block caught that: {self._carry_failure}"
-            raise Refused("aborted", cause) from self._carry_failure
-        if (status := adapter.status()) is not Status.OPEN:
-            raise self._failure_of(status, last_error(self._driver))
         if is_busy(self._driver):
             raise Refused("aborted", "the block has left a statement unfinished")
         await adapter.flush()
         await self._restore_checks()
         if adapter.in_test:
-            await adapter.imitate_commit()
-        for claim in self._claims + self._added:
-            _check_held(claim.holder)
+            await adapter.query(_IMITATE_COMMIT)
 
     async def _restore_checks(self) -> None:
         """Add the tokens that a savepoint may have undone, and check the ticket."""
@@ -212,37 +158,12 @@ class Transaction:
             await claim.schema.enter(adapter, [claim.token])
         row = await adapter.query(_BEFORE_COMMIT)
         if not row or row[0] != ticket.partition("/")[0]:
-            raise Invalid(_ENDED_EARLY)
+            raise Invalid(ENDED_EARLY)
 
-    async def _commit(self) -> None:
-        adapter, listening = self._adapter, contextlib.ExitStack()
-        warnings: list[str] = []
+    def _watch_commit(self, cleanup: contextlib.ExitStack) -> None:
+        self._warnings = cleanup.enter_context(server_warnings(self._driver))
 
-        async def check() -> None:
-            nonlocal warnings
-            await self._prepare_commit()
-            self._unregister()
-            if not adapter.in_test:
-                warnings = listening.enter_context(server_warnings(self._driver))
-            self._committing = True
-
-        try:
-            with listening:
-                await adapter.commit_after(check)
-        except BaseException as error:
-            if not self._committing:
-                _raise(await self._abort(error), error)
-            if not isinstance(error, Exception):
-                raise
-            if not adapter.committed:
-                _raise(await self._explain(await self._translate_commit(error)), error)
-            await self._confirm(warnings)
-            error.add_note("raised by a hook, after the fenced block had committed")
-            raise
-        await self._confirm(warnings)
-
-    async def _confirm(self, warnings: list[str]) -> None:
-        """Raise if a COMMIT that reported no error has not done its job."""
+    async def _confirm(self) -> None:
         if self._adapter.has_late_hooks and self._entry.ticket != _READ_ONLY:
             status = await self._ask_status()
             if status == "aborted":
@@ -251,21 +172,20 @@ class Transaction:
                 raise OutcomeUnknown("a listener may have made the commit roll back")
         # PostgreSQL reports a cancelled wait as a success. The standbys may also have
         # been configured during the block.
-        if warnings:
+        if warnings := self._warnings:
             if self._entry.standbys or await self._ask_for(_HAS_STANDBYS) is not False:
                 raise OutcomeUnknown(f"the standbys may lack the commit: {warnings[0]}")
 
     def _translate(self, error: BaseException) -> BaseException:
-        """Return the error to raise for one that has ended the block."""
         if not (errors.from_database(error) or isinstance(error, ConnectionError)):
             return error
         state, message = errors.state(error), errors.message(error)
-        if state == errors.NO_TOKEN:
-            return Invalid(f"{message}: {_ENDED_EARLY}, or use another connection")
+        if state == verdicts.NO_TOKEN:
+            return Invalid(f"{message}: {ENDED_EARLY}, or use another connection")
         if refused := errors.refusal(error):
             return refused
-        if state == errors.OTHER_TRANSACTION:
-            return Invalid(_ENDED_EARLY)
+        if state == verdicts.OTHER_TRANSACTION:
+            return Invalid(ENDED_EARLY)
         if not self._entry.ticket:
             return error
         status = self._adapter.status()
@@ -273,7 +193,7 @@ class Transaction:
             return self._lost(message)
         if state == errors.IN_FAILED_TRANSACTION:
             return self._caught(message)
-        if type(error).__name__ in _ORM_OBJECTIONS and status is not Status.OPEN:
+        if type(error).__name__ in ORM_OBJECTIONS and status is not Status.OPEN:
             return self._failure_of(status, message)
         if state == errors.IN_TRANSACTION and "ISOLATION LEVEL" in message:
             error.add_note("pass the level to gate.fenced, as isolation=")
@@ -285,8 +205,8 @@ class Transaction:
         if refused := errors.refusal(error):
             return refused
         state, message = errors.state(error), errors.message(error)
-        if state == errors.OTHER_TRANSACTION:
-            return Invalid(_ENDED_EARLY)
+        if state == verdicts.OTHER_TRANSACTION:
+            return Invalid(ENDED_EARLY)
         if state == errors.IDLE_TOO_LONG:
             return self._lost(message)
         if not (errors.from_database(error) or isinstance(error, OSError)):
@@ -301,20 +221,8 @@ class Transaction:
                 return self._lost(message) if is_lost else error
         return OutcomeUnknown(f"the commit may have taken effect: {message}")
 
-    def _failure_of(self, status: Status, detail: str) -> HoldfastError:
-        if status is Status.LOST:
-            return self._lost(detail)
-        if status is Status.FAILED:
-            return self._caught(detail)
-        return Invalid(_ENDED_EARLY)
-
-    def _caught(self, detail: str) -> Refused:
-        self._caught_error = True
-        cause = "the block caught a database error, or asked for a rollback"
-        return Refused("aborted", f"{cause}: {detail}" if detail else cause)
-
     def _lost(self, detail: str) -> Refused:
-        cause = f"the connection was closed ({detail or 'no reason given'})"
+        cause = super()._lost(detail).args[1]
         if idle := self._claims[0].schema.idle:
             cause += (
                 f"; PostgreSQL ends a transaction that is idle for {idle}: "
@@ -325,7 +233,6 @@ class Transaction:
         return Refused("aborted", cause)
 
     async def _explain(self, failure: BaseException) -> BaseException:
-        """Return the refusal that a failed transaction hides, or else its failure."""
         if isinstance(failure, Refused):
             if failure.kind != "aborted":
                 return failure
@@ -350,32 +257,3 @@ class Transaction:
             return row[0] if row else None
 
         return await self._ask(ask)
-
-    async def _ask(self, work: Work[T]) -> T | None:
-        """Use the database after the transaction. Return None if that fails."""
-        adapter = self._adapter
-        with contextlib.suppress(Exception):
-            usable = adapter.reconnects or adapter.status() is not Status.LOST
-            source = None if usable else self._source.after_loss()
-            if not adapter.asynchronous:
-                return await (source.run(work) if source else work(adapter))
-            async with asyncio.timeout(_EXPLAIN_SECONDS):
-                return await (source.run_async(work) if source else work(adapter))
-        return None
-
-
-def _raise(failure: BaseException, cause: BaseException) -> NoReturn:
-    if failure is cause:
-        raise failure
-    raise failure from cause
-
-
-def _check_held(holder: Holder) -> None:
-    if not isinstance(holder, Member):
-        return
-    try:
-        holder.check()
-    except LockLost as error:
-        if error.cause == "released":
-            error.add_note("take the lock outside the transaction that it protects")
-        raise

@@ -12,19 +12,12 @@ Row = tuple[Any, ...]
 # SQL with the placeholders $1 to $9, followed by their values.
 Statement = tuple[str, ...]
 
-# What COMMIT would do to a transaction that carries a token.
-_IMITATE_COMMIT = """DO $$ BEGIN
-    SET CONSTRAINTS ALL IMMEDIATE;
-    SET CONSTRAINTS ALL DEFERRED;
-    SET LOCAL holdfast.token = '';
-    SET LOCAL holdfast.admitted = '';
-    SET LOCAL holdfast.deferred = '';
-    SET LOCAL holdfast.fenced = '';
-    SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;
-    SET LOCAL tcp_user_timeout TO DEFAULT;
-    SET LOCAL lock_timeout TO DEFAULT;
-    SET LOCAL client_min_messages TO DEFAULT;
-END $$"""
+# By the name that Django or SQLAlchemy has for the database.
+IS_REPLICA = {
+    "postgresql": "SELECT pg_is_in_recovery()",
+    "mysql": "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF')",
+}
+IS_REPLICA["mariadb"] = IS_REPLICA["mysql"]
 
 
 class Status(enum.Enum):
@@ -53,7 +46,7 @@ class Adapter(abc.ABC):
 
     @abc.abstractmethod
     async def driver(self) -> Any:
-        """Return the underlying connection of psycopg, psycopg2 or asyncpg."""
+        """Return the underlying connection of the database's driver."""
 
     @abc.abstractmethod
     def in_transaction(self) -> bool:
@@ -92,6 +85,10 @@ class Adapter(abc.ABC):
     def status(self) -> Status:
         """Describe the transaction, as far as that is known without a query."""
 
+    def in_savepoint(self) -> bool:
+        """Report whether the block is inside a nested transaction of the library."""
+        return False
+
     async def flush(self) -> None:
         """Send the writes that the library has buffered."""
 
@@ -105,9 +102,12 @@ class Adapter(abc.ABC):
     def refuse_old_reads(self) -> None:
         """Refuse data that `refresh` cannot renew, until the transaction ends."""
 
-    async def imitate_commit(self) -> None:
-        """Check and remove the tokens, inside a test's transaction."""
-        await self.query(_IMITATE_COMMIT)
+    async def commit_settings(self, started: float) -> bool:
+        """Commit the open transaction if it only set up a connection since `started`.
+
+        Report whether it did.
+        """
+        return False
 
     async def commit_after(self, check: Callable[[], Awaitable[None]]) -> None:
         """Call `check` after the application's hooks, and then commit.
@@ -127,26 +127,15 @@ class Adapter(abc.ABC):
 
 
 def pyformat(sql: str, parameters: tuple[str, ...]) -> tuple[str, dict[str, str]]:
-    """Convert a statement and its parameters to psycopg's style."""
+    """Convert a statement and its parameters to the style %(name)s."""
     names = [f"p{n}" for n in range(1, len(parameters) + 1)]
-    template = _template(sql).replace("%", "%%")
-    converted = template.format(*[f"%({name})s" for name in names])
+    escaped = template(sql).replace("%", "%%")
+    converted = escaped.format(*[f"%({name})s" for name in names])
     return converted, dict(zip(names, parameters))
 
 
-def inline(sql: str, *parameters: str) -> str:
-    """Write the parameters as literals, so that statements can be sent together."""
-    escaped = [p.replace("\\", "\\\\").replace("'", "''") for p in parameters]
-    return _template(sql).format(*[f"E'{text}'" for text in escaped])
-
-
-def script(statements: list[Statement]) -> str:
-    """Join statements for one round trip. The server stops at the first error."""
-    return "; ".join([inline(*statement) for statement in statements])
-
-
 @functools.lru_cache(maxsize=128)
-def _template(sql: str) -> str:
+def template(sql: str) -> str:
     """Convert the placeholders to those of `str.format`."""
 
     def convert(match: re.Match[str]) -> str:

@@ -6,6 +6,7 @@ import importlib
 from typing import Any
 
 from ...errors import Invalid
+from .adapter import IS_REPLICA
 
 _REFRESH_BATCH = 500
 
@@ -25,7 +26,7 @@ def bind_of(session: Any, engine: Any) -> Any:
     if found := default or (binds[0] if len(binds) == 1 else not binds and engine):
         return found
     raise Invalid(
-        "cannot tell which of the session's binds has the gate: give PostgresGate "
+        "cannot tell which of the session's binds has the gate: give the gate "
         "one of the session's engines, or give the session a default bind"
     )
 
@@ -49,7 +50,8 @@ def _write_bind(session: Any) -> Any:
 
 def bypasses_fence(session: Any, fenced: Any, other: Any, engine: Any) -> bool:
     """Report whether a second connection leads to the fenced database or a replica."""
-    if other.dialect.name != "postgresql":
+    is_replica = IS_REPLICA.get(other.dialect.name)
+    if not is_replica or is_replica != IS_REPLICA.get(fenced.dialect.name):
         return False
     if other.engine.url in (fenced.engine.url, engine and engine.url):
         return True
@@ -60,7 +62,7 @@ def bypasses_fence(session: Any, fenced: Any, other: Any, engine: Any) -> bool:
                 return True
     if other.engine.url.database != fenced.engine.url.database:
         return False
-    return bool(other.exec_driver_sql("SELECT pg_is_in_recovery()").scalar())
+    return bool(other.exec_driver_sql(is_replica).scalar())
 
 
 def refresh(session: Any) -> None:

@@ -1,14 +1,13 @@
 """The adapter for Django's connections."""
 
+import abc
 import contextlib
 import importlib
-from collections.abc import AsyncIterator
 from typing import Any
 
 from ...errors import Invalid
 from . import routers
-from .adapter import Adapter, Row, Statement, Status, script
-from .drivers import Psycopg, blocking_adapter, driver_status
+from .adapter import Adapter, Row, Status
 
 
 def unwrap(connection: Any) -> Any:
@@ -27,17 +26,24 @@ class Django(Adapter):
     """
 
     reconnects = True
+    # Django's name for the database, and its name in messages.
+    vendor: str
+    product: str
 
     def __init__(self, connection: Any) -> None:
         connection = unwrap(connection)
-        if connection.vendor != "postgresql":
-            raise Invalid(f"the database is {connection.vendor}: want PostgreSQL")
+        if connection.vendor != self.vendor:
+            raise Invalid(f"the database is {connection.vendor}: want {self.product}")
         self._connection = connection
         self._transactions = importlib.import_module("django.db.transaction")
         self._atomic: Any = None
         self._watches = contextlib.ExitStack()
         blocks = connection.atomic_blocks
         self.in_test = bool(blocks and getattr(blocks[-1], "_from_testcase", False))
+
+    @abc.abstractmethod
+    def _adapt(self, driver: Any) -> Adapter:
+        """Return the adapter for the driver's connection."""
 
     async def driver(self) -> Any:
         self._connection.ensure_connection()
@@ -46,48 +52,17 @@ class Django(Adapter):
     def in_transaction(self) -> bool:
         if self.in_test:
             return False
-        if self._connection.in_atomic_block or not self._connection.get_autocommit():
-            return True
-        return Psycopg(self._connection.connection).in_transaction()
+        return self._connection.in_atomic_block or not self._connection.get_autocommit()
 
     async def autocommits(self) -> bool:
-        return await Psycopg(await self.driver()).autocommits()
-
-    @contextlib.asynccontextmanager
-    async def autocommit(self) -> AsyncIterator[None]:
-        if not self.in_test:
-            yield
-            return
-        # A savepoint keeps a refusal from aborting the test's transaction. That of
-        # atomic() would count in assertNumQueries.
-        await self.query("SAVEPOINT holdfast")
-        try:
-            yield
-        except BaseException:
-            await self.query("ROLLBACK TO holdfast")
-            raise
-        finally:
-            await self.query("RELEASE holdfast")
+        return await self._adapt(await self.driver()).autocommits()
 
     async def query(self, sql: str, *parameters: str) -> Row | None:
         with self._connection.wrap_database_errors:
-            return await Psycopg(await self.driver()).query(sql, *parameters)
-
-    async def call(self, sql: str, token: str) -> None:
-        with self._connection.wrap_database_errors:
-            await blocking_adapter(await self.driver()).call(sql, token)
-
-    async def first_query(self, sql: str, *parameters: str) -> Row | None:
-        with self._connection.wrap_database_errors:
-            direct = blocking_adapter(await self.driver())
-            return await direct.first_query(sql, *parameters)
-
-    async def before_commit(self, statements: list[Statement]) -> None:
-        with self._connection.wrap_database_errors:
-            await blocking_adapter(await self.driver()).run_script(script(statements))
+            return await self._adapt(await self.driver()).query(sql, *parameters)
 
     def refuse_old_reads(self) -> None:
-        routers.watch(self._connection.alias, self._watches)
+        routers.watch(self._connection.alias, self.vendor, self._watches)
 
     async def begin(self) -> None:
         if self._transactions.get_connection(self._connection.alias).connection is not (
@@ -105,10 +80,13 @@ class Django(Adapter):
     def status(self) -> Status:
         if self._connection.closed_in_transaction:
             return Status.LOST
-        status = driver_status(self._connection.connection)
+        status = self._adapt(self._connection.connection).status()
         if status is not Status.LOST and self._connection.needs_rollback:
             return Status.FAILED
         return status
+
+    def in_savepoint(self) -> bool:
+        return self._connection.atomic_blocks[-1] is not self._atomic
 
     async def commit(self) -> None:
         self._watches.close()

@@ -1,5 +1,6 @@
 """The adapter for SQLAlchemy's connections and sessions."""
 
+import abc
 import contextlib
 import functools
 import importlib
@@ -9,13 +10,11 @@ from typing import Any, TypeVar, cast
 from ...errors import Invalid
 from . import blocking, sessions
 from .adapter import Adapter, Row, Status, plain_row, pyformat
-from .drivers import driver_adapter, driver_status
-from .errors import from_database
 
 T = TypeVar("T")
 _MAX_FLUSHES = 100  # as in Session.commit
 
-# The blocking connections that `PostgresGate.in_test` is using.
+# The blocking connections that a gate's `in_test` is using.
 test_connections: list[Any] = []
 
 
@@ -23,6 +22,7 @@ class SQLAlchemy(Adapter):
     """A `Connection` or a `Session`, or the asyncio form of either."""
 
     reconnects = True
+    drivers: str  # the supported ones, for messages
 
     def __init__(self, target: Any, engine: Any = None) -> None:
         self.asynchronous = hasattr(target, "run_sync")
@@ -46,13 +46,25 @@ class SQLAlchemy(Adapter):
         self._listeners = contextlib.ExitStack()
         self._objection: Invalid | None = None
 
+    @abc.abstractmethod
+    def _adapt(self, driver: Any) -> Adapter | None:
+        """Return the adapter for the driver's connection, if it is supported."""
+
+    @abc.abstractmethod
+    def _driver_status(self) -> Status:
+        """Describe the transaction of the driver's connection."""
+
+    def _is_failed_prepare(self, error: BaseException) -> bool:
+        """Report whether the error has ended the first phase of a two-phase commit."""
+        return False
+
     async def driver(self) -> Any:
         pooled = await self._run(lambda: self._connection().connection)
         self._driver = pooled.driver_connection
-        if not driver_adapter(self._driver):
+        if not self._adapt(self._driver):
             raise Invalid(
                 f"the engine's driver is {type(self._driver).__module__}: "
-                "want psycopg, psycopg2 or asyncpg"
+                f"want {self.drivers}"
             )
         return self._driver
 
@@ -62,11 +74,6 @@ class SQLAlchemy(Adapter):
         # A session does not commit the transaction of a connection that it joins.
         is_open = hasattr(self._bind, "in_transaction") and self._bind.in_transaction()
         return bool(is_open and not self.in_test)
-
-    async def autocommits(self) -> bool:
-        if driver_status(await self.driver()) in (Status.OPEN, Status.FAILED):
-            return False
-        return bool((await self._run(self._dbapi_connection)).autocommit)
 
     @contextlib.asynccontextmanager
     async def autocommit(self) -> AsyncIterator[None]:
@@ -84,7 +91,7 @@ class SQLAlchemy(Adapter):
         # connection, and whose statements for asyncpg fail behind a pooler unless
         # they are in a transaction.
         try:
-            direct = driver_adapter(await self.driver())
+            direct = self._adapt(await self.driver())
             assert direct
             async with direct.autocommit():
                 self._direct = direct
@@ -123,10 +130,13 @@ class SQLAlchemy(Adapter):
                 return Status.ENDED
         elif self._inner.get_transaction() is not self._transaction:
             return Status.ENDED
-        status = driver_status(self._driver) if self._driver else Status.ENDED
+        status = self._driver_status() if self._driver else Status.ENDED
         if status is not Status.LOST and not self._transaction.is_active:
             return Status.FAILED
         return status
+
+    def in_savepoint(self) -> bool:
+        return self._inner.get_nested_transaction() not in (None, self._transaction)
 
     async def flush(self) -> None:
         if self._objection:  # the block has caught it
@@ -197,7 +207,7 @@ class SQLAlchemy(Adapter):
                 raise
             # After a failed COMMIT, a connection keeps its transaction object.
             self.committed = self.in_test or connection.get_transaction() is None
-            if self.is_session and self._inner.twophase and from_database(error):
+            if self._is_failed_prepare(error):
                 self.committed = False  # a failed PREPARE is rolled back at once
             if not self.committed:
                 with contextlib.suppress(Exception):
@@ -217,10 +227,11 @@ class SQLAlchemy(Adapter):
         """Report whether this is a session, and the caller no hook of its flush."""
         return self.is_session and not self._inner._flushing
 
-    def _listen(self, name: str, listener: Callable[..., None]) -> None:
+    def _listen(self, name: str, listener: Callable[..., None], on: Any = None) -> None:
         event = importlib.import_module("sqlalchemy.event")
-        event.listen(self._inner, name, listener)
-        self._listeners.callback(event.remove, self._inner, name, listener)
+        target = self._inner if on is None else on
+        event.listen(target, name, listener)
+        self._listeners.callback(event.remove, target, name, listener)
 
     def _exit(self, error: BaseException | None) -> None:
         self._listeners.close()
@@ -233,7 +244,7 @@ class SQLAlchemy(Adapter):
 
     def _reset(self) -> None:
         """Tell SQLAlchemy what it has missed while it was bypassed."""
-        if self._driver and driver_status(self._driver) is Status.LOST:
+        if self._driver and self._driver_status() is Status.LOST:
             self._connection().invalidate()
         self._inner.rollback()
 

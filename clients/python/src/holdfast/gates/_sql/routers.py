@@ -10,17 +10,18 @@ import re
 from typing import Any
 
 from ...errors import Invalid
+from .adapter import IS_REPLICA
 
 _READ = re.compile(r"(?:[\s(]|/\*.*?\*/)*+(?:SELECT|WITH)\b", re.I | re.S)
 
 
-def watch(primary: str, cleanup: contextlib.ExitStack) -> None:
+def watch(primary: str, vendor: str, cleanup: contextlib.ExitStack) -> None:
     """Check this thread's statements on the other databases, until `cleanup` ends."""
     db = importlib.import_module("django.db")
     if not db.router.routers:
         return
     for alias in db.connections:
-        if alias != primary:
+        if alias != primary and db.connections[alias].vendor == vendor:
             other = db.connections[alias]
             cleanup.enter_context(other.execute_wrapper(_Check(primary, other)))
 
@@ -33,7 +34,7 @@ class _Check:
         self._connection = connection
 
     def __call__(self, execute: Any, sql: Any, *arguments: Any) -> Any:
-        if self._connection.vendor == "postgresql" and _READ.match(str(sql)):
+        if _READ.match(str(sql)):
             apps = importlib.import_module("django.apps").apps
             for model in apps.get_models(include_auto_created=True):
                 if _mentions(str(sql), model._meta.db_table):
@@ -57,7 +58,7 @@ class _Check:
         if self._connection.settings_dict["TEST"].get("MIRROR") == self._primary:
             return True
         with self._connection.connection.cursor() as cursor:
-            cursor.execute("SELECT pg_is_in_recovery()")
+            cursor.execute(IS_REPLICA[self._connection.vendor])
             return bool(cursor.fetchone()[0])
 
 

@@ -5,26 +5,20 @@ import contextlib
 import functools
 import inspect
 from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from ..._runtime.callbacks import warn_once
 from ..._runtime.time import now
 from ...errors import Invalid
 from . import blocking, pools
-from .adapter import Adapter, Status
+from .adapter import Adapter
 from .django import Django
-from .drivers import Psycopg, Psycopg3, driver_adapter
 from .sqlalchemy import SQLAlchemy, test_connections
 from .watchdog import Deadline
 
 T = TypeVar("T")
 Work = Callable[[Adapter], Awaitable[T]]
-
-# Seconds since the transaction began. If it has written, since the session began.
-_AGE = """SELECT extract(epoch FROM clock_timestamp() - CASE
-    WHEN pg_current_xact_id_if_assigned() IS NULL THEN now()
-    ELSE (SELECT backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid())
-    END)::float8"""
 
 
 def already_in_transaction(adapter: Adapter) -> Invalid:
@@ -41,50 +35,65 @@ def already_in_transaction(adapter: Adapter) -> Invalid:
     )
 
 
-def adapt(connection: Any, asynchronous: bool, engine: Any = None) -> Adapter:
-    """Return the adapter for a connection or session, or raise `Invalid`.
+@dataclass(frozen=True)
+class Dialect:
+    """The adapters for one kind of database."""
 
-    `engine` chooses between the binds of a session.
-    """
-    adapter = _recognize(connection, engine)
-    name = type(connection).__name__
-    if adapter is None:
-        raise Invalid(
-            f"{name} cannot hold a transaction: want one connection or session of "
-            "Django, SQLAlchemy, psycopg or asyncpg, not a pool or an engine"
-        )
-    if adapter.asynchronous and not asynchronous:
-        raise Invalid(f"{name} is asynchronous: use async with, or the _async method")
-    if asynchronous and not adapter.asynchronous:
-        raise Invalid(f"{name} blocks: use it in a thread, without async or await")
-    return adapter
+    django: Callable[[Any], Adapter]
+    sqlalchemy: Callable[[Any, Any], Adapter]
+    driver: Callable[[Any], Adapter | None]
+    # What error messages recommend.
+    drivers: str
+    sources: str
 
+    def adapt(self, connection: Any, asynchronous: bool, engine: Any = None) -> Adapter:
+        """Return the adapter for a connection or session, or raise `Invalid`.
 
-def _recognize(connection: Any, engine: Any = None) -> Adapter | None:
-    def has(*names: str) -> bool:
-        return all(hasattr(connection, name) for name in names)
+        `engine` chooses between the binds of a session.
+        """
+        adapter = self.recognize(connection, engine)
+        name = type(connection).__name__
+        if adapter is None:
+            raise Invalid(
+                f"{name} cannot hold a transaction: want one connection or session of "
+                f"Django, SQLAlchemy, {self.drivers}, not a pool or an engine"
+            )
+        if adapter.asynchronous and not asynchronous:
+            raise Invalid(
+                f"{name} is asynchronous: use async with, or the _async method"
+            )
+        if asynchronous and not adapter.asynchronous:
+            raise Invalid(f"{name} blocks: use it in a thread, without async or await")
+        return adapter
 
-    if isinstance(connection, type):
-        return None
-    if type(connection).__module__ == "psycopg":
-        return driver_adapter(connection)
-    if has("is_in_transaction"):  # early, as a released proxy has no other attribute
-        return driver_adapter(connection)
-    if has("in_atomic_block"):
-        return Django(connection)
-    if has("session_factory", "registry"):  # a scoped session
-        return SQLAlchemy(connection(), engine)
-    if has("in_transaction", "begin_nested"):
-        return SQLAlchemy(connection, engine)
-    # The result of SQLAlchemy's raw_connection does not pass assignments on.
-    return driver_adapter(getattr(connection, "driver_connection", connection))
+    def recognize(self, connection: Any, engine: Any = None) -> Adapter | None:
+        """Return the adapter for a connection or session, or else None."""
+
+        def has(*names: str) -> bool:
+            return all(hasattr(connection, name) for name in names)
+
+        if isinstance(connection, type):
+            return None
+        if type(connection).__module__ == "psycopg":
+            return self.driver(connection)
+        if has("is_in_transaction"):  # early: a released proxy has no other attribute
+            return self.driver(connection)
+        if has("in_atomic_block"):
+            return self.django(connection)
+        if has("session_factory", "registry"):  # a scoped session
+            return self.sqlalchemy(connection(), engine)
+        if has("in_transaction", "begin_nested"):
+            return self.sqlalchemy(connection, engine)
+        # The result of SQLAlchemy's raw_connection does not pass assignments on.
+        return self.driver(getattr(connection, "driver_connection", connection))
 
 
 class Source:
     """Provides the connections on which the gate itself works."""
 
-    def __init__(self, connect: Any, wait: float) -> None:
-        self._connect = _connect_function(connect)
+    def __init__(self, dialect: Dialect, connect: Any, wait: float) -> None:
+        self.dialect = dialect
+        self._connect = _connect_function(connect, dialect)
         self._wait = wait
         self._known_asynchronous = inspect.iscoroutinefunction(connect)
         self._test_connection: Any = None
@@ -117,7 +126,7 @@ class Source:
     async def open(self, cleanup: contextlib.ExitStack, limited: bool) -> Adapter:
         """Open a blocking connection without a transaction, until `cleanup` ends."""
         if self._test_connection:
-            return adapt(self._test_connection, asynchronous=False)
+            return self.dialect.adapt(self._test_connection, asynchronous=False)
         opened = None
         if not self._known_asynchronous:
             opened = await self._open(cleanup, limited)
@@ -149,7 +158,7 @@ class Source:
                 return None, [await work(opened)]
 
         if self._test_connection:
-            return await work(SQLAlchemy(self._test_connection))
+            return await work(self.dialect.sqlalchemy(self._test_connection, None))
         if self._known_asynchronous:
             return await self._run_on(self._connect(), work)
         opened, results = await asyncio.to_thread(lambda: blocking.run(in_thread()))
@@ -171,14 +180,15 @@ class Source:
             return self
         options = {"connect_timeout": round(self._wait) + 1, **(pool.kwargs or {})}
         connect = pool.connection_class.connect
-        return Source(functools.partial(connect, pool.conninfo, **options), self._wait)
+        connect = functools.partial(connect, pool.conninfo, **options)
+        return Source(self.dialect, connect, self._wait)
 
     async def _open(self, cleanup: contextlib.ExitStack, limited: bool) -> Any:
         """Return a blocking adapter, or else the asynchronous result of `connect`."""
         if self._pool:
             taken = pools.take_from_psycopg(self._pool, self._wait if limited else None)
             cleanup.callback(self._pool.putconn, taken)
-            return Psycopg3(taken)
+            return self.dialect.adapt(taken, asynchronous=False)
         started, must_close = now(), False
         if limited and self.engine and pools.may_queue(self.engine):
             opened = pools.take_from_engine(self._connect, self._wait)
@@ -190,12 +200,12 @@ class Source:
         if hasattr(opened, "in_atomic_block"):
             if limited:
                 pools.await_django(opened, self._wait)
-        elif _recognize(opened) or not hasattr(opened, "__enter__"):
+        elif self.dialect.recognize(opened) or not hasattr(opened, "__enter__"):
             must_close = True
         else:
             with Deadline(self._wait, self._warn):
                 opened = cleanup.enter_context(opened)
-        adapter = adapt(opened, asynchronous=False)
+        adapter = self.dialect.adapt(opened, asynchronous=False)
         await _require_idle(adapter, started)
         if must_close:
             cleanup.callback(opened.close)
@@ -210,7 +220,7 @@ class Source:
         started, must_close = now(), inspect.iscoroutine(opened)
         async with contextlib.AsyncExitStack() as cleanup:
             connection = await (opened if must_close else self._enter(opened, cleanup))
-            adapter = adapt(connection, asynchronous=True)
+            adapter = self.dialect.adapt(connection, asynchronous=True)
             await _require_idle(adapter, started)
             if must_close:
                 cleanup.push_async_callback(connection.close)
@@ -227,7 +237,7 @@ class Source:
             raise
 
 
-def _connect_function(source: Any) -> Callable[[], Any]:
+def _connect_function(source: Any, dialect: Dialect) -> Callable[[], Any]:
     if hasattr(source, "in_atomic_block"):
         return lambda: source
     function: Callable[[], Any] = source
@@ -239,8 +249,8 @@ def _connect_function(source: Any) -> Callable[[], Any]:
         function = source.acquire
     elif not callable(source) or hasattr(source, "session_factory"):
         raise Invalid(
-            f"connect is a {type(source).__name__}: want Django's connection, an "
-            "engine, a pool, or a function such as lambda: psycopg.connect(dsn)"
+            f"connect is a {type(source).__name__}: want Django's connection, "
+            f"{dialect.sources}"
         )
     return function
 
@@ -253,10 +263,5 @@ def _is_asynchronous(opened: Any) -> bool:
 
 async def _require_idle(adapter: Adapter, started: float) -> None:
     """Commit the settings that `connect` has made, and refuse older transactions."""
-    if not adapter.in_transaction():
-        return
-    if isinstance(adapter, Psycopg) and adapter.status() is Status.OPEN:
-        row = await adapter.query(_AGE)
-        if row and row[0] is not None and row[0] <= now() - started:
-            return await adapter.commit_settings()
-    raise already_in_transaction(adapter)
+    if adapter.in_transaction() and not await adapter.commit_settings(started):
+        raise already_in_transaction(adapter)

@@ -1,0 +1,5 @@
+"""The gate for MySQL and MariaDB."""
+
+from .gate import MySQLGate
+
+__all__ = ["MySQLGate"]

@@ -1,0 +1,65 @@
+"""The public class of the gate."""
+
+import functools
+from typing import Any
+
+from ..._grant import LockSet
+from ..._runtime.time import Duration
+from ...errors import Invalid
+from .._fence import Holder, token_of
+from .._sql import blocking
+from .._sql.block import running_on
+from .._sql.connections import Work
+from .._sql.gate import SQLGate, connection_of
+from . import procedures
+from .adapters import MYSQL, check_engine
+from .transaction import Transaction
+
+
+class MySQLGate(SQLGate):
+    """Fences transactions of MySQL and MariaDB, through mysqlclient or PyMySQL.
+
+    It needs `install_sql` or `holdfast gate sql install`, and serves every lock.
+
+    Args:
+        connect: Where the gate gets a connection to arm itself: Django's
+            `connection`, or a blocking engine of SQLAlchemy. It may also be a
+            function that returns a new connection, which the gate closes, or a
+            context manager that lends one.
+        pool_wait: Arming raises `Unavailable` if the pool lends no connection for
+            this long.
+    """
+
+    def __init__(self, connect: Any, *, pool_wait: Duration = 5) -> None:
+        super().__init__(MYSQL, connect, pool_wait)
+        if self._source.engine:
+            check_engine(self._source.engine)
+
+    @staticmethod
+    def install_sql() -> list[str]:
+        """Return the statements that install the gate, for a migration.
+
+        Execute them in order on one connection. They commit, and may be repeated.
+        On MySQL, a repetition waits for the fenced blocks that are running.
+        """
+        return procedures.install_sql()
+
+    def carry(self, cursor: Any, grant: Holder | LockSet) -> None:
+        """Add the token, or all of a set's, to the transaction of a fenced block.
+
+        `cursor` is the block's connection or session, or one of its cursors.
+        Statements write under all of the block's tokens. A new token must have
+        been armed before the block, and cannot be added inside a savepoint.
+        """
+        adapter = MYSQL.adapt(connection_of(cursor), False, self._source.engine)
+        block = running_on(blocking.run(adapter.driver()))
+        if not isinstance(block, Transaction):
+            raise Invalid("the connection has no fenced transaction: use gate.fenced")
+        blocking.run(block.carry(grant))
+
+    def _arming(self, grant: Holder) -> Work[None]:
+        token_of(grant)  # fails without connecting
+        return functools.partial(procedures.arm, holder=grant)
+
+    def _new_transaction(self, grant: Holder | LockSet) -> Transaction:
+        return Transaction(self._source, grant)

@@ -1,0 +1,251 @@
+"""MySQLGate. The cases that all languages share are in clients/ormtest."""
+
+import asyncio
+import contextlib
+import re
+import runpy
+import secrets
+import shutil
+from pathlib import Path
+
+import page
+import pytest
+import sqlalchemy
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+from sqlalchemy import event, text
+from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from support import PACKAGE, resource
+from test_adoption import adopt, shop  # noqa: F401
+from test_frameworks import manage
+
+from holdfast import Invalid, Refused
+from holdfast.gates import MySQLGate, PostgresGate
+from holdfast.gates._mysql import procedures
+
+DEPOSIT = "UPDATE account SET balance = balance + 1"
+SETTINGS = """
+DATABASES["default"].update(ENGINE="django.db.backends.mysql", USER="root", PORT={})
+DATABASES["replica"] = dict(DATABASES["default"], TEST=dict(MIRROR="default"))
+"""
+DOUBLE = """
+import holdfast.testing
+service = holdfast.testing.Service()
+client = service.client(ttl=600)
+"""
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Account(Base):
+    __tablename__ = "account"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    balance: Mapped[int]
+
+
+def execute(engine, sql):
+    with engine.begin() as connection:
+        result = connection.execute(text(sql))
+        return result.scalar() if result.returns_rows else None
+
+
+def balance(engine):
+    return execute(engine, "SELECT balance FROM account")
+
+
+def unpooled(url):
+    return sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
+
+
+def open_driver(engine, **options):
+    _, arguments = engine.dialect.create_connect_args(engine.url)
+    return engine.dialect.connect(**arguments, **options)
+
+
+@pytest.fixture(scope="module", params=["mysql", "mysql+pymysql"])
+def mysql_url(request, resources):
+    """A database in which Alembic has installed the gate twice."""
+    server = resource("MYSQL").replace("mysql", request.param, 1)
+    database = f"test_{secrets.token_hex(4)}"
+    execute(unpooled(server), f"CREATE DATABASE {database}")
+    with unpooled(server + database).begin() as connection:
+        Base.metadata.create_all(connection)
+        op = Operations(MigrationContext.configure(connection))
+        for statement in 2 * MySQLGate.install_sql():
+            op.execute(statement)
+    return server + database
+
+
+@pytest.fixture
+def app(mysql_url, monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", mysql_url)
+    page.write_example("mysql_app.py")
+    app = runpy.run_path("mysql_app.py")
+    execute(app["engine"], "REPLACE INTO account VALUES (7, 0)")
+    yield app
+    app["engine"].dispose()
+
+
+@pytest.fixture
+def engine(app):
+    return app["engine"]
+
+
+@pytest.fixture
+def gate(app):
+    return app["gate"]
+
+
+@pytest.fixture
+def new_token(client, name):
+    def take(*gates, lock=name):
+        with client.lock(lock, arm=gates) as grant:
+            return grant.token
+
+    return take
+
+
+@pytest.mark.usefixtures("shop")
+@pytest.mark.parametrize(
+    "setup",
+    ["", "import pymysql; pymysql.install_as_MySQLdb()"],
+    ids=["mysqlclient", "pymysql"],
+)
+def test_a_django_shop_moves_from_postgresql(setup):
+    adopt()
+    with open("project/settings.py", "a") as settings:
+        port = sqlalchemy.make_url(resource("MYSQL")).port
+        settings.write(setup + SETTINGS.format(port))
+    operation = re.search(r"`(migrations.RunSQL\(MySQLGate.*)`", page.TEXT)[1]
+    for path in (Path("shop/locks.py"), Path("shop/migrations/0002_holdfast.py")):
+        code = path.read_text().replace("PostgresGate", "MySQLGate")
+        code = code.replace("client = holdfast.Client()", DOUBLE)
+        path.write_text(re.sub(r"migrations.RunSQL.*\)", operation, code))
+    shutil.copytree(PACKAGE / "tests/mysql_shop", "shop", dirs_exist_ok=True)
+    assert "Ran 11 tests" in manage("test", "--noinput")
+
+
+def test_a_session_is_reloaded_and_flushed(engine, gate, new_token):
+    with Session(engine, expire_on_commit=False) as session:
+        account = session.get(Account, 7)
+        session.commit()
+        execute(engine, DEPOSIT)
+        with gate.fenced(session, new_token(gate)):
+            session.begin_nested()  # left open
+            account.balance += 1
+    assert balance(engine) == 2
+
+
+def test_isolation_applies_to_one_block(engine, gate, new_token):
+    token = new_token(gate)
+    with engine.connect() as connection:
+        for isolation in ("read committed", None):  # the second misses its deposit
+            with gate.fenced(connection, token, isolation=isolation):
+                execute(engine, DEPOSIT)
+                assert connection.scalar(text("SELECT balance FROM account")) == 1
+
+
+def test_a_test_rolls_back_its_writes_and_marks(engine, gate, new_token):
+    old = new_token(gate)
+    with engine.connect() as connection, connection.begin() as transaction:
+        session = Session(connection, join_transaction_mode="create_savepoint")
+        with gate.in_test(connection), session:
+            for target in (session, connection):
+                with gate.fenced(target, new_token(gate)):
+                    target.execute(text(DEPOSIT))
+                with pytest.raises(Refused, match="stale"), gate.fenced(target, old):
+                    pass
+            assert session.get(Account, 7).balance == 2
+        transaction.rollback()
+    gate.arm(old)
+    assert balance(engine) == 0
+
+
+def test_a_lock_set(client, engine, gate, name):
+    async def deposit():
+        async with client.lock_all([name, f"{name}'\\"], arm=[gate]) as locks:
+            with gate.transaction(locks) as cursor:
+                gate.carry(cursor, locks[name])
+                cursor.execute(DEPOSIT)
+
+    asyncio.run(deposit())
+    assert balance(engine) == 1
+
+
+def test_carry_hides_no_failure(engine, gate, name, new_token):
+    first, stale = new_token(gate, lock=f"{name}/first"), new_token(gate)
+    second = new_token(gate)
+    with Session(engine) as session:
+        with pytest.raises(Invalid, match="transaction"), gate.fenced(session, first):
+            session.execute(text("ROLLBACK"))
+            session.execute(text(DEPOSIT))
+            gate.carry(session, second)
+        with pytest.raises(Refused) as caught, gate.fenced(session, first):
+            session.execute(text(DEPOSIT))
+            with contextlib.suppress(Refused):
+                gate.carry(session, stale)
+        assert caught.value.kind == "stale"
+        with pytest.raises(Invalid, match="nested"), gate.fenced(session, first):
+            with session.begin_nested():
+                gate.carry(session, second)
+        with pytest.raises(Invalid, match="use gate.fenced"):
+            gate.carry(session, second)
+    assert balance(engine) == 0
+
+
+@pytest.mark.filterwarnings("ignore:.*reconnect.*:DeprecationWarning")
+def test_a_drivers_own_connection(engine, name, new_token):
+    gate = MySQLGate(lambda: open_driver(engine, charset="latin1"))
+    token = new_token(gate)
+    with open_driver(engine, autocommit=True) as connection:
+        with gate.fenced(connection, token):
+            connection.query(DEPOSIT)
+        assert connection.get_autocommit()
+        connection.begin()
+        with pytest.raises(Invalid, match="already"), gate.fenced(connection, token):
+            pass
+        connection.rollback()
+
+        connection.ping(True)  # mysqlclient now reconnects, in autocommit mode
+        with pytest.raises(Refused) as caught, gate.fenced(connection, token):
+            new_token(gate)
+            for _ in range(3):
+                with contextlib.suppress(connection.Error):
+                    connection.query(DEPOSIT)
+        assert caught.value.kind == "stale"
+    assert balance(engine) == 1
+
+
+def test_arming_has_a_deadline(engine, gate, monkeypatch, new_token):
+    with open_driver(engine) as blocker, monkeypatch.context() as patch:
+        blocker.query("LOCK TABLES holdfast_gate WRITE")
+        patch.setattr(procedures, "_ARM_SECONDS", 0.3)
+        patch.setattr(procedures, "_CALL_SECONDS", 0.1)
+        with pytest.raises(Refused, match="undrained"):
+            new_token(gate)
+    with gate.transaction(new_token(gate)) as cursor:
+        cursor.execute(DEPOSIT)
+    assert balance(engine) == 1
+
+
+def test_what_cannot_be_fenced_is_refused(engine, gate, new_token):
+    token = new_token(gate)
+    autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
+    listening = engine.execution_options()
+    event.listen(listening, "commit", lambda c: c.execute(text(DEPOSIT)))
+    for session, cause in (
+        (Session(autocommit), "autocommit"),
+        (Session(engine, twophase=True), "twophase"),
+        (Session(listening), "listener"),
+        (Session(unpooled("sqlite://")), "mysqlclient or PyMySQL"),
+    ):
+        with session, pytest.raises(Invalid, match=cause), gate.fenced(session, token):
+            session.execute(text(DEPOSIT))
+    assert balance(engine) == 0
+    with pytest.raises(Invalid, match="mysqlclient or PyMySQL"):
+        MySQLGate(create_async_engine("postgresql+asyncpg://"))
+    with pytest.raises(Invalid, match="want psycopg"):
+        PostgresGate(engine).arm(token)
