@@ -1,4 +1,4 @@
-// Package ormtest runs one table of cases against the PostgreSQL gate of every
+// Package ormtest runs tables of cases against the PostgreSQL and MySQL gates of every
 // language, through each supported driver and ORM. The cases check one rule: a fenced
 // block returns normally only if its writes were committed under a current token.
 // Otherwise it raises an error that names the cause, and the process and its pool
@@ -6,6 +6,7 @@
 //
 //	make releases
 //	go test -tags integration ./clients/ormtest -run 'TestCases/django'
+//	go test -tags integration ./clients/ormtest -run 'TestMySQL/mysql-django'
 //
 // # Runners
 //
@@ -83,4 +84,18 @@
 //	    if it has none. An error rolls back to the savepoint and propagates.
 //	{"do":"carry","lock":"b"}
 //	    Add the token of another grant to the transaction.
+//
+// # MySQL
+//
+// The rows whose names start with "mysql" get mysql:// URLs of MySQL and MariaDB
+// servers, where id is a varchar(64). They never get idleMs, "no-transaction" or "carry",
+// and only Python and Java get "lock-inside". They have one more field, command and step:
+//
+//	{"do":"block","database":"mysql","lock":"a","also":["b"],"steps":[...]}
+//	    Begin the block with the grants of the other locks too.
+//	{"do":"unfenced","database":"mysql","steps":[...]}
+//	    Run and commit "sql" steps on the same pool without the gate, in the ORM's usual way.
+//	{"do":"batch","steps":[...]}
+//	    Send all the "sql" steps even if one fails, and then raise the first error. Use
+//	    Promise.all or the driver's batch if there is one.
 package ormtest

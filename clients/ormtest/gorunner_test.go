@@ -21,6 +21,9 @@ import (
 
 var errApplication = errors.New("the application failed")
 
+// longBound replaces the default, which arming can exceed on a busy machine.
+const longBound = 2 * time.Minute
+
 // goRunner is the runner of the Go rows. The test binary acts as it.
 type goRunner struct {
 	row       string
@@ -29,6 +32,7 @@ type goRunner struct {
 	client    *cluster.Client
 	urls      map[string]string
 	databases map[string]goDatabase
+	mysql     map[string]*goMySQL
 	grants    map[string]*holdfast.Grant
 }
 
@@ -36,7 +40,7 @@ func runGoRunner(row string) {
 	ctx := context.Background()
 	r := &goRunner{
 		row: row, input: json.NewDecoder(os.Stdin), output: json.NewEncoder(os.Stdout),
-		databases: map[string]goDatabase{}, grants: map[string]*holdfast.Grant{},
+		databases: map[string]goDatabase{}, mysql: map[string]*goMySQL{}, grants: map[string]*holdfast.Grant{},
 	}
 	err := json.Unmarshal([]byte(os.Getenv(databasesVariable)), &r.urls)
 	if err == nil {
@@ -90,13 +94,16 @@ func (r *goRunner) execute(ctx context.Context, c command) error {
 	case "release":
 		return r.grants[c.Lock].Release(ctx)
 	}
+	if r.row == "mysql-go" {
+		return r.executeMySQL(ctx, c)
+	}
 	db, err := r.database(ctx, c.Database)
 	if err != nil {
 		return err
 	}
 	bound := 2 * time.Duration(c.IdleMs) * time.Millisecond
 	if c.Do != "block" {
-		bound = cmp.Or(bound, 2*time.Minute) // a busy machine can exceed the default for arming
+		bound = cmp.Or(bound, longBound)
 	}
 	work := func(tx goTx) error { return r.steps(tx, c.Steps) }
 	switch {
@@ -175,7 +182,13 @@ func (r *goRunner) step(tx goTx, s step) error {
 		if err := r.steps(tx, s.Steps); err != nil {
 			return errors.Join(err, tx.exec("ROLLBACK TO nested"))
 		}
-		return tx.exec("RELEASE nested")
+		return tx.exec("RELEASE SAVEPOINT nested")
+	case "batch":
+		var first error
+		for _, s := range s.Steps {
+			first = cmp.Or(first, r.step(tx, s))
+		}
+		return first
 	case "carry":
 		return tx.carry(r.grants[s.Lock].Token())
 	}

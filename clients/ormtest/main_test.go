@@ -36,6 +36,11 @@ type language struct {
 	prepare func() ([]string, error)
 	// armsItself is set if a fenced block arms a token that is not armed yet.
 	armsItself bool
+	// seesOuterTransaction is set if a MySQL block uses the application's connection,
+	// which may be in a transaction already.
+	seesOuterTransaction bool
+	// runsRefusedBlock is set if a refused MySQL block still runs, in a read-only transaction.
+	runsRefusedBlock bool
 }
 
 var languages = []language{

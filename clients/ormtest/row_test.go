@@ -4,18 +4,13 @@ package ormtest
 
 import (
 	"cmp"
-	"context"
 	"database/sql"
-	"errors"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"holdfast"
-	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/internal/testkit/testwait"
 )
@@ -25,18 +20,18 @@ type row struct {
 	*servers
 	language
 	args             []string
-	lock, secondLock string
+	name, secondLock string
 	databases        map[string]database
-	runner           *runner // nil before the first case and after a failed one
+	current          *runner // nil before the first case and after a failed one
 }
 
 func newRow(t *testing.T, s *servers, l language, name string) *row {
-	r := &row{servers: s, language: l, lock: name, secondLock: name + "-second"}
+	r := &row{servers: s, language: l, name: name, secondLock: name + "-second"}
 	r.args = slices.Concat(must(l.prepare())(t), []string{name})
-	r.databases = s.createDatabases(t, r.lock, r.secondLock)
+	r.databases = s.createDatabases(t, r.name, r.secondLock)
 	t.Cleanup(func() {
-		if r.runner != nil {
-			r.runner.stop()
+		if r.current != nil {
+			r.current.stop()
 		}
 	})
 	return r
@@ -61,22 +56,26 @@ func (r *row) runAll(t *testing.T) {
 
 // A trial is one case on one database.
 type trial struct {
-	*testing.T
+	holder
 	*row
-	databaseName string
-	db           database
-	tokens       map[string]fence.Token // of the locks that the runner holds
+	db database
 
 	rival          *sql.Tx     // an open transaction of the test
 	terminateWaits atomic.Bool // see cancelStandbyWaits
 }
 
 func (r *row) run(t *testing.T, c testCase, database string) {
-	tr := &trial{T: t, row: r, databaseName: database, db: r.databases[database], tokens: map[string]fence.Token{}}
-	if r.runner == nil {
-		r.runner = startRunner(t, r.args, r.endpoints, r.databases)
+	if r.current == nil {
+		urls := map[string]string{}
+		for name, d := range r.databases {
+			urls[name] = d.url
+		}
+		r.current = startRunner(t, r.args, r.endpoints, urls)
 	}
-	defer tr.resetAfterFailure(r.runner.stderr.String())
+	tr := &trial{row: r, db: r.databases[database], holder: holder{
+		T: t, runner: r.current, locks: r.locks, lock: r.name, databaseName: database, tokens: map[string]fence.Token{},
+	}}
+	defer tr.resetAfterFailure(r.current.stderr.String())
 	if database == noStandby {
 		tr.db.cancelStandbyWaits(t, &tr.terminateWaits)
 	}
@@ -150,15 +149,7 @@ func (t *trial) withSecondLock(steps []step) []step {
 
 func (t *trial) expect(got answer, want outcome) {
 	t.Helper()
-	switch {
-	case got.Error == nil && want.kinds != nil:
-		t.Errorf("got a normal return, want an error of kind %v", want.kinds)
-	case got.Error == nil:
-	case !slices.Contains(want.kinds, got.Error.Kind):
-		t.Errorf("got %+v, want the kinds %v", *got.Error, want.kinds)
-	case !regexp.MustCompile("(?i)" + want.mentions).MatchString(got.Error.Message):
-		t.Errorf("got %+v, want a message that mentions %q", *got.Error, want.mentions)
-	}
+	t.expectAnswer(got, want)
 	t.db.awaitNoTransaction(t.T)
 	if rows := t.db.takeRows(t.T); rows != want.rows {
 		t.Errorf("the committed rows are %q, want %q", rows, want.rows)
@@ -184,7 +175,7 @@ func (t *trial) resetAfterFailure(earlier string) {
 	}
 	t.runner.stop()
 	t.Logf("the runner's standard error:\n%s", strings.TrimPrefix(t.runner.stderr.String(), earlier))
-	t.runner = nil
+	t.current = nil
 	if t.rival != nil {
 		_ = t.rival.Rollback()
 	}
@@ -194,26 +185,6 @@ func (t *trial) resetAfterFailure(earlier string) {
 	t.revoke(t.secondLock)
 }
 
-func (t *trial) acquire(lock string) {
-	t.tokens[lock] = must(fence.ParseToken(t.runner.require(t.T, command{Do: "acquire", Lock: lock}).Token))(t)
-}
-
-func (t *trial) arm(lock string) {
-	t.runner.require(t.T, command{Do: "arm", Database: t.databaseName, Lock: lock})
-}
-
-func (t *trial) acquireAndArm() {
-	t.acquire(t.lock)
-	t.arm(t.lock)
-}
-
-func (t *trial) releaseAll() {
-	for lock := range t.tokens {
-		t.runner.ask(t.T, command{Do: "release", Lock: lock}) // fails if the lock was lost
-	}
-	clear(t.tokens)
-}
-
 // armDirectly arms the gate without the runner. Like a released Go program, it ends no
 // transaction, so only the checks can refuse an older one.
 func (t *trial) armDirectly(token fence.Token) {
@@ -221,45 +192,9 @@ func (t *trial) armDirectly(token fence.Token) {
 	must(t.db.admin.ExecContext(t.Context(), `SELECT holdfast.holdfast_guard_raise($1)`, token.String()))(t)
 }
 
-// newToken acquires and releases a lock, and returns the token.
-func (t *trial) newToken(lock string) fence.Token {
-	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
-	defer cancel()
-	grant := must(t.locks.Acquire(ctx, lock, cluster.AcquireOptions{}))(t)
-	check(t, grant.Release(ctx))
-	return grant.Token()
-}
-
-// successorToken returns a newer token without telling the runner's client, as if it had not
-// yet noticed the loss. Only the database can then refuse the block. All locks draw their
-// numbers from one sequence, so the lock's later grants are newer still.
-func (t *trial) successorToken(lock string) fence.Token {
-	token := t.newToken(lock + "-successor")
-	token.Lock = lock
-	return token
-}
-
 func (t *trial) supersede(lock string) { t.armDirectly(t.successorToken(lock)) }
-
-func (t *trial) revoke(lock string) {
-	state, err := t.locks.Get(t.Context(), lock, cluster.GetOptions{})
-	if errors.Is(err, holdfast.ErrNotFound) {
-		return
-	}
-	check(t, err)
-	for _, holder := range state.Holders {
-		must(t.locks.Revoke(t.Context(), lock, holder.Grant, cluster.RevokeOptions{Now: true, By: "test"}))(t)
-	}
-}
 
 func (t *trial) terminateSession() {
 	must(t.db.admin.Exec(`SELECT pg_terminate_backend(pid)` + runnerTransactions))(t)
 	t.db.awaitNoTransaction(t.T)
-}
-
-// whileStopped calls f while the runner's process is stopped.
-func (t *trial) whileStopped(f func()) {
-	check(t, t.runner.Pause(t.Context()))
-	f()
-	check(t, t.runner.Resume())
 }

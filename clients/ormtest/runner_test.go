@@ -23,11 +23,12 @@ const answerTimeout = 3 * testwait.Timeout
 // The package's documentation describes these messages.
 type (
 	command struct {
-		Do       string `json:"do"`
-		Database string `json:"database,omitempty"`
-		Lock     string `json:"lock,omitempty"`
-		IdleMs   int64  `json:"idleMs,omitempty"`
-		Steps    []step `json:"steps,omitempty"`
+		Do       string   `json:"do"`
+		Database string   `json:"database,omitempty"`
+		Lock     string   `json:"lock,omitempty"`
+		Also     []string `json:"also,omitempty"`
+		IdleMs   int64    `json:"idleMs,omitempty"`
+		Steps    []step   `json:"steps,omitempty"`
 	}
 	step struct {
 		Do    string `json:"do"`
@@ -56,11 +57,7 @@ type runner struct {
 	stderr        proc.Buffer
 }
 
-func startRunner(t *testing.T, args []string, endpoints string, databases map[string]database) *runner {
-	urls := map[string]string{}
-	for name, d := range databases {
-		urls[name] = d.url
-	}
+func startRunner(t *testing.T, args []string, endpoints string, urls map[string]string) *runner {
 	r := &runner{}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Stderr = root, &r.stderr

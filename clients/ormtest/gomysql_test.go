@@ -1,0 +1,81 @@
+//go:build integration && linux
+
+package ormtest
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"holdfast/gate/sqlgate"
+)
+
+// A goMySQL is a database of the row mysql-go.
+type goMySQL struct {
+	db    *sql.DB
+	gates gates[*sqlgate.MySQL]
+}
+
+// mysqlDSN converts a URL to the driver's form.
+func mysqlDSN(text string) (string, error) {
+	u, err := url.Parse(text)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s@tcp(%s)%s", u.User, u.Host, u.Path), nil
+}
+
+func (r *goRunner) mysqlDatabase(ctx context.Context, name string) (*goMySQL, error) {
+	if d := r.mysql[name]; d != nil {
+		return d, nil
+	}
+	dsn, err := mysqlDSN(r.urls[name])
+	if err != nil {
+		return nil, err
+	}
+	db, err := sql.Open("mysql", dsn)
+	if err != nil {
+		return nil, err
+	}
+	db.SetMaxOpenConns(2)
+	open := func(c sqlgate.Config) (*sqlgate.MySQL, error) { return sqlgate.NewMySQL(ctx, db, c) }
+	r.mysql[name] = &goMySQL{db, newGates(r.row, open)}
+	return r.mysql[name], nil
+}
+
+func (r *goRunner) executeMySQL(ctx context.Context, c command) error {
+	d, err := r.mysqlDatabase(ctx, c.Database)
+	if err != nil {
+		return err
+	}
+	runSteps := func(ctx context.Context, exec func(context.Context, string, ...any) (sql.Result, error)) error {
+		return r.steps(goTx{exec: func(text string, args ...any) error {
+			_, err := exec(ctx, strings.ReplaceAll(text, "$1", "?"), args...)
+			return err
+		}}, c.Steps)
+	}
+	if c.Do == "unfenced" {
+		return runSteps(ctx, d.db.ExecContext)
+	}
+	gate, err := d.gates.get(c.Lock, longBound)
+	if err != nil {
+		return err
+	}
+	if c.Do == "arm" {
+		return gate.Arm(ctx, r.grants[c.Lock].Token())
+	}
+	return gate.Do(ctx, r.grants[c.Lock].Token(), nil, func(ctx context.Context, tx *sql.Tx) error {
+		for _, lock := range c.Also {
+			other, err := d.gates.get(lock, longBound)
+			if err != nil {
+				return err
+			}
+			if err := other.Carry(ctx, tx, r.grants[lock].Token()); err != nil {
+				return err
+			}
+		}
+		return runSteps(ctx, tx.ExecContext)
+	})
+}
