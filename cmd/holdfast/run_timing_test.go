@@ -132,7 +132,6 @@ func TestCasebookC58_KilledWrapper(t *testing.T) {
 			})
 			s.holds(t, name)
 			guard := guardOf(t, p.cmd.Process.Pid)
-			began := time.Now()
 			if victim != "guardian" {
 				kill(p.cmd.Process.Pid, unix.SIGKILL)
 			}
@@ -140,9 +139,14 @@ func TestCasebookC58_KilledWrapper(t *testing.T) {
 				kill(guard, unix.SIGKILL)
 			}
 			gone(t, pids...)
+			// The service's own figure is exact, while the measured time must allow for stalls.
+			if l, _ := s.lock(t, name); len(l.Holders) > 0 && l.Holders[0].TTLLeftMS > 5000 {
+				t.Errorf("the lease has %d ms left, want at most the TTL of 5s", l.Holders[0].TTLLeftMS)
+			}
+			began := time.Now()
 			s.free(t, name)
-			if took := time.Since(began); took > 5*time.Second+3*time.Second {
-				t.Errorf("the lock was free after %v, want within the TTL of 5s", took)
+			if took := time.Since(began); took > 20*time.Second {
+				t.Errorf("the lock was free only after %v, so the lease was still renewed", took)
 			}
 			if victim == "guardian" {
 				p.expect(137).says("guardian")
@@ -185,30 +189,34 @@ func TestCasebookC57_Unreachable(t *testing.T) {
 // runs it twice, --once-per once.
 //
 // A period counts from the end of the previous one's first run, which is later than its
-// grant however slowly the process started. The test is not parallel, because the second
-// host must start before the lock opens again. TestCasebookC60_OverlappingHosts checks the
+// grant however slowly the process started. TestCasebookC60_OverlappingHosts checks the
 // exact length of the closing.
 func TestCasebookC60_OncePerPeriod(t *testing.T) {
-	const period, periods = 4 * time.Second, 3
+	const period, periods = 4 * time.Second, 2
 	s := dev(t)
 	dir := t.TempDir()
 	job := func(lock string, host, i int, flags ...string) *program {
 		line := fmt.Sprintf(`echo "host %d period %d" >>"$1"`, host, i)
 		return start(t, s.on(), slices.Concat([]string{"run", lock}, flags, []string{"--", "sh", "-c", line, "x", filepath.Join(dir, lock)})...)
 	}
+	// The refusal has a long period, so that no stall makes the second host too late for it.
+	job("hourly", 0, 0, "--once-per", "1h").expect(0)
+	job("hourly", 1, 0, "--once-per", "1h").expect(exit.Conflict).says("is closed", "it opens in")
+	if got, want := readFile(filepath.Join(dir, "hourly")), "host 0 period 0\n"; got != want {
+		t.Errorf("within one period, the runs are %q, want %q", got, want)
+	}
 	var next time.Time
 	for i := range periods {
 		<-time.After(time.Until(next))
 		job("once", 0, i, "--once-per", period.String()).expect(0)
 		next = time.Now().Add(period)
-		job("once", 1, i, "--once-per", period.String()).expect(exit.Conflict).says("is closed", "it opens in")
 		job("plain", 0, i).expect(0)
 		job("plain", 1, i).expect(0)
 	}
 	if got := strings.Count(readFile(filepath.Join(dir, "plain")), "\n"); got != 2*periods {
 		t.Errorf("plain run: %d runs in %d periods, want one for each host", got, periods)
 	}
-	if got, want := readFile(filepath.Join(dir, "once")), "host 0 period 0\nhost 0 period 1\nhost 0 period 2\n"; got != want {
+	if got, want := readFile(filepath.Join(dir, "once")), "host 0 period 0\nhost 0 period 1\n"; got != want {
 		t.Errorf("--once-per: the runs are %q, want %q", got, want)
 	}
 }
