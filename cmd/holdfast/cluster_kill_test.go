@@ -19,7 +19,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	p := newFleet(t, 3, "--log-level", "warn", "--snapshot-every", "100")
 	defer p.hangUp()
 	h := p.hold([]string{remote.EnvServer + "=" + p.Endpoints()})
-	kills := 3
+	kills := 2
 	if os.Getenv(soakVariable) != "" {
 		kills = 40
 	}

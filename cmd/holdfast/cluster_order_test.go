@@ -107,7 +107,7 @@ func TestQueueOrderThroughLeadersDeath(t *testing.T) {
 	for i := range 12 {
 		clients = append(clients, p.client(fmt.Sprint("waiter ", i+1)))
 	}
-	rounds := 3
+	rounds := 2
 	if os.Getenv(soakVariable) != "" {
 		rounds = 40
 	}

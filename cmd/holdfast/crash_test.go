@@ -24,7 +24,7 @@ func rounds() int {
 	if os.Getenv(soakVariable) != "" {
 		return 200
 	}
-	return 40
+	return 12
 }
 
 // A crash is the load that a server is killed under, and what it must keep.

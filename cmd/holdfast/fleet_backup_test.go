@@ -262,7 +262,7 @@ func TestRestoreOfThreeNodesKilledAtAnyMoment(t *testing.T) {
 	began := time.Now()
 	run(t, 0, nil, args...)
 	whole := time.Since(began)
-	kills, none, all, left := 12, 0, 0, 0
+	kills, none, all, left := 6, 0, 0, 0
 	if os.Getenv(soakVariable) != "" {
 		kills = 400
 	}

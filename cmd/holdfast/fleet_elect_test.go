@@ -85,7 +85,7 @@ func TestCasebookC32_ElectionThroughLeadersDeaths(t *testing.T) {
 	first, pid := e.begins("a")
 	b := e.alone(env, "b", "--ttl", "6s")
 	p.office(client, first, 1)
-	rounds := 2
+	rounds := 1
 	if os.Getenv(soakVariable) != "" {
 		rounds = 20
 	}

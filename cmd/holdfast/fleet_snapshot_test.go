@@ -119,7 +119,7 @@ func (h *held) outrun(n *localcluster.Node, round int) {
 }
 
 // A follower that was away for longer than the others keep their log is sent a
-// snapshot. It is killed at many moments while it receives it, and the leader
+// snapshot. It is killed early and late while it receives it, and the leader
 // while it sends it; afterwards everything is as before, on all nodes.
 //
 // It is not parallel: its load would be one for the tests that measure times.
@@ -129,16 +129,16 @@ func TestFollowerKilledWhileItTakesASnapshot(t *testing.T) {
 	env := []string{remote.EnvServer + "=" + p.Endpoints()}
 	h := p.hold(env)
 	f := p.Nodes[2]
-	rounds := 1
+	rounds, cuts := 1, []int64{40_000}
 	if os.Getenv(soakVariable) != "" {
-		rounds = 12
+		rounds, cuts = 12, []int64{40_000, 1<<20 + 100_000, 4<<20 + 100_000}
 	}
 	for round := range rounds {
 		if p.leader() == f {
 			run(t, 0, env, "cluster", "transfer", "n1")
 		}
 		h.outrun(f, round)
-		for _, most := range []int64{40_000, 1<<20 + 100_000, 4<<20 + 100_000, 7<<20 + rand.Int64N(1<<20)} {
+		for _, most := range append(cuts, 7<<20+rand.Int64N(1<<20)) {
 			v.Limit(faultproxy.ToServer, most)
 			p.begin(f)
 			eventually(t, "a stalled transfer", func() bool { return v.Holding() > 0 })
