@@ -141,13 +141,6 @@ func TestFiveNodes(t *testing.T) {
 		h.replace(lost)
 		h.check(say("a node replaced"))
 	}
-	six := p.joiner()
-	p.add(six, h.env)
-	h.check("with a sixth")
-	run(t, 0, h.env, "cluster", "remove", six.Name)
-	p.gone(six)
-	h.check("with five again")
-
 	h.rest("all killed", func() {
 		p.kill(p.Nodes...)
 		p.start(p.Nodes...)

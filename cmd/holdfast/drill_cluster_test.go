@@ -62,14 +62,14 @@ func TestDrillKillsTheLeader(t *testing.T) {
 	}
 }
 
-// TestDrillLeavesNoNode ends a drill on three nodes, one of which is dead, as
-// TestDrillLeavesNothing does.
+// TestDrillLeavesNoNode ends a drill on three nodes, one of which is dead, with and without
+// a chance to clean up. TestDrillLeavesNothing has the other signals.
 func TestDrillLeavesNoNode(t *testing.T) {
-	for name, sig := range drillEnds {
+	for _, name := range []string{"interrupt", "kill"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd, dir := drillRun(t, "--nodes", "3", "--kill-leader", "--ttl", "5s", "--fencing", "on", "-o", "json")
-			endDrill(t, cmd, dir, sig, "killed", 5)
+			endDrill(t, cmd, dir, drillEnds[name], "killed", 5)
 		})
 	}
 }
