@@ -35,6 +35,7 @@ type language struct {
 	json      bool         // the client uses the JSON API
 	unary     bool         // the proxy refuses the multiplexed connection
 	eventLoop bool         // the adapter makes all its calls from one event loop
+	secondAPI bool         // the adapter shares its transport code with the previous language
 	hasDouble bool         // the client comes with a test double
 	double    bool         // the adapter uses it, instead of a server
 }
@@ -48,7 +49,7 @@ func findPython() error { return errPython }
 var languages = []language{
 	{name: "go", command: []string{os.Args[0]}},
 	{name: "python-sync", command: []string{python, "adapters/adapter.py", "sync"}, prepare: findPython, json: true, hasDouble: true},
-	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true, eventLoop: true, hasDouble: true},
+	{name: "python-async", command: []string{python, "adapters/adapter.py", "async"}, prepare: findPython, json: true, eventLoop: true, secondAPI: true, hasDouble: true},
 	{name: "node", command: []string{"node", "adapters/adapter.mjs"}, prepare: buildNode, json: true, eventLoop: true, hasDouble: true},
 	{name: "java", command: []string{"../java/conformance/adapter"}, prepare: buildJava, json: true, hasDouble: true},
 }

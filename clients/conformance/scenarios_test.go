@@ -21,33 +21,39 @@ type scenario struct {
 	ownCluster bool
 	// alone is set if the scenario uses nothing but one adapter, and so suits a test double.
 	alone bool
+	// scheduling is set if the result depends on how calls are ordered, cancelled or delayed
+	// between the API and the transport. Only such scenarios run a second API on the fallback.
+	scheduling bool
 }
 
 func (c scenario) appliesTo(l language) bool {
+	if l.secondAPI && l.unary {
+		return c.scheduling
+	}
 	return (l.json || !c.jsonOnly) && (c.alone || !l.double)
 }
 
 var scenarios = []scenario{
-	{name: "Grant", run: grantAndBusy},
+	{name: "Grant", run: grantAndBusy, scheduling: true},
 	{name: "Modes", run: modes, alone: true},
 	{name: "ValueAndLockDelay", run: valueAndLockDelay},
 	{name: "OncePer", run: oncePer, alone: true},
 	{name: "OnceFor", run: onceFor},
 	{name: "OnceForOnOlderServers", run: onceForOnOlderServers, jsonOnly: true},
 	{name: "ForgottenKeys", run: forgottenKeys, jsonOnly: true},
-	{name: "QueueOrder", run: queueOrder},
+	{name: "QueueOrder", run: queueOrder, scheduling: true},
 	{name: "Vectors", run: followsVectors},
 	{name: "SetOrder", run: setOrder},
 	{name: "C16_EndedWaiterIsNeverGranted", run: endedWaiter},
-	{name: "C25_NothingOutlivesRelease", run: nothingOutlivesRelease},
+	{name: "C25_NothingOutlivesRelease", run: nothingOutlivesRelease, scheduling: true},
 	{name: "C33_ReleaseFollowsWork", run: releaseFollowsWork},
-	{name: "C42_ShortTimeoutsLeakNothing", run: shortTimeouts},
+	{name: "C42_ShortTimeoutsLeakNothing", run: shortTimeouts, scheduling: true},
 
 	{name: "LostReplies", run: lostReplies, jsonOnly: true},
 	{name: "TransientFailures", run: transientAcquireFailures, jsonOnly: true},
 	{name: "EndedGrantIsRequestedAgain", run: endedGrant, jsonOnly: true},
-	{name: "LaneWaitsForCancel", run: laneWaitsForCancel, jsonOnly: true},
-	{name: "C26_CancelAtEveryStep", run: cancelAtEveryStep, jsonOnly: true},
+	{name: "LaneWaitsForCancel", run: laneWaitsForCancel, jsonOnly: true, scheduling: true},
+	{name: "C26_CancelAtEveryStep", run: cancelAtEveryStep, jsonOnly: true, scheduling: true},
 	{name: "C28_FailedReleaseIsRetried", run: failedRelease, jsonOnly: true},
 	{name: "C29_OldReleaseSparesNewGrant", run: oldRelease, jsonOnly: true},
 	{name: "C41_FailedWaitKeepsPlace", run: failedWait, jsonOnly: true},
@@ -86,7 +92,7 @@ var scenarios = []scenario{
 	// The session rules of docs/internals/writing-a-client.md.
 	// The Go client's tests for those that need the
 	// proxy are in engine/cluster.
-	{name: "S1_BusyApplication", run: busyApplication, jsonOnly: true},
+	{name: "S1_BusyApplication", run: busyApplication, jsonOnly: true, scheduling: true},
 	{name: "S2_ReplacedMembers", run: replacedMembers, ownCluster: true},
 	{name: "S2_ForeignServer", run: foreignServer, jsonOnly: true, ownCluster: true},
 	{name: "S2_PinnedDomain", run: pinnedDomain},
@@ -95,15 +101,15 @@ var scenarios = []scenario{
 	{name: "S3_FrozenMemberAndLongTTL", run: frozenMemberAndLongTTL, ownCluster: true},
 	{name: "S3_SilentConnection", run: silentConnection, jsonOnly: true},
 	{name: "S3_TimeoutsGrow", run: timeoutsGrow, jsonOnly: true},
-	{name: "S4_Burst", run: burst, alone: true},
+	{name: "S4_Burst", run: burst, alone: true, scheduling: true},
 	{name: "S5_GrantBelongsToItsHandle", run: grantBelongsToItsHandle, jsonOnly: true, alone: true},
-	{name: "S6_UnconfirmedWaitIsNotBusy", run: unconfirmedWait, jsonOnly: true},
-	{name: "S6_UnseenGrantUsesNothing", run: unseenGrant, jsonOnly: true},
+	{name: "S6_UnconfirmedWaitIsNotBusy", run: unconfirmedWait, jsonOnly: true, scheduling: true},
+	{name: "S6_UnseenGrantUsesNothing", run: unseenGrant, jsonOnly: true, scheduling: true},
 	{name: "S7_ReleaseFindsTheLoss", run: releaseFindsTheLoss, jsonOnly: true},
 	{name: "S7_LossOfAHandleIsReported", run: lossOfAHandle, jsonOnly: true},
 	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},
-	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true},
-	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true},
+	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true, scheduling: true},
+	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
 }
 
 func TestScenarios(t *testing.T) {
