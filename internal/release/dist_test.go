@@ -128,7 +128,7 @@ func TestDist(t *testing.T) {
 			"ExecStart=/usr/bin/holdfast serve --config "+sh(t, files, "cat DEBIAN/conffiles"))
 		contains(t, sh(t, files, "echo *"), "DEBIAN etc usr")
 		checkLinks(t, filepath.Join(files, "usr/share/doc/holdfast"))
-		drill(t, filepath.Join(files, "usr/bin/holdfast"))
+		sh(t, dir, `tar -xOf holdfast_*.tar.gz "$(basename holdfast_*.tar.gz .tar.gz)/holdfast" | cmp - "$1/usr/bin/holdfast"`, files)
 		serve(t, filepath.Join(files, "usr/bin/holdfast"), "--config", filepath.Join(files, "etc/holdfast/holdfast.yaml"))
 	})
 }

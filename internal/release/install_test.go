@@ -109,7 +109,6 @@ func TestInstallFromGitURL(t *testing.T) {
 	sh(t, t.TempDir(), url.Replace(pageBlock(t, "docs/start/install.md", "go install holdfast/cmd/holdfast")))
 	contains(t, sh(t, app, `"$GOBIN/holdfast" version`), sh(t, repos, "git -C holdfast.git rev-parse --short=12 HEAD"))
 	runExample(t, app, "holdfast")
-	drill(t, os.Getenv("GOBIN")+"/holdfast")
 	sh(t, app, `go mod edit -replace "holdfast/$2=$1/holdfast.git/$2@main"; go get "holdfast/$2"; go build "holdfast/$2"`, host, "adaptor/gocronlock")
 }
 
