@@ -12,11 +12,8 @@ import (
 	"holdfast/internal/testkit/browser"
 )
 
-// looks are the screens and settings that must be accessible.
-var looks = []browser.Look{
-	{Theme: "light", Width: 1440, Height: 900}, {Theme: "dark", Width: 1440, Height: 900},
-	{Theme: "light", Width: 390, Height: 844}, {Theme: "dark", Width: 390, Height: 844},
-}
+// looks are the combinations of theme and width that TestScenesInBrowser does not audit.
+var looks = []browser.Look{{Theme: "dark", Width: 1440, Height: 900}, {Theme: "light", Width: 390, Height: 844}}
 
 // clean checks the page as it is, in both themes, wide and narrow.
 func (p *visitor) clean(when string) {
