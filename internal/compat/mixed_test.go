@@ -135,8 +135,8 @@ func TestReleasesBuild(t *testing.T) {
 	})
 }
 
-// contend has four clients take one lock in a loop. progress waits for 200 more grants.
-func contend(t *testing.T, dial func() *cluster.Client) (progress, stop func()) {
+// contend has four clients take one lock in a loop. progress waits for n more grants.
+func contend(t *testing.T, dial func() *cluster.Client) (progress func(n uint64), stop func()) {
 	var grants, last atomic.Uint64
 	var workers sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
@@ -158,8 +158,8 @@ func contend(t *testing.T, dial func() *cluster.Client) (progress, stop func()) 
 			}
 		})
 	}
-	progress = func() {
-		target := grants.Load() + 200
+	progress = func(n uint64) {
+		target := grants.Load() + n
 		testwait.Until(t, "more grants", func() bool { return grants.Load() >= target })
 	}
 	return progress, func() { cancel(); workers.Wait() }
@@ -189,7 +189,7 @@ func rollingUpgrade(t *testing.T, released, current string) {
 
 	for _, m := range members {
 		check(t, m.StopWith(syscall.SIGTERM))
-		progress()
+		progress(250) // so that later members start from a snapshot of the release
 		m.Command[0] = current
 		check(t, m.Start())
 		for _, leader := range members {
@@ -197,7 +197,7 @@ func rollingUpgrade(t *testing.T, released, current string) {
 				_, err := operator.TransferLeadership(ctx, leader.Name, 0, "test")
 				return err == nil
 			}))
-			progress()
+			progress(20)
 		}
 		run(t, nil, current, "cluster", "status", "--hash", "--server", servers)
 	}

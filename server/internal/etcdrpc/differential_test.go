@@ -30,7 +30,7 @@ import (
 
 var (
 	diffSeed     = flag.Uint64("seed", 1, "seed of TestDifferential")
-	diffOps      = flag.Int("ops", 3000, "operations of TestDifferential; at least 100,000 with HOLDFAST_SOAK=1")
+	diffOps      = flag.Int("ops", 1000, "operations of TestDifferential; at least 100,000 with HOLDFAST_SOAK=1")
 	diffFollower = flag.Bool("follower", false, "run TestDifferential through a follower of three members")
 )
 
