@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/jdk"
+	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
@@ -20,9 +21,9 @@ import (
 
 var goals = flag.String("mvn", "verify", `arguments of Maven, such as "-pl holdfast-client -am test"`)
 
-func TestMain(m *testing.M) { os.Exit(pgtest.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(mariatest.Main(func() int { return pgtest.Main(m) })) }
 
-// TestMaven starts PostgreSQL, and runs Maven on the JDK that JAVA_HOME names. The tests of
+// TestMaven starts the databases, and runs Maven on the JDK that JAVA_HOME names. The tests of
 // threads and processes then run again on a JDK that has virtual threads.
 func TestMaven(t *testing.T) {
 	noteSources(t)
@@ -32,6 +33,8 @@ func TestMaven(t *testing.T) {
 		"HOLDFAST_TEST_POSTGRES_REPLICA=" + replica.TCP("postgres"),
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
+		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
+		"HOLDFAST_TEST_MARIADB=" + mariatest.Shared(t).URL(""),
 	}
 	// Other suites then find the build current, and do not run Maven at the same time.
 	run(t, nil, "./build")

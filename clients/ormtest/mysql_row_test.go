@@ -19,6 +19,7 @@ var mysqlLanguages = []language{
 	{rows: []string{"mysql-django", "mysql-sqlalchemy"}, prepare: preparePython, seesOuterTransaction: true},
 	{rows: []string{"mysql2"}, prepare: prepareNode},
 	{rows: []string{"mysql-jdbc"}, prepare: prepareJava, seesOuterTransaction: true},
+	{rows: []string{"mysql-spring"}, prepare: prepareJava, seesOuterTransaction: true, runsRefusedBlock: true},
 }
 
 func TestMySQL(t *testing.T) {

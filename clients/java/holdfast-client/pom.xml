@@ -11,7 +11,7 @@
   </parent>
 
   <artifactId>holdfast-client</artifactId>
-  <description>The Holdfast client, with gates for PostgreSQL and HTTP</description>
+  <description>The Holdfast client, with gates for PostgreSQL, MySQL and HTTP</description>
 
   <dependencies>
     <dependency>

@@ -14,6 +14,7 @@ import javax.lang.model.element.Modifier;
 import javax.lang.model.element.TypeElement;
 import javax.lang.model.element.VariableElement;
 import javax.lang.model.type.TypeMirror;
+import javax.lang.model.util.ElementFilter;
 import javax.tools.JavaCompiler;
 import javax.tools.ToolProvider;
 
@@ -51,11 +52,14 @@ final class Surface {
   }
 
   private void add(Element element) {
+    add(element.getEnclosingElement(), element);
+  }
+
+  private void add(Element owner, Element element) {
     Set<Modifier> modifiers = element.getModifiers();
     if (!modifiers.contains(Modifier.PUBLIC) && !modifiers.contains(Modifier.PROTECTED)) {
       return;
     }
-    Element owner = element.getEnclosingElement();
     String name = element instanceof TypeElement ? element.toString() : owner + "#" + element;
     String subject = name.replace(" ", "");
     String kind = element.getKind().name().toLowerCase(Locale.ROOT);
@@ -73,6 +77,7 @@ final class Surface {
         facts.add(subject + " implements " + declared);
       }
       type.getEnclosedElements().forEach(this::add);
+      addInherited(type);
     } else if (element instanceof ExecutableElement method) {
       // Removing a checked exception breaks a catch clause, so the whole list must stay.
       facts.add(
@@ -84,6 +89,16 @@ final class Surface {
     } else if (element instanceof VariableElement field) {
       Object constant = field.getConstantValue();
       facts.add(subject + " is " + field.asType() + (constant == null ? "" : " = " + constant));
+    }
+  }
+
+  /** A method that moves to one of the library's own superclasses is still there for callers. */
+  private void addInherited(TypeElement type) {
+    for (Element method : ElementFilter.methodsIn(task.getElements().getAllMembers(type))) {
+      Element declarer = method.getEnclosingElement();
+      if (declarer.getKind().isClass() && declarer.toString().startsWith("holdfast.")) {
+        add(type, method);
+      }
     }
   }
 

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import holdfast.internal.Checks;
 import java.net.URLDecoder;
+import java.util.Locale;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
@@ -72,6 +73,25 @@ public final class Token {
       cause = e;
     }
     throw new RefusedException("malformed", Checks.quote(text) + " is not a fencing token", cause);
+  }
+
+  /**
+   * Returns the stamp of a token's text, for conditional writes in MongoDB or DynamoDB.
+   *
+   * @throws RefusedException of the kind "malformed", "shared", "revocation" or "expired"
+   */
+  public static Stamp stamp(String text) {
+    Token token = parse(text);
+    if (token.mode != Mode.EXCLUSIVE) {
+      String kind = token.mode == Mode.SHARED ? "shared" : "revocation";
+      throw new RefusedException(kind, "only an exclusive token has a stamp");
+    }
+    if (token.expired) {
+      throw new RefusedException("expired", "an expired token has no stamp");
+    }
+    String low = token.domain + "." + token.slot + "." + Checks.escape(token.lock) + "@";
+    String high = low + String.format(Locale.ROOT, "%019d", token.number);
+    return new Stamp(low, high, high + "." + token.incarnation);
   }
 
   /** Returns the number, which orders the tokens of one lock. */

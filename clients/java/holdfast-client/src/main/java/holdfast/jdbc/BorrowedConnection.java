@@ -5,10 +5,7 @@ import static java.lang.System.Logger.Level.DEBUG;
 import holdfast.InvalidException;
 import holdfast.internal.SelfFencing;
 import java.sql.Connection;
-import java.sql.ResultSet;
 import java.sql.SQLException;
-import java.sql.Statement;
-import javax.sql.DataSource;
 
 /** A connection of the application's pool, which goes back with the settings that it came with. */
 final class BorrowedConnection implements AutoCloseable {
@@ -25,13 +22,15 @@ final class BorrowedConnection implements AutoCloseable {
   }
 
   /** Borrows a connection for a transaction. */
-  static BorrowedConnection forTransaction(DataSource dataSource) throws SQLException {
-    return borrow(dataSource.getConnection(), connection -> connection.setAutoCommit(false));
+  static BorrowedConnection forTransaction(JdbcGate gate) throws SQLException {
+    return borrow(
+        gate, gate.dataSource().getConnection(), connection -> connection.setAutoCommit(false));
   }
 
   /** Takes over a connection in autocommit mode, with a limit on the wait for each reply. */
-  static BorrowedConnection forStatements(Connection pooled) throws SQLException {
+  static BorrowedConnection forStatements(JdbcGate gate, Connection pooled) throws SQLException {
     return borrow(
+        gate,
         pooled,
         connection -> {
           connection.setAutoCommit(true);
@@ -39,15 +38,19 @@ final class BorrowedConnection implements AutoCloseable {
         });
   }
 
-  private static BorrowedConnection borrow(Connection connection, SqlTask<SQLException> setUp)
-      throws SQLException {
+  private static BorrowedConnection borrow(
+      JdbcGate gate, Connection connection, SqlTask<SQLException> setUp) throws SQLException {
     try {
       if (connection.isWrapperFor(SelfFencing.class)) {
         connection.unwrap(SelfFencing.class).stopFencing();
       }
       BorrowedConnection borrowed = new BorrowedConnection(connection);
       if (!borrowed.autoCommit) {
-        requireNoWrites(connection);
+        if (gate.hasOpenWork(connection)) {
+          throw new InvalidException(
+              "the gate's DataSource returned a connection with an open transaction: "
+                  + "take the lock outside the transaction");
+        }
         connection.commit(); // A pool may leave the transaction of its setup statements open.
       }
       setUp.run(connection);
@@ -55,17 +58,6 @@ final class BorrowedConnection implements AutoCloseable {
     } catch (SQLException | RuntimeException e) {
       closeQuietly(connection);
       throw e;
-    }
-  }
-
-  private static void requireNoWrites(Connection connection) throws SQLException {
-    try (Statement query = connection.createStatement();
-        ResultSet row = query.executeQuery("SELECT pg_current_xact_id_if_assigned()::text")) {
-      if (row.next() && row.getString(1) != null) {
-        throw new InvalidException(
-            "the gate's DataSource returned a connection with an open transaction: "
-                + "take the lock outside the transaction");
-      }
     }
   }
 

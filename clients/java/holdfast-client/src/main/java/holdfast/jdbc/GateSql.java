@@ -8,6 +8,7 @@ import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -219,6 +220,13 @@ final class GateSql {
         queueCheck(connection, token);
       }
       return TransactionInfo.read(row);
+    }
+  }
+
+  boolean hasWritten(Connection connection) throws SQLException {
+    try (Statement query = connection.createStatement();
+        ResultSet row = query.executeQuery("SELECT pg_current_xact_id_if_assigned()::text")) {
+      return row.next() && row.getString(1) != null;
     }
   }
 

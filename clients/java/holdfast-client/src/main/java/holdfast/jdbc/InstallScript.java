@@ -8,11 +8,11 @@ import holdfast.internal.Checks;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.util.List;
+import java.util.stream.Stream;
 
-/** Reads the script that installs the gate's schema. */
+/** Reads the scripts that install the gates. */
 final class InstallScript {
-  private static final String RESOURCE = "postgresql.sql";
-
   private InstallScript() {}
 
   static String forSchema(String schema) {
@@ -23,9 +23,21 @@ final class InstallScript {
               + Checks.quote(schema)
               + " must have 1 to 63 of the characters a-z, 0-9 and _, and not start with a digit");
     }
-    try (InputStream script = InstallScript.class.getResourceAsStream(RESOURCE)) {
-      String text = new String(requireNonNull(script, RESOURCE).readAllBytes(), UTF_8);
-      return text.replace("\"holdfast\"", '"' + schema + '"');
+    return read("postgresql.sql").replace("\"holdfast\"", '"' + schema + '"');
+  }
+
+  /** Splits the script as the mysql program would, since drivers do not know DELIMITER. */
+  static List<String> forMySql() {
+    String script = read("mysql.sql").replaceAll("(?m)^DELIMITER .*$", "");
+    return Stream.of(script.split("//\\R"))
+        .map(String::strip)
+        .filter(each -> !each.isEmpty())
+        .toList();
+  }
+
+  private static String read(String resource) {
+    try (InputStream script = InstallScript.class.getResourceAsStream(resource)) {
+      return new String(requireNonNull(script, resource).readAllBytes(), UTF_8);
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }

@@ -9,9 +9,8 @@ import java.util.Optional;
 import java.util.Set;
 import org.jspecify.annotations.Nullable;
 
-/** Classifies PostgreSQL's errors by their SQLSTATE. */
+/** Classifies errors by their SQLSTATE. */
 final class SqlErrors {
-  static final String STALE_TOKEN = "ZHF15";
   static final String OTHER_TRANSACTION = "ZHF04";
   static final String TRANSACTION_FAILED = "25P02";
   static final String IDLE_TIMEOUT = "25P03";
@@ -38,6 +37,10 @@ final class SqlErrors {
       }
     }
     return false;
+  }
+
+  static boolean isStale(SQLException error) {
+    return has(error, "ZHF01", "ZHF15");
   }
 
   /** Returns whether the schema or a function of the gate is missing. */

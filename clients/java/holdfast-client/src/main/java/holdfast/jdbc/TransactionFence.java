@@ -1,22 +1,9 @@
 package holdfast.jdbc;
 
-import static java.lang.System.Logger.Level.DEBUG;
-
-import holdfast.Grant;
 import holdfast.HoldfastException;
-import holdfast.InvalidException;
 import holdfast.OutcomeUnknownException;
 import holdfast.RefusedException;
-import java.sql.Connection;
-import java.sql.SQLException;
-import java.time.Duration;
-import java.util.ArrayList;
-import java.util.Comparator;
-import java.util.List;
-import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.locks.LockSupport;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -35,47 +22,11 @@ import org.jspecify.annotations.Nullable;
  * <p>Like its connection, a fence is for one thread at a time.
  */
 public final class TransactionFence implements AutoCloseable {
-  private static final System.Logger LOGGER = System.getLogger(PostgresGate.class.getName());
 
-  private static final int STATUS_POLLS = 100;
-  private static final Duration STATUS_INTERVAL = Duration.ofMillis(20);
+  private final OpenFence fence;
 
-  // By transaction key. Frameworks wrap connections, so their identity would not do.
-  private static final Map<String, TransactionFence> OPEN = new ConcurrentHashMap<>();
-
-  private final PostgresGate gate;
-  private final Connection connection;
-  private final Connection driverConnection;
-  private final TransactionInfo transaction;
-  private final List<Entry> entries = new ArrayList<>();
-  private final int initialEntries;
-  private boolean committing;
-  private boolean hasStandbys;
-
-  TransactionFence(
-      PostgresGate gate, Connection connection, TransactionInfo transaction, List<Grant> carried)
-      throws SQLException {
-    this.gate = gate;
-    this.connection = connection;
-    this.driverConnection = connection.unwrap(Connection.class);
-    this.transaction = transaction;
-    carried.forEach(grant -> entries.add(new Entry(gate, grant)));
-    this.initialEntries = entries.size();
-    OPEN.put(transaction.key(), this);
-  }
-
-  /** Tells the transaction's fence about further tokens, and returns whether it has a fence. */
-  static boolean remember(String key, PostgresGate gate, List<Grant> grants) {
-    TransactionFence fence = OPEN.get(key);
-    if (fence == null) {
-      return false;
-    }
-    for (Grant grant : grants) {
-      Entry entry = new Entry(gate, grant);
-      fence.laterEntries().remove(entry);
-      fence.entries.add(entry);
-    }
-    return true;
+  TransactionFence(OpenFence fence) {
+    this.fence = fence;
   }
 
   /**
@@ -86,24 +37,7 @@ public final class TransactionFence implements AutoCloseable {
    * @throws HoldfastException with the cause; the caller must then roll back
    */
   public void beforeCommit() {
-    try {
-      List<String> first =
-          entries.stream().limit(initialEntries).map(e -> e.grant().token()).toList();
-      hasStandbys = gate.sql().verify(connection, transaction, first, gate.requestedIdleLimit());
-      // A rollback to a savepoint may have removed these tokens.
-      for (Entry entry : laterEntries()) {
-        entry.gate().addTokens(connection, List.of(entry.grant()), /* fenced= */ true);
-      }
-      connection.clearWarnings();
-    } catch (SQLException e) {
-      if (SqlErrors.has(e, SqlErrors.OTHER_TRANSACTION)) {
-        throw new InvalidException(
-            "the fenced transaction was ended early: the work must not send COMMIT or ROLLBACK", e);
-      }
-      throw explain(e).orElseGet(() -> aborted(SqlErrors.summary(e), e));
-    }
-    entries.forEach(entry -> entry.grant().check());
-    committing = true;
+    fence.beforeCommit();
   }
 
   /**
@@ -115,11 +49,7 @@ public final class TransactionFence implements AutoCloseable {
    * @throws OutcomeUnknownException if a failover could still lose the commit
    */
   public void afterCommit() {
-    confirmStandbys();
-    if (hasStatus("aborted")) {
-      throw findStaleToken(null)
-          .orElseGet(() -> aborted("a hook caught an error that ended it", null));
-    }
+    fence.afterCommit();
   }
 
   /**
@@ -127,16 +57,7 @@ public final class TransactionFence implements AutoCloseable {
    * and the commit, and saves a query.
    */
   public void confirmStandbys() {
-    // PostgreSQL reports success, with a warning, if its wait for the standbys is cancelled.
-    try {
-      if (hasStandbys && !reachedStandbys()) {
-        throw new OutcomeUnknownException(
-            "the standbys may lack the commit: the wait for them was cancelled");
-      }
-    } catch (SQLException e) {
-      throw new OutcomeUnknownException(
-          "the standbys may lack the commit: " + SqlErrors.summary(e), e);
-    }
+    fence.confirmStandbys();
   }
 
   /**
@@ -146,176 +67,12 @@ public final class TransactionFence implements AutoCloseable {
    * @return the error to report instead, or nothing if the original one says it all
    */
   public Optional<HoldfastException> explain(@Nullable Throwable error) {
-    boolean connected = rollBack();
-    if (committing && connected && hasStatus("committed")) {
-      return Optional.empty(); // the error is from a hook that ran after the commit
-    }
-    Optional<HoldfastException> refusal = RefusedException.find(error).map(found -> found);
-    if (refusal.isPresent()) {
-      return refusal;
-    }
-    if (error == null) {
-      return connected ? findStaleToken(null) : Optional.of(connectionLost(null));
-    }
-    SQLException cause = SqlErrors.find(error).orElse(null);
-    if (cause == null) {
-      return Optional.empty();
-    }
-    boolean idle = SqlErrors.has(cause, SqlErrors.IDLE_TIMEOUT);
-    if (!connected && (idle || SqlErrors.isUncertain(cause))) {
-      return Optional.of(connectionLost(error));
-    }
-    if (committing && SqlErrors.isUncertain(cause) && !hasStatus("aborted")) {
-      return Optional.of(outcomeUnknown(error));
-    }
-    if (SqlErrors.has(cause, SqlErrors.TRANSACTION_FAILED)) {
-      // The driver attaches the error that made the transaction fail.
-      Throwable first = Optional.ofNullable(cause.getCause()).orElse(cause);
-      String detail = "the work caught an error that ended it: " + SqlErrors.summary(first);
-      return findStaleToken(error).or(() -> Optional.of(aborted(detail, error)));
-    }
-    return SqlErrors.isConflict(cause) ? findStaleToken(error) : Optional.empty();
+    return fence.explain(error);
   }
 
   /** Forgets the transaction. It neither commits nor rolls back, and may be repeated. */
   @Override
   public void close() {
-    OPEN.remove(transaction.key(), this);
+    fence.close();
   }
-
-  private List<Entry> laterEntries() {
-    return entries.subList(initialEntries, entries.size());
-  }
-
-  private boolean reachedStandbys() throws SQLException {
-    if (!connection.isClosed()) {
-      return connection.getWarnings() == null;
-    }
-    // The framework has returned the connection to its pool, which discards warnings.
-    try (var borrowed = BorrowedConnection.forStatements(gate.dataSource().getConnection())) {
-      return gate.sql().awaitStandbys(borrowed.connection(), entries.get(0).grant().token());
-    }
-  }
-
-  /** Returns whether the connection to the server has survived. */
-  private boolean rollBack() {
-    try {
-      if (connection.isClosed()) {
-        return !driverConnection.isClosed();
-      }
-      // Hibernate turns autocommit on again as soon as it has ended a transaction.
-      if (!connection.getAutoCommit()) {
-        connection.rollback();
-      }
-      return true;
-    } catch (SQLException e) {
-      LOGGER.log(DEBUG, "could not roll back", e);
-      BorrowedConnection.closeQuietly(connection); // makes room in the pool for findStaleToken
-      return false;
-    }
-  }
-
-  private HoldfastException connectionLost(@Nullable Throwable error) {
-    boolean idle =
-        SqlErrors.find(error).filter(e -> SqlErrors.has(e, SqlErrors.IDLE_TIMEOUT)).isPresent();
-    // A session that ended in its wait for the standbys has committed, but perhaps only here.
-    if (committing && !idle && !hasStatus("aborted")) {
-      return outcomeUnknown(error);
-    }
-    String detail =
-        "its connection was closed"
-            + idleLimit()
-                .map(TransactionFence::idleAdvice)
-                .orElse(
-                    error == null
-                        ? " by the server or the network, for example after an idle timeout"
-                        : ": " + SqlErrors.summary(error));
-    return findStaleToken(error).orElseGet(() -> aborted(detail, error));
-  }
-
-  /** Returns the shortest idle limit that the gates have set. */
-  private Optional<Duration> idleLimit() {
-    return entries.stream()
-        .map(Entry::gate)
-        .filter(each -> transaction.ticket() == null || each.requestedIdleLimit() != null)
-        .map(PostgresGate::idleLimit)
-        .min(Comparator.naturalOrder());
-  }
-
-  private static String idleAdvice(Duration limit) {
-    return ", as PostgreSQL does when a fenced transaction is idle for "
-        + limit.toMillis()
-        + " ms: do slow work before the transaction, or use the gate's withIdleLimit";
-  }
-
-  /** Returns whether the server confirms that the transaction has ended in this way. */
-  private boolean hasStatus(String expected) {
-    try {
-      return afterTransaction(working -> expected.equals(finalStatus(working)));
-    } catch (SQLException | InvalidException e) {
-      LOGGER.log(DEBUG, "could not read the status of a transaction", e);
-      return false;
-    }
-  }
-
-  /** A terminated session sends its error before it aborts its transaction. */
-  private @Nullable String finalStatus(Connection working) throws SQLException {
-    String status = gate.sql().status(working, transaction);
-    for (int i = 0; i < STATUS_POLLS && "in progress".equals(status); i++) {
-      LockSupport.parkNanos(STATUS_INTERVAL.toNanos());
-      status = gate.sql().status(working, transaction);
-    }
-    return status;
-  }
-
-  /** Runs queries once the transaction has ended, on its own connection if that is still open. */
-  private boolean afterTransaction(SqlFunction<Boolean, SQLException> queries) throws SQLException {
-    if (connection.isClosed()) {
-      try (BorrowedConnection borrowed = gate.borrowForStatements()) {
-        return queries.apply(borrowed.connection());
-      }
-    }
-    boolean autoCommit = connection.getAutoCommit();
-    connection.setAutoCommit(true);
-    try {
-      return queries.apply(connection);
-    } finally {
-      connection.setAutoCommit(autoCommit);
-    }
-  }
-
-  /** Asks the database whether a newer holder exists, which other errors can hide. */
-  private Optional<HoldfastException> findStaleToken(@Nullable Throwable error) {
-    try {
-      afterTransaction(
-          working -> {
-            judgeAll(working);
-            return true;
-          });
-    } catch (SQLException e) {
-      if (SqlErrors.has(e, SqlErrors.STALE_TOKEN)) {
-        Throwable cause = error == null ? e : error;
-        return Optional.of(new RefusedException("stale", SqlErrors.summary(e), cause));
-      }
-      LOGGER.log(DEBUG, "could not check the token of a failed transaction", e);
-    }
-    return Optional.empty();
-  }
-
-  private void judgeAll(Connection working) throws SQLException {
-    for (Entry entry : entries) {
-      entry.gate().sql().judge(working, entry.grant().token());
-    }
-  }
-
-  private static HoldfastException aborted(String detail, @Nullable Throwable cause) {
-    return new RefusedException("aborted", "the transaction was rolled back: " + detail, cause);
-  }
-
-  private static HoldfastException outcomeUnknown(@Nullable Throwable error) {
-    String detail = error == null ? "the connection was lost" : SqlErrors.summary(error);
-    return new OutcomeUnknownException("the commit may have taken effect: " + detail, error);
-  }
-
-  private record Entry(PostgresGate gate, Grant grant) {}
 }

@@ -1,4 +1,7 @@
-/** Fences JDBC transactions on PostgreSQL. Start with {@link holdfast.jdbc.PostgresGate}. */
+/**
+ * Fences JDBC transactions with {@link holdfast.jdbc.PostgresGate} or {@link
+ * holdfast.jdbc.MySqlGate}.
+ */
 @NullMarked
 package holdfast.jdbc;
 

@@ -10,9 +10,11 @@ import holdfast.internal.Checks;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Dialect;
 import holdfast.internal.spring.Jpa;
+import holdfast.internal.spring.MySqlDialect;
 import holdfast.internal.spring.PersistenceContexts;
 import holdfast.internal.spring.PostgresDialect;
 import holdfast.internal.spring.UnguardedDialect;
+import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import holdfast.spring.FencedTransactions;
 import holdfast.testing.TestService;
@@ -64,7 +66,8 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     this.settings = settings;
     inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
     boolean required = settings.mode() == HoldfastProperties.Mode.REQUIRED && !inMemory;
-    fencing = new DataSourceFencing(binding -> isArmedBy(binding.grant()), this::dialect, required);
+    fencing =
+        new DataSourceFencing(binding -> isArmedBy(binding.grant()), this::dialects, required);
     primary =
         SingletonSupplier.of(
             () ->
@@ -77,7 +80,7 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
    */
   static List<Gate> forJobs(BeanFactory beans) {
     List<Gate> gates = new ArrayList<>();
-    beans.getBeanProvider(FencedTransactions.class).forEach(own -> gates.add(own.gate()));
+    beans.getBeanProvider(FencedTransactions.class).forEach(own -> gates.add(own.jdbcGate()));
     beans.getBeanProvider(FencingPostProcessor.class).forEach(all -> gates.add(all.gate()));
     return gates;
   }
@@ -141,12 +144,15 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     return grant.gates().contains(this) || grant.gates().contains(outsideTransactions);
   }
 
-  private Dialect dialect(DataSource dataSource) {
+  private List<Dialect> dialects(DataSource dataSource) {
     PostgresGate plain = new PostgresGate(dataSource, settings.schema());
     Duration idleLimit = settings.idleLimit();
     PostgresGate gate = idleLimit == null ? plain : plain.withIdleLimit(idleLimit);
+    MySqlGate mySql = new MySqlGate(dataSource);
     return inMemory
-        ? new UnguardedDialect(gate, settings.schema())
-        : new PostgresDialect(grant -> gate, /* allowsCaughtErrors= */ true);
+        ? List.of(new UnguardedDialect(gate, settings.schema()), MySqlDialect.withoutTokens(mySql))
+        : List.of(
+            new PostgresDialect(grant -> gate, /* allowsCaughtErrors= */ true),
+            new MySqlDialect(mySql));
   }
 }

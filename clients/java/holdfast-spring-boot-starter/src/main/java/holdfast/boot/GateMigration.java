@@ -1,5 +1,7 @@
 package holdfast.boot;
 
+import holdfast.internal.MySqlSession;
+import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -18,12 +20,12 @@ import org.flywaydb.core.api.migration.Context;
 public abstract class GateMigration extends BaseJavaMigration {
   private final String script;
 
-  /** Installs into the schema {@code holdfast}. */
+  /** Installs into the schema {@code holdfast}, or on MySQL into the connection's database. */
   protected GateMigration() {
     this("holdfast");
   }
 
-  /** Installs into the schema that {@code holdfast.fencing.schema} names. */
+  /** Installs into the PostgreSQL schema that {@code holdfast.fencing.schema} names. */
   protected GateMigration(String schema) {
     script = PostgresGate.installSql(schema);
   }
@@ -31,7 +33,12 @@ public abstract class GateMigration extends BaseJavaMigration {
   @Override
   public void migrate(Context context) throws SQLException {
     Connection connection = context.getConnection();
-    if (connection.getMetaData().getDatabaseProductName().equals("PostgreSQL")) {
+    String product = connection.getMetaData().getDatabaseProductName();
+    if (MySqlSession.isProduct(product)) {
+      for (String sql : MySqlGate.installSql()) {
+        MySqlSession.execute(connection, sql);
+      }
+    } else if (product.equals("PostgreSQL")) {
       try (Statement statement = connection.createStatement()) {
         statement.execute(script);
       }

@@ -61,7 +61,8 @@ record HoldfastProperties(
    * @param mode Whether work that cannot be fenced logs a warning (auto) or fails (required). With
    *     off, no data source is wrapped.
    * @param schema Schema of the gate.
-   * @param idleLimit How long a fenced transaction may be idle. By default there is no limit.
+   * @param idleLimit How long a fenced transaction may be idle in PostgreSQL. By default there is
+   *     no limit.
    */
   record Databases(
       @DefaultValue("auto") Mode mode,

@@ -1,15 +1,12 @@
 package holdfast.spring;
 
-import static holdfast.internal.spring.PostgresDialect.isTrue;
-import static java.util.Objects.requireNonNull;
-
 import holdfast.Grant;
 import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.OutcomeUnknownException;
-import holdfast.internal.spring.PostgresDialect;
+import holdfast.internal.spring.Dialect;
 import holdfast.internal.spring.Replicas;
-import holdfast.jdbc.PostgresGate;
+import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.TransactionFence;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -44,20 +41,22 @@ final class FencedTransaction implements AutoCloseable {
 
   /** Carries the tokens. It never throws, and returns nothing if the transaction cannot write. */
   static Optional<FencedTransaction> begin(
-      TransactionExecution transaction, DataSource dataSource, Map<Grant, PostgresGate> grants) {
+      TransactionExecution transaction,
+      DataSource dataSource,
+      Dialect dialect,
+      Map<Grant, JdbcGate> grants) {
     FencedTransaction fenced = new FencedTransaction();
     try {
       Connection connection = connectionOf(dataSource);
       if (DataSources.isRouted(dataSource)) {
         // Acquiring has armed only the database that was selected then.
-        PostgresDialect dialect = new PostgresDialect(grant -> requireNonNull(grants.get(grant)));
         for (Grant grant : grants.keySet()) {
           dialect.arm(connection, grant); // the statements below report any obstacle
         }
       }
       // Spring's flag is only a hint, which the driver may ignore.
-      if (transaction.isReadOnly() && isTrue(connection, "SHOW transaction_read_only")) {
-        awaitReplica(connection, grants);
+      if (transaction.isReadOnly() && dialect.refusesWrites(connection)) {
+        awaitReplica(connection, dialect, grants);
         return Optional.empty();
       }
       fenced.carry(connection, grants);
@@ -65,6 +64,15 @@ final class FencedTransaction implements AutoCloseable {
       fenced.failure = new UncategorizedSQLException("carrying the fencing token", null, e);
     } catch (RuntimeException e) {
       fenced.failure = e;
+    }
+    if (fenced.failure != null
+        && TransactionSynchronizationManager.getResource(dataSource)
+            instanceof ConnectionHolder holder) {
+      try {
+        dialect.disable(holder.getConnection());
+      } catch (SQLException | RuntimeException e) {
+        fenced.failure.addSuppressed(e);
+      }
     }
     fenced.registerSynchronization();
     return Optional.of(fenced);
@@ -154,8 +162,8 @@ final class FencedTransaction implements AutoCloseable {
     }
   }
 
-  private void carry(Connection connection, Map<Grant, PostgresGate> grants) throws SQLException {
-    for (Map.Entry<Grant, PostgresGate> entry : grants.entrySet()) {
+  private void carry(Connection connection, Map<Grant, JdbcGate> grants) throws SQLException {
+    for (Map.Entry<Grant, JdbcGate> entry : grants.entrySet()) {
       if (fence == null) {
         fence = entry.getValue().fence(connection, entry.getKey());
       } else {
@@ -204,13 +212,13 @@ final class FencedTransaction implements AutoCloseable {
     }
     throw new InvalidException(
         "the transaction has no connection of the gate's DataSource: "
-            + "give the PostgresGate and the transaction manager the same one");
+            + "give the gate and the transaction manager the same one");
   }
 
-  private static void awaitReplica(Connection connection, Map<Grant, PostgresGate> grants)
-      throws SQLException {
-    if (isTrue(connection, "SELECT pg_is_in_recovery()")) {
-      for (Map.Entry<Grant, PostgresGate> entry : grants.entrySet()) {
+  private static void awaitReplica(
+      Connection connection, Dialect dialect, Map<Grant, JdbcGate> grants) throws SQLException {
+    if (dialect.isReplica(connection)) {
+      for (Map.Entry<Grant, JdbcGate> entry : grants.entrySet()) {
         if (entry.getKey().gates().contains(entry.getValue())) {
           Replicas.awaitArming(connection, entry.getValue(), entry.getKey());
         }

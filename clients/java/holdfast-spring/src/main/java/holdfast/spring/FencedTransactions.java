@@ -14,8 +14,8 @@ import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Dialect;
 import holdfast.internal.spring.Jpa;
 import holdfast.internal.spring.PersistenceContexts;
-import holdfast.internal.spring.PostgresDialect;
 import holdfast.internal.spring.ShutdownOrder;
+import holdfast.jdbc.JdbcGate;
 import holdfast.jdbc.PostgresGate;
 import java.lang.annotation.Annotation;
 import java.util.ArrayList;
@@ -75,7 +75,8 @@ public final class FencedTransactions
   private static final String ENABLE_LOCKS =
       "net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock";
 
-  private final PostgresGate gate;
+  private final JdbcGate gate;
+  private final Dialect dialect;
 
   // This is also the role in which run and call bind their grants.
   private final DataSource dataSource;
@@ -94,7 +95,13 @@ public final class FencedTransactions
 
   /** Creates the listener. From now on, the gate refuses to be armed inside a transaction. */
   public FencedTransactions(PostgresGate gate) {
+    this((JdbcGate) gate);
+  }
+
+  /** Creates the listener for the gate of any database. */
+  public FencedTransactions(JdbcGate gate) {
     this.gate = requireNonNull(gate, "gate");
+    this.dialect = Dialect.of(gate, grant -> armedGate(grant).orElse(gate));
     this.dataSource = DataSources.resource(gate.dataSource());
     this.jpa = Jpa.contexts(other -> DataSources.resource(other).equals(dataSource));
     Optional<LazyConnectionDataSourceProxy> lazy = DataSources.lazyRouting(dataSource);
@@ -112,8 +119,20 @@ public final class FencedTransactions
   }
 
   /** Returns the gate. A lock must arm it to have its transactions fenced. */
-  public PostgresGate gate() {
+  public JdbcGate jdbcGate() {
     return gate;
+  }
+
+  /**
+   * Like {@link #jdbcGate}, for PostgreSQL.
+   *
+   * @throws InvalidException if the gate is for another database
+   */
+  public PostgresGate gate() {
+    if (gate instanceof PostgresGate postgres) {
+      return postgres;
+    }
+    throw new InvalidException("the gate is not a PostgresGate: call jdbcGate() instead of gate()");
   }
 
   /**
@@ -179,7 +198,7 @@ public final class FencedTransactions
     if (unfenced.size() == managers.size()) {
       throw new InvalidException(
           "no transaction manager uses the gate's DataSource, so nothing would be fenced: "
-              + "create the PostgresGate with the DataSource of one of "
+              + "create the gate with the DataSource of one of "
               + managers.keySet());
     }
     System.getLogger("holdfast")
@@ -207,13 +226,13 @@ public final class FencedTransactions
     if (beginFailure != null || !transaction.isNewTransaction()) {
       return;
     }
-    Map<Grant, PostgresGate> grants = grantsToCarry();
+    Map<Grant, JdbcGate> grants = grantsToCarry();
     if (!grants.isEmpty()) {
       if (jpa.isPresent()) {
         jpa.get().bypassSharedCaches();
       }
       if (!fencesConnections) {
-        FencedTransaction.begin(transaction, dataSource, grants)
+        FencedTransaction.begin(transaction, dataSource, dialect, grants)
             .ifPresent(fenced -> running.put(transaction, fenced));
       }
     }
@@ -271,8 +290,8 @@ public final class FencedTransactions
 
   /** A statement at the start of a transaction would fix its route before the work selects one. */
   private void fenceConnections(LazyConnectionDataSourceProxy lazy) {
-    Dialect dialect = new PostgresDialect(grant -> armedGate(grant).orElse(gate));
-    var fencing = new DataSourceFencing(this::isCarried, source -> dialect, /* required= */ false);
+    var fencing =
+        new DataSourceFencing(this::isCarried, source -> List.of(dialect), /* required= */ false);
     lazy.setTargetDataSource(fencing.wrap(requireNonNull(lazy.getTargetDataSource())));
   }
 
@@ -290,8 +309,8 @@ public final class FencedTransactions
   }
 
   /** Returns the grants in the order of carrying, each with the gate that has its idle limit. */
-  private Map<Grant, PostgresGate> grantsToCarry() {
-    Map<Grant, PostgresGate> grants = new LinkedHashMap<>();
+  private Map<Grant, JdbcGate> grantsToCarry() {
+    Map<Grant, JdbcGate> grants = new LinkedHashMap<>();
     CurrentGrants.fencing().stream()
         .filter(this::isCarried)
         .sorted(Comparator.comparing(binding -> binding.role() == dataSource))
@@ -304,11 +323,11 @@ public final class FencedTransactions
     return grants;
   }
 
-  private Optional<PostgresGate> armedGate(Grant grant) {
+  private Optional<JdbcGate> armedGate(Grant grant) {
     for (Gate armed : grant.gates()) {
-      if (armed instanceof PostgresGate postgres
-          && DataSources.resource(postgres.dataSource()).equals(dataSource)) {
-        return Optional.of(postgres);
+      if (armed instanceof JdbcGate jdbc
+          && DataSources.resource(jdbc.dataSource()).equals(dataSource)) {
+        return Optional.of(jdbc);
       }
     }
     return Optional.empty();

@@ -13,6 +13,8 @@ import holdfast.InvalidException;
 import holdfast.LockLostException;
 import holdfast.OutcomeUnknownException;
 import holdfast.RefusedException;
+import holdfast.jdbc.JdbcGate;
+import holdfast.jdbc.MySqlGate;
 import holdfast.jdbc.PostgresGate;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -21,8 +23,11 @@ import java.io.UncheckedIOException;
 import java.net.URI;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.StringJoiner;
 import javax.sql.DataSource;
@@ -81,14 +86,21 @@ public final class Runner {
   private void useDatabase(String action, JsonNode command) throws Exception {
     Database database = databases.computeIfAbsent(command.path("database").asText(), this::open);
     Duration idleLimit = Duration.ofMillis(command.path("idleMs").asLong());
-    PostgresGate unlimited = new PostgresGate(database.pool()).withPoolWait(Duration.ofMinutes(1));
-    PostgresGate gate = idleLimit.isZero() ? unlimited : unlimited.withIdleLimit(idleLimit);
+    JdbcGate gate = gateOf(database.pool(), idleLimit);
     Session.Steps steps = stepsOf(command, gate);
     switch (action) {
       case "arm" -> gate.arm(grantOf(command));
-      case "block" -> database.library().block(gate, grantOf(command), steps);
+      case "block" -> database.library().block(gate, grantsOf(command), steps);
       case "lock-inside" ->
-          database.library().lockInside(client, command.path("lock").asText(), steps);
+          database
+              .library()
+              .lockInside(
+                  client, pool -> gateOf(pool, idleLimit), command.path("lock").asText(), steps);
+      case "unfenced" -> {
+        try (Connection connection = database.pool().getConnection()) {
+          steps.run(new JdbcSession(connection));
+        }
+      }
       case "no-transaction" -> {
         try (Connection connection = database.pool().getConnection()) {
           gate.carry(connection, grantOf(command));
@@ -99,7 +111,7 @@ public final class Runner {
     }
   }
 
-  private Session.Steps stepsOf(JsonNode parent, PostgresGate gate) {
+  private Session.Steps stepsOf(JsonNode parent, JdbcGate gate) {
     return session -> {
       for (JsonNode step : parent.path("steps")) {
         run(step, session, gate);
@@ -107,10 +119,18 @@ public final class Runner {
     };
   }
 
-  private void run(JsonNode step, Session session, PostgresGate gate) throws SQLException {
+  private void run(JsonNode step, Session session, JdbcGate gate) throws SQLException {
     switch (step.path("do").asText()) {
       case "write" -> session.write(step.path("table").asText(), step.path("id").asText());
       case "sql" -> session.execute(step.path("text").asText());
+      case "batch" -> {
+        try (Statement batch = session.connection().createStatement()) {
+          for (JsonNode each : step.path("steps")) {
+            batch.addBatch(each.path("text").asText());
+          }
+          batch.executeBatch();
+        }
+      }
       case "pause" -> pause();
       case "fail" -> throw new ApplicationException();
       case "savepoint" -> session.savepoint(stepsOf(step, gate));
@@ -140,19 +160,47 @@ public final class Runner {
     return requireNonNull(grants.get(lock), lock);
   }
 
+  private List<Grant> grantsOf(JsonNode command) {
+    List<Grant> all = new ArrayList<>(List.of(grantOf(command)));
+    command.path("also").forEach(lock -> all.add(requireNonNull(grants.get(lock.asText()))));
+    return all;
+  }
+
+  private JdbcGate gateOf(DataSource pool, Duration idleLimit) {
+    Duration poolWait = Duration.ofMinutes(1);
+    if (row.startsWith("mysql")) {
+      return new MySqlGate(pool).withPoolWait(poolWait);
+    }
+    PostgresGate gate = new PostgresGate(pool).withPoolWait(poolWait);
+    return idleLimit.isZero() ? gate : gate.withIdleLimit(idleLimit);
+  }
+
+  private String driverOf(String database) {
+    return switch (row) {
+      case "mysql-jdbc" -> database.contains("maria") ? "mariadb" : "mysql";
+      case "mysql-spring" -> "mysql";
+      default -> "postgresql";
+    };
+  }
+
   private Database open(String name) {
     URI url = URI.create(urls.path(name).asText());
     HikariDataSource pool = new HikariDataSource();
-    pool.setJdbcUrl("jdbc:postgresql://" + url.getHost() + ":" + url.getPort() + url.getPath());
-    pool.setUsername(url.getUserInfo());
+    pool.setJdbcUrl(
+        "jdbc:" + driverOf(name) + "://" + url.getHost() + ":" + url.getPort() + url.getPath());
+    String[] credentials = url.getUserInfo().split(":", 2);
+    pool.setUsername(credentials[0]);
+    if (credentials.length > 1) {
+      pool.setPassword(credentials[1]);
+    }
     pool.setMaximumPoolSize(2);
     if (name.equals("pooler")) {
       pool.addDataSourceProperty("prepareThreshold", "0");
     }
     Library library =
         switch (row) {
-          case "jdbc" -> new PlainJdbc(pool);
-          case "jdbctemplate" -> new SpringJdbc(pool);
+          case "jdbc", "mysql-jdbc" -> new PlainJdbc(pool);
+          case "jdbctemplate", "mysql-spring" -> new SpringJdbc(pool);
           case "jpa" -> new SpringJpa(pool);
           default -> throw new IllegalArgumentException("unknown row " + row);
         };

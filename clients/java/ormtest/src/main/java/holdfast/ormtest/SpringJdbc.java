@@ -3,11 +3,12 @@ package holdfast.ormtest;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.LockOptions;
-import holdfast.jdbc.PostgresGate;
+import holdfast.jdbc.JdbcGate;
 import holdfast.spring.FencedTransactions;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.List;
+import java.util.function.Function;
 import javax.sql.DataSource;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -17,7 +18,7 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The row "jdbctemplate". Spring binds the session to the thread. */
+/** The rows "jdbctemplate" and "mysql-spring". Spring binds the session to the thread. */
 class SpringJdbc implements Library, Session {
   private final DataSource pool;
   private final JdbcTemplate jdbc;
@@ -34,13 +35,18 @@ class SpringJdbc implements Library, Session {
   }
 
   @Override
-  public void block(PostgresGate gate, Grant grant, Steps steps) {
-    listen(gate).run(grant, () -> transact(TransactionDefinition.PROPAGATION_REQUIRED, steps));
+  public void block(JdbcGate gate, List<Grant> grants, Steps steps) {
+    if (grants.isEmpty()) {
+      transact(TransactionDefinition.PROPAGATION_REQUIRED, steps);
+    } else {
+      listen(gate).run(grants.get(0), () -> block(gate, grants.subList(1, grants.size()), steps));
+    }
   }
 
   @Override
-  public void lockInside(HoldfastClient client, String lock, Steps steps) {
-    PostgresGate gate = new PostgresGate(pool);
+  public void lockInside(
+      HoldfastClient client, Function<DataSource, JdbcGate> gates, String lock, Steps steps) {
+    JdbcGate gate = gates.apply(pool);
     listen(gate);
     transact(
         TransactionDefinition.PROPAGATION_REQUIRED,
@@ -78,7 +84,7 @@ class SpringJdbc implements Library, Session {
     transact(TransactionDefinition.PROPAGATION_NESTED, steps);
   }
 
-  private FencedTransactions listen(PostgresGate gate) {
+  private FencedTransactions listen(JdbcGate gate) {
     FencedTransactions fencing = new FencedTransactions(gate);
     manager.setTransactionExecutionListeners(List.of(fencing));
     return fencing;

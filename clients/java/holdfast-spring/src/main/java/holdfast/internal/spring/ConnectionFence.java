@@ -25,14 +25,13 @@ import org.jspecify.annotations.Nullable;
  * it would be without it. Its refusals are {@link SQLException}s, after which frameworks clean up.
  */
 final class ConnectionFence implements SelfFencing {
-  /** The application's call. */
-  interface JdbcCall {
-    @Nullable Object run() throws SQLException;
-  }
+  private static final String INTERRUPTED = "70100";
+  private static final int PING_SECONDS = 10;
 
   private final Connection connection;
   private final DataSourceFencing.Source source;
-  private final Dialect dialect;
+  private @Nullable Dialect dialect;
+  private @Nullable Boolean readOnly;
   private boolean stopped;
   private boolean inspected;
   private boolean ownTransactions;
@@ -40,13 +39,13 @@ final class ConnectionFence implements SelfFencing {
   // The state of the current transaction. The map says whether the database checks each grant.
   private final Map<Grant, Boolean> joined = new HashMap<>();
   private boolean begun;
+  private boolean opaque;
   private Dialect.@Nullable Transaction transaction;
   private @Nullable HoldfastException failure;
 
   ConnectionFence(Connection connection, DataSourceFencing.Source source) {
     this.connection = connection;
     this.source = source;
-    this.dialect = source.dialect;
   }
 
   @Override
@@ -63,7 +62,24 @@ final class ConnectionFence implements SelfFencing {
       begun = true;
       return call.run();
     }
-    StatementKind kind = StatementKind.of(sql);
+    StatementKind kind = dialect().kindOf(sql);
+    if (kind == StatementKind.IMPLICIT_COMMIT || kind == StatementKind.LOCK_TABLES) {
+      return executeAfterCommit(statement, kind, call);
+    }
+    try {
+      return executeAs(kind, statement, repeatable, call);
+    } finally {
+      if (kind == StatementKind.SESSION_SETTING) {
+        readOnly = null;
+      }
+    }
+  }
+
+  private @Nullable Object executeAs(
+      StatementKind kind, Statement statement, boolean repeatable, JdbcCall sent)
+      throws SQLException {
+    JdbcCall call =
+        kind == StatementKind.WRITE || kind == StatementKind.BEGIN ? asOpaque(sent) : sent;
     if (connection.getAutoCommit()) {
       try {
         return executeAlone(statement, kind, repeatable, call);
@@ -85,9 +101,14 @@ final class ConnectionFence implements SelfFencing {
   @Nullable Object use(JdbcCall call) throws SQLException {
     if (isIdle() || connection.getAutoCommit()) {
       begun = true;
-      return call.run();
+      return asOpaque(call).run();
     }
-    return executeInTransaction(/* carries= */ true, call);
+    return executeInTransaction(/* carries= */ true, asOpaque(call));
+  }
+
+  @Nullable Object setReadOnly(JdbcCall call) throws SQLException {
+    readOnly = null;
+    return call.run();
   }
 
   @Nullable Object commit(JdbcCall call) throws SQLException {
@@ -138,6 +159,56 @@ final class ConnectionFence implements SelfFencing {
     return stopped;
   }
 
+  private Dialect dialect() throws SQLException {
+    if (dialect == null) {
+      dialect = source.dialect(connection);
+    }
+    return dialect;
+  }
+
+  /** The answer is kept, because it takes a query on MySQL. */
+  private boolean isReadOnly() throws SQLException {
+    if (readOnly == null) {
+      readOnly = source.isReadOnly(connection);
+    }
+    return readOnly;
+  }
+
+  private boolean arm(Grant grant, boolean inTransaction) throws SQLException {
+    return source.arm(connection, isReadOnly(), grant, inTransaction);
+  }
+
+  /** Marks a call that may set a savepoint or end the transaction. */
+  private JdbcCall asOpaque(JdbcCall call) {
+    return () -> {
+      opaque = true;
+      if (transaction != null) {
+        transaction.noteOpaqueWork();
+      }
+      return call.run();
+    };
+  }
+
+  /**
+   * Runs a statement such as MySQL's TRUNCATE, which commits first and has no transaction itself. A
+   * fenced commit takes the place of that one, so a holder that is already stale stops here.
+   */
+  private @Nullable Object executeAfterCommit(
+      Statement statement, StatementKind kind, JdbcCall call) throws SQLException {
+    JdbcCall report =
+        () -> {
+          source.reportUnfenced(connection, "a job's statement cannot run inside a transaction");
+          return null;
+        };
+    executeAs(StatementKind.ROW_WRITE, statement, /* repeatable= */ false, report);
+    if (!connection.getAutoCommit()) {
+      commit(this::sendCommit);
+    }
+    Object result = call.run();
+    stopped = kind == StatementKind.LOCK_TABLES;
+    return result;
+  }
+
   /** Gives a statement in autocommit mode a transaction of its own, if it can run in one. */
   private @Nullable Object executeAlone(
       Statement statement, StatementKind kind, boolean repeatable, JdbcCall call)
@@ -147,7 +218,7 @@ final class ConnectionFence implements SelfFencing {
     }
     boolean gated = false;
     for (Binding binding : source.bindings()) {
-      boolean armed = source.arm(connection, binding.grant(), ownTransactions);
+      boolean armed = arm(binding.grant(), ownTransactions);
       gated |= armed;
       if (kind != StatementKind.QUERY) {
         check(binding.grant(), armed);
@@ -158,13 +229,19 @@ final class ConnectionFence implements SelfFencing {
           connection, "a job sends BEGIN in autocommit mode: use a JDBC transaction");
       ownTransactions = true;
     }
-    if (!gated || ownTransactions || kind == StatementKind.COMMIT || connection.isReadOnly()) {
+    if (!gated || ownTransactions || kind == StatementKind.COMMIT || isReadOnly()) {
       return call.run();
+    }
+    if (kind == StatementKind.QUERY) {
+      Optional<Object> rows = dialect().tryRead(connection, statement, call);
+      if (rows.isPresent()) {
+        return rows.get();
+      }
     }
     try {
       return executeAndCommit(statement, kind != StatementKind.QUERY, call);
     } catch (SQLException e) {
-      if (!repeatable || !dialect.needsAutoCommit(e)) {
+      if (!repeatable || !dialect().needsAutoCommit(e)) {
         throw e;
       }
       source.reportUnfenced(connection, "a job's statement cannot run inside a transaction");
@@ -179,7 +256,7 @@ final class ConnectionFence implements SelfFencing {
     forgetTransaction();
     connection.setAutoCommit(false);
     try {
-      Object result = executeInTransaction(carries, call);
+      Object result = executeKeepingPartialWork(carries, call);
       commitFenced(this::sendCommit);
       return result;
     } catch (Throwable t) {
@@ -194,19 +271,34 @@ final class ConnectionFence implements SelfFencing {
     }
   }
 
+  private @Nullable Object executeKeepingPartialWork(boolean carries, JdbcCall call)
+      throws SQLException {
+    try {
+      return executeInTransaction(carries, call);
+    } catch (SQLException e) {
+      if (failure == null
+          && transaction != null
+          && transaction.keepsPartialWork()
+          && !connection.isClosed()) {
+        commitFenced(this::sendCommit);
+      }
+      throw e;
+    }
+  }
+
   private @Nullable Object executeInTransaction(boolean carries, JdbcCall call)
       throws SQLException {
     try {
       checkJoined();
       List<Binding> armed = new ArrayList<>();
       for (Binding binding : notJoined()) {
-        if (source.arm(connection, binding.grant(), begun)) {
+        if (arm(binding.grant(), begun)) {
           armed.add(binding);
         }
       }
       // Carrying begins the transaction, so it follows all arming. Other grants join at the commit.
       for (Binding binding : armed) {
-        if (carries && binding.role() != Grants.INHERITED && !connection.isReadOnly()) {
+        if (carries && binding.role() != Grants.INHERITED && !isReadOnly()) {
           join(binding);
         }
       }
@@ -215,7 +307,12 @@ final class ConnectionFence implements SelfFencing {
       failure = e; // the application may catch it, and must not commit the rest
       throw refusal(e);
     } catch (SQLException e) {
-      throw connection.isClosed() ? explain(e) : e;
+      if (transaction != null) {
+        transaction.noteError(e);
+      }
+      // MySQL's drivers do not yet know that a killed statement's connection is gone.
+      boolean killed = INTERRUPTED.equals(e.getSQLState()) && !connection.isValid(PING_SECONDS);
+      throw killed || connection.isClosed() ? explain(e) : e;
     } finally {
       begun = true;
     }
@@ -225,9 +322,9 @@ final class ConnectionFence implements SelfFencing {
     try {
       checkJoined();
       for (Binding binding : notJoined()) {
-        boolean armed = source.arm(connection, binding.grant(), /* inTransaction= */ true);
+        boolean armed = arm(binding.grant(), /* inTransaction= */ true);
         if (armed
-            ? dialect.hasWritten(connection)
+            ? dialect().hasWritten(connection)
             : !binding.grant().isHeld() && !connection.isReadOnly()) {
           join(binding);
         }
@@ -259,11 +356,18 @@ final class ConnectionFence implements SelfFencing {
       }
       return;
     }
-    boolean armed = source.arm(connection, grant, /* inTransaction= */ true);
+    boolean armed = arm(grant, /* inTransaction= */ true);
     check(grant, armed);
+    if (armed && begun && dialect().predates(connection, grant)) {
+      source.reportUnfenced(connection, DataSourceFencing.beganEarly(grant));
+      armed = false;
+    }
     if (armed) {
       if (transaction == null) {
-        transaction = dialect.begin(connection);
+        transaction = dialect().begin(connection, source::reportUnfencedPart);
+        if (opaque) {
+          transaction.noteOpaqueWork();
+        }
       }
       transaction.carry(Grants.ignoringRelease(grant));
     }
@@ -320,6 +424,7 @@ final class ConnectionFence implements SelfFencing {
     transaction = null;
     failure = null;
     begun = false;
+    opaque = false;
     joined.clear();
   }
 }

@@ -34,7 +34,7 @@ final class ConnectionProxy implements InvocationHandler {
   @Override
   public @Nullable Object invoke(Object proxy, Method method, Object[] arguments)
       throws SQLException {
-    ConnectionFence.JdbcCall call = () -> Proxies.forward(target, method, arguments);
+    JdbcCall call = () -> Proxies.forward(target, method, arguments);
     return switch (method.getName()) {
       case "createStatement" -> wrapStatement(proxy, call.run(), "");
       case "prepareStatement", "prepareCall" ->
@@ -43,6 +43,7 @@ final class ConnectionProxy implements InvocationHandler {
       case "commit" -> fence.commit(call);
       case "rollback" -> arguments.length == 0 ? fence.rollback(call) : call.run();
       case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
+      case "setReadOnly" -> fence.setReadOnly(call);
       case "setSavepoint" -> fence.use(call);
       case "close" -> fence.close(call);
       case "isWrapperFor" ->
@@ -53,7 +54,7 @@ final class ConnectionProxy implements InvocationHandler {
   }
 
   /** A driver's own interface can write without a statement, as PostgreSQL's COPY does. */
-  private @Nullable Object unwrap(Object type, ConnectionFence.JdbcCall call) throws SQLException {
+  private @Nullable Object unwrap(Object type, JdbcCall call) throws SQLException {
     return type == Connection.class ? call.run() : fence.use(call);
   }
 
@@ -78,7 +79,7 @@ final class ConnectionProxy implements InvocationHandler {
         ResultSet.class,
         rows,
         (proxy, method, arguments) -> {
-          ConnectionFence.JdbcCall call = () -> Proxies.forward(rows, method, arguments);
+          JdbcCall call = () -> Proxies.forward(rows, method, arguments);
           return ROW_WRITES.contains(method.getName())
               ? fence.execute(statement, "", /* repeatable= */ false, call)
               : call.run();
@@ -100,7 +101,7 @@ final class ConnectionProxy implements InvocationHandler {
           String sql =
               arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
           boolean repeatable = !name.endsWith("Batch"); // a failed batch is emptied
-          ConnectionFence.JdbcCall call = () -> Proxies.forward(statement, method, arguments);
+          JdbcCall call = () -> Proxies.forward(statement, method, arguments);
           return wrapIfUpdatable(statement, fence.execute(statement, sql, repeatable, call));
         });
   }

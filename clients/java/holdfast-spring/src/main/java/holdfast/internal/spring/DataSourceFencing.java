@@ -33,7 +33,7 @@ public final class DataSourceFencing {
   private static final int MAX_WARNINGS = 1000;
 
   private final Predicate<Binding> applies;
-  private final Function<DataSource, Dialect> dialects;
+  private final Function<DataSource, List<Dialect>> dialects;
   private final boolean required;
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
   private final LongAdder refusals = new LongAdder();
@@ -43,7 +43,7 @@ public final class DataSourceFencing {
       Collections.synchronizedMap(new WeakHashMap<>());
 
   /** Some drivers send the read-only transactions of one URL to a replica. */
-  private record Database(String url, boolean readOnly) {}
+  private record Database(String location, boolean readOnly) {}
 
   /**
    * Creates the wrapper.
@@ -52,7 +52,7 @@ public final class DataSourceFencing {
    * @param required whether work that cannot be fenced fails, instead of logging a warning
    */
   public DataSourceFencing(
-      Predicate<Binding> applies, Function<DataSource, Dialect> dialects, boolean required) {
+      Predicate<Binding> applies, Function<DataSource, List<Dialect>> dialects, boolean required) {
     this.applies = applies;
     this.dialects = dialects;
     this.required = required;
@@ -124,8 +124,10 @@ public final class DataSourceFencing {
     }
   }
 
-  private static String urlOf(Connection connection) throws SQLException {
-    return String.valueOf(connection.getMetaData().getURL());
+  static String beganEarly(Grant grant) {
+    return "a transaction chose its snapshot or its route before lock "
+        + Checks.quote(grant.name())
+        + " was taken: take the lock first";
   }
 
   /** Other classes could read such a field from the proxy, where it is not set. */
@@ -136,30 +138,30 @@ public final class DataSourceFencing {
 
   /** One data source, which may lead to several databases. */
   public final class Source {
-    final Dialect dialect;
+    private final List<Dialect> candidates;
     private final DataSource dataSource;
 
     private Source(DataSource dataSource) {
       this.dataSource = dataSource;
-      dialect = dialects.apply(dataSource);
+      candidates = dialects.apply(dataSource);
     }
 
     /** Arms the database to which the data source leads now, on a connection of its own. */
     public void armCurrentDatabase(Grant grant) throws SQLException {
       try (Grant.Scope scope = CurrentGrants.suspendFencing();
           Connection connection = dataSource.getConnection()) {
-        arm(connection, grant, /* inTransaction= */ false);
+        arm(connection, isReadOnly(connection), grant, /* inTransaction= */ false);
       }
     }
 
     /** Arms the connection's database once, and returns whether it can check the grant. */
-    boolean arm(Connection connection, Grant grant, boolean inTransaction) throws SQLException {
+    boolean arm(Connection connection, boolean readOnly, Grant grant, boolean inTransaction)
+        throws SQLException {
       Map<Database, Boolean> databases =
           visited.computeIfAbsent(grant, unused -> new ConcurrentHashMap<>());
       String product = connection.getMetaData().getDatabaseProductName();
-      // Other drivers send a query for the flag.
-      Database database =
-          new Database(urlOf(connection), dialect.supports(product) && connection.isReadOnly());
+      Dialect dialect = dialect(connection);
+      Database database = new Database(dialect.locate(connection), readOnly);
       Boolean known = databases.get(database);
       if (known != null) {
         return known;
@@ -179,6 +181,22 @@ public final class DataSourceFencing {
       return obstacle.isEmpty();
     }
 
+    /** Returns the connection's dialect. The first one stands in for a database without a gate. */
+    Dialect dialect(Connection connection) throws SQLException {
+      return supported(connection).orElse(candidates.get(0));
+    }
+
+    /** Returns false for a database without a gate, whose driver may need a query to answer. */
+    boolean isReadOnly(Connection connection) throws SQLException {
+      Optional<Dialect> dialect = supported(connection);
+      return dialect.isPresent() && dialect.get().isReadOnly(connection);
+    }
+
+    private Optional<Dialect> supported(Connection connection) throws SQLException {
+      String product = connection.getMetaData().getDatabaseProductName();
+      return candidates.stream().filter(each -> each.supports(product)).findFirst();
+    }
+
     List<Binding> bindings() {
       return DataSourceFencing.this.bindings();
     }
@@ -191,20 +209,22 @@ public final class DataSourceFencing {
       DataSourceFencing.this.reportUnfenced("database " + connection.getCatalog(), reason);
     }
 
+    void reportUnfencedPart(String reason) {
+      DataSourceFencing.this.reportUnfenced("part of a transaction", reason);
+    }
+
     /** Arming commits, so a transaction that is older than the lock needs a second connection. */
     private Optional<String> armBeside(Connection connection, Grant grant) throws SQLException {
       if (connection.getTransactionIsolation() <= Connection.TRANSACTION_READ_COMMITTED) {
         try (Grant.Scope scope = CurrentGrants.suspendFencing();
             Connection other = dataSource.getConnection()) {
-          if (urlOf(other).equals(urlOf(connection))) {
+          Dialect dialect = dialect(connection);
+          if (dialect.locate(other).equals(dialect.locate(connection))) {
             return dialect.arm(other, grant);
           }
         }
       }
-      return Optional.of(
-          "a transaction chose its snapshot or its route before lock "
-              + Checks.quote(grant.name())
-              + " was taken: take the lock first");
+      return Optional.of(beganEarly(grant));
     }
   }
 }

@@ -16,6 +16,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.Optional;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** Fences with the PostgreSQL gate. */
@@ -58,14 +59,14 @@ public class PostgresDialect implements Dialect {
       return Optional.of(String.valueOf(e.getMessage()));
     } catch (UnavailableException e) {
       if (e.getCause() instanceof SQLException cause && READ_ONLY.equals(cause.getSQLState())) {
-        return awaitReplica(connection, gate, grant);
+        return Replicas.catchUp(connection, this, gate, grant);
       }
       throw e;
     }
   }
 
   @Override
-  public Transaction begin(Connection connection) {
+  public Transaction begin(Connection connection, Consumer<String> unfenced) {
     return new FencedBlock(connection);
   }
 
@@ -81,6 +82,16 @@ public class PostgresDialect implements Dialect {
     }
   }
 
+  @Override
+  public boolean refusesWrites(Connection connection) throws SQLException {
+    return isTrue(connection, "SHOW transaction_read_only");
+  }
+
+  @Override
+  public boolean isReplica(Connection connection) throws SQLException {
+    return isTrue(connection, "SELECT pg_is_in_recovery()");
+  }
+
   /** VACUUM gets the first error, and a procedure that commits gets the second. */
   @Override
   public boolean needsAutoCommit(SQLException error) {
@@ -88,27 +99,10 @@ public class PostgresDialect implements Dialect {
   }
 
   /** Runs a query whose result is one Boolean. */
-  public static boolean isTrue(Connection connection, String sql) throws SQLException {
+  static boolean isTrue(Connection connection, String sql) throws SQLException {
     try (Statement query = connection.createStatement();
         ResultSet row = query.executeQuery(sql)) {
       return row.next() && row.getBoolean(1);
-    }
-  }
-
-  private static Optional<String> awaitReplica(
-      Connection connection, PostgresGate gate, Grant grant) throws SQLException {
-    boolean autoCommit = connection.getAutoCommit();
-    connection.setAutoCommit(false);
-    try {
-      if (isTrue(connection, "SELECT pg_is_in_recovery()")) {
-        Replicas.awaitArming(connection, gate, grant);
-      }
-      return Optional.empty();
-    } catch (UnavailableException e) {
-      return Optional.of(String.valueOf(e.getMessage())); // its primary may not be armed at all
-    } finally {
-      connection.rollback();
-      connection.setAutoCommit(autoCommit);
     }
   }
 

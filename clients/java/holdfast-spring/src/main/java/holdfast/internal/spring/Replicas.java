@@ -2,10 +2,11 @@ package holdfast.internal.spring;
 
 import holdfast.Grant;
 import holdfast.UnavailableException;
-import holdfast.jdbc.PostgresGate;
+import holdfast.jdbc.JdbcGate;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Optional;
 
 /**
  * Keeps a read-only transaction that is routed to a replica from missing earlier holders' writes.
@@ -16,8 +17,26 @@ public final class Replicas {
 
   private Replicas() {}
 
+  /** Waits outside a transaction, and returns the reason if the replica has not caught up. */
+  static Optional<String> catchUp(
+      Connection connection, Dialect dialect, JdbcGate gate, Grant grant) throws SQLException {
+    boolean autoCommit = connection.getAutoCommit();
+    connection.setAutoCommit(false);
+    try {
+      if (dialect.isReplica(connection)) {
+        awaitArming(connection, gate, grant);
+      }
+      return Optional.empty();
+    } catch (UnavailableException e) {
+      return Optional.of(String.valueOf(e.getMessage())); // its primary may not be armed at all
+    } finally {
+      connection.rollback();
+      connection.setAutoCommit(autoCommit);
+    }
+  }
+
   /** Waits until the replica has replayed the arming. The work must not have begun. */
-  public static void awaitArming(Connection replica, PostgresGate gate, Grant grant)
+  public static void awaitArming(Connection replica, JdbcGate gate, Grant grant)
       throws SQLException {
     long start = System.nanoTime();
     while (gate.isBehind(replica, grant)) {

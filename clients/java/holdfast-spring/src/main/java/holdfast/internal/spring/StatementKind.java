@@ -1,10 +1,10 @@
 package holdfast.internal.spring;
 
+import java.util.List;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 
 /** What a statement's first words say about it. Anything that is not recognized is a write. */
-enum StatementKind {
+public enum StatementKind {
   /** It must precede every query of its transaction. */
   TRANSACTION_SETTING("set\\s+transaction\\b[^;]*"),
   /** It changes no data, and may be cleaning the connection up after a loss. */
@@ -14,7 +14,19 @@ enum StatementKind {
   BEGIN("(begin|start\\s+transaction)\\b.*"),
   COMMIT("(commit|end)(\\s+(work|transaction))?"),
   ROLLBACK("(rollback|abort)(\\s+(work|transaction))?"),
+  /** MySQL commits, and then refuses access to other tables, including the gate's. */
+  LOCK_TABLES("(lock\\s+tables?|flush\\b.*\\b(read\\s+lock|for\\s+export))\\b.*"),
+  /** MySQL commits before and after it. */
+  IMPLICIT_COMMIT(
+      "(alter|analyze|check|create|drop|flush|grant|optimize|rename|repair|revoke|truncate)\\b"
+          + "(?!\\s+(or\\s+replace\\s+)?(temporary|prepare)\\b).*"),
+  /** A single statement that neither commits nor sets a savepoint. */
+  ROW_WRITE("(insert|update|delete|replace|with)\\b[^;]*"),
   WRITE(".*");
+
+  private static final List<StatementKind> POSTGRES =
+      List.of(TRANSACTION_SETTING, SESSION_SETTING, QUERY, BEGIN, COMMIT, ROLLBACK);
+  private static final List<StatementKind> MYSQL = List.of(values());
 
   private final Pattern pattern;
 
@@ -25,7 +37,15 @@ enum StatementKind {
   }
 
   static StatementKind of(String sql) {
-    return Stream.of(values())
+    return firstMatch(POSTGRES, sql);
+  }
+
+  static StatementKind ofMySql(String sql) {
+    return firstMatch(MYSQL, sql);
+  }
+
+  private static StatementKind firstMatch(List<StatementKind> kinds, String sql) {
+    return kinds.stream()
         .filter(kind -> kind.pattern.matcher(sql).matches())
         .findFirst()
         .orElse(WRITE);

@@ -4,6 +4,7 @@ import holdfast.Grant;
 import holdfast.jdbc.PostgresGate;
 import java.sql.Connection;
 import java.util.Optional;
+import java.util.function.Consumer;
 
 /**
  * PostgreSQL under the test double. Its tokens would tie the database to a fence domain that ends
@@ -24,7 +25,7 @@ public final class UnguardedDialect extends PostgresDialect {
   }
 
   @Override
-  public Transaction begin(Connection connection) {
+  public Transaction begin(Connection connection, Consumer<String> unfenced) {
     String usable = "SELECT to_regproc('" + function + "') IS NOT NULL AND NOT pg_is_in_recovery()";
     return grant -> {
       if (isTrue(connection, usable)) {

@@ -1,0 +1,184 @@
+package holdfast.jdbc;
+
+import static java.lang.System.Logger.Level.DEBUG;
+
+import holdfast.Grant;
+import holdfast.HoldfastException;
+import holdfast.InvalidException;
+import holdfast.RefusedException;
+import holdfast.internal.MySqlSession;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.ConcurrentHashMap;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A fenced transaction on MySQL or MariaDB. Carrying a token locks its mark until the transaction
+ * ends, and the seal shows that it has not ended early.
+ */
+final class MySqlFence extends OpenFence {
+  // By the driver's own connection, since frameworks wrap it in several ways.
+  private static final Map<Connection, MySqlFence> OPEN = new ConcurrentHashMap<>();
+
+  private final Connection key;
+  private final String prefix; // the work may select another database
+  private final Map<String, Grant> grants = new LinkedHashMap<>(); // by token
+  private boolean committing;
+
+  private MySqlFence(MySqlGate gate, Connection connection) throws SQLException {
+    super(gate, connection);
+    key = keyOf(connection);
+    prefix = MySqlSession.databasePrefix(connection);
+  }
+
+  static MySqlFence begin(MySqlGate gate, Connection connection, List<Grant> grants)
+      throws SQLException {
+    MySqlFence fence = new MySqlFence(gate, connection);
+    fence.carry(grants);
+    grants.forEach(Grant::check);
+    OPEN.put(fence.key, fence);
+    return fence;
+  }
+
+  static MySqlFence of(Connection connection) throws SQLException {
+    MySqlFence fence = OPEN.get(keyOf(connection));
+    if (fence == null) {
+      throw new InvalidException(
+          "the connection is not in a fenced transaction: use the gate's transaction method");
+    }
+    return fence;
+  }
+
+  void add(List<Grant> further) throws SQLException {
+    List<Grant> missing =
+        further.stream().filter(each -> !grants.containsKey(each.token())).toList();
+    // Carrying in a later transaction would satisfy the seal without the earlier tokens.
+    if (!missing.isEmpty() && !MySqlSession.isStillFenced(connection)) {
+      throw endedEarly(null);
+    }
+    carry(missing);
+  }
+
+  @Override
+  void beforeCommit() {
+    try {
+      MySqlSession.execute(connection, "CALL " + prefix + "holdfast_seal()");
+    } catch (SQLException e) {
+      if (SqlErrors.has(e, SqlErrors.OTHER_TRANSACTION)) {
+        throw findStaleToken(e).orElseGet(() -> endedEarly(e));
+      }
+      throw ownFailure(e);
+    }
+    grants.values().forEach(Grant::check);
+    committing = true;
+  }
+
+  @Override
+  Optional<HoldfastException> explain(@Nullable Throwable error) {
+    SQLException cause = SqlErrors.find(error).orElse(null);
+    boolean connected = rollBack() && isConnected(cause);
+    if (committing) {
+      // MySQL keeps no record of a transaction's outcome. Only class 40 promises a rollback.
+      boolean unknown =
+          !connected || (cause != null && !SqlErrors.has(cause, "40", "22", "23", "ZHF"));
+      return unknown ? Optional.of(outcomeUnknown(error)) : Optional.empty();
+    }
+    Optional<RefusedException> refusal = RefusedException.find(error);
+    if (refusal.isPresent()) {
+      // A guard reports only a missing token once the transaction has ended early.
+      return findStaleToken(error).or(() -> refusal);
+    }
+    if (error != null && cause == null) {
+      return Optional.empty();
+    }
+    if (!connected) {
+      return findStaleToken(error)
+          .or(() -> Optional.of(aborted("its connection was closed", error)));
+    }
+    return cause == null || MySqlSession.isConflict(cause)
+        ? findStaleToken(error)
+        : Optional.empty();
+  }
+
+  @Override
+  void close() {
+    OPEN.remove(key, this);
+  }
+
+  @Override
+  void judgeAll(Connection working) throws SQLException {
+    working.setAutoCommit(false);
+    try {
+      for (Grant grant : grants.values()) {
+        MySqlSession.call(working, prefix + "holdfast_carry", grant);
+      }
+    } finally {
+      MySqlSession.execute(working, "ROLLBACK");
+    }
+  }
+
+  private void carry(List<Grant> added) {
+    added.forEach(grant -> grants.put(grant.token(), grant));
+    try {
+      for (Grant grant : added) {
+        carry(grant);
+      }
+    } catch (SQLException e) {
+      HoldfastException failure = ownFailure(e);
+      rollBack(); // the work may catch this, and must not commit without the token
+      throw failure;
+    }
+  }
+
+  private void carry(Grant grant) throws SQLException {
+    try {
+      MySqlSession.call(connection, prefix + "holdfast_carry", grant);
+    } catch (SQLException e) {
+      if (!MySqlSession.isReadOnlyError(e)) {
+        throw e;
+      }
+      MySqlSession.markFenced(connection); // a read-only transaction needs no token
+    }
+  }
+
+  private HoldfastException ownFailure(SQLException error) {
+    return MySqlErrors.setupError(error)
+        .or(() -> RefusedException.find(error))
+        .or(() -> explain(error))
+        .orElseGet(() -> aborted(SqlErrors.summary(error), error));
+  }
+
+  private boolean isConnected(@Nullable SQLException cause) {
+    try {
+      if (connection.isClosed()) {
+        // A framework has returned it, or the pool has evicted it. Connector/J does not tell these
+        // apart, because it calls a broken connection open until the pool's own thread closes it.
+        return cause == null ? !committing : !SqlErrors.isUncertain(cause);
+      }
+      MySqlSession.execute(connection, "ROLLBACK"); // a driver may have skipped the first one
+      return true;
+    } catch (SQLException e) {
+      LOGGER.log(DEBUG, "could not roll back", e);
+      BorrowedConnection.closeQuietly(connection);
+      return false;
+    }
+  }
+
+  private static HoldfastException endedEarly(@Nullable Throwable cause) {
+    return new InvalidException(
+        "the fenced transaction was ended early: the work must not continue after a deadlock,"
+            + " or send COMMIT, ROLLBACK, TRUNCATE or DDL",
+        cause);
+  }
+
+  private static Connection keyOf(Connection connection) throws SQLException {
+    try (Statement statement = connection.createStatement()) {
+      return statement.unwrap(Statement.class).getConnection();
+    }
+  }
+}
