@@ -23,8 +23,8 @@ const mariaPlace = "mariadb:"
 // server that [DSNVariable] gives.
 func MariaDBPlace(database string) string { return mariaPlace + database }
 
-// IsMariaDB reports whether dsn is the address of a MariaDB, and of nothing else.
-func IsMariaDB(dsn string) bool { return strings.HasPrefix(dsn, "mysql://") }
+// IsMariaDB reports whether address is that of a MariaDB, and of nothing else.
+func IsMariaDB(address string) bool { return dsn.IsMySQL(address) }
 
 // ParseMariaDB understands mysql://user:password@host:port/database, with
 // ?tls=true (or skip-verify) after it for TLS, or ?socket=/path for a socket.

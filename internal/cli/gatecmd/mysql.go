@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +12,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/input/dsn"
 )
 
 const mysqlTakeoverNote = "Fenced transactions have no time limit: the next holder ends them, which needs the same database user or CONNECTION_ADMIN."
@@ -26,7 +26,7 @@ func (o *guardFlags) isMySQL(cmd *cobra.Command) bool {
 	if o.print && !cmd.Flags().Changed("dsn") {
 		return false
 	}
-	return strings.HasPrefix(strings.ToLower(flags.ValueOrEnv(cmd, "dsn")), "mysql:")
+	return dsn.IsMySQL(flags.ValueOrEnv(cmd, "dsn"))
 }
 
 // checkMySQLFlags refuses the flags that only other gates have.
