@@ -79,8 +79,11 @@ func findMySQLGate(ctx context.Context, db *sql.DB, name string, p Config) error
 	err := db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM holdfast_gate LEFT JOIN holdfast_gate_writer USING (lock_name) WHERE lock_name = ?)`, p.Lock).Scan(&known)
 	const noSuchTable = 1146
 	refused, ok := errors.AsType[*mysql.MySQLError](err)
-	if ok && refused.Number == noSuchTable || err == nil && !known && !p.Unique {
+	if ok && refused.Number == noSuchTable {
 		return fmt.Errorf("%w in database %s", errNoGate, name)
+	}
+	if err == nil && !known && !p.Unique {
+		return fmt.Errorf("%w for this lock in database %s, because no holder has armed it yet", errNoGate, name)
 	}
 	return err
 }

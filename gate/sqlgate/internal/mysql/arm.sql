@@ -82,7 +82,7 @@ BEGIN
       IF seen < n THEN CALL holdfast_evict(guarded, d, n, blocker); END IF;
     END;
     IF UTC_TIMESTAMP(6) > deadline THEN
-      SET why = CONCAT('55P03: an older transaction has not ended: connection ', IFNULL(blocker, 'unknown'));
+      SET why = CONCAT('55P03: an older transaction has not ended: connection ', IFNULL(CONCAT(blocker, ' (ending it needs the same user or CONNECTION_ADMIN)'), 'unknown'));
       SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = why;
     END IF;
   END; END LOOP;

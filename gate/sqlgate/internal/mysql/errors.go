@@ -69,7 +69,7 @@ func adviseInstaller(err error) error {
 	case syntaxError:
 		return core.CannotFence("the gate needs MySQL 8.0.29 or MariaDB 10.6, or newer: %w", err)
 	case databaseDenied, tableDenied, procedureDenied:
-		return core.CannotFence("%w: run holdfast gate sql install as a user with CREATE, CREATE ROUTINE, ALTER ROUTINE and EXECUTE, and TRIGGER for a guard", err)
+		return core.CannotFence("%w: holdfast gate sql install needs CREATE, CREATE ROUTINE, ALTER ROUTINE and EXECUTE, and adding or removing a guard needs TRIGGER", err)
 	case triggerDenied:
 		return fmt.Errorf("with a binary log, changing a guard needs SUPER or log_bin_trust_function_creators: %w", err)
 	case lockTimeout:

@@ -118,8 +118,8 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 
 func (g *Gate) undrained(t fence.Token, err error) error {
 	by := "an older transaction"
-	if _, id, found := strings.Cut(err.Error(), "has not ended: connection "); found && id != "unknown" {
-		by += " on connection " + id + " (ending it needs the same database user or CONNECTION_ADMIN)"
+	if _, blocker, found := strings.Cut(err.Error(), "has not ended: connection "); found && blocker != "unknown" {
+		by += " on connection " + blocker
 	}
 	return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: err}
 }

@@ -84,8 +84,8 @@ export class Connections<Connection extends MySQLConnection> {
   }
 
   /** Says why a statement has not been answered. */
-  explainSilence(): string {
-    return this.#firstWaiter() ? `all connections of the pool are in use: ${fullPoolAdvice}` : "MySQL did not answer";
+  explainSilence(otherwise = "MySQL did not answer"): string {
+    return this.#firstWaiter() ? `all connections of the pool are in use: ${fullPoolAdvice}` : otherwise;
   }
 
   #firstWaiter(): unknown {

@@ -38,7 +38,9 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
         throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${messageOf(cause)}`, { lock, cause });
       }
     };
-    await armWithinLease(fenced, attempt, () => this.#connections.explainSilence());
+    // A short lease can end before the procedure gives up and names the older transaction.
+    const blocked = "MySQL did not answer, or an older transaction is still open (ending it needs the same user or CONNECTION_ADMIN)";
+    await armWithinLease(fenced, attempt, () => this.#connections.explainSilence(blocked));
   }
 
   async #callArm(token: string, signal: AbortSignal): Promise<void> {

@@ -14,7 +14,10 @@ from .connections import Source, Work, already_in_transaction
 T = TypeVar("T")
 
 _EXPLAIN_SECONDS = 5.0
-ENDED_EARLY = "the block must not commit or roll back its transaction by itself"
+ENDED_EARLY = (
+    "the block must not commit or roll back its transaction by itself "
+    "(whatever it committed stays)"
+)
 # What Django and SQLAlchemy raise for a statement after the transaction's end.
 ORM_OBJECTIONS = (
     "TransactionManagementError",
