@@ -212,7 +212,8 @@ func (a *audit) grantEnds(e core.Event) {
 	a.runEnds(e, h, rel.Failed)
 	if len(l.holders) == 0 {
 		l.sealed = false
-	} else if a.entry.now[e.Grant] && h.shared {
+	} else if a.entry.now[e.Grant] && h.shared && e.Cause == core.CauseOperator {
+		// With another cause, the grant ended earlier in the entry and the revoke was refused.
 		l.sealed = true
 	}
 	ck.deadlines.met(dueRevoke, e.Lock, e.Grant)

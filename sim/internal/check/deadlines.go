@@ -142,7 +142,7 @@ func (ck *Checker) checkProgress(s *world.Server) {
 	if f := s.InFlight; len(f) > 0 && ck.w.Now-f[0].Since > long {
 		ck.Violate(spec.Late, "%s is a healthy leader, but an entry has been in flight for %v", s.Name, ck.w.Now-f[0].Since)
 	}
-	if len(s.Keepalives) > 0 && ck.w.Now-s.Keepalives[0].ReadAt > long {
-		ck.Violate(spec.Late, "%s is a healthy leader, but a keepalive has been unanswered for %v", s.Name, ck.w.Now-s.Keepalives[0].ReadAt)
+	if len(s.Keepalives) > 0 && ck.w.Now-*s.Keepalives[0] > long {
+		ck.Violate(spec.Late, "%s is a healthy leader, but a keepalive has been unanswered for %v", s.Name, ck.w.Now-*s.Keepalives[0])
 	}
 }

@@ -172,9 +172,11 @@ func (s *Server) command(m Message) nodeloop.Request {
 
 func (s *Server) keepalive(m Message) nodeloop.Request {
 	s.w.Observer.KeepaliveRead(m.Session)
-	s.Keepalives = append(s.Keepalives, &m)
+	// An open that finds its session becomes a keepalive only after its turn in the queue.
+	since := new(s.w.Now)
+	s.Keepalives = append(s.Keepalives, since)
 	return nodeloop.Request{Session: m.Session, Arrived: s.Now(), OnPulse: func(p nodeloop.Pulse) {
-		s.Keepalives = slices.DeleteFunc(s.Keepalives, func(k *Message) bool { return k == &m })
+		s.Keepalives = slices.DeleteFunc(s.Keepalives, func(k *time.Duration) bool { return k == since })
 		if s.failed(m, p.Err) {
 			return
 		}

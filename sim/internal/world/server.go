@@ -55,9 +55,9 @@ type memory struct {
 	// Observations for the checkers.
 	Leading, Silent      bool
 	Members              []core.Member
-	InFlight             []Proposal      // oldest first
-	Keepalives           []*Message      // unanswered
-	DiskJobs             []time.Duration // submission times of unfinished disk jobs; for the first, when it began
+	InFlight             []Proposal       // oldest first
+	Keepalives           []*time.Duration // when each unanswered one was submitted
+	DiskJobs             []time.Duration  // submission times of unfinished disk jobs; for the first, when it began
 	LeaderSince, Drained time.Duration
 }
 
