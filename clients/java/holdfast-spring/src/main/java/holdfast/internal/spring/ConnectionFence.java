@@ -197,7 +197,7 @@ final class ConnectionFence implements SelfFencing {
       Statement statement, StatementKind kind, JdbcCall call) throws SQLException {
     JdbcCall report =
         () -> {
-          source.reportUnfenced(connection, "a job's statement cannot run inside a transaction");
+          source.reportUnfenced(connection, "a job runs DDL, TRUNCATE or LOCK TABLES");
           return null;
         };
     executeAs(StatementKind.ROW_WRITE, statement, /* repeatable= */ false, report);
