@@ -2,8 +2,15 @@ module holdfast
 
 go 1.26.0
 
-// Some npm packages contain Go source.
-ignore ./clients/node/node_modules
+// Some npm packages contain Go source, and other build tools remove their output
+// directories while the go command looks for packages.
+ignore (
+	./bin
+	./clients/node
+	./clients/python/build
+	node_modules
+	target
+)
 
 require (
 	connectrpc.com/connect v1.21.1

@@ -1,6 +1,7 @@
 // Command testrun runs the repository's tests in phases, and reports where the time went.
 // Compilers, checks and the simulator come first, because a stall cannot fail them. Tests
-// that use the real clock follow, with nothing else running. No test is ever retried.
+// that use the real clock follow, and only work of the lowest priority runs beside them.
+// No test is ever retried.
 //
 // Run it from the repository's root, through make test, test-virtual or test-integration.
 package main

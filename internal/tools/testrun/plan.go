@@ -24,6 +24,8 @@ var (
 	}
 	// stallProof packages need much processor time, and a stall cannot fail their tests.
 	stallProof = slices.Concat(stateMachines, group{"internal/release", "server/internal/progresstest", "server/store"})
+	// computeOnly packages have no deadline and barely use the disk, so they can run in the background.
+	computeOnly = group{"server/core", "server/lease", "server/replica", "sim"}
 	// The race detector makes a test about five times slower. It is left out for the state
 	// machines, and by default for the tests that drive whole programs and for the adaptors.
 	programs = group{
@@ -77,7 +79,7 @@ var linkHoldfast = command{"link holdfast", []string{"go", "run", "-exec", "true
 
 // plan sorts work into phases.
 type plan struct {
-	compile              job
+	compile, background  job
 	stallProof, realTime []job
 }
 
@@ -95,7 +97,7 @@ func (p *plan) phases(besideCompilers ...job) []phase {
 	return []phase{
 		{name: "phase 1: compilation", jobs: append(besideCompilers, p.compile), required: true},
 		{name: "phase 1: work that a stall cannot fail", jobs: p.stallProof},
-		{name: "phase 2: tests in real time", jobs: p.realTime},
+		{name: "phase 2: tests in real time", jobs: p.realTime, background: p.background},
 	}
 }
 
@@ -138,7 +140,10 @@ func anyOf(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$
 
 // integrationPlan runs every check and test, except what [fastPlan] runs in the same way.
 func integrationPlan(raceAll bool) ([]phase, error) {
-	p := plan{stallProof: []job{{makeTarget("check")}, {makeTarget("test-simulator")}, {makeTarget("test-page")}}}
+	p := plan{
+		stallProof: []job{{makeTarget("check-without-go-lint")}, {makeTarget("test-simulator")}, {makeTarget("test-page")}},
+		background: job{makeTarget("lint-go")},
+	}
 	if err := p.addMainModule(raceAll); err != nil {
 		return nil, err
 	}
@@ -175,7 +180,11 @@ func (p *plan) addMainModule(raceAll bool) error {
 			b, list, skip = plain, &plainPackages, append(skip, done...)
 		}
 		*list = append(*list, pkg)
-		p.add(pkg.path, append(job{b.test(pkg, "-skip="+anyOf(skip))}, followers[pkg.path]...)...)
+		if test := b.test(pkg, "-skip="+anyOf(skip)); computeOnly.has(pkg.path) {
+			p.background = append(p.background, test)
+		} else {
+			p.add(pkg.path, append(job{test}, followers[pkg.path]...)...)
+		}
 	}
 	p.compile = append(p.compile, plain.compile(plainPackages), race.compile(racePackages))
 	return nil

@@ -23,6 +23,8 @@ const (
 type phase struct {
 	name string
 	jobs []job
+	// background runs beside the jobs at the lowest priority, in the time that they spend waiting.
+	background job
 	// required means that a failure makes the later phases pointless.
 	required bool
 }
@@ -71,6 +73,11 @@ func (r *report) runPhase(p phase) {
 	began := time.Now()
 	queue := make(chan job)
 	var running sync.WaitGroup
+	running.Go(func() {
+		for _, c := range p.background {
+			r.runCommand(command{c.name + " (background)", append([]string{"nice", "-n", "19"}, c.args...)})
+		}
+	})
 	for range workers {
 		running.Go(func() {
 			for j := range queue {

@@ -63,6 +63,9 @@ func TestReport(t *testing.T) {
 			phase{required: true, jobs: []job{{b.compile([]testPackage{{path: "holdfast/missing"}})}}}, false,
 			[]string{"holdfast/missing"}, []string{"later phase"},
 		},
+		"failure in the background": {
+			phase{background: job{{"lint", []string{"sh", "-c", "echo priority $(nice); exit 1"}}}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
+		},
 		"missing program": {
 			phase{jobs: []job{{{"lint", []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,
 		},
