@@ -233,6 +233,15 @@ func gateScenarios() map[string]scenario {
 				w.checker.checkPausedLeader(s, n)
 			}
 		}},
+		"a leader that does not run between its pauses": {fine, func(w *fixture, _ *workload.Grant) {
+			s := w.Leader()
+			w.Now += 10 * time.Second
+			s.Pauses = []world.Pause{{From: w.Now - 9*time.Second, To: w.Now - time.Second}}
+			s.Pause(false)
+			for n := range 5 {
+				w.checker.checkPausedLeader(s, n)
+			}
+		}},
 		"a leader whose machine slept": {fine, func(w *fixture, _ *workload.Grant) {
 			s := w.Leader()
 			w.Now += 10 * time.Second

@@ -92,6 +92,10 @@ func (ck *Checker) checkPausedLeader(s *world.Server, bursts int) int {
 	}) {
 		return 0
 	}
+	// Overlapping pauses can cover a burst, and a leader that does not run cannot transfer.
+	if s.Paused > 0 {
+		return bursts
+	}
 	if bursts++; bursts == 5 {
 		ck.Violate(spec.PausedLeader, "%s was paused for %v of %v but did not transfer leadership", s.Name, paused, window)
 	}
