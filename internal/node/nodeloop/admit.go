@@ -63,7 +63,7 @@ func (l *Loop) admit(r Request) error {
 	if need := l.cfg.VersionOf(cmd); need > st.Version() {
 		return fmt.Errorf("%w: it needs version %d, and the cluster stays at %d until every member runs a release that supports %d (see holdfast cluster status)", ErrTooNew, need, st.Version(), need)
 	}
-	if queued := len(p.ordinary) + len(p.urgent); queued >= l.queueLimit(r) {
+	if queued := len(p.ordinary) + len(p.urgent) + p.retries.count; queued >= l.queueLimit(r) {
 		return queueFull(queued)
 	}
 	if l.disk.silent && !Urgent(cmd) {

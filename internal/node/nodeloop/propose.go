@@ -35,6 +35,7 @@ type proposals struct {
 	spare                   []proposal    // an applied entry's buffer, for reuse
 	gather                  gather
 	linger                  linger
+	retries                 retries
 	successor               uint64 // of a transfer that waits for inFlight to empty
 	opens                   int    // session opens that are queued or in flight
 	waiters                 map[waiterKey]func(Answer)
@@ -51,6 +52,9 @@ type entry struct {
 func (q *proposals) queued() int { return len(q.lease) + len(q.urgent) + len(q.ordinary) }
 
 func (q *proposals) add(p proposal, urgent bool) {
+	if urgent && q.retries.merge(&p, len(q.urgent)) {
+		return
+	}
 	if opensSession(p.cmd) {
 		q.opens++
 	}
