@@ -127,6 +127,11 @@ func (s *Server) askToJoin() {
 		members := slices.Clone(o.Members)
 		for _, m := range members {
 			if m.ID == s.ID {
+				// The cluster may have been upgraded during the wait. It refuses an older
+				// release, so the operator installs the current one.
+				if s.Joining && s.Installed < o.Replica.State().Version() {
+					s.Installed = o.Installed
+				}
 				inc := o.Incarnation
 				w.Net.Send(betweenMembers, &o.Process, &s.Process, func() { s.join(inc, members) }, nil)
 			}
