@@ -124,6 +124,11 @@ export function planOnce(name: string, options: RunOnceOptions): Plan {
 export function planOnceFor(name: string, key: string, options: RunOnceForOptions): Plan {
   checkKeys("options", options, ["waitMs", "signal", "arm", "value", "lockDelayMs", "maxHoldMs", "rememberMs", "retryFailed"]);
   if (typeof key !== "string") throw invalid("the key", key, "a string");
+  // After a skip, that command would record a success for work that nobody did.
+  if (process.env.HOLDFAST_LOCK === name && process.env.HOLDFAST_ONCE_FOR === key) {
+    const run = `key ${JSON.stringify(key)} of lock ${JSON.stringify(name)}`;
+    throw new InvalidError(`'holdfast run' started this process for ${run}, and locks are not reentrant: remove one of the two calls`);
+  }
   const { waitMs = 0, ...rest } = options;
   return planLock(name, { ...rest, waitMs, onceFor: key });
 }

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { after, test } from "node:test";
 import { BusyError, LockLostError } from "holdfast-client";
-import { until } from "./support/processes.mjs";
-import { Server } from "./support/server.mjs";
+import { packageDir, until } from "./support/processes.mjs";
+import { binary, Server } from "./support/server.mjs";
 
 const server = await Server.start();
 after(() => server.stop());
@@ -105,6 +106,14 @@ test("runOnce runs once per period, and again after a failure with retryFailed",
   assert.equal(await client.runOnce("once", options, nested), true);
   assert.equal(await client.runOnce("once", options, assert.fail), false);
   await assert.rejects(client.acquire("once", { oncePerMs: 3_600_000 }), (error) => error.code === "closed" && error.opensInMs > 0);
+});
+
+test("runOnceFor fails inside a command that runs the same key", () => {
+  const code = `new (require("holdfast-client").Client)().runOnceFor("wrapped", "monday", () => {})`;
+  const args = ["run", "wrapped", "--ttl=5m", "--once-for=monday", "--", process.execPath, "-e", code];
+  const { status, stderr } = spawnSync(binary, args, { cwd: packageDir, env: { HOLDFAST_SERVER: server.address }, encoding: "utf8" });
+  assert.match(stderr, /not reentrant/);
+  assert.equal(status, 1);
 });
 
 test("runOnceFor skips only a used key or a held lock", async (t) => {

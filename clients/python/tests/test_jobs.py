@@ -6,7 +6,7 @@ import pickle
 import sys
 
 import pytest
-from support import PATIENCE, until
+from support import PACKAGE, PATIENCE, cli, until
 
 import holdfast
 
@@ -19,6 +19,23 @@ def last_run(client, name):
 
 def take_away(server, name):
     server.expel(server.lock(name)["holders"][0]["sessionId"])
+
+
+def test_a_job_that_waits_for_itself_fails(client, name):
+    def nest(grant):
+        client.run_once_for(name, "tuesday", print, wait=None)
+
+    with pytest.raises(holdfast.HeldByYou):
+        client.run_once_for(name, "monday", nest)
+    assert last_run(client, name).outcome == "failed"
+
+
+def test_a_job_inside_its_own_command_fails(client, name, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(PACKAGE / "src"))
+    code = f"import holdfast; holdfast.Client().run_once_for({name!r}, 'monday', print)"
+    command = ["run", name, "--ttl=5m", "--once-for=monday", "--", sys.executable]
+    assert "not reentrant" in cli(*command, "-c", code, check=False).stderr
+    assert last_run(client, name).outcome == "failed"
 
 
 def test_run_once_for_skips_only_a_used_key_or_a_held_lock(client, other, server, name):

@@ -70,7 +70,7 @@ const requeuePause = 100 * time.Millisecond
 // get acquires the lock. If the waiting session or an unused grant is lost, it queues
 // again until --wait expires.
 func (a *acquisition) get(ctx context.Context) (heldLock, error) {
-	if err := a.checkNested(ctx, a.acquire.Shared, a.acquire.Try || a.wait > 0); err != nil {
+	if err := a.checkNested(ctx, a.acquire.OnceFor, a.acquire.Shared, a.acquire.Try || a.wait > 0); err != nil {
 		return nil, err
 	}
 	wait, cancel := ctx, context.CancelFunc(func() {})

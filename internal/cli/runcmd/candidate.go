@@ -71,7 +71,7 @@ func (r *campaign) run(ctx context.Context) error {
 	defer func() { _ = client.Close(context.Background()) }()
 	defer conn.Stop()
 	r.client = client
-	if err := r.checkNested(ctx, false, false); err != nil {
+	if err := r.checkNested(ctx, "", false, false); err != nil {
 		return err
 	}
 	o := r.options()
@@ -92,7 +92,7 @@ func (r *campaign) campaignOnEngine(ctx context.Context) error {
 		return r.result(err)
 	}
 	defer func() { _ = conn.Close(context.Background()) }()
-	if err := r.checkNested(ctx, false, false); err != nil {
+	if err := r.checkNested(ctx, "", false, false); err != nil {
 		return err
 	}
 	o := r.options()

@@ -16,8 +16,8 @@ import (
 
 // checkNested refuses to wait for a lock that cannot be granted until this process
 // exits, because an enclosing run, elect or pipeline holds it. If the wait is bounded, or
-// the engine cannot tell who holds the lock, it only warns.
-func (j *job) checkNested(ctx context.Context, shared, bounded bool) error {
+// the engine cannot tell who holds the lock, it only warns, unless key is the enclosing run's.
+func (j *job) checkNested(ctx context.Context, key string, shared, bounded bool) error {
 	var outer []string
 	for _, env := range supervise.Enclosing() {
 		if slices.Contains(env, "HOLDFAST_LOCK="+j.name) {
@@ -34,11 +34,16 @@ func (j *job) checkNested(ctx context.Context, shared, bounded bool) error {
 		return nil
 	}
 	problem := fmt.Sprintf("lock %q is held by %s, and locks are not reentrant", j.name, holder)
+	const advice = "remove one of the nested calls, or give them different locks"
+	if bounded && key != "" && slices.Contains(outer, "HOLDFAST_ONCE_FOR="+key) {
+		// After a skip, the enclosing run would record a success for work that nobody did.
+		return exit.WithCode(exit.Conflict, fmt.Errorf("%s; %s", problem, advice))
+	}
 	if bounded || j.client == nil {
 		j.stderr.Printf("warning: %s", problem)
 		return nil
 	}
-	return exit.Usagef("%s; remove one of the nested calls, or queue behind the outer one with 'holdfast run --wait'", problem)
+	return exit.Usagef("%s; %s", problem, advice)
 }
 
 // exportedToken returns the token in HOLDFAST_TOKEN, if it is one of the named lock.

@@ -90,7 +90,7 @@ two Redis engines have no fencing tokens; --require-fencing refuses them.
 After waiting for 3 s, run names the holder on stderr. It gives up if the service
 refuses new work for 5 s or, without --wait, is unreachable for 5 s. If it loses
 its place in the queue, it queues again. Locks are not reentrant: a nested run
-that would wait for its own parent is refused.
+that would wait forever for its own parent, or that has its key, is refused.
 
 Limits: nothing is ended while holdfast run and its guardian process are both
 paused (SIGSTOP, a frozen container, a sleeping machine). If both are killed at

@@ -2,6 +2,7 @@
 
 import functools
 import math
+import os
 import ssl as _ssl
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Self, TypeVar
@@ -411,6 +412,12 @@ class Client:
     ) -> Block[Grant]:
         if not isinstance(key, str):
             raise Invalid(f"the key is {key!r:.80}: want str")
+        # After a skip, that command would record a success for work that nobody did.
+        if (os.getenv("HOLDFAST_LOCK"), os.getenv("HOLDFAST_ONCE_FOR")) == (name, key):
+            raise Invalid(
+                f"'holdfast run' started this process for key {key!r} of lock "
+                f"{name!r}, and locks are not reentrant: remove one of the two calls"
+            )
         return self.lock(
             name,
             wait=wait,

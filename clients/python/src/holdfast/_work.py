@@ -1,6 +1,7 @@
 """Calls the application's function under a lock."""
 
 import inspect
+import math
 from collections.abc import Awaitable, Callable
 from typing import TypeVar, cast
 
@@ -74,6 +75,8 @@ async def run_or_skip_async(
 
 def _is_skip(block: Block[Grant], error: Busy | Closed) -> bool:
     """A lock-delay or a period also refuses a key that nobody has run."""
-    if isinstance(error, Busy) or "onceFor" not in block._wants[0].fields:
+    if "onceFor" not in block._wants[0].fields:
         return True
+    if isinstance(error, Busy):
+        return block._wait != math.inf  # only nesting ends an endless wait
     return error.run is not None

@@ -13,6 +13,7 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.AfterEach;
@@ -23,6 +24,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 
 /** Tests that disturb a whole JVM. Each runs one of the {@link Programs}. */
 class ProcessTest extends ClientFixture {
+  private Map<String, String> variables = Map.of();
   private Process process;
   private BufferedReader output;
 
@@ -94,6 +96,14 @@ class ProcessTest extends ClientFixture {
     assertEquals(1, state(name).holders().size());
   }
 
+  @Test
+  void aJobFailsInsideACommandThatRunsTheSameKey() throws Exception {
+    variables = Map.of("HOLDFAST_LOCK", name, "HOLDFAST_ONCE_FOR", "monday");
+    start(List.of(), "job");
+    String result = output.readLine();
+    assertTrue(result.contains("not reentrant"), result);
+  }
+
   private void start(List<String> flags, String program, String... arguments) throws IOException {
     List<String> command = new ArrayList<>();
     command.add(Path.of(System.getProperty("java.home"), "bin", "java").toString());
@@ -102,7 +112,9 @@ class ProcessTest extends ClientFixture {
     command.addAll(List.of("-cp", System.getProperty("java.class.path")));
     command.addAll(List.of(Programs.class.getName(), program, server.address(), name));
     command.addAll(List.of(arguments));
-    process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+    ProcessBuilder builder = new ProcessBuilder(command);
+    builder.environment().putAll(variables);
+    process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
     output = process.inputReader(UTF_8);
     // Reading its output has no timeout, so a program that hangs would hang the test.
     CompletableFuture.delayedExecutor(4, TimeUnit.MINUTES).execute(process::destroyForcibly);

@@ -38,6 +38,7 @@ final class Programs {
       case "clean-up" -> cleanUpInAFullHeap(arguments[3]);
       case "hog" -> occupyTheSharedPools();
       case "close" -> closeUnderLoad();
+      case "job" -> runAJob();
       default -> ballast = connect(Duration.ofHours(1)).acquire(lock);
     }
   }
@@ -116,6 +117,14 @@ final class Programs {
       } catch (SQLException e) {
         System.out.println("with the gate: " + e.getSQLState());
       }
+    }
+  }
+
+  private static void runAJob() throws Exception {
+    try (HoldfastClient client = connect(Duration.ofHours(1))) {
+      System.out.println("ran: " + client.runOnceFor(lock, "monday", Grant::check));
+    } catch (InvalidException e) {
+      System.out.println(e.getMessage());
     }
   }
 

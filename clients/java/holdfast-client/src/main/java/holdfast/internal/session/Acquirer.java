@@ -5,6 +5,7 @@ import holdfast.ClosedException;
 import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HeldByYouException;
+import holdfast.InvalidException;
 import holdfast.LockSet;
 import holdfast.internal.Checks;
 import holdfast.internal.Clock;
@@ -38,12 +39,22 @@ public final class Acquirer {
 
   /** Like {@link #tryAcquire}, but throws if the lock is closed for a key that nobody has run. */
   public @Nullable DefaultGrant acquireOrSkip(Want want, long wait) throws InterruptedException {
+    // After a skip, that command would record a success for work that nobody did.
+    String key = want.options().getOnceFor().orElse(null);
+    if (key != null
+        && key.equals(System.getenv("HOLDFAST_ONCE_FOR"))
+        && want.name().equals(System.getenv("HOLDFAST_LOCK"))) {
+      throw new InvalidException(
+          "'holdfast run' started this process for key \"%s\" of lock \"%s\""
+                  .formatted(key, want.name())
+              + ", and locks are not reentrant: remove one of the two calls");
+    }
     try {
       return acquire(want, wait);
     } catch (BusyException e) {
       return null;
     } catch (ClosedException e) {
-      if (want.options().getOnceFor().isPresent() && e.run().isEmpty()) {
+      if (key != null && e.run().isEmpty()) {
         throw e;
       }
       return null;
