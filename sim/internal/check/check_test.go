@@ -225,6 +225,11 @@ func gateScenarios() map[string]scenario {
 			w.Servers[0].Incarnation++
 			w.checker.delivered(w.Servers[0], w.Servers[1])
 		}},
+	}
+}
+
+func healthScenarios() map[string]scenario {
+	return map[string]scenario{
 		"a leader that hardly runs": {spec.PausedLeader, func(w *fixture, _ *workload.Grant) {
 			s := w.Leader()
 			w.Now += 10 * time.Second
@@ -284,6 +289,7 @@ func TestCheckers(t *testing.T) {
 	maps.Copy(all, serverScenarios())
 	maps.Copy(all, deadlineScenarios())
 	maps.Copy(all, gateScenarios())
+	maps.Copy(all, healthScenarios())
 	for name, c := range all {
 		t.Run(name, func(t *testing.T) {
 			w, h := healthyFixture(t)
