@@ -54,6 +54,19 @@ func (m *Machine) admitMessage(msg *raftpb.Message) bool {
 	return true
 }
 
+// noteRejection lets a large append be repeated at once if the member rejects a later one,
+// which shows that it is no longer on its way. That rejection makes Raft start probing, so
+// further ones cause no more copies.
+func (m *Machine) noteRejection(msg *raftpb.Message) {
+	if msg.GetType() != raftpb.MsgAppResp || !msg.GetReject() {
+		return
+	}
+	id := msg.GetFrom()
+	if f, ok := m.followers[id]; ok && msg.GetIndex() > f.index && !m.probing(id) {
+		m.followers[id] = follower{catchingUp: f.catchingUp}
+	}
+}
+
 func (m *Machine) probing(member uint64) (probing bool) {
 	m.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		probing = probing || id == member && p.State == tracker.StateProbe

@@ -287,6 +287,7 @@ func (m *Machine) Step(msg Message) {
 		return
 	}
 	m.heard[msg.GetFrom()] = m.ticks
+	m.noteRejection(msg.Message)
 	m.step(msg.Message)
 }
 

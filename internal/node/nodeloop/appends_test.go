@@ -76,3 +76,18 @@ func TestEntriesThatAreNotHeld(t *testing.T) {
 		}
 	}
 }
+
+func TestLostLargeAppendIsRepeatedAfterARejection(t *testing.T) {
+	c, lead := newTestCluster(t, 3)
+	c.lost = func(_, _ uint64) bool { return true }
+	answer := lead.send(core.Put{Lock: "v", Value: make([]byte, 2*maxHeldBytes)})
+	c.run(0)
+	c.lost = func(_, _ uint64) bool { return false }
+	lead.Tick()
+	for range 3 {
+		c.run(commitDelay)
+	}
+	if answer.Result.Status == 0 {
+		t.Errorf("the entry was not applied after one heartbeat: %+v", answer)
+	}
+}
