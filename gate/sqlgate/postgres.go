@@ -50,7 +50,8 @@ func (g *Postgres) Refusals() map[fence.Kind]uint64 { return g.gate.Refusals() }
 // between your read and your write.
 //
 // Arm gives the open transactions of older tokens one second to finish, and then ends their
-// sessions. For that it needs their login role or pg_signal_backend.
+// sessions. For that it needs their login role or pg_signal_backend. It also ends the connections
+// that have joined an older token; see [Postgres.Join].
 //
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If Arm may not end an
 // older transaction that has no idle limit, or a transaction that

@@ -46,6 +46,7 @@ func (s *pgShop) another(db *sql.DB) *sqlgate.Postgres {
 // endNobody keeps arming from ending older transactions, so that only the commit check can refuse them.
 func (s *pgShop) endNobody() *pgShop {
 	s.exec(`CREATE OR REPLACE FUNCTION ` + s.schema + `.holdfast_guard_drain(offered text, grace interval) RETURNS void LANGUAGE sql AS ''`)
+	s.exec(`ALTER TABLE ` + s.schema + `.holdfast_evict_queue DISABLE TRIGGER holdfast_evict`)
 	return s
 }
 

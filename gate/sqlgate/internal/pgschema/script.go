@@ -31,7 +31,7 @@ func Install(schema string) string { return strings.ReplaceAll(script(), Default
 func Tables(schema string) string { return strings.ReplaceAll(read("tables"), Default, schema) }
 
 var script = sync.OnceValue(func() string {
-	functions := read("settings", "options", "tokens", "arm", "fence", "carry", "guard", "template", "bypass", "move")
+	functions := read("settings", "options", "tokens", "arm", "fence", "carry", "guard", "template", "bypass", "move", "join", "evict")
 	routine := regexp.MustCompile(`(?ms)^CREATE OR REPLACE \w+ "holdfast"\.(\w+)\(.*?\$body\$(.*?)\$body\$`)
 	var names, bodies []string
 	for _, m := range routine.FindAllStringSubmatch(functions, -1) {
@@ -44,7 +44,7 @@ var script = sync.OnceValue(func() string {
 		"{{tables}}", read("tables"),
 		"{{repair}}", read("repair"),
 		"{{functions}}", functions,
-		"{{upgrade}}", read("upgrade"),
+		"{{upgrade}}", read("upgrade", "evict_install"),
 		"{{names}}", "{"+strings.Join(names, ",")+"}",
 		"{{checksum}}", fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(bodies, "")))),
 	).Replace(read("install"))

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"time"
 
@@ -25,9 +26,29 @@ func (g *Gate) Arm(ctx context.Context, t fence.Token) error {
 	return err
 }
 
-// armOn judges t by the committed record. That needs no lock for a token that equals the
-// mark or is refused, because marks never fall.
+// indexPoll is the pause between two attempts to arm during an index build.
+const indexPoll = 50 * time.Millisecond
+
+// armOn arms the gate, and waits up to the bound for an older holder's index build. The server
+// cannot do that, because the build in turn waits for every older snapshot.
 func (g *Gate) armOn(ctx context.Context, conn *sql.Conn, t fence.Token, use fence.Use) error {
+	deadline := time.Now().Add(g.Bound)
+	for {
+		err := g.armOnce(ctx, conn, t, use)
+		if !errors.Is(err, ErrIndexBuild) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-time.After(indexPoll):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+// armOnce judges t by the committed record. That needs no lock for a token that equals the
+// mark or is refused, because marks never fall.
+func (g *Gate) armOnce(ctx context.Context, conn *sql.Conn, t fence.Token, use fence.Use) error {
 	if armed, err := g.tryArm(ctx, conn, t); armed || err != nil {
 		return err
 	}
@@ -79,6 +100,7 @@ func (g *Gate) tryArm(ctx context.Context, conn *sql.Conn, t fence.Token) (armed
 	case sqlState(err) == stateNoFunction: // an older schema was restored
 		return false, nil
 	case err != nil:
+		g.admitted.Delete(t.Slot) // the next attempt commits an intent first
 		return false, g.hindered(ctx, conn, t, err, nil)
 	case armed:
 		g.admitted.Store(t.Slot, admission{t, t.String(), last.features})

@@ -22,7 +22,7 @@ func GuardTable(ctx context.Context, db *sql.DB, c core.Config, table string) er
 		}
 	}
 	if err != nil {
-		return err
+		return explainOwner(ctx, db, c, err)
 	}
 	text, err := guardText(g.schema, g.Guard, table)
 	if err != nil {

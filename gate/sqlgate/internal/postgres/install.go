@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -73,6 +74,19 @@ func migrate(ctx context.Context, db *sql.DB, text string) error {
 		return fmt.Errorf("%w: %w", core.ErrOutcomeUnknown, err)
 	}
 	return err
+}
+
+// explainOwner adds the schema's owner to an error about rights, as the install script does.
+func explainOwner(ctx context.Context, db *sql.DB, c core.Config, err error) error {
+	if sqlState(err) != statePrivilege {
+		return err
+	}
+	var owner string
+	const query = `SELECT nspowner::regrole::text FROM pg_namespace WHERE nspname = $1`
+	if db.QueryRowContext(ctx, query, cmp.Or(c.Schema, core.DefaultSchema)).Scan(&owner) != nil {
+		return err
+	}
+	return fmt.Errorf("the gate belongs to role %s, which installed or first armed it, and can grant these rights: %w", owner, err)
 }
 
 // warnIfOutdated logs a warning if an older release installed the schema's functions.

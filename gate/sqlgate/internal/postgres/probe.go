@@ -174,7 +174,7 @@ func (g *Gate) probeLocks(ctx context.Context, writer, other *sql.Conn) (proven 
 		})
 	})
 	if sqlState(err) == statePrivilege {
-		err = core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)
+		err = g.lacksRights(err)
 	}
 	return proven, err
 }

@@ -139,6 +139,10 @@ func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	return core.CannotFence("cannot create the gate's tables in schema %s: %w", g.schema, err)
 }
 
+func (g *Gate) lacksRights(err error) error {
+	return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables, and EXECUTE on its routines: %w", g.schema, err)
+}
+
 // addLock creates a lock's row if it is missing.
 func (g *Gate) addLock(ctx context.Context, conn *sql.Conn, lock string) error {
 	var there bool
@@ -153,7 +157,7 @@ func (g *Gate) addLock(ctx context.Context, conn *sql.Conn, lock string) error {
 		})
 	}
 	if sqlState(err) == statePrivilege {
-		return core.CannotFence("this user may not use the gate's tables: grant USAGE on schema %s and SELECT, INSERT, UPDATE and DELETE on its tables: %w", g.schema, err)
+		return g.lacksRights(err)
 	}
 	if err != nil {
 		return core.CannotFence("the database cannot be written: %w", err)

@@ -19,7 +19,7 @@ type postgresSQL struct {
 	carry, carryByGuard, abort    string
 	armedSince                    string
 	barrier, endStalled           string
-	sweep                         string
+	sweep, evict                  string
 	hasLock, addLock              string
 	probeTry, probeLock, probeSet string
 	probeStep, probeSnapshot      string
@@ -153,6 +153,7 @@ WHERE lock = $1 AND domain = $2 AND slot = $3`),
 
 		armedSince: fill(`SELECT raised_at > transaction_timestamp() FROM @.holdfast_gate_mark WHERE lock = $1 AND domain = $2 AND slot = $3`),
 		barrier:    fill(barrierSQL),
+		evict:      fill(`SELECT @.holdfast_evict_own($1, string_to_array($2, ' ')::bigint[])`),
 		endStalled: fill("SELECT " + endStalled("$1")),
 
 		addLock: fill(`INSERT INTO @.holdfast_gate (lock, active) VALUES ($1, '') ON CONFLICT DO NOTHING`),

@@ -59,6 +59,9 @@ func (g *Gate) hindered(ctx context.Context, conn *sql.Conn, t fence.Token, err 
 	if err == nil || fence.KindOf(err) != fence.KindNone {
 		return err
 	}
+	if undrained := g.unevicted(t, err); undrained != nil {
+		return undrained
+	}
 	switch sqlState(err) {
 	case stateNoLock, stateCancelled, stateDeadlock:
 	default:

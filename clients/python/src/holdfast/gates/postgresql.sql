@@ -2,12 +2,21 @@ DO $holdfast$
 -- Creates or upgrades Holdfast's PostgreSQL gate. This is one statement, and it can be repeated.
 DECLARE
 	previous_timeout text := current_setting('lock_timeout');
-	upgrading boolean := to_regclass('"holdfast".holdfast_gate') IS NOT NULL;
+	namespace oid := (SELECT oid FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"'));
+	gate_owner regrole := (SELECT relowner FROM pg_class WHERE relname = 'holdfast_gate' AND relnamespace = namespace);
+	advice text := CASE WHEN NOT pg_has_role(gate_owner, 'USAGE') THEN format(
+		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
+	previous_messages text := current_setting('client_min_messages');
+	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
+	added name[] := ARRAY(SELECT unnest(routines) EXCEPT SELECT proname FROM pg_proc WHERE pronamespace = namespace);
+	evicts boolean;
 BEGIN
-PERFORM set_config('lock_timeout', '3s', true);
+PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
 PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
 IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"')) THEN
 	CREATE SCHEMA "holdfast";
+ELSIF gate_owner IS NOT NULL AND NOT has_schema_privilege(namespace, 'USAGE') THEN
+	RAISE EXCEPTION 'holdfast: permission denied for schema "holdfast": install as its owner or as a superuser%', advice USING ERRCODE = 'insufficient_privilege';
 END IF;
 IF to_regclass('"holdfast".holdfast_gate') IS NULL THEN
 -- The gate's tables and its commit check. Released programs refuse a database in which an
@@ -111,14 +120,15 @@ BEGIN
 	END LOOP;
 END;
 
+evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
-IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
+IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
-	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move}')
-) IS DISTINCT FROM '0a1205ec9c0d3152e9d092ce585f90c56a90303f5ede22c41c881a93687b640c' THEN
+	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
+) IS DISTINCT FROM 'a86ae73121d30304d3ab73ed2a0f3e3dad8191b07b5f690e7d1589beecf03195' THEN
 BEGIN
-IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
+IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
 END IF;
 
@@ -1084,6 +1094,302 @@ BEGIN
 END
 $body$;
 
+-- Fencing a whole connection. A connection joins a token, and evict.sql ends it before a newer
+-- token becomes the mark. The tables are unlogged, because no session survives a crash.
+
+-- A setting or an advisory lock could not replace this table: drivers send DISCARD ALL.
+CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_join_session (
+	lock text COLLATE "C" NOT NULL,
+	domain text NOT NULL,
+	slot bigint NOT NULL,
+	number bigint NOT NULL,
+	pid int NOT NULL,
+	started timestamptz NOT NULL, -- process IDs are reused
+	login oid NOT NULL,
+	joined_at timestamptz NOT NULL,
+	PRIMARY KEY (lock, pid, started, domain, slot, number)
+);
+
+-- Each join rewrites its lock's row, so that a transaction can detect a join that its snapshot hides.
+CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_join_lock (lock text COLLATE "C" PRIMARY KEY);
+
+-- Describes a session as the login role sees it. started is null if that role may not watch it.
+-- Sessions of other databases are left out, because a copy of a database has the original's rows.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_activity(its_pid int) RETURNS TABLE (login oid, started timestamptz, busy_since timestamptz)
+LANGUAGE sql SET search_path = pg_catalog, pg_temp SET role = 'none' ROWS 1 AS $body$
+	SELECT a.usesysid, a.backend_start, a.xact_start FROM pg_stat_get_activity(its_pid) AS a
+	WHERE a.datid = (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database())
+$body$;
+
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_register(offered text, login_pid bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	part record := "holdfast".holdfast_guard_parse(offered);
+BEGIN
+	IF login_pid <> pg_backend_pid() THEN
+		RAISE EXCEPTION 'holdfast: this connection goes through a pooler, so it cannot join a token: connect to PostgreSQL directly, or use fenced blocks' USING ERRCODE = 'ZHF30';
+	ELSIF (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) <> 3 THEN
+		RAISE EXCEPTION 'holdfast: the tables in schema "holdfast" lack the constraint holdfast_evict: run holdfast gate sql install' USING ERRCODE = 'ZHF32';
+	END IF;
+	-- The first verdict keeps stale tokens from delaying an arming with their locks. Under the locks,
+	-- either this join sees the new mark, or whoever raises it sees this join.
+	PERFORM "holdfast".holdfast_guard_judge(part.lock, offered, false), set_config('lock_timeout', '5 s', true);
+	PERFORM FROM "holdfast".holdfast_gate AS g WHERE g.lock = part.lock FOR SHARE;
+	PERFORM FROM "holdfast".holdfast_gate_mark AS m WHERE m.lock = part.lock AND m.domain = part.domain AND m.slot = part.slot FOR SHARE;
+	PERFORM "holdfast".holdfast_guard_admit(part.lock, offered);
+	INSERT INTO "holdfast".holdfast_join_lock VALUES (part.lock) ON CONFLICT (lock) DO UPDATE SET lock = excluded.lock;
+
+	-- Forget connections that closed without leaving, unless they may have prepared a transaction.
+	-- The list of sessions must be newer than the rows, and older than the list of those transactions.
+	PERFORM pg_stat_clear_snapshot();
+	INSERT INTO "holdfast".holdfast_join_session SELECT part.lock, part.domain, part.slot, part.number, pg_backend_pid(), a.started, a.login, now()
+	FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a ON CONFLICT DO NOTHING;
+	DELETE FROM "holdfast".holdfast_join_session AS j WHERE j.lock = part.lock AND j.slot = part.slot
+	AND j.pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) AS a) AND NOT EXISTS (SELECT FROM pg_prepared_xact() AS p WHERE p.prepared >= j.joined_at);
+END
+$body$;
+
+-- Joins this connection to an armed token. login_pid is the process ID that the driver got at login,
+-- which a pooler invents. Null skips that check. The procedure commits, so no rollback can undo it.
+CREATE OR REPLACE PROCEDURE "holdfast".holdfast_join(token text, login_pid bigint) LANGUAGE plpgsql AS $body$
+BEGIN
+	COMMIT;
+	SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
+	SET LOCAL synchronous_commit = off;
+	PERFORM "holdfast".holdfast_join_register(token, login_pid);
+	COMMIT;
+END
+$body$;
+
+-- Undoes holdfast_join. After it has returned, no successor ends this connection.
+CREATE OR REPLACE PROCEDURE "holdfast".holdfast_leave(token text) LANGUAGE plpgsql AS $body$
+BEGIN
+	COMMIT;
+	SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
+	SET LOCAL synchronous_commit = off;
+	SET LOCAL search_path = pg_catalog, pg_temp;
+	DELETE FROM "holdfast".holdfast_join_session AS j USING "holdfast".holdfast_guard_parse(token) AS t, "holdfast".holdfast_join_activity(pg_backend_pid()) AS a
+	WHERE (j.lock, j.pid, j.started, j.domain, j.slot, j.number) = (t.lock, pg_backend_pid(), a.started, t.domain, t.slot, t.number);
+	IF NOT FOUND THEN
+		RAISE EXCEPTION 'holdfast: this connection has not joined the token: if the driver has reconnected, its statements since then were not fenced' USING ERRCODE = 'ZHF31';
+	END IF;
+	COMMIT;
+END
+$body$;
+
+-- Eviction. A transaction that raises a mark or moves a gate commits only when the sessions of older
+-- tokens are gone.
+--
+-- Released programs write the marks with their own statements, refuse unknown triggers on those tables,
+-- and put back their own version of any function that they know. So a CHECK constraint on each table
+-- queues the eviction, and a deferred trigger runs it.
+
+CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_evict_queue (
+	lock text COLLATE "C" NOT NULL,
+	domain text, -- null for a move
+	slot bigint,
+	number bigint,
+	raised_at timestamptz,
+	tag bigint -- set if fenced transactions are still open
+);
+
+-- How long an eviction waits. It is less than the client's limits, so that the client learns the cause.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_limit() RETURNS interval LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
+	SELECT least('2.5 s', nullif(current_setting('lock_timeout'), '0')::interval * 0.9, nullif(current_setting('statement_timeout'), '0')::interval / 2)
+$body$;
+
+-- Signals a session, or returns false if it is building an index concurrently. Ending the build would
+-- leave an invalid index, which the successor's IF NOT EXISTS then skips.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_signal(its_pid int, started timestamptz) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET role = 'none' SET client_min_messages = error AS $body$
+BEGIN
+	PERFORM pg_stat_clear_snapshot();
+	-- One statement, so that a build has next to no time to begin between the check and the signal.
+	RETURN coalesce((SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_progress_create_index AS p WHERE p.pid = its_pid AND p.command LIKE '%CONCURRENTLY')
+		THEN false ELSE pg_terminate_backend(a.pid) IS NOT NULL END FROM pg_stat_get_activity(its_pid) AS a WHERE a.backend_start = started), true);
+END
+$body$;
+
+-- Tries once to end a joined session. It returns null if the session is gone or has left, and otherwise why not.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_session(victim "holdfast".holdfast_join_session, began timestamptz, grace interval) RETURNS text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	seen record;
+BEGIN
+	SELECT * INTO seen FROM "holdfast".holdfast_join_activity(victim.pid) AS a WHERE a.login = victim.login AND coalesce(a.started, victim.started) = victim.started
+	AND EXISTS (SELECT FROM "holdfast".holdfast_join_session AS j WHERE j.lock = victim.lock AND j = victim);
+	IF NOT FOUND THEN
+		RETURN NULL;
+	ELSIF victim.pid = pg_backend_pid() THEN
+		RAISE EXCEPTION 'holdfast: this connection has joined token %, and cannot end itself: leave that token first, or use another connection', victim.number USING ERRCODE = 'object_not_in_prerequisite_state';
+	ELSIF seen.started IS NULL THEN
+		RAISE insufficient_privilege; -- it could be an index build, or another session with the same process ID
+	ELSIF seen.busy_since BETWEEN clock_timestamp() - grace AND began THEN
+		RETURN 'is in a transaction';
+	END IF;
+	-- The row lock keeps the connection from leaving, and then getting the signal in its pool.
+	PERFORM FROM "holdfast".holdfast_join_session AS j WHERE j.lock = victim.lock AND j = victim FOR UPDATE SKIP LOCKED;
+	IF FOUND AND NOT "holdfast".holdfast_evict_signal(victim.pid, victim.started) THEN
+		RETURN 'is building an index concurrently';
+	END IF;
+	RETURN 'has not ended yet';
+EXCEPTION WHEN insufficient_privilege THEN
+	RETURN format('role %s may not end (use one login role, or grant pg_signal_backend and pg_read_all_stats; only a superuser can end a superuser)', session_user);
+END
+$body$;
+
+-- Clients take the text after "waiting for" as the name of the blocker.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_pause(blocker text, deadline timestamptz) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	IF clock_timestamp() > deadline THEN
+		RAISE EXCEPTION 'holdfast: an older holder is still active: waiting for %', blocker USING ERRCODE = 'lock_not_available', HINT = 'Try again with the same token.';
+	END IF;
+	PERFORM pg_sleep(0.005);
+END
+$body$;
+
+-- Ends joined sessions, and returns when they are gone. A transaction gets a grace, counted from its start.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_sessions(victims "holdfast".holdfast_join_session[], deadline timestamptz) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	began timestamptz := clock_timestamp();
+	ended timestamptz;
+	blocker text;
+	only_builds boolean;
+BEGIN
+	LOOP
+		PERFORM pg_stat_clear_snapshot();
+		SELECT min(format('session %s, which %s', v.pid, reason)), bool_and(starts_with(reason, 'is building')) INTO blocker, only_builds
+		FROM unnest(victims) AS v, "holdfast".holdfast_evict_session(v, began, (deadline - began) * 0.4) AS reason WHERE reason IS NOT NULL;
+		EXIT WHEN blocker IS NULL;
+		-- A build waits for older snapshots, including this one, so the client must wait for it and try again.
+		PERFORM "holdfast".holdfast_evict_pause(blocker, CASE WHEN only_builds THEN '-infinity' ELSE deadline END);
+	END LOOP;
+	-- A prepared transaction outlives its session and does not name it. Wait for each that could be theirs.
+	ended := clock_timestamp();
+	LOOP
+		SELECT format('the prepared transaction "%s" (COMMIT PREPARED or ROLLBACK PREPARED ends it)', p.gid) INTO blocker FROM pg_prepared_xacts AS p, unnest(victims) AS v
+		WHERE p.database = current_database() AND p.prepared BETWEEN v.joined_at AND ended AND pg_has_role(v.login, p.owner, 'MEMBER');
+		EXIT WHEN NOT FOUND;
+		PERFORM "holdfast".holdfast_evict_pause(blocker, deadline);
+	END LOOP;
+	DELETE FROM "holdfast".holdfast_join_session AS j WHERE j.lock = (victims[1]).lock AND j = ANY (victims);
+END
+$body$;
+
+-- Waits for the fenced transactions that holdfast_guard_drain has signalled. They cannot commit, but a
+-- busy one keeps its row locks for a while, and the successor's SKIP LOCKED would miss those rows.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_transactions(tag bigint, deadline timestamptz) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	signal_at timestamptz := clock_timestamp() + (deadline - clock_timestamp()) * 0.1;
+	older record;
+BEGIN
+	FOR older IN SELECT DISTINCT l.pid, l.virtualtransaction AS id FROM pg_locks AS l JOIN pg_database AS d ON d.oid = l.database
+		WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.objsubid = 1 AND l.mode = 'ShareLock' AND l.granted
+		AND l.pid <> pg_backend_pid() AND (l.classid::bigint << 32) | l.objid::bigint IN (tag, tag # 1)
+	LOOP
+		BEGIN
+			WHILE EXISTS (SELECT FROM pg_locks WHERE pid = older.pid AND virtualtransaction = older.id) LOOP
+				-- Signal it again, since the drain may have lacked the right, and older releases have no drain.
+				IF clock_timestamp() > signal_at THEN
+					PERFORM "holdfast".holdfast_guard_end(older.id);
+				END IF;
+				PERFORM "holdfast".holdfast_evict_pause(format('session %s, which has not ended yet', older.pid), deadline);
+			END LOOP;
+		EXCEPTION WHEN insufficient_privilege THEN
+			NULL; -- the drain has decided that arming may go on
+		END;
+	END LOOP;
+END
+$body$;
+
+-- Fails with 40001 if this transaction's snapshot hides a join. It leaves no row and no predicate lock.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_check_snapshot(its_lock text) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	INSERT INTO "holdfast".holdfast_join_lock VALUES (its_lock) ON CONFLICT DO NOTHING;
+	RAISE no_data_found;
+EXCEPTION WHEN no_data_found THEN
+	NULL;
+END
+$body$;
+
+-- The deferred trigger. Its transaction has locked the mark or the gate's row, so nobody can join meanwhile.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_commit() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	deadline timestamptz := clock_timestamp() + "holdfast".holdfast_evict_limit();
+	victims "holdfast".holdfast_join_session[];
+BEGIN
+	IF NEW.domain IS NULL THEN
+		IF current_setting('transaction_isolation') <> 'read committed' THEN
+			PERFORM "holdfast".holdfast_evict_check_snapshot(NEW.lock);
+		END IF;
+		SELECT array_agg(j) INTO victims FROM "holdfast".holdfast_join_session AS j JOIN "holdfast".holdfast_gate AS g ON g.lock = j.lock WHERE j.lock = NEW.lock AND j.domain <> g.active;
+	ELSE
+		SELECT array_agg(j) INTO victims FROM "holdfast".holdfast_join_session AS j WHERE (j.lock, j.domain, j.slot) = (NEW.lock, NEW.domain, NEW.slot) AND j.number < NEW.number;
+	END IF;
+	IF victims IS NOT NULL THEN
+		PERFORM "holdfast".holdfast_evict_sessions(victims, deadline);
+	END IF;
+	-- Only an arming, which has an intent, ends transactions. If another one raised the mark first,
+	-- the open transactions may be the new holder's.
+	IF NEW.tag IS NOT NULL THEN
+		PERFORM "holdfast".holdfast_evict_transactions(NEW.tag, deadline) FROM "holdfast".holdfast_gate_mark AS m JOIN "holdfast".holdfast_gate_intent AS i USING (lock, domain, slot)
+		WHERE i.number >= m.number AND (m.lock, m.domain, m.slot, m.number, m.raised_at) = (NEW.lock, NEW.domain, NEW.slot, NEW.number, NEW.raised_at);
+	END IF;
+	RETURN NULL;
+END
+$body$;
+
+-- Queues the trigger, in the manner of holdfast_guard_admit.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_defer(entry "holdfast".holdfast_evict_queue) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on SET jit = off AS $body$
+DECLARE
+	place tid;
+BEGIN
+	INSERT INTO "holdfast".holdfast_evict_queue AS q VALUES (entry.*) RETURNING q.ctid INTO place;
+	DELETE FROM "holdfast".holdfast_evict_queue AS q WHERE q.ctid = place;
+END
+$body$;
+
+-- The constraint of the marks. In an UPDATE it runs after the row was locked for holdfast_gate_keep, so it
+-- sees every join. It also runs for a row that INSERT ON CONFLICT proposes and then discards.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_on_raise(its_lock text, its_domain text, its_slot bigint, its_number bigint, raised_at timestamptz) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	tag bigint := hashtextextended('"holdfast" ' || its_lock, its_slot);
+	joined bigint;
+BEGIN
+	-- Only arming drains. A restore or a template's commit can write more marks than the lock table has room for.
+	IF pg_trigger_depth() > 0 OR raised_at <= now() OR pg_try_advisory_xact_lock(tag) AND pg_try_advisory_xact_lock(tag # 1) THEN
+		tag := NULL;
+	END IF;
+	-- All rows of a slot have the same number, since each raise removes the older ones.
+	SELECT j.number INTO joined FROM "holdfast".holdfast_join_session AS j WHERE j.lock = its_lock AND j.domain = its_domain AND j.slot = its_slot;
+	IF current_setting('transaction_isolation') <> 'read committed' AND joined IS DISTINCT FROM its_number THEN
+		PERFORM "holdfast".holdfast_evict_check_snapshot(its_lock);
+	END IF;
+	IF joined < its_number OR tag IS NOT NULL THEN
+		PERFORM "holdfast".holdfast_evict_defer((its_lock, its_domain, its_slot, its_number, raised_at, tag));
+	END IF;
+	RETURN true;
+END
+$body$;
+
+-- The constraint of the gates' rows.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_on_move(its_lock text, its_domain text) RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	PERFORM "holdfast".holdfast_evict_defer((its_lock, NULL, NULL, NULL, NULL, NULL)) FROM "holdfast".holdfast_gate AS g WHERE g.lock = its_lock AND g.active NOT IN ('', its_domain);
+	RETURN true;
+END
+$body$;
+
+-- Ends the sessions that have joined this very token: those in pids, or all if it is null.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_own(token text, pids bigint[]) RETURNS void LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $body$
+	SELECT "holdfast".holdfast_evict_sessions(array_agg(j), clock_timestamp() + "holdfast".holdfast_evict_limit())
+	FROM "holdfast".holdfast_guard_parse(token) AS t JOIN "holdfast".holdfast_join_session AS j USING (lock, domain, slot, number) WHERE pids IS NULL OR j.pid = ANY (pids)
+$body$;
+
 -- Upgrades row guards whose marks were kept in the rows alone. It copies the marks to the gate's
 -- tables, where the commit check reads them, and gives the table's writers the rights for that check.
 DECLARE
@@ -1112,12 +1418,42 @@ BEGIN
 	END LOOP;
 END;
 
+-- Attaches evict.sql to the gate's tables, and lets the roles that may raise a mark use its objects.
+DECLARE
+	writer text;
+BEGIN
+	IF NOT evicts THEN
+		-- A template's commit never moves a gate, and must take no predicate lock on this table. NOT VALID
+		-- keeps the functions from running for existing rows, also when a dump is restored.
+		ALTER TABLE "holdfast".holdfast_gate DROP CONSTRAINT IF EXISTS holdfast_evict,
+			ADD CONSTRAINT holdfast_evict CHECK (pg_trigger_depth() > 0 OR lock = '' OR active = '' OR "holdfast".holdfast_evict_on_move(lock, active)) NOT VALID;
+		ALTER TABLE "holdfast".holdfast_gate_mark DROP CONSTRAINT IF EXISTS holdfast_evict,
+			ADD CONSTRAINT holdfast_evict CHECK ("holdfast".holdfast_evict_on_raise(lock, domain, slot, number, raised_at)) NOT VALID;
+		DROP TRIGGER IF EXISTS holdfast_evict ON "holdfast".holdfast_evict_queue;
+		CREATE CONSTRAINT TRIGGER holdfast_evict AFTER INSERT ON "holdfast".holdfast_evict_queue
+		DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_evict_commit();
+		ALTER TABLE "holdfast".holdfast_evict_queue ENABLE ALWAYS TRIGGER holdfast_evict;
+	END IF;
+	-- Enough to raise a mark that nobody has joined. The trigger runs with the rights of whoever queued it.
+	GRANT SELECT ON "holdfast".holdfast_join_session TO PUBLIC;
+	GRANT SELECT, INSERT ON "holdfast".holdfast_join_lock TO PUBLIC;
+	GRANT SELECT, INSERT, DELETE ON "holdfast".holdfast_evict_queue TO PUBLIC;
+	FOR writer IN SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+		FROM pg_class AS c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) AS a
+		WHERE c.oid = '"holdfast".holdfast_gate_mark'::regclass AND a.privilege_type = 'UPDATE'
+	LOOP
+		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON "holdfast".holdfast_join_session, "holdfast".holdfast_join_lock TO %s', writer);
+		EXECUTE (SELECT coalesce(string_agg(format('GRANT EXECUTE ON ROUTINE %s TO %s', p.oid::regprocedure, writer), '; '), '') FROM pg_proc AS p
+			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (added) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
+	END LOOP;
+END;
+
 EXCEPTION WHEN insufficient_privilege THEN
-	RAISE EXCEPTION 'holdfast: cannot create or upgrade the functions in schema "holdfast" (%): install once as their owner or as a superuser', SQLERRM USING ERRCODE = SQLSTATE;
+	RAISE EXCEPTION 'holdfast: cannot create or upgrade the functions in schema "holdfast" (%): install once as their owner or as a superuser%', SQLERRM, advice USING ERRCODE = SQLSTATE;
 END;
 END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
-PERFORM set_config('lock_timeout', previous_timeout, true);
+PERFORM set_config('lock_timeout', previous_timeout, true), set_config('client_min_messages', previous_messages, true);
 END
 $holdfast$;

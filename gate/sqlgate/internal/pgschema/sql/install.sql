@@ -2,37 +2,47 @@ DO $holdfast$
 -- Creates or upgrades Holdfast's PostgreSQL gate. This is one statement, and it can be repeated.
 DECLARE
 	previous_timeout text := current_setting('lock_timeout');
-	upgrading boolean := to_regclass('"holdfast".holdfast_gate') IS NOT NULL;
+	namespace oid := (SELECT oid FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"'));
+	gate_owner regrole := (SELECT relowner FROM pg_class WHERE relname = 'holdfast_gate' AND relnamespace = namespace);
+	advice text := CASE WHEN NOT pg_has_role(gate_owner, 'USAGE') THEN format(
+		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
+	previous_messages text := current_setting('client_min_messages');
+	routines name[] := '{{names}}';
+	added name[] := ARRAY(SELECT unnest(routines) EXCEPT SELECT proname FROM pg_proc WHERE pronamespace = namespace);
+	evicts boolean;
 BEGIN
-PERFORM set_config('lock_timeout', '3s', true);
+PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
 PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
 IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"')) THEN
 	CREATE SCHEMA "holdfast";
+ELSIF gate_owner IS NOT NULL AND NOT has_schema_privilege(namespace, 'USAGE') THEN
+	RAISE EXCEPTION 'holdfast: permission denied for schema "holdfast": install as its owner or as a superuser%', advice USING ERRCODE = 'insufficient_privilege';
 END IF;
 IF to_regclass('"holdfast".holdfast_gate') IS NULL THEN
 {{tables}}
 END IF;
 
 {{repair}}
+evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
-IF to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
+IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
-	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY ('{{names}}')
+	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
 ) IS DISTINCT FROM '{{checksum}}' THEN
 BEGIN
-IF upgrading AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
+IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
 END IF;
 
 {{functions}}
 {{upgrade}}
 EXCEPTION WHEN insufficient_privilege THEN
-	RAISE EXCEPTION 'holdfast: cannot create or upgrade the functions in schema "holdfast" (%): install once as their owner or as a superuser', SQLERRM USING ERRCODE = SQLSTATE;
+	RAISE EXCEPTION 'holdfast: cannot create or upgrade the functions in schema "holdfast" (%): install once as their owner or as a superuser%', SQLERRM, advice USING ERRCODE = SQLSTATE;
 END;
 END IF;
 
 PERFORM "holdfast".holdfast_guard_add_bypass(), "holdfast".holdfast_guard_save_options();
-PERFORM set_config('lock_timeout', previous_timeout, true);
+PERFORM set_config('lock_timeout', previous_timeout, true), set_config('client_min_messages', previous_messages, true);
 END
 $holdfast$;
