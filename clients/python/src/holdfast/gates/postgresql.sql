@@ -126,7 +126,7 @@ IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regc
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM 'a86ae73121d30304d3ab73ed2a0f3e3dad8191b07b5f690e7d1589beecf03195' THEN
+) IS DISTINCT FROM '74d1f80688673eba155a2c70d893e2f459cd9b52d60992cc18db1818501b6514' THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -1291,7 +1291,7 @@ BEGIN
 	LOOP
 		BEGIN
 			WHILE EXISTS (SELECT FROM pg_locks WHERE pid = older.pid AND virtualtransaction = older.id) LOOP
-				-- Signal it again, since the drain may have lacked the right, and older releases have no drain.
+				-- A second signal shows whether the drain had the right to send the first.
 				IF clock_timestamp() > signal_at THEN
 					PERFORM "holdfast".holdfast_guard_end(older.id);
 				END IF;
@@ -1331,11 +1331,10 @@ BEGIN
 	IF victims IS NOT NULL THEN
 		PERFORM "holdfast".holdfast_evict_sessions(victims, deadline);
 	END IF;
-	-- Only an arming, which has an intent, ends transactions. If another one raised the mark first,
-	-- the open transactions may be the new holder's.
+	-- If another transaction raised the mark first, the open transactions may be the new holder's.
 	IF NEW.tag IS NOT NULL THEN
-		PERFORM "holdfast".holdfast_evict_transactions(NEW.tag, deadline) FROM "holdfast".holdfast_gate_mark AS m JOIN "holdfast".holdfast_gate_intent AS i USING (lock, domain, slot)
-		WHERE i.number >= m.number AND (m.lock, m.domain, m.slot, m.number, m.raised_at) = (NEW.lock, NEW.domain, NEW.slot, NEW.number, NEW.raised_at);
+		PERFORM "holdfast".holdfast_evict_transactions(NEW.tag, deadline) FROM "holdfast".holdfast_gate_mark AS m
+		WHERE (m.lock, m.domain, m.slot, m.number, m.raised_at) = (NEW.lock, NEW.domain, NEW.slot, NEW.number, NEW.raised_at);
 	END IF;
 	RETURN NULL;
 END
@@ -1357,12 +1356,15 @@ $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_evict_on_raise(its_lock text, its_domain text, its_slot bigint, its_number bigint, raised_at timestamptz) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
-	tag bigint := hashtextextended('"holdfast" ' || its_lock, its_slot);
+	tag bigint;
 	joined bigint;
 BEGIN
-	-- Only arming drains. A restore or a template's commit can write more marks than the lock table has room for.
-	IF pg_trigger_depth() > 0 OR raised_at <= now() OR pg_try_advisory_xact_lock(tag) AND pg_try_advisory_xact_lock(tag # 1) THEN
-		tag := NULL;
+	-- Only holdfast_guard_supersede drains. It then commits, so this transaction is younger than its statement.
+	IF now() > statement_timestamp() AND pg_trigger_depth() = 0 THEN
+		tag := hashtextextended('"holdfast" ' || its_lock, its_slot);
+		IF pg_try_advisory_xact_lock(tag) AND pg_try_advisory_xact_lock(tag # 1) THEN
+			tag := NULL;
+		END IF;
 	END IF;
 	-- All rows of a slot have the same number, since each raise removes the older ones.
 	SELECT j.number INTO joined FROM "holdfast".holdfast_join_session AS j WHERE j.lock = its_lock AND j.domain = its_domain AND j.slot = its_slot;
