@@ -75,9 +75,17 @@ def test_django_runs_its_tests(project):
     assert "Ran 25 tests" in manage("test", "--noinput")
 
 
+@pytest.mark.parametrize("pooled", [False, True])
+def test_django_job_scope(project, pooled):
+    with open("settings.py", "a") as settings:
+        settings.write(f"DATABASES['default']['OPTIONS'] = dict(pool={pooled})")
+    assert "Ran 8 tests" in manage("test", "--noinput", "shop.job_checks")
+
+
 def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkeypatch):
     manage("migrate")
     manage("loaddata", "invoices")
+    manage("shell", "-c", "from shop import nightly; nightly.clear_sessions()")
     query = "SELECT id, paid, note FROM shop_invoice ORDER BY id"
     assert rows(database, query) == [(1, 0, "none"), (7, 0, "loaded")]
     with pytest.raises(psycopg.Error, match="no fencing token"):
@@ -101,6 +109,8 @@ def test_django_migrates_loads_fixtures_and_runs_tasks(project, database, monkey
         hung = hanging.get(PATIENCE, propagate=False)
         assert isinstance(hung, celery.exceptions.SoftTimeLimitExceeded)
         assert app.send_task("pay", [7], queue=queue).get(PATIENCE) == 11
+        jobs = [app.send_task("add_group", queue=queue) for _ in range(6)]
+        assert sorted(job.get(PATIENCE) for job in jobs) == list(range(6))
         lost = app.send_task("lose", queue=queue).get(PATIENCE, propagate=False)
     assert isinstance(lost, holdfast.LockLost) and lost.cause == "released"
     assert rows(database, query)[1] == (7, 11, "loaded")

@@ -90,7 +90,8 @@ class LockLost(HoldfastError):
 class Refused(HoldfastError):
     """A gate refused the token, and nothing was written.
 
-    `kind` is the reason. "stale" means that a newer holder exists.
+    `kind` is the reason. "stale" means that a newer holder exists. What a job
+    scope has committed before the refusal stays.
     """
 
     def __init__(self, kind: str, detail: str) -> None:

@@ -3,13 +3,14 @@
 import contextlib
 import functools
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 from .._grant import LockSet
 from .._runtime.time import Duration, seconds
 from ..errors import Invalid
 from ._fence import Holder, token_of
 from ._pg import errors, foreign, maintenance
+from ._pg.joiner import PostgresJoiner
 from ._pg.orms import POSTGRES
 from ._pg.schema import Schema, install_sql
 from ._pg.transaction import Transaction, carry_bare, claims_of
@@ -17,6 +18,9 @@ from ._sql import blocking
 from ._sql.block import running_on
 from ._sql.connections import Work
 from ._sql.gate import SQLGate, connection_of
+from ._sql.job import Job
+
+C = TypeVar("C")
 
 
 class PostgresGate(SQLGate):
@@ -57,6 +61,26 @@ class PostgresGate(SQLGate):
         It may be repeated, and does not commit. Execute it without parameters.
         """
         return install_sql(schema)
+
+    def job(
+        self, connection: C, grant: Holder | LockSet, *, trust_proxy: bool = False
+    ) -> Job[C]:
+        """Fence a `with` or `async with` block that manages its own transactions.
+
+        A successor ends the job's connections, and new ones are refused. The block
+        then raises `Refused`. What the job has committed before stays.
+
+        Args:
+            connection: Django's connection, or an engine, session or connection of
+                SQLAlchemy. The scope then covers every connection to that database
+                that this thread or task uses. A driver's connection covers only
+                itself. None may be in a transaction.
+            grant: A grant, a lock set or a token's text. It must be armed.
+            trust_proxy: Skip the check for a pooler. Each connection must keep one
+                server session to itself, which ends when the connection closes.
+        """
+        joiner = PostgresJoiner(self._schema.quoted, self._schema)
+        return Job(self._source, joiner, connection, grant, trust_proxy)
 
     def carry(self, cursor: Any, grant: Holder | LockSet) -> None:
         """Add the token, or all of a set's, to the transaction of a fenced block.

@@ -15,6 +15,15 @@ def pay(number):
     return int(views.pay(None, number).content)
 
 
+@app.task(name="add_group")
+def add_group():
+    from django.contrib.auth.models import Group
+    from shop.locks import job
+
+    with job("groups"):
+        return Group.objects.create(name=Group.objects.count()).name
+
+
 @app.task(name="hang", soft_time_limit=600)
 def hang():
     from django.db import connection, transaction

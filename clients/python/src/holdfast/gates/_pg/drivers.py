@@ -19,6 +19,7 @@ _STATUSES = {_IDLE: Status.ENDED, _IN_ERROR: Status.FAILED}
 
 _CANCEL_SECONDS = 5.0
 
+_HAS_WRITTEN = "SELECT pg_current_xact_id_if_assigned() IS NOT NULL"
 # Seconds since the transaction began. If it has written, since the session began.
 _AGE = """SELECT extract(epoch FROM clock_timestamp() - CASE
     WHEN pg_current_xact_id_if_assigned() IS NULL THEN now()
@@ -40,6 +41,12 @@ class _Driver(Adapter):
 
     def in_transaction(self) -> bool:
         return self.status() in (Status.OPEN, Status.FAILED)
+
+    async def may_have_written(self) -> bool:
+        if not is_busy(self._connection):
+            with contextlib.suppress(Exception):  # the transaction has failed
+                return await self.query(_HAS_WRITTEN) != (False,)
+        return True
 
 
 class Psycopg(_Driver):

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import importlib.resources
 import re
+import time
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
@@ -17,6 +18,8 @@ from . import errors
 from .drivers import server_warnings
 
 _ARM_SECONDS = 10.0
+_INDEX_BUILD = "which is building an index concurrently"
+_INDEX_POLL_SECONDS = 0.1
 # How soon a process that found an older schema notices an upgrade.
 _RECHECK_SECONDS = 60.0
 # No successor ends a transaction of holdfast_carry, so it always needs a limit.
@@ -83,11 +86,11 @@ class Schema:
 
     def __init__(self, name: str, idle_seconds: float | None) -> None:
         self._name = name
-        self._quoted = '"' + name.replace('"', '""') + '"'
+        self.quoted = '"' + name.replace('"', '""') + '"'
         self._idle = f"{round(1000 * idle_seconds)} ms" if idle_seconds else ""
         self.is_current = False  # whether holdfast_fence is known to exist
         self._recheck_at = 0.0
-        function = f"SELECT {self._quoted}.holdfast_fence($1::text::text[]"
+        function = f"SELECT {self.quoted}.holdfast_fence($1::text::text[]"
         idle = f"'{self._idle}'" if self._idle else "NULL"
         self._enter = f"{function}, NULL, {idle}), {_CONTEXT}"
         self._fence = f"{function}, $2::text, {idle})"
@@ -115,6 +118,20 @@ class Schema:
 
     async def arm(self, adapter: Adapter, token: Token) -> None:
         """Raise the mark to the token, also on the synchronous standbys."""
+        deadline = now() + _ARM_SECONDS
+        while True:
+            try:
+                return await self._arm_once(adapter, token)
+            except Refused as refused:
+                # The server cannot wait, since the build waits for older snapshots.
+                if _INDEX_BUILD not in str(refused) or now() > deadline:
+                    raise
+            if adapter.asynchronous:
+                await asyncio.sleep(_INDEX_POLL_SECONDS)
+            else:
+                time.sleep(_INDEX_POLL_SECONDS)
+
+    async def _arm_once(self, adapter: Adapter, token: Token) -> None:
         try:
             if adapter.calls_directly:
                 await _limited(adapter, lambda: self._arm(adapter, token))
@@ -139,7 +156,7 @@ class Schema:
         call = _ARM if self.is_current else _ARM_WITHOUT_GRACE
         driver = await adapter.driver()
         with server_warnings(driver) as warnings:
-            await adapter.call(call.replace("@", self._quoted), token.text)
+            await adapter.call(call.replace("@", self.quoted), token.text)
         # The older procedure can hide the warning of a cancelled wait.
         if call == _ARM and not warnings:
             return
@@ -187,7 +204,7 @@ class Schema:
 
     async def _query(self, adapter: Adapter, sql: str, *parameters: str) -> Row | None:
         try:
-            return await adapter.query(sql.replace("@", self._quoted), *parameters)
+            return await adapter.query(sql.replace("@", self.quoted), *parameters)
         except Exception as error:
             self._raise_translated(error)
             raise

@@ -85,6 +85,10 @@ class Adapter(abc.ABC):
     def status(self) -> Status:
         """Describe the transaction, as far as that is known without a query."""
 
+    async def may_have_written(self) -> bool:
+        """Report whether rolling back the open transaction could lose anything."""
+        return True
+
     def in_savepoint(self) -> bool:
         """Report whether the block is inside a nested transaction of the library."""
         return False

@@ -109,6 +109,11 @@ class Source:
                 self._pool = owner
                 self._known_asynchronous = hasattr(owner, "__aenter__")
 
+    @property
+    def is_in_test(self) -> bool:
+        """Whether `in_test` is in force."""
+        return self._test_connection is not None
+
     @contextlib.contextmanager
     def in_test(self, connection: Any) -> Iterator[None]:
         """Work inside the transaction of one connection of SQLAlchemy."""

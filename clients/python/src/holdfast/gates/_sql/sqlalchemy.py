@@ -68,6 +68,10 @@ class SQLAlchemy(Adapter):
             )
         return self._driver
 
+    def bind_and_session(self) -> tuple[Any, Any]:
+        """Return the blocking engine or connection, and the session or None."""
+        return self._bind, self._inner if self.is_session else None
+
     def in_transaction(self) -> bool:
         if self.is_session and self._inner.in_transaction():
             return True
