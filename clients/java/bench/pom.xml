@@ -11,7 +11,7 @@
   </parent>
 
   <artifactId>holdfast-bench</artifactId>
-  <description>The Java worker of bench/clients</description>
+  <description>The Java workers of bench/clients and bench/fleet</description>
 
   <properties>
     <maven.deploy.skip>true</maven.deploy.skip>
