@@ -182,10 +182,11 @@ check-without-go-lint:
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
-	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/ormtest/python bench/clients internal/compat/clients
+	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null bench/fleet
 	'$(VENV)/flake8' --max-line-length 88 clients/conformance clients/ormtest/python clients/recipetest/dynamodb.py bench/clients bench/fleet examples/python internal/compat/clients
 	'$(VENV)/mypy' --strict --ignore-missing-imports --cache-dir /dev/null clients/recipetest/dynamodb.py
+	'$(VENV)/flake8' --max-line-length 88 clients/commandtest
 	'$(VENV)/mypy' --strict --cache-dir /dev/null $(ETCD_CLIENTS)/client.py
 	'$(VENV)/flake8' --max-line-length 88 $(ETCD_CLIENTS)/client.py
 	@internal/tools/require 'make check (Java)' $(JAVA_NEEDS)
@@ -220,6 +221,18 @@ bench-overload: build ## measure holders under read floods, and expiry with 10,0
 
 bench-shards: build ## measure how fast shards move after a join or a crash, and a restart of 100 workers
 	$(GO) run ./bench/shards -holdfast $(BIN)
+
+.PHONY: bench-relay test-fence
+bench-relay: build ## measure psql with and without run --fence (3 minutes; RELAYFLAGS=-help)
+	@internal/tools/require 'make bench-relay' initdb=postgresql
+	$(GO) run ./bench/relay -holdfast $(BIN) $(RELAYFLAGS)
+
+test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL and on 18, and in over 1,000 takeovers
+	GOBIN='$(CURDIR)/bin' $(GO) install -tags postgres github.com/golang-migrate/migrate/v4/cmd/migrate@v4.19.1
+	@internal/tools/require-conda --prefix postgresql18 initdb=postgresql=18
+	$(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
+	PATH="$(CURDIR)/bin/postgresql18/bin:$$PATH" $(INTEGRATION) -count 1 ./clients/commandtest -migrate '$(CURDIR)/bin/migrate'
+	$(INTEGRATION) -count 1 -parallel 6 -run '^TestSuccessorsFenceACommand$$' ./internal/compat -command-takeovers 168
 
 bench-gates: ## measure writes with and without each gate (30 seconds)
 	@internal/tools/require 'make bench-gates' initdb=postgresql mariadbd=mariadb-server redis-server=redis-server

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // A recipeShell runs the sh blocks of the pages on jobs and pipelines unchanged.
@@ -94,7 +95,10 @@ func TestRecipeNightlyJob(t *testing.T) {
 func TestRecipeMigration(t *testing.T) {
 	t.Parallel()
 	r := newRecipeShell(t)
-	recipe := r.blocks("A migration at deploy time", 1)[0]
+	postgres, err := pgtest.Start()
+	noError(t, err)
+	t.Cleanup(func() { noError(t, postgres.Stop()) })
+	recipe := "export DATABASE_URL='" + postgres.Database(t) + "'\n" + r.blocks("A migration at deploy time", 1)[0]
 	r.sh("touch broken").expect(0)
 	r.sh(recipe).expect(1)
 	r.logged("start-shop", 0)

@@ -80,6 +80,7 @@ var allowedImports = map[string][]string{
 	"bench":              with(product, "internal/harness"),
 	"bench/clients":      with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
 	"bench/gates":        with(product, "internal/harness", "internal/testkit"),
+	"bench/relay":        {"internal/harness", "internal/testkit/pgtest"},
 	"chaos":              with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
 
 	// Test support and checks of the repository.

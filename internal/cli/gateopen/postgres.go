@@ -70,6 +70,16 @@ func openPostgres(ctx context.Context, p Config) (Gate, func(), error) {
 	return PostgresGate{g, d}, func() { d.DB.Close() }, nil
 }
 
+// OpenPostgres opens the gate in the database at p.Place. The caller closes its Database.
+func OpenPostgres(ctx context.Context, p Config) (PostgresGate, error) {
+	k, _ := kindOf("postgres")
+	g, _, err := k.openAt(ctx, p)
+	if err != nil {
+		return PostgresGate{}, err
+	}
+	return g.(PostgresGate), nil
+}
+
 // IsPostgres reports whether the flags select the kind postgres.
 func (o *Flags) IsPostgres() bool { return o.kind == "postgres" }
 

@@ -3,6 +3,7 @@ package runcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,17 +13,23 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/gateopen"
+	"holdfast/internal/cli/interrupt"
+	"holdfast/internal/cli/output"
 )
 
 // drainWait is how long arming waits for a previous holder's writes to finish.
 const drainWait = time.Minute
 
+// armPause spaces the attempts to arm a gate.
+const armPause = 200 * time.Millisecond
+
 // notStarted is the consequence of a failure to arm under run and elect.
 const notStarted = "the command was not started"
 
-// openGates opens or creates the gates of --arm, so that a mistake is reported
+// openGates opens or creates the gates of --arm and --fence, so that a mistake is reported
 // before the lock is acquired.
 func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
 	c := gateopen.Config{Lock: j.name, Slots: uint32(permits), Create: true}
@@ -36,13 +43,18 @@ func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGate
 	case f.audience != "":
 		c.Sign = func(ctx context.Context, t fence.Token) (string, error) { return j.client.Signer(f.audience)(ctx, t) }
 	}
-	if j.gates, closeGates, err = gateopen.OpenSpecs(cmd, f.arm, c); err != nil {
+	var closeArmed func()
+	if err = j.openFenced(cmd.Context(), f, c); err == nil {
+		j.gates, closeArmed, err = gateopen.OpenSpecs(cmd, f.arm, c)
+	}
+	if err != nil {
+		j.closeFenced()
 		if exit.Code(err) != exit.Usage {
 			err = exit.WithCode(exit.Failure, err)
 		}
 		return nil, fmt.Errorf("%w; nothing was acquired", err)
 	}
-	return closeGates, nil
+	return func() { closeArmed(); j.closeFenced() }, nil
 }
 
 // arm arms the gates in order. It gives up when ctx ends or the lock is lost. An
@@ -51,11 +63,50 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(lock.Context(), cancel)()
+	failed := func(flag, name string, err error) error {
+		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), consequence)
+	}
+	for _, d := range j.fenced {
+		token := lock.(*holdfast.Grant).Token()
+		err := j.armGate(ctx, d.gate, token)
+		if err == nil {
+			err = d.tryJoin(ctx, token)
+		}
+		if err != nil {
+			return failed("--fence", d.variable, err)
+		}
+	}
 	for _, g := range j.gates {
-		if err := gateopen.Arm(ctx, g.Gate, lock.(*holdfast.Grant).Token(), drainWait); err != nil {
-			err = cmp.Or(exit.Explain(context.Cause(lock.Context())), err)
-			return fmt.Errorf("--arm %s: %w; %s", g.Name, err, consequence)
+		if err := j.armGate(ctx, g.Gate, lock.(*holdfast.Grant).Token()); err != nil {
+			return failed("--arm", g.Name, err)
 		}
 	}
 	return nil
+}
+
+// armGate repeats an arming while an earlier holder's work blocks it. A concurrent index
+// build may rightly take hours, so only --wait limits the wait for one.
+func (j *job) armGate(ctx context.Context, g gateopen.Gate, token fence.Token) error {
+	start := time.Now()
+	deadline := start.Add(drainWait)
+	var announced, announcedBuild bool
+	for {
+		err := g.Arm(ctx, token)
+		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
+			return err
+		}
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild)
+		if building {
+			deadline = now.Add(drainWait)
+		}
+		if now.After(deadline) || building && !j.waitUntil.IsZero() && now.After(j.waitUntil) {
+			return err
+		}
+		blocked, ok := errors.AsType[*fence.UndrainedError](err)
+		if ok && (building && !announcedBuild || !announced && now.Sub(start) >= announceAfter) {
+			j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
+			announced, announcedBuild = true, building
+		}
+		interrupt.Sleep(ctx, armPause)
+	}
 }

@@ -45,6 +45,8 @@ type job struct {
 	label        string
 	shareSession bool
 	gates        []gateopen.Named
+	fenced       []*fencedDatabase
+	waitUntil    time.Time // the end of --wait; zero: no limit
 
 	stderr  *diag.AsyncWriter
 	renewed chan struct{}   // receives after each renewal
@@ -59,6 +61,8 @@ type jobFlags struct {
 	fencing      bool
 	arm          []string
 	audience     string
+	fence        []string
+	trustProxy   bool
 }
 
 // durationFlag adds a flag for a duration; max 0 is no limit.
@@ -75,6 +79,8 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse to use an engine that has no fencing tokens")
 	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; may be repeated")
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
+	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL database whose URL is in this environment `VARIABLE`; may be repeated")
+	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence: accept a proxy that gives each client a database session of its own")
 	remote.AddEngineFlag(cmd)
 	remote.AddServerFlags(cmd)
 }
@@ -221,7 +227,7 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 		}
 		c.Env = append(c.Env, flags.EnvSession+"="+proof)
 	}
-	end := supervise.Run(c)
+	end := j.runFenced(lock, c)
 	if len(end.Survivors) > 0 {
 		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))
 	}

@@ -66,6 +66,11 @@ ends its remaining descendants, and then releases the lock. On a terminal,
 Ctrl-C and Ctrl-Z reach CMD directly. In a systemd unit, set KillMode=mixed:
 otherwise CMD gets SIGTERM twice, from systemd and from holdfast run.
 
+--fence VARIABLE fences what CMD sends to the PostgreSQL database whose URL is in
+that environment variable; PGHOST stands for libpq's variables. CMD finds a local
+relay's address there instead. The next holder ends CMD's database sessions before
+it starts, but waits for a concurrent index build, within --wait.
+
 --arm KIND=PLACE arms a gate with the token before CMD starts, so that the
 resource refuses earlier holders. A missing gate is created. If arming fails,
 CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
@@ -110,6 +115,7 @@ func NewRun() *cobra.Command {
 		Short: "Run a command while holding a lock",
 		Long:  runHelp + runExitHelp,
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
+  holdfast run migrations --fence DATABASE_URL -- ./manage.py migrate
   holdfast run billing --once-for "$(date +%F)" --retry-failed -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())

@@ -49,6 +49,9 @@ func (f *waitFlags) check(cmd *cobra.Command) error {
 func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	a := &acquisition{runRequest: r, last: &lastRefusal{}}
 	start := time.Now()
+	if r.wait > 0 || r.acquire.Try {
+		r.waitUntil = start.Add(r.wait)
+	}
 	wait, cancel := context.WithTimeout(ctx, r.wait)
 	defer cancel()
 	retry, err := a.dialOnce(ctx)
