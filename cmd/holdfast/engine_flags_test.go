@@ -17,12 +17,13 @@ import (
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/foreign"
+	"holdfast/internal/testkit/pgtest"
 )
 
 // portableFlags take effect on other engines. The tests of foreignWorlds show that, except
 // for --health-listen, which uses no engine, and TLS, which package foreign implements.
 var portableFlags = strings.Fields(`engine ca cert key ttl grace label wait no-wait conflict-exit-code arm require-fencing
-	rest stop-on-success stop-on-failure health-listen`)
+	fence trust-proxy rest stop-on-success stop-on-failure health-listen`)
 
 // eachFlag calls f with every flag of cmd, as an argument with a valid value.
 func eachFlag(t *testing.T, cmd *cobra.Command, f func(name, arg string)) {
@@ -104,8 +105,14 @@ func flagsTakeEffect(t *testing.T, w foreignWorld) {
 	run(t, 7, env, "elect", "flags", "--stop-on-failure", "--", "sh", "-c", "exit 7")
 	if !w.fenced {
 		run(t, exit.Usage, env, "run", "flags", "--arm", "file="+gate, "--", "true").says("no fencing tokens")
+		run(t, exit.Usage, env, "run", "flags", "--fence", "URL", "--", "true").says("no fencing tokens")
 		return
 	}
+	postgres, err := pgtest.Start()
+	noError(t, err)
+	t.Cleanup(func() { noError(t, postgres.Stop()) })
+	run(t, 0, append(env, "URL="+postgres.TCP("postgres")), "run", "flags", "--fence", "URL", "--trust-proxy", "--",
+		"sh", "-c", `psql "$URL" -XAtc 'SELECT lock FROM holdfast.holdfast_join_session WHERE pid = pg_backend_pid()'`).prints("flags")
 	token := run(t, 0, env, "run", "flags", "--require-fencing", "--arm", "file="+gate, "--", "printenv", "HOLDFAST_TOKEN").stdout.String()
 	run(t, 0, nil, "gate", "show", "--lock", "flags", "--kind", "file", "--path", gate, "-o", "json").prints(strings.TrimSpace(token))
 }

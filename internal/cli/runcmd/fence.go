@@ -5,8 +5,10 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -51,6 +53,7 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 		if err != nil {
 			return exit.Usagef("--fence %s: %w", variable, err)
 		}
+		j.warnIfExpanded(variable)
 		databases = append(databases, &fencedDatabase{variable: variable, target: target, options: sqlgate.JoinOptions{TrustProxy: f.trustProxy}})
 	}
 	for _, d := range databases {
@@ -60,6 +63,14 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 		j.fenced = append(j.fenced, d)
 	}
 	return nil
+}
+
+// warnIfExpanded reports an address that the caller's shell has put into the command line.
+func (j *job) warnIfExpanded(variable string) {
+	url := os.Getenv(variable)
+	if strings.Contains(url, "://") && slices.ContainsFunc(j.argv, func(arg string) bool { return strings.Contains(arg, url) }) {
+		j.stderr.Printf(`warning: an argument has the database's direct address, which is not fenced; let the command expand it: sh -c 'PROGRAM "$%s"'`, variable)
+	}
 }
 
 func (j *job) closeFenced() {

@@ -12,7 +12,7 @@ def pause(apps: object, editor: object) -> None:
         print("awake", flush=True)
 
 
-class Migration(migrations.Migration):
+class Migration(migrations.Migration):  # type: ignore[misc]
     operations = [
         migrations.RunPython(pause),
         migrations.RunSQL("INSERT INTO item VALUES (1)"),
