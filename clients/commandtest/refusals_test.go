@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/pgtest"
 )
 
 func TestMistakesAreFoundBeforeTheLock(t *testing.T) {
@@ -45,6 +46,18 @@ func TestMistakesAreFoundBeforeTheLock(t *testing.T) {
 
 	s.setenv("DATABASE_URL=" + pooled)
 	s.fenced(psql+joined, "--trust-proxy").expect(0, "joined")
+}
+
+// A program that requires TLS must not be told that a plain connection has it.
+func TestDatabaseWithoutTLS(t *testing.T) {
+	t.Parallel()
+	plain, err := pgtest.Start()
+	check(t, err)
+	t.Cleanup(func() { check(t, plain.Stop()) })
+	s := newShop(t)
+	s.setenv("DATABASE_URL=" + plain.TCP("postgres"))
+	s.fenced(psql+joined).expect(0, "joined")
+	s.fenced("PGSSLMODE=require "+psql+joined).expect(2, "does not support SSL")
 }
 
 // Over its socket the database asks for no password, so only the relay can refuse.

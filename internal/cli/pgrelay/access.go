@@ -3,8 +3,10 @@ package pgrelay
 import (
 	"cmp"
 	"crypto/subtle"
+	"crypto/tls"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -49,6 +51,10 @@ func (t *Target) authorize(l login, secret string, ownUser func() bool) (config 
 			config.RequireAuth = cmp.Or(config.RequireAuth, "password,md5,scram-sha-256")
 		}
 		config.Password = l.password
+	}
+	if _, encrypted := l.conn.(*tls.Conn); encrypted && config.TLSConfig != nil {
+		// The program may require TLS where the address only prefers it.
+		config.Fallbacks = slices.DeleteFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil })
 	}
 	// The program sends its own settings, except those of a service, which it no longer reads.
 	if !t.usesService() {

@@ -27,7 +27,7 @@ func copyBoth(program, database net.Conn) {
 }
 
 // copyBytes hides the connections' types from io.CopyBuffer. It would use splice, which
-// needs two more descriptors for each direction and is slower for short messages.
+// needs two more descriptors for each direction.
 func copyBytes(to io.Writer, from io.Reader) {
 	_, _ = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, bufferSize))
 }

@@ -29,7 +29,7 @@ type login struct {
 var errHandshake = errors.New("a TLS handshake with the relay failed; if the command verifies certificates, move those settings from its own configuration into the variable")
 
 // readLogin reads a login, and nothing that follows it. The caller limits the time.
-func readLogin(conn net.Conn) (login, error) {
+func readLogin(conn net.Conn, offerTLS bool) (login, error) {
 	l := login{conn: conn}
 	for askedTLS, askedGSS := false, false; ; {
 		backend := pgproto3.NewBackend(byteReader{l.conn}, l.conn)
@@ -50,7 +50,11 @@ func readLogin(conn net.Conn) (login, error) {
 				return l, errors.New("repeated request for TLS")
 			}
 			askedTLS = true
-			l.conn, err = acceptTLS(conn)
+			if offerTLS {
+				l.conn, err = acceptTLS(conn)
+			} else {
+				_, err = conn.Write([]byte{'N'})
+			}
 		default:
 			if askedGSS {
 				return l, errors.New("repeated request for GSSAPI encryption")

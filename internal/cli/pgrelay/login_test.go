@@ -41,7 +41,7 @@ func startup(user, database string) *pgproto3.StartupMessage {
 func TestLoginLeavesTheFirstQuery(t *testing.T) {
 	query := &pgproto3.Query{String: "SELECT 1"}
 	input := bytes.NewReader(encode(t, &pgproto3.GSSEncRequest{}, startup("u", "shop"), &pgproto3.PasswordMessage{Password: "S"}, query))
-	l, err := readLogin(recording{input: input})
+	l, err := readLogin(recording{input: input}, true)
 	if err != nil || l.password != "S" || input.Len() != len(encode(t, query)) {
 		t.Errorf("got %+v, %v, with %d bytes left", l, err, input.Len())
 	}
@@ -61,7 +61,7 @@ func TestLoginLimits(t *testing.T) {
 		"unknown session": {encode(t, &pgproto3.CancelRequest{ProcessID: 1, SecretKey: []byte("abcd")}), time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
-			relay, err := Start(Config{Report: func(string) {}, loginTimeout: c.timeout})
+			relay, err := Start(Config{Target: new(Target), Report: func(string) {}, loginTimeout: c.timeout})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func FuzzLogin(f *testing.F) {
 	f.Add(encode(f, startup("u", "shop"), &pgproto3.FunctionCall{Arguments: [][]byte{{1}}}))
 	f.Add(encode(f, &pgproto3.CancelRequest{ProcessID: 1, SecretKey: []byte("abcd")}))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		l, err := readLogin(recording{input: bytes.NewReader(data)})
+		l, err := readLogin(recording{input: bytes.NewReader(data)}, true)
 		if err == nil && ((l.cancel == nil) == (l.startup == nil) || !bytes.Contains(data, []byte(l.password))) {
 			t.Errorf("accepted %+v", l)
 		}

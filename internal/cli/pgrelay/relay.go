@@ -119,7 +119,7 @@ func (r *Relay) accept(ctx context.Context) {
 			defer conn.Close()
 			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			_ = conn.SetDeadline(time.Now().Add(r.config.loginTimeout)) // fails only if conn is closed
-			l, err := readLogin(conn)
+			l, err := readLogin(conn, !r.config.Target.declinedTLS.Load())
 			<-logins
 			switch {
 			case errors.Is(err, errHandshake):

@@ -3,11 +3,13 @@ package pgrelay
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"maps"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -24,6 +26,8 @@ type Target struct {
 	settings map[string]string // of the relay's connections, by libpq's keywords
 	kept     []string          // the parameters that the program gets
 	config   *pgconn.Config
+	// declinedTLS says that the database was asked for TLS at the last Connect, and has none.
+	declinedTLS atomic.Bool
 }
 
 // Lookup reads a variable of this process's environment. Its errors contain no password.
@@ -89,9 +93,15 @@ func with(settings map[string]string, key, value string) map[string]string {
 // DSN returns the address at which to open the gate. It may contain a password.
 func (t *Target) DSN() string { return keywords(with(t.settings, "dbname", t.config.Database)) }
 
-// Connect logs in as the relay does for a program.
+// Connect logs in as the relay does for a program. If the database declines TLS, the relay will
+// too: a program that requires it must not be misled, and one that prefers it runs faster.
 func (t *Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
-	return connect(ctx, t.config.Copy())
+	conn, err := connect(ctx, t.config.Copy())
+	if err == nil {
+		_, encrypted := conn.Conn().(*tls.Conn)
+		t.declinedTLS.Store(t.config.TLSConfig != nil && !encrypted)
+	}
+	return conn, err
 }
 
 func (t *Target) usesService() bool {

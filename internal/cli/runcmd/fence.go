@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -96,8 +97,7 @@ func (d *fencedDatabase) open(ctx context.Context, c gateopen.Config) (err error
 	if err := d.checkInstalled(ctx); err != nil {
 		return errors.Join(err, d.gate.Database.DB.Close())
 	}
-	// The command may run for days, and its role may have a connection limit.
-	d.gate.Database.DB.SetMaxIdleConns(0)
+	d.gate.Database.DB.SetConnMaxIdleTime(time.Second) // the wait for the lock may take days
 	return nil
 }
 
@@ -141,6 +141,7 @@ coalesce(has_function_privilege(to_regproc($1), 'EXECUTE') AND has_table_privile
 
 // tryJoin checks that the command's connections will be able to join an armed token.
 func (d *fencedDatabase) tryJoin(ctx context.Context, token fence.Token) error {
+	d.gate.Database.DB.SetMaxIdleConns(0) // the role may have a connection limit
 	conn, err := d.target.Connect(ctx)
 	if err != nil {
 		return err
