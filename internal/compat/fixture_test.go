@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -29,6 +29,10 @@ const withClients release = "2db5e9a"
 
 // withJobs is the first release with the Java libraries, cluster version 7 and handle files.
 const withJobs release = "377cdad"
+
+// withMySQL is the first release with the MySQL gate, cluster version 8 and PostgreSQL's
+// fenced blocks without a guard.
+const withMySQL release = "2d2ddea"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

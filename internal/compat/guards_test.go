@@ -12,9 +12,9 @@ import (
 	"holdfast/gate/sqlgate"
 )
 
-const shopTables = `CREATE TABLE invoice (id int PRIMARY KEY, paid boolean); INSERT INTO invoice VALUES (1);
+const shopTables = `CREATE TABLE invoice (id int PRIMARY KEY, paid boolean); INSERT INTO invoice VALUES (1, NULL);
 	CREATE TABLE orders (id int PRIMARY KEY, customer_id int); INSERT INTO orders VALUES (1, 7);
-	CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (7)`
+	CREATE TABLE account (id int PRIMARY KEY, balance int); INSERT INTO account VALUES (7, NULL)`
 
 // guardedWrites has one write for each kind of PostgreSQL guard, by its lock.
 var guardedWrites = map[string]string{

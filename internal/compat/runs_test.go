@@ -28,7 +28,7 @@ func populateRuns(t *testing.T, s *server.Server, lock string) {
 	must(c.ClearRun(ctx, lock, "cleared", "operator"))(t)
 	lost := start(cluster.AcquireOptions{OnceFor: "lost"})
 	must(c.Revoke(ctx, lock, lost.Token().Number, cluster.RevokeOptions{Now: true, By: "operator"}))(t)
-	check(t, lost.Release(ctx))
+	_ = lost.Release(ctx) // it may report the loss
 
 	holder := must(cluster.Dial(ctx, s.Addr(), &cluster.Options{TTL: time.Hour, Label: "detached", Host: "host"}))(t)
 	running := must(holder.Acquire(ctx, lock+"-detached", cluster.AcquireOptions{OnceFor: "running"}))(t)

@@ -21,7 +21,7 @@ const git = (...args) => run("git", args, { cwd: repositoryDir });
 /** Returns a directory with a release's pages and its built client. */
 async function checkOut(release) {
   const tree = temporaryDirectory();
-  await git("archive", "--output", join(tree, "release.tar"), release, "clients/node", "docs/typescript*.md");
+  await git("archive", "--output", join(tree, "release.tar"), release, "clients/node", "docs/*typescript*.md");
   await run("tar", ["-xf", "release.tar"], { cwd: tree });
   symlinkSync(join(packageDir, "node_modules"), join(tree, "node_modules"));
   await run(process.execPath, ["scripts/build.mjs", "--no-types"], { cwd: join(tree, "clients/node") });
@@ -30,8 +30,9 @@ async function checkOut(release) {
 
 /** Returns a release's whole programs. The first one includes the examples that continue it. */
 function programsOf(tree) {
-  const pages = ["docs/typescript.md", "docs/typescript-orms.md", "clients/node/README.md"].map((page) => join(tree, page));
-  const [first, ...others] = pages.filter(existsSync).flatMap(examplesOf).filter((code) => code.includes("gate.transaction("));
+  const docs = existsSync(join(tree, "docs/clients")) ? "docs/clients" : "docs";
+  const pages = [`${docs}/typescript.md`, `${docs}/typescript-orms.md`, "clients/node/README.md"].map((page) => join(tree, page));
+  const [first, ...others] = pages.filter(existsSync).flatMap(examplesOf).filter((code) => code.includes("gate.transaction(") && !code.includes("MySQLGate"));
   const isWhole = (code) => code.includes("pool.end()");
   const blocks = others.filter((code) => !isWhole(code)).map((code) => `{\nconst { PostgresGate } = await import("holdfast-client");\n${code}}\n`);
   return [first.replace(/^(?=await pool\.end)/m, () => blocks.join("")), ...others.filter(isWhole)];

@@ -24,13 +24,13 @@ client = holdfast.Client(ttl=600)
 def pages(request, release, database, monkeypatch):
     """The text of the release's pages, after running their install commands."""
     archive = Path("release.tar").resolve()
-    paths = ("docs/python*.md", "clients/python")
+    paths = ("docs/*python*.md", "clients/python")
     page.run("git", "-C", REPOSITORY, "archive", "-o", archive, release, *paths)
     page.run("tar", "-xf", archive)
     package = PACKAGE if request.param == "current client" else Path("clients/python")
     monkeypatch.setenv("PYTHONPATH", str(package.resolve() / "src"))
     monkeypatch.setenv("DATABASE_URL", page.plain_url(database))
-    text = "".join(path.read_text() for path in sorted(Path("docs").iterdir()))
+    text = "".join(path.read_text() for path in sorted(Path("docs").rglob("*.md")))
     os.makedirs("shop/migrations")
     for arguments in re.findall(r"```sh\nholdfast (gate sql .*?)```", text, re.S):
         page.run("sh", "-ec", f'"$0" {arguments}', resource("BINARY"))
@@ -41,7 +41,7 @@ def blocks_of(text):
     return re.findall(r"```python\n(.*?)```", text, re.S)
 
 
-@pytest.mark.parametrize("release", ["2db5e9a", "377cdad"])
+@pytest.mark.parametrize("release", ["2db5e9a", "377cdad", "2d2ddea"])
 def test_scripts(pages, database):
     script = [b for b in blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
     page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
@@ -49,8 +49,8 @@ def test_scripts(pages, database):
     assert rows(database, query) == [(70, True), (130, True)]
 
 
-@pytest.mark.parametrize("release", ["377cdad"])
-def test_django_and_fastapi(pages, monkeypatch):
+@pytest.mark.parametrize("release", ["377cdad", "2d2ddea"])
+def test_django_and_fastapi(pages, release, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
     if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
         tests = Path("shop/tests.py").read_text()
@@ -59,9 +59,11 @@ def test_django_and_fastapi(pages, monkeypatch):
         if match := re.match(r"# (\S+\.py)\n", block):
             page.write(match[1], page.patient(block))
         elif block.startswith("def apply("):
-            with open("shop/migrations/0003_note_not_null.py", "a") as migration:
+            (path,) = Path("shop/migrations").glob("*_note_not_null.py")
+            with path.open("a") as migration:
                 migration.write(textwrap.indent(block, "    "))
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    assert "Ran 8 tests" in manage("test", "--noinput", "shop.tests.InTransaction")
+    ran = {"377cdad": "Ran 8 tests", "2d2ddea": "Ran 9 tests"}[release]
+    assert ran in manage("test", "--noinput", "shop.tests.InTransaction")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 3) == [101, 102, 103]
