@@ -20,6 +20,7 @@ import (
 // group's ID to unrelated processes.
 type guardian struct {
 	conn   *conn
+	orders *inbox
 	parent int // the wrapper
 	pgid   int // the child, and its group
 	stub   int // socket to the stub
@@ -29,6 +30,7 @@ type guardian struct {
 	drain schedule // for those that outlive the child in its group
 	stop  schedule // once the group was asked to end, whatever the lease says
 
+	mayExec   bool     // orderExec is yet to be carried out
 	execs     chan int // gets exec's error number, 0 for none; nil once it is known
 	orphaned  bool     // the wrapper is gone
 	exited    instant  // when the command exited, or 0
@@ -102,8 +104,10 @@ func (g *guardian) run() int {
 		return 1 // the stub dies with its parent
 	}
 	defer timer.close()
-	orders := make(chan order, 16)
-	go receive(g.conn.file, orders)
+	if g.orders, err = newInbox(g.conn); err != nil {
+		g.failed(err)
+		return 1
+	}
 	changes := make(chan childChange, 16)
 	go watchChild(g.pgid, changes)
 	sweep := time.NewTicker(20 * time.Millisecond)
@@ -117,13 +121,7 @@ func (g *guardian) run() int {
 			sweeps = sweep.C
 		}
 		select {
-		case o, ok := <-orders:
-			if !ok {
-				g.orphan()
-				orders = nil
-				break
-			}
-			g.handleOrder(o)
+		case <-g.orders.ready:
 		case errno := <-g.execs:
 			g.execDone(errno)
 		case c := <-changes:
@@ -138,26 +136,45 @@ func (g *guardian) run() int {
 		case <-sweeps:
 			g.sweep()
 		}
-		timer.set(g.enforce(bootNow()))
+		timer.set(g.advance())
 	}
 	if !g.orphaned {
-		for range orders { // wait for the wrapper to close the socket
-		}
+		g.orders.awaitClose()
 	}
 	return 0
+}
+
+// advance handles all waiting orders, acts on the result, and returns the next due time.
+// After a stall, the deadlines in all but the last of them may have passed.
+func (g *guardian) advance() instant {
+	now := bootNow()
+	orders, open := g.orders.take()
+	for _, o := range orders {
+		g.handleOrder(o)
+	}
+	if !open {
+		g.orphan()
+	}
+	next := g.enforce(now)
+	if g.mayExec && !g.lease.termed && !g.orphaned {
+		g.mayExec = false
+		_, _ = unix.Write(g.stub, []byte{1})
+		g.execs = make(chan int, 1)
+		go readErrno(g.stub, g.execs)
+	}
+	return next
 }
 
 func (g *guardian) handleOrder(o order) {
 	switch o.Op {
 	case orderExec:
 		g.endAll = g.endAll || o.Service
-		_, _ = unix.Write(g.stub, []byte{1})
-		g.execs = make(chan int, 1)
-		go readErrno(g.stub, g.execs)
+		g.mayExec = true
 	case orderExtend:
 		g.lease.extend(o.TermAt, o.KillAt)
 	case orderEnd:
 		g.lease.end(bootNow(), o.KillAt)
+		g.mayExec = false
 	case orderSignal:
 		g.endAll = g.endAll || IsStopSignal(syscall.Signal(o.Signal))
 		g.kill(syscall.Signal(o.Signal))

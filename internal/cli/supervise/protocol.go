@@ -84,7 +84,7 @@ func newConn(fd int) (*conn, error) {
 				if !ok {
 					return
 				}
-				_ = enc.Encode(msg) // receive notices a broken socket
+				_ = enc.Encode(msg) // the reader notices a broken socket
 			case <-l.quit:
 				return
 			}
@@ -114,11 +114,11 @@ func (l *conn) close() {
 	close(l.quit)
 }
 
-// receive decodes messages into a channel, which it closes at the end of the stream.
-func receive[T any](r io.Reader, to chan<- T) {
+// receive decodes reports into a channel, which it closes at the end of the stream.
+func receive(r io.Reader, to chan<- report) {
 	dec := json.NewDecoder(r)
 	for {
-		var msg T
+		var msg report
 		if dec.Decode(&msg) != nil {
 			close(to)
 			return

@@ -33,6 +33,7 @@ type wrapper struct {
 	unrelated []int // descendants from before the command, such as a shell's tee
 
 	pgid        int              // the command's group; 0 until it exists
+	launched    bool             // the guardian was told to start the command
 	running     bool             // exec succeeded
 	pending     []syscall.Signal // received before the command ran
 	exited      *report
@@ -91,12 +92,10 @@ func Run(cmd Command) Result {
 			lost = nil
 			w.lose(context.Cause(w.cmd.Lease.Context()))
 		case <-w.cmd.Renewed:
-			w.extend()
 		case <-refresh.C:
-			w.extend()
 		case <-timer.C:
 		}
-		timer.set(w.enforceBackup(bootNow()))
+		timer.set(w.advance())
 	}
 	w.term.TakeBack()
 	return w.result
@@ -164,7 +163,6 @@ func (w *wrapper) start() (err error) {
 	go receive(w.conn.file, w.reports)
 	w.term = tty.Open()
 	w.interactive = tty.IsTerminal(0) && tty.IsTerminal(1)
-	w.extend()
 	return nil
 }
 
@@ -197,20 +195,34 @@ func (w *wrapper) forward(s syscall.Signal) {
 	w.requestStop(s)
 }
 
-// extend sends a renewed deadline to the guardian, unless SIGTERM was sent.
-func (w *wrapper) extend() {
-	if w.termed {
-		return
+// advance acts on the present state of the lease, and returns the next due time. A timer
+// may have fired for a deadline that has moved since, so the lease is read after the clock.
+func (w *wrapper) advance() instant {
+	now := bootNow()
+	w.launch()
+	if w.launched {
+		w.extend()
 	}
+	return w.enforceBackup(now)
+}
+
+// leaseEnd returns when the lease ends without another renewal, or 0 if it has ended.
+func (w *wrapper) leaseEnd() instant {
 	now := bootNow() // read first, so that the deadline errs early
-	left := w.cmd.Lease.Deadline()
-	if left <= 0 {
-		return
+	if left := w.cmd.Lease.Deadline(); left > 0 {
+		return now + left
 	}
-	killAt := now + left
-	if killAt-w.deadline < time.Millisecond {
-		return
+	return 0
+}
+
+// extend sends a renewed deadline to the guardian, unless the command is being ended.
+func (w *wrapper) extend() {
+	if killAt := w.leaseEnd(); w.result.Lost == nil && killAt-w.deadline >= time.Millisecond {
+		w.setDeadline(killAt)
 	}
+}
+
+func (w *wrapper) setDeadline(killAt instant) {
 	w.deadline = killAt
 	w.conn.send(order{Op: orderExtend, TermAt: killAt - w.cmd.Grace, KillAt: killAt})
 	w.backup.extend(killAt-w.cmd.Grace+backupDelay, killAt)
@@ -226,7 +238,7 @@ func (w *wrapper) lose(cause error) {
 	killAt := min(now+w.cmd.Grace, max(w.deadline, now))
 	w.conn.send(order{Op: orderEnd, KillAt: killAt})
 	w.backup.end(now+backupDelay, killAt)
-	if !w.termed {
+	if w.launched && !w.termed {
 		w.cmd.Logf("%s: ending the command: SIGTERM now, SIGKILL in %v", w.cmd.Explain(cause), (killAt - now).Round(time.Millisecond))
 	}
 }
@@ -319,24 +331,6 @@ func (w *wrapper) handleReport(r report) {
 	}
 }
 
-// handleStarted lets the stub exec once everything that can terminate it is in place.
-func (w *wrapper) handleStarted(pgid int) {
-	w.pgid = pgid
-	err := w.lifeline.armWrapper(pgid)
-	if lost := cmp.Or(context.Cause(w.cmd.Lease.Context()), w.result.Lost); lost != nil {
-		w.result.Lost, err = lost, errors.New("the command was not started: "+w.cmd.Explain(lost))
-	}
-	if err != nil {
-		w.result.Err = err
-		w.conn.file.Close() // the guardian ends, and the stub with it
-		return
-	}
-	if w.interactive {
-		w.term.Give(pgid)
-	}
-	w.conn.send(order{Op: orderExec, Service: w.cmd.Service})
-}
-
 // handleStopped does job control. A command that stopped for lack of the terminal gets
 // it if possible. Otherwise the wrapper stops too, as its shell expects, and continues
 // the command when it is continued itself.
@@ -375,6 +369,9 @@ func (w *wrapper) handleStopped(s syscall.Signal) {
 
 // finish records the result after the command's group has exited.
 func (w *wrapper) finish(outside []proctable.Process) {
+	if !w.launched && w.result.Err == nil {
+		w.cancelLaunch(errStubGone)
+	}
 	w.done = true
 	w.result.Survivors = outside
 	w.result.Signal = w.stop.signal
@@ -408,7 +405,7 @@ func (w *wrapper) guardianGone(why error) {
 		return
 	}
 	if w.result.Err == nil && w.pgid == 0 {
-		w.result.Err = fmt.Errorf("the guardian process %w before it could start the command", why)
+		w.cancelLaunch(fmt.Errorf("the guardian process %w before it could start the command", why))
 	}
 	if w.result.Err == nil && !w.denied {
 		w.cmd.Logf("the guardian process (pid %d) %v; killing the command", w.guardPID, why)
