@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
@@ -64,7 +65,7 @@ func work(ctx context.Context, gate *filegate.Gate, token fence.Token) error {
 	for step := 1; step <= *steps; step++ {
 		// The process may pause here for longer than its lease. Only the gate can
 		// stop the write that follows such a pause.
-		err := gate.Do(ctx, token, func(_ context.Context, file *filegate.Update) error {
+		err := gate.Replace(ctx, token, func(_ context.Context, file io.Writer) error {
 			_, err := fmt.Fprintf(file, "step %d with token %d\n", step, token.Number)
 			return err
 		})

@@ -7,12 +7,33 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"holdfast/fence"
 )
 
-// Do replaces the guarded file unless t is stale. It
+// Replace replaces the guarded file with what fn writes, unless t is stale or fn fails. If
+// fn writes nothing, the file becomes empty. The steps and errors are those of [Gate.Do].
+//
+// If the file's group would lose rights because this user is not a member, Replace fails
+// with [fs.ErrPermission] before it calls fn.
+func (g *Gate) Replace(ctx context.Context, t fence.Token, fn func(context.Context, io.Writer) error) error {
+	if fn == nil {
+		return errors.New("filegate: Replace called with a nil function")
+	}
+	return g.Do(ctx, t, func(ctx context.Context, u *Update) error {
+		if _, err := u.Write(nil); err != nil {
+			return err
+		}
+		if u.groupLost {
+			return fmt.Errorf("gate %s: cannot keep the group of %s: %w; add this user to that group, or change the file's group", g.guard.Gate, g.base, fs.ErrPermission)
+		}
+		return fn(ctx, u)
+	})
+}
+
+// Do reads and then changes the guarded file, unless t is stale. It
 //
 //  1. arms the gate with t if necessary;
 //  2. calls fn with an Update to read the old content and write the new;
@@ -24,7 +45,7 @@ import (
 // If fn read the old content and another writer with the same token (a goroutine,
 // child process or shared holder) replaced it before step 3, the error wraps
 // [ErrChanged] and the caller may retry. This prevents lost updates. If fn writes
-// nothing, the file is unchanged.
+// nothing, the file is unchanged, so use [Gate.Replace] for content that may be empty.
 //
 // If Do fails, the file is unchanged, unless the error wraps [ErrOutcomeUnknown]. An
 // error from fn is returned unchanged. A refusal wraps [fence.ErrRefused] or
@@ -115,7 +136,7 @@ func (g *Gate) finish(ctx context.Context, p *place, t fence.Token, u *Update) e
 		if err := g.admitLast(p, t); err != nil {
 			return err
 		}
-		if err := p.checkTarget(); err != nil {
+		if err := g.checkTarget(p.parent); err != nil {
 			return fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 		}
 		if !u.unchanged() {
@@ -164,6 +185,9 @@ type Update struct {
 	remove bool
 	failed error // the first failed write
 
+	groupLost     bool  // see copyAccess
+	size, flushed int64 // bytes written, and passed to startWriteback
+
 	asked bool     // Old was called
 	old   *os.File // nil: there was none
 }
@@ -208,14 +232,48 @@ func (u *Update) Write(b []byte) (int, error) {
 		return 0, u.failed
 	}
 	if u.file == nil {
-		if u.name, u.file, u.failed = u.g.scratch(u.ctx, u.p, "data", u.g.perm); u.failed != nil {
+		if u.failed = u.stage(); u.failed != nil {
 			return 0, u.failed
 		}
 	}
 	u.g.reached(u.ctx, pointWrite)
 	n, err := u.file.Write(b)
 	u.failed = err
+	u.size += int64(n)
+	if u.size-u.flushed >= writebackBytes {
+		startWriteback(u.file, u.flushed, u.size-u.flushed)
+		u.flushed = u.size
+	}
 	return n, err
+}
+
+// writebackBytes is how much content is passed to the disk at a time, so that the disk works
+// while the rest is produced.
+const writebackBytes = 8 << 20
+
+// stage creates the new version. It starts as private, because a reader who opened it under
+// a wider mode would keep that access.
+func (u *Update) stage() (err error) {
+	perm := fs.FileMode(0o600)
+	if _, err := u.p.parent.Lstat(u.g.base); errors.Is(err, fs.ErrNotExist) {
+		perm = u.g.perm
+	}
+	if u.name, u.file, err = u.g.scratch(u.ctx, u.p, "data", perm); err != nil {
+		return err
+	}
+	return u.keepAccess()
+}
+
+// keepAccess gives the new version the access rights of the present one, if there is one.
+func (u *Update) keepAccess() error {
+	info, err := u.p.parent.Lstat(u.g.base)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && info.Mode().IsRegular() { // the last step refuses anything else
+		u.groupLost, err = copyAccess(u.file, filepath.Join(u.g.dir, u.g.base), info)
+	}
+	return err
 }
 
 // Remove marks the file for deletion, unless Write is called afterwards. The file
@@ -234,19 +292,16 @@ func (u *Update) close() bool {
 	return u.remove || u.file != nil || u.failed != nil
 }
 
-// prepare gives the new version the mode and, where that is allowed, the owner
-// of the one that it will replace, and has it on disk.
+// prepare syncs the new version, with the access rights that the file has by now.
 func (u *Update) prepare() error {
 	if u.remove {
 		return nil
 	}
-	if info, err := u.p.parent.Lstat(u.g.base); err == nil {
-		if err := u.file.Chmod(info.Mode().Perm()); err != nil {
-			return err
-		}
-		keepOwner(u.file, info)
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	if err := u.keepAccess(); err != nil {
 		return err
+	}
+	if u.groupLost {
+		u.g.log.WarnContext(u.ctx, "the file loses its group, because this user is not a member", "gate", u.g.guard.Gate, "file", u.g.base)
 	}
 	u.g.reached(u.ctx, pointSync)
 	return u.file.Sync()

@@ -2,12 +2,8 @@
 // its fencing token is lower than the highest one seen.
 //
 //	gate, err := filegate.New(ctx, filegate.Config{Path: "/srv/shop/summary.json", Lock: "invoices"})
-//	err = gate.Do(ctx, token, func(ctx context.Context, u *filegate.Update) error {
-//		old, err := u.Old()
-//		if err != nil {
-//			return err
-//		}
-//		return json.NewEncoder(u).Encode(next(old))
+//	err = gate.Replace(ctx, token, func(ctx context.Context, w io.Writer) error {
+//		return json.NewEncoder(w).Encode(summary)
 //	})
 //
 // Readers open the file normally and always see a complete version. To guard a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -31,8 +32,8 @@ func Example() {
 	newer.Number = 34
 
 	write := func(token fence.Token, text string) error {
-		return gate.Do(ctx, token, func(_ context.Context, u *filegate.Update) error {
-			_, err := fmt.Fprint(u, text)
+		return gate.Replace(ctx, token, func(_ context.Context, w io.Writer) error {
+			_, err := fmt.Fprint(w, text)
 			return err
 		})
 	}

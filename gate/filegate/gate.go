@@ -186,6 +186,7 @@ func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, 
 	}
 	defer f.Close()
 	defer p.room.Remove(name) // gone already after the rename
+	shareRecord(f)
 	g.reached(ctx, pointWrite)
 	if _, err := f.Write(r.encode()); err != nil {
 		return false, fmt.Errorf("gate %s: %w", g.guard.Gate, err)
@@ -199,8 +200,8 @@ func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, 
 		if err != nil || !os.SameFile(now, v.info) {
 			return err
 		}
-		if err := bounded.Err(); err != nil {
-			return err
+		if bounded.Err() != nil {
+			return nil // reported as undrained, so that callers try again after a slow sync
 		}
 		g.reached(ctx, pointRaise)
 		done = true
@@ -258,6 +259,7 @@ func (g *Gate) announce(ctx context.Context, p *place, t fence.Token) error {
 	}
 	defer f.Close()
 	defer p.room.Remove(name) // gone already after the rename
+	shareRecord(f)
 	if _, err := f.WriteString(t.String()); err != nil {
 		return fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}

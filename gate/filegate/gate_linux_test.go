@@ -444,3 +444,32 @@ func TestNewRace(t *testing.T) {
 		t.Errorf("the directory has %d entries, %v; want 20 folders", len(entries), err)
 	}
 }
+
+// With Do, an export without rows kept the previous content.
+func TestReplaceWithNothingEmptiesTheFile(t *testing.T) {
+	s := newShop(t)
+	nothing := func(context.Context, io.Writer) error { return nil }
+	if err := errors.Join(s.write(1, "yesterday"), s.gate.Replace(t.Context(), token(2), nothing)); err != nil {
+		t.Fatal(err)
+	}
+	if content, err := os.ReadFile(s.path); err != nil || len(content) > 0 {
+		t.Errorf("the file has %q, %v", content, err)
+	}
+	if err := s.gate.Replace(t.Context(), token(1), nothing); fence.KindOf(err) != fence.KindStale {
+		t.Errorf("an older token: %v", err)
+	}
+}
+
+// A sync that outlasted the bound gave a plain timeout, after which no caller arms again.
+func TestSlowSyncIsUndrained(t *testing.T) {
+	s := newShop(t)
+	s.gate.SetBound(time.Millisecond)
+	s.gate.SetReached(func(ctx context.Context, point string) {
+		if point == filegate.PointLocked {
+			<-ctx.Done()
+		}
+	})
+	if err := s.gate.Arm(t.Context(), token(1)); !errors.Is(err, fence.ErrUndrained) {
+		t.Errorf("got %v, want ErrUndrained", err)
+	}
+}

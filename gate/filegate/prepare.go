@@ -39,9 +39,6 @@ func (g *Gate) prepare(ctx context.Context, trust bool) error {
 		return wrap(err)
 	}
 	defer p.close()
-	if err := p.checkTarget(); err != nil {
-		return wrap(err)
-	}
 	v, err := g.load(p)
 	if err != nil {
 		return err
@@ -59,6 +56,9 @@ func (g *Gate) create(ctx context.Context) error {
 		return err
 	}
 	defer parent.Close()
+	if err := g.checkTarget(parent); err != nil {
+		return err
+	}
 	g.sweepRooms(parent)
 	for range 10 {
 		if info, err := parent.Lstat(g.room); err == nil {
@@ -96,11 +96,15 @@ func (g *Gate) createOnce(ctx context.Context, parent *os.Root) (err error) {
 	if err := lockFile(room); err != nil {
 		return fs.ErrNotExist // a sweep has it
 	}
+	if err := g.shareStateDirectory(parent, room); err != nil {
+		return err
+	}
 	f, err := parent.OpenFile(name+"/"+recordName, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+	shareRecord(f)
 	if _, err := f.Write(record{lock: g.guard.Lock}.encode()); err != nil {
 		return err
 	}
@@ -140,13 +144,13 @@ func (g *Gate) sweepRooms(parent *os.Root) {
 }
 
 // checkTarget refuses to guard what cannot be replaced by a rename.
-func (p *place) checkTarget() error {
-	info, err := p.parent.Lstat(p.g.base)
+func (g *Gate) checkTarget(parent *os.Root) error {
+	info, err := parent.Lstat(g.base)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil && !info.Mode().IsRegular() {
-		return cannot("%s is not a regular file (%s)", p.g.base, info.Mode().Type())
+		return cannot("%s is not a regular file (%s)", g.base, info.Mode().Type())
 	}
 	return err
 }
@@ -155,6 +159,9 @@ func (p *place) checkTarget() error {
 // another, and that a file can be replaced.
 func (g *Gate) probe(ctx context.Context, p *place) error {
 	name, f, err := g.scratch(ctx, p, "probe", 0o666)
+	if errors.Is(err, fs.ErrPermission) {
+		return cannot("%w; give that directory the owner, group and mode of %s", err, g.dir)
+	}
 	if err != nil {
 		return cannot("%w", err)
 	}

@@ -115,6 +115,12 @@ func (v version) close() {
 	}
 }
 
+// shareRecord lets the gate's other users read a record or an intent, whatever this
+// process's umask is. The state directory's mode decides who they are.
+func shareRecord(f *os.File) {
+	_ = f.Chmod(0o644) // a file system without modes may refuse
+}
+
 // load reads the record.
 func (g *Gate) load(p *place) (v version, err error) {
 	v.file, err = p.room.Open(recordName)

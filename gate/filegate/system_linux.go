@@ -3,12 +3,13 @@ package filegate
 import (
 	"bufio"
 	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 func supported() error { return nil }
@@ -121,16 +122,10 @@ func checkMounts(list, path string) error {
 	return nil
 }
 
-// keepOwner gives f the owner of info if it has another and that is allowed.
-func keepOwner(f *os.File, info fs.FileInfo) {
-	want, ok := info.Sys().(*syscall.Stat_t)
-	own, err := f.Stat()
-	if !ok || err != nil {
-		return
-	}
-	if have, ok := own.Sys().(*syscall.Stat_t); ok && (have.Uid != want.Uid || have.Gid != want.Gid) {
-		_ = f.Chown(int(want.Uid), int(want.Gid)) // only root may
-	}
+// startWriteback asks the kernel to begin writing a part of f to disk. It does not wait,
+// and so leaves any write error for Sync to report.
+func startWriteback(f *os.File, offset, size int64) {
+	_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE)
 }
 
 // lockHolder names the process that has the lock of f's file, or "".

@@ -22,6 +22,10 @@ func checkFileSystem(string) error { return errLinux }
 
 func checkMount(string) error { return errLinux }
 
-func keepOwner(*os.File, fs.FileInfo) {}
+func copyAccess(*os.File, string, fs.FileInfo) (bool, error) { return false, errLinux }
+
+func (g *Gate) shareStateDirectory(*os.Root, *os.File) error { return errLinux }
+
+func startWriteback(*os.File, int64, int64) {}
 
 func lockHolder(*os.File) string { return "" }

@@ -5,13 +5,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"sync"
 
 	"holdfast/fence"
 )
 
-// Do replaces the guarded object's payload unless t is stale. It
+// Replace replaces the guarded object's payload with what fn writes, unless t is stale or fn
+// fails. If fn writes nothing, the payload becomes empty. The steps and errors are those of
+// [Gate.Do].
+func (g *Gate) Replace(ctx context.Context, t fence.Token, fn func(context.Context, io.Writer) error) error {
+	if fn == nil {
+		return errors.New("s3gate: Replace called with a nil function")
+	}
+	return g.Do(ctx, t, func(ctx context.Context, u *Update) error {
+		if _, err := u.Write(nil); err != nil {
+			return err
+		}
+		return fn(ctx, u)
+	})
+}
+
+// Do reads and then changes the guarded object's payload, unless t is stale. It
 //
 //  1. arms the gate with t if necessary;
 //  2. calls fn with an Update to read the old payload and write the new;
@@ -23,7 +39,7 @@ import (
 // If fn read the old payload and another writer with the same token (a goroutine,
 // child process or shared holder) replaced it before step 3, the error wraps
 // [ErrChanged] and the caller may retry. This prevents lost updates. If fn writes
-// nothing, the payload is unchanged.
+// nothing, the payload is unchanged, so use [Gate.Replace] for content that may be empty.
 //
 // If ctx is done during step 3, Do still waits up to Config.Bound for the outcome. If
 // Do fails, the payload is unchanged, unless the error wraps [ErrOutcomeUnknown]. An

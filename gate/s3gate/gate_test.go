@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"net/http"
@@ -248,4 +249,15 @@ func TestStoreIsDown(t *testing.T) {
 	}
 	f.do.Store(nil)
 	wantPayload(t, s, "before")
+}
+
+// With Do, an export without rows kept the previous payload.
+func TestReplaceWithNothingEmptiesThePayload(t *testing.T) {
+	s := ofMinio(t, serve(t))
+	g, nothing := open(t, s), func(context.Context, io.Writer) error { return nil }
+	if err := errors.Join(put(t.Context(), g, 1, "yesterday"), g.Replace(t.Context(), token(2), nothing)); err != nil {
+		t.Fatal(err)
+	}
+	wantPayload(t, s, "")
+	wantStale(t, g.Replace(t.Context(), token(1), nothing), 1, 2)
 }

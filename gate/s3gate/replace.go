@@ -23,7 +23,8 @@ type version struct {
 func (g *Gate) open(body []byte) (envelope, error) {
 	e, err := decode(body)
 	if errors.Is(err, errNoEnvelope) {
-		return e, fmt.Errorf("%w: gate %s: object %q: %w: set Adopt (holdfast gate init --adopt) to convert it, once its readers understand envelopes", fence.ErrRecord, g.guard.Gate, g.key, err)
+		return e, fmt.Errorf("%w: gate %s: object %q: %w: a program wrote it directly, which no gate can fence. "+
+			"Adopt (holdfast gate init --adopt) puts a header into its data: use that only if every writer uses the gate and every reader skips the header", fence.ErrRecord, g.guard.Gate, g.key, err)
 	}
 	if err != nil {
 		return e, fmt.Errorf("%w: gate %s: object %q: %w", fence.ErrRecord, g.guard.Gate, g.key, err)

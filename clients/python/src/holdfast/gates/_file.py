@@ -3,8 +3,10 @@
 import contextlib
 import fcntl
 import hashlib
+import logging
 import os
 import secrets
+import sys
 import time
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from ._fence import Holder, Policy, Token, content_bytes, token_of
 
 _HEADER = "holdfast filegate 1"
 _BOUND_SECONDS = 3.0
+_ACL = "system.posix_acl_access"
 
 
 class FileGate:
@@ -33,7 +36,7 @@ class FileGate:
         self._step(token_of(grant), None)
 
     def write(self, grant: Holder, content: bytes | str) -> None:
-        """Replace the file's content, and keep its mode and owner."""
+        """Replace the file's content, and keep its access rights."""
         self._step(token_of(grant), content_bytes(content))
 
     def _step(self, token: Token, content: bytes | None) -> None:
@@ -44,14 +47,15 @@ class FileGate:
         with contextlib.ExitStack() as cleanup:
             new = None
             if content is not None:
-                like = path.stat() if path.exists() else None
+                like = path if path.exists() else None
                 new = _stage(cleanup, home, content, 0o600 if like else 0o644, like)
             parent = _open_directory(cleanup, path.parent)
             locked = _lock_directory(cleanup, home)
             lines = _read_record(home, locked)
             raised, lines = _record.advance(lines, self._policy, token, bool(new))
             if raised:
-                _stage(cleanup, home, _encode(lines), 0o666).rename(home / "record")
+                record = _stage(cleanup, home, _encode(lines), 0o644, umask=False)
+                record.rename(home / "record")  # the gate's other users read it
             os.fsync(locked)  # the mark reaches the disk before the content
             if new:
                 new.rename(path)
@@ -66,7 +70,8 @@ def _stage(
     home: Path,
     data: bytes,
     mode: int,
-    like: os.stat_result | None = None,
+    like: Path | None = None,
+    umask: bool = True,
 ) -> Path:
     """Return a synced temporary file."""
     while True:
@@ -78,13 +83,37 @@ def _stage(
         if name.exists():
             break
     if like:
-        os.fchmod(descriptor, like.st_mode & 0o777)
-        with contextlib.suppress(OSError):  # needs privileges
-            os.fchown(descriptor, like.st_uid, like.st_gid)
+        _copy_access(descriptor, like)
+    elif not umask:
+        os.fchmod(descriptor, mode)
     file.write(data)
     file.flush()
     os.fsync(descriptor)
     return name
+
+
+def _copy_access(descriptor: int, path: Path) -> None:
+    """Copy the owner, group, ACL and mode, as far as this user may."""
+    like = path.stat()
+    for owner in (like.st_uid, -1):  # only root sets the owner, a member the group
+        with contextlib.suppress(OSError):
+            os.fchown(descriptor, owner, like.st_gid)
+            break
+    mode = wanted = like.st_mode & 0o777
+    if os.fstat(descriptor).st_gid != like.st_gid:
+        mode &= 0o707 | mode << 3  # another group gets no more than everyone
+    if mode != wanted:
+        message = "%s loses its group, because this user is not a member"
+        logging.getLogger("holdfast").warning(message, path)
+    elif sys.platform == "linux":
+        try:
+            acl = os.getxattr(path, _ACL)
+        except OSError:
+            with contextlib.suppress(OSError):  # it may have inherited one
+                os.removexattr(descriptor, _ACL)
+        else:
+            os.setxattr(descriptor, _ACL, acl)
+    os.fchmod(descriptor, mode)
 
 
 def _open_directory(cleanup: contextlib.ExitStack, path: Path) -> int:
