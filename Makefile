@@ -27,7 +27,7 @@ FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOME
 export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env GOFLAGS 2>/dev/null)))
 LINK = -ldflags '-w -X main.version=$(VERSION)'
 
-.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -218,6 +218,9 @@ bin/baseline-%:
 
 bench-overload: build ## measure holders under read floods, and expiry with 10,000 connections and a paused leader
 	$(GO) run ./bench/overload -holdfast $(BIN)
+
+bench-output: build ## measure run --output of 1 GB against a synced redirect
+	$(GO) run ./bench/output -holdfast $(BIN)
 
 bench-shards: build ## measure how fast shards move after a join or a crash, and a restart of 100 workers
 	$(GO) run ./bench/shards -holdfast $(BIN)

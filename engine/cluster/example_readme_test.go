@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"log"
 
 	"holdfast"
@@ -28,8 +29,8 @@ func writeInvoice(ctx context.Context) error {
 	}
 	return client.Locker().Run(ctx, "invoices", func(ctx context.Context, g *holdfast.Grant) error {
 		fmt.Println("holding token", g.Token().Number)
-		return gate.Do(ctx, g.Token(), func(_ context.Context, u *filegate.Update) error {
-			_, err := fmt.Fprintln(u, "invoice 4711: 250 EUR")
+		return gate.Replace(ctx, g.Token(), func(_ context.Context, w io.Writer) error {
+			_, err := fmt.Fprintln(w, "invoice 4711: 250 EUR")
 			return err
 		})
 	}, holdfast.Arm(gate))

@@ -47,7 +47,7 @@ Exit codes:
 	}
 	target := gateopen.AddFlags(cmd)
 	target.Config.Create = true
-	flags.AddBool(cmd.Flags(), &target.Config.Adopt, "adopt", "s3: take over an existing object; its readers must then skip the gate's header")
+	flags.AddBool(cmd.Flags(), &target.Config.Adopt, "adopt", "s3: put the gate's header into an existing object's data; every reader must then skip it, and every writer must use the gate")
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := initGate(cmd, target); err != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"holdfast/gate/filegate"
+	"holdfast/internal/cli/output"
 )
 
 func openFile(ctx context.Context, p Config) (Gate, func(), error) {
@@ -23,9 +24,15 @@ func openFile(ctx context.Context, p Config) (Gate, func(), error) {
 	return g, func() {}, nil
 }
 
-// findFileGate looks for the gate's directory beside the file that path leads
-// to. The file itself may not exist yet.
-func findFileGate(path string) error {
+// CreateFile opens or creates the gate of a file.
+func CreateFile(ctx context.Context, path, lock string) (Named, error) {
+	g, _, err := openFile(ctx, Config{Place: path, Lock: lock, Create: true})
+	return Named{Flag: "--output", Name: output.Label("file " + path), Gate: g, place: path}, err
+}
+
+// stateDirectory returns the gate's directory beside the file that path leads
+// to. Neither needs to exist.
+func stateDirectory(path string) string {
 	const maxLinks = 40
 	dir, name := filepath.Split(path)
 	for range maxLinks {
@@ -38,7 +45,11 @@ func findFileGate(path string) error {
 		}
 		dir, name = filepath.Split(target)
 	}
-	_, err := os.Stat(dir + "." + name + ".holdfast")
+	return dir + "." + name + ".holdfast"
+}
+
+func findFileGate(path string) error {
+	_, err := os.Stat(stateDirectory(path))
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w beside %s", errNoGate, path)
 	}

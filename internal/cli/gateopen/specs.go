@@ -12,8 +12,11 @@ import (
 
 // A Named is a gate that was opened from a KIND=PLACE argument.
 type Named struct {
+	Flag string // that named it
 	Name string // for messages; omits a DSN, which may contain a password
 	Gate Gate
+
+	place string
 }
 
 // OpenSpecs opens the gates given as KIND=PLACE arguments of --arm. All settings
@@ -44,7 +47,7 @@ func OpenSpecs(cmd *cobra.Command, specs []string, p Config) (gates []Named, clo
 			closeGates()
 			return nil, nil, fmt.Errorf("--arm %s: %w", name, err)
 		}
-		gates, closers = append(gates, Named{k.label(at), g}), append(closers, closeGate)
+		gates, closers = append(gates, Named{"--arm", k.label(at), g, at}), append(closers, closeGate)
 	}
 	return gates, closeGates, nil
 }

@@ -78,7 +78,7 @@ func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error 
 	}
 	for _, g := range j.gates {
 		if err := j.armGate(ctx, g.Gate, lock.(*holdfast.Grant).Token()); err != nil {
-			return failed("--arm", g.Name, err)
+			return failed(g.Flag, g.Name, err)
 		}
 	}
 	return nil

@@ -77,7 +77,7 @@ func (f *jobFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.label, "label", "", "the holder's display name, at most 256 bytes (default: user and command)")
 	flags.AddBool(cmd.Flags(), &f.shareSession, "share-session", "give the command "+flags.EnvSession+", which lets it get its token signed (holdfast sequencer) and end the session")
 	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse to use an engine that has no fencing tokens")
-	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; may be repeated")
+	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; fences only writes through that gate; may be repeated")
 	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
 	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL database whose URL is in this environment `VARIABLE`; may be repeated")
 	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence: accept a proxy that gives each client a database session of its own")
@@ -227,6 +227,7 @@ func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 		}
 		c.Env = append(c.Env, flags.EnvSession+"="+proof)
 	}
+	defer j.watchGates(lock)()
 	end := j.runFenced(lock, c)
 	if len(end.Survivors) > 0 {
 		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))

@@ -34,6 +34,7 @@ type runRequest struct {
 	job
 	acquire cluster.AcquireOptions
 	wait    time.Duration // 0: without limit
+	output  *outputFile   // nil without --output
 
 	conflictCode int
 	abandoned    bool // a signal has ended the wait for the release
@@ -46,6 +47,7 @@ type runFlags struct {
 	onceFor                    string
 	shared, retryFailed        bool
 	limit, conflictCode        int
+	output                     []string
 }
 
 const runHelp = `Runs CMD while holding the lock NAME, and ends CMD before the lock can pass to
@@ -71,9 +73,14 @@ that environment variable; PGHOST stands for libpq's variables. CMD finds a loca
 relay's address there instead. The next holder ends CMD's database sessions before
 it starts, but waits for a concurrent index build, within --wait.
 
+--output FILE replaces FILE with CMD's standard output, if CMD exits with 0 and
+its token is still current. Otherwise, and after a stop signal, FILE keeps its
+content and the run fails. Needs Linux and a local disk.
+
 --arm KIND=PLACE arms a gate with the token before CMD starts, so that the
-resource refuses earlier holders. A missing gate is created. If arming fails,
+gate refuses earlier holders. A missing gate is created. If arming fails,
 CMD is not started. 'holdfast gate arm --help' lists the kinds and places.
+--arm alone does not fence what CMD writes directly, as with > or an S3 tool.
 
 --once-for KEY runs CMD once for each key among all hosts. Use it for scheduled
 jobs, with the date as the key. 'holdfast lock get NAME' shows the runs. CMD also
@@ -116,6 +123,7 @@ func NewRun() *cobra.Command {
 		Long:  runHelp + runExitHelp,
 		Example: `  holdfast run nightly --no-wait -- /usr/local/bin/backup --full
   holdfast run migrations --fence DATABASE_URL -- ./manage.py migrate
+  holdfast run export --output invoices.csv -- make-invoices
   holdfast run billing --once-for "$(date +%F)" --retry-failed -- sh -c 'make-invoices && send-invoices'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
@@ -129,6 +137,9 @@ func NewRun() *cobra.Command {
 				return err
 			}
 			defer closeGates()
+			if err := r.openOutput(cmd.Context(), f); err != nil {
+				return err
+			}
 			supervise.ReapIfInit()
 			return r.run(cmd.Context())
 		},
@@ -141,6 +152,7 @@ func (f *runFlags) register(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	f.jobFlags.register(cmd)
 	f.waitFlags.register(cmd)
+	fs.StringArrayVar(&f.output, "output", nil, "`file` to replace with the command's standard output, if it succeeds and its token is current")
 	flags.AddBool(fs, &f.shared, "shared", "acquire the lock in shared mode")
 	fs.Var(flags.Int(&f.limit, 1, maxLimit), "limit", "maximum number of concurrent holders, 1 to 10000; all clients must use the same value")
 	durationFlag(cmd, &f.oncePer, "once-per", time.Millisecond, maxPeriod, "minimum interval: close the lock for 0.9 of this time from the grant; for a schedule, use --once-for")
@@ -202,9 +214,9 @@ func (r *runRequest) run(ctx context.Context) error {
 		err = exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s before the command started; the lock is not held", output.SignalName(s)))
 	}
 	if err == nil {
-		end := r.execute(lock, supervise.Command{Lease: lock, Signals: signals, Env: r.describeRun(lock)})
+		end, unpublished := r.executeAndPublish(lock, supervise.Command{Lease: lock, Signals: signals, Env: r.describeRun(lock)})
 		if end.Err == nil {
-			return r.finish(lock, end, signals)
+			return cmp.Or(unpublished, r.finish(lock, end, signals))
 		}
 		if err = startError(end.Err); end.Lost != nil {
 			err = exit.WithCode(exit.Lost, err)
@@ -303,4 +315,5 @@ const runExitHelp = `Exit codes:
   126      the command is not executable; nothing was started
   127      the command was not found; nothing was started
   128+n    holdfast itself was ended by signal n before the command started
-  1        arming or something else failed before the command started`
+  1        arming or something else failed before the command started, or
+           the file of --output could not be replaced`

@@ -72,7 +72,7 @@ func (g *guardian) start(path string, argv []string, lifeline []int) error {
 		return os.NewSyscallError("socketpair", err)
 	}
 	stub := append([]string{ChildCommand, strconv.Itoa(pair[1]), strconv.Itoa(os.Getpid()), path}, argv...)
-	g.pgid, err = spawnSelf(stub, os.Environ(), helperAttr(syscall.SIGKILL), pair[1])
+	g.pgid, err = spawnSelf(stub, os.Environ(), 1, helperAttr(syscall.SIGKILL), pair[1])
 	unix.Close(pair[1])
 	if err != nil {
 		return err
@@ -154,6 +154,9 @@ func (g *guardian) advance() instant {
 	}
 	if !open {
 		g.orphan()
+	}
+	if g.exited != 0 && !g.done && !g.drain.termed && now >= g.drain.termAt {
+		g.sweep() // those that outlived the command may have exited during a stall
 	}
 	next := g.enforce(now)
 	if g.mayExec && !g.lease.termed && !g.orphaned {
@@ -307,7 +310,7 @@ func (g *guardian) sweep() {
 	g.done = true
 	g.tripwires.clear()
 	_, _ = unix.Wait4(g.pgid, nil, unix.WNOHANG, nil)
-	g.conn.send(report{Event: reportEnded, Processes: proctable.WithCommandLines(descendants())})
+	g.conn.send(report{Event: reportEnded, CutShort: g.drain.termed, Processes: proctable.WithCommandLines(descendants())})
 }
 
 // kill signals the command's group. With endAll, terminating signals also go to

@@ -41,6 +41,7 @@ type report struct {
 	Reason    string              // failed
 	Signal    int                 // stopped; exited by a signal; denied
 	Code      int                 // exited
+	CutShort  bool                // ended: see Result
 	Processes []proctable.Process // lingering: in the group; ended: outside of it
 }
 

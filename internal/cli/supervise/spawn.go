@@ -46,7 +46,7 @@ func HelperMain(args []string) (code int, ok bool) {
 
 // spawnSelf starts the running binary again. fds keep their
 // numbers: ExtraFiles would occupy 3, 4, …, which the command may need to inherit.
-func spawnSelf(argv, env []string, sys *syscall.SysProcAttr, fds ...int) (pid int, err error) {
+func spawnSelf(argv, env []string, stdout uintptr, sys *syscall.SysProcAttr, fds ...int) (pid int, err error) {
 	self, err := platform.Executable()
 	if err != nil {
 		return 0, err
@@ -56,7 +56,7 @@ func spawnSelf(argv, env []string, sys *syscall.SysProcAttr, fds ...int) (pid in
 			return 0, os.NewSyscallError("fcntl", err)
 		}
 	}
-	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{0, 1, 2}, Sys: sys}
+	attr := &syscall.ProcAttr{Env: env, Files: []uintptr{0, stdout, 2}, Sys: sys}
 	pid, _, err = syscall.StartProcess(self, append([]string{os.Args[0]}, argv...), attr)
 	for _, fd := range fds {
 		unix.CloseOnExec(fd)

@@ -47,6 +47,8 @@ type Command struct {
 	Env   []string
 	Grace time.Duration // between SIGTERM and SIGKILL
 
+	Stdout *os.File // nil: that of this process
+
 	// Service marks a command that the caller may start again. A stop signal
 	// leaves a service Grace to exit; other commands may take any time.
 	Service bool
@@ -66,6 +68,7 @@ type Result struct {
 	Code        int                 // exit code, as a shell reports it
 	Signal      syscall.Signal      // that killed it, or else the first stop signal that was forwarded; or 0
 	Interrupted bool                // ended by Ctrl-C or Ctrl-\ on the terminal
+	CutShort    bool                // processes that outlived the command had to be terminated
 	Survivors   []proctable.Process // daemons left running, or processes that could not be killed
 }
 

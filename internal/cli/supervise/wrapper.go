@@ -135,13 +135,17 @@ func (w *wrapper) start() (err error) {
 	}
 	fds := append([]int{pair[1]}, w.lifeline.guardianEnds()...)
 	argv := append([]string{GuardCommand, formatFDs(fds), w.cmd.Grace.String(), w.cmd.Path}, w.cmd.Args...)
+	stdout := uintptr(1)
+	if w.cmd.Stdout != nil {
+		stdout = w.cmd.Stdout.Fd()
+	}
 	started := make(chan int, 1)
 	w.gone = make(chan error, 4)
 	go func() {
 		// The guardian's parent-death signal, which wakes it even if it is
 		// stopped, is tied to this thread.
 		runtime.LockOSThread()
-		pid, err := spawnSelf(argv, w.cmd.Env, helperAttr(syscall.SIGCONT), fds...)
+		pid, err := spawnSelf(argv, w.cmd.Env, stdout, helperAttr(syscall.SIGCONT), fds...)
 		started <- pid
 		if err == nil {
 			err = waitFor(pid)
@@ -162,7 +166,7 @@ func (w *wrapper) start() (err error) {
 	w.reports = make(chan report, 16)
 	go receive(w.conn.file, w.reports)
 	w.term = tty.Open()
-	w.interactive = tty.IsTerminal(0) && tty.IsTerminal(1)
+	w.interactive = tty.IsTerminal(0) && tty.IsTerminal(int(stdout))
 	return nil
 }
 
@@ -327,6 +331,7 @@ func (w *wrapper) handleReport(r report) {
 			// The command exited before the guardian heard of the loss or the stop.
 			r.Processes = w.killDescendants()
 		}
+		w.result.CutShort = r.CutShort
 		w.finish(r.Processes)
 	}
 }
@@ -411,6 +416,7 @@ func (w *wrapper) guardianGone(why error) {
 		w.cmd.Logf("the guardian process (pid %d) %v; killing the command", w.guardPID, why)
 	}
 	w.killGroup(unix.SIGKILL)
+	w.result.CutShort = true
 	w.finish(w.killDescendants())
 }
 

@@ -1,0 +1,156 @@
+//go:build integration
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"holdfast/internal/cli/exit"
+	"holdfast/internal/harness/venv"
+)
+
+// oldFile returns a file with the content "old\n", in a new directory.
+func oldFile(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "invoices.csv")
+	noError(t, os.WriteFile(path, []byte("old\n"), 0o600))
+	return path
+}
+
+// wantOutput checks a file's content, and that no staged version is left.
+func wantOutput(t *testing.T, path, want string) {
+	t.Helper()
+	left, _ := filepath.Glob(filepath.Dir(path) + "/.*.holdfast/*.scratch")
+	if got, err := os.ReadFile(path); err != nil || string(got) != want || len(left) > 0 {
+		t.Errorf("the file has %d bytes, %.40q (%v), want %.40q; left behind: %q", len(got), got, err, want, left)
+	}
+}
+
+func TestRunOutput(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	const daemon = `mkfifo "$0.up"; setsid sh -c ': >"$0.up"; while [ -e "$0" ]; do sleep 1; done' "$0" 2>/dev/null `
+	for name, c := range map[string]struct {
+		script, grace, want, says string
+		code                      int
+	}{
+		"replaced":        {`cat "$0"; echo new >/dev/stdout`, "1m", "old\nnew\n", "", 0},
+		"empty":           {`true`, "1m", "", "", 0},
+		"large":           {`head -c 20000000 /dev/zero`, "1ms", strings.Repeat("\x00", 20_000_000), "", 0},
+		"background step": {`(sleep 0.1; echo new) &`, "1m", "new\n", "", 0},
+		"silent daemon":   {daemon + `>/dev/null & cat "$0.up"; echo new`, "1m", "new\n", "", 0},
+		"failed":          {`echo half; exit 3`, "1m", "old\n", "", 3},
+		"killed":          {`echo half; kill -9 $$`, "1m", "old\n", "", 137},
+		"step cut short":  {`(echo half; sleep 1000) &`, "50ms", "old\n", "were terminated", exit.Failure},
+		"writing daemon":  {daemon + `& cat "$0.up"`, "50ms", "old\n", "redirect the daemon's output", exit.Failure},
+		"gate damaged":    {`echo new; rm "${0%/*}"/.*.holdfast/record`, "1m", "old\n", "was not replaced", exit.Failure},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := oldFile(t)
+			run(t, c.code, s.on(), "run", name, "--ttl", "10m", "--grace", c.grace, "--output", path, "--", "sh", "-c", c.script, path).says(c.says)
+			wantOutput(t, path, c.want)
+		})
+	}
+}
+
+func TestRecipeOutput(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	r.sh(r.blocks("Write a file", 1)[0]).expect(0).quiet()
+	wantOutput(t, filepath.Join(r.dir, "invoices.csv"), "")
+}
+
+func TestRunOutputKeepsTheFileAfterAStopSignal(t *testing.T) {
+	t.Parallel()
+	path := oldFile(t)
+	p := start(t, dev(t).on(), "run", "l", "--output", path, "--", "sh", "-c", `trap 'exit 0' TERM; echo half; sleep 1000 & wait`).runs("sleep")
+	p.signal(syscall.SIGTERM)
+	p.expect(exit.Failure).says("was not replaced", "SIGTERM")
+	wantOutput(t, path, "old\n")
+}
+
+// The command ignores its failed writes, as many do.
+func TestRunOutputFailsOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	r.sh(`mkdir small; unshare -rm sh -ec 'mount -t tmpfs -o size=256k none small; echo old >small/f
+		holdfast run job --once-for monday --output small/f -- sh -c "head -c 9000000 /dev/zero; true" || echo "code $? $(cat small/f)"
+		holdfast lock get job
+		holdfast run job --once-for monday --retry-failed --output small/f -- echo second try; cat small/f'`).
+		expect(0).says("no space left").prints("code 1 old", `"monday" failed`, "second try")
+}
+
+// The paused job wakes after its successor has finished, and before its own supervisors.
+// The control writes the file directly, which --arm cannot fence.
+func TestPausedJobNeverOverwritesItsSuccessor(t *testing.T) {
+	t.Parallel()
+	s := dev(t)
+	for lock, c := range map[string]struct{ flag, redirect, want string }{
+		"fenced":  {"--output=", "", "successor\n"},
+		"control": {"--arm=file=", ` >"$0"`, "stale\n"},
+	} {
+		path := oldFile(t)
+		job := func(script string) []string {
+			return []string{"run", lock, "--ttl", "1h", c.flag + path, "--", "sh", "-c", script + c.redirect, path}
+		}
+		p := start(t, s.on(), job(`echo $$ >"$0.pid"; until [ -e "$0.go" ]; do sleep 0.02; done; echo stale`)...)
+		command := pidFrom(t, path+".pid")
+		p.signal(syscall.SIGSTOP)
+		run(t, 0, s.on(), "lock", "revoke", lock, "--token", s.holds(t, lock).Grant, "--now")
+		run(t, 0, s.on(), job("echo successor")...)
+		noError(t, os.WriteFile(path+".go", nil, 0o600))
+		gone(t, command)
+		p.signal(syscall.SIGCONT)
+		if lock == "fenced" {
+			p.expect(exit.Lost)
+		}
+		p.wait()
+		wantOutput(t, path, c.want)
+	}
+}
+
+func TestRunOutputRefusesBadInput(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	r.sh(`mkdir dir; mkfifo pipe; holdfast run other --output day-1 -- true; holdfast run other --output day-2 -- true`).expect(0)
+	for code, cases := range map[int]map[string]string{
+		exit.Usage: {
+			`""`: "local file", "new/": "local file", "json": "./", "-": "./", "--no-wait": "--output", "s3://bucket/key": "--output",
+			"a --output b": "once", "a --shared": "overwrite", "a --limit 2": "overwrite",
+		},
+		exit.Failure: {"dir": "not a regular file", "pipe": "not a regular file", "no/file": "must exist", "day-1": `"other"`},
+	} {
+		for args, text := range cases {
+			r.sh("holdfast run l --output " + args + " -- make-invoices").expect(code).says(text)
+		}
+	}
+	r.logged("make-invoices", 0)
+	if gates, _ := filepath.Glob(r.dir + "/.*.holdfast"); len(gates) != 2 {
+		t.Errorf("refused runs left gates behind: %q", gates)
+	}
+}
+
+func TestRunNamesWhatChangedPastItsGate(t *testing.T) {
+	t.Parallel()
+	r := newRecipeShell(t)
+	for _, script := range []string{"echo created >f", "echo appended >>f", "sed -i s/a/b/ f", "touch -d 2001-01-01 g; mv g f"} {
+		r.sh("holdfast run l --arm file=f -- sh -c '" + script + "'").expect(0).says("file f was changed without passing its gate")
+	}
+	r.sh("holdfast run l --arm file=f -- cat f").expect(0).quiet()
+	python, err := venv.Python()
+	noError(t, err)
+	r.sh("env '" + pythonPath(t) + "' holdfast run l --arm file=f -- '" + python + `' -c 'import os, holdfast.gates
+for text in "abcd": holdfast.gates.FileGate("f").write(os.environ["HOLDFAST_TOKEN"], text)'`).expect(0).quiet()
+
+	bucket, _ := drillBucket(t)
+	object := bucket + "/prices"
+	armed := "holdfast run l --arm s3=" + object + " -- curl -sS --noproxy '*' " + object
+	r.sh(armed + " -o copy").expect(0).quiet()
+	for _, upload := range []string{"copy", "f"} {
+		r.sh(armed+" -T "+upload).expect(0).says(object, "without passing its gate")
+	}
+	r.sh(armed).expect(exit.Failure).says("wrote it directly", "puts a header into its data")
+}
