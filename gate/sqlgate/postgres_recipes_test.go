@@ -87,3 +87,12 @@ func TestFencedBlockRecipe(t *testing.T) {
 		t.Errorf("the search for the cause got %v", err)
 	}
 }
+
+func TestRemovalRecipe(t *testing.T) {
+	a := installApp(shopAt(t, pgtest.Shared(t).Database(t)))
+	a.guardTable(a.config(), "counter")
+	a.guardByTemplate()
+	a.must(psql(t, a.dsn, codeBlocks(t, "postgresql", "Removing the gate", "sql")[0]))
+	a.wantValue("true", `SELECT to_regnamespace('holdfast') IS NULL`)
+	a.exec(increment + `; INSERT INTO named VALUES ('anybody')`)
+}

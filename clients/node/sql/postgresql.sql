@@ -8,7 +8,7 @@ DECLARE
 		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
 	previous_messages text := current_setting('client_min_messages');
 	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
-	added name[] := ARRAY(SELECT unnest(routines) EXCEPT SELECT proname FROM pg_proc WHERE pronamespace = namespace);
+	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	evicts boolean;
 BEGIN
 PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
@@ -1446,7 +1446,7 @@ BEGIN
 	LOOP
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON "holdfast".holdfast_join_session, "holdfast".holdfast_join_lock TO %s', writer);
 		EXECUTE (SELECT coalesce(string_agg(format('GRANT EXECUTE ON ROUTINE %s TO %s', p.oid::regprocedure, writer), '; '), '') FROM pg_proc AS p
-			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (added) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
+			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (routines) AND p.oid <> ALL (existing) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
 	END LOOP;
 END;
 

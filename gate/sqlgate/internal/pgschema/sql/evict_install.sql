@@ -24,6 +24,6 @@ BEGIN
 	LOOP
 		EXECUTE format('GRANT SELECT, INSERT, UPDATE, DELETE ON "holdfast".holdfast_join_session, "holdfast".holdfast_join_lock TO %s', writer);
 		EXECUTE (SELECT coalesce(string_agg(format('GRANT EXECUTE ON ROUTINE %s TO %s', p.oid::regprocedure, writer), '; '), '') FROM pg_proc AS p
-			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (added) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
+			WHERE p.pronamespace = to_regnamespace('"holdfast"') AND p.proname = ANY (routines) AND p.oid <> ALL (existing) AND NOT has_function_privilege('public', p.oid, 'EXECUTE'));
 	END LOOP;
 END;

@@ -8,7 +8,7 @@ DECLARE
 		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
 	previous_messages text := current_setting('client_min_messages');
 	routines name[] := '{{names}}';
-	added name[] := ARRAY(SELECT unnest(routines) EXCEPT SELECT proname FROM pg_proc WHERE pronamespace = namespace);
+	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	evicts boolean;
 BEGIN
 PERFORM set_config('lock_timeout', '3s', true), set_config('client_min_messages', 'warning', true);
