@@ -125,7 +125,6 @@ func (j *jobDatabase) writesLate(n uint64, arm func(uint64)) bool {
 		workers.Go(func() { j.work(n, step, sync.OnceFunc(joined.Done), &stop) })
 	}
 	joined.Wait()
-	time.Sleep(rand.N(10 * time.Millisecond))
 	arm(n + 1)
 	armed := j.value(data)
 	stop.Store(true)
@@ -164,7 +163,7 @@ func TestEvictionSurvivesOlderInstallers(t *testing.T) {
 		j := newJobDatabase(t, r)
 		before := j.value(functions)
 		j.install(r)
-		if r == "2d2ddea" && j.value(functions) != before {
+		if r == withMySQL && j.value(functions) != before {
 			t.Error("the release replaced functions, which only their owner may do")
 		}
 		if j.writesLate(1, j.armBy(r)) {
