@@ -25,7 +25,7 @@ import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.CsvSource;
 
 /**
  * Follows the Java and Spring guides as a new user would, in a Maven project outside the checkout.
@@ -39,6 +39,16 @@ class PageTest {
 
   private static final String JAVAC =
       "\"$JAVA_HOME/bin/javac\" -J-XX:TieredStopAtLevel=1 -proc:none -encoding UTF-8";
+
+  private static final String COMPILE_WITH_JAVAC =
+      JAVAC
+          + " -d released -cp \"$LIBRARIES:$TOOLS\""
+          + " $(find clients/java/holdfast-*/src/main -name '*.java')";
+
+  // This is slower, but later releases have optional dependencies that the examples lack.
+  private static final String COMPILE_WITH_MAVEN =
+      "mvn -B -q -f clients/java -pl holdfast-spring,holdfast-shedlock -am compile;"
+          + " mkdir released; cp -R clients/java/holdfast-*/target/classes/holdfast released";
 
   private final Map<String, String> environment = new HashMap<>();
   private Path directory;
@@ -100,21 +110,18 @@ class PageTest {
 
   /** The examples are compiled once, so this also checks binary compatibility. */
   @ParameterizedTest
-  @ValueSource(strings = "377cdad")
-  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(String commit, @TempDir Path tree)
-      throws Exception {
+  @CsvSource({"377cdad, docs/java.md", "2d2ddea, docs/clients/java.md docs/clients/spring.md"})
+  void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
+      String commit, String pages, @TempDir Path tree) throws Exception {
     environment.put("TREE", tree.toString());
     environment.put("TOOLS", System.getProperty("java.class.path"));
     shell(
         CLIENT.resolve("../.."),
-        "git archive " + commit + " docs/java.md clients/java | tar -x -C \"$TREE\"");
-    String releasedPage = Files.readString(tree.resolve("docs/java.md"));
+        "git archive " + commit + " " + pages + " clients/java | tar -x -C \"$TREE\"");
+    String releasedPage = shell(tree, "cat " + pages);
     writeExamples(releasedPage, tree);
-    shell(
-        tree,
-        JAVAC
-            + " -d released -cp \"$LIBRARIES:$TOOLS\" Examples.java"
-            + " $(find clients/java/holdfast-*/src/main -name '*.java'); mkdir examples; mv released/example examples");
+    shell(tree, commit.equals("377cdad") ? COMPILE_WITH_JAVAC : COMPILE_WITH_MAVEN);
+    shell(tree, JAVAC + " -d examples -cp \"released:$LIBRARIES:$TOOLS\" Examples.java");
     for (String classPath : List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$LIBRARIES")) {
       try (TestServer server = TestServer.start();
           TestDatabase database = TestDatabase.create()) {
