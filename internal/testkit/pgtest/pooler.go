@@ -33,6 +33,15 @@ ignore_startup_parameters = extra_float_digits`)
 	return addr
 }
 
+// SessionPooler is like TransactionPooler, but each client keeps its server connection.
+func (c *Cluster) SessionPooler(t testing.TB, role string) (addr string) {
+	t.Helper()
+	addr = port.For(t)
+	c.startPooler(t, role, fmt.Sprint(netip.MustParseAddrPort(addr).Port()), `listen_addr = 127.0.0.1
+ignore_startup_parameters = extra_float_digits`)
+	return addr
+}
+
 // startPooler returns how to reach a database through the pooler's Unix socket.
 func (c *Cluster) startPooler(t testing.TB, role, listenPort, settings string) (dsn func(database string) string) {
 	t.Helper()

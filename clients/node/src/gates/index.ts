@@ -5,6 +5,7 @@ export type { MySQLConnection, MySQLPool } from "./mysql/connections.js";
 export { MySQLGate } from "./mysql/mysql-gate.js";
 export type { PostgresGateOptions } from "./postgres/database.js";
 export { postgresInstallSql } from "./postgres/install.js";
+export type { JoinOptions, JoinableConnection } from "./postgres/join.js";
 export { OrmGate } from "./postgres/orm-gate.js";
 export type { OrmGateOptions, OrmTransaction } from "./postgres/orm-gate.js";
 export type { PostgresConnection, PostgresPool } from "./postgres/pg-connection.js";

@@ -5,6 +5,7 @@ import { type Fenced, type Gate, listOf, soleLock, tokenOf } from "../gate.js";
 import { type TransactionOptions, isolationOf } from "../sql/options.js";
 import { findClient, watchCommit } from "./commit-watch.js";
 import { Database, type PostgresGateOptions, type Query } from "./database.js";
+import { type JoinOptions, type JoinableConnection, join, leave } from "./join.js";
 import { asPgClient } from "./pg-client.js";
 import { Checkout, type PostgresConnection, type PostgresPool } from "./pg-connection.js";
 import type { ObservedPool } from "./pool.js";
@@ -42,6 +43,21 @@ export class PostgresGate<Connection extends PostgresConnection = PostgresConnec
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   arm(fenced: Fenced): Promise<void> {
     return this.#database.arm(fenced);
+  }
+
+  /**
+   * Fences everything that a connection of `pg` does from now on: a newer holder's arming ends the connection.
+   * Arm the gate first, and call this outside a transaction. If it fails, it closes the connection.
+   *
+   * @throws `RefusedError` if the token is stale or unarmed, and `InvalidError` behind a pooler.
+   */
+  join(connection: JoinableConnection, fenced: Fenced, options: JoinOptions = {}): Promise<void> {
+    return join(this.#database.statements, connection, fenced, options);
+  }
+
+  /** Undoes {@link join}, so that the connection can serve other work. If it fails, it closes the connection. */
+  leave(connection: JoinableConnection, fenced: Fenced): Promise<void> {
+    return leave(this.#database.statements, connection, fenced);
   }
 
   /**

@@ -84,6 +84,15 @@ export class Statements {
     return `CALL ${this.#schema}.holdfast_arm(${literal(token)}${hasFence ? ", '1 s'" : ""})`;
   }
 
+  /** Without the process ID of the login, the server does not look for a pooler. */
+  join(token: string, loginProcess: number | null): string {
+    return `CALL ${this.#schema}.holdfast_join(${literal(token)}, ${loginProcess ?? "NULL"})`;
+  }
+
+  leave(token: string): string {
+    return `CALL ${this.#schema}.holdfast_leave(${literal(token)})`;
+  }
+
   /** Fences a new transaction. A successor may terminate it, so no statement may follow a lost connection. */
   open(tokens: readonly string[]): string {
     return answer(`'ticket', ${this.#fenceCall(tokens, undefined)}, 'role', current_setting('role')`);

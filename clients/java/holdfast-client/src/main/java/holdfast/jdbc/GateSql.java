@@ -18,8 +18,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The statements that the gate sends to one schema. They leave no state in the session, so they
- * work through a pooler in transaction mode.
+ * The statements that the gate sends to one schema. Except for a join, they leave no state in the
+ * session, so they work through a pooler in transaction mode.
  */
 final class GateSql {
   /** The limit on the whole of arming, including waits for older commits and for standbys. */
@@ -220,6 +220,23 @@ final class GateSql {
         queueCheck(connection, token);
       }
       return TransactionInfo.read(row);
+    }
+  }
+
+  /** Without the process ID of the login, the server does not look for a pooler. */
+  void join(Connection connection, String token, @Nullable String loginProcess)
+      throws SQLException {
+    call(connection, "CALL {schema}.holdfast_join(?::text, ?::text::bigint)", token, loginProcess);
+  }
+
+  void leave(Connection connection, String token) throws SQLException {
+    call(connection, "CALL {schema}.holdfast_leave(?::text)", token);
+  }
+
+  private void call(Connection connection, String template, @Nullable String... parameters)
+      throws SQLException {
+    try (PreparedStatement call = prepare(connection, template, parameters)) {
+      call.execute();
     }
   }
 

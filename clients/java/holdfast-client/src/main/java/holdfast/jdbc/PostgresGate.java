@@ -132,6 +132,33 @@ public final class PostgresGate extends JdbcGate implements Gate {
     return new TransactionFence(new PostgresFence(this, connection, transaction, grantsOf(held)));
   }
 
+  /**
+   * Fences everything that the connection does from now on: a newer holder's arming ends the
+   * connection. Arm the gate first. If this fails, it closes the connection.
+   *
+   * @throws RefusedException if the token is stale or not armed
+   * @throws InvalidException behind a pooler, or if the connection is not in autocommit mode
+   */
+  public void join(Connection connection, Grant grant) throws SQLException {
+    PostgresJoin.join(sql, connection, grant, /* trustProxy= */ false);
+  }
+
+  /**
+   * Like {@link #join}, through a proxy that hides the server's process ID. The proxy must keep one
+   * server connection for each client, and close both together.
+   */
+  public void joinThroughProxy(Connection connection, Grant grant) throws SQLException {
+    PostgresJoin.join(sql, connection, grant, /* trustProxy= */ true);
+  }
+
+  /**
+   * Undoes {@link #join}, so that the connection can serve other work. It must be in autocommit
+   * mode. If this fails, it closes the connection, also for its pool.
+   */
+  public void leave(Connection connection, Grant grant) throws SQLException {
+    PostgresJoin.leave(sql, connection, grant);
+  }
+
   GateSql sql() {
     return sql;
   }
