@@ -13,8 +13,8 @@ import (
 // SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
 var mysqlScheme = regexp.MustCompile(`(?i)^(mysql2?|mariadb)(\+\w+)?:`)
 
-// tlsBySSLMode translates MySQL's modes. The driver has none that checks only the authority.
-var tlsBySSLMode = map[string]string{"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_IDENTITY": "true"}
+// tlsBySSLMode translates MySQL's modes.
+var tlsBySSLMode = map[string]string{"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": verifyCA, "VERIFY_IDENTITY": "true"}
 
 // IsMySQL reports whether dsn is a URL of MySQL or MariaDB.
 func IsMySQL(dsn string) bool { return mysqlScheme.MatchString(dsn) }
@@ -32,10 +32,14 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 	c := mysql.NewConfig()
 	c.User, c.Net, c.Addr, c.DBName = u.User.Username(), "tcp", u.Host, strings.TrimPrefix(u.Path, "/")
 	c.Passwd, _ = u.User.Password()
+	var caFile string
 	for name, values := range u.Query() {
-		if err := setOption(c, name, values[0]); err != nil {
+		if err := setOption(c, &caFile, name, values[0]); err != nil {
 			return nil, fmt.Errorf("mysql://…?%s: %w", name, err)
 		}
+	}
+	if err := trustAuthority(c, caFile); err != nil {
+		return nil, fmt.Errorf("mysql://…?ssl-ca: %w", err)
 	}
 	// This adds the driver's own checks and its default port.
 	parsed, err := mysql.ParseDSN(c.FormatDSN())
@@ -47,23 +51,28 @@ func ParseMariaDB(dsn string) (*mysql.Config, error) {
 }
 
 // setOption refuses an unknown option, because it may be another driver's demand for TLS.
-func setOption(c *mysql.Config, name, value string) error {
+func setOption(c *mysql.Config, caFile *string, name, value string) error {
 	switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)) {
 	case "tls":
 		return setTLS(c, value)
 	case "sslmode":
 		tls, ok := tlsBySSLMode[strings.ToUpper(value)]
 		if !ok {
-			return errors.New("want DISABLED, PREFERRED, REQUIRED or VERIFY_IDENTITY")
+			return errors.New("want DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY")
 		}
 		return setTLS(c, tls)
+	case "sslca":
+		if value == "" {
+			return errors.New("want the path of a PEM file")
+		}
+		*caFile = value
 	case "socket", "socketpath", "unixsocket":
 		c.Net, c.Addr = "unix", value
 	case "allowpublickeyretrieval", "characterencoding", "charset", "collation", "connectionlimit", "connecttimeout",
 		"encoding", "parsetime", "pool", "pooltimeout", "reconnect", "servertimezone", "timezone", "useunicode":
 		// These concern only the application's own connections.
 	default:
-		return errors.New("remove this option: want only tls (true or skip-verify), ssl-mode and socket (a path)")
+		return errors.New("remove this option: want only tls (true or skip-verify), ssl-mode, ssl-ca and socket (a path)")
 	}
 	return nil
 }
