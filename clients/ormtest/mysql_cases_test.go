@@ -30,6 +30,7 @@ var (
 	truncate  = statement("TRUNCATE scratch")
 
 	ended        = fails("transaction", "aborted", "usage")
+	partial      = fails("stays", "usage") // a refusal would promise that nothing was written
 	endedOrStale = fails("transaction|stale|newer", "aborted", "usage", "stale")
 	// An ORM that has seen the failure may raise its own error at the next statement.
 	endedInORM = fails("transaction|stale|newer|savepoint|deadlock", "aborted", "usage", "stale", "other")
@@ -129,7 +130,7 @@ var endedTransactionCases = []mysqlCase{
 	},
 	{
 		name: "deadlock in a batch", steps: []step{plain("a"), pause, batch(insert("b"), insert("c"))},
-		meanwhile: (*mysqlTrial).lockRows, resumed: deadlockTakeover, want: fails("deadlock|stale|newer", "other", "aborted", "stale"),
+		meanwhile: (*mysqlTrial).lockRows, resumed: deadlockTakeover, want: fails("deadlock|stale|newer", "other", "aborted", "stale", "usage"),
 	},
 	{
 		name: "caught deadlock in a batch", steps: []step{plain("a"), pause, try(batch(insert("b"), insert("c")))},
@@ -148,7 +149,11 @@ var endedTransactionCases = []mysqlCase{
 	// The row "a" commits while the token is current.
 	{
 		name:  "truncate, then a takeover",
-		steps: []step{plain("a"), truncate, pause, plain("b")}, meanwhile: (*mysqlTrial).supersede, want: endedOrStale.leaving("a"),
+		steps: []step{plain("a"), truncate, pause, plain("b")}, meanwhile: (*mysqlTrial).supersede, want: partial.leaving("a"),
+	},
+	{
+		name: "nested transaction across a takeover", meanwhile: (*mysqlTrial).supersede, want: partial.leaving("a"),
+		steps: []step{plain("a"), statement("BEGIN"), pause, insert("b"), statement("COMMIT")},
 	},
 	{name: "block commits", steps: []step{plain("a"), statement("COMMIT"), plain("b")}, want: ended.leaving("a")},
 	{name: "block begins", steps: []step{plain("a"), statement("BEGIN"), plain("b")}, want: ended.leaving("a")},
@@ -180,7 +185,7 @@ func refused(cause string) outcome { return fails(cause, "usage", "aborted", "ot
 
 var dropSeal = asAdmin("DROP PROCEDURE holdfast_seal")
 
-// refusalCases have a server, an installation or a user that cannot fence.
+// refusalCases have a server, an installation or a user that cannot fence, or only seems so.
 var refusalCases = []mysqlCase{
 	{name: "arming", databases: []string{notInstalled}, prepare: (*mysqlTrial).acquireOnly, command: "arm", want: refused("install")},
 	{name: "block", databases: []string{notInstalled}, prepare: (*mysqlTrial).acquireOnly, steps: []step{pause}, want: refused("install")},
@@ -197,8 +202,12 @@ var refusalCases = []mysqlCase{
 		steps: []step{plain("a")}, afterwards: (*mysqlTrial).reinstall, want: refused("install"),
 	},
 	{
-		name: "table without transactions", prepare: inOrder((*mysqlTrial).acquireOnly, asAdmin("CREATE TABLE unfit (id int) ENGINE=MyISAM")),
-		command: "arm", afterwards: asAdmin("DROP TABLE unfit"), want: refused("unfit"),
+		name: "table without transactions", prepare: inOrder(asAdmin("CREATE TABLE cache (id int) ENGINE=MEMORY"), (*mysqlTrial).acquireAndArm),
+		steps: []step{plain("a")}, afterwards: asAdmin("DROP TABLE cache"), want: committed("a"),
+	},
+	{
+		name: "outdated gate", prepare: inOrder((*mysqlTrial).acquireAndArm, asAdmin("DROP PROCEDURE holdfast_enter")),
+		steps: []step{plain("a")}, afterwards: (*mysqlTrial).reinstall, want: committed("a"),
 	},
 }
 

@@ -168,7 +168,8 @@ func (t *mysqlTrial) expect(got answer, want outcome) {
 // poolSettings has the runner commit its session's settings without the gate. It does
 // so for each connection of the pool, since a pool may hand them out in turn.
 func (t *mysqlTrial) poolSettings() string {
-	const insert = "INSERT INTO plain VALUES (CONCAT_WS(',', %d, @@autocommit, @@innodb_lock_wait_timeout, @@wait_timeout, CRC32(@@sql_mode)))"
+	const insert = "INSERT INTO plain VALUES (CONCAT_WS(',', %d, @@autocommit, @@innodb_lock_wait_timeout, @@wait_timeout, CRC32(@@sql_mode), " +
+		"@@lock_wait_timeout, IS_FREE_LOCK(CONCAT('holdfast block ', CONNECTION_ID()))))"
 	for i := range 2 {
 		t.runner.require(t.T, command{Do: "unfenced", Database: t.databaseName, Steps: []step{statement(fmt.Sprintf(insert, i))}})
 	}

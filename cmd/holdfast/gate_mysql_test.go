@@ -3,14 +3,17 @@
 package main
 
 import (
+	"crypto/x509"
 	"fmt"
 	"os"
 	"path"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/pki"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/testutil"
 )
@@ -72,4 +75,52 @@ CREATE USER %[1]s; GRANT SELECT, INSERT, UPDATE, DELETE, EXECUTE ON %[1]s.* TO %
 	} {
 		wantGate(t, exit.Usage, want, place, strings.Fields(args)...)
 	}
+}
+
+func TestGateMySQLInstall(t *testing.T) {
+	t.Parallel()
+	for _, server := range []*mariatest.Server{mariatest.SharedMySQL(t), mariatest.Shared(t)} {
+		name := path.Base(server.Database(t))
+		place := []string{"--kind", "mysql", "--dsn", server.URL(name)}
+		db := testutil.OpenDB(t, "mysql", server.DSN(name)+"?multiStatements=true")
+		testutil.Must(db.Exec(`CREATE TABLE invoice (id int); CREATE TABLE cache (id int) ENGINE=MEMORY`))(t)
+
+		// golang-migrate sends a file as one query, and the server does not know DELIMITER.
+		_, script, _ := execute("gate", "sql", "install", "--kind", "mysql", "--print", "--no-delimiter", "--table", "invoice", "--lock", "invoices")
+		testutil.Must(db.Exec(script))(t)
+		if _, err := db.Exec(`INSERT INTO invoice VALUES (1)`); !strings.Contains(fmt.Sprint(err), "ZHF10") {
+			t.Errorf("a write without a token: got %v, want ZHF10", err)
+		}
+		wantGate(t, exit.Usage, "needs --print", place, "sql", "install", "--no-delimiter")
+
+		arm := append([]string{"gate", "arm", "--token", gateToken("invoices", 1).String()}, place...)
+		testutil.Must(db.Exec(`DROP PROCEDURE holdfast_require_current`))(t)
+		run(t, exit.OK, nil, arm...).says("the gate is outdated")
+		wantGate(t, exit.OK, "cannot roll back its writes to cache (MEMORY)", place, "init", "--lock", "invoices")
+		if said := run(t, exit.OK, nil, arm...).stderr.String(); strings.Contains(said, "outdated") {
+			t.Errorf("after the install: %s", said)
+		}
+	}
+}
+
+func TestGateMySQLVerifiesTheAuthority(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write := func(name string, data []byte) string {
+		testutil.Check(t, os.WriteFile(path.Join(dir, name), data, 0o600))
+		return path.Join(dir, name)
+	}
+	ca, other := testutil.Must(pki.NewCA("shop"))(t), testutil.Must(pki.NewCA("other"))(t)
+	pair := testutil.Must(ca.Issue(x509.Certificate{DNSNames: []string{"db"}, NotAfter: time.Now().Add(time.Hour)}))(t)
+	trusted := "ssl-ca=" + write("ca", ca.CertPEM)
+	server := testutil.Must(mariatest.StartMySQL("--tls-version=TLSv1.3", "--require-secure-transport", "--"+trusted,
+		"--ssl-cert="+write("cert", pair.CertPEM), "--ssl-key="+write("key", pair.KeyPEM)))(t)
+	defer server.Stop()
+	install := func(code int, text, options string) {
+		t.Helper()
+		wantGate(t, code, text, nil, "sql", "install", "--dsn", server.URL("test")+"?"+options)
+	}
+	install(exit.OK, "is ready", trusted+"&ssl-mode=VERIFY_CA")
+	install(exit.Failure, "cannot validate certificate for 127.0.0.1", trusted+"&ssl-mode=VERIFY_IDENTITY")
+	install(exit.Failure, "unknown authority", "ssl-ca="+write("other", other.CertPEM))
 }

@@ -17,10 +17,10 @@ import (
 type MySQL struct{ gate *mysql.Gate }
 
 // NewMySQL opens the gate for c.Lock in the database that the DSN names, and runs
-// [InstallMySQL] if a procedure is missing.
+// [InstallMySQL] if a procedure is missing. It logs a warning if the gate is outdated.
 //
 // The error wraps [ErrCannotFence] for a missing right, a replica, a cluster with several
-// primaries, statement-based replication, non-transactional tables or non-durable commits.
+// primaries, statement-based replication or non-durable commits.
 // It wraps [fence.ErrMalformed] if c is invalid, and [fence.ErrRecord] if the gate's tables
 // have been altered. A database whose active domain differs from c.Domain is rejected.
 //
@@ -55,12 +55,13 @@ func (g *MySQL) Refusals() map[fence.Kind]uint64 { return g.gate.Refusals() }
 // disk, and no write with a lower token can still take effect. Arm before reading, or
 // a stale holder could write between your read and your write.
 //
-// Arm gives the open transactions of older tokens one second to finish, and then kills
-// their connections. For that it needs their database user or CONNECTION_ADMIN.
+// Arm gives the blocks and joined connections of older tokens one second to finish, and then
+// kills them. For that it needs their database user or CONNECTION_ADMIN.
 //
 // A refusal wraps [fence.ErrRefused] or [fence.ErrMalformed]. If an older transaction
 // outlasts Config.Bound, or ctx is done first, the error wraps [fence.ErrUndrained] and
 // names the connection if possible. The last attempt may end five seconds after Bound.
+// If Bound is unset, only ctx limits the wait for a rollback, a backup or a definer's routine.
 func (g *MySQL) Arm(ctx context.Context, t fence.Token) error { return g.gate.Arm(ctx, t) }
 
 // Show returns the gate's marks, the time each was last raised (by the clock of the
@@ -83,7 +84,8 @@ func (g *MySQL) Move(ctx context.Context, m fence.Move) error { return g.gate.Mo
 //
 // fn must finish using tx before it returns, and write only to InnoDB tables. It must not
 // ignore a deadlock, commit, roll back, or run a statement that commits implicitly, such as
-// TRUNCATE or CREATE TABLE. Do then fails with [ErrTransaction], but what fn committed stays.
+// TRUNCATE or CREATE TABLE. Do then fails with [ErrTransaction], and what fn committed before
+// any takeover stays. Use [MySQL.Join] for such work.
 // After any other failure nothing was written, unless the error wraps [ErrOutcomeUnknown].
 //
 // An error from fn is returned unchanged, unless it is a deadlock, a lock timeout or the
@@ -100,4 +102,20 @@ func (g *MySQL) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn f
 // it releases them all. After an error from Carry, the transaction cannot commit.
 func (g *MySQL) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	return g.gate.Carry(ctx, tx, t)
+}
+
+// Join fences everything that conn does until [MySQL.Leave], in any number of transactions:
+// arming a newer token kills the connection first. What it committed before that stays.
+//
+// Arm the gate with t first. conn must use the gate's database, and not be in a transaction.
+// Guarded tables still need [MySQL.Do]. After an error, conn is closed.
+func (g *MySQL) Join(ctx context.Context, conn *sql.Conn, t fence.Token) error {
+	return g.gate.Join(ctx, conn, t)
+}
+
+// Leave undoes one [MySQL.Join]. Call it outside a transaction, before conn returns to its pool.
+// It fails and closes conn unless the connection was fenced all the time. After a takeover,
+// the error is a [*fence.StaleError].
+func (g *MySQL) Leave(ctx context.Context, conn *sql.Conn, t fence.Token) error {
+	return g.gate.Leave(ctx, conn, t)
 }

@@ -7,9 +7,10 @@ import (
 	"holdfast/gate/sqlgate/internal/mysql"
 )
 
-// InstallMySQL creates the tables and procedures of the [MySQL] gate in the database that
+// InstallMySQL creates or upgrades the tables and procedures of the [MySQL] gate in the database that
 // the DSN names. Afterwards any client can fence its transactions with any lock. It keeps
-// existing marks, and may be repeated while holders write. The error wraps [ErrCannotFence]
+// existing marks and a newer release's procedures, and may be repeated while holders write.
+// The error wraps [ErrCannotFence]
 // if the server cannot fence or a right is missing; see docs/gates/mysql.md.
 func InstallMySQL(ctx context.Context, db *sql.DB) error { return mysql.Install(ctx, db) }
 

@@ -55,10 +55,9 @@ func TestMySQLRefusesBeforeAnyWrite(t *testing.T) {
 		s.wantCannotFence(s.tryGate(s.pool(s.name, loopback(s.server.Port()), "autocommit=0"), 1), "autocommit")
 		s.wantCannotFence(s.tryGate(openMaria(s.T, s.server.DSN("")), 1), "name the database")
 
-		s.exec(`CREATE TABLE größe (i int) ENGINE=MyISAM`)
-		s.wantCannotFence(s.tryBlock(s.gate, 1), "größe uses MyISAM")
-		s.wantCannotFence(sqlgate.InstallMySQL(s.Context(), s.admin), "MyISAM")
-		s.exec(`DROP TABLE größe`)
+		s.exec(`ALTER TABLE holdfast_gate_seat ENGINE=MyISAM`)
+		s.wantCannotFence(sqlgate.InstallMySQL(s.Context(), s.admin), "InnoDB")
+		s.exec(`ALTER TABLE holdfast_gate_seat ENGINE=InnoDB`)
 
 		// A procedure that disappears after the arming also stops a caller that ignores errors.
 		c := s.session(callArm(token(1)))
@@ -145,8 +144,20 @@ func TestMySQLReplicationAndRestart(t *testing.T) {
 			s.wantCannotFence(s.gate.Arm(t.Context(), token(3)), c.cause)
 			s.exec(`SET GLOBAL ` + c.name + ` = ` + c.good)
 		}
+		s.checkAcceptedRisk()
 		s.checkRestart()
 	})
+}
+
+func (s *mysqlShop) checkAcceptedRisk() {
+	s.exec(`SET GLOBAL innodb_flush_log_at_trx_commit = 2, GLOBAL sync_binlog = 0`)
+	s.wantCannotFence(sqlgate.InstallMySQL(s.Context(), s.admin), "holdfast_accept_lost_commits")
+	s.exec(codeBlocks(s.T, "mysql", "Install", "sql")[1])
+	s.must(sqlgate.InstallMySQL(s.Context(), s.admin))
+	s.must(s.do(s.open("risk"), 1))
+	s.exec(`SET GLOBAL innodb_flush_log_at_trx_commit = 0`)
+	s.wantCannotFence(s.tryBlock(s.gate, 2), "innodb_flush_log_at_trx_commit")
+	s.exec(`SET GLOBAL innodb_flush_log_at_trx_commit = 1, GLOBAL sync_binlog = 1`)
 }
 
 func (s *mysqlShop) checkReplica(f flavour, server *mariatest.Server) {

@@ -5,7 +5,7 @@ import { symlinkSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, beforeEach, test } from "node:test";
-import { MySQLGate, refusalOf } from "holdfast-client";
+import { MySQLGate, OrmGate, refusalOf } from "holdfast-client";
 import { startMySQL } from "./support/mysql.mjs";
 import { installOrms, ormDir } from "./support/orms.mjs";
 import { packageDir, patienceMs, until } from "./support/processes.mjs";
@@ -70,6 +70,7 @@ test("wrong arguments are refused", async (t) => {
 test("the isolation level lasts for one block, and the session keeps its settings", async (t) => {
   const { pool, fenced } = await setUp(t);
   const readAfterInsert = (id) => async (tx) => {
+    await tx.query("SELECT id FROM item");
     await admin.query(insertion(id));
     return (await tx.query("SELECT id FROM item WHERE id = ?", [id]))[0].length;
   };
@@ -98,6 +99,16 @@ test("the callback cannot end the transaction or release its connection", async 
   mistakes.push((tx) => tx.connection.release(), (tx) => tx.query("DO ?", [1], () => {}));
   for (const mistake of mistakes) await assert.rejects(fenced((tx) => tx.query(insertion(1)).then(() => mistake(tx))), { code: "invalid" });
   assert.deepEqual(await ids(), []);
+});
+
+test("Drizzle's nested transaction cannot commit after a takeover", async (t) => {
+  const { gate, client, grant } = await setUp(t);
+  const work = async (tx) => {
+    await tx.query(insertion(1));
+    await load("drizzle-orm/mysql2").drizzle(tx).transaction((inner) => supersede(client, grant).then(() => inner.execute(insertion(2))));
+  };
+  await assert.rejects(gate.transaction(grant.token, work), { code: "invalid", message: /stays/ });
+  assert.deepEqual(await ids(), [1]);
 });
 
 test("nothing that the callback kept can write after the block", async (t) => {
@@ -178,26 +189,36 @@ test("the page's examples run", async () => {
   await database.install("--table", "invoice", "--lock", "invoices");
   const withKnex = `import createKnex from "knex";
     const knex = createKnex({ client: "mysql2", connection: process.env.DATABASE_URL });
-    ${program.replace(/^await client.*^\);$/ms, recipe)}
+    ${program.replace(/^await client.*^\);$/ms, recipe.replace("<Knex.Transaction>", ""))}
     await knex.destroy();`;
   await project.run("knex.mjs", withKnex, env);
   assert.deepEqual(await knex("invoice").pluck("paid"), [1, 1]);
 });
 
-/** Each returns a function that runs a transaction of the ORM, whose callback gets a function for statements. */
+/** Each returns the ORM's transaction function, and its function for statements. */
 const orms = {
-  knex: () => (work) => knex.transaction((tx) => work(async (text, values) => tx.raw(text, values))),
+  knex: () => [(work) => knex.transaction(work), async (text, tx) => (tx ?? knex).raw(text)],
   sequelize(t) {
     const sequelize = new (load("sequelize").Sequelize)(database.url, { logging: false });
     t.after(() => sequelize.close());
-    return (work) => sequelize.transaction((transaction) => work((text, replacements) => sequelize.query(text, { replacements, transaction })));
+    return [(work) => sequelize.transaction(work), (text, transaction) => sequelize.query(text, { transaction })];
   },
   async typeorm(t) {
     const source = await new (load("typeorm").DataSource)({ type: "mysql", url: database.url }).initialize();
     t.after(() => source.destroy());
-    return (work) => source.transaction((manager) => work((text, values) => manager.query(text, values)));
+    return [(work) => source.transaction(work), (text, manager) => (manager ?? source).query(text)];
+  },
+  prisma(t) {
+    const { hostname: host, port } = new URL(database.url);
+    const settings = { host, port: Number(port), user: "root", database: "test", connectTimeout: patienceMs, acquireTimeout: patienceMs };
+    const adapter = new (load("@prisma/adapter-mariadb").PrismaMariaDb)(settings);
+    const prisma = new (load("prisma-mysql").PrismaClient)({ adapter, transactionOptions: { maxWait: patienceMs, timeout: patienceMs } });
+    t.after(() => prisma.$disconnect());
+    return [prisma.$transaction.bind(prisma), async (text, tx) => (tx ?? prisma).$queryRawUnsafe(text)];
   },
 };
+
+const joinedConnections = async () => (await knex("holdfast_gate_seat").whereRaw("IS_USED_LOCK(CONCAT('holdfast seat ', seat))")).length;
 
 /** Has InnoDB roll back the transaction of `query`, which it chooses because that has written less. */
 async function loseDeadlock(query) {
@@ -208,13 +229,34 @@ async function loseDeadlock(query) {
 }
 
 for (const [name, open] of Object.entries(orms)) {
-  test(`the recipe fences a guarded table through ${name}`, async (t) => {
+  test(`OrmGate fences ${name} without a guard`, async (t) => {
+    const [[transaction, query], client] = [await open(t), server.client(t)];
+    const gate = new OrmGate(transaction, { query, pool: null, dialect: "mysql" });
+    const acquire = () => client.acquire(`orm/${name}`, { arm: [gate] });
+    let grant = await acquire();
+    const fenced = (work) => gate.transaction(grant.token, (tx) => work((text) => query(text, tx)));
+    await assert.rejects(new OrmGate(transaction, { query, pool: null }).arm(grant), { code: "invalid", message: /dialect: "mysql"/ });
+    await fenced((send) => send(insertion(900)));
+    await assert.rejects(fenced((send) => send(insertion(901)).then(() => send(insertion(900)))), (error) => refusalOf(error) === undefined);
+    await assert.rejects(fenced(loseDeadlock), /ended early|rollback has been called/);
+    await until("all connections to leave", async () => (await joinedConnections()) === 0);
+
+    const writeLate = (before) => fenced((send) => before(send).then(() => supersede(client, grant)).then(() => send(insertion(902))));
+    await assert.rejects(writeLate((send) => send(insertion(903))), { kind: "stale" });
+    await assert.rejects(fenced(assert.fail), { kind: "stale" });
+    grant = await acquire();
+    await assert.rejects(writeLate(loseDeadlock), /ended early|rollback has been called/);
+    assert.deepEqual(await ids(), [900]);
+  });
+
+  test(`plain calls fence a guarded table through ${name}`, async (t) => {
     await admin.query(`CREATE TABLE ${name} LIKE item`);
     await database.install("--table", name, "--lock", name);
-    const [transaction, { client, grant }] = await Promise.all([open(t), setUp(t, { lock: name })]);
+    const [[transaction, queryIn], { client, grant }] = await Promise.all([open(t), setUp(t, { lock: name })]);
     const write = (id, before) =>
-      transaction(async (query) => {
-        await query("CALL holdfast_carry(?, ?)", [Buffer.from(grant.lock), grant.token]);
+      transaction(async (tx) => {
+        const query = (text) => queryIn(text, tx);
+        await query(`CALL holdfast_carry('${grant.lock}', '${grant.token}')`);
         await before?.(query);
         await query(insertion(id, name));
         await query("CALL holdfast_seal()");

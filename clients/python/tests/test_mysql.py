@@ -11,6 +11,7 @@ from pathlib import Path
 import page
 import pytest
 import sqlalchemy
+from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from sqlalchemy import event, text
@@ -125,7 +126,7 @@ def test_a_django_shop_moves_from_postgresql(setup):
         code = code.replace("client = holdfast.Client()", DOUBLE)
         path.write_text(re.sub(r"migrations.RunSQL.*\)", operation, code))
     shutil.copytree(PACKAGE / "tests/mysql_shop", "shop", dirs_exist_ok=True)
-    assert "Ran 11 tests" in manage("test", "--noinput")
+    assert "Ran 13 tests" in manage("test", "--noinput")
 
 
 def test_a_session_is_reloaded_and_flushed(engine, gate, new_token):
@@ -144,6 +145,7 @@ def test_isolation_applies_to_one_block(engine, gate, new_token):
     with engine.connect() as connection:
         for isolation in ("read committed", None):  # the second misses its deposit
             with gate.fenced(connection, token, isolation=isolation):
+                connection.scalar(text("SELECT balance FROM account"))
                 execute(engine, DEPOSIT)
                 assert connection.scalar(text("SELECT balance FROM account")) == 1
 
@@ -216,6 +218,67 @@ def test_a_drivers_own_connection(engine, name, new_token):
                 with contextlib.suppress(connection.Error):
                     connection.query(DEPOSIT)
         assert caught.value.kind == "stale"
+    assert balance(engine) == 1
+
+
+def test_a_stray_commit_returns_no_joined_connection(engine, gate, new_token):
+    with Session(engine) as session:
+        with pytest.raises(Invalid), gate.fenced(session, new_token(gate)):
+            used = session.scalar(text("SELECT CONNECTION_ID()"))
+            session.commit()
+            assert execute(engine, f"SELECT IS_FREE_LOCK('holdfast block {used}')")
+
+
+def test_a_job_keeps_its_progress_until_a_takeover(engine, gate, new_token):
+    successor = MySQLGate(lambda: open_driver(engine))
+    with gate.job(engine, token := new_token(gate)):
+        execute(engine, DEPOSIT)
+        execute(engine, "DROP TABLE IF EXISTS missing")
+        with gate.transaction(token) as cursor:
+            cursor.execute(DEPOSIT)
+    with pytest.raises(Refused, match="stale"), gate.job(engine, new_token(gate)):
+        execute(engine, DEPOSIT)
+        new_token(successor)
+        for _ in range(3):
+            with contextlib.suppress(Exception):
+                execute(engine, DEPOSIT)
+    assert balance(engine) == 3
+    with pytest.raises(Invalid, match="named locks"), gate.job(engine, new_token(gate)):
+        execute(engine, "DO RELEASE_ALL_LOCKS()")
+
+
+@pytest.mark.filterwarnings("ignore:.*reconnect.*:DeprecationWarning")
+def test_a_job_cannot_reconnect_past_a_takeover(engine, gate, new_token):
+    connection = open_driver(engine, autocommit=True)
+    connection.ping(True)
+    with pytest.raises(Refused, match="stale"), gate.job(connection, new_token(gate)):
+        connection.query(DEPOSIT)
+        new_token(gate)
+        for _ in range(3):
+            with contextlib.suppress(connection.Error):
+                if engine.driver == "pymysql":
+                    connection.ping(True)
+                connection.query(DEPOSIT)
+    assert balance(engine) == 1
+
+
+def test_autogenerate_leaves_the_gate_alone(engine):
+    page.write_example("migrations/filters.py")
+    options = {"include_name": runpy.run_path("migrations/filters.py")["include_name"]}
+    with engine.connect() as connection:
+        assert compare_metadata(MigrationContext.configure(connection), Base.metadata)
+        context = MigrationContext.configure(connection, opts=options)
+        assert not compare_metadata(context, Base.metadata)
+
+
+def test_a_holder_waits_for_a_backup(engine, gate, monkeypatch, new_token):
+    with open_driver(engine) as backup:
+        backup.query("LOCK TABLES holdfast_gate_mark READ")
+        monkeypatch.setattr(procedures, "_ARM_SECONDS", 0)
+        monkeypatch.setattr(procedures, "_CALL_SECONDS", 120)
+        monkeypatch.setattr(procedures, "warn", lambda _: backup.query("UNLOCK TABLES"))
+        with gate.transaction(new_token(gate)) as cursor:
+            cursor.execute(DEPOSIT)
     assert balance(engine) == 1
 
 

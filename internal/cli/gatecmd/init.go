@@ -87,6 +87,12 @@ func initGate(cmd *cobra.Command, target *gateopen.Flags) error {
 		return err
 	}
 	defer closeGate()
+	if target.IsMySQL() {
+		// The gate has opened, so a user who may not install can still use it.
+		if _, err := applyMySQL(cmd, sqlgate.InstallMySQL); err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the gate's procedures were not updated: %s\n", output.Printable(err.Error()))
+		}
+	}
 	pg, ok := g.(gateopen.PostgresGate)
 	if !ok {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +16,7 @@ import (
 	"holdfast/internal/input/dsn"
 )
 
-const mysqlTakeoverNote = "Fenced transactions have no time limit: the next holder ends them, which needs the same database user or CONNECTION_ADMIN."
+const mysqlTakeoverNote = "Fenced transactions have no time limit: the next holder ends them, which needs the same database user or CONNECTION_ADMIN (on MariaDB, CONNECTION ADMIN)."
 
 // isMySQL reports whether --kind, or else the DSN, selects MySQL.
 func (o *guardFlags) isMySQL(cmd *cobra.Command) bool {
@@ -82,5 +83,23 @@ func applyMySQL(cmd *cobra.Command, apply func(context.Context, *sql.DB) error) 
 		return "", err
 	}
 	defer db.Close()
-	return name, apply(cmd.Context(), db)
+	if err := apply(cmd.Context(), db); err != nil || cmd.Name() == "uninstall" {
+		return name, err
+	}
+	return name, warnOfEngines(cmd, db)
 }
+
+// warnOfEngines names the tables that cannot roll back.
+func warnOfEngines(cmd *cobra.Command, db *sql.DB) error {
+	var tables sql.NullString
+	err := db.QueryRowContext(cmd.Context(), `SELECT GROUP_CONCAT(table_name, ' (', engine, ')' ORDER BY table_name SEPARATOR ', ') FROM information_schema.TABLES
+WHERE table_schema = DATABASE() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') AND engine <> 'InnoDB'`).Scan(&tables)
+	if tables.Valid {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: a fenced block that fails cannot roll back its writes to %s\n", output.Printable(tables.String))
+	}
+	return err
+}
+
+// withoutDelimiter converts a script of the mysql client into one that the server can split.
+// Names cannot contain a line break, so the delimiter is unambiguous.
+var withoutDelimiter = strings.NewReplacer("DELIMITER //\n", "", "\nDELIMITER ;\n", "", "//\n", ";\n")

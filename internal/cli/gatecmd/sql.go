@@ -29,7 +29,7 @@ func gateSQLCmd() *cobra.Command {
 // guardFlags say which table of which database.
 type guardFlags struct {
 	kind, table, schema string
-	print               bool
+	print, noDelimiter  bool
 }
 
 func addGuardFlags(cmd *cobra.Command) *guardFlags {
@@ -40,6 +40,7 @@ func addGuardFlags(cmd *cobra.Command) *guardFlags {
 	f.StringVar(&o.table, "table", "", "`NAME` of the table; on PostgreSQL, optionally schema-qualified")
 	f.StringVar(&o.schema, "schema", sqlgate.DefaultSchema, "PostgreSQL: the schema with the gate's own tables")
 	flags.AddBool(f, &o.print, "print", "print the migration as a psql or mysql script without applying it")
+	flags.AddBool(f, &o.noDelimiter, "no-delimiter", "MySQL: with --print, end statements with semicolons, for a tool that sends the script as one query")
 	return o
 }
 
@@ -56,6 +57,12 @@ func (o *guardFlags) migrate(cmd *cobra.Command, text func() (string, error), ap
 	migration, err := text()
 	if err != nil {
 		return exit.Usagef("%w", err)
+	}
+	if o.noDelimiter {
+		if !o.print || !o.isMySQL(cmd) {
+			return exit.Usagef("--no-delimiter needs --print, and --kind mysql or a mysql:// DSN")
+		}
+		migration = withoutDelimiter.Replace(migration)
 	}
 	if o.print {
 		_, err := fmt.Fprint(cmd.OutOrStdout(), migration)

@@ -5,6 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
+	"os"
+	"strings"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/spf13/cobra"
@@ -65,11 +68,30 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 			return nil, nil, errors.Join(err, db.Close())
 		}
 	}
-	g, err := sqlgate.NewMySQL(ctx, db, sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: DiscardLogger()})
+	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: DiscardLogger()}
+	if !p.Create {
+		config.Logger = slog.New(mysqlNotices{slog.DiscardHandler})
+	}
+	if p.Unique || p.Slots == MaxSlots { // gate arm and lock revoke hold no lease that would end the wait
+		config.Bound = sqlgate.DefaultBound
+	}
+	g, err := sqlgate.NewMySQL(ctx, db, config)
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}
 	return g, func() { db.Close() }, nil
+}
+
+// mysqlNotices prints the warnings of the MySQL gate that no error repeats.
+type mysqlNotices struct{ slog.Handler }
+
+func (mysqlNotices) Enabled(context.Context, slog.Level) bool { return true }
+
+func (mysqlNotices) Handle(_ context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, "the gate is outdated") || strings.HasPrefix(r.Message, "arming waits") {
+		fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
+	}
+	return nil
 }
 
 // findMySQLGate fails unless the gate is installed. Only arming accepts a lock that is new to it.

@@ -66,7 +66,7 @@ func (s *Server) create(onDisk bool, options []string) error {
 	env := []string{"TMPDIR=" + s.dir} // a place where the account may write
 	s.server = proc.Program{Dir: s.dir, Env: env, Account: account, Args: append([]string{
 		mariadbd, "--no-defaults", "--datadir=" + s.data(), "--socket=" + s.socket(), "--port=" + strconv.Itoa(s.port), "--bind-address=127.0.0.1",
-		"--skip-name-resolve", "--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--max-connections=200",
+		"--skip-name-resolve", "--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--max-connections=500",
 	}, options...)}
 	install := proc.Program{Dir: s.dir, Env: env, Account: account, Args: []string{
 		"mariadb-install-db", "--no-defaults", "--datadir=" + s.data(), "--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve",

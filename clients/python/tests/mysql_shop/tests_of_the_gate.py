@@ -29,6 +29,18 @@ class Shared:
             transaction.set_rollback(True)
         self.assertEqual(Invoice.objects.get(id=7).paid, 1)
 
+    def test_a_job_keeps_what_it_committed(self):
+        with self.assertRaises(KeyError), client.lock("job", arm=[gate]) as grant:
+            with gate.job(connection, old := grant.token):
+                with transaction.atomic():
+                    Invoice.objects.update(paid=1)
+                raise KeyError
+        with client.lock("job", arm=[gate]):
+            with self.assertRaisesRegex(holdfast.Refused, "stale"):
+                with gate.job(connection, old):
+                    Invoice.objects.update(paid=9)
+        self.assertEqual(Invoice.objects.get(id=7).paid, 1)
+
     def test_a_second_lock(self):
         with client.lock("second", arm=[gate]) as second:
             with locked("invoices"):

@@ -48,3 +48,10 @@ func ServerError(err error) (number int, state string) { return mariaError(err) 
 
 // Busy reports whether err is a deadlock, a lock timeout or a write conflict.
 func Busy(err error) bool { return mariaBusy(err) }
+
+// JoinKey returns the SQL for the prefix of the named locks that a token's joined connections
+// hold. Its arguments are SQL too. All databases of a server share these names.
+func JoinKey(lock, domain, number string) string {
+	const database = "CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY)"
+	return "LEFT(SHA2(CONCAT_WS(x'00', " + strings.Join([]string{database, lock, domain, number}, ", ") + "), 256), 40)"
+}

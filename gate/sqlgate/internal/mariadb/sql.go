@@ -127,6 +127,24 @@ ON DUPLICATE KEY UPDATE token = IF(VALUES(number) > number, VALUES(token), token
 		q.at, q.lock, hexText(t.Domain.String()), t.Slot, t.Number, hexText(t.String()), hexText(by))
 }
 
+// requireUnjoined fails like a lock timeout while a connection has joined the mark of the domain
+// in the variable serves. Only the MySQL gate joins connections, and it has one slot. The first
+// query ends the check before it locks anything, if that gate is not installed.
+func (q mariaSQL) requireUnjoined(slot uint32) string {
+	if slot != 0 {
+		return ""
+	}
+	return fmt.Sprintf(`BEGIN
+		DECLARE seen, joined bigint unsigned;
+		DECLARE EXIT HANDLER FOR 1142, 1146 BEGIN END;
+		SELECT MAX(seat) INTO joined FROM %[1]sholdfast_gate_seat WHERE FALSE;
+		`+atOnce+`SELECT MAX(number) INTO seen FROM %[1]sholdfast_gate_mark WHERE lock_name = %[2]s AND domain = serves AND slot = 0 FOR UPDATE;
+		SELECT MAX(IS_USED_LOCK(CONCAT(%[3]s, seat))) INTO joined FROM %[1]sholdfast_gate_seat;
+		IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'holdfast: a connection has joined an older token'; END IF;
+	END;
+	`, q.at, q.lock, JoinKey(q.lock, "serves", "seen"))
+}
+
 // changed is signalled when the record is not the one that was judged.
 const changed = `SIGNAL SQLSTATE 'ZHF03' SET MESSAGE_TEXT = 'holdfast: the record is not what the gate last saw'`
 
@@ -149,7 +167,7 @@ func (q mariaSQL) raise(t fence.Token, by string, first bool) string {
 	IF NOT (serves <=> %s) THEN %s; END IF;
 	%s;
 	COMMIT;
-END`, q.announce(t), pin, q.at, q.lock, hexText(t.Domain.String()), changed, q.store(t, by))
+END`, q.announce(t), pin, q.at, q.lock, hexText(t.Domain.String()), changed, q.requireUnjoined(t.Slot)+q.store(t, by))
 }
 
 // move makes m.To the active domain, if the record is still s. Marks only rise,
@@ -167,7 +185,7 @@ func (q mariaSQL) move(s fence.State, m fence.Move, by string) string {
 	%[6]s;
 	UPDATE %[1]sholdfast_gate SET active = %[7]s WHERE lock_name = %[2]s;
 	COMMIT;
-END`, q.at, q.lock, hexText(s.Active.String()), SumOfMarks(s), changed, q.store(m.Token, by), hexText(m.To.String()))
+END`, q.at, q.lock, hexText(s.Active.String()), SumOfMarks(s), changed, q.requireUnjoined(0)+q.store(m.Token, by), hexText(m.To.String()))
 }
 
 // enter begins the transaction of step id, unless a newer token was announced.

@@ -1,100 +1,114 @@
--- Kills the connections that have an open transaction with a token below n.
-CREATE PROCEDURE holdfast_evict(guarded varbinary(512), d varbinary(64), n decimal(19), INOUT blocker bigint unsigned) SQL SECURITY INVOKER
+-- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
+-- connection. holdfast_arm does not call it, because its callers may lack that grant.
+CREATE PROCEDURE holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
-  DECLARE id bigint unsigned;
-  DECLARE settled, latest varbinary(36);
-  DECLARE denied, retries int DEFAULT 0;
-  DECLARE older CURSOR FOR SELECT conn FROM holdfast_gate_writer WHERE lock_name = guarded AND domain = d AND number < n;
-  DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
-  DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;  -- the connection is gone
-  DECLARE CONTINUE HANDLER FOR 1095 SET denied = TRUE;  -- it belongs to another user, or is running a trigger of one
-  SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
-  OPEN older;
-  COMMIT;
-  LOOP  -- A transaction is open if its row is not committed.
-    IF denied AND retries < 100 THEN DO SLEEP(0.001); ELSE FETCH older INTO id; END IF;
-    SET retries = retries + denied, denied = FALSE;
-    SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
-    SELECT MAX(step) INTO settled FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id;
-    COMMIT;
-    SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
-    SELECT MAX(step) INTO latest FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id AND domain = d AND number < n;
-    IF latest <> IFNULL(settled, '') THEN SET blocker = id; KILL CONNECTION id; END IF;
-    COMMIT;
-  END LOOP;
+  DECLARE n, seen, joined decimal(20);
+  DECLARE d varbinary(64);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
+  IF seen < n THEN
+    SELECT MAX(IS_USED_LOCK(CONCAT({{key d seen}}, seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
+    {{store}};
+  END IF;
 END//
 
--- Raises the mark. It announces the token, so that no older transaction can begin, waits one second
--- for those that are open, and then kills their connections.
+-- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
+-- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
+-- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
 CREATE PROCEDURE holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-BEGIN
-  DECLARE n, seen decimal(19);
-  DECLARE d varbinary(64);
-  DECLARE blocker bigint unsigned;
-  DECLARE why varchar(128) CHARACTER SET utf8mb4;
-  DECLARE installed text CHARACTER SET utf8mb4;
-  DECLARE inherited bool;
-  DECLARE saved bigint DEFAULT @@innodb_lock_wait_timeout;
-  DECLARE deadline datetime(6);
+COMMENT 'holdfast revision 2'
+arming: BEGIN
+  DECLARE n, seen, joined, blocker decimal(20);
+  DECLARE d, predecessor varbinary(512);
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE why varchar(256) CHARACTER SET utf8mb4;
+  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE pause decimal(4, 3) DEFAULT 0.002;
+  DECLARE row_wait, table_wait bigint;
+  DECLARE evict_at, deadline datetime(6);
+  IF guarded IS NULL AND offered = 'probe' THEN LEAVE arming; END IF;  -- see holdfast_require_current
   BEGIN
     DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
   END;
+  START TRANSACTION;
   BEGIN
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
-    START TRANSACTION;
-    SELECT GROUP_CONCAT(routine_name), MAX(routine_name = 'holdfast_commit' AND routine_comment = '') INTO installed, inherited
-      FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
-        AND routine_name IN ('holdfast_arm', 'holdfast_carry', 'holdfast_commit', 'holdfast_evict', 'holdfast_seal');
-    -- Programs that installed holdfast_commit themselves need no other procedure, and never had these checks.
-    IF inherited IS NOT TRUE THEN
-      SET why = CONCAT('ZHF30: procedure ', CASE 0
-        WHEN LOCATE('holdfast_carry', installed) THEN 'holdfast_carry'
-        WHEN LOCATE('holdfast_evict', installed) THEN 'holdfast_evict'
-        WHEN LOCATE('holdfast_seal', installed) THEN 'holdfast_seal'
-      END, ' is missing or not granted: run holdfast gate sql install, and GRANT EXECUTE');
-      IF why IS NOT NULL THEN SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = why; END IF;
-      CALL holdfast_check(TRUE);
-    END IF;
-    COMMIT;
+    DECLARE CONTINUE HANDLER FOR 1318 BEGIN END;  -- wrong number of arguments
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN
+      -- Programs that installed holdfast_commit themselves need no other procedure, and never had these checks.
+      IF NOT EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_commit' AND routine_comment = '') THEN
+        ROLLBACK;
+        RESIGNAL;
+      END IF;
+    END;
+    -- These calls only show that the procedures exist, much faster than information_schema does.
+    CALL holdfast_carry(); CALL holdfast_evict(); CALL holdfast_seal(NULL);
+    CALL holdfast_check(TRUE);
+    IF LENGTH(@holdfast_block_keys) THEN CALL holdfast_release(NULL); END IF;  -- an ORM has abandoned a block
   END;
-  SET deadline = UTC_TIMESTAMP(6) + INTERVAL 3 SECOND;
-  SET innodb_lock_wait_timeout = 1;
+  SET row_wait = @@innodb_lock_wait_timeout, table_wait = @@lock_wait_timeout,
+    evict_at = UTC_TIMESTAMP(6) + INTERVAL 1 SECOND, deadline = evict_at + INTERVAL 2 SECOND;
+  SET innodb_lock_wait_timeout = 1, lock_wait_timeout = 1;
   attempts: LOOP BEGIN
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = saved; RESIGNAL; END;
-    BEGIN
-      DECLARE EXIT HANDLER FOR 1205, 1213 ROLLBACK;
-      SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
+    attempt: BEGIN
+      DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
       CALL holdfast_judge(guarded, offered, FALSE, n, d);
-      SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
-      IF seen < n THEN
+      SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      -- The first arming of a lock finds no row to lock, so another may have overtaken it.
+      IF seen >= n THEN CALL holdfast_judge(guarded, offered, FALSE, n, d);
+      ELSEIF contended THEN
         INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
           ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
         COMMIT AND CHAIN;
-{{raise}}
+      ELSE
+        SELECT COUNT(*) INTO is_locked FROM holdfast_gate WHERE lock_name = guarded AND active = d FOR UPDATE SKIP LOCKED;
+        IF seen > 0 AND NOT is_locked THEN LEAVE attempt; END IF;
+      END IF;
+      IF seen < n AND (contended OR seen = 0) THEN  -- no lock has kept the verdict valid
+        INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);  -- waits for the writers
+        CALL holdfast_judge(guarded, offered, FALSE, n, d);
+        SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      END IF;
+      IF seen < n THEN  -- Nobody can join while the row of the gate is locked.
+        SET token_key = {{key d seen}};
+        SELECT MAX(IS_USED_LOCK(CONCAT(token_key, seat))) INTO joined FROM holdfast_gate_seat;
+        IF joined = CONNECTION_ID() THEN
+          SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
+        ELSEIF joined THEN LEAVE attempt;
+        END IF;
+        {{store}};
         DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
       END IF;
       COMMIT;
       LEAVE attempts;
     END;
-    BEGIN
-      DECLARE EXIT HANDLER FOR 1370 BEGIN END;  -- a user who may not call it can only wait
-      IF seen < n THEN CALL holdfast_evict(guarded, d, n, blocker); END IF;
-    END;
-    IF UTC_TIMESTAMP(6) > deadline THEN
-      SET why = CONCAT('55P03: an older transaction has not ended: connection ', IFNULL(CONCAT(blocker, ' (ending it needs the same user or CONNECTION_ADMIN)'), 'unknown'));
+    ROLLBACK;
+    IF UTC_TIMESTAMP(6) > deadline AND (has_evicted OR (seen < n) IS NOT TRUE) THEN
+      SET why = LEFT(CONCAT('55P03: ', CASE
+        WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
+        WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
+        ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
+          WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
+          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user: try again'
+          ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')
+        END)
+      END), 128);
       SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = why;
     END IF;
+    IF seen < n AND UTC_TIMESTAMP(6) >= evict_at THEN BEGIN
+      DECLARE EXIT HANDLER FOR 1370 SET may_not_evict = TRUE;
+      DECLARE EXIT HANDLER FOR 1205 ROLLBACK;
+      SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
+      CALL holdfast_evict(guarded, d, n, blocker);
+    END; ELSEIF contended THEN DO SLEEP(pause); SET pause = LEAST(2 * pause, 0.05);
+    END IF;
+    SET contended = TRUE;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
   END; END LOOP;
-  SET innodb_lock_wait_timeout = saved;
-END//
-
--- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
--- older transaction. holdfast_arm does not call it, because its callers may lack that grant.
-CREATE PROCEDURE holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-BEGIN
-  DECLARE n decimal(19);
-  DECLARE d varbinary(64);
-  CALL holdfast_judge(guarded, offered, FALSE, n, d);
-{{raise}}
+  SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait;
 END//

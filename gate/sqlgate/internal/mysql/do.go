@@ -3,6 +3,7 @@ package mysql
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
@@ -34,6 +35,7 @@ type claim struct {
 
 // A block is one fenced transaction.
 type block struct {
+	id   string // empty if the gate is too old for joining
 	at   stage
 	err  error
 	lost bool // the rollback failed
@@ -64,7 +66,7 @@ func (g *Gate) Do(ctx context.Context, t fence.Token, opts *sql.TxOptions, fn fu
 	err := g.WithConn(ctx, t, func(conn *sql.Conn) error {
 		b.err = g.transact(ctx, conn, b, opts, fn)
 		if b.err != nil {
-			// Turning autocommit on would commit whatever is still open.
+			// Turning autocommit on would commit whatever is still open. Closing also leaves the tokens.
 			return &core.BrokenConnError{Err: b.err}
 		}
 		return nil
@@ -94,7 +96,7 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 		err := tx.Rollback()
 		b.lost = err != nil && !errors.Is(err, sql.ErrTxDone)
 	}()
-	if _, err := tx.ExecContext(ctx, g.call("holdfast_carry", b.claims[0].token)); err != nil {
+	if err := b.enter(ctx, tx); err != nil {
 		return err
 	}
 	b.at = working
@@ -108,7 +110,11 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 		return b.carryErr
 	}
 	b.at = sealing
-	if _, err := tx.ExecContext(ctx, `CALL holdfast_seal()`); err != nil {
+	finish := `CALL holdfast_finish()`
+	if b.id == "" {
+		finish = `CALL holdfast_seal()`
+	}
+	if _, err := tx.ExecContext(ctx, finish); err != nil {
 		return err
 	}
 	g.Reached(ctx, core.PointUncommitted)
@@ -118,6 +124,42 @@ func (g *Gate) transact(ctx context.Context, conn *sql.Conn, b *block, opts *sql
 	}
 	b.at = committed
 	return core.Exec(ctx, conn, `SET autocommit = 1`)
+}
+
+// enter joins and carries the block's first token.
+func (b *block) enter(ctx context.Context, tx *sql.Tx) error {
+	c, id := b.claims[0], rand.Text()
+	_, err := tx.ExecContext(ctx, c.call("holdfast_enter", id))
+	if !isOutdated(err, "holdfast_enter") {
+		b.id = id
+		return err
+	}
+	c.gate.warnOutdated(ctx)
+	_, err = tx.ExecContext(ctx, c.gate.call("holdfast_carry", c.token))
+	return err
+}
+
+// call returns the call of a procedure that also takes a block's ID.
+func (c claim) call(procedure, id string) string {
+	return fmt.Sprintf("CALL %s(x'%x', x'%x', NULLIF(x'%x', x''))", procedure, c.gate.Guard.Lock, c.token.String(), id)
+}
+
+// endedEarly reports whether a block that failed may have committed part of its work.
+func (b *block) endedEarly(ctx context.Context, g *Gate) bool {
+	if SQLState(b.err) == stateEnded {
+		return true
+	}
+	if b.id == "" || b.at == carrying {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
+	defer cancel()
+	for _, c := range b.claims {
+		if _, err := g.DB.ExecContext(ctx, c.call("holdfast_outcome", b.id)); SQLState(err) == stateEnded {
+			return true
+		}
+	}
+	return false
 }
 
 // uncertain reports whether the server may have received the COMMIT and performed it.
@@ -138,13 +180,19 @@ func (g *Gate) explain(ctx context.Context, b *block) error {
 		return g.wrap(fmt.Errorf("%w: %w", core.ErrOutcomeUnknown, b.err))
 	}
 	var err error
+	own := b.at == working && (ctx.Err() != nil || !b.lost && !mariadb.Busy(b.err))
 	switch state := SQLState(b.err); {
-	case b.at == working && (ctx.Err() != nil || !b.lost && !mariadb.Busy(b.err)):
+	case own && b.carryErr == nil:
+		return b.err
+	case b.endedEarly(ctx, g):
+		// Not a refusal, which would promise that nothing was written.
+		return g.wrap(fmt.Errorf("%w: the function ignored a deadlock, or ran a statement that commits or rolls back, and what it committed stays: %s", core.ErrTransaction, b.err.Error()))
+	case own:
 		return b.err
 	case ctx.Err() != nil:
 		err = fmt.Errorf("%w: %w", core.ErrAborted, ctx.Err())
-	case state == stateEnded || errors.Is(b.err, sql.ErrTxDone):
-		err = fmt.Errorf("%w: the function ignored a deadlock, or ran a statement that commits or rolls back: %w", core.ErrTransaction, b.err)
+	case errors.Is(b.err, sql.ErrTxDone):
+		err = fmt.Errorf("%w: the function ended it: %w", core.ErrTransaction, b.err)
 	case state == stateUnarmed:
 		g.armed.Store(nil) // the database was restored, so the next Do must arm again
 		err = fmt.Errorf("%w: %w", core.ErrChanged, b.err)
@@ -200,19 +248,23 @@ func (g *Gate) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	}
 	c := claim{g, t}
 	b.claims = append(b.claims, c)
-	if err := c.carry(ctx, tx); err != nil {
+	if err := c.carry(ctx, tx, b.id != ""); err != nil {
 		b.carryErr = cmp.Or(c.refusal(ctx, tx), g.wrap(advise(err)))
 	}
 	return b.carryErr
 }
 
 // carry adds the token to a transaction that already has one.
-func (c claim) carry(ctx context.Context, tx *sql.Tx) error {
+func (c claim) carry(ctx context.Context, tx *sql.Tx, joins bool) error {
 	var before, after sql.NullString
 	if err := tx.QueryRowContext(ctx, `SELECT @holdfast_writer`).Scan(&before); err != nil {
 		return err
 	}
-	_, err := tx.ExecContext(ctx, c.gate.call("holdfast_carry", c.token))
+	call := c.gate.call("holdfast_carry", c.token)
+	if joins {
+		call = c.call("holdfast_enter", "")
+	}
+	_, err := tx.ExecContext(ctx, call)
 	if SQLState(err) == stateUnarmed {
 		return fmt.Errorf("%w: arm the gate before the transaction: %w", core.ErrTransaction, err)
 	}

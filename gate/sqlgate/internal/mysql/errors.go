@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"fmt"
+	"strings"
 
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/mariadb"
@@ -9,11 +10,15 @@ import (
 
 // The SQLSTATEs of the procedures that are not refusals of a token.
 const (
-	stateChanged     = "ZHF03"
-	stateEnded       = "ZHF04"
-	stateUnarmed     = "ZHF19"
-	stateCannotFence = "ZHF30"
-	stateUndrained   = "55P03"
+	stateChanged       = "ZHF03"
+	stateEnded         = "ZHF04"
+	stateUnarmed       = "ZHF19"
+	stateCannotFence   = "ZHF30"
+	stateNotJoined     = "ZHF31"
+	stateOutdated      = "ZHF32"
+	stateNewer         = "ZHF33"
+	stateInTransaction = "2D000"
+	stateUndrained     = "55P03"
 )
 
 // The servers' error numbers.
@@ -42,10 +47,18 @@ func errorNumber(err error) int {
 	return number
 }
 
+// isOutdated reports whether a call of the procedure failed because connections cannot join this gate.
+func isOutdated(err error, procedure string) bool {
+	if number := errorNumber(err); number == noProcedure || number == procedureDenied {
+		return strings.Contains(err.Error(), procedure)
+	}
+	return SQLState(err) == stateOutdated
+}
+
 // advise wraps ErrCannotFence and a remedy around an error of the gate's own statements
 // that an operator must fix. It returns other errors unchanged.
 func advise(err error) error {
-	if SQLState(err) == stateCannotFence {
+	if state := SQLState(err); state == stateCannotFence || state == stateOutdated {
 		return core.CannotFence("%w", err)
 	}
 	switch errorNumber(err) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,16 +18,22 @@ import (
 // procedureTime is added to the deadline of a call that limits its own waits in the server.
 const procedureTime = 5 * time.Second
 
+// temporary ends the message of holdfast_arm about an obstacle that will go away by itself.
+const temporary = ": try again"
+
 // A Gate implements sqlgate.MySQL.
 type Gate struct {
 	core.Base
 	// armed saves Do from arming again. The server still judges every transaction.
 	armed atomic.Pointer[fence.Token]
+	// waitsPastBound lets arming outlast an obstacle that will go away by itself.
+	waitsPastBound bool
+	warned         sync.Once
 }
 
 // New checks db, installs the gate if necessary, and opens it for c.Lock.
 func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
-	g := &Gate{}
+	g := &Gate{waitsPastBound: c.Bound == 0}
 	c, err := g.Init(db, c)
 	if err != nil {
 		return nil, err
@@ -37,6 +44,9 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 		if err := prepare(ctx, conn); err != nil {
 			return err
 		}
+		if isOutdated(core.Exec(ctx, conn, `CALL holdfast_require_current()`), "holdfast_require_current") {
+			g.warnOutdated(ctx)
+		}
 		if err := mariadb.AddLock(ctx, conn, c.Lock); err != nil {
 			return advise(err)
 		}
@@ -46,6 +56,12 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 		return nil, err
 	}
 	return g, nil
+}
+
+func (g *Gate) warnOutdated(ctx context.Context) {
+	g.warned.Do(func() {
+		g.Log.WarnContext(ctx, "the gate is outdated, and cannot fence a block whose transaction ends early: run holdfast gate sql install", "gate", g.Guard.Gate)
+	})
 }
 
 // pin makes d the active domain of a gate that has none.
@@ -86,6 +102,19 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 	if err := t.Validate(); err != nil {
 		return g.wrap(err)
 	}
+	for first := true; ; first = false {
+		err := g.armWithinBound(ctx, t, use)
+		blocked, ok := errors.AsType[*fence.UndrainedError](err)
+		if !ok || !g.waitsPastBound || !strings.HasSuffix(fmt.Sprint(blocked.Err), temporary) || ctx.Err() != nil {
+			return err
+		}
+		if first {
+			g.Log.WarnContext(ctx, "arming waits for "+blocked.By, "gate", g.Guard.Gate)
+		}
+	}
+}
+
+func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use) error {
 	return g.WithConn(ctx, t, func(conn *sql.Conn) error {
 		deadline := time.Now().Add(g.Bound)
 		ctx, cancel := context.WithDeadline(ctx, deadline.Add(procedureTime))
@@ -120,6 +149,11 @@ func (g *Gate) undrained(t fence.Token, err error) error {
 	by := "an older transaction"
 	if _, blocker, found := strings.Cut(err.Error(), "has not ended: connection "); found && blocker != "unknown" {
 		by += " on connection " + blocker
+		if id, obstacle, _ := strings.Cut(blocker, " "); strings.HasSuffix(obstacle, temporary) {
+			by = "connection " + id + ", which " + strings.TrimSuffix(obstacle, temporary)
+		}
+	} else if strings.HasSuffix(err.Error(), temporary) {
+		by = "a backup or another session that has locked the gate's tables"
 	}
 	return &fence.UndrainedError{Gate: g.Guard.Gate, Offered: t, By: by, Err: err}
 }

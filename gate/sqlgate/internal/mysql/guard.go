@@ -120,6 +120,14 @@ func (g Guard) triggers() (s Script, bodies map[string]string) {
 	return s, bodies
 }
 
+// checkColumns returns statements that fail unless the template's columns can be part of a lock's name.
+func (g Guard) checkColumns() (s Script) {
+	for _, column := range g.columns {
+		s = append(s, fmt.Sprintf("CALL holdfast_check_column(CONVERT(x'%x' USING utf8mb4), CONVERT(x'%x' USING utf8mb4))", g.table, column))
+	}
+	return s
+}
+
 func dropTrigger(name string) string { return "DROP TRIGGER IF EXISTS " + quote(name) }
 
 // SQL returns the migration for the mysql client.
@@ -131,7 +139,7 @@ func (g Guard) SQL() (string, error) {
 	if g.texts == nil {
 		return withSettings(changes).String(), nil
 	}
-	return slices.Concat(InstallScript(), withSettings(read("guard"), changes)).String(), nil
+	return slices.Concat(InstallScript(), withSettings(g.checkColumns(), changes)).String(), nil
 }
 
 // Apply changes the table's guard. It leaves out the steps that are already done, because
@@ -159,17 +167,12 @@ func (g Guard) Apply(ctx context.Context, db *sql.DB) error {
 				changes = append(changes, dropTrigger(name))
 			}
 		}
-		if g.texts == nil {
-			return withSettings(changes).run(ctx, conn)
+		if g.texts != nil {
+			if err := install(ctx, conn); err != nil {
+				return err
+			}
 		}
-		exists, err := hasProcedures(ctx, conn, "holdfast_guard")
-		if err != nil {
-			return err
-		}
-		if !exists {
-			changes = slices.Concat(read("guard"), changes)
-		}
-		return slices.Concat(InstallScript(), withSettings(changes)).run(ctx, conn)
+		return withSettings(g.checkColumns(), changes).run(ctx, conn)
 	})
 }
 

@@ -1,10 +1,28 @@
 -- The triggers of a guarded table call this for each row.
 CREATE PROCEDURE holdfast_guard(guarded varbinary(512)) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
   DECLARE n, seen bigint unsigned;
   DECLARE d varbinary(64);
   DECLARE EXIT HANDLER FOR NOT FOUND SIGNAL SQLSTATE 'ZHF10' SET MESSAGE_TEXT = 'ZHF10: this transaction carries no current token for the row';
-  SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer;
+  -- A plain read would start the snapshot of the job. A locking read of a missing row would block other locks.
+  IF LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL THEN
+    SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer LOCK IN SHARE MODE;
+  ELSE  -- no token, or one that an older holdfast_carry has added
+    SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer;
+  END IF;
   SELECT number INTO seen FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)  -- again, in case of an implicit commit
     WHERE lock_name = guarded AND active = d AND domain = d AND slot = 0 AND number = n LOCK IN SHARE MODE;
+END//
+
+-- Refuses a column for a lock template if its values are not text, because no lock could match them.
+CREATE PROCEDURE holdfast_check_column(guarded_table varchar(64) CHARACTER SET utf8mb4, name varchar(64) CHARACTER SET utf8mb4) SQL SECURITY INVOKER
+BEGIN
+  DECLARE why varchar(128) CHARACTER SET utf8mb4 DEFAULT CONCAT('ZHF30: column ', LEFT(name, 30), ' is binary: use a generated text column in the template, such as its HEX');
+  IF EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE table_schema = DATABASE() AND CAST(table_name AS BINARY) = CAST(guarded_table AS BINARY)
+      AND CAST(LOWER(column_name) AS BINARY) = CAST(LOWER(name) AS BINARY)
+      -- Applications also keep text in varbinary, to compare it exactly. 16 bytes are a UUID.
+      AND (data_type IN ('binary', 'bit', 'geometry', 'point') OR column_type = 'varbinary(16)')) THEN
+    SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = why;
+  END IF;
 END//

@@ -3,9 +3,11 @@ package mysql
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
+	"time"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -13,7 +15,7 @@ import (
 
 // Install implements sqlgate.InstallMySQL.
 func Install(ctx context.Context, db *sql.DB) error {
-	return migrate(ctx, db, "install the gate", func(conn *sql.Conn) error { return InstallScript().run(ctx, conn) })
+	return migrate(ctx, db, "install the gate", func(conn *sql.Conn) error { return install(ctx, conn) })
 }
 
 // migrate calls change with one connection of db.
@@ -32,25 +34,73 @@ func migrate(ctx context.Context, db *sql.DB, what string, change func(*sql.Conn
 	return nil
 }
 
-var createdProcedure = regexp.MustCompile(`(?m)^CREATE .*PROCEDURE .*?(holdfast_\w+)\(`)
+// install runs the install script, but replaces only the procedures that differ. Even a
+// CREATE that changes nothing would wait for the open transactions that have called them.
+func install(ctx context.Context, conn *sql.Conn) error {
+	for _, statement := range InstallScript() {
+		var err error
+		if m := createdProcedure.FindStringSubmatch(statement); m != nil {
+			err = define(ctx, conn, m[1], statement)
+		} else if !strings.HasPrefix(statement, dropProcedure) {
+			err = core.Exec(ctx, conn, statement)
+		}
+		if SQLState(err) == stateNewer {
+			return Script{restoreSettings}.run(ctx, conn)
+		}
+		if err != nil {
+			return &core.BrokenConnError{Err: adviseInstaller(err)}
+		}
+	}
+	return nil
+}
 
-// define runs a statement, unless it creates a procedure that MySQL already has. That would
-// change nothing, but wait for each open transaction that was its connection's first to call it.
-func define(ctx context.Context, conn *sql.Conn, statement string) error {
-	if m := createdProcedure.FindStringSubmatch(statement); m != nil {
-		var exists bool
-		err := conn.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.ROUTINES
-WHERE routine_schema = DATABASE() AND routine_name = '`+m[1]+`' AND LOCATE('MariaDB', VERSION()) = 0`).Scan(&exists)
-		if err != nil || exists {
+// replaceTime limits the wait for the transactions that have called an outdated procedure.
+const replaceTime = time.Minute
+
+// define creates a procedure, or replaces one that is outdated.
+func define(ctx context.Context, conn *sql.Conn, name, create string) error {
+	for deadline := time.Now().Add(replaceTime); ; {
+		var comment string
+		var body sql.NullString // hidden from most users other than the definer
+		var isMariaDB bool
+		err := conn.QueryRowContext(ctx, `SELECT routine_comment, routine_definition, LOCATE('MariaDB', VERSION()) > 0
+FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = '`+name+`'`).Scan(&comment, &body, &isMariaDB)
+		// On MariaDB, a procedure without a revision may be one that its user pasted before 0.5.0.
+		isUnknown := isMariaDB && comment == "" && body.String == ""
+		switch {
+		case errors.Is(err, sql.ErrNoRows):
+			err = core.Exec(ctx, conn, create)
+		case err != nil:
+		case isUnknown || comment != revisionComment.FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
+			err = replace(ctx, conn, name, create)
+		}
+		if errorNumber(err) != lockTimeout || time.Now().After(deadline) {
 			return err
 		}
 	}
-	return core.Exec(ctx, conn, statement)
 }
+
+// replace waits only briefly for open transactions, because new calls queue behind it.
+func replace(ctx context.Context, conn *sql.Conn, name, create string) error {
+	// A cancellation must not leave the procedure dropped.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), replaceTime)
+	defer cancel()
+	for _, statement := range []string{"SET lock_wait_timeout = 1", dropOnMySQL(name), "SET lock_wait_timeout = 10", create} {
+		if err := core.Exec(ctx, conn, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// notCode matches what a client or server may change in the text of a procedure.
+var notCode = regexp.MustCompile(`-- .*|[\s']`)
+
+func codeOf(text string) string { return notCode.ReplaceAllString(text, "") }
 
 func (s Script) run(ctx context.Context, conn *sql.Conn) error {
 	for _, statement := range s {
-		if err := define(ctx, conn, statement); err != nil {
+		if err := core.Exec(ctx, conn, statement); err != nil {
 			// The script has not restored the session's settings.
 			return &core.BrokenConnError{Err: adviseInstaller(err)}
 		}
@@ -83,7 +133,7 @@ func prepare(ctx context.Context, conn *sql.Conn) error {
 	if err != nil || complete {
 		return err
 	}
-	if err := InstallScript().run(ctx, conn); err != nil {
+	if err := install(ctx, conn); err != nil {
 		return fmt.Errorf("install the missing procedures: %w", err)
 	}
 	return nil

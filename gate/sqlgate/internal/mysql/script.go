@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"embed"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,20 +26,26 @@ type Script []string
 func (s Script) String() string {
 	var text strings.Builder
 	for _, statement := range s {
-		text.WriteString(strings.TrimSpace(strings.ReplaceAll(statement, "\r", "")) + "//\n\n")
+		statement = strings.TrimSpace(strings.ReplaceAll(statement, "\r", ""))
+		if strings.HasSuffix(statement, "/") {
+			statement += " " // keeps the end of a comment apart from the delimiter
+		}
+		text.WriteString(statement + "//\n\n")
 	}
 	return "DELIMITER //\n" + text.String() + "DELIMITER ;\n"
 }
 
-// InstallScript creates the tables and procedures. It checks the server before it
-// replaces anything that running programs use.
+// InstallScript creates or upgrades the tables and procedures. Holders may be running, so each
+// procedure follows those that it calls, and nobody can join before every way to raise a mark evicts.
 func InstallScript() Script {
 	return slices.Concat(
-		withSettings(read("check")),
+		withSettings(read("inspect", "check")),
 		Script{"CALL holdfast_check(TRUE)"},
-		withSettings(mariadb.Tables(), read("writer", "judge", "carry", "arm", "move")),
+		withSettings(mariadb.Tables(), read("tables", "judge", "carry", "guard", "evict", "move", "arm", "join", "block")),
 	)
 }
+
+const restoreSettings = "SET sql_mode = @holdfast_mode, lock_wait_timeout = @holdfast_wait"
 
 // withSettings runs definitions in strict mode, which a procedure or trigger keeps. It also
 // limits their wait for a metadata lock, because other statements queue behind them.
@@ -49,21 +56,44 @@ func withSettings(parts ...Script) Script {
 			"SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 10",
 		},
 		slices.Concat(parts...),
-		Script{"SET sql_mode = @holdfast_mode, lock_wait_timeout = @holdfast_wait"},
+		Script{restoreSettings},
 	)
 }
 
-// createProcedure never leaves a running writer without a procedure, as DROP would. MariaDB
-// replaces it atomically, and keeps its grants. MySQL cannot, and keeps the one that it has:
-// a release that changes a procedure must add its own upgrade step.
-const createProcedure = "CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_"
+// MariaDB replaces a procedure atomically, and keeps its grants. MySQL must drop it first, and a
+// script cannot make that conditional. It therefore drops only those that have a revision in
+// their comment. A release that changes a procedure gives it the next revision, also in inspect.sql.
+const (
+	createProcedure = "CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ "
+	dropProcedure   = "/*!80029 DROP PROCEDURE IF EXISTS "
+)
+
+var (
+	createdProcedure = regexp.MustCompile(regexp.QuoteMeta(createProcedure) + `(\w+)`)
+	revisionComment  = regexp.MustCompile(`holdfast revision \d+`)
+
+	macros = strings.NewReplacer(
+		"CREATE PROCEDURE holdfast_", createProcedure+"holdfast_",
+		"{{store}}", strings.TrimSpace(readFile("store")),
+		"{{key d n}}", mariadb.JoinKey("guarded", "d", "n"),
+		"{{key d seen}}", mariadb.JoinKey("guarded", "d", "seen"),
+		"{{key former seen}}", mariadb.JoinKey("guarded", "former", "seen"),
+		"{{key offered}}", mariadb.JoinKey("guarded", "LEFT(SUBSTRING_INDEX(offered, '@', -1), 32)", "SUBSTRING_INDEX(offered, '@', 1)"),
+	)
+)
+
+// dropOnMySQL returns a statement that does nothing on MariaDB.
+func dropOnMySQL(procedure string) string { return dropProcedure + procedure + " */ /*M! DO 0 */" }
 
 // read returns the statements of the named files.
 func read(names ...string) (s Script) {
-	expand := strings.NewReplacer("CREATE PROCEDURE holdfast_", createProcedure, "{{raise}}\n", readFile("raise"))
 	for _, name := range names {
-		text := expand.Replace(readFile(name))
-		s = append(s, strings.Split(strings.TrimSuffix(text, "//\n"), "//\n")...)
+		for statement := range strings.SplitSeq(strings.TrimSuffix(macros.Replace(readFile(name)), "//\n"), "//\n") {
+			if revisionComment.MatchString(statement) {
+				s = append(s, dropOnMySQL(createdProcedure.FindStringSubmatch(statement)[1]))
+			}
+			s = append(s, statement)
+		}
 	}
 	return s
 }

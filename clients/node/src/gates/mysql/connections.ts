@@ -3,7 +3,6 @@ import type { Socket } from "node:net";
 import { Cancellation } from "../../cancellation.js";
 import { InvalidError, UnavailableError, messageOf } from "../../errors.js";
 import { within } from "../../timers.js";
-import { tokenOf } from "../gate.js";
 import { fullPoolAdvice, rollbackMs, watchStuck } from "../sql/waits.js";
 import { explainCall, openTransactionError } from "./driver-errors.js";
 
@@ -97,6 +96,7 @@ export class Connections<Connection extends MySQLConnection> {
 export class Checkout<Connection extends MySQLConnection> {
   /** Cancelled once the connection must not be used again. */
   readonly broken = new Cancellation();
+  readonly send = (sql: string): Promise<unknown> => this.#query(sql);
   readonly #core: CoreConnection;
   readonly #onError = (error: unknown): void => this.broken.cancel(error);
 
@@ -105,7 +105,7 @@ export class Checkout<Connection extends MySQLConnection> {
     this.#core.on("error", this.#onError);
   }
 
-  /** Begins a transaction. With autocommit on, the statements after a deadlock would commit unfenced. */
+  /** Begins a transaction. With autocommit on, the statements after a deadlock would commit one by one. */
   async begin(lock: string | undefined, isolation?: string): Promise<void> {
     const [{ serverStatus }] = (await this.#query("SET @holdfast_autocommit = @@autocommit, autocommit = 0")) as [{ serverStatus: number }];
     if (serverStatus & inTransaction) throw openTransactionError(lock);
@@ -114,24 +114,14 @@ export class Checkout<Connection extends MySQLConnection> {
     await this.#query("START TRANSACTION");
   }
 
-  /** Calls a procedure with a token. The lock is in hexadecimal, which no character set, SQL mode or `queryFormat` changes. */
-  async call(procedure: "holdfast_arm" | "holdfast_carry", text: string): Promise<void> {
-    const { token, lock } = tokenOf(text);
-    try {
-      await this.#query(`CALL ${procedure}(x'${Buffer.from(lock).toString("hex")}', '${token}')`);
-    } catch (cause) {
-      throw explainCall(cause, lock);
-    }
-  }
-
-  /** Fails unless the transaction that carried the tokens is still open. It waits behind the callback's statements, but not for an unread stream. */
-  async seal(lock: string | undefined): Promise<void> {
+  /** Sends the block's last check. It waits behind the callback's statements, but not for an unread stream. */
+  async seal(statement: string, lock: string | undefined): Promise<void> {
     const stopWatching = watchStuck(
       () => this.#core.stream?.isPaused() ?? false,
       () => this.broken.cancel(new InvalidError("the callback left a stream open, so nothing was committed: read it to the end before returning", { lock })),
     );
     try {
-      await this.#query("CALL holdfast_seal()");
+      await this.#query(statement);
     } catch (cause) {
       throw explainCall(cause, lock);
     } finally {

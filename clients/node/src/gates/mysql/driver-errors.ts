@@ -3,9 +3,9 @@ import { layersOf, refusalKinds } from "../sql/driver-errors.js";
 
 /** A changed row, a lock timeout, a deadlock, and a conflict in a replication group. Each can roll the transaction back. */
 const conflictNumbers = [1020, 1205, 1213, 3101];
-/** A shutdown, an interrupted statement, a killed connection on MariaDB and on MySQL, and an idle limit. */
-const disconnectNumbers = [1053, 1317, 1927, 3169, 4031];
-const disconnectCodes = /^(PROTOCOL_CONNECTION_LOST|ECONNRESET|EPIPE|ETIMEDOUT|ERR_STREAM_(DESTROYED|WRITE_AFTER_END))$/;
+/** A shutdown, an interrupted statement, a killed connection on MariaDB and on MySQL, an idle limit, and closed connections of Prisma's driver. */
+const disconnectNumbers = [1053, 1317, 1927, 3169, 4031, 45001, 45009, 45013, 45019];
+const disconnectCodes = /^(P1017|PROTOCOL_CONNECTION_LOST|ECONNRESET|EPIPE|ETIMEDOUT|ERR_STREAM_(DESTROYED|WRITE_AFTER_END))$/;
 /** mysql2 gives these errors no code, and its promises drop the property `fatal`. */
 const disconnectMessages = /^Can't (add new command when connection is|write) in closed state$/;
 
@@ -17,8 +17,9 @@ const remedies: [numbers: number[], advice: string][] = [
   [[1290, 1792], "use the primary, in a session that may write"],
 ];
 
+/** Prisma calls the number a code. */
 function hasNumber(error: unknown, numbers: readonly unknown[]): boolean {
-  return layersOf(error).some((layer) => numbers.includes(Reflect.get(layer, "errno")));
+  return layersOf(error).some((layer) => numbers.includes(Number(Reflect.get(layer, "errno") ?? Reflect.get(layer, "originalCode") ?? Reflect.get(layer, "code"))));
 }
 
 /** Returns what a procedure of the gate signalled. Its message begins with the SQLSTATE, which some libraries drop. */
@@ -30,6 +31,16 @@ export function signalOf(error: unknown): { state: string; message: string } | u
   return undefined;
 }
 
+/** Reports whether a block could not begin because connections cannot join this gate. */
+export function isOutdated(error: unknown): boolean {
+  return hasNumber(error, [1305, 1370]) ? messageOf(error).includes("holdfast_enter") : signalOf(error)?.state === "ZHF32";
+}
+
+/** Reports whether MySQL has failed to parse a statement. */
+export function isSyntaxError(error: unknown): boolean {
+  return hasNumber(error, [1064]);
+}
+
 export function isConflict(error: unknown): boolean {
   return hasNumber(error, conflictNumbers);
 }
@@ -38,6 +49,7 @@ export function isConflict(error: unknown): boolean {
 export function isDisconnect(error: unknown): boolean {
   const isClosed = (layer: object): boolean =>
     Reflect.get(layer, "fatal") === true ||
+    stringProperty(layer, "name") === "QueryRunnerAlreadyReleasedError" || // TypeORM releases a connection that has failed.
     disconnectCodes.test(stringProperty(layer, "code") ?? "") ||
     disconnectMessages.test(stringProperty(layer, "message") ?? "");
   return hasNumber(error, disconnectNumbers) || layersOf(error).some(isClosed);
@@ -57,7 +69,7 @@ export function openTransactionError(lock: string | undefined, cause?: unknown):
 /** Translates an error of the gate's own statements, if it is a refusal or a mistake in the set-up. */
 export function explainCall(cause: unknown, lock: string | undefined): unknown {
   const signal = signalOf(cause);
-  if (signal?.state === "ZHF30") return new InvalidError(signal.message, { lock, cause }); // The server cannot fence.
+  if (signal?.state === "ZHF30" || signal?.state === "ZHF32") return new InvalidError(signal.message, { lock, cause }); // The server cannot fence.
   if (signal?.state === "2D000") return openTransactionError(lock, cause);
   const advice = remedies.find(([numbers]) => hasNumber(cause, numbers))?.[1];
   return advice === undefined ? (asRefusal(cause, lock) ?? cause) : new InvalidError(`${messageOf(cause)}: ${advice}`, { lock, cause });

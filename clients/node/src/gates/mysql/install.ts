@@ -1,20 +1,33 @@
 import type { MySQLConnection } from "./connections.js";
+import { signalOf } from "./driver-errors.js";
 
 /** The text of sql/mysql.sql, which the build inserts. */
 declare const MYSQL_SCRIPT: string;
 
-/** Runs the install script, whose statements need one connection. */
+/** Runs the install script, whose statements need one connection. It leaves a newer release's gate as it is. */
 export async function install(connection: MySQLConnection): Promise<void> {
-  for (const statement of MYSQL_SCRIPT.replace(/^DELIMITER .*$/gm, "").split(/\/\/$/m)) {
-    const procedure = /^CREATE .*PROCEDURE .*?(holdfast_\w+)\(/m.exec(statement)?.[1];
-    if (statement.trim() === "" || (procedure && (await isKept(connection, procedure)))) continue;
-    await connection.query(statement);
+  const statements = MYSQL_SCRIPT.replace(/^DELIMITER .*$/gm, "").split(/\/\/$/m).filter((statement) => statement.trim() !== "");
+  try {
+    for (const [i, statement] of statements.entries()) {
+      const definition = statement.includes("DROP PROCEDURE") ? statements[i + 1]! : statement;
+      if (!(await isCurrent(connection, definition))) await connection.query(statement);
+    }
+  } catch (error) {
+    if (signalOf(error)?.state !== "ZHF33") throw error;
+    await connection.query(statements.at(-1)!); // restores the session's settings
   }
 }
 
-/** MariaDB replaces an existing procedure. MySQL keeps it, but its CREATE would still wait for fenced transactions, and block new ones. */
-async function isKept(connection: MySQLConnection, procedure: string): Promise<boolean> {
+/**
+ * Reports whether a statement defines a procedure that the database already has. Running it would wait for fenced
+ * transactions, and block new ones. On MariaDB, one without a revision may be from before 0.5.0.
+ */
+async function isCurrent(connection: MySQLConnection, statement: string): Promise<boolean> {
+  const procedure = /^CREATE .*PROCEDURE .*?(holdfast_\w+)\(/m.exec(statement)?.[1];
+  if (procedure === undefined) return false;
+  const revision = /^COMMENT ('holdfast revision \d+')/m.exec(statement)?.[1];
+  const condition = revision === undefined ? "LOCATE('MariaDB', VERSION()) = 0" : `routine_comment = ${revision}`;
   const [rows] = (await connection.query(`SELECT 1 FROM information_schema.ROUTINES
-    WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND LOCATE('MariaDB', VERSION()) = 0`)) as [unknown[]];
+    WHERE routine_schema = DATABASE() AND routine_name = '${procedure}' AND ${condition}`)) as [unknown[]];
   return rows.length > 0;
 }

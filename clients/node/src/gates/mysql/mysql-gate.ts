@@ -1,13 +1,13 @@
 import { Cancellation } from "../../cancellation.js";
-import { HoldfastError, InvalidError, RefusedError, UnavailableError, messageOf } from "../../errors.js";
+import { InvalidError } from "../../errors.js";
 import { checkFunction } from "../../validate.js";
-import { type Fenced, type Gate, armWithinLease, tokenOf } from "../gate.js";
-import { retryDisconnects } from "../sql/driver-errors.js";
+import type { Fenced, Gate } from "../gate.js";
 import { type TransactionOptions, isolationOf } from "../sql/options.js";
 import { MySQLBlock } from "./block.js";
 import { Connections, type MySQLConnection, type MySQLPool } from "./connections.js";
-import { isConflict, isDisconnect, signalOf } from "./driver-errors.js";
 import { install } from "./install.js";
+import { JoinedBlock } from "./joined-block.js";
+import { arm, call } from "./procedures.js";
 
 /** Has MySQL or MariaDB check the fencing tokens of mysql2's transactions. The database needs `holdfast gate sql install`. */
 export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> implements Gate {
@@ -28,19 +28,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
 
   /** Makes the database refuse older tokens, and ends the fenced transactions that still use them. */
   async arm(fenced: Fenced): Promise<void> {
-    const { token, lock } = tokenOf(fenced);
-    const attempt = async (signal: AbortSignal): Promise<void> => {
-      try {
-        await retryDisconnects(() => this.#callArm(token, signal), isDisconnect);
-      } catch (cause) {
-        if (cause instanceof HoldfastError) throw cause;
-        if (signalOf(cause)?.state === "55P03" || isConflict(cause)) throw new RefusedError("undrained", messageOf(cause), { lock, cause });
-        throw new UnavailableError(`lock ${JSON.stringify(lock)} was not armed: ${messageOf(cause)}`, { lock, cause });
-      }
-    };
-    // A short lease can end before the procedure gives up and names the older transaction.
-    const blocked = "MySQL did not answer, or an older transaction is still open (ending it needs the same user or CONNECTION_ADMIN)";
-    await armWithinLease(fenced, attempt, () => this.#connections.explainSilence(blocked));
+    await arm(fenced, (token, signal) => this.#callArm(token, signal), (otherwise) => this.#connections.explainSilence(otherwise));
   }
 
   async #callArm(token: string, signal: AbortSignal): Promise<void> {
@@ -51,7 +39,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
     try {
       await connections.use(cancellation, (checkout) => {
         stopWatching();
-        return checkout.call("holdfast_arm", token);
+        return call(checkout.send, "holdfast_arm", token);
       });
     } finally {
       stopWatching();
@@ -78,9 +66,7 @@ export class MySQLGate<Connection extends MySQLConnection = MySQLConnection> imp
    */
   carry(tx: Connection, fenced: Fenced | Iterable<Fenced>): Promise<void> {
     return new Promise((resolve) => {
-      const block = MySQLBlock.owning(tx);
-      if (!(block instanceof MySQLBlock)) throw new InvalidError("carry did not get a running fenced transaction: on MySQL, only gate.transaction begins one");
-      block.requireCarried(fenced);
+      JoinedBlock.requireCarried(tx, fenced);
       resolve();
     });
   }

@@ -3,35 +3,59 @@ SET @holdfast_mode = @@sql_mode, @holdfast_wait = @@lock_wait_timeout//
 
 SET sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', lock_wait_timeout = 10//
 
+-- Stops an install script that would downgrade the gate. No release replaces this procedure.
+CREATE PROCEDURE IF NOT EXISTS holdfast_inspect(revision int) SQL SECURITY INVOKER
+BEGIN
+  IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
+      AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision) THEN
+    SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+  END IF;
+  IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
+    SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: a table of the gate cannot lock rows: convert all holdfast_gate tables to InnoDB';
+  END IF;
+END//
+
+CALL holdfast_inspect(2)//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_check */ /*M! DO 0 */ //
+
 -- Refuses a server that can lose commits, or whose data can change without the locks of the gate.
 -- Each transaction checks the settings. Installing and arming also make the slower, thorough checks.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_check(thorough bool) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
   DECLARE why varchar(512) CHARACTER SET utf8mb4;
-  DECLARE this_minute varbinary(512);
-  DECLARE table_count int;
+  DECLARE may_lose_commits bool DEFAULT FALSE;
+  IF @@GLOBAL.innodb_flush_log_at_trx_commit = 2 OR @@GLOBAL.log_bin AND @@GLOBAL.sync_binlog <> 1 THEN BEGIN
+    DECLARE EXIT HANDLER FOR 1142, 1146 BEGIN END;  -- An operator accepts the risk by creating this table.
+    SELECT COUNT(*) = 0 INTO may_lose_commits FROM holdfast_accept_lost_commits WHERE FALSE;
+  END; END IF;
   IF CONCAT(@@GLOBAL.read_only) NOT IN ('0', 'OFF') THEN
     SET why = 'the server is read-only: connect to the primary';
-  ELSEIF @@GLOBAL.innodb_flush_log_at_trx_commit NOT IN (1, 3) THEN
+  ELSEIF @@GLOBAL.innodb_flush_log_at_trx_commit = 0 THEN
     SET why = 'a power failure can lose commits and marks: set innodb_flush_log_at_trx_commit to 1';
-  ELSEIF @@GLOBAL.log_bin AND @@GLOBAL.sync_binlog <> 1 THEN
-    SET why = 'a power failure can lose commits and marks: set sync_binlog to 1';
+  ELSEIF @@GLOBAL.innodb_flush_log_at_trx_commit = 2 AND NOT may_lose_commits THEN
+    SET why = 'a power failure can lose marks: set innodb_flush_log_at_trx_commit to 1, or create table holdfast_accept_lost_commits';
+  ELSEIF @@GLOBAL.log_bin AND @@GLOBAL.sync_binlog <> 1 AND NOT may_lose_commits THEN
+    SET why = 'a power failure can lose marks: set sync_binlog to 1, or create table holdfast_accept_lost_commits';
   ELSEIF @@GLOBAL.log_bin AND @@SESSION.binlog_format = 'STATEMENT' THEN
     SET why = 'binlog_format is STATEMENT, which cannot replicate the gate: set it to ROW';
   ELSEIF thorough THEN
-    SET @holdfast_cluster = 0, @holdfast_replica = 0, this_minute = CONCAT(DATABASE(), ' ', UNIX_TIMESTAMP() DIV 60);
-    IF LOCATE('MariaDB', VERSION()) THEN
-      -- MySQL cannot parse the names of these tables.
-      PREPARE holdfast_query FROM 'SELECT
-        (SELECT COUNT(*) FROM information_schema.GLOBAL_VARIABLES WHERE variable_name = ''WSREP_ON'' AND variable_value = ''ON''),
-        (SELECT COUNT(*) FROM information_schema.GLOBAL_STATUS WHERE variable_name = ''SLAVES_RUNNING'' AND variable_value <> ''0'')
-        INTO @holdfast_cluster, @holdfast_replica';
-      EXECUTE holdfast_query;
-      DEALLOCATE PREPARE holdfast_query;
-    ELSE
-      SELECT COUNT(*) INTO @holdfast_cluster FROM performance_schema.global_variables
-        WHERE (variable_name, variable_value) IN (('wsrep_on', 'ON'), ('group_replication_single_primary_mode', 'OFF'))
-          OR variable_name = 'wsrep_provider' AND variable_value <> 'none';
+    SET @holdfast_cluster = 0, @holdfast_replica = 0;
+    -- A procedure cannot name a variable or table that its server lacks, and listing all variables is slow.
+    SET @holdfast_query = CONCAT('SET @holdfast_cluster = @@GLOBAL.', IF(LOCATE('MariaDB', VERSION()), 'wsrep_on', 'wsrep_provider <> ''none'''));
+    BEGIN
+      DECLARE EXIT HANDLER FOR 1193 BEGIN END;  -- no such variable
+      PREPARE holdfast_query FROM @holdfast_query; EXECUTE holdfast_query; DEALLOCATE PREPARE holdfast_query;
+    END;
+    SET @holdfast_query = IF(LOCATE('MariaDB', VERSION()),
+      'SELECT COUNT(*) INTO @holdfast_replica FROM information_schema.GLOBAL_STATUS WHERE variable_name = ''SLAVES_RUNNING'' AND variable_value <> ''0''',
+      'SET @holdfast_cluster = @holdfast_cluster OR NOT @@GLOBAL.group_replication_single_primary_mode');
+    BEGIN
+      DECLARE EXIT HANDLER FOR 1193 BEGIN END;
+      PREPARE holdfast_query FROM @holdfast_query; EXECUTE holdfast_query; DEALLOCATE PREPARE holdfast_query;
+    END;
+    IF NOT LOCATE('MariaDB', VERSION()) THEN
       BEGIN
         -- A user who may not read this table can recognize a replica only by read_only.
         DECLARE EXIT HANDLER FOR 1142 BEGIN END;
@@ -43,13 +67,6 @@ BEGIN
       SET why = 'row locks do not span the nodes of Galera or multi-primary Group Replication: use a single primary';
     ELSEIF @holdfast_replica THEN
       SET why = 'the server replicates from another, whose writes bypass this gate: connect to the primary';
-    ELSEIF NOT @holdfast_scanned <=> this_minute THEN
-      SELECT COUNT(*), MIN(IF(engine = 'InnoDB', NULL, CONCAT('table ', CONVERT(table_name USING utf8mb4), ' uses ', CONVERT(engine USING utf8mb4),
-          ', which cannot roll back: convert it to InnoDB, or move it to another database'))) INTO table_count, why
-        FROM information_schema.TABLES
-        WHERE table_schema = DATABASE() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED');
-      -- MariaDB opens a file for each table, so a connection scans a large database only once a minute.
-      IF why IS NULL AND table_count > 200 THEN SET @holdfast_scanned = this_minute; END IF;
     END IF;
   END IF;
   IF why IS NOT NULL THEN
@@ -105,6 +122,10 @@ CREATE TABLE IF NOT EXISTS holdfast_gate_writer (
   domain varbinary(64) NOT NULL, number bigint unsigned NOT NULL, PRIMARY KEY (lock_name, conn)
 ) ENGINE=InnoDB//
 
+-- The server cannot list named locks, so their names end with a seat number. This table has every
+-- number that a joined connection has used, and grows only with the peak number of them.
+CREATE TABLE IF NOT EXISTS holdfast_gate_seat (seat int unsigned NOT NULL PRIMARY KEY) ENGINE=InnoDB//
+
 -- Judges a token in the order of fence.Judge, and returns its number and domain. The share locks
 -- keep the mark from rising until the transaction ends. All safety rests on them.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_judge(guarded blob, offered blob, writing bool, OUT n decimal(19), OUT d blob) SQL SECURITY INVOKER
@@ -149,11 +170,15 @@ BEGIN
   END IF;
 END//
 
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_carry */ /*M! DO 0 */ //
+
 -- Fences the open transaction with an armed token. Call it first, with autocommit off.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_carry(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
   DECLARE n, visible, announced decimal(19);
-  DECLARE d varbinary(64);
+  DECLARE d varbinary(64) DEFAULT LEFT(SUBSTRING_INDEX(offered, '@', -1), 32);
+  DECLARE needs_read bool DEFAULT TRUE;
   DECLARE why varchar(128) CHARACTER SET utf8mb4;
   DECLARE CONTINUE HANDLER FOR NOT FOUND BEGIN END;
   BEGIN  -- MySQL has no @@in_transaction, but a savepoint survives only in a transaction.
@@ -164,21 +189,31 @@ BEGIN
   BEGIN  -- A refusal releases the locks, and stops a caller that ignores it.
     DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; START TRANSACTION READ ONLY; RESIGNAL; END;
     BEGIN  -- 1305 also means a missing procedure, so keep the scope of this handler small.
-      DECLARE EXIT HANDLER FOR 1305 SET @holdfast_writer = UUID();  -- the first token of the transaction
-      RELEASE SAVEPOINT holdfast_carried;
+      DECLARE EXIT HANDLER FOR 1305 SET @holdfast_writer = UUID(), @holdfast_began = UTC_TIMESTAMP(6), @holdfast_carried = x'00';
+      RELEASE SAVEPOINT holdfast_carried;  -- fails for the first token of the transaction
+      SELECT (raised_at < @holdfast_began) IS NOT TRUE, number INTO needs_read, visible FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)
+        WHERE lock_name = guarded AND domain = d AND slot = 0 LOCK IN SHARE MODE;
     END;
+    -- If the transaction has a snapshot, that must contain the mark. If it has none, it must not get one here,
+    -- or the job would miss what others commit before its own first read. A rollback to a savepoint from before
+    -- the first use of InnoDB discards the snapshot. That cannot work for a later token, which compares times.
+    IF needs_read THEN
+      SAVEPOINT holdfast_probe;
+      SELECT MAX(m.number), MAX(i.number) INTO visible, announced FROM holdfast_gate_mark m LEFT JOIN holdfast_gate_intent i USING (lock_name, domain, slot)
+        WHERE m.lock_name = guarded AND m.domain = d AND m.slot = 0;
+      ROLLBACK TO SAVEPOINT holdfast_probe;
+      RELEASE SAVEPOINT holdfast_probe;
+    END IF;
     CALL holdfast_check(FALSE);
     CALL holdfast_judge(guarded, offered, TRUE, n, d);
     INSERT INTO holdfast_gate_writer VALUES (guarded, CONNECTION_ID(), @holdfast_writer, d, n)
       ON DUPLICATE KEY UPDATE step = @holdfast_writer, domain = d, number = n;
-    -- This read uses the snapshot of the transaction, which must already contain the mark.
-    SELECT m.number, i.number INTO visible, announced FROM holdfast_gate_mark m LEFT JOIN holdfast_gate_intent i USING (lock_name, domain, slot)
-      WHERE m.lock_name = guarded AND m.domain = d AND m.slot = 0;
     IF announced > n THEN
       SET why = CONCAT('ZHF15: stale token ', n, ': the gate has seen ', announced);
       SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = why;
     ELSEIF NOT visible <=> n THEN SIGNAL SQLSTATE 'ZHF19' SET MESSAGE_TEXT = 'ZHF19: the transaction read data before the token was armed';
     END IF;
+    SET @holdfast_carried = CONCAT(@holdfast_carried, guarded, x'00');
     SAVEPOINT holdfast_carried;
   END;
 END//
@@ -207,122 +242,100 @@ BEGIN
   COMMIT;
 END//
 
--- Kills the connections that have an open transaction with a token below n.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_evict(guarded varbinary(512), d varbinary(64), n decimal(19), INOUT blocker bigint unsigned) SQL SECURITY INVOKER
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_guard */ /*M! DO 0 */ //
+
+-- The triggers of a guarded table call this for each row.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_guard(guarded varbinary(512)) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
-  DECLARE id bigint unsigned;
+  DECLARE n, seen bigint unsigned;
+  DECLARE d varbinary(64);
+  DECLARE EXIT HANDLER FOR NOT FOUND SIGNAL SQLSTATE 'ZHF10' SET MESSAGE_TEXT = 'ZHF10: this transaction carries no current token for the row';
+  -- A plain read would start the snapshot of the job. A locking read of a missing row would block other locks.
+  IF LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL THEN
+    SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer LOCK IN SHARE MODE;
+  ELSE  -- no token, or one that an older holdfast_carry has added
+    SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer;
+  END IF;
+  SELECT number INTO seen FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)  -- again, in case of an implicit commit
+    WHERE lock_name = guarded AND active = d AND domain = d AND slot = 0 AND number = n LOCK IN SHARE MODE;
+END//
+
+-- Refuses a column for a lock template if its values are not text, because no lock could match them.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_check_column(guarded_table varchar(64) CHARACTER SET utf8mb4, name varchar(64) CHARACTER SET utf8mb4) SQL SECURITY INVOKER
+BEGIN
+  DECLARE why varchar(128) CHARACTER SET utf8mb4 DEFAULT CONCAT('ZHF30: column ', LEFT(name, 30), ' is binary: use a generated text column in the template, such as its HEX');
+  IF EXISTS (SELECT 1 FROM information_schema.COLUMNS WHERE table_schema = DATABASE() AND CAST(table_name AS BINARY) = CAST(guarded_table AS BINARY)
+      AND CAST(LOWER(column_name) AS BINARY) = CAST(LOWER(name) AS BINARY)
+      -- Applications also keep text in varbinary, to compare it exactly. 16 bytes are a UUID.
+      AND (data_type IN ('binary', 'bit', 'geometry', 'point') OR column_type = 'varbinary(16)')) THEN
+    SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = why;
+  END IF;
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_evict */ /*M! DO 0 */ //
+
+-- Kills the connections that have joined a token below n, or have an open transaction with one.
+-- blocker is the last of them, and @holdfast_denied says whether the server refused to kill it.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_evict(guarded varbinary(512), d varbinary(64), n decimal(19), INOUT blocker bigint unsigned) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
+BEGIN
+  DECLARE id, seen bigint unsigned;
+  DECLARE token_key, held varchar(64) CHARACTER SET ascii;
   DECLARE settled, latest varbinary(36);
-  DECLARE denied, retries int DEFAULT 0;
-  DECLARE older CURSOR FOR SELECT conn FROM holdfast_gate_writer WHERE lock_name = guarded AND domain = d AND number < n;
+  DECLARE denied, retries, is_open int DEFAULT 0;
+  DECLARE older CURSOR FOR SELECT conn, MAX(name) FROM (
+      SELECT IS_USED_LOCK(CONCAT(token_key, seat)) AS conn, CONCAT(token_key, seat) AS name FROM holdfast_gate_seat
+      UNION ALL SELECT conn, NULL FROM holdfast_gate_writer WHERE lock_name = guarded AND domain = d AND number < n
+    ) AS candidates WHERE conn <> CONNECTION_ID() GROUP BY conn;
   DECLARE EXIT HANDLER FOR NOT FOUND BEGIN END;
   DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;  -- the connection is gone
-  DECLARE CONTINUE HANDLER FOR 1095 SET denied = TRUE;  -- it belongs to another user, or is running a trigger of one
+  DECLARE CONTINUE HANDLER FOR 1095 SET denied = TRUE;  -- it belongs to another user, or is running a routine of one
+  SET blocker = NULL, @holdfast_denied = FALSE;
   SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
+  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 AND number < n;
+  SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40);
   OPEN older;
   COMMIT;
   LOOP  -- A transaction is open if its row is not committed.
-    IF denied AND retries < 100 THEN DO SLEEP(0.001); ELSE FETCH older INTO id; END IF;
+    IF denied AND retries < 100 THEN
+      DO SLEEP(0.001);
+    ELSE
+      IF denied THEN SET blocker = id, @holdfast_denied = TRUE; END IF;
+      FETCH older INTO id, held;
+    END IF;
     SET retries = retries + denied, denied = FALSE;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
     SELECT MAX(step) INTO settled FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id;
     COMMIT;
     SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED; START TRANSACTION;
     SELECT MAX(step) INTO latest FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = id AND domain = d AND number < n;
-    IF latest <> IFNULL(settled, '') THEN SET blocker = id; KILL CONNECTION id; END IF;
+    SET is_open = (latest <> IFNULL(settled, '')) IS TRUE;
+    IF is_open OR IF(held IS NULL, FALSE, IS_USED_LOCK(held) = id) THEN
+      IF NOT is_open AND IS_USED_LOCK(CONCAT('holdfast block ', id)) THEN BEGIN
+        -- The block has outlived its transaction, and may have committed others. See holdfast_outcome.
+        DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;  -- a backup may be waiting for this very connection
+        INSERT IGNORE INTO holdfast_gate_step VALUES (token_key, UTC_TIMESTAMP());
+        COMMIT;
+      END; END IF;
+      IF NOT @holdfast_denied THEN SET blocker = id; END IF;
+      KILL CONNECTION id;
+    END IF;
     COMMIT;
   END LOOP;
 END//
 
--- Raises the mark. It announces the token, so that no older transaction can begin, waits one second
--- for those that are open, and then kills their connections.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-BEGIN
-  DECLARE n, seen decimal(19);
-  DECLARE d varbinary(64);
-  DECLARE blocker bigint unsigned;
-  DECLARE why varchar(128) CHARACTER SET utf8mb4;
-  DECLARE installed text CHARACTER SET utf8mb4;
-  DECLARE inherited bool;
-  DECLARE saved bigint DEFAULT @@innodb_lock_wait_timeout;
-  DECLARE deadline datetime(6);
-  BEGIN
-    DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
-    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
-  END;
-  BEGIN
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
-    START TRANSACTION;
-    SELECT GROUP_CONCAT(routine_name), MAX(routine_name = 'holdfast_commit' AND routine_comment = '') INTO installed, inherited
-      FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
-        AND routine_name IN ('holdfast_arm', 'holdfast_carry', 'holdfast_commit', 'holdfast_evict', 'holdfast_seal');
-    -- Programs that installed holdfast_commit themselves need no other procedure, and never had these checks.
-    IF inherited IS NOT TRUE THEN
-      SET why = CONCAT('ZHF30: procedure ', CASE 0
-        WHEN LOCATE('holdfast_carry', installed) THEN 'holdfast_carry'
-        WHEN LOCATE('holdfast_evict', installed) THEN 'holdfast_evict'
-        WHEN LOCATE('holdfast_seal', installed) THEN 'holdfast_seal'
-      END, ' is missing or not granted: run holdfast gate sql install, and GRANT EXECUTE');
-      IF why IS NOT NULL THEN SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = why; END IF;
-      CALL holdfast_check(TRUE);
-    END IF;
-    COMMIT;
-  END;
-  SET deadline = UTC_TIMESTAMP(6) + INTERVAL 3 SECOND;
-  SET innodb_lock_wait_timeout = 1;
-  attempts: LOOP BEGIN
-    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = saved; RESIGNAL; END;
-    BEGIN
-      DECLARE EXIT HANDLER FOR 1205, 1213 ROLLBACK;
-      SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
-      CALL holdfast_judge(guarded, offered, FALSE, n, d);
-      SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
-      IF seen < n THEN
-        INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
-          ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
-        COMMIT AND CHAIN;
-        INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);  -- waits for the writers
-        INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
-          ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), raised_at = IF(n > number, UTC_TIMESTAMP(6), raised_at),
-            raised_by = IF(n > number, USER(), raised_by), number = GREATEST(number, n);
-        CALL holdfast_judge(guarded, offered, FALSE, n, d);
-        DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
-      END IF;
-      COMMIT;
-      LEAVE attempts;
-    END;
-    BEGIN
-      DECLARE EXIT HANDLER FOR 1370 BEGIN END;  -- a user who may not call it can only wait
-      IF seen < n THEN CALL holdfast_evict(guarded, d, n, blocker); END IF;
-    END;
-    IF UTC_TIMESTAMP(6) > deadline THEN
-      SET why = CONCAT('55P03: an older transaction has not ended: connection ', IFNULL(CONCAT(blocker, ' (ending it needs the same user or CONNECTION_ADMIN)'), 'unknown'));
-      SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = why;
-    END IF;
-  END; END LOOP;
-  SET innodb_lock_wait_timeout = saved;
-END//
-
--- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
--- older transaction. holdfast_arm does not call it, because its callers may lack that grant.
-CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
-BEGIN
-  DECLARE n decimal(19);
-  DECLARE d varbinary(64);
-  CALL holdfast_judge(guarded, offered, FALSE, n, d);
-        INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);  -- waits for the writers
-        INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
-          ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), raised_at = IF(n > number, UTC_TIMESTAMP(6), raised_at),
-            raised_by = IF(n > number, USER(), raised_by), number = GREATEST(number, n);
-        CALL holdfast_judge(guarded, offered, FALSE, n, d);
-END//
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_move */ /*M! DO 0 */ //
 
 -- Makes d the active domain and offered its mark, if the record is still the one that the caller
 -- judged. Marks only rise, so their sum shows every change.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_move(guarded varbinary(512), former varbinary(64), total decimal(65), d varbinary(64), n decimal(19), offered blob)
 SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
 BEGIN
   DECLARE serves varbinary(64);
-  DECLARE marks decimal(65);
+  DECLARE marks, seen, joined decimal(65);
+  DECLARE deadline datetime(6) DEFAULT UTC_TIMESTAMP(6) + INTERVAL 1 SECOND;
   DECLARE saved bigint DEFAULT @@innodb_lock_wait_timeout;
   DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = saved; RESIGNAL; END;
   SET innodb_lock_wait_timeout = 1;
@@ -332,11 +345,295 @@ BEGIN
   IF NOT serves <=> former OR marks <> total THEN
     SIGNAL SQLSTATE 'ZHF03' SET MESSAGE_TEXT = 'ZHF03: the record of the gate has changed';
   END IF;
+  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = former AND slot = 0;
+  draining: LOOP  -- After a timeout, the caller runs holdfast_evict.
+    SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, former, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined IS NULL THEN LEAVE draining; END IF;
+    IF UTC_TIMESTAMP(6) > deadline THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
+    DO SLEEP(0.005);
+  END LOOP;
   INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
     ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
   UPDATE holdfast_gate SET active = d WHERE lock_name = guarded;
   COMMIT;
   SET innodb_lock_wait_timeout = saved;
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_raise */ /*M! DO 0 */ //
+
+-- Raises the mark inside the open transaction, for tests that roll everything back. It ends no
+-- connection. holdfast_arm does not call it, because its callers may lack that grant.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_raise(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
+BEGIN
+  DECLARE n, seen, joined decimal(20);
+  DECLARE d varbinary(64);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);
+  CALL holdfast_judge(guarded, offered, FALSE, n, d);
+  SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0 FOR UPDATE;
+  IF seen < n THEN
+    SELECT MAX(IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40), seat))) INTO joined FROM holdfast_gate_seat;
+    IF joined THEN SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = '55P03: a connection has joined an older token'; END IF;
+    INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
+    ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
+  END IF;
+END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_arm */ /*M! DO 0 */ //
+
+-- Raises the mark, in one commit if no older token is in use. Otherwise it announces the token, so that
+-- older ones cannot be used again, waits one second, and then kills their connections. It gives up after
+-- about three seconds. The message ends with "try again" if the obstacle will go away by itself.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_arm(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 2'
+arming: BEGIN
+  DECLARE n, seen, joined, blocker decimal(20);
+  DECLARE d, predecessor varbinary(512);
+  DECLARE token_key varchar(64) CHARACTER SET ascii;
+  DECLARE why varchar(256) CHARACTER SET utf8mb4;
+  DECLARE contended, is_locked, has_evicted, may_not_evict bool DEFAULT FALSE;
+  DECLARE pause decimal(4, 3) DEFAULT 0.002;
+  DECLARE row_wait, table_wait bigint;
+  DECLARE evict_at, deadline datetime(6);
+  IF guarded IS NULL AND offered = 'probe' THEN LEAVE arming; END IF;  -- see holdfast_require_current
+  BEGIN
+    DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: arm before the transaction';
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;  -- fails inside a transaction, and leaves it open
+  END;
+  START TRANSACTION;
+  BEGIN
+    DECLARE CONTINUE HANDLER FOR 1318 BEGIN END;  -- wrong number of arguments
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN
+      -- Programs that installed holdfast_commit themselves need no other procedure, and never had these checks.
+      IF NOT EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_name = 'holdfast_commit' AND routine_comment = '') THEN
+        ROLLBACK;
+        RESIGNAL;
+      END IF;
+    END;
+    -- These calls only show that the procedures exist, much faster than information_schema does.
+    CALL holdfast_carry(); CALL holdfast_evict(); CALL holdfast_seal(NULL);
+    CALL holdfast_check(TRUE);
+    IF LENGTH(@holdfast_block_keys) THEN CALL holdfast_release(NULL); END IF;  -- an ORM has abandoned a block
+  END;
+  SET row_wait = @@innodb_lock_wait_timeout, table_wait = @@lock_wait_timeout,
+    evict_at = UTC_TIMESTAMP(6) + INTERVAL 1 SECOND, deadline = evict_at + INTERVAL 2 SECOND;
+  SET innodb_lock_wait_timeout = 1, lock_wait_timeout = 1;
+  attempts: LOOP BEGIN
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait; RESIGNAL; END;
+    attempt: BEGIN
+      DECLARE EXIT HANDLER FOR 1205, 1213 BEGIN END;
+      CALL holdfast_judge(guarded, offered, FALSE, n, d);
+      SELECT IFNULL(MAX(number), 0), MAX(raised_by) INTO seen, predecessor FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      -- The first arming of a lock finds no row to lock, so another may have overtaken it.
+      IF seen >= n THEN CALL holdfast_judge(guarded, offered, FALSE, n, d);
+      ELSEIF contended THEN
+        INSERT INTO holdfast_gate_intent VALUES (guarded, d, 0, n, offered)
+          ON DUPLICATE KEY UPDATE token = IF(n > number, offered, token), number = GREATEST(number, n);
+        COMMIT AND CHAIN;
+      ELSE
+        SELECT COUNT(*) INTO is_locked FROM holdfast_gate WHERE lock_name = guarded AND active = d FOR UPDATE SKIP LOCKED;
+        IF seen > 0 AND NOT is_locked THEN LEAVE attempt; END IF;
+      END IF;
+      IF seen < n AND (contended OR seen = 0) THEN  -- no lock has kept the verdict valid
+        INSERT INTO holdfast_gate VALUES (guarded, d) ON DUPLICATE KEY UPDATE active = IF(active = '', d, active);  -- waits for the writers
+        CALL holdfast_judge(guarded, offered, FALSE, n, d);
+        SELECT IFNULL(MAX(number), 0) INTO seen FROM holdfast_gate_mark WHERE lock_name = guarded AND domain = d AND slot = 0;
+      END IF;
+      IF seen < n THEN  -- Nobody can join while the row of the gate is locked.
+        SET token_key = LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, seen), 256), 40);
+        SELECT MAX(IS_USED_LOCK(CONCAT(token_key, seat))) INTO joined FROM holdfast_gate_seat;
+        IF joined = CONNECTION_ID() THEN
+          SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: this connection has joined an older token of the lock: leave it before arming';
+        ELSEIF joined THEN LEAVE attempt;
+        END IF;
+        INSERT INTO holdfast_gate_mark VALUES (guarded, d, 0, n, offered, UTC_TIMESTAMP(6), USER())
+    ON DUPLICATE KEY UPDATE number = n, token = offered, raised_at = UTC_TIMESTAMP(6), raised_by = USER();
+        DELETE w FROM holdfast_gate_writer w FORCE INDEX (PRIMARY) WHERE lock_name = guarded;
+      END IF;
+      COMMIT;
+      LEAVE attempts;
+    END;
+    ROLLBACK;
+    IF UTC_TIMESTAMP(6) > deadline AND (has_evicted OR (seen < n) IS NOT TRUE) THEN
+      SET why = LEFT(CONCAT('55P03: ', CASE
+        WHEN may_not_evict THEN 'an older transaction has not ended: ending it needs EXECUTE on holdfast_evict'
+        WHEN blocker IS NULL THEN 'a backup or another session has locked the tables of the gate: try again'
+        ELSE CONCAT('an older transaction has not ended: connection ', blocker, CASE
+          WHEN NOT @holdfast_denied THEN ' was killed and is rolling back: try again'
+          WHEN SUBSTRING_INDEX(predecessor, '@', 1) = CAST(SUBSTRING_INDEX(USER(), '@', 1) AS BINARY) THEN ' is running as another definer or user: try again'
+          ELSE CONCAT(' (ending it needs the same user or CONNECTION', IF(LOCATE('MariaDB', VERSION()), ' ', '_'), 'ADMIN)')
+        END)
+      END), 128);
+      SIGNAL SQLSTATE '55P03' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = why;
+    END IF;
+    IF seen < n AND UTC_TIMESTAMP(6) >= evict_at THEN BEGIN
+      DECLARE EXIT HANDLER FOR 1370 SET may_not_evict = TRUE;
+      DECLARE EXIT HANDLER FOR 1205 ROLLBACK;
+      SET has_evicted = TRUE, evict_at = UTC_TIMESTAMP(6) + INTERVAL 500000 MICROSECOND;
+      CALL holdfast_evict(guarded, d, n, blocker);
+    END; ELSEIF contended THEN DO SLEEP(pause); SET pause = LEAST(2 * pause, 0.05);
+    END IF;
+    SET contended = TRUE;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
+  END; END LOOP;
+  SET innodb_lock_wait_timeout = row_wait, lock_wait_timeout = table_wait;
+END//
+
+-- A connection joins a token by holding a named lock, which survives commits and rollbacks. It takes
+-- that lock while it has a share lock on the mark, and the mark rises only when nobody holds one.
+
+-- Fails if holdfast_arm would overlook joined connections. On MariaDB, an older install script replaces it.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_require_current() SQL SECURITY INVOKER
+BEGIN
+  DECLARE EXIT HANDLER FOR 1305 BEGIN END;  -- an install is replacing it
+  DECLARE EXIT HANDLER FOR 1644 SIGNAL SQLSTATE 'ZHF32' SET MESSAGE_TEXT = 'ZHF32: the gate is outdated: run holdfast gate sql install';
+  CALL holdfast_arm(NULL, 'probe');
+END//
+
+-- Takes the named locks of a seat and of a token. Named locks count, so a connection keeps one seat for
+-- all its tokens. If is_new is set, the caller must commit before arming can find the seat.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_register(token_key varchar(64) CHARACTER SET ascii, OUT is_new bool) SQL SECURITY INVOKER
+BEGIN
+  DECLARE candidate int DEFAULT IFNULL(@holdfast_seat, 0);
+  DECLARE tried int DEFAULT 0;
+  search: LOOP
+    IF GET_LOCK(CONCAT('holdfast seat ', candidate), 0) THEN
+      -- A connection that is closing releases its two locks in any order.
+      IF GET_LOCK(CONCAT(token_key, candidate), 0) THEN LEAVE search; END IF;
+      DO RELEASE_LOCK(CONCAT('holdfast seat ', candidate));
+    END IF;
+    SET candidate = tried, tried = tried + 1;
+  END LOOP;
+  SET @holdfast_seat = candidate, is_new = TRUE;
+  BEGIN
+    DECLARE EXIT HANDLER FOR 1062 SET is_new = FALSE;
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN
+      DO RELEASE_LOCK(CONCAT(token_key, candidate)), RELEASE_LOCK(CONCAT('holdfast seat ', candidate));
+      RESIGNAL;
+    END;
+    INSERT INTO holdfast_gate_seat VALUES (candidate);
+  END;
+END//
+
+-- Ends the effect of one holdfast_join. It fails if the connection was not fenced all the time.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_leave(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+BEGIN
+  DECLARE n decimal(19);
+  DECLARE d varbinary(64);
+  BEGIN
+    DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: commit or roll back before leaving';
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  END;
+  BEGIN
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
+    START TRANSACTION;
+    CALL holdfast_judge(guarded, offered, TRUE, n, d);
+    COMMIT;
+  END;
+  IF RELEASE_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), IFNULL(@holdfast_seat, 0))) IS NOT TRUE THEN
+    SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the connection is not joined: it has reconnected, or released its named locks';
+  END IF;
+  DO RELEASE_LOCK(CONCAT('holdfast seat ', @holdfast_seat));
+END//
+
+-- Joins an armed token, outside a transaction. Arming a newer one then kills this connection.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_join(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+BEGIN
+  DECLARE n, announced decimal(19);
+  DECLARE d varbinary(64);
+  DECLARE why varchar(128) CHARACTER SET utf8mb4;
+  DECLARE is_new bool;
+  BEGIN
+    DECLARE EXIT HANDLER FOR 1568 SIGNAL SQLSTATE '2D000' SET MESSAGE_TEXT = '2D000: join before the transaction';
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  END;
+  BEGIN
+    DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN ROLLBACK; RESIGNAL; END;
+    START TRANSACTION READ WRITE;
+    CALL holdfast_require_current();
+    CALL holdfast_check(FALSE);
+    CALL holdfast_judge(guarded, offered, TRUE, n, d);
+    SELECT MAX(number) INTO announced FROM holdfast_gate_intent WHERE lock_name = guarded AND domain = d AND slot = 0;
+    IF announced > n THEN
+      SET why = CONCAT('ZHF15: stale token ', n, ': the gate has seen ', announced);
+      SIGNAL SQLSTATE 'ZHF15' SET MESSAGE_TEXT = why;
+    END IF;
+    CALL holdfast_register(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), is_new);
+    COMMIT;
+  END;
+END//
+
+-- The fenced block of a client both carries and joins its tokens. Carrying shows that the block is one
+-- transaction, and satisfies guards. Joining fences what it does if that transaction ends early.
+
+-- Releases the named locks of the block with this ID, or of any. Roll back next, unless holdfast_seal has succeeded.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_release(block_id varbinary(64)) SQL SECURITY INVOKER
+releasing: BEGIN
+  IF block_id <> @holdfast_block THEN LEAVE releasing; END IF;
+  WHILE LENGTH(@holdfast_block_keys) DO
+    IF RELEASE_LOCK(CONCAT(LEFT(@holdfast_block_keys, 40), @holdfast_seat)) THEN DO RELEASE_LOCK(CONCAT('holdfast seat ', @holdfast_seat)); END IF;
+    SET @holdfast_block_keys = SUBSTRING(@holdfast_block_keys, 41);
+  END WHILE;
+  DO RELEASE_LOCK(CONCAT('holdfast block ', CONNECTION_ID()));
+END//
+
+-- Seals the block and leaves its tokens. The share locks protect the COMMIT that follows.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_finish() SQL SECURITY INVOKER
+BEGIN
+  DECLARE block_id varbinary(64) DEFAULT @holdfast_block;
+  CALL holdfast_seal();
+  IF IS_FREE_LOCK(CONCAT('holdfast block ', CONNECTION_ID())) THEN
+    ROLLBACK;
+    SIGNAL SQLSTATE 'ZHF04' SET MESSAGE_TEXT = 'ZHF04: the block has released the named locks of the gate';
+  END IF;
+  DELETE s FROM holdfast_gate_step s FORCE INDEX (PRIMARY) WHERE id = block_id;
+  CALL holdfast_release(NULL);
+END//
+
+-- Fails if a block that did not finish may have committed part of its work. Call it outside a transaction.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_outcome(guarded varbinary(512), offered blob, block_id varbinary(64)) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varbinary(64) DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE partial int;
+  SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION;
+  SELECT COUNT(*) INTO partial FROM holdfast_gate_step WHERE id IN (block_id, token_key);
+  IF partial THEN BEGIN
+    DECLARE expired varbinary(64);
+    DECLARE EXIT HANDLER FOR NOT FOUND, SQLEXCEPTION BEGIN END;
+    LOOP  -- A DELETE by age would wait for the rows of running blocks.
+      SELECT id INTO expired FROM holdfast_gate_step WHERE begun_at < UTC_TIMESTAMP() - INTERVAL 30 DAY LIMIT 1 FOR UPDATE SKIP LOCKED;
+      DELETE FROM holdfast_gate_step WHERE id = expired;
+    END LOOP;
+  END; END IF;
+  COMMIT;
+  IF partial THEN SIGNAL SQLSTATE 'ZHF04' SET MESSAGE_TEXT = 'ZHF04: the transaction that carried the token had ended before the block failed'; END IF;
+END//
+
+-- Begins a block, as the first statement of a transaction. With a NULL ID, it adds a token to the running block.
+CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_enter(guarded varbinary(512), offered blob, block_id varbinary(64)) SQL SECURITY INVOKER
+BEGIN
+  DECLARE token_key varchar(64) CHARACTER SET ascii DEFAULT LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, LEFT(SUBSTRING_INDEX(offered, '@', -1), 32), SUBSTRING_INDEX(offered, '@', 1)), 256), 40);
+  DECLARE writer varbinary(36) DEFAULT @holdfast_writer;
+  DECLARE is_new bool;
+  IF block_id IS NOT NULL THEN
+    IF LENGTH(@holdfast_block_keys) THEN CALL holdfast_release(NULL); END IF;  -- an ORM has abandoned a block
+    CALL holdfast_require_current();
+    SET @holdfast_block = block_id;
+  END IF;
+  CALL holdfast_carry(guarded, offered);
+  IF block_id IS NULL AND NOT writer <=> @holdfast_writer THEN  -- this transaction lacks the earlier tokens
+    ROLLBACK;
+    SIGNAL SQLSTATE 'ZHF04' SET MESSAGE_TEXT = 'ZHF04: the transaction that carried the token has ended';
+  END IF;
+  CALL holdfast_register(token_key, is_new);
+  SET @holdfast_block_keys = CONCAT_WS('', CONVERT(@holdfast_block_keys USING ascii), token_key);
+  IF block_id IS NOT NULL THEN
+    IF is_new THEN COMMIT AND CHAIN NO RELEASE; CALL holdfast_carry(guarded, offered); END IF;
+    -- holdfast_finish deletes this row, so only a commit inside the block keeps it.
+    INSERT INTO holdfast_gate_step VALUES (block_id, UTC_TIMESTAMP());
+    DO GET_LOCK(CONCAT('holdfast block ', CONNECTION_ID()), 0);
+  END IF;
 END//
 
 SET sql_mode = @holdfast_mode, lock_wait_timeout = @holdfast_wait//

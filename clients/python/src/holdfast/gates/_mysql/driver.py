@@ -93,6 +93,18 @@ def is_lost(connection: Any) -> bool:
     return False
 
 
+def release_block(connection: Any) -> None:
+    """Leave the tokens of a block that is rolled back, or else end the connection."""
+    with contextlib.suppress(Exception):  # the block's own error says more
+        try:
+            connection.query("CALL holdfast_release(NULL)")
+        except BaseException as error:
+            # Without a gate, or the right to use it, nothing has joined.
+            if not errors.is_outdated(error, "holdfast_release"):
+                _shut_down(_descriptor(connection))
+            raise
+
+
 def stop_reconnecting(connection: Any) -> None:
     """Undo an earlier ping(True) of mysqlclient.
 

@@ -13,16 +13,16 @@ UNREAD_ROWS = 2014
 CONFLICTS = (1020, 1205, 1213, 3101)
 
 _ADVICE = {
-    (1146, 1305): "the gate is not installed: run holdfast gate sql install, or "
-    "MySQLGate.install_sql() in a migration",
+    (1146, 1305): "the gate is not installed, or outdated: run "
+    "holdfast gate sql install, or MySQLGate.install_sql() in a migration",
     (1044, 1142, 1143, 1370): "the gate needs the rights SELECT, INSERT, UPDATE, "
     "DELETE and EXECUTE on the database",
     (1046,): "name the database in the connection's settings",
     (1290, 1792): "the gate needs a connection that can write to the primary",
 }
-_ENDED = (
-    "a deadlock, a reconnect, DDL, TRUNCATE, COMMIT or ROLLBACK ends a block's "
-    "transaction, and what they have committed stays"
+ENDED = (
+    "a deadlock, a reconnect, DDL, TRUNCATE, BEGIN, COMMIT or ROLLBACK ends a "
+    "block's transaction, and what the block committed before any takeover stays"
 )
 _LIBRARIES = ("MySQLdb.", "pymysql.", "sqlalchemy.", "django.db.")
 
@@ -42,6 +42,13 @@ def message(error: BaseException) -> str:
     return _fields(error)[1]
 
 
+def is_outdated(error: BaseException, procedure: str) -> bool:
+    """Report whether a call has failed because connections cannot join this gate."""
+    if number(error) in (1305, 1370):
+        return procedure in message(error)
+    return message(error).startswith("ZHF32")
+
+
 def translate(error: BaseException) -> HoldfastError | None:
     """Return the error that one of the gate's procedures has signalled, if any."""
     # Drivers and ORMs drop the SQLSTATE, so the procedures repeat it in the message.
@@ -53,7 +60,7 @@ def translate(error: BaseException) -> HoldfastError | None:
         return Refused("undrained", text)
     if state == verdicts.OTHER_TRANSACTION:
         # Not a refusal, which would promise that nothing was written.
-        return Invalid(f"{text}: {_ENDED}")
+        return Invalid(f"{text}: {ENDED}")
     if state == verdicts.NO_TOKEN:
         return Invalid(f"{text}: write it in a fenced block of its lock")
     return verdicts.refusal(state, text) or Invalid(text)

@@ -1,7 +1,7 @@
 """The public class of the gate."""
 
 import functools
-from typing import Any
+from typing import Any, TypeVar
 
 from ..._grant import LockSet
 from ..._runtime.time import Duration
@@ -11,9 +11,13 @@ from .._sql import blocking
 from .._sql.block import running_on
 from .._sql.connections import Work
 from .._sql.gate import SQLGate, connection_of
+from .._sql.job import Job
 from . import procedures
 from .adapters import MYSQL, check_engine
+from .joiner import MySQLJoiner
 from .transaction import Transaction
+
+C = TypeVar("C")
 
 
 class MySQLGate(SQLGate):
@@ -39,10 +43,24 @@ class MySQLGate(SQLGate):
     def install_sql() -> list[str]:
         """Return the statements that install the gate, for a migration.
 
-        Execute them in order on one connection. They commit, and may be repeated.
-        On MySQL, a repetition waits for the fenced blocks that are running.
+        Execute them in order on one connection. They commit, and also upgrade a gate.
+        Do not repeat them at every start: on MySQL they drop and create procedures,
+        and a block that begins in between fails.
         """
         return procedures.install_sql()
+
+    def job(
+        self, connection: C, grant: Holder | LockSet, *, trust_proxy: bool = False
+    ) -> Job[C]:
+        """Fence a `with` block that manages its own transactions.
+
+        A successor ends the job's connections, and new ones are refused. The block
+        then raises `Refused`. What the job has committed before stays.
+
+        The arguments are those of `PostgresGate.job`. `trust_proxy` has no effect:
+        as for GET_LOCK, a proxy must keep one server session for the connection.
+        """
+        return Job(self._source, MySQLJoiner(), connection, grant, trust_proxy)
 
     def carry(self, cursor: Any, grant: Holder | LockSet) -> None:
         """Add the token, or all of a set's, to the transaction of a fenced block.

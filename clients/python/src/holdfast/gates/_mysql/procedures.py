@@ -4,8 +4,10 @@ import importlib.resources
 import re
 from collections.abc import Iterable
 
+from ..._grant import Member
+from ..._runtime.callbacks import warn, warn_once
 from ..._runtime.time import now
-from ...errors import HoldfastError, Refused
+from ...errors import HoldfastError, Invalid, Refused
 from .._fence import Holder, Token, token_of
 from .._sql.adapter import Adapter
 from . import errors
@@ -21,9 +23,22 @@ _CALL_SECONDS = 10.0
 _ARM = "CALL holdfast_arm(UNHEX($1), $2)"
 _CARRY = "CALL holdfast_carry(UNHEX($1), $2)"
 _SEAL = "CALL holdfast_seal()"
+_JOIN = "CALL holdfast_join(UNHEX($1), $2)"
+_LEAVE = "CALL holdfast_leave(UNHEX($1), $2)"
+_ENTER = "CALL holdfast_enter(UNHEX($1), $2, $3)"
+_ADD = "CALL holdfast_enter(UNHEX($1), $2, NULL)"
+_FINISH = "CALL holdfast_finish()"
+_OUTCOME = "CALL holdfast_outcome(UNHEX($1), $2, $3)"
 # These two never end a transaction, so they can run inside that of a test.
 _RAISE = "CALL holdfast_raise(UNHEX($1), $2)"
 _JUDGE = "CALL holdfast_judge(UNHEX($1), $2, TRUE, @holdfast_number, @holdfast_domain)"
+
+# It ends the message about an obstacle to arming that will go away by itself.
+_TEMPORARY = ": try again"
+_OUTDATED = (
+    "the MySQL gate is outdated, and cannot fence a block whose transaction ends "
+    "early: run holdfast gate sql install"
+)
 
 
 def install_sql() -> list[str]:
@@ -35,13 +50,21 @@ def install_sql() -> list[str]:
 
 async def arm(adapter: Adapter, holder: Holder) -> None:
     """Raise the mark to the token, and end the transactions of older holders."""
-    give_up_at = now() + _ARM_SECONDS
+    give_up_at, has_warned = now() + _ARM_SECONDS, False
     while True:
         try:
             return await _arm_once(adapter, token_of(holder))  # checks the lease
         except Refused as refused:
-            if refused.kind != "undrained" or now() >= give_up_at:
+            if refused.kind != "undrained":
                 raise
+            if now() < give_up_at:
+                continue
+            obstacle, is_temporary, _ = str(refused).partition(_TEMPORARY)
+            if not is_temporary or not isinstance(holder, Member):
+                raise
+            if not has_warned:
+                has_warned = True
+                warn(f"arming the MySQL gate waits: {obstacle}")
 
 
 async def _arm_once(adapter: Adapter, token: Token) -> None:
@@ -59,11 +82,48 @@ async def _arm_once(adapter: Adapter, token: Token) -> None:
         raise Refused("undrained", cause) from error
 
 
+async def join(adapter: Adapter, token: Token) -> None:
+    """Fence the connection until `leave`. No transaction may be open."""
+    await _call(adapter, _JOIN, token)
+
+
+async def leave(adapter: Adapter, token: Token) -> None:
+    """Undo `join`, or raise if the connection was not fenced all the time."""
+    await _call(adapter, _LEAVE, token)
+
+
+async def judge(adapter: Adapter, token: Token) -> None:
+    """Raise `Refused` unless the token may write. The transaction stays open."""
+    await _call(adapter, _JUDGE, token)
+
+
+async def enter(adapter: Adapter, tokens: Tokens, block_id: str) -> bool:
+    """Carry and join the tokens. Return False if the gate is too old for joining."""
+    first, *others = tokens
+    try:
+        await _call(adapter, _ENTER, first, block_id)
+    except Invalid as error:
+        if not errors.is_outdated(error.__cause__ or error, "holdfast_enter"):
+            raise
+    else:
+        await add(adapter, others)
+        return True
+    await carry(adapter, tokens)
+    warn_once(_OUTDATED)
+    return False
+
+
+async def add(adapter: Adapter, tokens: Tokens) -> None:
+    """Carry and join further tokens after `enter`."""
+    for token in tokens:
+        await _call(adapter, _ADD, token)
+
+
 async def carry(adapter: Adapter, tokens: Tokens) -> None:
     """Lock the tokens' marks until the transaction ends, or raise `Refused`."""
     for token in tokens:
         if adapter.in_test:  # a refusal by holdfast_carry would roll the test back
-            await _call(adapter, _JUDGE, token)
+            await judge(adapter, token)
         await _call(adapter, _CARRY, token)
 
 
@@ -75,18 +135,25 @@ async def carry_again(adapter: Adapter, tokens: Tokens) -> None:
     await carry(adapter, tokens)
 
 
-async def seal(adapter: Adapter) -> None:
+async def seal(adapter: Adapter, leave: bool) -> None:
     """Raise unless this is still the transaction that carried the tokens."""
     with errors.of_procedures():
-        await adapter.before_commit([(_SEAL,)])
+        await adapter.before_commit([(_FINISH if leave else _SEAL,)])
 
 
-async def try_tokens(adapter: Adapter, tokens: Tokens) -> HoldfastError | bool:
-    """Return the error that a new block would get, or True if it could begin."""
+async def try_tokens(
+    adapter: Adapter, tokens: Tokens, block_id: str = ""
+) -> HoldfastError | bool:
+    """Return the error that a new block would get, or True if it could begin.
+
+    First, it returns `Invalid` if the block with this ID may have committed in part.
+    """
     async with adapter.autocommit():
         with time_limit(await adapter.driver(), _CALL_SECONDS):
-            await adapter.query("START TRANSACTION")
             try:
+                for token in tokens if block_id else ():
+                    await _call(adapter, _OUTCOME, token, block_id)
+                await adapter.query("START TRANSACTION")
                 await carry(adapter, tokens)
             except HoldfastError as error:
                 return error
@@ -95,6 +162,6 @@ async def try_tokens(adapter: Adapter, tokens: Tokens) -> HoldfastError | bool:
     return True
 
 
-async def _call(adapter: Adapter, sql: str, token: Token) -> None:
+async def _call(adapter: Adapter, sql: str, token: Token, *more: str) -> None:
     with errors.of_procedures():
-        await adapter.query(sql, token.lock.encode().hex(), token.text)
+        await adapter.query(sql, token.lock.encode().hex(), token.text, *more)

@@ -1,15 +1,18 @@
-"""The fenced block on MySQL, where a row lock keeps the tokens current."""
+"""The fenced block on MySQL, whose connection joins the tokens."""
 
 import functools
+import importlib
+import secrets
 
 from ..._grant import LockSet
 from ...errors import Invalid, OutcomeUnknown, Refused
 from .._fence import Holder, token_of
 from .._sql.adapter import Status
-from .._sql.block import ORM_OBJECTIONS, Block, holders_of
+from .._sql.block import ORM_OBJECTIONS, Block, holders_of, running_on
 from .._sql.connections import Source
+from .._sql.sqlalchemy import SQLAlchemy
 from . import errors, procedures
-from .driver import is_lost, stop_reconnecting
+from .driver import is_lost, release_block, stop_reconnecting
 
 
 class Transaction(Block):
@@ -18,13 +21,22 @@ class Transaction(Block):
     def __init__(self, source: Source, grant: Holder | LockSet) -> None:
         super().__init__(source)
         self._tokens = {token_of(holder): holder for holder in holders_of(grant)}
+        self._id = ""  # set once the connection has joined
+        self._must_leave = False
+
+    def leave(self) -> None:
+        """Keep a successor from ending the connection, which other code uses next."""
+        if self._must_leave:
+            self._must_leave = False
+            release_block(self._driver)
 
     async def carry(self, grant: Holder | LockSet) -> None:
         """Add tokens. After an error, the block can no longer commit."""
         adapter = self._adapter
         try:
             tokens = {token_of(holder): holder for holder in holders_of(grant)}
-            if tokens.keys() <= self._tokens.keys():
+            added = [token for token in tokens if token not in self._tokens]
+            if not added:
                 return
             if adapter.in_savepoint():
                 raise Invalid(
@@ -33,7 +45,10 @@ class Transaction(Block):
                 )
             self._tokens |= tokens
             await adapter.flush()
-            await procedures.carry_again(adapter, self._tokens)
+            if self._id:
+                await procedures.add(adapter, added)
+            else:
+                await procedures.carry_again(adapter, self._tokens)
             await adapter.refresh()  # the lock may be newer than the cached rows
         except Exception as error:
             self._carry_failure = self._carry_failure or error
@@ -44,17 +59,30 @@ class Transaction(Block):
 
     async def _enter(self) -> None:
         stop_reconnecting(self._driver)
-        await procedures.carry(self._adapter, self._tokens)
+        if self._adapter.in_test:  # joining may commit
+            return await procedures.carry(self._adapter, self._tokens)
+        if isinstance(self._adapter, SQLAlchemy):
+            _watch_pools()
+        block_id, self._must_leave = secrets.token_hex(16), True
+        if await procedures.enter(self._adapter, self._tokens, block_id):
+            self._id = block_id
 
     async def _seal(self) -> None:
         await self._adapter.flush()
-        await procedures.seal(self._adapter)
+        await procedures.seal(self._adapter, leave=bool(self._id))
+        self._must_leave = False
 
     def _caught(self, detail: str) -> Refused:
         # Unlike psycopg, these drivers keep no message to show here.
         return super()._caught(detail or "the ORM has given up the transaction")
 
     def _translate(self, error: BaseException) -> BaseException:
+        try:
+            return self._cause_of(error)
+        finally:
+            self.leave()  # last, because it may close the connection
+
+    def _cause_of(self, error: BaseException) -> BaseException:
         if not self._driver or not errors.from_database(error):
             return error
         if translated := errors.translate(error):
@@ -76,13 +104,33 @@ class Transaction(Block):
         return OutcomeUnknown(f"the commit may have taken effect: {detail}")
 
     async def _explain(self, failure: BaseException) -> BaseException:
-        aborted = isinstance(failure, Refused) and failure.kind == "aborted"
+        refused = isinstance(failure, Refused) and (self._id or _is_aborted(failure))
         conflict = errors.number(failure) in errors.CONFLICTS
-        if self._adapter.in_test or not (aborted or conflict):
+        if self._adapter.in_test or not (refused or conflict):
             return failure
-        work = functools.partial(procedures.try_tokens, tokens=self._tokens)
+        work = functools.partial(
+            procedures.try_tokens, tokens=self._tokens, block_id=self._id
+        )
         # The pool's next connection may have been killed too.
         answer = await self._ask(work) or await self._ask(work)
+        if isinstance(answer, Invalid) and errors.ENDED in str(answer):
+            return answer  # a refusal would promise that nothing was written
         if isinstance(answer, Refused) and answer.kind == "stale":
-            return answer
+            return answer if conflict or _is_aborted(failure) else failure
         return failure
+
+
+def _is_aborted(error: BaseException) -> bool:
+    return isinstance(error, Refused) and error.kind == "aborted"
+
+
+@functools.cache
+def _watch_pools() -> None:
+    """Make a block leave if a stray commit of a session returns its connection."""
+
+    def leave(driver: object, record: object) -> None:
+        if isinstance(block := running_on(driver), Transaction):
+            block.leave()
+
+    sqlalchemy = importlib.import_module("sqlalchemy")
+    sqlalchemy.event.listen(sqlalchemy.pool.Pool, "checkin", leave)

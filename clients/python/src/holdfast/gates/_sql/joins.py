@@ -98,6 +98,9 @@ class Joined:
                     await run.joiner.leave(self.adapter, token)
                 self.runs.remove(run)
         except BaseException as error:
+            if isinstance(error, Invalid):  # the connection was unfenced for a time
+                for run in self.runs:
+                    run.failure = run.failure or error
             await self.close()
             if not isinstance(error, Exception):
                 raise

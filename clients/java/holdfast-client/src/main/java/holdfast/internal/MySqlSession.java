@@ -10,6 +10,8 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Set;
+import java.util.UUID;
+import org.jspecify.annotations.Nullable;
 
 /** The statements that the MySQL gate and its Spring support send. */
 public final class MySqlSession {
@@ -57,7 +59,19 @@ public final class MySqlSession {
   /** Calls a procedure with a grant's lock and token. */
   public static void call(Connection connection, String procedure, Grant grant)
       throws SQLException {
-    try (PreparedStatement call = connection.prepareStatement("CALL " + procedure + "(?, ?)")) {
+    send(connection, "CALL " + procedure + "(?, ?)", grant);
+  }
+
+  /** Calls a procedure that also takes the ID of a fenced block. */
+  public static void call(
+      Connection connection, String procedure, Grant grant, @Nullable UUID blockId)
+      throws SQLException {
+    String id = blockId == null ? "NULL" : "'" + blockId + "'";
+    send(connection, "CALL " + procedure + "(?, ?, " + id + ")", grant);
+  }
+
+  private static void send(Connection connection, String sql, Grant grant) throws SQLException {
+    try (PreparedStatement call = connection.prepareStatement(sql)) {
       call.setBytes(1, grant.name().getBytes(UTF_8)); // whatever the connection's character set
       call.setString(2, grant.token());
       call.execute();

@@ -171,7 +171,7 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
     held.check();
     DataSource enclosing = IN_BLOCK.get();
     try (BorrowedConnection borrowed = BorrowedConnection.forTransaction(this);
-        TransactionFence fence = fence(borrowed.connection(), held)) {
+        TransactionFence fence = fenceFromStart(borrowed.connection(), held)) {
       IN_BLOCK.set(dataSource);
       return runAndCommit(borrowed.connection(), fence, work);
     } finally {
@@ -189,6 +189,15 @@ public abstract sealed class JdbcGate implements Gate permits PostgresGate, MySq
    * @throws InvalidException if the connection is in autocommit mode
    */
   public abstract TransactionFence fence(Connection connection, Held held) throws SQLException;
+
+  /**
+   * Like {@link #fence}, for a transaction that has not yet read or written. On MySQL it also
+   * fences the statements that follow an early end of the transaction. Close the result before the
+   * connection returns to its pool.
+   */
+  public TransactionFence fenceFromStart(Connection connection, Held held) throws SQLException {
+    return fence(connection, held);
+  }
 
   /** Arms the database, on a connection in autocommit mode. */
   abstract void raiseMark(Connection connection, Grant grant) throws SQLException;

@@ -1,6 +1,7 @@
 package holdfast.jdbc;
 
 import static java.lang.System.Logger.Level.DEBUG;
+import static java.lang.System.Logger.Level.WARNING;
 
 import holdfast.Grant;
 import holdfast.HoldfastException;
@@ -14,20 +15,26 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
  * A fenced transaction on MySQL or MariaDB. Carrying a token locks its mark until the transaction
- * ends, and the seal shows that it has not ended early.
+ * ends, and the seal shows that it has not ended early. A block with an ID also joins its tokens,
+ * which fences what it does after such an end.
  */
 final class MySqlFence extends OpenFence {
   // By the driver's own connection, since frameworks wrap it in several ways.
   private static final Map<Connection, MySqlFence> OPEN = new ConcurrentHashMap<>();
+  private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
   private final Connection key;
   private final String prefix; // the work may select another database
   private final Map<String, Grant> grants = new LinkedHashMap<>(); // by token
+  private @Nullable UUID blockId;
+  private boolean joined;
   private boolean committing;
 
   private MySqlFence(MySqlGate gate, Connection connection) throws SQLException {
@@ -36,11 +43,18 @@ final class MySqlFence extends OpenFence {
     prefix = MySqlSession.databasePrefix(connection);
   }
 
-  static MySqlFence begin(MySqlGate gate, Connection connection, List<Grant> grants)
+  static MySqlFence begin(
+      MySqlGate gate, Connection connection, List<Grant> grants, @Nullable UUID blockId)
       throws SQLException {
     MySqlFence fence = new MySqlFence(gate, connection);
-    fence.carry(grants);
-    grants.forEach(Grant::check);
+    fence.blockId = blockId;
+    try {
+      fence.carry(grants);
+      grants.forEach(Grant::check);
+    } catch (RuntimeException e) {
+      fence.close();
+      throw e;
+    }
     OPEN.put(fence.key, fence);
     return fence;
   }
@@ -67,10 +81,13 @@ final class MySqlFence extends OpenFence {
   @Override
   void beforeCommit() {
     try {
-      MySqlSession.execute(connection, "CALL " + prefix + "holdfast_seal()");
+      MySqlSession.execute(
+          connection, "CALL " + prefix + (joined ? "holdfast_finish()" : "holdfast_seal()"));
+      joined = false;
     } catch (SQLException e) {
       if (SqlErrors.has(e, SqlErrors.OTHER_TRANSACTION)) {
-        throw findStaleToken(e).orElseGet(() -> endedEarly(e));
+        // A refusal would promise that nothing was written.
+        throw joined ? endedEarly(e) : findStaleToken(e).orElseGet(() -> endedEarly(e));
       }
       throw ownFailure(e);
     }
@@ -108,6 +125,44 @@ final class MySqlFence extends OpenFence {
   @Override
   void close() {
     OPEN.remove(key, this);
+    if (joined) {
+      joined = false;
+      leave();
+    }
+  }
+
+  /** A successor must not end the connection once other code uses it. */
+  private void leave() {
+    try {
+      MySqlSession.execute(connection, "CALL " + prefix + "holdfast_release(NULL)");
+    } catch (SQLException e) {
+      try {
+        connection.abort(Runnable::run);
+      } catch (SQLException suppressed) {
+        e.addSuppressed(suppressed);
+      }
+      LOGGER.log(DEBUG, "could not leave the tokens", e);
+    }
+  }
+
+  @Override
+  Optional<HoldfastException> findStaleToken(@Nullable Throwable error) {
+    return hasCommittedInPart() ? Optional.of(endedEarly(error)) : super.findStaleToken(error);
+  }
+
+  private boolean hasCommittedInPart() {
+    try {
+      return blockId != null
+          && afterTransaction(
+              working -> {
+                for (Grant grant : grants.values()) {
+                  MySqlSession.call(working, prefix + "holdfast_outcome", grant, blockId);
+                }
+                return false;
+              });
+    } catch (SQLException e) {
+      return SqlErrors.has(e, SqlErrors.OTHER_TRANSACTION);
+    }
   }
 
   @Override
@@ -137,13 +192,35 @@ final class MySqlFence extends OpenFence {
 
   private void carry(Grant grant) throws SQLException {
     try {
-      MySqlSession.call(connection, prefix + "holdfast_carry", grant);
+      if (!enter(grant)) {
+        MySqlSession.call(connection, prefix + "holdfast_carry", grant);
+      }
     } catch (SQLException e) {
       if (!MySqlSession.isReadOnlyError(e)) {
         throw e;
       }
       MySqlSession.markFenced(connection); // a read-only transaction needs no token
     }
+  }
+
+  /** Carries and joins a token. Returns false if this block does not join. */
+  private boolean enter(Grant grant) throws SQLException {
+    if (blockId == null) {
+      return false;
+    }
+    try {
+      MySqlSession.call(connection, prefix + "holdfast_enter", grant, joined ? null : blockId);
+      joined = true;
+    } catch (SQLException e) {
+      if (joined || !MySqlErrors.isOutdated(e)) {
+        throw e;
+      }
+      blockId = null;
+      if (!HAS_WARNED.getAndSet(true)) {
+        LOGGER.log(WARNING, "the MySQL gate is outdated or missing: run holdfast gate sql install");
+      }
+    }
+    return joined;
   }
 
   private HoldfastException ownFailure(SQLException error) {
@@ -172,7 +249,7 @@ final class MySqlFence extends OpenFence {
   private static HoldfastException endedEarly(@Nullable Throwable cause) {
     return new InvalidException(
         "the fenced transaction was ended early: the work must not continue after a deadlock,"
-            + " or send COMMIT, ROLLBACK, TRUNCATE or DDL",
+            + " or send COMMIT, ROLLBACK, TRUNCATE or DDL; what it has committed stays",
         cause);
   }
 

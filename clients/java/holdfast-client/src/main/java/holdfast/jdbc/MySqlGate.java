@@ -11,6 +11,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import java.util.UUID;
 import javax.sql.DataSource;
 
 /**
@@ -27,11 +28,14 @@ import javax.sql.DataSource;
  * One gate serves every lock, and may be shared between threads.
  *
  * <p>A deadlock, DDL and {@code TRUNCATE} end a transaction. The block then fails even if the work
- * continues, but whatever such a statement has committed stays.
+ * continues, but whatever it has committed before any takeover stays.
  */
 public final class MySqlGate extends JdbcGate {
   private static final Duration MAX_ARMING_TIME = Duration.ofMinutes(1);
   private static final String UNDRAINED = "55P03";
+
+  // It ends the message about an obstacle to arming that will go away by itself.
+  private static final String TEMPORARY = ": try again";
 
   /** Creates the gate. It makes no connection. */
   public MySqlGate(DataSource dataSource) {
@@ -44,8 +48,8 @@ public final class MySqlGate extends JdbcGate {
 
   /**
    * Returns the statements that install the gate. Run them in order on one connection. They commit
-   * any open transaction, and can run more than once. On MySQL, a repetition waits for open fenced
-   * transactions, so run them in a migration and not at every start.
+   * any open transaction, and can run more than once. On MySQL, they drop and create procedures, so
+   * run them in a migration and not at every start.
    */
   public static List<String> installSql() {
     return InstallScript.forMySql();
@@ -84,7 +88,14 @@ public final class MySqlGate extends JdbcGate {
   @Override
   public TransactionFence fence(Connection connection, Held held) throws SQLException {
     requireTransaction(connection);
-    return new TransactionFence(MySqlFence.begin(this, connection, grantsOf(held)));
+    return new TransactionFence(MySqlFence.begin(this, connection, grantsOf(held), null));
+  }
+
+  @Override
+  public TransactionFence fenceFromStart(Connection connection, Held held) throws SQLException {
+    requireTransaction(connection);
+    return new TransactionFence(
+        MySqlFence.begin(this, connection, grantsOf(held), UUID.randomUUID()));
   }
 
   /** One call waits only a few seconds, and the rollback of a large transaction takes longer. */
@@ -97,8 +108,9 @@ public final class MySqlGate extends JdbcGate {
         MySqlSession.call(connection, "holdfast_arm", grant);
         return;
       } catch (SQLException e) {
+        boolean temporary = String.valueOf(e.getMessage()).contains(TEMPORARY);
         if (!SqlErrors.has(e, UNDRAINED)
-            || System.nanoTime() - start > limitNanos
+            || (!temporary && System.nanoTime() - start > limitNanos)
             || !grant.isHeld()
             || Thread.currentThread().isInterrupted()) {
           throw e;

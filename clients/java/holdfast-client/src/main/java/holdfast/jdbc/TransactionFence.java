@@ -11,7 +11,7 @@ import org.jspecify.annotations.Nullable;
  * class only to integrate a transaction manager other than Spring's.
  *
  * <pre>{@code
- * try (TransactionFence fence = gate.fence(connection, grant)) {
+ * try (TransactionFence fence = gate.fenceFromStart(connection, grant)) {
  *   work();
  *   fence.beforeCommit();
  *   connection.commit();

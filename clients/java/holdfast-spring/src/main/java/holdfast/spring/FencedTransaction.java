@@ -165,7 +165,7 @@ final class FencedTransaction implements AutoCloseable {
   private void carry(Connection connection, Map<Grant, JdbcGate> grants) throws SQLException {
     for (Map.Entry<Grant, JdbcGate> entry : grants.entrySet()) {
       if (fence == null) {
-        fence = entry.getValue().fence(connection, entry.getKey());
+        fence = entry.getValue().fenceFromStart(connection, entry.getKey());
       } else {
         entry.getValue().carry(connection, entry.getKey());
       }

@@ -1,0 +1,13 @@
+-- Stops an install script that would downgrade the gate. No release replaces this procedure.
+CREATE PROCEDURE IF NOT EXISTS holdfast_inspect(revision int) SQL SECURITY INVOKER
+BEGIN
+  IF EXISTS (SELECT 1 FROM information_schema.ROUTINES WHERE routine_schema = DATABASE()
+      AND IF(LOCATE('holdfast revision ', routine_comment) = 1, SUBSTRING(routine_comment, 19), '0') > revision) THEN
+    SIGNAL SQLSTATE 'ZHF33' SET MESSAGE_TEXT = 'ZHF33: a newer release has installed the gate: skip this script';
+  END IF;
+  IF EXISTS (SELECT 1 FROM information_schema.TABLES WHERE table_schema = DATABASE() AND LOCATE('holdfast_gate', table_name) = 1 AND engine <> 'InnoDB') THEN
+    SIGNAL SQLSTATE 'ZHF30' SET MESSAGE_TEXT = 'ZHF30: a table of the gate cannot lock rows: convert all holdfast_gate tables to InnoDB';
+  END IF;
+END//
+
+CALL holdfast_inspect(2)//

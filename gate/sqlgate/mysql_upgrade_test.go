@@ -1,0 +1,147 @@
+//go:build integration
+
+package sqlgate_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/testkit/testwait"
+)
+
+// installReleased runs the script of release 0.5.0.
+func (s *mysqlShop) installReleased() {
+	script, err := os.ReadFile("testdata/mysql-2d2ddea.sql")
+	s.must(err)
+	s.must(s.client("root", string(script)))
+}
+
+// releasedBlock sends what the clients of release 0.5.0 do.
+func (s *mysqlShop) releasedBlock(n uint64) error {
+	tx, err := s.app.Begin()
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := execAll(s.Context(), tx, callCarry(token(n)), ledgerInsert(n, "old"), callSeal); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// On MySQL, the install kept every procedure that existed.
+func TestMySQLUpgradeUnderTraffic(t *testing.T) {
+	eachFlavour(t, func(t *testing.T, f flavour) {
+		for name, upgrade := range map[string]func(*mysqlShop) error{
+			"InstallMySQL": func(s *mysqlShop) error { return sqlgate.InstallMySQL(t.Context(), s.admin) },
+			"script":       func(s *mysqlShop) error { return s.client("root", sqlgate.MySQLInstallSQL()) },
+		} {
+			t.Run(name, func(t *testing.T) {
+				s := emptyShop(t, f.shared(t))
+				s.installReleased()
+				var warned atomic.Bool
+				config := mariaConfig()
+				config.Logger = onLog(func(line string) { warned.CompareAndSwap(false, strings.Contains(line, "outdated")) }).logger()
+				var err error
+				s.gate, err = sqlgate.NewMySQL(t.Context(), s.app, config)
+				s.must(err)
+				s.must(s.do(s.gate, 1, ledgerInsert(1, "new")))
+				s.wantCannotFence(s.gate.Join(t.Context(), s.session().Conn, token(1)), "holdfast gate sql install")
+				if !warned.Load() {
+					t.Error("the gate did not say that it is outdated")
+				}
+				n := s.underTraffic(func() { s.must(upgrade(s)) })
+
+				joined := s.joined(s.open("invoices"), n+1)
+				s.wantText(s.releasedBlock(n), "stale")
+				testwait.Until(t, "a released client's arming", func() bool { return execAll(t.Context(), s.admin, callArm(token(n+2))) == nil })
+				s.wantText(joined.run(ledgerInsert(n+1, "late")), "")
+			})
+		}
+	})
+}
+
+// underTraffic calls change while old and new clients take the lock from each other. It returns the last token.
+func (s *mysqlShop) underTraffic(change func()) uint64 {
+	var latest, commits atomic.Uint64
+	var running sync.WaitGroup
+	ctx, stop := context.WithCancel(s.Context())
+	defer running.Wait()
+	defer stop()
+	for _, block := range []func(uint64) error{
+		func(n uint64) error {
+			return errors.Join(execAll(s.Context(), s.app, callArm(token(n))), s.releasedBlock(n))
+		},
+		func(n uint64) error { return s.do(s.gate, n, ledgerInsert(n, "new")) },
+	} {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				n := latest.Add(1)
+				for range 3 { // any of these may be stale
+					if block(n) == nil {
+						commits.Add(1)
+					}
+				}
+			}
+		})
+	}
+	for _, step := range []func(){change, stop} {
+		before := commits.Load()
+		testwait.Until(s.T, "traffic", func() bool { return commits.Load() > before+10 })
+		step()
+	}
+	running.Wait()
+	stale := s.value(`SELECT COUNT(*) FROM (SELECT SUBSTRING_INDEX(token, '@', 1) - LAG(SUBSTRING_INDEX(token, '@', 1)) OVER (ORDER BY id) AS rise FROM ledger) AS l WHERE rise < 0`)
+	if stale != "0" {
+		s.Errorf("%s writes followed one with a newer token", stale)
+	}
+	return latest.Load()
+}
+
+func TestMySQLInstallRepairs(t *testing.T) {
+	eachFlavour(t, func(t *testing.T, f flavour) {
+		s := newMySQLShop(t, f.shared(t))
+		install := func() { s.must(sqlgate.InstallMySQL(t.Context(), s.admin)) }
+		s.must(sqlgate.GuardMySQLTable(t.Context(), s.admin, "ledger", "invoices"))
+		s.exec(`DROP PROCEDURE holdfast_guard`) // as after a dump without routines
+		s.exec(`DROP PROCEDURE holdfast_seal`)
+		s.exec(`CREATE PROCEDURE holdfast_seal() DO 0`)
+		install()
+		s.must(s.do(s.gate, 1, ledgerInsert(1, "repaired")))
+		s.wantError("the seal", s.do(s.gate, 1, `ROLLBACK`), sqlgate.ErrTransaction)
+
+		// Only on MariaDB does the released script replace procedures.
+		s.installReleased()
+		s.must(s.do(s.gate, 2, ledgerInsert(2, "downgraded")))
+		if f.name == "MariaDB" {
+			s.wantCannotFence(s.gate.Join(t.Context(), s.session().Conn, token(2)), "outdated")
+			install()
+		}
+		s.joined(s.gate, 2)
+
+		s.exec(`ALTER PROCEDURE holdfast_arm COMMENT 'holdfast revision 10'`)
+		install()
+		s.wantText(s.client("root", sqlgate.MySQLInstallSQL()), "newer release")
+		if s.value(`SELECT COUNT(*) FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_comment LIKE '% 10'`) != "1" {
+			t.Error("a newer procedure was replaced")
+		}
+	})
+}
+
+// The guard was installed, and then refused every write.
+func TestMySQLTemplateOfABinaryColumn(t *testing.T) {
+	onBoth(t, func(s *mysqlShop) {
+		s.exec(`CREATE TABLE orders (id binary(16), id_text varchar(32) AS (HEX(id)) STORED)`)
+		const insert = `INSERT INTO orders (id) VALUES (UNHEX(REPEAT('FE', 16)))`
+		s.wantCannotFence(sqlgate.GuardMySQLGroups(s.Context(), s.admin, "orders", "order/{ID}"), "generated text column")
+		s.exec(insert)
+		s.must(sqlgate.GuardMySQLGroups(s.Context(), s.admin, "orders", "order/{id_text}"))
+		s.must(s.do(s.open("order/"+strings.Repeat("FE", 16)), 1, insert))
+	})
+}
