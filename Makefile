@@ -243,6 +243,7 @@ bench-gates: ## measure writes with and without each gate (30 seconds)
 	$(GO) run ./bench/gates
 
 bench-clients: bench-programs ## compare each client's lock, and a whole fenced job, with its language's usual locks (9 minutes; CLIENTFLAGS=-help)
+	@$(REQUIRE_MYSQL)
 	@internal/tools/require 'make bench-clients' git=git initdb=postgresql redis-server=redis-server /usr/share/java/zookeeper.jar=libzookeeper-java $(JAVA_NEEDS)
 	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS) && internal/tools/web/install $(ETCD_CLIENTS) && internal/tools/web/install bench/clients

@@ -7,7 +7,7 @@
 //
 // The table of jobs adds Go, and has one caller update a PostgreSQL row under each lock. It
 // compares a fenced update with one under a Redis lock, under an advisory lock, and with
-// the client and schema of an earlier commit.
+// the client and schema of an earlier commit. Another compares Python's job on MySQL with GET_LOCK.
 //
 //	make bench-clients
 //	make bench-clients CLIENTFLAGS='-only Node'
@@ -72,6 +72,12 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	locks := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return *table == "jobs" || !strings.Contains(c.name, *only) })
 	jobs := slices.DeleteFunc(jobRows(python), func(r jobRow) bool { return *table == "locks" || !strings.Contains(r.name, *only) })
+	if *table != "locks" && strings.Contains(mysqlRow, *only) {
+		if err := mysqlTable(ctx, out, python); err != nil || len(locks)+len(jobs) == 0 {
+			return err
+		}
+		fmt.Fprintln(out)
+	}
 	if len(locks)+len(jobs) == 0 {
 		return fmt.Errorf("no row's name contains %q", *only)
 	}

@@ -78,7 +78,7 @@ var allowedImports = map[string][]string{
 	"lab/internal/shots": {"internal/harness/proc", "internal/testkit/browser"},
 	"examples":           public,
 	"bench":              with(product, "internal/harness"),
-	"bench/clients":      with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
+	"bench/clients":      with(product, "bench/internal", "internal/harness", "internal/testkit/mariatest", "internal/testkit/pgtest"),
 	"bench/gates":        with(product, "internal/harness", "internal/testkit"),
 	"bench/relay":        {"internal/harness", "internal/testkit/pgtest"},
 	"chaos":              with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
