@@ -12,6 +12,7 @@
 //	make bench-clients
 //	make bench-clients CLIENTFLAGS='-only Node'
 //	make bench-clients CLIENTFLAGS='-table jobs -only Python'
+//	make bench-clients CLIENTFLAGS='-table scope' # Python's job scope
 //
 // It runs in the repository root, and needs Linux.
 package main
@@ -40,7 +41,7 @@ var (
 	holdfastProgram = flag.String("holdfast", "bin/holdfast", "the holdfast binary")
 	etcdProgram     = flag.String("etcd", "bin/etcd", "the etcd binary")
 	zookeeperPath   = flag.String("zookeeper", systems.DebianZooKeeper, "ZooKeeper's Java class `path`")
-	table           = flag.String("table", "all", "the table to measure: locks, jobs or all")
+	table           = flag.String("table", "all", "the table to measure: locks, jobs, all (both), or scope")
 	baseline        = flag.String("baseline", "377cdad", "the `commit` with which jobs are compared")
 	only            = flag.String("only", "", "run only the rows whose names contain this `text`")
 	rounds          = flag.Int("rounds", 5, "number of rounds")
@@ -54,8 +55,8 @@ func main() {
 	if *rounds < 1 || *duration <= 0 || *idleTime < 0 {
 		log.Fatal("-rounds and -duration must be above 0, and -idle must not be negative")
 	}
-	if !slices.Contains([]string{"locks", "jobs", "all"}, *table) {
-		log.Fatal("-table must be locks, jobs or all")
+	if !slices.Contains([]string{"locks", "jobs", "all", "scope"}, *table) {
+		log.Fatal("-table must be locks, jobs, all or scope")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Stdout)
@@ -69,6 +70,9 @@ func run(ctx context.Context, out io.Writer) error {
 	python, err := venv.Python()
 	if err != nil {
 		return err
+	}
+	if *table == "scope" {
+		return scopeTable(ctx, out, python)
 	}
 	locks := slices.DeleteFunc(comparisons(python), func(c comparison) bool { return *table == "jobs" || !strings.Contains(c.name, *only) })
 	jobs := slices.DeleteFunc(jobRows(python), func(r jobRow) bool { return *table == "locks" || !strings.Contains(r.name, *only) })
