@@ -4,9 +4,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strconv"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 const aclAttribute = "system.posix_acl_access"
@@ -44,16 +43,17 @@ func copyOwner(f *os.File, own, like fs.FileInfo) bool {
 // copyACL is needed because the group bits of a file with an ACL are its mask. Alone, they
 // would give the owning group the rights of the named users.
 func copyACL(f *os.File, path string) error {
-	size, err := unix.Lgetxattr(path, aclAttribute, nil)
+	own := "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) // another user could redirect f's name
+	size, err := syscall.Getxattr(path, aclAttribute, nil)
 	if err != nil {
-		_ = unix.Fremovexattr(int(f.Fd()), aclAttribute) // f may have inherited one
+		_ = syscall.Removexattr(own, aclAttribute) // f may have inherited one
 		return nil
 	}
 	acl := make([]byte, size)
-	if size, err = unix.Lgetxattr(path, aclAttribute, acl); err != nil {
+	if size, err = syscall.Getxattr(path, aclAttribute, acl); err != nil {
 		return os.NewSyscallError("read ACL", err)
 	}
-	return os.NewSyscallError("set ACL", unix.Fsetxattr(int(f.Fd()), aclAttribute, acl[:size], 0))
+	return os.NewSyscallError("set ACL", syscall.Setxattr(own, aclAttribute, acl[:size], 0))
 }
 
 // shareStateDirectory opens a new state directory to those who can replace the guarded file.

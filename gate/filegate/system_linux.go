@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 func supported() error { return nil }
@@ -120,12 +118,6 @@ func checkMounts(list, path string) error {
 		}
 	}
 	return nil
-}
-
-// startWriteback asks the kernel to begin writing a part of f to disk. It does not wait,
-// and so leaves any write error for Sync to report.
-func startWriteback(f *os.File, offset, size int64) {
-	_ = unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE)
 }
 
 // lockHolder names the process that has the lock of f's file, or "".

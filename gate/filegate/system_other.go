@@ -26,6 +26,4 @@ func copyAccess(*os.File, string, fs.FileInfo) (bool, error) { return false, err
 
 func (g *Gate) shareStateDirectory(*os.Root, *os.File) error { return errLinux }
 
-func startWriteback(*os.File, int64, int64) {}
-
 func lockHolder(*os.File) string { return "" }
