@@ -219,6 +219,7 @@ func startError(err error) error {
 // execute completes c with the job's settings and runs it under lock.
 func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
 	c.Path, c.Args, c.Env, c.Grace = j.path, j.argv, append(childEnv(os.Environ(), lock), c.Env...), j.grace
+	c.Headroom = j.options.KeepaliveInterval
 	c.Renewed, c.Logf, c.Explain = j.renewed, j.stderr.Printf, exit.Message
 	if grant, fenced := lock.(*holdfast.Grant); fenced && j.shareSession {
 		proof, err := j.client.SessionProof(grant)

@@ -114,6 +114,7 @@ func (g *guardian) run() int {
 	defer sweep.Stop()
 	scan := time.NewTimer(scanInterval / 4)
 	defer scan.Stop()
+	_, _ = readRetry(g.stub, make([]byte, 1)) // the stub is ready, or dead
 	g.conn.send(report{Event: reportStarted, PID: g.pgid})
 	for !g.done {
 		var sweeps <-chan time.Time

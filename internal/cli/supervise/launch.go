@@ -33,9 +33,12 @@ func (w *wrapper) launch() {
 		w.cancelLaunch(lost)
 		return
 	}
-	killAt := w.leaseEnd()
-	if killAt-w.cmd.Grace <= bootNow() {
-		return // SIGTERM would be due at once: wait for a renewal, or for the loss
+	killAt, needed := w.leaseEnd(), w.cmd.Grace
+	if len(w.pending) == 0 { // a signal must not wait for the service to become faster
+		needed += w.cmd.Headroom
+	}
+	if killAt-needed <= bootNow() {
+		return // SIGTERM would follow soon: wait for a renewal, or for the loss
 	}
 	w.launched = true
 	w.setDeadline(killAt)

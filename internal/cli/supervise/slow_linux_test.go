@@ -122,7 +122,7 @@ func TestStartWaitsForALateRenewal(t *testing.T) {
 			}}
 			mark := filepath.Join(t.TempDir(), "ran")
 			end := Run(Command{
-				Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, mark}, Grace: time.Hour,
+				Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, mark}, Grace: time.Second, Headroom: time.Hour,
 				Service: true, Lease: lease, Logf: t.Logf, Explain: error.Error,
 			})
 			ran := unix.Access(mark, unix.F_OK) == nil

@@ -110,6 +110,7 @@ func childMain(fd, parent int, path string, argv []string) int {
 		return 1
 	}
 	var buf [1]byte
+	_, _ = unix.Write(fd, buf[:]) // ready
 	if n, err := readRetry(fd, buf[:]); n != 1 || err != nil {
 		return 1 // the guardian died or canceled the start
 	}

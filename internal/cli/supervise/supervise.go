@@ -47,6 +47,9 @@ type Command struct {
 	Env   []string
 	Grace time.Duration // between SIGTERM and SIGKILL
 
+	// Headroom is the least time before SIGTERM with which the command is started.
+	Headroom time.Duration
+
 	Stdout *os.File // nil: that of this process
 
 	// Service marks a command that the caller may start again. A stop signal
