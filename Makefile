@@ -226,7 +226,7 @@ bench-shards: build ## measure how fast shards move after a join or a crash, and
 	$(GO) run ./bench/shards -holdfast $(BIN)
 
 .PHONY: bench-relay test-fence
-bench-relay: build ## measure psql with and without run --fence (3 minutes; RELAYFLAGS=-help)
+bench-relay: build ## measure psql with and without run --fence (6 minutes; RELAYFLAGS=-help)
 	@internal/tools/require 'make bench-relay' initdb=postgresql
 	$(GO) run ./bench/relay -holdfast $(BIN) $(RELAYFLAGS)
 
