@@ -60,7 +60,8 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 				// The missing command ends an accepted command line before it connects.
 				code, _, stderr := execute(command, "a", arg, "--engine", engine, "--", "/no/such/command")
 				refused := code == exit.Usage && (strings.Contains(stderr, name+" cannot be used with") || strings.Contains(stderr, name+" requires --show"))
-				if refused == slices.Contains(portableFlags, name) {
+				portable := slices.Contains(portableFlags, name) || command == "run" && name == "output"
+				if refused == portable {
 					t.Errorf("%s %s on %s: code %d, %q", command, arg, scheme, code, stderr)
 				}
 			})
