@@ -29,6 +29,9 @@ class _Line:
     unconfirmed: Call | None = None  # the last one that was sent
     checks: int = 0
     check: Call | None = None
+    # The open waits when the check was sent. A later count would be too low: the
+    # answer may list a wait that has been granted since.
+    waits: int = 0
 
 
 class AcquireOrder:
@@ -101,6 +104,7 @@ class AcquireOrder:
 
         def start() -> None:
             if line.check is check:
+                line.waits = sum(call.waits for call in line.sent)
                 self._start(check)
 
         delay = _FIRST_CHECK_SECONDS * 2 ** min(line.checks, 10)
@@ -112,8 +116,7 @@ class AcquireOrder:
         last = line.unconfirmed
         lock = {} if isinstance(result, HoldfastError) else result.get("lock", {})
         sessions = [waiter.get("sessionId") for waiter in lock.get("queue", ())]
-        waits = sum(call.waits for call in line.sent)
-        if last and sessions.count(self._session_id) >= waits:
+        if last and sessions.count(self._session_id) >= line.waits:
             self._confirm(line)
             last.mark_queued()
         self._advance(line, has_try=True)
