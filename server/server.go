@@ -100,7 +100,7 @@ func (s *Server) start(ctx context.Context) error {
 	// With TLS, the certificate already defeats DNS rebinding.
 	s.http = s.tracker.NewServer(checkOrigin(loopback && s.tls == nil, cfg.AllowedHosts, s.guardPages(v1rpc.LimitLength(http.HandlerFunc(s.serveHTTP)))))
 	served := make(chan error, 1)
-	go func() { served <- s.tls.serve(s.http, s.tracker.Listen(s.listener)) }()
+	go func() { served <- s.tls.serve(s.http, s.tracker, s.listener) }()
 	if err = s.startNode(ctx); err == nil {
 		if err = s.startService(); err != nil {
 			err = errors.Join(err, s.node.Stop(context.WithoutCancel(ctx)))
@@ -109,6 +109,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err != nil {
 		_ = s.http.Close()
 		<-served
+		s.tracker.Close()
 		return err
 	}
 	go s.run(served)
@@ -167,7 +168,7 @@ func (s *Server) startService() error {
 		cfg.OpenPeers = s.peerTLS == nil && !bound.Addr().Unmap().IsLoopback()
 	}
 	s.service = service.New(cfg)
-	if err := s.cfg.Registry.Register(s.service); err != nil {
+	if err := cmp.Or(s.cfg.Registry.Register(s.service), s.cfg.Registry.Register(s.tracker)); err != nil {
 		return fmt.Errorf("metrics: %w: give each server a registry of its own", err)
 	}
 	api := &v1rpc.API{Service: s.service, Auth: s.auth, Peers: s.peers, Logger: s.cfg.Logger}
@@ -175,6 +176,8 @@ func (s *Server) startService() error {
 		conns := transport.NewHandoff(s.listener.Addr())
 		s.peerHTTP = s.tracker.NewServer(api.PeerHandler(cfg.Forward))
 		s.peerHTTP.Protocols.SetHTTP1(false)
+		// Forwarded streams share connections, so one that is not read must not fill the window.
+		s.peerHTTP.HTTP2.MaxReceiveBufferPerStream, s.peerHTTP.HTTP2.MaxReceiveBufferPerConnection = 256<<10, 4<<20-1
 		http2, keys := s.tracker.Split(transport.Reserved{Listener: conns}, nil)
 		go func() { _ = s.peerHTTP.Serve(http2) }()
 		go s.relays.Serve(transport.Protect(keys), s.service.ServePeerKeyRequest)
@@ -216,6 +219,8 @@ func (s *Server) run(served <-chan error) {
 		s.closeRelays()
 	}
 	s.cfg.Registry.Unregister(s.service)
+	s.cfg.Registry.Unregister(s.tracker)
+	s.tracker.Close()
 	s.tls.close()
 	s.peerTLS.close()
 	asynclog.Flush(s.cfg.Logger)

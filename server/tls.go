@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/server/internal/service"
+	"holdfast/server/internal/transport"
 	"holdfast/server/tlsfiles"
 )
 
@@ -110,13 +111,14 @@ func (p *portTLS) close() {
 }
 
 // serve serves a port until it is closed: as srv.Serve, or with TLS.
-func (p *portTLS) serve(srv *http.Server, l net.Listener) error {
+func (p *portTLS) serve(srv *http.Server, tracker *transport.Tracker, l net.Listener) error {
+	l = tracker.Listen(l)
 	if p == nil {
 		return srv.Serve(l)
 	}
 	srv.Protocols.SetUnencryptedHTTP2(false)
 	srv.Protocols.SetHTTP2(true)
-	srv.TLSConfig = p.set.Server()
+	srv.TLSConfig = tracker.LimitHandshakes(p.set.Server())
 	return srv.ServeTLS(l, "", "")
 }
 

@@ -18,6 +18,10 @@ const UnreachedHeader = "Holdfast-Unreached"
 // GetStatus returns it. A server of another service refuses the call as unavailable.
 const IncarnationHeader = "Holdfast-Incarnation"
 
+// AwaitLeaderHeader carries a term. It makes GetStatus wait, for at most a second, until
+// the member knows the leader of a later term. Servers before 0.6.0 answer at once.
+const AwaitLeaderHeader = "Holdfast-Await-Leader"
+
 // MembersHeader, with any value, asks for a MembersNotice on a stream.
 const MembersHeader = "Holdfast-Members"
 

@@ -14,6 +14,27 @@ type leaderWatch struct {
 	mu          sync.Mutex
 	last        uint64
 	subscribers []func(*nodeloop.NotLeaderError)
+	changed     chan struct{} // see [Node.LeaderChanged]; nil if nobody waits
+}
+
+// LeaderChanged returns a channel that is closed when [Node.Status] next shows another
+// leader or term.
+func (n *Node) LeaderChanged() <-chan struct{} {
+	n.leaders.mu.Lock()
+	defer n.leaders.mu.Unlock()
+	if n.leaders.changed == nil {
+		n.leaders.changed = make(chan struct{})
+	}
+	return n.leaders.changed
+}
+
+func (w *leaderWatch) notify() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.changed != nil {
+		close(w.changed)
+		w.changed = nil
+	}
 }
 
 // OnLeader registers who is told, on a goroutine of its own, each time this

@@ -103,6 +103,9 @@ func (n *Node) publish() {
 	n.behind.Store(!h.CaughtUp || h.Stalled)
 	if old := n.status.Load(); old == nil || *old != s {
 		n.status.Store(new(s))
+		if old == nil || old.LeaderID != s.LeaderID || old.Term != s.Term {
+			n.leaders.notify()
+		}
 		n.met.show(s)
 		n.met.stored.Set(float64(n.loop.State().Usage().Stored))
 	}

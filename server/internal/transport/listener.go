@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -61,7 +62,10 @@ func (t *Tracker) add(c net.Conn, reserved bool) *conn {
 		t.refusing, t.evicting = false, false
 	}
 	tracked := &conn{Conn: c, tracker: t, usage: usage{lastUsed: time.Now()}}
+	_, socket := c.(*net.TCPConn)
+	tracked.paced = socket && !reserved
 	t.conns[tracked] = struct{}{}
+	t.crowded.Store(len(t.conns) > pacedConns)
 	return tracked
 }
 
@@ -98,16 +102,29 @@ type conn struct {
 	input
 	usage   usage
 	tracker *Tracker
+	paced   bool        // it is a socket of a client
+	inTurn  atomic.Bool // it has a turn at a handshake
 }
 
 // Read implements [net.Conn].
-func (c *conn) Read(p []byte) (int, error) { return c.read(c.Conn, p) }
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.read(c.Conn, p)
+	if c.inTurn.Load() {
+		c.pace(newWork)
+		c.endTurn()
+	} else {
+		c.pace(established)
+	}
+	return n, err
+}
 
 // Close implements [net.Conn].
 func (c *conn) Close() error {
 	c.done.Store(true)
+	c.endTurn()
 	c.tracker.mu.Lock()
 	delete(c.tracker.conns, c)
+	c.tracker.crowded.Store(len(c.tracker.conns) > pacedConns)
 	c.tracker.mu.Unlock()
 	return c.Conn.Close()
 }

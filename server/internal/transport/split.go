@@ -23,6 +23,9 @@ const (
 // caller must close all three listeners.
 func (t *Tracker) Split(l net.Listener, config *tls.Config) (http2, other *Handoff) {
 	l, http2, other = t.Listen(l), NewHandoff(l.Addr()), NewHandoff(l.Addr())
+	if config != nil {
+		config = t.LimitHandshakes(config)
+	}
 	go func() {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
@@ -51,16 +54,18 @@ func (t *Tracker) Split(l net.Listener, config *tls.Config) (http2, other *Hando
 }
 
 func (t *Tracker) greet(ctx context.Context, raw net.Conn, config *tls.Config) (*splitConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
-	defer cancel()
+	_ = raw.SetDeadline(time.Now().Add(greetingTimeout))
+	defer func() { _ = raw.SetDeadline(time.Time{}) }()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	c := &splitConn{Conn: raw, first: make([]byte, len(http2Prefix))}
 	c.info = ConnInfo{Addr: raw.LocalAddr(), Remote: raw.RemoteAddr().String(), Abort: func() { _ = raw.Close() }, usage: usageOf(raw)}
 	if config != nil {
 		secure := tls.Server(raw, config)
 		if err := secure.Handshake(); err != nil {
-			if !errors.Is(err, io.EOF) { // not a probe of the port
-				t.cfg.Logger.Warn("TLS handshake failed", "client", c.info.Remote, "error", err)
+			if errors.Is(err, io.EOF) || errors.Is(err, errAbandoned) { // also a probe of the port
+				t.metrics.errors.Inc()
+			} else {
+				t.errorLog.warn("TLS handshake failed", "client", c.info.Remote, "error", err)
 			}
 			return nil, err
 		}

@@ -1,14 +1,17 @@
 // Package transport tracks a server's connections and HTTP requests. It limits
-// their number, evicts idle ones, disconnects slow clients, and drains pending
-// input after the process was paused. Every listener that carries keepalives must use it.
+// their number and their TLS handshakes, evicts idle ones, disconnects slow clients, and
+// drains pending input after the process was paused. Every listener that carries
+// keepalives must use it.
 package transport
 
 import (
 	"cmp"
 	"context"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +31,12 @@ type Tracker struct {
 	cfg    Config
 	active atomic.Int64
 
+	crowded    atomic.Bool // there are more than pacedConns connections
+	pacer      pacer
+	handshakes handshakeQueue
+	errorLog   errorLog
+	metrics    metrics
+
 	admission          sync.Mutex // held while a connection is added
 	refusing, evicting bool       // and that was logged
 	searchAt           time.Time  // earliest time of the next search for idle connections
@@ -40,7 +49,11 @@ type Tracker struct {
 // NewTracker returns a tracker without connections.
 func NewTracker(cfg Config) *Tracker {
 	cfg.MaxConns, cfg.WriteTimeout = cmp.Or(cfg.MaxConns, connLimit(fileLimit())), cmp.Or(cfg.WriteTimeout, 20*time.Second)
-	return &Tracker{cfg: cfg, conns: map[*conn]struct{}{}, pending: map[*Request]struct{}{}}
+	t := &Tracker{cfg: cfg, conns: map[*conn]struct{}{}, pending: map[*Request]struct{}{}}
+	t.handshakes.free = turnsPerCPU * runtime.GOMAXPROCS(0)
+	t.metrics = newMetrics(&t.handshakes)
+	t.errorLog = errorLog{log: cfg.Logger, count: t.metrics.errors}
+	return t
 }
 
 // connLimit keeps 64 files, or half of a small limit, for the store, members and probes.
@@ -60,10 +73,12 @@ func (t *Tracker) NewServer(h http.Handler) *http.Server {
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    32 << 10,
 		Protocols:         new(http.Protocols),
-		ErrorLog:          slog.NewLogLogger(t.cfg.Logger.Handler(), slog.LevelWarn),
+		ErrorLog:          log.New(&t.errorLog, "", 0),
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: 1000, SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, WriteByteTimeout: t.cfg.WriteTimeout},
 	}
+	// A Go client allocates a buffer of this size, by default 512 KiB, for each stream.
+	srv.HTTP2.MaxReadFrameSize = 16 << 10
 	srv.Protocols.SetHTTP1(true)
 	srv.Protocols.SetUnencryptedHTTP2(true)
 	return srv

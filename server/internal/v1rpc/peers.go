@@ -41,7 +41,10 @@ const memberDomain = ".member.invalid"
 var peerOptions = connect.WithClientOptions(wire.Limits(), connect.WithAcceptCompression("gzip", nil, nil))
 
 // Peers calls other members. It implements [service.Peers].
-type Peers struct{ transport *http.Transport }
+type Peers struct{ calls, streams peerPool }
+
+// streamConns is how many forwarded streams get a connection of their own.
+const streamConns = 4
 
 // NewPeers returns a client that uses dial for authenticated peer connections.
 // dial must limit its own time.
@@ -49,7 +52,7 @@ func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *
 	t := &http.Transport{
 		Protocols: new(http.Protocols), IdleConnTimeout: time.Minute, DisableCompression: true,
 		// A lost connection must be noticed well within a lease. Callers resend.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 500 * time.Millisecond, PingTimeout: 1500 * time.Millisecond},
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 500 * time.Millisecond, PingTimeout: 1500 * time.Millisecond, MaxReceiveBufferPerStream: 1 << 20},
 		DialContext: func(ctx context.Context, _, addr string) (c net.Conn, err error) {
 			id, _, _ := strings.Cut(addr, memberDomain)
 			member, err := strconv.ParseUint(id, 16, 64)
@@ -63,20 +66,28 @@ func NewPeers(dial func(ctx context.Context, member uint64) (net.Conn, error)) *
 		},
 	}
 	t.Protocols.SetUnencryptedHTTP2(true)
-	return &Peers{t}
+	return &Peers{calls: peerPool{transport: t, spread: 1}, streams: peerPool{transport: t, spread: streamConns}}
 }
 
-// Close closes the idle connections.
-func (p *Peers) Close() { p.transport.CloseIdleConnections() }
+// Close closes the connections.
+func (p *Peers) Close() {
+	p.calls.close()
+	p.streams.close()
+}
 
-func peerClient[Req, Res any](t *http.Transport, member uint64, procedure string) *connect.Client[Req, Res] {
-	return connect.NewClient[Req, Res](&http.Client{Transport: t}, fmt.Sprintf("http://%016x%s%s", member, memberDomain, procedure), peerOptions)
+// peerClient returns a client for one call, after which the caller must call done.
+func peerClient[Req, Res any](pool *peerPool, member uint64, procedure string) (_ *connect.Client[Req, Res], done func()) {
+	host := fmt.Sprintf("%016x%s", member, memberDomain)
+	client, done := pool.use(host)
+	return connect.NewClient[Req, Res](client, "http://"+host+procedure, peerOptions), done
 }
 
 func callPeer[Res, Req any](ctx context.Context, p *Peers, member uint64, procedure string, m *Req, header http.Header) (*Res, error) {
 	req := connect.NewRequest(m)
 	maps.Copy(req.Header(), header)
-	res, err := peerClient[Req, Res](p.transport, member, procedure).CallUnary(ctx, req)
+	client, done := peerClient[Req, Res](&p.calls, member, procedure)
+	defer done()
+	res, err := client.CallUnary(ctx, req)
 	switch {
 	case err == nil:
 		return res.Msg, nil
@@ -132,12 +143,12 @@ func recordRefusals(ctx context.Context, c *call, m *wrapperspb.BytesValue) (*em
 }
 
 // forwardStream copies messages between a client and the leader until st closes.
-// Each stream has its own connection, so that a slow client delays no other.
+// Each stream has its own flow-control window, so a slow client delays no other.
 func (c *call) forwardStream(st *stream, client messageConn, header http.Header) error {
 	c.request.Submitted()
-	t := c.api.Peers.transport.Clone()
-	defer t.CloseIdleConnections()
-	leader := peerClient[pb.SessionRequest, pb.SessionResponse](t, st.ForwardTo.Leader, rpc.LockServiceSessionProcedure).CallBidiStream(st.Context())
+	peer, done := peerClient[pb.SessionRequest, pb.SessionResponse](&c.api.Peers.streams, st.ForwardTo.Leader, rpc.LockServiceSessionProcedure)
+	defer done()
+	leader := peer.CallBidiStream(st.Context())
 	maps.Copy(leader.RequestHeader(), callerHeaders(c.Caller()))
 	leader.RequestHeader().Set(wire.MembersHeader, header.Get(wire.MembersHeader))
 	_ = leader.Send(nil) // Receive reports the errors of Send

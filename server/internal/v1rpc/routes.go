@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"path"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -182,6 +183,9 @@ func unary[Req, Res any](procedure string, forward bool, fn func(context.Context
 		var res *Res
 		err := c.Admit(ctx, path.Base(procedure))
 		if err == nil {
+			err = c.awaitLeader(ctx, procedure, req.Header())
+		}
+		if err == nil {
 			res, err = fn(ctx, c, req.Msg)
 		}
 		if err != nil && forward {
@@ -198,6 +202,27 @@ func unary[Req, Res any](procedure string, forward bool, fn func(context.Context
 		}
 		return connect.NewResponse(res), nil
 	}, handlerOptions)}
+}
+
+// awaitLeader delays the unary calls with which a client looks for a leader (C7).
+func (c *call) awaitLeader(ctx context.Context, procedure string, header http.Header) error {
+	switch procedure {
+	case rpc.LockServiceOpenSessionProcedure, rpc.LockServiceKeepAliveProcedure:
+		if c.AwaitElection(ctx) {
+			c.request.Pace()
+		}
+	case rpc.LockServiceGetStatusProcedure:
+		if text := header.Get(wire.AwaitLeaderHeader); text != "" {
+			term, err := strconv.ParseUint(text, 10, 64)
+			if err != nil {
+				return service.Invalid("the header %s is %q: want the number of a term", wire.AwaitLeaderHeader, service.Clip(text))
+			}
+			c.request.Passive(nil)
+			c.AwaitLeader(ctx, term)
+			c.request.Pace()
+		}
+	}
+	return nil
 }
 
 func serverStream[Req, Res any](procedure string, fn func(context.Context, *call, *Req, func(*Res) error) error) route {

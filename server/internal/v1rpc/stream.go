@@ -46,7 +46,10 @@ func (c *call) serveSession(ctx context.Context, conn *sessionConn) error {
 	}
 	defer st.Close(nil)
 	c.request.Streaming()
-	context.AfterFunc(st.Context(), c.request.HangUp)
+	context.AfterFunc(st.Context(), func() {
+		c.request.Pace() // a change of leader ends all streams at once
+		c.request.HangUp()
+	})
 	if st.ForwardTo != nil {
 		return c.forwardStream(st, conn, conn.RequestHeader())
 	}
@@ -62,6 +65,8 @@ func (c *call) openStream(ctx context.Context, header http.Header) (_ *stream, e
 	if err := c.Admit(ctx, "Session"); err != nil {
 		return nil, err
 	}
+	c.AwaitElection(ctx)
+	c.request.Pace()
 	st := &stream{out: newOutbox()}
 	if st.Stream, err = c.OpenStream(header.Get(wire.UnreachedHeader), st); err != nil {
 		return nil, err
