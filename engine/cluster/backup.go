@@ -39,7 +39,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, o BackupOptions) error
 		}
 		defer end()
 		var began bool
-		began, last, local = copyBackup(ctx, st.Conn.RPC, w, o)
+		began, last, local = copyBackup(ctx, st.Conn.RPC(), w, o)
 		if last == nil || began || last.Kind == driver.Unavailable && search.Err() != nil {
 			return false, nil
 		}

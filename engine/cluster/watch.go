@@ -115,7 +115,7 @@ type watcher struct {
 	o     WatchOptions
 	after uint64
 	yield func(Batch, error) bool
-	shed  *dial.Backoff // spaces the tries while the server refuses watches
+	shed  *dial.Backoff // spaces the tries while watches are refused or break
 	err   error         // ends the watch if no attempt follows; nil if the caller stopped it
 }
 
@@ -125,7 +125,7 @@ func (w *watcher) attempt(ctx context.Context, st *mux.Stream) (again bool, fail
 	defer cancel()
 	defer context.AfterFunc(st.Context(), cancel)() // only the current stream's server is probed
 	defer st.Monitor()()
-	s, err := st.Conn.RPC.Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
+	s, err := st.Conn.RPC().Watch(call, connect.NewRequest(&holdfastv1.WatchRequest{Lock: w.o.Lock, Prefix: w.o.Prefix, AfterRevision: &w.after}))
 	if err != nil {
 		return w.broken(ctx, err)
 	}
@@ -168,7 +168,7 @@ func (w *watcher) broken(ctx context.Context, err error) (again bool, failure *d
 	case e == nil || e.Kind == driver.Unavailable && !dial.Answered(err):
 		// The session stream notices by itself if the connection is gone. Only a server
 		// that says that it cannot serve is left from here.
-		dial.Sleep(ctx, watchPause)
+		w.shed.Wait(ctx)
 	case e.Kind == driver.Overloaded:
 		w.shed.Wait(ctx)
 	default:
@@ -178,9 +178,6 @@ func (w *watcher) broken(ctx context.Context, err error) (again bool, failure *d
 	w.err = ctx.Err()
 	return w.err == nil, nil
 }
-
-// watchPause spaces the tries of a watch whose stream broke.
-const watchPause = 50 * time.Millisecond
 
 // asWatchError gives an error of the service the form that callers look for.
 func asWatchError(ctx context.Context, e *driver.Error) error {

@@ -10,7 +10,7 @@ import (
 
 const (
 	// connectTimeout bounds one connection attempt: TCP, TLS and the first call.
-	connectTimeout = 5 * time.Second
+	connectTimeout = 10 * time.Second
 	// A turn is how long an attempt is awaited before the next one starts too.
 	minTurn = 300 * time.Millisecond
 	maxTurn = 2 * time.Second
@@ -30,6 +30,19 @@ func attemptTurn(candidates int, minTTL time.Duration) time.Duration {
 		return limit
 	}
 	return min(max(minTTL/8, minTurn), limit)
+}
+
+// repeatAfter returns how long an attempt must go unanswered before its address gets another.
+// A kept connection has worked before, and so gets more time.
+func repeatAfter(minTTL time.Duration, kept bool) time.Duration {
+	limit := maxTurn
+	if minTTL == 0 {
+		return limit
+	}
+	if kept {
+		limit *= 2
+	}
+	return min(max(minTTL/4, minTurn), limit)
 }
 
 // attempts are overlapping connection attempts, of which the first to succeed wins.
@@ -94,25 +107,21 @@ func (a *attempts) try(endpoint string, wait time.Duration) (failures []error) {
 
 // dial connects to one address. TLS still verifies the name of the endpoint.
 func (a *attempts) dial(endpoint, addr string) error {
-	ctx, cancel := context.WithTimeout(a.ctx, connectTimeout)
-	defer cancel()
-	c, err := Connect(ctx, endpoint, a.dialer.at(addr), a.dialer.Credentials())
-	if err != nil {
-		return err
+	attempt := a.dialer.pool.try(route{endpoint, addr})
+	select {
+	case <-attempt.done:
+	case <-a.ctx.Done():
+		return a.ctx.Err()
 	}
-	if err := a.dialer.service.check(endpoint, c.status); err != nil {
-		c.Close()
-		return err
+	if attempt.err != nil {
+		return attempt.err
 	}
-	c.resolved = addr
-	if !a.winner.CompareAndSwap(nil, c) {
-		c.Close()
-	}
+	a.winner.CompareAndSwap(nil, &Conn{link: attempt.link, status: attempt.status, latency: time.Since(attempt.began), fresh: attempt.link != attempt.kept})
 	a.cancel()
 	return nil
 }
 
-// finish ends the remaining attempts and returns the connection, or nil.
+// finish stops waiting for the remaining attempts, and returns the connection, or nil.
 func (a *attempts) finish() *Conn {
 	a.cancel()
 	a.running.Wait()

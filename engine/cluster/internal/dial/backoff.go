@@ -39,16 +39,21 @@ func (b *Backoff) wait(ctx context.Context, electing bool) {
 
 // next returns the next interval, before jitter.
 func (b *Backoff) next(electing bool) time.Duration {
-	limit := time.Second
-	if ttl := b.MinTTL(); ttl > 0 {
-		limit = min(limit, max(ttl/8, 50*time.Millisecond))
-	}
+	limit := retryInterval(b.MinTTL())
 	if electing && b.tries < electionTries {
 		limit = min(limit, electionPause)
 	}
 	d := min(25*time.Millisecond<<min(b.tries, 10), limit)
 	b.tries++
 	return d
+}
+
+// retryInterval returns the longest interval between tries. minTTL is 0 without a lease.
+func retryInterval(minTTL time.Duration) time.Duration {
+	if minTTL == 0 {
+		return time.Second
+	}
+	return min(max(minTTL/8, 50*time.Millisecond), time.Second)
 }
 
 // NotLeader reports whether err is a member's refusal because it is not the leader. Such

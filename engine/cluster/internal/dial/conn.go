@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -38,22 +39,40 @@ func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) 
 	}
 }
 
-// A Conn is one HTTP/2 connection to one server. It never redials: a broken Conn is
-// replaced, so that a dead path is not used twice.
+// A Conn is one use of a connection to a server.
 type Conn struct {
-	// Addr is the endpoint as it was configured, or as a member named it.
-	Addr string
+	*link
 	// Unreached is the leader's address, if a [Search] knew it but connected to this
 	// server instead. The server should be asked to forward to the leader.
 	Unreached string
+
+	status      *status       // when this use began; nil if the server gave none
+	latency     time.Duration // until it gave that status
+	spareUntil  time.Time     // no optional handshake is made before then, because they are scarce
+	reconnected bool          // the client has lost a connection that worked
+	fresh       bool          // that included a handshake
+}
+
+// A link is one HTTP/2 connection to one server. It never redials: a broken link is
+// replaced, so that a dead path is not used twice.
+type link struct {
+	// Addr is the endpoint as it was configured, or as a member named it.
+	Addr string
 	// Identity is what the client presented.
 	Identity Identity
-	RPC      Clients
+	// RPC returns the clients of all methods. They take much memory, and most connections
+	// need only the two below, so they are built on first use.
+	RPC          func() Clients
+	statusClient *connect.Client[holdfastv1.GetStatusRequest, status]
+	streamClient *connect.Client[holdfastv1.SessionRequest, holdfastv1.SessionResponse]
 
-	resolved string // the address of Addr that was dialed
-	raw      net.Conn
-	http     *http.ClientConn
-	status   *holdfastv1.GetStatusResponse // at the time of connecting; nil if the server gave none
+	resolved    string // the address of Addr that was dialed
+	chosen      string // the certificate that a callback in the TLS settings supplied, or ""
+	raw         net.Conn
+	http        *http.ClientConn
+	incarnation atomic.Pointer[string] // of the service that answered first
+	node        atomic.Uint64          // the ID of the member that answered last
+	refused     atomic.Bool            // its server could not serve when it was last used
 
 	mu struct {
 		sync.Mutex
@@ -110,17 +129,20 @@ func newConn(ctx context.Context, addr string, raw net.Conn, creds Credentials) 
 		DialContext:     func(context.Context, string, string) (net.Conn, error) { return raw, nil },
 		TLSClientConfig: creds.TLS.Clone(),
 		Protocols:       protocols,
-		// Pings detect a dead connection on which no response is due.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second},
+		// Pings detect a dead connection on which no response is due. A server pings
+		// more often, so a working connection needs none.
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 20 * time.Second, PingTimeout: 15 * time.Second},
 	}
+	chosen := recordCertificate(t.TLSClientConfig)
 	// One connection carries everything. Calls beyond the server's stream limit wait.
 	h, err := t.NewClientConn(ctx, scheme, addr)
 	if err != nil {
 		_ = raw.Close()
 		return nil, err
 	}
-	c := &Conn{Addr: addr, Identity: creds.Identity(), raw: raw, http: h}
-	c.RPC = newClients(&http.Client{Transport: h}, scheme+"://"+addr,
+	c := &Conn{link: &link{Addr: addr, Identity: creds.Identity(), chosen: *chosen, raw: raw, http: h}}
+	client, url := &http.Client{Transport: h}, scheme+"://"+addr
+	options := connect.WithClientOptions(
 		connect.WithInterceptors(tokenInterceptors(addr, creds)...),
 		connect.WithInterceptors(setHeader(c.nameService)),
 		connect.WithReadMaxBytes(wire.MaxFrame),
@@ -128,87 +150,131 @@ func newConn(ctx context.Context, addr string, raw net.Conn, creds Credentials) 
 		// Frames are small and many: compressing them costs more than it saves.
 		connect.WithAcceptCompression("gzip", nil, nil),
 	)
+	c.RPC = sync.OnceValue(func() Clients { return newClients(client, url, options) })
+	c.statusClient = connect.NewClient[holdfastv1.GetStatusRequest, status](client, url+holdfastv1connect.LockServiceGetStatusProcedure, options)
+	c.streamClient = connect.NewClient[holdfastv1.SessionRequest, holdfastv1.SessionResponse](client, url+holdfastv1connect.LockServiceSessionProcedure, options)
 	return c, nil
+}
+
+// Session begins a session stream.
+func (l *link) Session(ctx context.Context) *connect.BidiStreamForClient[holdfastv1.SessionRequest, holdfastv1.SessionResponse] {
+	return l.streamClient.CallBidiStream(ctx)
 }
 
 // nameService ties a call to the service that answered first. Behind a proxy, the calls
 // of one connection can reach different servers.
-func (c *Conn) nameService(h http.Header) {
-	if incarnation := c.status.GetIncarnation(); incarnation != "" {
-		h.Set(wire.IncarnationHeader, incarnation)
+func (l *link) nameService(h http.Header) {
+	if incarnation := l.incarnation.Load(); incarnation != nil {
+		h.Set(wire.IncarnationHeader, *incarnation)
 	}
 }
 
-func (c *Conn) getStatus(ctx context.Context) (*holdfastv1.GetStatusResponse, error) {
-	res, err := c.RPC.GetStatus(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
+func (l *link) getStatus(ctx context.Context) (*holdfastv1.GetStatusResponse, error) {
+	res, err := l.statusClient.CallUnary(ctx, connect.NewRequest(&holdfastv1.GetStatusRequest{}))
 	if err != nil {
 		return nil, err
+	}
+	l.node.Store(res.Msg.GetNodeId())
+	if incarnation := res.Msg.GetIncarnation(); incarnation != "" {
+		l.incarnation.CompareAndSwap(nil, &incarnation)
 	}
 	return res.Msg, nil
 }
 
 // Forwarded reports whether the server is asked to forward to the leader, and was not
-// itself the leader when the connection was made.
+// itself the leader when this use began.
 func (c *Conn) Forwarded() bool {
 	return c.Unreached != "" && c.status.GetLeaderId() != c.status.GetNodeId()
 }
 
+// Latency returns how long the service took to give its status when this use began.
+func (c *Conn) Latency() time.Duration { return c.latency }
+
+// SparesFor returns how long the client should avoid optional handshakes, after it had to wait
+// long for one.
+func (c *Conn) SparesFor() time.Duration { return max(time.Until(c.spareUntil), 0) }
+
+// leads reports whether the server was the leader when this use began.
+func (c *Conn) leads() bool {
+	return c.status.GetLeaderId() != 0 && c.status.GetLeaderId() == c.status.GetNodeId()
+}
+
+// closed reports whether the connection, which may be nil, has ended.
+func (l *link) closed() bool { return l == nil || l.http.Err() != nil }
+
+// usable reports whether the connection, which may be nil, can take another stream.
+func (l *link) usable() bool {
+	if l.closed() || l.http.Available() == 0 {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.mu.draining
+}
+
+// hasCalls reports whether a call that was registered with Begin is in progress.
+func (l *link) hasCalls() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.calls > 0
+}
+
 // Silent makes a call and reports whether it had no response within timeout. It reports
 // false at the server's stream limit, where the call would only wait for its turn.
-func (c *Conn) Silent(ctx context.Context, timeout time.Duration) bool {
-	if c.http.Available() == 0 {
+func (l *link) Silent(ctx context.Context, timeout time.Duration) bool {
+	if l.http.Available() == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	_, err := c.getStatus(ctx)
+	_, err := l.getStatus(ctx)
 	return err != nil && ctx.Err() == context.DeadlineExceeded
 }
 
 // Begin registers a call until end is called. If the connection is draining or closed,
 // ok is false and the call must not be sent: its outcome would be unknown, and some
 // calls cannot be retried after that.
-func (c *Conn) Begin() (end func(), ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.draining {
+func (l *link) Begin() (end func(), ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.draining {
 		return nil, false
 	}
-	c.mu.calls++
-	return c.endCall, true
+	l.mu.calls++
+	return l.endCall, true
 }
 
-func (c *Conn) endCall() {
-	c.mu.Lock()
-	c.mu.calls--
-	last := c.mu.draining && c.mu.calls == 0
-	stop := c.mu.stop
-	c.mu.Unlock()
+func (l *link) endCall() {
+	l.mu.Lock()
+	l.mu.calls--
+	last := l.mu.draining && l.mu.calls == 0
+	stop := l.mu.stop
+	l.mu.Unlock()
 	if last && stop != nil && stop() {
-		c.Close()
+		l.Close()
 	}
 }
 
 // Drain lets no further call begin. It closes the connection when the calls in progress
 // have ended, or when ctx ends.
-func (c *Conn) Drain(ctx context.Context) {
-	c.mu.Lock()
-	c.mu.draining = true
-	busy := c.mu.calls > 0
-	if busy {
-		c.mu.stop = context.AfterFunc(ctx, c.Close)
+func (l *link) Drain(ctx context.Context) {
+	l.mu.Lock()
+	l.mu.draining = true
+	busy := l.mu.calls > 0
+	if busy && l.mu.stop == nil {
+		l.mu.stop = context.AfterFunc(ctx, l.Close)
 	}
-	c.mu.Unlock()
+	l.mu.Unlock()
 	if !busy {
-		c.Close()
+		l.Close()
 	}
 }
 
 // Close ends the connection and every call on it.
-func (c *Conn) Close() {
-	c.mu.Lock()
-	c.mu.draining = true
-	c.mu.Unlock()
-	_ = c.raw.Close()
-	_ = c.http.Close()
+func (l *link) Close() {
+	l.mu.Lock()
+	l.mu.draining = true
+	l.mu.Unlock()
+	_ = l.raw.Close()
+	_ = l.http.Close()
 }

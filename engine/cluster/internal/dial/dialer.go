@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -32,6 +33,10 @@ type Config struct {
 	TLS func() *tls.Config
 	// Token returns the current bearer token, or "".
 	Token func() string
+	// MinTTL is as in [Backoff].
+	MinTTL func() time.Duration
+	// Unhurried reports whether the client only renews long leases, so that no caller waits.
+	Unhurried func() bool
 	// Domain, if set, is the only service to connect to.
 	Domain string
 	// Adopted, if set, is called when the client moves to a service that has replaced its own.
@@ -43,9 +48,12 @@ type Dialer struct {
 	Config
 	names   endpoint.Cache
 	service service
+	pool    pool
+	// metSilence is true while the client avoids a silent server, which has cost part of its lease.
+	metSilence atomic.Bool
 }
 
-// New returns a dialer whose name lookups end with ctx.
+// New returns a dialer whose name lookups and connection attempts end with ctx.
 func New(ctx context.Context, c Config) *Dialer {
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext
@@ -56,12 +64,24 @@ func New(ctx context.Context, c Config) *Dialer {
 	if c.Token == nil {
 		c.Token = func() string { return "" }
 	}
+	if c.MinTTL == nil {
+		c.MinTTL = func() time.Duration { return 0 }
+	}
+	if c.Unhurried == nil {
+		c.Unhurried = func() bool { return false }
+	}
 	// The cache also holds the names of past leaders.
-	return &Dialer{Config: c, names: endpoint.Cache{Context: ctx, LookupHost: c.LookupHost, Limit: 4 * maxEndpoints}, service: service{pinned: c.Domain}}
+	d := &Dialer{Config: c, names: endpoint.Cache{Context: ctx, LookupHost: c.LookupHost, Limit: 4 * maxEndpoints}, service: service{pinned: c.Domain}}
+	d.pool = pool{dialer: d, ctx: ctx, settled: make(chan struct{}, 1), slots: map[route]*slot{}}
+	return d
 }
 
-// Wait waits for the running name lookups.
-func (d *Dialer) Wait() { d.names.Wait() }
+// Close closes the connections and waits for the goroutines. The context of [New] must
+// have ended.
+func (d *Dialer) Close() {
+	d.pool.close()
+	d.names.Wait()
+}
 
 // Credentials are what a client presents on a connection.
 type Credentials struct {
@@ -100,7 +120,7 @@ func (d *Dialer) TryCredentials(ctx context.Context, c *Conn, creds Credentials)
 		return err
 	}
 	defer trial.Close()
-	who, err := trial.RPC.WhoAmI(ctx, connect.NewRequest(&holdfastv1.WhoAmIRequest{}))
+	who, err := trial.RPC().WhoAmI(ctx, connect.NewRequest(&holdfastv1.WhoAmIRequest{}))
 	if err == nil && who.Msg.GetEnforced() && who.Msg.GetIdentity() == "" {
 		return errors.New(who.Msg.GetCredential())
 	}

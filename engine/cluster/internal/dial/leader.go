@@ -3,11 +3,16 @@ package dial
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
+	"strconv"
 	"time"
-)
 
-// successorInterval is how often [Dialer.Successor] polls a member.
-const successorInterval = 40 * time.Millisecond
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
 
 // Leads asks a server whether it is the leader. known is false if it cannot be reached,
 // or knows of no leader.
@@ -15,15 +20,10 @@ func (d *Dialer) Leads(ctx context.Context, endpoint string) (leads, known bool)
 	ctx, cancel := context.WithTimeout(ctx, maxTurn)
 	defer cancel()
 	c := d.connectOnce(ctx, endpoint, maxTurn)
-	if c == nil {
+	if c == nil || c.status.GetLeaderId() == 0 {
 		return false, false
 	}
-	defer c.Close()
-	status, err := c.getStatus(ctx)
-	if err != nil || status.GetLeaderId() == 0 {
-		return false, false
-	}
-	return status.GetLeaderId() == status.GetNodeId(), true
+	return c.leads(), true
 }
 
 // Successor asks the other members, for as long as stalled reports true, whether a
@@ -33,7 +33,10 @@ func (d *Dialer) Successor(ctx context.Context, c *Conn, stalled func() bool) st
 	servers := d.servers()
 	configured := servers[:len(d.Endpoints)]
 	rand.Shuffle(len(configured), func(i, j int) { configured[i], configured[j] = configured[j], configured[i] })
-	for _, other := range servers {
+	for _, other := range d.connectedFirst(servers) {
+		if c.SparesFor() > 0 && !d.pool.connected(other) {
+			continue
+		}
 		if other != c.Addr && stalled() && d.knowsSuccessor(ctx, other, c, stalled) {
 			return other
 		}
@@ -48,20 +51,67 @@ func (d *Dialer) knowsSuccessor(ctx context.Context, endpoint string, old *Conn,
 	if c == nil {
 		return false
 	}
-	defer c.Close()
-	var err error
-	for status := c.status; err == nil && stalled(); status, err = c.getStatus(ctx) {
-		if leader := status.GetLeaderId(); leader != 0 && leader != old.status.GetNodeId() && status.GetTerm() > old.status.GetTerm() {
-			return true
+	term := old.status.GetTerm()
+	for got := c.status; got != nil && stalled(); got = c.awaitLeader(ctx, term, electionPause/2) {
+		if hasLeaderAfter(got, term) {
+			if got.GetLeaderId() != old.status.GetNodeId() {
+				return true
+			}
+			term = got.GetTerm() // the same member was elected again
 		}
-		Sleep(ctx, successorInterval)
 	}
 	return false
 }
 
+func hasLeaderAfter(s *status, term uint64) bool { return s.GetLeaderId() != 0 && s.GetTerm() > term }
+
+// awaitLeader returns the server's status once it knows a leader after the given term, or
+// after about a second. It returns nil if the call fails. Older servers answer at once, so
+// an answer without news is held back until atLeast has passed.
+func (l *link) awaitLeader(ctx context.Context, term uint64, atLeast time.Duration) *status {
+	began := time.Now()
+	req := connect.NewRequest(&holdfastv1.GetStatusRequest{})
+	req.Header().Set(wire.AwaitLeaderHeader, strconv.FormatUint(term, 10))
+	res, err := l.statusClient.CallUnary(ctx, req)
+	if err != nil {
+		return nil
+	}
+	if !hasLeaderAfter(res.Msg, term) {
+		Sleep(ctx, atLeast-time.Since(began))
+	}
+	return res.Msg
+}
+
+// underLoad adjusts the choice of c, a follower that was slow to answer. The service is then
+// probably busy with many clients, so the client uses a kept connection to the leader
+// without a redirect or a check.
+func (s *Search) underLoad(c *Conn) *Conn {
+	l := s.dialer.pool.toMember(c.status.GetLeaderId())
+	if l == nil || s.refusals > 1 || l.Identity != c.Identity || !s.dialer.service.isMember(l.Addr) || slices.Contains(s.silent, l.Addr) {
+		return c
+	}
+	leader := proto.CloneOf(c.status)
+	leader.NodeId = leader.GetLeaderId()
+	return &Conn{link: l, status: leader, latency: c.latency}
+}
+
 // connectOnce gives each address of an endpoint one turn. It returns nil if none connects.
+// The connection stays in the pool.
 func (d *Dialer) connectOnce(ctx context.Context, endpoint string, turn time.Duration) *Conn {
 	a := d.newAttempts(ctx)
 	a.try(endpoint, turn)
 	return a.finish()
+}
+
+// connectedFirst moves the endpoints that need no new connection to the front.
+func (d *Dialer) connectedFirst(endpoints []string) []string {
+	var connected, others []string
+	for _, e := range endpoints {
+		if d.pool.connected(e) {
+			connected = append(connected, e)
+		} else {
+			others = append(others, e)
+		}
+	}
+	return append(connected, others...)
 }

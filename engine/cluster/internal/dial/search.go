@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/driver"
 	"holdfast/wire"
 )
 
@@ -23,6 +24,9 @@ const (
 	steadyAfter = time.Second
 	// minAbsence is the shortest time for which a server counts as absent.
 	minAbsence = 300 * time.Millisecond
+	// A server that takes longer than these to answer, or to accept a connection, is busy.
+	slowAnswer    = 150 * time.Millisecond
+	slowHandshake = 500 * time.Millisecond
 )
 
 // A Search chooses the server for each of a client's successive connections. One
@@ -43,15 +47,23 @@ type Search struct {
 	// its data, and a follower can forward the stream.
 	silent []string
 	// declined counts the followers that have refused to forward.
-	declined  int
-	redirects redirects
+	declined int
+	// refusals counts the servers that could not serve since one last did.
+	refusals int
+	latency  time.Duration // of the previous server
+	// spares is true if the current connection was hard to get, so that the client should make
+	// do with it instead of waiting for another handshake.
+	spares     bool
+	served     bool      // the latest connection that served the client was lost
+	spareUntil time.Time // as in [Conn]
+	redirects  redirects
 }
 
 // NewSearch starts to resolve the endpoints and returns a search that begins at a random
-// one, so that clients spread over the servers. minTTL is as in [Backoff].
-func (d *Dialer) NewSearch(minTTL func() time.Duration) *Search {
+// one, so that clients spread over the servers.
+func (d *Dialer) NewSearch() *Search {
 	d.names.Prefetch(d.Endpoints)
-	return &Search{dialer: d, backoff: Backoff{MinTTL: minTTL}, next: rand.IntN(len(d.Endpoints)), absent: make(map[string]time.Time)}
+	return &Search{dialer: d, backoff: Backoff{MinTTL: d.MinTTL}, next: rand.IntN(len(d.Endpoints)), absent: make(map[string]time.Time)}
 }
 
 // Connect tries the servers, round after round, and returns the first connection to a
@@ -60,16 +72,27 @@ func (d *Dialer) NewSearch(minTTL func() time.Duration) *Search {
 // the client's settings ruled out every server.
 func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigured bool)) *Conn {
 	leader, began := s.leader, time.Now()
+	s.dialer.service.beginSearch()
 	a := s.dialer.newAttempts(ctx)
 	for s.round(a, leader, failed); a.ctx.Err() == nil; s.round(a, leader, failed) {
 		if leader = ""; !s.adoptReplacement(time.Since(began)) {
 			s.wait(a.ctx, false)
+			s.dialer.pool.awaitGreetings(a.ctx, s.dialer.servers(), min(time.Since(began)/4, maxRepeatPause))
 		}
 	}
 	c := a.finish()
 	if c == nil {
 		return nil
 	}
+	s.dialer.pool.retain(func(l *link) bool { return l.chosen == c.chosen })
+	s.judgeHandshake(c, time.Since(began))
+	if c.latency > slowAnswer && !c.leads() {
+		c = s.underLoad(c)
+	}
+	if c.leads() || s.spares {
+		s.dialer.pool.each(func(_ route, s *slot) { s.cancelPending() })
+	}
+	s.latency, c.reconnected, c.spareUntil = c.latency, s.served, s.spareUntil
 	delete(s.absent, c.Addr)
 	s.dialer.service.connected(c.status)
 	if i := slices.Index(s.dialer.servers(), c.Addr); i >= 0 {
@@ -79,6 +102,19 @@ func (s *Search) Connect(ctx context.Context, failed func(err error, misconfigur
 		c.Unreached = cmp.Or(leader, s.forward)
 	}
 	return c
+}
+
+// judgeHandshake decides, after a search that took so long, whether handshakes are scarce. A
+// client with a lease to keep concludes that sooner.
+func (s *Search) judgeHandshake(c *Conn, took time.Duration) {
+	slowerThan := func(limit time.Duration) bool {
+		return c.fresh && took > limit && (c.latency > limit || s.dialer.pool.greeting()) && s.dialer.TLS() != nil
+	}
+	scarce := slowerThan(maxTurn)
+	if scarce {
+		s.spareUntil = time.Now().Add(min(3*took, 2*handshakeTimeout))
+	}
+	s.spares = c.status.GetLeaderId() != 0 && (scarce || s.backoff.MinTTL() > 0 && slowerThan(slowHandshake))
 }
 
 // adoptReplacement reports whether the client has moved to another service, after its own
@@ -113,6 +149,14 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 		if endpoint != leader && !slices.Contains(s.dialer.Endpoints, endpoint) {
 			turn = memberTurn
 		}
+		if endpoint == leader && s.refusals > 0 && !s.isAbsent(leader) {
+			// If the member that named the leader was slow, the leader is probably busy too, and
+			// forwarding would add to the load.
+			turn = max(turn, min(4*s.latency, repeatAfter(s.backoff.MinTTL(), false)))
+		}
+		if i == 0 && s.dialer.pool.connected(endpoint) && s.dialer.Unhurried() {
+			turn = max(turn, unhurriedKeptTurn)
+		}
 		if a.ctx.Err() == nil {
 			failures = append(failures, a.try(endpoint, turn)...)
 		}
@@ -125,7 +169,7 @@ func (s *Search) round(a *attempts, leader string, failed func(error, bool)) {
 }
 
 // candidates returns the leader, if known, and then every server from next on, except
-// that absent servers come last.
+// that connected servers come first and absent ones last.
 func (s *Search) candidates(leader string) []string {
 	var present, absent []string
 	add := func(addr string) {
@@ -139,8 +183,13 @@ func (s *Search) candidates(leader string) []string {
 		add(leader)
 	}
 	servers := s.dialer.servers()
-	for i := range servers {
-		if e := servers[(s.next+i)%len(servers)]; e != leader {
+	first := s.next % len(servers)
+	servers = slices.Concat(servers[first:], servers[:first])
+	if s.refusals <= 1 { // after that, the members on kept connections may be cut off
+		servers = s.dialer.connectedFirst(servers)
+	}
+	for _, e := range servers {
+		if e != leader {
 			add(e)
 		}
 	}
@@ -179,12 +228,29 @@ type Report struct {
 // requests and refuses others must not be asked again and again at full speed.
 func (r Report) Useful() bool { return r.Responded && !r.Refused || r.Age > steadyAfter }
 
+// KeepsConnection reports whether the connection is fit for another stream. It is not after
+// a refusal that may concern its certificate, because a new one may present a newer one.
+func (r Report) KeepsConnection() bool {
+	if errors.Is(r.Err, ErrDirect) || NotLeader(r.Err) {
+		return true
+	}
+	e, ok := errors.AsType[*driver.Error](r.Err)
+	return ok && wire.RemoteOf(e) != nil && (e.Kind == driver.Overloaded || e.Kind == driver.Unavailable && !r.Responded)
+}
+
 // Disconnected records why c was left, and returns when it is time to connect again or
 // ctx ends.
 func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
+	if !r.Responded {
+		r.Age -= 4 * c.latency // a slow refusal is no sign that the connection worked
+	}
+	s.served = r.Served && !errors.Is(r.Err, ErrDirect) || !r.Served && s.served
 	if r.Useful() {
 		s.backoff.Reset()
-		s.hops = 0
+		s.hops, s.refusals = 0, 0
+		s.dialer.pool.refill(c)
+	} else {
+		s.refusals++
 	}
 	if errors.Is(r.Err, ErrSilent) || wire.RemoteOf(r.Err) != nil {
 		s.next++ // the server is reachable, but of no use now
@@ -193,7 +259,12 @@ func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
 	servers := len(s.dialer.servers())
 	s.leader, s.forward = s.redirects.judge(c, r, servers)
 	follow := s.leader
+	c.refused.Store(wire.RemoteOf(r.Err) != nil && (follow == "" || s.isAbsent(follow)))
 	s.updateSilent(c, r)
+	s.dialer.metSilence.Store(len(s.silent) > 0)
+	if follow != "" && !r.Useful() && s.spares && !s.dialer.pool.connected(follow) {
+		s.missed(follow, c.latency) // so this member is asked to forward
+	}
 	if follow != "" && !s.isAbsent(follow) {
 		// A redirect is followed at once, but servers that point at each other must
 		// not be asked in a tight loop.
@@ -201,7 +272,20 @@ func (s *Search) Disconnected(ctx context.Context, c *Conn, r Report) {
 			return
 		}
 	}
+	if NotLeader(r.Err) && r.Leader == "" && s.refusals > servers && s.awaitLeader(ctx, c) {
+		return
+	}
 	s.wait(ctx, NotLeader(r.Err))
+}
+
+// awaitLeader waits on c for news of a leader, for at most one retry interval, because its
+// member may be cut off from the others. It reports whether that has replaced the backoff.
+func (s *Search) awaitLeader(ctx context.Context, c *Conn) bool {
+	ctx, cancel := context.WithTimeout(ctx, retryInterval(s.backoff.MinTTL()))
+	defer cancel()
+	began := time.Now()
+	c.awaitLeader(ctx, 0, 0)
+	return time.Since(began) > electionPause
 }
 
 func (s *Search) updateSilent(c *Conn, r Report) {

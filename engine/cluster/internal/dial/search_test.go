@@ -54,7 +54,7 @@ func TestBackoffDuringAnElection(t *testing.T) {
 // A server that was absent is found when it is back, by the name that others
 // give it and by itself.
 func TestAbsentServersComeLast(t *testing.T) {
-	s := New(t.Context(), Config{Endpoints: []string{"a:1", "b:1", "c:1"}}).NewSearch(nil)
+	s := New(t.Context(), Config{Endpoints: []string{"a:1", "b:1", "c:1"}}).NewSearch()
 	s.next = 1
 	check := func(hint string, want ...string) {
 		t.Helper()

@@ -60,6 +60,13 @@ func (s *service) check(endpoint string, got *status) error {
 		got.GetDomain(), s.own.GetDomain())
 }
 
+// beginSearch forgets the other services that answered earlier, and may be gone.
+func (s *service) beginSearch() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.others = nil
+}
+
 // connected ends a search with a server that passed the check.
 func (s *service) connected(got *status) {
 	s.mu.Lock()
@@ -107,4 +114,13 @@ func (d *Dialer) servers() []string {
 		}
 	}
 	return all
+}
+
+// isMember reports whether exactly one member advertises addr. Any other address may be
+// that of a load balancer.
+func (s *service) isMember(addr string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(s.members, addr)
+	return i >= 0 && !slices.Contains(s.members[i+1:], addr)
 }

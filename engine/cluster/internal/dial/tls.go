@@ -86,6 +86,24 @@ func tlsClient(raw net.Conn, addr string, config *tls.Config, protocol string) *
 	return tls.Client(raw, config)
 }
 
+// recordCertificate returns a variable that a handshake sets to the certificate from the
+// GetClientCertificate of config, if there is one. config may be nil.
+func recordCertificate(config *tls.Config) *string {
+	chosen := new(string)
+	if config == nil || config.GetClientCertificate == nil {
+		return chosen
+	}
+	choose := config.GetClientCertificate
+	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		cert, err := choose(request)
+		if cert != nil && len(cert.Certificate) > 0 {
+			*chosen = string(cert.Certificate[0])
+		}
+		return cert, err
+	}
+	return chosen
+}
+
 // alerts are a server's TLS alerts about the client. Their type is not exported, so
 // they are matched by text.
 var alerts = []struct{ text, advice string }{

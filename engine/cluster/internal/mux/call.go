@@ -117,6 +117,8 @@ func (c *call) start(r asyncdriver.Receiver, err *driver.Error) {
 	}
 	if m.mu.current != nil {
 		m.mu.current.offer(c)
+	} else {
+		m.demandStream()
 	}
 }
 

@@ -59,6 +59,8 @@ type Mux struct {
 	instance       [16]byte    // lets the service tell this client from another with the same secrets
 	directInterval time.Duration
 	rotation       rotation
+	awaiting       atomic.Int64  // callers of [Mux.Stream]
+	demand         chan struct{} // capacity 1: a caller needs a stream; see [Mux.awaitDemand]
 	beat           *asyncdriver.Beat
 
 	ctx             context.Context // ends with Close
@@ -84,7 +86,7 @@ type Mux struct {
 
 // New returns a Mux that connects once Start or Connect is called.
 func New(c Config) *Mux {
-	m := &Mux{log: c.Logger, directInterval: c.DirectInterval, beat: asyncdriver.NewBeat()}
+	m := &Mux{log: c.Logger, directInterval: c.DirectInterval, beat: asyncdriver.NewBeat(), demand: make(chan struct{}, 1)}
 	if m.log == nil {
 		m.log = slog.New(slog.DiscardHandler)
 	}
@@ -98,6 +100,7 @@ func New(c Config) *Mux {
 		m.loseSessions()
 		go m.log.Warn("the lock service was restored or replaced; continuing with the new one", "domain", domain, "incarnation", incarnation)
 	}
+	c.MinTTL, c.Unhurried = m.minTTL, m.unhurried
 	m.dialer = dial.New(m.ctx, c.Config)
 	_, _ = rand.Read(m.instance[:]) // never fails
 	m.mu.changed = make(chan struct{})
@@ -182,12 +185,12 @@ func (m *Mux) Close() {
 	}
 	m.mu.Unlock()
 	m.loops.Wait()
-	m.dialer.Wait()
+	m.dialer.Close()
 }
 
 // connectLoop finds a server, runs a stream to it until that is left, and starts again.
 func (m *Mux) connectLoop() {
-	search := m.dialer.NewSearch(m.minTTL)
+	search := m.dialer.NewSearch()
 	var past history
 	for m.ctx.Err() == nil {
 		conn := search.Connect(m.ctx, m.connectFailed)
@@ -204,6 +207,9 @@ func (m *Mux) connectLoop() {
 		m.log.Debug("disconnected from server", "server", conn.Addr, "useful", report.Useful(), "reason", report.Err, "leader", report.Leader)
 		past.record(st, report.Err)
 		search.Disconnected(m.ctx, conn, report)
+		if report.Age > MaxSilence && !errors.Is(report.Err, dial.ErrDirect) && !errors.Is(report.Err, errRotated) {
+			m.awaitDemand()
+		}
 	}
 }
 
@@ -225,6 +231,10 @@ func (m *Mux) activate(st *Stream) bool {
 		return false
 	}
 	m.mu.lastErr = nil
+	select {
+	case <-m.demand:
+	default:
+	}
 	m.setCurrent(st)
 	m.updateMinTTL()
 	for c := range m.mu.opens.All() {
@@ -251,8 +261,8 @@ func (m *Mux) leave(st *Stream, why error, leader string) {
 	m.leaveLocked(st, why, leader)
 }
 
-// leaveLocked requires Mux.mu. The connection is closed on another goroutine; see
-// [Stream.closeConn].
+// leaveLocked requires Mux.mu. The connection is released on another goroutine; see
+// [Stream.releaseConn].
 func (m *Mux) leaveLocked(st *Stream, why error, leader string) {
 	if dial.CheckEndpoint(leader) != nil {
 		leader = ""
@@ -288,9 +298,14 @@ func leaderOf(e *driver.Error) (addr string) {
 
 // Stream waits for a current stream other than not, which may be nil.
 func (m *Mux) Stream(ctx context.Context, not *Stream) (*Stream, error) {
+	m.awaiting.Add(1)
+	defer m.awaiting.Add(-1)
 	for {
 		m.mu.Lock()
 		current, changed, closed := m.mu.current, m.mu.changed, m.mu.closed
+		if current == nil {
+			m.demandStream()
+		}
 		m.mu.Unlock()
 		switch {
 		case closed:

@@ -3,7 +3,6 @@ package mux
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"holdfast/driver"
 	"holdfast/wire"
@@ -28,7 +27,7 @@ func (st *Stream) read() {
 func (st *Stream) receive(res *holdfastv1.SessionResponse, scratch []*call) []*call {
 	m := st.mux
 	m.mu.Lock()
-	st.quietSince = time.Now()
+	st.received()
 	st.finished = scratch
 	for _, f := range res.GetFrames() {
 		if m.mu.current != st {

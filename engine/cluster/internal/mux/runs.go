@@ -137,7 +137,7 @@ func (m *Mux) repeat(ctx context.Context, call func(context.Context, dial.Client
 		defer st.Monitor()()
 		attempt, cancel := context.WithTimeout(ctx, MaxSilence)
 		defer cancel()
-		if e = wire.FromError(call(attempt, st.Conn.RPC)); e == nil || ctx.Err() != nil {
+		if e = wire.FromError(call(attempt, st.Conn.RPC())); e == nil || ctx.Err() != nil {
 			return false, nil
 		}
 		return true, e

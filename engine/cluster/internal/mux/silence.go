@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -34,8 +35,9 @@ var errSuperseded = errors.New("the server stopped answering and another member 
 
 // silence is the part of a [Stream] that detects a silent server. Mux.mu guards it.
 type silence struct {
-	outstanding  int       // responses that are due promptly
-	quietSince   time.Time // when something last arrived, or outstanding rose from 0
+	outstanding  int           // responses that are due promptly
+	quietSince   time.Time     // when something last arrived, or outstanding rose from 0
+	lastWait     time.Duration // for the latest message that was due
 	silenceTimer *time.Timer
 	timerSet     bool
 
@@ -96,6 +98,25 @@ func (st *Stream) gotResponse(p pending) {
 	st.stallProbed = st.stallProbed && st.outstanding > 0 && p.call != nil && p.call.kind == callProbe
 }
 
+// received notes that a message has arrived. It requires Mux.mu.
+func (st *Stream) received() {
+	now := time.Now()
+	if st.outstanding > 0 {
+		st.lastWait = now.Sub(st.quietSince)
+	}
+	st.quietSince = now
+}
+
+// responseTime returns how long the server has lately taken to respond.
+func (st *Stream) responseTime() time.Duration {
+	st.mux.mu.Lock()
+	defer st.mux.mu.Unlock()
+	if st.outstanding > 0 {
+		return max(st.lastWait, time.Since(st.quietSince))
+	}
+	return st.lastWait
+}
+
 // recovered reports whether the stream has shown that the silence limit is long enough. A
 // busy stream always has outstanding responses, so its age counts too. It requires Mux.mu.
 func (st *Stream) recovered() bool {
@@ -126,17 +147,43 @@ func (st *Stream) checkSilence() {
 	if time.Since(st.quietSince) >= m.silenceLimit() {
 		m.updateMinTTL()
 	}
-	quiet, limit := time.Since(st.quietSince), m.silenceLimit()
+	quiet, limit := time.Since(st.quietSince), m.silenceLimit()+st.allowance()
 	if quiet >= limit {
 		m.leaveLocked(st, dial.ErrSilent, "")
 		return
 	}
-	if quiet >= stallDelay {
+	switch allowance := st.allowance(); {
+	case st.waiting == 0 && m.onlyRenews():
+		// Most of a fleet is in this state, and must not multiply its load on a slow leader.
+		// A new stream to the leader is probed last, because its path was just measured.
+		joining := !st.report.Served && !st.Conn.Forwarded()
+		if quiet >= max(limit-stallDelay, stallDelay) || !joining && quiet >= stallDelay+allowance/2 {
+			st.probeStall()
+		}
+	case quiet >= stallDelay+allowance*3/4:
 		st.startSeeking()
 		st.probeStall()
 	}
 	st.timerSet = true
 	st.silenceTimer.Reset(min(limit-quiet, stallDelay-quiet%stallDelay))
+}
+
+// allowance lengthens the silence limit while the service is known to be slow, because
+// reconnecting would only add to its load (C7). It requires Mux.mu.
+func (st *Stream) allowance() time.Duration {
+	const slow, factor = 250 * time.Millisecond, 10
+	observed := st.lastWait
+	if !st.report.Served {
+		observed = max(observed, st.Conn.Latency())
+	}
+	if !st.report.Served && st.Conn.SparesFor() > 0 {
+		observed = max(observed, time.Second)
+	}
+	if ttl := st.mux.mu.minTTL; ttl != 0 && ttl < longTTL || observed < slow {
+		return 0
+	}
+	limit := min(MaxSilence, cmp.Or(st.mux.mu.minTTL/3, MaxSilence))
+	return min(factor*(observed-slow), limit) << min(st.mux.mu.silences, 3)
 }
 
 // startSeeking starts [Stream.seekSuccessor], unless only keepalives are unanswered and

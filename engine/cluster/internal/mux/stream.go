@@ -2,6 +2,7 @@ package mux
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -75,15 +76,19 @@ func (st *Stream) Context() context.Context { return st.ctx }
 // run makes the stream the current one, and drives it until it is left.
 func (st *Stream) run() dial.Report {
 	m := st.mux
-	closed := make(chan struct{})
-	stopClosing := context.AfterFunc(st.ctx, func() { defer close(closed); st.closeConn() })
-	st.bidi = st.Conn.RPC.Session(st.ctx)
+	st.bidi = st.Conn.Session(st.ctx)
 	st.bidi.RequestHeader().Set(wire.MembersHeader, "1")
 	if st.Conn.Unreached != "" {
 		st.bidi.RequestHeader().Set(wire.UnreachedHeader, st.Conn.Unreached)
 		st.tasks.Go(st.seekDirect)
 	}
-	defer context.AfterFunc(st.ctx, st.signal)()
+	ended, released := make(chan struct{}), make(chan struct{})
+	context.AfterFunc(st.ctx, func() {
+		defer close(released)
+		st.signal()
+		st.releaseConn(ended)
+	})
+	st.tasks.Go(func() { m.dialer.KeepStandbys(st.ctx, st.Conn, st.responseTime) })
 	st.tasks.Go(st.write)
 	if m.activate(st) {
 		st.read()
@@ -92,9 +97,9 @@ func (st *Stream) run() dial.Report {
 	st.cancel()
 	m.mu.Unlock()
 	st.tasks.Wait()
-	if !stopClosing() {
-		<-closed
-	}
+	_ = st.bidi.CloseResponse() // frees its place on the connection
+	close(ended)
+	<-released
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, t := range []*time.Timer{st.linger, st.silenceTimer} {
@@ -106,17 +111,42 @@ func (st *Stream) run() dial.Report {
 	return st.report
 }
 
-// closeConn closes the connection of a stream that was left. If the connection works and
-// the client is not closed, the calls on it get their responses first.
-func (st *Stream) closeConn() {
+// How long a stream that was left may take to end, on a working and on a silent connection.
+const (
+	releaseTimeout       = time.Second
+	silentReleaseTimeout = 100 * time.Millisecond
+)
+
+// releaseConn disposes of the connection of a stream that was left. After a refusal it
+// stays open for the next stream, and after silence it is suspended. Otherwise
+// it is closed; if it works and the client is
+// not closed, the calls on it get their responses first.
+func (st *Stream) releaseConn(ended <-chan struct{}) {
 	m := st.mux
 	m.mu.Lock()
-	graceful := st.graceful
+	graceful, report := st.graceful, st.report
 	m.mu.Unlock()
-	if graceful && m.ctx.Err() == nil {
-		st.Conn.Drain(m.ctx)
-	} else {
+	if errors.Is(report.Err, dial.ErrSilent) && !st.Upgraded() && m.ctx.Err() == nil && st.end(ended, silentReleaseTimeout) {
+		m.dialer.Suspend(st.Conn)
+		return
+	}
+	if !graceful || m.ctx.Err() != nil {
 		st.Conn.Close()
+		return
+	}
+	if !report.KeepsConnection() || !st.end(ended, releaseTimeout) {
+		st.Conn.Drain(m.ctx)
+	}
+}
+
+// end reports whether the stream ends within timeout while its connection stays open.
+func (st *Stream) end(ended <-chan struct{}, timeout time.Duration) bool {
+	_ = st.bidi.CloseRequest() // package http sees the cancellation only after this
+	select {
+	case <-ended:
+		return true
+	case <-time.After(timeout): // a write is blocked
+		return false
 	}
 }
 
@@ -133,7 +163,7 @@ func (st *Stream) seekDirect() {
 	defer t.Stop()
 	var neededUntil time.Time
 	for {
-		every := st.directInterval
+		every := st.directInterval + st.Conn.SparesFor()
 		if time.Now().Before(neededUntil) {
 			every = min(every, time.Second)
 		}

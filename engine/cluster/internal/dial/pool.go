@@ -1,0 +1,290 @@
+package dial
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// budgetBurst is how many connections an address may get in quick succession.
+const budgetBurst = 4
+
+// A route is an endpoint and one of its resolved addresses.
+type route struct{ endpoint, addr string }
+
+// pool keeps a client's connections, one for each route, and limits the rate of new ones
+// (C7). Attempts belong to the pool and outlive the search that began them: to abandon a
+// slow handshake and start another would give a slow server more work.
+type pool struct {
+	dialer  *Dialer
+	ctx     context.Context
+	running sync.WaitGroup
+	settled chan struct{} // capacity 1: an attempt has ended
+
+	mu    sync.Mutex
+	slots map[route]*slot
+}
+
+// A slot is the state of one route. pool.mu guards it.
+type slot struct {
+	link    *link      // the kept connection, or nil
+	pending []*attempt // oldest first
+	failed  *attempt   // the last one that ended, if it failed
+	// repaidAt is when the budget is whole again. Each connection adds one retry interval.
+	repaidAt time.Time
+}
+
+// An attempt is one try to get a server's status, on a kept connection or a new one.
+type attempt struct {
+	began  time.Time
+	kept   *link // the connection that it tries first, or nil
+	cancel context.CancelFunc
+	expiry *time.Timer
+	// greeting is set, under pool.mu, once an attempt with TLS has a TCP connection.
+	greeting bool
+	done     chan struct{} // closed when the other fields are set
+	link     *link
+	status   *status
+	err      error
+}
+
+// try returns an attempt at r. It is an earlier one if a new one is not yet allowed.
+func (p *pool) try(r route) *attempt {
+	creds, minTTL := p.dialer.Credentials(), p.dialer.MinTTL()
+	unhurried := p.dialer.Unhurried() && !p.dialer.metSilence.Load()
+	balanced := !p.dialer.service.isMember(r.endpoint)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.slot(r)
+	delay := max(time.Until(s.repaidAt), 0) - (budgetBurst-1)*retryInterval(minTTL)
+	awaitsHandshake := unhurried && p.greetedWithin(min(minTTL/3, maxUnhurriedTurn))
+	var kept *link
+	switch {
+	case len(s.pending) > 0:
+		latest := s.pending[len(s.pending)-1]
+		if delay > 0 || awaitsHandshake || time.Since(latest.began) < repeatAfter(minTTL, latest.kept != nil)*time.Duration(len(s.pending)) || latest.greeting && !p.mayRepeatHandshake(s, minTTL) {
+			return latest
+		}
+	case s.link.usable() && s.link.Identity == creds.Identity():
+		// Through a load balancer, only a new connection can reach another member.
+		if !balanced || !s.link.refused.Load() || delay > 0 {
+			kept, delay = s.link, 0
+		}
+	case delay > 0 && s.failed != nil:
+		return s.failed
+	case awaitsHandshake:
+		return skipped()
+	default:
+		delay = max(delay, p.thirdHandshakeDelay(minTTL))
+	}
+	delay = max(delay, 0)
+	ctx, cancelWith := context.WithCancelCause(p.ctx)
+	cancel := func() { cancelWith(nil) }
+	a := &attempt{began: time.Now().Add(delay), kept: kept, cancel: cancel, done: make(chan struct{})}
+	a.expiry = time.AfterFunc(delay+connectTimeout, func() { cancelWith(context.DeadlineExceeded) })
+	if kept != nil && creds.TLS != nil {
+		a.awaitGreeting()
+	}
+	s.pending = append(s.pending, a)
+	p.running.Go(func() {
+		defer close(a.done)
+		defer cancel()
+		defer a.expiry.Stop()
+		if delay > 0 {
+			Sleep(ctx, delay)
+		}
+		a.link, a.status, a.err = p.reach(ctx, r, a, creds)
+		if a.err != nil && context.Cause(ctx) == context.DeadlineExceeded {
+			a.err = fmt.Errorf("no answer within %v", time.Since(a.began).Round(time.Second))
+		}
+		p.settle(ctx, s, a)
+		select {
+		case p.settled <- struct{}{}:
+		default:
+		}
+	})
+	return a
+}
+
+// slot returns the slot of r. It requires mu.
+func (p *pool) slot(r route) *slot {
+	if p.slots[r] == nil {
+		for old, s := range p.slots {
+			if s.link.closed() && len(s.pending) == 0 && time.Now().After(s.repaidAt) {
+				delete(p.slots, old)
+			}
+		}
+		p.slots[r] = new(slot)
+	}
+	return p.slots[r]
+}
+
+// reach asks the server at r for its status, on a.kept unless that is nil or broken. With an
+// error it may still return a connection that is worth keeping.
+func (p *pool) reach(ctx context.Context, r route, a *attempt, creds Credentials) (l *link, got *status, err error) {
+	if kept := a.kept; kept != nil {
+		got, err = kept.getStatus(ctx)
+		switch {
+		case context.Cause(ctx) == context.Canceled:
+			return nil, nil, ctx.Err()
+		case err == nil, kept.incarnation.Load() == nil && Answered(err): // or still starting
+			l = kept
+		default:
+			kept.Drain(p.ctx)
+		}
+	}
+	if l == nil {
+		c, err := Connect(ctx, r.endpoint, p.charging(r, a, creds.TLS != nil), creds)
+		if err != nil {
+			return nil, nil, err
+		}
+		c.resolved = r.addr
+		l, got = c.link, c.status
+	}
+	err = p.dialer.service.check(r.endpoint, got)
+	l.refused.Store(err != nil)
+	if err != nil && got != nil {
+		l.Close() // a server without a status is starting, and may yet be of use
+	}
+	return l, got, err
+}
+
+// charging returns a Func that dials r and charges its budget. A refused connection is
+// free, because it costs no server anything.
+func (p *pool) charging(r route, a *attempt, secure bool) Func {
+	return func(ctx context.Context, network, _ string) (net.Conn, error) {
+		c, err := p.dialer.Dial(ctx, network, r.addr)
+		if err != nil {
+			return nil, err
+		}
+		interval := retryInterval(p.dialer.MinTTL())
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		s := p.slot(r)
+		s.repaidAt = time.Now().Add(max(time.Until(s.repaidAt), 0) + interval)
+		if secure {
+			a.awaitGreeting()
+		}
+		return c, nil
+	}
+}
+
+// settle records the result of an attempt.
+func (p *pool) settle(ctx context.Context, s *slot, a *attempt) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.pending = slices.DeleteFunc(s.pending, func(other *attempt) bool { return other == a })
+	if context.Cause(ctx) == context.Canceled {
+		// Another attempt has succeeded, and a stream may be using its connection.
+		if a.link != nil && a.link != s.link {
+			a.link.Close()
+		}
+		a.err = ctx.Err()
+		return
+	}
+	s.failed = nil
+	if a.err != nil {
+		s.failed = a
+	}
+	if a.link.closed() {
+		return
+	}
+	if s.link != nil && s.link != a.link {
+		s.link.Drain(p.ctx)
+	}
+	s.link = a.link
+	s.cancelPending()
+}
+
+func (s *slot) cancelPending() {
+	for _, a := range s.pending {
+		a.cancel()
+	}
+	s.pending = nil
+}
+
+// each calls f for every slot, with mu held.
+func (p *pool) each(f func(route, *slot)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for r, s := range p.slots {
+		f(r, s)
+	}
+}
+
+// refill restores the budget of a connection that has served the client.
+func (p *pool) refill(c *Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.slot(route{c.Addr, c.resolved}).repaidAt = time.Time{}
+}
+
+// connected reports whether a connection to endpoint is kept.
+func (p *pool) connected(endpoint string) (found bool) {
+	p.each(func(r route, s *slot) { found = found || r.endpoint == endpoint && s.link.usable() })
+	return found
+}
+
+// toMember returns a kept connection to the member with the given ID, or nil.
+func (p *pool) toMember(id uint64) (found *link) {
+	p.each(func(_ route, s *slot) {
+		if id != 0 && s.link.usable() && s.link.node.Load() == id {
+			found = s.link
+		}
+	})
+	return found
+}
+
+// Suspend takes a silent connection out of use. Its server may only be busy, and then a new
+// handshake would make that worse. So if it answers after all, and has not been replaced, it is
+// kept. Calls in progress cannot wait for that, and have it closed at once.
+func (d *Dialer) Suspend(c *Conn) {
+	p, r := &d.pool, route{c.Addr, c.resolved}
+	if c.hasCalls() || d.Credentials().TLS == nil {
+		c.Close()
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := p.slot(r); s.link == c.link {
+		s.link = nil
+	}
+	p.running.Go(func() {
+		ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
+		defer cancel()
+		if _, err := c.getStatus(ctx); err != nil {
+			c.Close()
+			return
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if s := p.slot(r); s.link.closed() {
+			s.link = c.link
+		} else {
+			c.Drain(p.ctx)
+		}
+	})
+}
+
+// retain closes the connections that keep rejects, once their calls have ended.
+func (p *pool) retain(keep func(*link) bool) {
+	p.each(func(_ route, s *slot) {
+		if s.link != nil && !keep(s.link) {
+			s.link.Drain(p.ctx)
+			s.link = nil
+		}
+	})
+}
+
+// close closes all connections. The pool's context must have ended.
+func (p *pool) close() {
+	p.running.Wait()
+	p.each(func(_ route, s *slot) {
+		if s.link != nil {
+			s.link.Close()
+		}
+	})
+}
