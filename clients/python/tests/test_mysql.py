@@ -262,6 +262,22 @@ def test_a_job_cannot_reconnect_past_a_takeover(engine, gate, new_token):
     assert balance(engine) == 1
 
 
+def test_a_takeover_is_recognized_in_another_orms_error(engine, gate, new_token):
+    class Wrapper(Exception):
+        pass
+
+    connection = open_driver(engine)
+    token = new_token(gate)
+    with pytest.raises(Refused, match="stale"), gate.fenced(connection, token):
+        new_token(MySQLGate(lambda: open_driver(engine)))
+        try:
+            connection.query(DEPOSIT)
+        except connection.Error as error:
+            wrapper = Wrapper(*error.args)
+            wrapper.orig = error
+            raise wrapper
+
+
 def test_autogenerate_leaves_the_gate_alone(engine):
     page.write_example("migrations/filters.py")
     options = {"include_name": runpy.run_path("migrations/filters.py")["include_name"]}

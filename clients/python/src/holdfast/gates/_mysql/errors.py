@@ -22,14 +22,17 @@ _ADVICE = {
 }
 ENDED = (
     "a deadlock, a reconnect, DDL, TRUNCATE, BEGIN, COMMIT or ROLLBACK ends a "
-    "block's transaction, and what the block committed before any takeover stays"
+    "block's transaction, and what the block committed before any takeover stays; "
+    "use gate.job for code that commits by itself"
 )
 _LIBRARIES = ("MySQLdb.", "pymysql.", "sqlalchemy.", "django.db.")
 
 
 def from_database(error: BaseException) -> bool:
     """Report whether a driver or an ORM defines the error's type."""
-    return any(f"{c.__module__}.".startswith(_LIBRARIES) for c in type(error).__mro__)
+    # Other ORMs, such as peewee, keep the driver's error as `orig`.
+    types = type(error).__mro__ + type(getattr(error, "orig", None)).__mro__
+    return any(f"{c.__module__}.".startswith(_LIBRARIES) for c in types)
 
 
 def number(error: BaseException) -> int:

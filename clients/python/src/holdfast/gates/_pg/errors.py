@@ -23,7 +23,9 @@ _MAX_WRAPPERS = 4
 
 def from_database(error: BaseException) -> bool:
     """Report whether a driver or an ORM defines the error's type."""
-    return any(f"{c.__module__}.".startswith(_LIBRARIES) for c in type(error).__mro__)
+    # Other ORMs, such as peewee, keep the driver's error as `orig`.
+    types = type(error).__mro__ + type(getattr(error, "orig", None)).__mro__
+    return any(f"{c.__module__}.".startswith(_LIBRARIES) for c in types)
 
 
 def state(error: BaseException) -> str:
