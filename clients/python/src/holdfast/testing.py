@@ -199,6 +199,9 @@ class _Transport:
     ) -> Channel:
         return _Channel(self._core, self._worker, session["id"] if session else "")
 
+    def disconnect(self) -> None:
+        pass
+
     def call(self, method: str, body: str, timeout: float) -> Message:
         request = json.loads(body)
         result = self._core.call(method, request.get("session", {}).get("id"), request)

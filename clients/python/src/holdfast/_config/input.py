@@ -72,6 +72,7 @@ class SettingFile:
         self._setting = setting
         self._path = resolve_path(setting, path)
         self._pipe_content: bytes | None = None
+        self._parsed: tuple[bytes, str] | None = None  # keepalives reread the file
 
     def __str__(self) -> str:
         return f"{self._setting} ({self._path})"
@@ -88,8 +89,14 @@ class SettingFile:
 
     def pem(self) -> str:
         """Return the PEM blocks in canonical form. A damaged one is an error."""
+        data, parsed = self._read(), self._parsed
+        if parsed is None or parsed[0] != data:
+            self._parsed = parsed = data, self._canonical_pem(data)
+        return parsed[1]
+
+    def _canonical_pem(self, data: bytes) -> str:
         # PEM is ASCII, so dropping all else also decodes UTF-16.
-        text = self._read().decode("ascii", errors="ignore").replace("\0", "")
+        text = data.decode("ascii", errors="ignore").replace("\0", "")
         text = re.sub(r"(?m)^[ \t]*#.*", "", re.sub("\r\n?", "\n", text))
         if re.search("-----(BEG|END)", _PEM_BLOCK.sub("", text)):
             raise Invalid(f"{self} has a PEM block without its BEGIN or END line")

@@ -17,7 +17,7 @@ from .._rpc.replies import (
 )
 from .._runtime.time import now
 from ..errors import Denied
-from .dial import DIAL_SECONDS, Dial
+from .dial import DIAL_SECONDS, STATUS_PATH, Dial
 
 if TYPE_CHECKING:
     from .network import Network
@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _PROTOCOL = "holdfast-frames/1"
-_UPGRADE_SECONDS = 1.5
+_UPGRADE_SECONDS = 2.0
+_NEWS_SECONDS = 2.0  # a server holds the request for half as long
+_FORWARD_SECONDS = 2.0  # between two streams through a follower
 _LEADER_SECONDS = 0.5
 _UNREACHABLE_SECONDS = 60.0
 _SERVICE_REFUSALS = (b"unavailable", b"overloaded", b"denied")
@@ -47,7 +49,7 @@ class UpgradeRefused(Exception):
 
 
 class NetworkCaller:
-    """Keeps one connection, and replaces it after a failure."""
+    """Has one connection to itself, until its server fails."""
 
     def __init__(self, network: "Network") -> None:
         self._network = network
@@ -75,9 +77,13 @@ class NetworkCaller:
                 response = self._request(path, credentials, [], body.encode(), timeout)
                 reply = decode(connection.endpoint.address, response)
             except Retry as error:
-                self._disconnect(blame=not (waits and isinstance(error, NoAnswer)))
+                if waits and isinstance(error, NoAnswer):
+                    self._release()
+                else:
+                    self._failed()
                 raise
-            self._directory.preferred = self._directory.preferred or connection.endpoint
+            self._directory.served(connection.endpoint)
+            self._network.pool.served(connection.endpoint)
             return reply
 
         return self._with_credentials(attempt)
@@ -85,12 +91,20 @@ class NetworkCaller:
     def probe(self, endpoint: Endpoint, timeout: float) -> None:
         """Raise `Retry` unless this very server answers."""
         credentials = self._network.rotation.accepted
-        self._connection = self._search(credentials, [endpoint], timeout)
-        self._disconnect(blame=False)
+        try:
+            self._connection = self._search(credentials, [endpoint], timeout)
+        except Retry:
+            if not self._closed:
+                self._directory.failed(endpoint)
+            raise
+        self._release()
 
     def upgrade(self, leader: str) -> Upgraded:
         """Return a connection for frames, to `leader` if that is not empty."""
-        return self._with_credentials(lambda used: self._upgrade(used, leader))
+        try:
+            return self._with_credentials(lambda used: self._upgrade(used, leader))
+        finally:
+            self._release()
 
     def close(self) -> None:
         """Make the current call and all later ones fail."""
@@ -123,15 +137,15 @@ class NetworkCaller:
         return run(second)
 
     def _connect(self, credentials: Credentials) -> Connection:
-        connection = self._connection
+        connection, directory = self._connection, self._directory
         if (
             connection
             and connection.context is credentials.context
-            and self._directory.last_failure(connection.endpoint) < connection.opened_at
+            and directory.last_failure(connection.endpoint) < connection.checked_at
             and connection.is_reusable()
         ):
             return connection
-        self._disconnect(blame=False)
+        self._release()
         addresses = self._directory.addresses()
         self._connection = self._search(credentials, addresses, DIAL_SECONDS)
         return self._connection
@@ -178,15 +192,34 @@ class NetworkCaller:
         except OSError as error:
             raise network_failure(connection.endpoint.address, error) from error
 
-    def _disconnect(self, blame: bool) -> None:
+    def _release(self) -> None:
+        """Leave the connection to other callers, if it works."""
         connection, self._connection = self._connection, None
-        if connection:
+        if connection and not self._closed and connection.is_reusable():
+            self._network.pool.put(connection)
+        elif connection:
             connection.abort()
-            if blame and not self._closed:
-                self._directory.failed(connection.endpoint)
+
+    def _failed(self) -> None:
+        """Move on after a refusal, or a request that got no response."""
+        connection = self._connection
+        if connection is None or self._closed:
+            return self._release()
+        endpoint = connection.endpoint
+        if not connection.is_reusable():
+            self._release()
+            self._directory.failed(endpoint)
+            self._network.pool.broke(endpoint)
+        elif self._directory.just_lost() in (None, endpoint):
+            self._connection = None
+            self._network.leave(connection)
+        else:
+            # During an election, the other members would refuse too.
+            self._directory.preferred = endpoint
 
     def _upgrade(self, credentials: Credentials, leader: str) -> Upgraded:
         """Follow one redirect. If the leader cannot be reached, a follower forwards."""
+        term = 0
         if not leader:
             self._connect(credentials)
             try:
@@ -194,15 +227,41 @@ class NetworkCaller:
             except Retry as error:
                 if not error.leader:
                     raise
-                leader = error.leader
+                leader, term = error.leader, error.term
         if self._connect_to_leader(credentials, leader):
             return self._request_upgrade(credentials, "")
         self._connect(credentials)
-        return self._request_upgrade(credentials, leader)
+        lost = self._directory.just_lost()
+        is_lost = lost and lost.address == self._directory.advertised(leader)
+        if is_lost or now() < self._network.next_forward:
+            # Forwarding to a dead leader would use up the connection.
+            self._await_leader(credentials, term)
+            raise Retry(f"the leader at {leader} does not answer")
+        upgraded = self._request_upgrade(credentials, leader)
+        self._network.next_forward = now() + _FORWARD_SECONDS
+        return upgraded
+
+    def _await_leader(self, credentials: Credentials, term: int) -> None:
+        """Wait a moment for the leader of a later term. Older servers do not wait."""
+        headers = [("Holdfast-Await-Leader", str(term))]
+        assert self._connection
+        address = self._connection.endpoint.address
+        try:
+            news = self._request(
+                STATUS_PATH, credentials, headers, b"{}", _NEWS_SECONDS
+            )
+            if "leaderId" not in decode(address, news):
+                raise Retry(f"{address} knows no leader")
+        except Retry:
+            self._failed()
+            raise
 
     def _connect_to_leader(self, credentials: Credentials, leader: str) -> bool:
         address = self._directory.advertised(leader)
-        if address is None or now() < self._directory.unreachable.get(address, 0):
+        if address is None:
+            return False
+        kept = any(map(self._network.pool.has_idle, self._directory.endpoints(address)))
+        if not kept and now() < self._directory.unreachable.get(address, 0):
             return False
         try:
             connection = self._search(credentials, [address], _LEADER_SECONDS)
@@ -210,13 +269,16 @@ class NetworkCaller:
             if not self._closed:
                 self._directory.unreachable = {address: now() + _UNREACHABLE_SECONDS}
             return False
-        self._disconnect(blame=False)
+        self._release()
         self._connection = connection
         return True
 
     def _request_upgrade(self, credentials: Credentials, unreached: str) -> Upgraded:
         assert self._connection
         connection, endpoint = self._connection, self._connection.endpoint
+        if not connection.knows_leader:
+            # It might accept the upgrade, only to refuse every frame.
+            self._await_leader(credentials, 0)
         headers = [
             ("Connection", "Upgrade"),
             ("Upgrade", _PROTOCOL),
@@ -225,23 +287,24 @@ class NetworkCaller:
         if unreached.isascii() and unreached.isprintable() and unreached.strip():
             headers.append(("Holdfast-Unreached", unreached.strip()))
         # Connecting has shown how slow the link is.
-        timeout = _UPGRADE_SECONDS + (now() - connection.opened_at)
+        timeout = _UPGRADE_SECONDS + (now() - connection.checked_at)
         try:
             response = self._request("/v1/frames", credentials, headers, None, timeout)
         except Retry as error:
-            self._disconnect(blame=False)
+            self._release()
             self.probe(endpoint, timeout)  # if this works, a proxy is in the way
             raise UpgradeRefused(isinstance(error, NoAnswer)) from None
         if response.status == 101:
             if response.headers.get(b"upgrade", b"").lower() == _PROTOCOL.encode():
                 self._connection = None
                 self._directory.preferred = endpoint
+                self._directory.served(endpoint)
                 return Upgraded(connection, credentials, response.body)
         elif response.headers.get(b"holdfast-error-kind") in _SERVICE_REFUSALS:
             try:
                 decode(endpoint.address, response)
             except Retry as error:
                 if not error.leader:
-                    self._disconnect(blame=True)
+                    self._failed()
                 raise
         raise UpgradeRefused(silently=False)

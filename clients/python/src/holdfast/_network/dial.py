@@ -17,12 +17,15 @@ if TYPE_CHECKING:
     from .network import Network
 
 DIAL_SECONDS = 5.0
+# An attempt outlives its search, so that a slow handshake is not made in vain.
+_ATTEMPT_SECONDS = 10.0
 # The head start of each attempt. Earlier attempts go on, so a slow server can
 # still win, and a silent one costs no more than this.
 _TURN_SECONDS = 0.2
+_TLS_TURN_SECONDS = 0.5
 # How long silent servers may delay the report that all others have failed.
 _STRAGGLER_SECONDS = 2.0
-_STATUS_PATH = "/holdfast.v1.LockService/GetStatus"
+STATUS_PATH = "/holdfast.v1.LockService/GetStatus"
 
 
 class Dial:
@@ -36,12 +39,17 @@ class Dial:
     ) -> None:
         self._network = network
         self._directory = network.directory
+        self._pool = network.pool
         self._credentials = credentials
         self._targets = targets
         self._events: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._untried: list[Endpoint] = []
         self._seen: set[Endpoint] = set()
-        self._attempts: set[Connection] = set()
+        # The endpoints that have had their turn and have not answered, and whether
+        # the pool has allowed an attempt.
+        self._awaited: dict[Endpoint, bool] = {}
+        self._results: SimpleQueue[tuple[Connection, Message | Retry]] = SimpleQueue()
+        self._finished = False
         self._lookups = 0
         self._next_turn = 0.0
         self._deadline = 0.0
@@ -53,6 +61,7 @@ class Dial:
     def run(self, timeout: float) -> Connection:
         """Return a connection to the first server that answers, or raise `Retry`."""
         self._deadline = now() + timeout
+        self._pool.watchers.add(self._wake)
         try:
             for target in self._targets:
                 if isinstance(target, Endpoint):
@@ -61,19 +70,16 @@ class Dial:
                     self._add(self._directory.endpoints(target))
                     self._start_lookup(target)
             while not self._winner and not self._aborted and now() < self._deadline:
-                if self._untried and now() >= self._next_turn:
-                    self._start_attempt()
-                    continue
-                if not (self._untried or self._attempts or self._lookups):
+                if not (self._untried or self._awaited or self._lookups):
                     break
-                wake_at = self._next_turn if self._untried else self._deadline
-                if event := take(self._events, min(wake_at, self._deadline) - now()):
-                    event()
+                self._step()
         finally:
-            for connection in self._attempts:
-                connection.abort()
-                if not self._aborted:
-                    self._directory.failed(connection.endpoint)
+            self._pool.watchers.discard(self._wake)
+            self._finished = True
+            self._keep_results()
+            if not self._aborted:
+                for endpoint in self._awaited:
+                    self._directory.passed(endpoint)
         if self._winner is None:
             raise self._failure()
         return self._winner
@@ -81,12 +87,40 @@ class Dial:
     def abort(self) -> None:
         """End the search from another thread."""
         self._aborted = True
+        self._wake()
+
+    def _wake(self) -> None:
         self._events.put(lambda: None)
+
+    def _step(self) -> None:
+        """Handle a result, or else start the attempts that are due and wait."""
+        if result := take(self._results, 0):
+            return self._attempted(*result)
+        if self._untried and now() >= self._next_turn:
+            self._awaited[self._untried.pop(0)] = False
+            self._next_turn = now() + self._turn_seconds()
+        for endpoint in list(self._awaited):
+            self._start_attempt(endpoint)
+        wake_at = self._next_turn if self._untried else now() + _TURN_SECONDS
+        if event := take(self._events, min(wake_at, self._deadline) - now()):
+            event()
+
+    def _turn_seconds(self) -> float:
+        """Return a head start. With TLS it grows with each server that is slow."""
+        if not self._credentials.context:
+            return _TURN_SECONDS
+        turn = _TLS_TURN_SECONDS * len(self._awaited)
+        return max(min(turn, 1.0, self._network.settings.ttl / 10), _TURN_SECONDS)
+
+    def _keep_results(self) -> None:
+        while result := take(self._results, 0):
+            self._pool.put(result[0])
 
     def _add(self, endpoints: list[Endpoint]) -> None:
         self._untried += [e for e in endpoints if e not in self._seen]
         self._seen.update(endpoints)
-        self._untried.sort(key=self._directory.rank)
+        rank, has_idle = self._directory.rank, self._pool.has_idle
+        self._untried.sort(key=lambda endpoint: rank(endpoint, has_idle(endpoint)))
 
     def _start_lookup(self, address: Address) -> None:
         """Refresh a name, so that it is also known if DNS fails later."""
@@ -112,34 +146,44 @@ class Dial:
         elif not self._directory.endpoints(address):
             self._failures[address] = network_failure(address, result)
 
-    def _start_attempt(self) -> None:
-        endpoint = self._untried.pop(0)
+    def _start_attempt(self, endpoint: Endpoint) -> None:
+        context = self._credentials.context
         try:
-            connection = Connection(endpoint, self._credentials.context)
+            connection = self._pool.take(endpoint, context, self._awaited[endpoint])
         except OSError as error:
             self._failures[endpoint.address] = network_failure(endpoint.address, error)
+            self._next_turn = 0.0
+            del self._awaited[endpoint]
             return
+        if connection is None:
+            return
+        self._awaited[endpoint] = True
+        try:
+            self._network.worker.start_helper(lambda: self._attempt(connection))
+        except RuntimeError:
+            self._pool.put(connection)
+            raise
 
-        def attempt() -> None:
-            result = _ask_status(connection, self._credentials, self._deadline)
-            self._events.put(functools.partial(self._attempted, connection, result))
-
-        self._attempts.add(connection)
-        self._next_turn = now() + _TURN_SECONDS
-        self._network.worker.start_helper(attempt)
+    def _attempt(self, connection: Connection) -> None:
+        self._results.put((connection, _ask_status(connection, self._credentials)))
+        self._wake()
+        if self._finished:
+            self._keep_results()
 
     def _attempted(self, connection: Connection, result: Message | Retry) -> None:
-        self._attempts.discard(connection)
+        self._awaited.pop(connection.endpoint, None)
         address = connection.endpoint.address
         if not isinstance(result, Retry):
             try:
                 self._network.identity.check(address, result)
+                self._pool.claim(connection)
                 self._winner = connection
                 return
             except Retry as error:
+                if "appliedIndex" in result:  # it is not a member that is starting
+                    connection.abort()
                 self.foreign[address], result = result, error
-        connection.abort()
-        self._directory.failed(connection.endpoint)
+        self._network.leave(connection)
         self._failures[address] = result
         self._next_turn = 0.0
         if self._network.in_session and not self._untried:
@@ -161,17 +205,18 @@ class Dial:
         return error
 
 
-def _ask_status(
-    connection: Connection, credentials: Credentials, deadline: float
-) -> Message | Retry:
+def _ask_status(connection: Connection, credentials: Credentials) -> Message | Retry:
     """Connect and call GetStatus, which needs neither a disk nor a quorum."""
     address = connection.endpoint.address
+    connection.checked_at, deadline = now(), now() + _ATTEMPT_SECONDS
     try:
-        connection.connect(deadline)
+        if not connection.connected:
+            connection.connect(deadline)
         headers = credentials.headers()
-        response = connection.request(_STATUS_PATH, headers, b"{}", deadline)
+        response = connection.request(STATUS_PATH, headers, b"{}", deadline)
         status = decode(address, response)
     except OSError as error:
+        connection.abort()
         return network_failure(address, error)
     except Retry as error:
         return error
@@ -181,4 +226,5 @@ def _ask_status(
         return refusal
     if "version" not in status:
         return Misconfigured(f"{address} is not a Holdfast server")
+    connection.knows_leader = "leaderId" in status
     return status

@@ -15,6 +15,8 @@ from .._runtime.time import now
 
 _MAX_MEMBERS = 64
 _FAILURE_MEMORY_SECONDS = 30.0
+# How long a client that has lost its server waits at another for a new leader.
+_ELECTION_SECONDS = 1.5
 # How long the service must be missing before the client moves to its replacement.
 _ADOPTION_SECONDS = 3.0
 
@@ -27,6 +29,10 @@ class Directory:
         self._members: list[Address] = []
         self._resolved: dict[Address, list[Endpoint]] = {}
         self._failed_at: dict[Endpoint, float] = {}
+        self._passed_at: dict[Endpoint, float] = {}
+        # The first server to fail since a call was served.
+        self._lost: Endpoint | None = None
+        self._election_until = 0.0
         self.resolving: set[Address] = set()
         # A leader that could not be reached directly, and when to try it again.
         self.unreachable: dict[Address, float] = {}
@@ -48,6 +54,10 @@ class Directory:
         members = [address for address in map(self.advertised, texts) if address]
         self._members = members[:_MAX_MEMBERS]
 
+    def is_member(self, address: Address) -> bool:
+        """Report whether the address is known to lead to one member only."""
+        return len(self._members) > 1 and self._members.count(address) == 1
+
     def endpoints(self, address: Address) -> list[Endpoint]:
         """Return the IP addresses that were found last, without a lookup."""
         if is_numeric(address):
@@ -65,20 +75,40 @@ class Directory:
         self._resolved[address] = endpoints
         return endpoints
 
+    def served(self, endpoint: Endpoint) -> None:
+        """Record that the service has a leader, which this endpoint reaches."""
+        self._lost, self._election_until = None, 0.0
+        self.preferred = self.preferred or endpoint
+
     def failed(self, endpoint: Endpoint) -> None:
-        """Put an endpoint behind the others for a while."""
+        """Make all callers leave an endpoint."""
         self._failed_at[endpoint] = now()
+        self.passed(endpoint)
+        if self._lost is None:
+            patience = min(_ELECTION_SECONDS, self._settings.ttl / 10)
+            self._lost, self._election_until = endpoint, now() + patience
+
+    def just_lost(self) -> Endpoint | None:
+        """Return the server that failed, while the others may be replacing it."""
+        return self._lost if now() < self._election_until else None
+
+    def passed(self, endpoint: Endpoint) -> None:
+        """Put an endpoint behind the others for a while."""
+        self._passed_at[endpoint] = now()
         if self.preferred == endpoint:
             self.preferred = None
 
     def last_failure(self, endpoint: Endpoint) -> float:
-        """Return the time of a recent failure, or 0."""
-        time = self._failed_at.get(endpoint, 0.0)
-        return time if now() - time < _FAILURE_MEMORY_SECONDS else 0.0
+        """Return the time of the latest failure, or 0."""
+        return self._failed_at.get(endpoint, 0.0)
 
-    def rank(self, endpoint: Endpoint) -> tuple[bool, float]:
+    def rank(self, endpoint: Endpoint, connected: bool) -> tuple[float, bool, bool]:
         """Return a key that sorts the most promising endpoint first."""
-        return endpoint != self.preferred, self.last_failure(endpoint)
+        preferred = endpoint == self.preferred
+        passed_at = self._passed_at.get(endpoint, 0.0)
+        if preferred or now() - passed_at >= _FAILURE_MEMORY_SECONDS:
+            passed_at = 0.0
+        return passed_at, not connected, not preferred
 
 
 def is_numeric(address: Address) -> bool:

@@ -52,6 +52,8 @@ class FrameChannel:
         self._due: dict[int, float] = {}  # when unanswered, unqueued calls were sent
         self._delegated: set[Call] = set()  # acquires that `unary` carries
         self._denied: set[int] = set()  # calls that were resent after a denial
+        self._deferred: set[int] = set()  # calls that wait out a refusal
+        self._has_served = False  # whether the stream has answered a call
         self._stream: FrameStream | None = None
         self._dialer: NetworkCaller | None = None  # set until there is a stream
         self._attach_id = 0
@@ -73,7 +75,9 @@ class FrameChannel:
             return self._delegate(call)
         call.key = next(self._ids)
         self._calls[call.key] = call
-        if self._stream:
+        if self._deferred and self._would_overtake(call):
+            self._deferred.add(call.key)
+        elif self._stream:
             self._write(self._stream, call)
         elif self._dialer is None:
             self._connect(0, "")
@@ -114,10 +118,8 @@ class FrameChannel:
             if stream is self._stream and self._is_overdue(time):
                 self._timeouts += 1
                 self._fail(NoAnswer(f"{stream.endpoint.address} did not answer"))
-        elif self._calls and self._probed_at is None:
-            if time - stream.heard_at >= _QUIET_SECONDS:
-                self._probed_at = time
-                stream.lines.append(f'{{"id":"{next(self._ids)}","keepAlives":{{}}}}\n')
+        elif self._calls and time - stream.heard_at >= _QUIET_SECONDS:
+            self._probe(stream)
 
     def close(self) -> None:
         """Forget all calls, and end the connections."""
@@ -145,6 +147,33 @@ class FrameChannel:
         line = encode_frame(call.key, call.method, self._reference, call.fields)
         stream.lines.append(line)
         self._due[call.key] = now()
+
+    def _probe(self, stream: FrameStream) -> None:
+        """Ask whether the server still leads. An error ends the connection."""
+        if self._probed_at is None:
+            self._probed_at = now()
+            stream.lines.append(f'{{"id":"{next(self._ids)}","keepAlives":{{}}}}\n')
+
+    def _defer(self, stream: FrameStream, call: Call, error: Retry) -> None:
+        """Send a refused call again after a pause, on the same connection."""
+
+        def resend() -> None:
+            if stream is self._stream:
+                for key in sorted(self._deferred & self._calls.keys()):
+                    self._write(stream, self._calls[key])
+                self._deferred.clear()
+
+        if not self._deferred:
+            self._probe(stream)
+            self._worker.call_later(self._pauses.next_pause(), resend)
+        self._deferred.add(call.key)
+        self._due.pop(call.key, None)
+        if final := call.gives_up(error, self._settings.ttl):
+            self._finish(call, final)
+
+    def _would_overtake(self, call: Call) -> bool:
+        earlier = filter(None, map(self._calls.get, self._deferred))
+        return bool(call.lock) and any(other.lock == call.lock for other in earlier)
 
     def _remove(self, call: Call) -> None:
         del self._calls[call.key]
@@ -176,6 +205,9 @@ class FrameChannel:
                 addresses = frame["members"].get("addresses", ())
                 self._network.learn_members(addresses)
             return
+        if not self._has_served and self._stream:
+            self._has_served = True
+            self._network.pool.served(self._stream.endpoint)
         if self._timeouts or call.failing_since:
             self._pauses = Backoff(self._settings.max_backoff)
             if now() - self._due.get(key, now()) < self._settings.call_timeout(0):
@@ -191,7 +223,9 @@ class FrameChannel:
     def _on_error(self, key: int, call: Call | None, info: Message) -> None:
         assert self._stream
         error = error_of(self._stream.endpoint.address, info)
-        if isinstance(error, Retry):
+        if isinstance(error, Retry) and call and not error.leader:
+            self._defer(self._stream, call, error)
+        elif isinstance(error, Retry):
             self._fail(error)
         elif key == self._attach_id and isinstance(error, (SessionLost, Denied)):
             self._disconnect()
@@ -221,6 +255,7 @@ class FrameChannel:
         """Handle the failure of a connection, or of an attempt to make one."""
         if stream := self._stream:
             self._network.directory.failed(stream.endpoint)
+            self._network.pool.broke(stream.endpoint)
             self._mute_connections = self._mute_connections + 1 if stream.is_mute else 0
             if self._mute_connections >= _MAX_MUTE_CONNECTIONS:
                 return self._fall_back(_FALLBACK_SECONDS)
@@ -244,7 +279,9 @@ class FrameChannel:
             self._stream.close()
             self._worker.streams.remove(self._stream)
         self._stream, self._dialer, self._probed_at = None, None, None
+        self._has_served = False
         self._due.clear()
+        self._deferred.clear()
 
     def _reconnect(self, delay: float, leader: str) -> None:
         self._disconnect()

@@ -45,7 +45,9 @@ class Connection:
     def __init__(self, endpoint: Endpoint, context: ssl.SSLContext | None) -> None:
         self.endpoint = endpoint
         self.context = context
-        self.opened_at = now()
+        self.connected = False  # whether the server has accepted it
+        self.checked_at = now()  # when its latest status was requested
+        self.knows_leader = False  # according to that status
         family = socket.AF_INET6 if ":" in endpoint.ip else socket.AF_INET
         self.socket = Socket(family, socket.SOCK_STREAM)
         self._aborted = False
@@ -58,6 +60,7 @@ class Connection:
         self._limit(deadline)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.connect((self.endpoint.ip, self.endpoint.address.port))
+        self.connected = True
         if self.context is None:
             return
         self._tls = self.context.wrap_bio(
@@ -79,7 +82,9 @@ class Connection:
 
     def is_reusable(self) -> bool:
         """Report whether the connection is idle, and not known to be closed."""
-        if self._aborted or self._parser.our_state is not h11.IDLE:
+        if self._aborted or not self.connected:
+            return False
+        if self._parser.our_state is not h11.IDLE:
             return False
         self.socket.setblocking(False)
         try:

@@ -35,6 +35,7 @@ class Retry(errors.Unavailable):
     """One attempt failed. The call must be resent unchanged."""
 
     leader = ""  # the address of the leader, if a follower has named it
+    term = 0  # of that leader
 
 
 class NoAnswer(Retry):
@@ -92,6 +93,7 @@ def error_of(server: object, info: Message) -> errors.HoldfastError:
     if info.get("outcome") == "unknown" or kind in ("unavailable", "overloaded"):
         retry = Retry(f"{server}: {text}")
         retry.leader = info.get("leaderAddress", "")
+        retry.term = int(info.get("term", 0))
         return retry
     if kind == "session-lost":
         return SessionLost(text)

@@ -125,3 +125,6 @@ class Transport(Protocol):
         self, session: Message | None, on_reconnect: Callable[[], None]
     ) -> Channel:
         """Return a channel for a session's ID and secret, or for calls without one."""
+
+    def disconnect(self) -> None:
+        """End the connections that are kept for later callers and channels."""

@@ -51,6 +51,9 @@ class Owner(Protocol):
     def after_sleep(self) -> None:
         """Undo `before_sleep`."""
 
+    def before_stop(self) -> None:
+        """End the remaining helpers, because the thread is no longer needed."""
+
 
 class Timer:
     """A function that the worker calls later, unless it is cancelled."""
@@ -218,6 +221,7 @@ class Worker:
                 wake_at = min(wake_at, self._timers[0][0])
             self._sleep(bell, blocked, wake_at - time)
         self._timers.clear()
+        self._owner.before_stop()
         if self._stop_signals:
             self._await_helpers()
 

@@ -177,6 +177,10 @@ class ProcessState:
         """Take the shortcut back."""
         self.shortcuts.retract()
 
+    def before_stop(self) -> None:
+        """Leave no connection behind."""
+        self._transport.disconnect()
+
     def is_busy(self) -> bool:
         """Report whether the worker is still needed."""
         if self._reader or self.requests:
