@@ -38,10 +38,12 @@ export function expandPath(raw: string): string {
 
 /** Reads a file or pipe of at most `limit` bytes. */
 export function readBytes(path: string, limit: number): Buffer {
-  const buffer = Buffer.allocUnsafe(limit + 1);
+  // Every keepalive reads the credentials, and large buffers would cause frequent garbage collections.
+  let buffer = Buffer.allocUnsafeSlow(Math.min(4096, limit + 1));
   const fd = openSync(path, "r");
   try {
     for (let length = 0; length <= limit; ) {
+      if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(8 * length, limit + 1));
       const count = readSync(fd, buffer, length, buffer.length - length, null);
       if (count === 0) return buffer.subarray(0, length);
       length += count;

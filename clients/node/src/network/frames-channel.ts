@@ -4,7 +4,7 @@ import { monotonicMs } from "../clock.js";
 import { formatAddress } from "../config/addresses.js";
 import type { Credentials } from "../config/credentials.js";
 import { CallError, givenUp } from "../rpc/call-error.js";
-import type { Endpoint } from "../rpc/http.js";
+import { type Endpoint, keyOf } from "../rpc/http.js";
 import type { SessionRef } from "../rpc/messages.js";
 import type { Service } from "../rpc/service.js";
 import { AdaptiveTimeout } from "../rpc/timeout.js";
@@ -18,6 +18,8 @@ const frameKeys = { Acquire: "acquire", Cancel: "cancel", Release: "release" };
 const minFailures = 3;
 /** After a connection that lasted this long, the next one is tried at once. */
 const establishedMs = 1000;
+/** A channel without requests reconnects over TLS only after one to three times this long, so that keepalives get their handshakes first. */
+const idlePauseMs = 10_000;
 
 /** What a {@link FramesChannel} tells its owner. */
 export interface FramesOwner {
@@ -56,10 +58,12 @@ export class FramesChannel implements Channel, FrameListener<Request> {
   readonly #deferred = new Set<Request>();
   /** Those that were denied once, and are sent again with other credentials. */
   readonly #denied = new WeakSet<Request>();
-  #open: { connection: FrameConnection<Request>; endpoint: Endpoint; credentials: Credentials; since: number } | undefined;
+  #open: { connection: FrameConnection<Request>; endpoint: Endpoint; credentials: Credentials; since: number; served?: true } | undefined;
   /** Stops the pause before the next connection, or before the deferred requests. */
   #stopPause: (() => void) | undefined;
   #connectionFailures = 0;
+  /** Whether a request should end the pause before the next connection. */
+  #dormant = false;
 
   constructor(service: Service, upgrader: Upgrader, attachment: Attachment, owner: FramesOwner) {
     this.#service = service;
@@ -72,6 +76,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
 
   send(request: Request): void {
     this.#pending.add(request);
+    if (this.#dormant) this.#reconnect(0);
     // An acquire must not overtake one that was refused.
     if (this.#deferred.size > 0 && request.method === "Acquire" && this.#defersLock(request)) this.#deferred.add(request);
     else this.#write(request);
@@ -150,14 +155,21 @@ export class FramesChannel implements Channel, FrameListener<Request> {
       this.close();
       return this.#owner.unsupported(pending);
     }
-    if (this.#open) this.#service.servers.failed(this.#open.endpoint, error);
+    if (this.#open) {
+      const { endpoint, served } = this.#open;
+      for (const pool of this.#service.http.poolsOf(keyOf(endpoint))) pool.broke(served ?? false);
+      this.#service.servers.failed(endpoint, error);
+    }
     if (this.#open && monotonicMs() - this.#open.since > establishedMs) this.#connectionFailures = 0;
-    this.#reconnect(backoffMs(this.#connectionFailures++, this.#service.timing.maxBackoffMs));
+    const dormant = this.#pending.size === 0 && !!this.#open?.credentials.ca;
+    this.#reconnect(dormant ? idlePauseMs * (1 + 2 * Math.random()) : backoffMs(this.#connectionFailures++, this.#service.timing.maxBackoffMs));
+    this.#dormant = dormant;
     for (const request of [...this.#pending]) this.#countFailure(request, error);
     if (this.#connectionFailures >= minFailures) this.#owner.connected();
   }
 
   async #connect(): Promise<void> {
+    this.#dormant = false;
     let upgraded;
     try {
       upgraded = await this.#upgrader.connect(this.#closed);
@@ -176,6 +188,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
 
   #acknowledged(request: Request): void {
     this.#connectionFailures = 0;
+    if (this.#open) this.#open.served = true;
     if (this.#open && request.method === "Acquire") this.#service.http.credentials.confirm(this.#open.credentials);
   }
 
@@ -183,6 +196,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
     this.#open?.connection.close();
     this.#stopPause?.();
     this.#open = this.#stopPause = undefined;
+    this.#dormant = false;
     this.#deferred.clear();
   }
 

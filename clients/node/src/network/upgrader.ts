@@ -10,12 +10,18 @@ const memoryMs = 60_000;
 /** After this many unanswered upgrades in a row at servers that answer unary calls, a proxy must be dropping them. */
 const maxUnanswered = 2;
 const maxRedirects = 4;
+/** How long a server may hold a request for news of a leader. */
+const newsHoldMs = 1000;
+/** The least time between two streams through a follower. */
+const forwardIntervalMs = 2000;
 
 /** Obtains a client's connections for frames, and remembers whether they are to be had. */
 export class Upgrader {
   readonly #service: Service;
   readonly #timeout: AdaptiveTimeout;
+  readonly #newsTimeout: AdaptiveTimeout;
   #retryAt = 0;
+  #forwardAt = 0;
   #refusals = 0;
   #unanswered = 0;
   #proven = false;
@@ -24,6 +30,7 @@ export class Upgrader {
   constructor(service: Service) {
     this.#service = service;
     this.#timeout = new AdaptiveTimeout(service.timing);
+    this.#newsTimeout = new AdaptiveTimeout(service.timing);
   }
 
   /** Whether an upgrade is worth a try. */
@@ -38,17 +45,26 @@ export class Upgrader {
     let unreached: string | undefined;
     for (let redirects = 0; ; redirects++) {
       const endpoint = await this.#find(cancellation);
+      // A member without a leader might accept the upgrade, only to refuse every frame.
+      if (servers.failing && redirects === 0) await this.#awaitLeader(endpoint, "0", cancellation);
       try {
         const upgraded = await this.#timeout.apply((timeoutMs) => http.upgrade(servers.attempt(endpoint, timeoutMs, cancellation), unreached));
         // A proxy may pass the upgrade and not the frames, so the first one counts only once they have worked.
         this.#unanswered = this.#proven ? 0 : this.#unanswered + 1;
+        servers.served();
+        if (unreached) this.#forwardAt = monotonicMs() + forwardIntervalMs;
         return { ...upgraded, endpoint };
       } catch (error) {
-        const leader = failedAs(error, "unavailable") ? error.info.leaderAddress : undefined;
+        const { leaderAddress: leader, term = "0" } = failedAs(error, "unavailable") ? error.info : {};
         if (!leader || leader === unreached || redirects === maxRedirects) throw this.#failed(endpoint, error);
         // An advertised address that leads to a follower again is as good as unreachable.
         unreached = !followed.has(leader) && (await this.#follow(leader, cancellation)) ? undefined : leader;
         followed.add(leader);
+        if (unreached && (servers.hasJustLost(unreached) || monotonicMs() < this.#forwardAt)) {
+          // Forwarding to a dead leader would use up the connection.
+          await this.#awaitLeader(endpoint, term, cancellation);
+          throw error;
+        }
       }
     }
   }
@@ -67,6 +83,17 @@ export class Upgrader {
     if (unanswered >= maxUnanswered) throw this.#refused(new CallError("unsupported", "the upgrade is not answered"));
     this.#unanswered = unanswered;
     return endpoint;
+  }
+
+  async #awaitLeader(endpoint: Endpoint, term: string, cancellation: Cancellation): Promise<void> {
+    const { servers, http } = this.#service;
+    try {
+      await this.#newsTimeout.apply((timeoutMs) => http.awaitLeader(term, servers.attempt(endpoint, newsHoldMs + timeoutMs, cancellation)));
+    } catch (error) {
+      this.#unanswered = 0;
+      servers.failed(endpoint, error);
+      throw error;
+    }
   }
 
   async #follow(address: string, cancellation: Cancellation): Promise<boolean> {

@@ -37,8 +37,12 @@ export class KeepaliveLoop {
     this.#owner = owner;
     this.#renewedAt = assignment.renewedAt;
     // The client's thread reads the same files, and warns about them.
-    this.#http = new HttpClient(new RotatingCredentials(assignment.credentials, () => {}));
+    this.#http = new HttpClient(new RotatingCredentials(assignment.credentials, () => {}), timing);
     this.#servers = new Servers(this.#http, timing, assignment.servers);
+    if (assignment.credentials.credentials.ca) {
+      // No caller waits for a keepalive, so a slow handshake is not worth a second one so soon.
+      this.#servers.headStartMs = Math.max(this.#servers.headStartMs, timing.ttlMs / 10);
+    }
     // A lease has time for three attempts even at the longest timeout.
     this.#timeout = new AdaptiveTimeout(timing, timing.ttlMs / 5);
   }
@@ -121,9 +125,10 @@ export class KeepaliveLoop {
       const { revoked = [], contended = [] } = await this.#timeout.apply((timeoutMs) =>
         this.#http.call("KeepAlive", { session }, this.#servers.attempt(endpoint, timeoutMs, this.#stopped)),
       );
+      this.#servers.served();
       return { type: "renewed", sentAt, revoked, contended };
     } catch (error) {
-      this.#servers.leave(endpoint);
+      this.#servers.leave(endpoint, error);
       throw error;
     }
   }

@@ -87,6 +87,11 @@ export function givenUp(errors: readonly CallError[]): CallError {
   return new Failure("unavailable", `the Holdfast service is unavailable: ${causes}`);
 }
 
+/** Returns the error of an attempt that ran out of time. */
+export function noAnswer(address: string, timeoutMs: number): CallError {
+  return new CallError("timeout", `${address} did not answer within ${Math.round(timeoutMs)} ms`);
+}
+
 /** Returns the error that a frame from `address` reports. */
 export function frameFailure(address: string, info: ErrorInfo): CallError {
   const { kind = "unavailable", message = kind, holder } = info;

@@ -57,6 +57,7 @@ export interface ErrorInfo {
   readonly message?: string;
   readonly run?: RunMessage;
   readonly leaderAddress?: string;
+  readonly term?: string;
 }
 
 export interface HolderMessage {

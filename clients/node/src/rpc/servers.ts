@@ -1,17 +1,20 @@
 import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
 import { type Address, formatAddress, isLoopback, parseAdvertised } from "../config/addresses.js";
 import type { Timing } from "../config/settings.js";
-import { CallError } from "./call-error.js";
-import type { Attempt, Endpoint, HttpClient } from "./http.js";
+import { CallError, failedAs } from "./call-error.js";
+import { type Attempt, type Endpoint, type HttpClient, keyOf } from "./http.js";
 import { Identity } from "./identity.js";
 import type { Status } from "./messages.js";
 import { Names } from "./names.js";
-import { firstToAnswer } from "./stagger.js";
+import { defaultHeadStartMs, firstToAnswer } from "./stagger.js";
 import { AdaptiveTimeout } from "./timeout.js";
 
 const maxMembers = 64;
 /** How long a leader that a follower has named may take to answer, before the follower is asked to forward. */
 const redirectTimeoutMs = 750;
+/** How long a client that has lost its server waits at another for a new leader. */
+const electionMs = 1500;
 
 /** What a client knows about the servers, in a form that can be sent to another thread. */
 export interface ServerKnowledge {
@@ -21,6 +24,7 @@ export interface ServerKnowledge {
   readonly resolved?: ReadonlyMap<string, readonly string[]>;
   readonly status?: Status | undefined;
   readonly current?: Endpoint | undefined;
+  readonly lost?: Endpoint | undefined;
 }
 
 /** An endpoint, or an address whose host has never been resolved. */
@@ -32,6 +36,8 @@ export class Servers {
   onChange = (): void => {};
   /** Whether the client may move to a service that has replaced its own. That would lose a live session. */
   mayAdopt = (): boolean => false;
+  /** How long a server has to itself in a search. */
+  headStartMs = defaultHeadStartMs;
   readonly configured: readonly Address[];
   readonly #http: HttpClient;
   readonly #timeout: AdaptiveTimeout;
@@ -44,6 +50,8 @@ export class Servers {
   #last: { endpoint: Endpoint; failed: boolean } | undefined;
   /** The leader that the last failure named. */
   #hint: Address | undefined;
+  /** The first server to fail since a call was served, and until when the others may be replacing it. */
+  #lost: { endpoint: Endpoint; until: number } | undefined;
   #search: Promise<Endpoint> | undefined;
 
   constructor(http: HttpClient, timing: Timing, knowledge: ServerKnowledge) {
@@ -56,14 +64,18 @@ export class Servers {
 
   knowledge(): ServerKnowledge {
     const { pinnedDomain, own: status } = this.#identity;
-    return { configured: this.configured, pinnedDomain, members: this.#members, resolved: this.#names.resolved, status, current: this.#current };
+    const { resolved } = this.#names;
+    return { configured: this.configured, pinnedDomain, members: this.#members, resolved, status, current: this.#current, lost: this.#lost?.endpoint };
   }
 
   /** Takes over what another thread has found out. */
-  learn({ members = [], resolved = new Map(), current }: ServerKnowledge): void {
+  learn({ members = [], resolved = new Map(), current, lost }: ServerKnowledge): void {
     this.#members = members;
     for (const [host, addresses] of resolved) this.#names.resolved.set(host, addresses);
-    this.#current = current ?? this.#current;
+    // A connection that works is worth more than a shorter way to the leader.
+    const own = this.#current && keyOf(this.#current);
+    const works = own && own !== (lost && keyOf(lost)) && this.#http.poolsOf(own).some((pool) => pool.connected || pool.busy);
+    if (current && !works) this.#current = current;
   }
 
   /** Records the addresses that the members advertise, and resolves their names while the resolver works. */
@@ -84,9 +96,35 @@ export class Servers {
     return { endpoint, incarnation: this.#identity.own?.incarnation, timeoutMs, cancellation };
   }
 
-  /** Leaves a server, unless another call has done so already. `leader` is tried first in the next search. */
-  leave(endpoint: Endpoint, leader?: string): void {
+  /** Whether a server has failed since a call was last served. */
+  get failing(): boolean {
+    return this.#lost !== undefined;
+  }
+
+  /** Records that the service has a leader. */
+  served(): void {
+    this.#lost = undefined;
+  }
+
+  /** Reports whether the server at this address has failed so recently that the others may be replacing it. */
+  hasJustLost(advertised: string | undefined): boolean {
+    const lost = this.#justLost();
+    const address = this.#advertised(advertised);
+    return !!lost && !!address && formatAddress(lost) === formatAddress(address);
+  }
+
+  /** Leaves a server, unless another call has done so already. A leader that `error` names is tried first in the next search. */
+  leave(endpoint: Endpoint, error: unknown): void {
     if (this.#current !== endpoint) return;
+    const named = error instanceof CallError ? error.info.leaderAddress : undefined;
+    const leader = this.hasJustLost(named) ? undefined : named;
+    const lost = this.#justLost();
+    if (failedAs(error, "unavailable", "overloaded")) {
+      // During an election, the other members would refuse too.
+      if (lost && !leader && keyOf(lost) !== keyOf(endpoint)) return;
+      this.#rebalance(endpoint);
+    }
+    this.#lost ??= { endpoint, until: monotonicMs() + Math.min(electionMs, this.#http.timing.ttlMs / 10) };
     this.#current = undefined;
     this.#last = { endpoint, failed: true };
     this.#hint = this.#advertised(leader);
@@ -94,7 +132,7 @@ export class Servers {
 
   /** Leaves a server if `error` calls for a retry. */
   failed(endpoint: Endpoint, error: unknown): void {
-    if (error instanceof CallError && error.retryable) this.leave(endpoint, error.info.leaderAddress);
+    if (error instanceof CallError && error.retryable) this.leave(endpoint, error);
   }
 
   /** Has the next call check which service answers, beginning with the present server. */
@@ -133,6 +171,17 @@ export class Servers {
     this.#closed.cancel(new CallError("cancelled", "the client is closed"));
   }
 
+  #justLost(): Endpoint | undefined {
+    return this.#lost && monotonicMs() < this.#lost.until ? this.#lost.endpoint : undefined;
+  }
+
+  /** An address that is not one member's own may be a load balancer, which can choose a better member for a new connection. */
+  #rebalance(endpoint: Endpoint): void {
+    const owners = this.#members.filter((member) => formatAddress(member) === formatAddress(endpoint));
+    if (this.#members.length > 1 && owners.length === 1) return;
+    for (const pool of this.#http.poolsOf(keyOf(endpoint))) pool.replace();
+  }
+
   #advertised(text: string | undefined): Address | undefined {
     const address = text ? parseAdvertised(text) : undefined;
     const { token, ca } = this.#http.credentials.source().credentials;
@@ -161,7 +210,7 @@ export class Servers {
     this.#identity.beginSearch();
     const reach = (candidate: Candidate, cancellation: Cancellation): Promise<Endpoint> =>
       this.#timeout.apply((timeoutMs) => this.#reach(candidate, timeoutMs, cancellation));
-    return this.#choose(await firstToAnswer(this.#candidates(), this.#closed, reach));
+    return this.#choose(await firstToAnswer(this.#candidates(), this.#closed, reach, this.headStartMs));
   }
 
   /** Returns an endpoint of the candidate at which a member of the service answers. */
@@ -182,12 +231,11 @@ export class Servers {
     const index = last ? all.findIndex((candidate) => keyOf(candidate) === keyOf(last.endpoint)) : -1;
     const start = index < 0 ? 0 : index + Number(last?.failed);
     const hinted = this.#hint ? expand(this.#hint) : [];
-    return distinct([...hinted, ...all.slice(start), ...all.slice(0, start)]);
+    // Later, all take turns, since the members with kept connections may be a minority.
+    const others = this.#justLost() ? all.filter((_, position) => position !== index) : [];
+    const kept = others.filter((candidate) => this.#http.poolsOf(keyOf(candidate)).some((pool) => pool.connected));
+    return distinct([...hinted, ...kept, ...all.slice(start), ...all.slice(0, start)]);
   }
-}
-
-function keyOf(candidate: Candidate): string {
-  return `${formatAddress(candidate)} ${candidate.ip}`;
 }
 
 function distinct(candidates: readonly Candidate[]): Candidate[] {

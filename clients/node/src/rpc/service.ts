@@ -38,7 +38,7 @@ export class Service {
     { addresses, credentials, serviceDomain }: NetworkSettings,
     readonly timing: Timing,
   ) {
-    this.http = new HttpClient(new RotatingCredentials(credentials, warn));
+    this.http = new HttpClient(new RotatingCredentials(credentials, warn), timing);
     this.servers = new Servers(this.http, timing, { configured: addresses, pinnedDomain: serviceDomain });
     this.#timeout = new AdaptiveTimeout(timing);
     this.#readTimeout = new AdaptiveTimeout(timing);
@@ -67,7 +67,9 @@ export class Service {
     const endpoint = await this.servers.find(cancellation);
     const timeout = method === "GetLock" || method === "ClusterStatus" ? this.#readTimeout : this.#timeout;
     try {
-      return await timeout.apply((timeoutMs) => this.http.call(method, request, this.servers.attempt(endpoint, timeoutMs, cancellation)));
+      const response = await timeout.apply((timeoutMs) => this.http.call(method, request, this.servers.attempt(endpoint, timeoutMs, cancellation)));
+      this.servers.served();
+      return response;
     } catch (error) {
       this.servers.failed(endpoint, error);
       throw error;

@@ -3,7 +3,7 @@ import { startTimer } from "../timers.js";
 import { CallError } from "./call-error.js";
 
 /** How long a server has to itself before the next one is tried as well. */
-const headStartMs = 250;
+export const defaultHeadStartMs = 250;
 
 /**
  * Tries the candidates in order, and returns the first result. Slow attempts overlap,
@@ -13,6 +13,7 @@ export async function firstToAnswer<Candidate, Result>(
   candidates: readonly Candidate[],
   parent: Cancellation,
   attempt: (candidate: Candidate, cancellation: Cancellation) => Promise<Result>,
+  headStartMs = defaultHeadStartMs,
 ): Promise<Result> {
   const finished = new Cancellation();
   const unfollow = finished.follow(parent);

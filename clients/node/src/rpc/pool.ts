@@ -1,0 +1,160 @@
+import type { Agent } from "node:http";
+import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
+import { Cancellation } from "../cancellation.js";
+import { monotonicMs } from "../clock.js";
+import type { Timing } from "../config/settings.js";
+import { startTimeout, startTimer } from "../timers.js";
+import { CallError, noAnswer } from "./call-error.js";
+
+const budget = 4;
+/** For this long after an answer, every call may open a connection of its own. */
+const responsiveMs = 1000;
+
+/** A request that shows whether a connection works. */
+export interface Greeting {
+  readonly startedAt: number;
+  readonly cancellation: Cancellation;
+  socket?: Socket;
+}
+
+interface Waiter<Reply> {
+  resolve(reply: Reply): void;
+  reject(reason: unknown): void;
+}
+
+/**
+ * The connections to one endpoint, and the limits on new ones (rule C7 of the protocol). A connection is charged
+ * to the budget when it fails or is replaced. Those that work cost nothing, because each concurrent call needs one.
+ */
+export class Pool<Reply> {
+  readonly #send: (greeting: Greeting) => Promise<Reply>;
+  readonly #refillMs: number;
+  readonly #repeatMs: number;
+  readonly #greetings = new Set<Greeting>();
+  readonly #waiters = new Set<Waiter<Reply>>();
+  /** When the budget is full again. */
+  #refilledAt = 0;
+  #responsiveUntil = 0;
+  #stopTimer = (): void => {};
+
+  /** @param send - Sends a greeting through `agent`. */
+  constructor(
+    readonly name: string,
+    readonly agent: Agent,
+    { ttlMs }: Timing,
+    send: (greeting: Greeting) => Promise<Reply>,
+  ) {
+    this.#send = send;
+    this.#refillMs = Math.min(1000, ttlMs / 8);
+    this.#repeatMs = Math.min(2000, Math.max(ttlMs / 4, 300));
+  }
+
+  /** Whether an idle connection has been kept. */
+  get connected(): boolean {
+    return this.#idle().length > 0;
+  }
+
+  /** Whether a call can be sent without a greeting before it. */
+  get ready(): boolean {
+    return this.connected || monotonicMs() < this.#responsiveUntil;
+  }
+
+  get busy(): boolean {
+    return this.#waiters.size > 0 || Object.keys(this.agent.sockets).length > 0;
+  }
+
+  /** Returns the next result of a greeting. A slow one goes on without its callers, and leaves its connection to later calls. */
+  async greet(timeoutMs: number, cancellation: Cancellation): Promise<Reply> {
+    cancellation.throwIfCancelled();
+    let waiter!: Waiter<Reply>;
+    const result = new Promise<Reply>((resolve, reject) => this.#waiters.add((waiter = { resolve, reject })));
+    const stopTimeout = startTimeout(timeoutMs, () => waiter.reject(noAnswer(this.name, timeoutMs)));
+    try {
+      this.#greetWhenDue();
+      return await cancellation.race(result);
+    } finally {
+      stopTimeout();
+      this.#waiters.delete(waiter);
+      if (this.#waiters.size === 0) this.#rest();
+    }
+  }
+
+  /** Records a response. One that `served` a call adds a connection to the budget. */
+  answered(served: boolean): void {
+    if (served) this.#refilledAt -= this.#refillMs;
+    this.#responsiveUntil = monotonicMs() + responsiveMs;
+  }
+
+  /** Takes a connection from the budget. */
+  charge(): void {
+    const now = monotonicMs();
+    this.#refilledAt = Math.min(Math.max(this.#refilledAt, now) + this.#refillMs, now + budget * this.#refillMs);
+    this.#responsiveUntil = 0;
+  }
+
+  /** Closes the idle connections, if the budget then allows a new one. */
+  replace(): void {
+    if (monotonicMs() >= this.#affordsAt(2)) this.broke(false);
+  }
+
+  /** Records that a connection broke or fell silent, as the idle ones may have. It is free if it has `served`. */
+  broke(served: boolean): void {
+    if (!served) this.charge();
+    this.#responsiveUntil = 0;
+    this.closeIdle();
+  }
+
+  closeIdle(): void {
+    for (const socket of this.#idle()) socket.destroy();
+  }
+
+  /** Closes the idle connections, and ends the greetings. */
+  close(): void {
+    this.closeIdle();
+    for (const greeting of this.#greetings) this.#cancel(greeting);
+  }
+
+  #idle(): Socket[] {
+    return Object.values(this.agent.freeSockets).flatMap((sockets = []) => sockets.filter((socket) => !socket.destroyed));
+  }
+
+  #affordsAt(connections: number): number {
+    return this.#refilledAt - (budget - connections) * this.#refillMs;
+  }
+
+  #greetWhenDue(): void {
+    // A TLS server that has accepted the connection is probably busy, so each repeat waits longer.
+    const handshakes = [...this.#greetings].filter(({ socket }) => socket instanceof TLSSocket && !socket.connecting).length;
+    const repeatAt = Array.from(this.#greetings, ({ startedAt }) => startedAt + this.#repeatMs * (1 + handshakes));
+    const delayMs = this.connected ? 0 : Math.max(this.#affordsAt(1), ...repeatAt) - monotonicMs();
+    if (delayMs <= 0) void this.#greet();
+    this.#stopTimer();
+    this.#stopTimer = startTimer(delayMs > 0 ? delayMs : this.#repeatMs, () => this.#greetWhenDue(), { ref: false });
+  }
+
+  async #greet(): Promise<void> {
+    const greeting = { startedAt: monotonicMs(), cancellation: new Cancellation() };
+    this.#greetings.add(greeting);
+    try {
+      const reply = await this.#send(greeting);
+      for (const waiter of this.#waiters) waiter.resolve(reply);
+    } catch (error) {
+      // The end of an earlier greeting says nothing about the latest.
+      if (greeting === [...this.#greetings].at(-1)) for (const waiter of this.#waiters) waiter.reject(error);
+    } finally {
+      this.#greetings.delete(greeting);
+    }
+  }
+
+  #rest(): void {
+    this.#stopTimer();
+    // An unanswered TCP connect would keep the process alive, and has cost the server nothing.
+    for (const greeting of this.#greetings) if (greeting.socket?.connecting !== false) this.#cancel(greeting);
+  }
+
+  #cancel(greeting: Greeting): void {
+    this.#greetings.delete(greeting);
+    greeting.cancellation.cancel(new CallError("cancelled", "the connection is no longer needed"));
+  }
+}
