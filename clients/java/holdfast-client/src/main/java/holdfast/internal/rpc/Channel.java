@@ -18,6 +18,7 @@ import org.jspecify.annotations.Nullable;
  */
 public final class Channel {
   private static final long FALLBACK_INTERVAL = 10 * Clock.SECOND;
+  private static final long IDLE_PAUSE = 10 * Clock.SECOND;
   private static final int MAX_FRUITLESS_CONNECTIONS = 5;
 
   /** What a channel tells its session. The methods must not block. */
@@ -42,11 +43,13 @@ public final class Channel {
   private final Outcome<Boolean> closed = new Outcome<>();
   private final String instance = randomInstance();
   private volatile @Nullable Carrier carrier;
+  private volatile @Nullable Thread dormant;
 
   // The state of the channel's own thread.
   private long attaches;
   private int failures;
   private int fruitless;
+  private boolean lostSecureConnection;
 
   /** Creates a channel, which sends nothing until it is started. */
   public Channel(Rpc rpc, Workers workers, SessionRef session, Listener listener) {
@@ -90,6 +93,7 @@ public final class Channel {
         settle(call, RpcException.sessionLost());
       } else {
         assign(call);
+        LockSupport.unpark(dormant);
       }
       return call;
     } catch (Throwable t) {
@@ -106,6 +110,7 @@ public final class Channel {
   /** Fails all calls, now and later, because the session has ended. */
   public void close() {
     closed.set(true);
+    LockSupport.unpark(dormant);
     pending.values().forEach(call -> settle(call, RpcException.sessionLost()));
   }
 
@@ -209,6 +214,10 @@ public final class Channel {
     while (!closed.isSet()) {
       try {
         closed.awaitUninterruptibly(connectAndServe());
+        if (lostSecureConnection) {
+          lostSecureConnection = false;
+          awaitCall();
+        }
       } catch (Throwable t) {
         // A call may have been left unsent, and the next carrier sends all of them. Nothing here
         // may allocate, since the error may be an OutOfMemoryError.
@@ -216,6 +225,17 @@ public final class Channel {
         LockSupport.parkNanos(rpc.settings.maxBackoff());
       }
     }
+  }
+
+  /** Delays the reconnect of an idle channel, so that keepalives get their handshakes first. */
+  private void awaitCall() {
+    long until = Clock.now() + ThreadLocalRandom.current().nextLong(IDLE_PAUSE, 3 * IDLE_PAUSE);
+    Thread self = Thread.currentThread();
+    dormant = self;
+    while (!hasPending() && !closed.isSet() && !self.isInterrupted() && Clock.now() < until) {
+      LockSupport.parkNanos(until - Clock.now());
+    }
+    dormant = null;
   }
 
   /** Makes one attempt at the multiplexed connection, and returns the pause before the next. */
@@ -264,6 +284,7 @@ public final class Channel {
     } finally {
       carrier = null;
       closed.remove(close);
+      lostSecureConnection = connection.credentials.tls() != null;
       if (frames.isProven()) {
         failures = 0;
         fruitless = 0;

@@ -70,6 +70,13 @@ final class FrameCarrier implements Carrier, AutoCloseable {
         rpc.servers.failed(connection.route);
       }
       throw RpcException.ofNetwork(connection.route.address, e);
+    } finally {
+      if (!closed) {
+        rpc.connections.broke(connection);
+      }
+      if (proven) {
+        rpc.connections.served(connection);
+      }
     }
   }
 
@@ -181,7 +188,10 @@ final class FrameCarrier implements Carrier, AutoCloseable {
 
   /** Notices a server that is silent or deposed, and a call that has been lost on the way. */
   private void waited(long nanos, boolean heard) throws IOException {
-    if (heard || !channel.hasPending()) {
+    if (heard && probing) {
+      connection.route.suspect = false;
+    }
+    if (heard || !(channel.hasPending() || connection.route.suspect)) {
       quiet = 0;
       probing = false;
     } else {

@@ -19,7 +19,13 @@ final class HttpConnection implements AutoCloseable {
   private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.([01]) (\\d{3})( .*)?");
   private static final int MAX_HEADERS = 200;
 
-  final Route route;
+  /** The route that uses the connection, or that used it last. */
+  volatile Route route;
+
+  /** When the connection was found to lead to the client's service, or 0. */
+  volatile long checkedAt;
+
+  final Endpoint endpoint;
   final Credentials credentials;
   final LineReader in;
   private final OutputStream out;
@@ -35,9 +41,11 @@ final class HttpConnection implements AutoCloseable {
   }
 
   /** Wraps a connected socket. The data passes through {@code top}, which may add TLS. */
-  HttpConnection(Route route, Credentials credentials, WatchedSocket socket, Socket top)
+  HttpConnection(
+      Route route, Endpoint endpoint, Credentials credentials, WatchedSocket socket, Socket top)
       throws IOException {
     this.route = route;
+    this.endpoint = endpoint;
     this.credentials = credentials;
     this.socket = socket;
     in = new LineReader(top.getInputStream());
@@ -66,7 +74,7 @@ final class HttpConnection implements AutoCloseable {
 
   /** Returns whether the last exchange has left the connection ready for another. */
   boolean isReusable() {
-    return reusable;
+    return reusable && !socket.isClosed();
   }
 
   /** Closes the socket without TLS's closing message, whose write could block. */

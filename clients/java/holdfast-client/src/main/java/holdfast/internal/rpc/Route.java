@@ -8,7 +8,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * One period in which a server gets the calls. A failure starts a new route, so that no older
- * connection, which may lead to a frozen server, is used again.
+ * connection, which may lead to a frozen server, is used again without a check.
  */
 final class Route {
   final Address address;
@@ -27,6 +27,12 @@ final class Route {
 
   /** Whether the server has stopped answering, so that all calls to it must be sent elsewhere. */
   volatile boolean silent;
+
+  /** Whether a keepalive has gone unanswered, so that an idle stream should be probed. */
+  volatile boolean suspect;
+
+  /** Whether the server's latest status named no leader. */
+  volatile boolean leaderless;
 
   Route(Address address, boolean doubtful) {
     this.address = address;

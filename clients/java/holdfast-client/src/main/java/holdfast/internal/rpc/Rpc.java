@@ -10,7 +10,6 @@ import holdfast.internal.config.Settings;
 import java.io.IOException;
 import java.io.InterruptedIOException;
 import java.net.InetAddress;
-import java.net.SocketTimeoutException;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -29,11 +28,13 @@ public final class Rpc {
   /** How long a server may be quiet before it is asked for a sign of life. */
   static final long PROBE_AFTER = 750 * Clock.MILLISECOND;
 
-  private static final long PROBE_TIMEOUT = Clock.SECOND;
+  static final long PROBE_TIMEOUT = Clock.SECOND;
   private static final long MAX_CALL_TIMEOUT = 10 * Clock.SECOND;
   private static final long SEARCH_TIME = 5 * Clock.SECOND;
   private static final long ADOPTION_DELAY = 3 * Clock.SECOND;
   private static final long UPGRADE_PAUSE = 60 * Clock.SECOND;
+  // The least time between two streams through a follower.
+  private static final long FORWARD_INTERVAL = 2 * Clock.SECOND;
   private static final String PROTOCOL = "holdfast-frames/1";
 
   final Settings settings;
@@ -41,10 +42,12 @@ public final class Rpc {
   final Rotation rotation;
   final Pool pool = new Pool();
   final @Nullable LocalService local;
+  final Connections connections;
+  private final Connector connector;
   private final ServiceIdentity identity;
-  private final Dialer dialer;
   private volatile String unreached = "";
   private volatile long upgradeAt;
+  private volatile long forwardAt;
 
   @FunctionalInterface
   private interface Attempt<T> {
@@ -65,9 +68,10 @@ public final class Rpc {
     this.local = local;
     this.settings = settings;
     rotation = new Rotation(settings.credentials(), workers::warn);
-    servers = new Servers(settings, resolver);
+    servers = new Servers(settings, resolver, pool);
     identity = new ServiceIdentity(settings);
-    dialer = new Dialer(resolver);
+    connector = new Connector(settings.ttl(), workers, resolver, servers, identity, pool);
+    connections = connector.connections;
   }
 
   /** Returns the highest cluster version that a member has reported. */
@@ -99,7 +103,7 @@ public final class Rpc {
     if (local != null) {
       return local.call(method, Json.ofRequest(body));
     }
-    Route route = servers.current();
+    Route route = routeOf(from);
     return withCredentials(
         credentials -> {
           try {
@@ -109,11 +113,30 @@ public final class Rpc {
             return response;
           } catch (RpcException e) {
             if (e.isTransient() && !cancelled.getAsBoolean()) {
-              servers.failed(route);
+              // Without a cause it is a refusal, which has been dealt with.
+              if (e.getCause() != null) {
+                servers.failed(route);
+              }
+              if (from != pool && route != servers.current()) {
+                from.moveTo(pool);
+              }
             }
             throw e;
           }
         });
+  }
+
+  /** A reserved connection that works is worth more than a shorter way to the leader. */
+  private Route routeOf(Pool from) {
+    Route own = from == pool ? null : from.route();
+    if (own == null) {
+      return servers.current();
+    }
+    if (own.silent) {
+      from.moveTo(pool);
+      return servers.current();
+    }
+    return own;
   }
 
   /**
@@ -135,13 +158,13 @@ public final class Rpc {
     servers.prefetch();
     long spent = 0;
     for (int attempt = 1, timeouts = 0; ; attempt++) {
-      Address address = servers.current().address;
+      Address address = routeOf(from).address;
       long sentAt = Clock.now();
       try {
         long timeout = Math.max(callTimeout(timeouts), Clock.SECOND);
         return new Answer(call(method, body, from, timeout, cancelled), sentAt);
       } catch (RpcException e) {
-        if (!e.isTransient() || cancelled.getAsBoolean() || dialer.isClosed()) {
+        if (!e.isTransient() || cancelled.getAsBoolean() || connections.isClosed()) {
           throw e;
         }
         failures.put(address, e);
@@ -171,11 +194,11 @@ public final class Rpc {
 
   /** Ends every call, and refuses new ones. */
   public void close() {
-    dialer.close();
+    connections.close();
   }
 
   long probeTimeout() {
-    return servers.stretch(PROBE_TIMEOUT);
+    return connector.probeTimeout();
   }
 
   boolean hasAlternative(Credentials used) {
@@ -228,40 +251,84 @@ public final class Rpc {
             + PROTOCOL
             + "\r\nHoldfast-Members: 1\r\n"
             + (leader.isEmpty() ? "" : "Holdfast-Unreached: " + leader + "\r\n");
-    HttpConnection connection = connect(route, credentials);
+    HttpConnection connection = connector.connect(route, credentials);
+    // A member without a leader might accept the upgrade, only to refuse every frame.
+    if (route.leaderless && !awaitLeader(connection, 0)) {
+      pool.put(connection);
+      throw RpcException.unavailable(route.address + " knows no leader", null);
+    }
     HttpConnection.Response response;
     try {
       response =
           connection.get(
               "/v1/frames", headers + identity.header(), Watch.limit(2 * probeTimeout()));
     } catch (IOException e) {
-      connection.close();
+      connections.broke(connection);
       // If the server still answers other calls, a proxy does not pass the upgrade on.
-      pool.put(connect(route, credentials));
+      pool.put(connector.connect(route, credentials));
       return null;
     }
     if (response.status() == 101 && response.header("upgrade").equalsIgnoreCase(PROTOCOL)) {
       unreached = "";
+      forwardAt = leader.isEmpty() ? 0 : Clock.now() + FORWARD_INTERVAL;
       return connection;
     }
-    connection.close();
-    RpcException error = RpcException.ofResponse(route.address, response);
-    if (response.header("holdfast-error-kind").isEmpty()
-        || !(error.isTransient() || error.isDenied())) {
-      return null;
+    try {
+      RpcException error = RpcException.ofResponse(route.address, response);
+      if (response.header("holdfast-error-kind").isEmpty()
+          || !(error.isTransient() || error.isDenied())) {
+        return null;
+      }
+      if (error.isTransient()) {
+        redirect(connection, error, leader);
+      }
+      throw error;
+    } finally {
+      pool.put(connection);
     }
-    if (error.isTransient()) {
-      redirect(route, error.leaderAddress(), leader);
-    }
-    throw error;
   }
 
   /** Goes to the leader that a follower has named, or else asks that follower to forward. */
-  private void redirect(Route route, String leader, String alreadyUnreached) {
+  private void redirect(HttpConnection connection, RpcException refusal, String alreadyUnreached) {
+    String leader = refusal.leaderAddress();
     if (!leader.matches("[!-~]+") || leader.equals(alreadyUnreached)) {
-      servers.failed(route);
-    } else if (leader.equals(route.address.toString()) || !servers.follow(leader)) {
+      refused(connection);
+    } else if (leader.equals(connection.route.address.toString())) {
       unreached = leader;
+    } else if (!servers.follow(leader)) {
+      if (servers.hasJustLost(leader) || Clock.now() < forwardAt) {
+        // Forwarding to a dead leader would use up the connection.
+        awaitLeader(connection, refusal.term());
+      } else {
+        unreached = leader;
+      }
+    }
+  }
+
+  /** Waits a moment for the leader of a later term, and returns whether any leader is known. */
+  private boolean awaitLeader(HttpConnection connection, long term) {
+    Route route = connection.route;
+    String header = "Holdfast-Await-Leader: " + term + "\r\n";
+    try {
+      Watch watch = Watch.limit(2 * probeTimeout());
+      Json status = decode(route, connection.post(Method.GET_STATUS.path, header, "{}", watch));
+      route.leaderless = !status.has("leaderId");
+      if (!route.leaderless) {
+        return true;
+      }
+      refused(connection);
+    } catch (RpcException e) {
+      refused(connection);
+    } catch (IOException e) {
+      connections.broke(connection);
+      servers.failed(route);
+    }
+    return false;
+  }
+
+  private void refused(HttpConnection connection) {
+    if (servers.refused(connection.route) && !servers.isMember(connection.route.address)) {
+      connections.replace(connection); // a load balancer may choose a better member
     }
   }
 
@@ -298,13 +365,29 @@ public final class Rpc {
       throws RpcException {
     HttpConnection idle = from.take(route, credentials);
     while (true) {
-      HttpConnection connection = idle != null ? idle : connectForCall(route, credentials);
+      HttpConnection connection = idle != null ? idle : connector.connect(route, credentials);
+      // A keepalive times out soon enough, and a probe would cost a busy server a handshake.
+      boolean probes = method != Method.KEEP_ALIVE;
       try {
-        Watch watch = new CallWatch(route, credentials, timeout, cancelled);
-        return decode(route, connection.post(method.path, identity.header(), body, watch));
+        Runnable probe = probes ? () -> connector.probe(route, credentials) : () -> {};
+        Watch watch = new CallWatch(route, timeout, cancelled, probe);
+        Json response = decode(route, connection.post(method.path, identity.header(), body, watch));
+        connections.served(connection);
+        return response;
+      } catch (RpcException e) {
+        if (e.isTransient() && method != Method.CLUSTER_STATUS) {
+          refused(connection);
+        }
+        throw e;
+      } catch (InterruptedIOException e) {
+        if (!probes) {
+          route.suspect = true;
+        }
+        throw RpcException.ofNetwork(route.address, e);
       } catch (IOException e) {
+        connections.broke(connection);
         // The server may have closed a connection while it was idle.
-        if (idle == null || e instanceof InterruptedIOException) {
+        if (idle == null) {
           throw RpcException.ofNetwork(route.address, e);
         }
         idle = null;
@@ -314,81 +397,7 @@ public final class Rpc {
     }
   }
 
-  /** Opens a connection, and checks that it leads to this client's service. */
-  private HttpConnection connect(Route route, Credentials credentials) throws RpcException {
-    HttpConnection connection = dial(route, credentials);
-    try {
-      checkStatus(connection);
-      return connection;
-    } catch (Throwable t) {
-      connection.close();
-      throw t;
-    }
-  }
-
-  /** Spares a burst of connections their checks. Every call names the incarnation anyway. */
-  private HttpConnection connectForCall(Route route, Credentials credentials) throws RpcException {
-    return route.wasHeardWithin(PROBE_AFTER)
-        ? dial(route, credentials)
-        : connect(route, credentials);
-  }
-
-  private HttpConnection dial(Route route, Credentials credentials) throws RpcException {
-    try {
-      return dialer.connect(route, credentials, probeTimeout());
-    } catch (IOException e) {
-      throw unreachable(route, RpcException.ofNetwork(route.address, e));
-    }
-  }
-
-  private Json checkStatus(HttpConnection connection) throws RpcException {
-    Route route = connection.route;
-    try {
-      Watch watch = Watch.limit(probeTimeout());
-      Json status = decode(route, connection.post(Method.GET_STATUS.path, "", "{}", watch));
-      identity.check(route.address, status);
-      route.heardAt = Clock.now();
-      return status;
-    } catch (IOException e) {
-      throw unreachable(route, RpcException.ofNetwork(route.address, e));
-    } catch (RpcException e) {
-      throw e.isTransient() ? unreachable(route, e) : e;
-    }
-  }
-
-  private RpcException unreachable(Route route, RpcException error) {
-    identity.missed(route.address);
-    if (!error.isTimeout()) {
-      servers.unreachable(route);
-    } else if (!route.wasHeardWithin(PROBE_TIMEOUT)) {
-      servers.timedOut(route);
-    }
-    return error;
-  }
-
-  /** Gives a route up if its server does not answer, or knows no leader. */
-  private void probe(Route route, Credentials credentials) {
-    if (route.silent || !route.probing.compareAndSet(false, true)) {
-      return;
-    }
-    HttpConnection connection = null;
-    try {
-      connection = pool.take(route, credentials);
-      connection = connection != null ? connection : connect(route, credentials);
-      if (!checkStatus(connection).has("leaderId")) {
-        route.silent = true;
-      }
-    } catch (RpcException e) {
-      // A timeout has marked the route as silent. Other failures reach the calls themselves.
-    } finally {
-      route.probing.set(false);
-      if (connection != null) {
-        pool.put(connection);
-      }
-    }
-  }
-
-  private static Json decode(Route route, HttpConnection.Response response) throws RpcException {
+  static Json decode(Route route, HttpConnection.Response response) throws RpcException {
     Json message = response.status() == 200 ? Json.parse(response.body()) : null;
     if (message == null) {
       throw RpcException.ofResponse(route.address, response);
@@ -407,43 +416,5 @@ public final class Rpc {
     }
     boolean denied = failures.values().stream().anyMatch(RpcException::isDenied);
     return RpcException.misconfigured(causes, denied, last.getCause());
-  }
-
-  /**
-   * Ends a call that is cancelled or out of time, or whose server has stopped. A slow disk delays
-   * calls but not GetStatus, so a probe tells the two apart long before the timeout.
-   */
-  private final class CallWatch implements Watch {
-    private final Route route;
-    private final Credentials credentials;
-    private final Watch limit;
-    private final BooleanSupplier cancelled;
-    private long quiet;
-
-    CallWatch(Route route, Credentials credentials, long timeout, BooleanSupplier cancelled) {
-      this.route = route;
-      this.credentials = credentials;
-      this.limit = Watch.limit(timeout);
-      this.cancelled = cancelled;
-    }
-
-    @Override
-    public void waited(long nanos, boolean heard) throws IOException {
-      limit.waited(nanos, heard);
-      if (heard) {
-        return;
-      }
-      if (cancelled.getAsBoolean()) {
-        throw new InterruptedIOException("the call was cancelled");
-      }
-      // A failed probe ends the call only after another read, as the answer may have come since.
-      if (route.silent) {
-        throw new SocketTimeoutException();
-      }
-      quiet += nanos;
-      if (quiet >= PROBE_AFTER && !route.wasHeardWithin(PROBE_AFTER)) {
-        probe(route, credentials);
-      }
-    }
   }
 }

@@ -184,6 +184,11 @@ public final class RpcException extends Exception {
     return info.text("leaderAddress");
   }
 
+  /** Returns the term of that leader. */
+  long term() {
+    return info.number("term");
+  }
+
   @Override
   public String getMessage() {
     return String.valueOf(super.getMessage());

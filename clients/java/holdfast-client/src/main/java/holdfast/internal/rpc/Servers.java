@@ -5,12 +5,15 @@ import holdfast.internal.config.Address;
 import holdfast.internal.config.Settings;
 import java.net.InetAddress;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Chooses the server for the next call, among the configured ones and the members that the service
@@ -21,18 +24,27 @@ final class Servers {
   private static final int MAX_SLOWDOWN = 3;
   private static final long AVOID_TIME = 10 * Clock.SECOND;
   private static final long MEMORY = 60 * Clock.SECOND;
+  // How long a client that has lost its server waits at another for a new leader.
+  private static final long ELECTION_TIME = 1500 * Clock.MILLISECOND;
 
   private final Settings settings;
   private final Resolver resolver;
+  private final Pool kept;
   private final Set<Address> reached = new HashSet<>();
   private final Map<Address, Long> avoidUntil = new HashMap<>();
   private List<Address> all;
+  private List<Address> advertised = List.of();
   private volatile Route current;
   private int failuresInARow;
   private int slowdown;
   private long slowUntil;
 
-  Servers(Settings settings, Resolver resolver) {
+  // The first server to fail since a call was served, and until when others may be replacing it.
+  private @Nullable Address lost;
+  private long electionUntil;
+
+  Servers(Settings settings, Resolver resolver, Pool kept) {
+    this.kept = kept;
     this.settings = settings;
     this.resolver = resolver;
     all = settings.addresses();
@@ -56,9 +68,36 @@ final class Servers {
 
   synchronized void succeeded(Route route) {
     route.heardAt = Clock.now();
-    failuresInARow = 0;
-    reached.add(route.address);
-    avoidUntil.remove(route.address);
+    if (route == current) {
+      failuresInARow = 0;
+      lost = null;
+    }
+    reachable(route.address);
+  }
+
+  /** Records that a member at this address has answered, and knows a leader. */
+  synchronized void reachable(Address address) {
+    reached.add(address);
+    avoidUntil.remove(address);
+  }
+
+  /** Returns whether the address is known to lead to one member only. */
+  synchronized boolean isMember(Address address) {
+    return advertised.size() > 1 && Collections.frequency(advertised, address) == 1;
+  }
+
+  /** Returns whether this server has failed so recently that the others may be replacing it. */
+  synchronized boolean hasJustLost(String address) {
+    return isElecting() && parse(address).equals(Optional.ofNullable(lost));
+  }
+
+  /** Moves on after a refusal, and returns true, unless the other members would refuse too. */
+  synchronized boolean refused(Route route) {
+    if (route == current && isElecting() && !route.address.equals(lost)) {
+      return false;
+    }
+    failed(route);
+    return true;
   }
 
   /** Moves on to the next server. Concurrent failures on one route move on only once. */
@@ -69,6 +108,18 @@ final class Servers {
     InetAddress ip = route.ip;
     if (ip != null) {
       resolver.demote(route.address, ip);
+    }
+    if (lost == null) {
+      lost = route.address;
+      electionUntil = Clock.now() + Math.min(ELECTION_TIME, settings.ttl() / 10);
+    }
+    // Later, all take turns, since the members with kept connections may be a minority.
+    for (Address other : all) {
+      boolean usable = !other.equals(route.address) && !isAvoided(other);
+      if (isElecting() && usable && kept.reaches(other)) {
+        moveTo(other);
+        return;
+      }
     }
     // Members may be out of reach, as behind a load balancer, so the configured servers go first.
     List<Address> configured = settings.addresses();
@@ -121,10 +172,8 @@ final class Servers {
 
   /** Records the addresses that the members advertise. */
   synchronized void setMembers(List<String> members) {
-    all = new ArrayList<>(settings.addresses());
-    for (String member : members.subList(0, Math.min(members.size(), MAX_MEMBERS))) {
-      parse(member).filter(address -> !all.contains(address)).ifPresent(all::add);
-    }
+    advertised = members.stream().limit(MAX_MEMBERS).flatMap(text -> parse(text).stream()).toList();
+    all = Stream.concat(settings.addresses().stream(), advertised.stream()).distinct().toList();
     prefetch();
   }
 
@@ -136,6 +185,7 @@ final class Servers {
   /** Starts again with the configured servers, after a move to another service. */
   synchronized void reset() {
     all = settings.addresses();
+    advertised = List.of();
     avoidUntil.clear();
     moveTo(all.get(0));
   }
@@ -145,13 +195,17 @@ final class Servers {
     current = new Route(address, !reached.contains(address) && !isAvoided(address));
   }
 
+  private boolean isElecting() {
+    return lost != null && Clock.now() < electionUntil;
+  }
+
   private boolean isAvoided(Address address) {
     return Clock.now() < avoidUntil.getOrDefault(address, 0L);
   }
 
-  private Optional<Address> parse(String advertised) {
+  private Optional<Address> parse(String text) {
     try {
-      return Optional.of(Address.parse(advertised)).filter(settings.credentials()::protectsToken);
+      return Optional.of(Address.parse(text)).filter(settings.credentials()::protectsToken);
     } catch (IllegalArgumentException e) {
       return Optional.empty();
     }

@@ -8,6 +8,7 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.Proxy;
 import java.net.Socket;
+import java.net.SocketAddress;
 import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.util.Set;
@@ -19,6 +20,7 @@ final class WatchedSocket extends Socket {
   private final Set<WatchedSocket> open;
   private volatile Watch watch;
   private volatile boolean answered;
+  private volatile boolean waiting;
 
   /** Creates an unconnected socket, which is in the set until it is closed. */
   WatchedSocket(Set<WatchedSocket> open, Watch watch) {
@@ -35,6 +37,18 @@ final class WatchedSocket extends Socket {
   /** Records that the server has answered a request, and so has accepted the handshake. */
   void answered() {
     answered = true;
+  }
+
+  /** Returns whether a thread is waiting for the server. */
+  boolean isWaiting() {
+    return waiting;
+  }
+
+  @Override
+  public void connect(SocketAddress address, int timeoutMillis) throws IOException {
+    waiting = true;
+    super.connect(address, timeoutMillis);
+    waiting = false;
   }
 
   @Override
@@ -68,6 +82,7 @@ final class WatchedSocket extends Socket {
       @Override
       public int read(byte[] buffer, int offset, int length) throws IOException {
         long slice = SLICE_MILLIS * Clock.MILLISECOND;
+        waiting = true;
         while (true) {
           long start = System.nanoTime();
           int count;
@@ -77,6 +92,7 @@ final class WatchedSocket extends Socket {
             watch.waited(slice, false);
             continue;
           }
+          waiting = false;
           watch.waited(Math.min(System.nanoTime() - start, slice), true);
           return count;
         }

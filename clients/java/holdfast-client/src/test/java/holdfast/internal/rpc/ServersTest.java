@@ -52,6 +52,7 @@ class ServersTest {
   private static Servers servers(String addresses, Path tokenFile) {
     Duration minute = Duration.ofMinutes(1);
     Settings settings = Settings.load(Map.of(), addresses, minute, minute, null, null, tokenFile);
-    return new Servers(settings, new Resolver(new Workers(), host -> new InetAddress[0]));
+    Resolver resolver = new Resolver(new Workers(), host -> new InetAddress[0]);
+    return new Servers(settings, resolver, new Pool());
   }
 }
