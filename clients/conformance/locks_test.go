@@ -3,9 +3,11 @@
 package conformance
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -162,9 +164,13 @@ func shortTimeouts(s *stage) {
 	a := s.start(longTTL)
 	anchor := a.anchor()
 	holder := s.rivalHolds()
+	// A dropped frame breaks its connection. Unless the drops end, a client that resends four
+	// frames together gets none through, and its budget for connections (S12) slows its tries.
+	var drops atomic.Int64
+	drops.Store(math.MaxInt64)
 	if a.proxy != nil {
 		flaky := func(c *call, n int) *response {
-			if n%4 == 0 {
+			if n%4 == 0 && drops.Add(-1) >= 0 {
 				return nil
 			}
 			return c.forward()
@@ -182,6 +188,7 @@ func shortTimeouts(s *stage) {
 			r.fails("Busy", "Unavailable")
 		}
 	}
+	drops.Store(3)
 	s.until("the queue to be empty", func() bool { return len(s.waiters(s.lock)) == 0 })
 	holder.release()
 	s.awaitFree()

@@ -110,6 +110,8 @@ var scenarios = []scenario{
 	{name: "S8_DroppedGrant", run: droppedGrant, jsonOnly: true},
 	{name: "S9_CloseWaitsForBlocks", run: closeWaitsForBlocks, jsonOnly: true, scheduling: true},
 	{name: "S9_CloseIsBounded", run: closeIsBounded, jsonOnly: true, scheduling: true},
+	{name: "S12_NoLeader", run: connectionsWithoutLeader, ownCluster: true},
+	{name: "S12_SlowHandshakes", run: slowHandshakes, ownCluster: true},
 }
 
 func TestScenarios(t *testing.T) {
