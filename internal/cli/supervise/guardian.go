@@ -112,8 +112,10 @@ func (g *guardian) run() int {
 	go watchChild(g.pgid, changes)
 	sweep := time.NewTicker(20 * time.Millisecond)
 	defer sweep.Stop()
-	scan := time.NewTimer(scanInterval / 4)
+	scan := time.NewTimer(scanInterval)
+	scan.Stop() // the stub has no descendants until it has become the command
 	defer scan.Stop()
+	scanning := false
 	_, _ = readRetry(g.stub, make([]byte, 1)) // the stub is ready, or dead
 	g.conn.send(report{Event: reportStarted, PID: g.pgid})
 	for !g.done {
@@ -138,6 +140,10 @@ func (g *guardian) run() int {
 			g.sweep()
 		}
 		timer.set(g.advance())
+		if g.execs != nil && !scanning {
+			scanning = true
+			scan.Reset(scanInterval / 4)
+		}
 	}
 	if !g.orphaned {
 		g.orders.awaitClose()

@@ -20,6 +20,17 @@ func Get(pid int) (Process, bool) {
 
 // List reads the process table. It may miss processes that start or exit meanwhile.
 func List() ([]Process, error) {
+	pids, err := listIDs()
+	var all []Process
+	for _, pid := range pids {
+		if p, ok := Get(pid); ok {
+			all = append(all, p)
+		}
+	}
+	return all, err
+}
+
+func listIDs() (pids []int, err error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil, err
@@ -29,17 +40,12 @@ func List() ([]Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []Process
 	for _, name := range names {
-		pid, err := strconv.Atoi(name)
-		if err != nil {
-			continue
-		}
-		if p, ok := Get(pid); ok {
-			all = append(all, p)
+		if pid, err := strconv.Atoi(name); err == nil {
+			pids = append(pids, pid)
 		}
 	}
-	return all, nil
+	return pids, nil
 }
 
 // Usable reports whether /proc shows this process's PID namespace. If it does not,

@@ -16,6 +16,11 @@ var hasChildrenFiles = sync.OnceValue(func() bool {
 // Children returns the IDs of pid's children, including zombies.
 func Children(pid int) (children []int) {
 	if !hasChildrenFiles() {
+		if pid == os.Getpid() {
+			if own, ok := ownChildren(); ok {
+				return own
+			}
+		}
 		all, _ := List()
 		for _, p := range all {
 			if p.Parent == pid {
@@ -43,6 +48,11 @@ func Children(pid int) (children []int) {
 func Walk(pid int, visit func(Process) bool) {
 	children := Children
 	if !hasChildrenFiles() { // read the table once
+		if pid == os.Getpid() {
+			if own, ok := ownChildren(); ok && len(own) == 0 {
+				return
+			}
+		}
 		all, _ := List()
 		byParent := map[int][]int{}
 		for _, p := range all {
