@@ -191,6 +191,29 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 
 // run acquires, runs the command under the lock, and releases.
 func (r *runRequest) run(ctx context.Context) error {
+	stopped, _, stop := interrupt.Notify(ctx) // also between the tries
+	defer stop()
+	for {
+		again, err := r.runOnce(ctx)
+		left := time.Until(r.waitUntil).Round(time.Millisecond)
+		if !again || stopped.Err() != nil || left <= 0 {
+			return err
+		}
+		r.stderr.Printf("%s; retrying at the end of the queue", exit.Message(err))
+		ctx, r.wait = stopped, left
+	}
+}
+
+// mayRequeue reports whether a lock that was never used has expired, as on an overloaded host,
+// and --wait asks for another try. A lost grant has used up its key or period.
+func (r *runRequest) mayRequeue(lock heldLock) bool {
+	lost, ok := errors.AsType[*holdfast.Lost](context.Cause(lock.Context()))
+	expired := ok && (lost.Cause == holdfast.CauseExpired || lost.Cause == holdfast.CauseUnreachable)
+	return expired && r.wait > 0 && r.acquire.OnceFor == "" && r.acquire.OncePer == 0
+}
+
+// runOnce is one try of run. again is true if the command was not started, and may yet be.
+func (r *runRequest) runOnce(ctx context.Context) (again bool, _ error) {
 	ctx, interrupted, stop := interrupt.Notify(ctx)
 	defer stop()
 	var lock heldLock
@@ -216,16 +239,17 @@ func (r *runRequest) run(ctx context.Context) error {
 	if err == nil {
 		end, unpublished := r.executeAndPublish(lock, supervise.Command{Lease: lock, Signals: signals, Env: r.describeRun(lock)})
 		if end.Err == nil {
-			return cmp.Or(unpublished, r.finish(lock, end, signals))
+			return false, cmp.Or(unpublished, r.finish(lock, end, signals))
 		}
 		if err = startError(end.Err); end.Lost != nil {
 			err = exit.WithCode(exit.Lost, err)
 		}
 	}
 	if lock != nil {
+		again = r.mayRequeue(lock)
 		r.releaseUnused(lock, signals)
 	}
-	return err
+	return again, err
 }
 
 // releaseUnused releases a lock whose command never started, and gives back the period
