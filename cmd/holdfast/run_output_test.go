@@ -37,16 +37,17 @@ func TestRunOutput(t *testing.T) {
 		script, grace, want, says string
 		code                      int
 	}{
-		"replaced":        {`cat "$0"; echo new >/dev/stdout`, "1m", "old\nnew\n", "", 0},
-		"empty":           {`true`, "1m", "", "", 0},
-		"large":           {`head -c 20000000 /dev/zero`, "1ms", strings.Repeat("\x00", 20_000_000), "", 0},
-		"background step": {`(sleep 0.1; echo new) &`, "1m", "new\n", "", 0},
-		"silent daemon":   {daemon + `>/dev/null & cat "$0.up"; echo new`, "1m", "new\n", "", 0},
-		"failed":          {`echo half; exit 3`, "1m", "old\n", "", 3},
-		"killed":          {`echo half; kill -9 $$`, "1m", "old\n", "", 137},
-		"step cut short":  {`(echo half; sleep 1000) &`, "50ms", "old\n", "were terminated", exit.Failure},
-		"writing daemon":  {daemon + `& cat "$0.up"`, "50ms", "old\n", "redirect the daemon's output", exit.Failure},
-		"gate damaged":    {`echo new; rm "${0%/*}"/.*.holdfast/record`, "1m", "old\n", "was not replaced", exit.Failure},
+		"replaced":         {`cat "$0"; echo new >/dev/stdout`, "1m", "old\nnew\n", "", 0},
+		"empty":            {`true`, "1m", "", "", 0},
+		"large":            {`head -c 20000000 /dev/zero`, "1ms", strings.Repeat("\x00", 20_000_000), "", 0},
+		"background step":  {`(sleep 0.1; echo new) &`, "1m", "new\n", "", 0},
+		"silent daemon":    {daemon + `>/dev/null & cat "$0.up"; echo new`, "1m", "new\n", "", 0},
+		"failed":           {`echo half; exit 3`, "1m", "old\n", "", 3},
+		"killed":           {`echo half; kill -9 $$`, "1m", "old\n", "", 137},
+		"step cut short":   {`(echo half; sleep 1000) &`, "50ms", "old\n", "were terminated", exit.Failure},
+		"writing daemon":   {daemon + `& cat "$0.up"`, "50ms", "old\n", "redirect the daemon's output", exit.Failure},
+		"written directly": {`echo dump >"$0"`, "1m", "dump\n", "print to standard output", exit.Failure},
+		"gate damaged":     {`echo new; rm "${0%/*}"/.*.holdfast/record`, "1m", "old\n", "was not replaced", exit.Failure},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := oldFile(t)

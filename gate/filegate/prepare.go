@@ -150,7 +150,7 @@ func (g *Gate) checkTarget(parent *os.Root) error {
 		return nil
 	}
 	if err == nil && !info.Mode().IsRegular() {
-		return cannot("%s is not a regular file (%s)", g.base, info.Mode().Type())
+		return cannot("%s is not a regular file", g.base)
 	}
 	return err
 }

@@ -3,6 +3,7 @@
 package compat
 
 import (
+	"crypto/rand"
 	"database/sql"
 	"flag"
 	"fmt"
@@ -105,5 +106,24 @@ func TestFenceRefusesAnOutdatedGate(t *testing.T) {
 		}
 		run(t, nil, current, "gate", "sql", "install", "--dsn", dsn)
 		check(t, job.Run())
+	}
+}
+
+func TestFirstFenceNamesABackupRole(t *testing.T) {
+	dsn := pgtest.Shared(t).Database(t)
+	db := must(sql.Open("pgx", dsn))(t)
+	defer db.Close()
+	role := "backup_" + strings.ToLower(rand.Text())
+	must(db.Exec(`CREATE TABLE orders (); CREATE ROLE ` + role + ` LOGIN; GRANT SELECT ON orders TO ` + role))(t)
+	locks := pgtest.Shared(t).Database(t)
+	for _, first := range []bool{true, false} {
+		job := &proc.Program{
+			Args: []string{testbin.Holdfast(t), "run", "a", "--engine", locks, "--fence", "URL", "--", "true"},
+			Env:  []string{"URL=" + dsn},
+		}
+		check(t, job.Run())
+		if strings.Contains(job.Output(), role) != first {
+			t.Errorf("first run: %t, output: %s", first, job.Output())
+		}
 	}
 }

@@ -32,6 +32,7 @@ type fencedDatabase struct {
 	target   *pgrelay.Target
 	gate     gateopen.PostgresGate
 	options  sqlgate.JoinOptions
+	firstUse bool // the database had no gate
 }
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)
@@ -62,6 +63,9 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 			return fmt.Errorf("--fence %s: %w", d.variable, err)
 		}
 		j.fenced = append(j.fenced, d)
+		if d.firstUse {
+			j.warnAboutBackupRoles(ctx, d)
+		}
 	}
 	return nil
 }
@@ -71,6 +75,21 @@ func (j *job) warnIfExpanded(variable string) {
 	url := os.Getenv(variable)
 	if strings.Contains(url, "://") && slices.ContainsFunc(j.argv, func(arg string) bool { return strings.Contains(arg, url) }) {
 		j.stderr.Printf(`warning: an argument has the database's direct address, which is not fenced; let the command expand it: sh -c 'PROGRAM "$%s"'`, variable)
+	}
+}
+
+// warnAboutBackupRoles names the roles that can read every table except those of a new gate.
+func (j *job) warnAboutBackupRoles(ctx context.Context, d *fencedDatabase) {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	db := d.gate.Database
+	var roles string
+	err := db.DB.QueryRowContext(ctx, `SELECT coalesce(string_agg(quote_ident(rolname), ', '), '') FROM pg_roles r
+WHERE rolcanlogin AND NOT has_schema_privilege(r.oid, $1::text, 'USAGE')
+AND (SELECT bool_and(has_table_privilege(r.oid, relid, 'SELECT')) FROM pg_stat_user_tables WHERE schemaname <> $1::text)`, db.Schema).Scan(&roles)
+	if err == nil && roles != "" {
+		j.stderr.Printf("warning: --fence %s installed the gate in schema %s, so pg_dump now fails for %s; grant a backup role USAGE on that schema and SELECT on its tables",
+			d.variable, pgx.Identifier{db.Schema}.Sanitize(), output.Printable(roles))
 	}
 }
 
@@ -112,11 +131,16 @@ func (d *fencedDatabase) checkDirect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
 	defer cancel()
 	defer conn.Close(ctx)
-	results, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID())).ReadAll()
-	if err == nil && !d.options.TrustProxy && (len(results) == 0 || len(results[0].Rows) == 0) {
+	results, err := conn.Exec(ctx, fmt.Sprintf("SELECT pg_backend_pid() = %d, EXISTS (SELECT FROM pg_class WHERE relname = 'holdfast_gate')", conn.PID())).ReadAll()
+	if err != nil {
+		return err
+	}
+	row := results[0].Rows[0]
+	d.firstUse = string(row[1]) == "f"
+	if !d.options.TrustProxy && string(row[0]) == "f" {
 		return errors.New("the address leads to a connection pooler, which shares sessions between clients; use the database's direct address or fenced blocks, or --trust-proxy if it gives each client a session of its own")
 	}
-	return err
+	return nil
 }
 
 func (d *fencedDatabase) checkInstalled(ctx context.Context) error {

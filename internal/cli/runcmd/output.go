@@ -22,6 +22,8 @@ import (
 type outputFile struct {
 	path string
 	gate *filegate.Gate
+	// watch returns a function that reports whether the file has since been written directly.
+	watch func(fence.Token) func(context.Context) bool
 }
 
 // openOutput validates --output, and adds the file's gate to those that are armed.
@@ -48,7 +50,7 @@ func (r *runRequest) openOutput(ctx context.Context, f *runFlags) error {
 		return exit.WithCode(exit.Failure, fmt.Errorf("--output %s: %w; nothing was acquired", output.Printable(path), err))
 	}
 	r.gates = append(r.gates, named)
-	r.output = &outputFile{path, named.Gate.(*filegate.Gate)}
+	r.output = &outputFile{path, named.Gate.(*filegate.Gate), named.Watch}
 	return nil
 }
 
@@ -62,7 +64,9 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 	}
 	var end supervise.Result
 	executed := false
-	err := r.output.gate.Replace(lock.Context(), lock.(*holdfast.Grant).Token(), func(_ context.Context, w io.Writer) error {
+	token := lock.(*holdfast.Grant).Token()
+	writtenDirectly := r.output.watch(token)
+	err := r.output.gate.Replace(lock.Context(), token, func(ctx context.Context, w io.Writer) error {
 		stdout, err := startCapture(w)
 		if err != nil {
 			return err
@@ -74,6 +78,9 @@ func (r *runRequest) executeAndPublish(lock heldLock, c supervise.Command) (supe
 		}
 		if lock.Deadline() <= 0 { // after a pause, the context may not be canceled yet
 			return holdfast.ErrLost
+		}
+		if writtenDirectly(ctx) {
+			return errors.New("it was written directly during the run, and that content would be lost; make the command print to standard output instead")
 		}
 		return nil
 	})
