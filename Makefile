@@ -219,6 +219,14 @@ bin/baseline-%:
 bench-overload: build ## measure holders under read floods, and expiry with 10,000 connections and a paused leader
 	$(GO) run ./bench/overload -holdfast $(BIN)
 
+.PHONY: bench-fleet
+bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, beside etcd (10 minutes; FLEETFLAGS=-help)
+	@$(if $(findstring python,$(FLEETFLAGS)),internal/tools/require-venv)
+	@$(if $(findstring node,$(FLEETFLAGS)),$(NODE_CLIENT_DEPS) && npm --prefix clients/node run --silent build -- --no-types)
+	@$(if $(findstring java,$(FLEETFLAGS)),internal/tools/require 'make bench-fleet' $(JAVA_NEEDS) && $(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package)
+	$(GO) build -o bin/fleet-worker ./bench/fleet/goworker
+	$(GO) run ./bench/fleet $(FLEETFLAGS)
+
 bench-output: build ## measure run --output of 1 GB against a synced redirect
 	$(GO) run ./bench/output -holdfast $(BIN)
 
