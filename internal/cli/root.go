@@ -30,7 +30,6 @@ import (
 	"holdfast/internal/cli/sessioncmd"
 	"holdfast/internal/cli/simcmd"
 	"holdfast/internal/cli/stagecmd"
-	"holdfast/internal/cli/supervise"
 	"holdfast/internal/cli/tokencmd"
 	"holdfast/internal/cli/topcmd"
 	"holdfast/internal/cli/valuecmd"
@@ -38,9 +37,6 @@ import (
 
 // Execute runs one command line, prints its error if any, and returns the exit code.
 func Execute(args []string, stdout, stderr io.Writer) int {
-	if code, ok := supervise.HelperMain(args); ok {
-		return code
-	}
 	if len(args) > 0 && args[0] == simcmd.WorkerCommand {
 		return simcmd.WorkerMain(args[1:])
 	}

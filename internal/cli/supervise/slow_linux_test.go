@@ -19,13 +19,6 @@ import (
 	"holdfast/internal/harness/proc"
 )
 
-func TestMain(m *testing.M) {
-	if code, ok := HelperMain(os.Args[1:]); ok {
-		os.Exit(code)
-	}
-	os.Exit(m.Run())
-}
-
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

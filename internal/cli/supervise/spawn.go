@@ -5,7 +5,6 @@ package supervise
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -16,19 +15,22 @@ import (
 	"holdfast/internal/platform"
 )
 
+// The helpers run during initialization, for two reasons. Parent-death signals are tied to
+// threads: the one that forks must live on, and the one that execs must be the one that was
+// forked. Both are the main thread, to which only an init function is pinned. And the
+// program's other packages take most of its start-up time, which every run would pay three times.
 func init() {
-	// Parent-death signals are tied to threads: the one that forks must live
-	// on, and the one that execs must be the one that was forked. Both are the
-	// main thread, and only an init function can pin to it.
-	if len(os.Args) > 1 && (os.Args[1] == GuardCommand || os.Args[1] == ChildCommand) {
-		runtime.LockOSThread()
+	if len(os.Args) < 2 {
+		return
+	}
+	if code, ok := helperMain(os.Args[1:]); ok {
+		os.Exit(code)
 	}
 }
 
-// HelperMain runs a helper process if args name one. The binary that calls Run must
-// call it first in main.
-func HelperMain(args []string) (code int, ok bool) {
-	if len(args) == 0 || args[0] != GuardCommand && args[0] != ChildCommand {
+// helperMain runs a helper process if args name one.
+func helperMain(args []string) (code int, ok bool) {
+	if args[0] != GuardCommand && args[0] != ChildCommand {
 		return 0, false
 	}
 	if len(args) >= 5 {

@@ -25,7 +25,7 @@ import (
 	"holdfast/internal/platform/proctable"
 )
 
-// The hidden subcommands that HelperMain handles. They bypass flag parsing, because
+// The hidden subcommands that helperMain handles. They bypass flag parsing, because
 // the user's arguments follow them.
 const (
 	GuardCommand = "__guard" // FDS GRACE PATH ARGV…

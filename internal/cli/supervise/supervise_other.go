@@ -17,9 +17,6 @@ func Supported() error {
 // Run starts nothing on this system.
 func Run(Command) Result { return Result{Err: Supported()} }
 
-// HelperMain reports false: there are no helper processes on this system.
-func HelperMain([]string) (code int, ok bool) { return 0, false }
-
 // LookPath returns the error of Supported.
 func LookPath(string) (string, error) { return "", Supported() }
 
