@@ -16,7 +16,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"sync/atomic"
 
 	"connectrpc.com/connect"
 
@@ -86,8 +88,11 @@ func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 		defer cancel()
 		g := &guarded{StreamingHandlerConn: c, stream: stream}
 		err = next(ctx, g)
+		// Handlers often return nil when their context ends or a receive fails. Only a single
+		// response to the whole input shows that an overtaken handler has finished its work.
+		finished := err == nil && g.answer != nil && g.receivedAll.Load()
 		switch {
-		case err != nil && stream.Overtaken():
+		case stream.Overtaken() && !finished:
 			return refusal(d, door.ErrOvertaken)
 		case err != nil || g.answer == nil:
 			return err
@@ -103,10 +108,16 @@ type guarded struct {
 	connect.StreamingHandlerConn
 	stream *door.Stream
 	answer any
+
+	receivedAll atomic.Bool
 }
 
 func (g *guarded) Receive(m any) error {
-	return g.stream.Message(func() error { return g.StreamingHandlerConn.Receive(m) })
+	err := g.stream.Message(func() error { return g.StreamingHandlerConn.Receive(m) })
+	if errors.Is(err, io.EOF) {
+		g.receivedAll.Store(true)
+	}
+	return err
 }
 
 func (g *guarded) Send(m any) error {

@@ -3,6 +3,8 @@ package grpcgate
 import (
 	"context"
 	"errors"
+	"io"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -61,8 +63,11 @@ func Stream(rule Rule) grpc.StreamServerInterceptor {
 		defer cancel()
 		g := &guarded{ServerStream: s, stream: stream, ctx: ctx, single: !info.IsServerStream}
 		err = handler(srv, g)
+		// Handlers often return nil when their context ends or a receive fails. Only a single
+		// response to the whole input shows that an overtaken handler has finished its work.
+		finished := err == nil && g.answer != nil && g.receivedAll.Load()
 		switch {
-		case err != nil && stream.Overtaken():
+		case stream.Overtaken() && !finished:
 			return refusal(d, door.ErrOvertaken)
 		case err != nil || g.answer == nil:
 			return err
@@ -79,13 +84,19 @@ type guarded struct {
 	ctx    context.Context
 	single bool // the method has one answer
 	answer any
+
+	receivedAll atomic.Bool
 }
 
 // Context ends when the stream is overtaken, too.
 func (g *guarded) Context() context.Context { return g.ctx }
 
 func (g *guarded) RecvMsg(m any) error {
-	return g.stream.Message(func() error { return g.ServerStream.RecvMsg(m) })
+	err := g.stream.Message(func() error { return g.ServerStream.RecvMsg(m) })
+	if errors.Is(err, io.EOF) {
+		g.receivedAll.Store(true)
+	}
+	return err
 }
 
 func (g *guarded) SendMsg(m any) error {
@@ -141,11 +152,12 @@ const (
 // the fencing-lock-bin metadata names the lock. Arm succeeds when no older call can
 // still take effect.
 func Register(s grpc.ServiceRegistrar, doors ...*door.Door) {
+	registerDescriptor()
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: armService,
 		HandlerType: (*any)(nil),
 		Methods:     []grpc.MethodDesc{{MethodName: armMethod, Handler: serveArm}},
-		Metadata:    "fencing/v1/gate.proto",
+		Metadata:    descriptorPath,
 	}, armable(doors))
 }
 

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/reflection"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -106,6 +108,15 @@ func TestOvertakenStream(t *testing.T) {
 				}
 			}
 		},
+		// These two ended with the status OK.
+		"that returns nil when its context ends": func(s grpc.ServerStream) error {
+			<-s.Context().Done()
+			return nil
+		},
+		"that ignores a failed receive": func(s grpc.ServerStream) error {
+			_ = s.RecvMsg(&wrapperspb.StringValue{})
+			return nil
+		},
 		"that waits": func(s grpc.ServerStream) error {
 			<-s.Context().Done()
 			return context.Cause(s.Context())
@@ -186,5 +197,24 @@ func TestRegister(t *testing.T) {
 		if g, err := grpcgate.NewRemote(c); !errors.Is(err, fence.ErrMalformed) || g != nil {
 			t.Errorf("NewRemote(%+v) gave %v, %v; want ErrMalformed", c, g, err)
 		}
+	}
+}
+
+// The arming service had no descriptor, so grpcurl could not describe the server.
+func TestReflectionDescribesTheArmingService(t *testing.T) {
+	conn := serve(t, grpc.NewServer(), func(s *grpc.Server) {
+		grpcgate.Register(s, newDoor(t, time.Minute))
+		reflection.Register(s)
+	})
+	stream, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	symbol := &reflectionpb.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "fencing.v1.Gate.Arm"}
+	if err := stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: symbol}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := stream.Recv(); len(got.GetFileDescriptorResponse().GetFileDescriptorProto()) != 2 {
+		t.Errorf("got %v, %v; want the service's file and its import", got, err)
 	}
 }
