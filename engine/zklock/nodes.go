@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
+
+	"holdfast/driver"
 )
 
 // create makes a node.
@@ -69,12 +72,21 @@ func (s *session) read(ctx context.Context, path string) ([]byte, error) {
 	return text, r.err()
 }
 
-// exists returns a node's stat, or codeNoNode. It may set a watch on the
-// server: see [session.watch].
+// exists returns a node's stat, or codeNoNode. If watched is set, the server watches a node
+// that exists.
 func (s *session) exists(ctx context.Context, path string, watched bool) (stat, error) {
-	r, err := s.link.do(ctx, opExists, func(m message) message { return m.string(path).bool(watched) })
+	op := int32(opExists)
+	if watched {
+		// opExists also watches a missing node. A request's node never returns, so the server
+		// would keep that watch until the connection ends.
+		op = opGet
+	}
+	r, err := s.link.do(ctx, op, func(m message) message { return m.string(path).bool(watched) })
 	if err != nil {
 		return stat{}, err
+	}
+	if watched {
+		r.bytes()
 	}
 	st := r.stat()
 	return st, r.err()
@@ -97,9 +109,33 @@ func (s *session) queue(ctx context.Context, folder string, watched bool) ([]pla
 	if errors.Is(err, codeNoNode) {
 		return nil, nil
 	}
+	if err != nil {
+		return nil, err
+	}
+	return s.order(ctx, folder, names)
+}
+
+// exclusiveQueue is queue for a request that wants the lock. It refuses a lock whose node has
+// unknown children. Waiting for them would not be safe: Curator and kazoo do not wait in return.
+func (s *session) exclusiveQueue(ctx context.Context, lock, folder string) ([]place, error) {
+	names, err := s.children(ctx, folder, false)
+	if err != nil && !errors.Is(err, codeNoNode) {
+		return nil, err
+	}
+	for _, name := range names {
+		if _, ok := parsePlace(name); !ok {
+			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: lock, Msg: fmt.Sprintf(
+				"another lock library, such as Curator or kazoo, has created %q, and the two cannot exclude each other: stop its clients first", folder+"/"+name)}
+		}
+	}
+	return s.order(ctx, folder, names)
+}
+
+// order returns the requests among a lock's children, oldest first.
+func (s *session) order(ctx context.Context, folder string, names []string) ([]place, error) {
 	queue, ordered := parseQueue(names)
-	if err != nil || ordered {
-		return queue, err
+	if ordered {
+		return queue, nil
 	}
 	var there []place
 	for _, p := range queue {

@@ -239,7 +239,7 @@ func (r *request) found(ctx context.Context, node string) error {
 func (r *request) wait() error {
 	waited := false
 	for {
-		queue, err := r.s.queue(r.life, r.folder, false)
+		queue, err := r.s.exclusiveQueue(r.life, r.lock, r.folder)
 		at := slices.IndexFunc(queue, func(p place) bool { return r.folder+"/"+p.name == r.node })
 		switch {
 		case gone(err):
