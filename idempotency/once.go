@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,12 +46,12 @@ type Options struct {
 //
 //	the first response   with the Idempotency-Replayed header
 //	409 and Retry-After  if there is no response yet
-//	422                  if the method, URL or body differs
+//	422                  if the method, URL or body differs (except for a multipart boundary)
 //
 // The handler runs to completion even if the client disconnects, and its response is
-// stored whatever the status. Call [Undone] if nothing took effect and a retry should
-// run. Responses are buffered in memory and stored in full, without cookies, so keep
-// them small.
+// stored unless its status is 401, 425 or 429, which say that the request was not processed.
+// With another status, call [Undone] if nothing took effect and a retry should run.
+// Responses are buffered in memory and stored in full, without cookies, so keep them small.
 //
 // A gate may be outside or inside Once. Its refusals, which have the Fencing-Refused
 // header, are not stored, so the next holder's request runs.
@@ -87,16 +85,16 @@ func (o *Options) serve(keys *Keys, next http.Handler, w http.ResponseWriter, r 
 	if e != nil {
 		return e
 	}
-	mine, known, err := keys.begin(r.Context(), id, request)
+	mine, known, err := keys.begin(r.Context(), id, request.canonical)
 	switch {
 	case err != nil:
 		// The row may be there all the same: then the next try is told 409.
 		o.Logger.ErrorContext(r.Context(), "idempotency key lookup failed; request not processed", "key", id.name, "error", err)
 		return &refusal{http.StatusServiceUnavailable, "key lookup failed and the request was not processed: retry with the same key"}
 	case mine:
-		o.run(keys, id, request, next, w, r)
+		o.run(keys, id, request.canonical, next, w, r)
 		return nil
-	case known.request != request:
+	case !request.matches(known.request):
 		return &refusal{http.StatusUnprocessableEntity, "this key was used for another request: repeat the identical request, or use a new key for a new operation"}
 	case known.answer == nil:
 		return &refusal{http.StatusConflict, fmt.Sprintf("a request with this key started at %s and has no response yet: retry with the same key; if this persists, its process died and an operator must check the outcome",
@@ -108,10 +106,10 @@ func (o *Options) serve(keys *Keys, next http.Handler, w http.ResponseWriter, r 
 }
 
 // read takes the key and the whole request, whose hash tells it from others.
-func (o *Options) read(w http.ResponseWriter, r *http.Request) (id key, request string, e *refusal) {
+func (o *Options) read(w http.ResponseWriter, r *http.Request) (id key, request fingerprint, e *refusal) {
 	given := r.Header.Values(Header)
 	if len(given) != 1 || given[0] == "" || len(given[0]) > MaxKey || !utf8.ValidString(given[0]) {
-		return id, "", &refusal{http.StatusBadRequest, fmt.Sprintf("want one header %s of 1 to %d bytes of UTF-8, identical for every attempt of an operation", Header, MaxKey)}
+		return id, request, &refusal{http.StatusBadRequest, fmt.Sprintf("want one header %s of 1 to %d bytes of UTF-8, identical for every attempt of an operation", Header, MaxKey)}
 	}
 	id.name, id.claim = given[0], newClaim()
 	if o.Owner != nil {
@@ -119,14 +117,13 @@ func (o *Options) read(w http.ResponseWriter, r *http.Request) (id key, request 
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, o.MaxBody))
 	if _, long := errors.AsType[*http.MaxBytesError](err); long {
-		return id, "", &refusal{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is longer than %d bytes", o.MaxBody)}
+		return id, request, &refusal{http.StatusRequestEntityTooLarge, fmt.Sprintf("the body is longer than %d bytes", o.MaxBody)}
 	}
 	if err != nil {
-		return id, "", &refusal{http.StatusBadRequest, "the body is truncated; the request was not processed"}
+		return id, request, &refusal{http.StatusBadRequest, "the body is truncated; the request was not processed"}
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s\n%s", r.Method, r.URL.RequestURI(), body))
-	return id, hex.EncodeToString(sum[:]), nil
+	return id, fingerprintOf(r, body), nil
 }
 
 // run has the handler answer, and remembers the answer before anybody gets it.
@@ -140,7 +137,7 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 	kept.header = maps.Clone(a.header)
 	kept.header.Del("Set-Cookie") // it is for this caller alone
 	var err error
-	if undone || refusedByGate(got.header) {
+	if undone || notProcessed(a.status) || refusedByGate(got.header) {
 		err = keys.forget(ctx, id)
 	} else {
 		err = keys.finish(ctx, id, request, &kept)
@@ -149,6 +146,12 @@ func (o *Options) run(keys *Keys, id key, request string, next http.Handler, w h
 		o.Logger.ErrorContext(ctx, "failed to store the response; retries will receive 409", "key", id.name, "status", a.status, "error", err)
 	}
 	a.write(w)
+}
+
+// notProcessed reports whether a status asks the client to send the same request again later.
+// 408 and 503 do too, but handlers also use them for timeouts, whose work may yet take effect.
+func notProcessed(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusTooEarly || status == http.StatusTooManyRequests
 }
 
 // refusedByGate reports whether a gate kept the request from its handler.
