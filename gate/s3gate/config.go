@@ -47,6 +47,9 @@ type Config struct {
 	// Adopt lets New convert an existing plain object to an envelope, with its content as
 	// the payload. All readers must already understand envelopes.
 	Adopt bool
+	// QuickProbe makes New check with one request that the store enforces If-Match, and omit
+	// the test of concurrent puts. Set it only if a gate has been opened on this store before.
+	QuickProbe bool
 	// Lock is the lock whose tokens the gate accepts. An object is guarded
 	// for one lock only.
 	Lock string

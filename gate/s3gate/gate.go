@@ -42,7 +42,7 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 	g.report = fence.Reporters(&g.tally, fence.Logging(c.Logger.WarnContext), c.Reporter)
 	bounded, cancel := g.withBound(ctx)
 	defer cancel()
-	if err := probe(bounded, c.Store, c.Key); err != nil {
+	if err := probe(bounded, c.Store, c.Key, c.QuickProbe); err != nil {
 		return nil, fmt.Errorf("gate %s: %w", c.Name, err)
 	}
 	if err := g.create(ctx, c.Adopt); err != nil {

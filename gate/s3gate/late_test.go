@@ -176,3 +176,27 @@ func TestForbiddenRepeatIsUnknown(t *testing.T) {
 		wantPayload(t, s, "late")
 	})
 }
+
+// The object no longer named the version that the put was based on, so even a plain refusal
+// was reported as an unknown outcome.
+func TestRefusalBeneathManyWrites(t *testing.T) {
+	t.Parallel()
+	eachClient(t, func(t *testing.T, connect connector) {
+		var f fault
+		s := connect(t, serve(t, f.before))
+		a, b := open(t, s), open(t, s)
+		if err := a.Arm(t.Context(), token(33)); err != nil {
+			t.Fatal(err)
+		}
+		f.set(1, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			for range 20 {
+				if err := put(t.Context(), b, 34, "successor"); err != nil {
+					t.Error(err)
+				}
+			}
+			next.ServeHTTP(w, r)
+		})
+		wantStale(t, put(t.Context(), a, 33, "late"), 33, 34)
+		wantPayload(t, s, "successor")
+	})
+}

@@ -18,18 +18,23 @@ const racers = 4
 // is made again.
 var errUnclear = errors.New("cannot determine whether this store can fence")
 
+var errNoAccess = errors.New("the bucket cannot be used (check its name, region, credentials and rights)")
+
 // passed holds the stores that passed the probe in this process: a second gate
 // on one bucket need not ask again.
 var passed sync.Map
 
 // probe tries on two keys of its own whether the store keeps preconditions,
 // and checks and writes in one step (C50).
-func probe(ctx context.Context, s Store, key string) error {
+func probe(ctx context.Context, s Store, key string, quick bool) error {
 	known := reflect.ValueOf(s).Comparable()
 	if known {
 		if _, ok := passed.Load(s); ok {
 			return nil
 		}
+	}
+	if quick && refusesUnknownETag(ctx, s, key+".holdfast-probe-"+rand.Text()) {
+		return nil
 	}
 	for w := newWait(); ; {
 		err := probeOnce(ctx, s, key+".holdfast-probe-"+rand.Text())
@@ -40,6 +45,16 @@ func probe(ctx context.Context, s Store, key string) error {
 			return err
 		}
 	}
+}
+
+// refusesUnknownETag reports whether If-Match fails for a missing object. Some stores that can
+// fence create the object instead, so false only means that the whole probe must decide.
+func refusesUnknownETag(ctx context.Context, s Store, key string) bool {
+	result := answerOf(s.Put(ctx, key, []byte("quick"), strings.Repeat("0", 32)))
+	if result == done {
+		_ = s.Delete(ctx, key)
+	}
+	return result == missing || result == refused
 }
 
 func probeOnce(ctx context.Context, s Store, key string) error {
@@ -73,10 +88,13 @@ func probeOnce(ctx context.Context, s Store, key string) error {
 
 // kindOfProbe says whether the probe is worth another try after err.
 func kindOfProbe(err error) error {
-	if answerOf(err) == failed {
-		return ErrCannotFence
+	if answerOf(err) != failed {
+		return errUnclear
 	}
-	return errUnclear
+	if e, _ := errors.AsType[*AnswerError](err); e.Code == "NotImplemented" || e.Code == "InvalidArgument" {
+		return ErrCannotFence // it rejects the header of the precondition
+	}
+	return errNoAccess
 }
 
 func mustRefuse(err error, precondition string) error {

@@ -123,7 +123,7 @@ func (g *Gate) change(ctx context.Context, was version, next func(envelope) (env
 // when others have replaced it since, and false if another write came first,
 // so that e never will.
 //
-// The store's answer to the put settles only a success. A client may have sent
+// The store's answer to the put may not settle a failure. A client may have sent
 // it twice, the second time into its own first (C49), or when it no longer had
 // the right to (its key had expired); the answer may be lost,
 // or the put still under way. So the object is read: the versions that it names
@@ -141,9 +141,14 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		if sent == nil {
 			return version{e, etag}, true, nil
 		}
+		// A put that was sent once and refused did not happen. A Store that does not use
+		// net/http has no count, so it may have retried.
+		rejected := !repeat && requests.Load() == 1 && (answerOf(sent) == refused || answerOf(sent) == raced)
 		now, err := g.load(ctx)
 		if err != nil {
-			err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, errors.Join(err, sent))
+			if !rejected {
+				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, errors.Join(err, sent))
+			}
 			return now, false, err
 		}
 		if slices.Contains(now.writes, e.writes[0]) {
@@ -157,7 +162,7 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 			return now, false, fmt.Errorf("gate %s: cannot write object %q: %w", g.guard.Gate, g.key, sent)
 		}
 		switch {
-		case at > 0:
+		case at > 0, at < 0 && rejected:
 			return now, false, nil
 		case at < 0:
 			return now, false, fmt.Errorf("gate %s: %w: %w: %w", g.guard.Gate, ErrOutcomeUnknown, errBuried, sent)

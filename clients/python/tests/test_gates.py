@@ -262,6 +262,26 @@ def test_boto3_without_if_match(
     assert site.read() == "text"
 
 
+def test_s3_refusal_beneath_many_writes(request, client, name):
+    """A plain 412 was an unknown outcome once the successor had written 15 times."""
+
+    def take_over(**_):
+        with client.lock(name) as successor:
+            for _ in range(17):
+                site.gate.write(successor, "successor")
+
+    site = open_site(s3_site, request, name)
+    with client.lock(name, arm=[site.gate]) as grant:
+        token = str(grant.token)
+    paused = boto3.client("s3", endpoint_url=resource("S3"))
+    paused.meta.events.register("before-send.s3.PutObject", take_over)
+    gate = gates.S3Gate(paused, "shop", site.place.rpartition("/")[2])
+    with pytest.raises(holdfast.Refused) as refused:
+        gate.write(token, "late")
+    assert refused.value.kind == "stale"
+    assert site.read() == "successor"
+
+
 def test_the_redis_script_is_that_of_the_go_gate():
     ours = PACKAGE / "src/holdfast/gates/step.lua"
     assert ours.read_text() == (REPOSITORY / "gate/redisgate/step.lua").read_text()

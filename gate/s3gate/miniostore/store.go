@@ -59,6 +59,7 @@ func (s store) Upload(ctx context.Context, key string, body *io.SectionReader, e
 	o := minio.PutObjectOptions{
 		ContentType: m.ContentType, ContentDisposition: m.ContentDisposition, ContentLanguage: m.ContentLanguage,
 		CacheControl: m.CacheControl, UserMetadata: m.User, DisableMultipart: true,
+		SendContentMd5: true, // a bucket with Object Lock refuses puts without a checksum
 	}
 	// The client signs bodies as a stream, and states no length if that is empty.
 	o.DisableContentSha256 = body.Size() == 0

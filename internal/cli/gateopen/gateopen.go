@@ -60,7 +60,7 @@ var kinds = []gateKind{
 	{name: "mysql", flag: DSNFlag, open: openMySQL, want: wantMySQL},
 	{name: "postgres", flag: DSNFlag, open: openPostgres, want: "postgres://user@host/database, or host=… dbname=…"},
 	{name: "redis", flag: DSNFlag, open: openRedis, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
-	{name: "s3", flag: endpointFlag, open: openS3, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; uses the standard AWS credentials"},
+	{name: "s3", flag: endpointFlag, open: openS3, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; uses AWS keys from the environment or the credentials file, or else the role of the pod, container or instance"},
 	{name: "sqlite", flag: pathFlag, open: openSQLite, want: "the database file"},
 }
 

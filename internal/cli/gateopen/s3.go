@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
@@ -28,7 +27,7 @@ func openS3(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, exit.Usagef("--endpoint is %s: want https://host/bucket/key", output.Quote(p.Place))
 	}
 	client, err := minio.New(at.Host, &minio.Options{
-		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
+		Creds:  awsCredentials(at.Hostname()),
 		Secure: at.Scheme == "https", Region: os.Getenv("AWS_REGION"),
 	})
 	if err != nil {
@@ -40,14 +39,14 @@ func openS3(ctx context.Context, p Config) (Gate, func(), error) {
 		_, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
 		switch status := minio.ToErrorResponse(err).StatusCode; {
 		case status == http.StatusNotFound:
-			return nil, nil, fmt.Errorf("%w at %s", errNoGate, at.Redacted())
+			return nil, nil, fmt.Errorf("%w at %s: the bucket or the object does not exist", errNoGate, at.Redacted())
 		case status == http.StatusForbidden:
 			return nil, nil, fmt.Errorf("read %s: access denied; check the credentials, or create a missing gate with 'holdfast gate init'", at.Redacted())
 		case err != nil:
 			return nil, nil, err
 		}
 	}
-	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: key, Adopt: p.Adopt, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: key, Adopt: p.Adopt, QuickProbe: !p.Create, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -73,6 +73,7 @@ class S3Gate:
     def _step(self, token: Token, payload: bytes | None) -> None:
         name = secrets.token_hex(16)
         envelope = self._get()
+        may_have_landed = False
         for attempt in range(1, _ATTEMPTS + 1):
             body = self._successor(envelope, token, name, payload)
             if body is None:
@@ -84,19 +85,25 @@ class S3Gate:
                 raise
             except (BotoCoreError, ClientError) as error:
                 failure = error
+            may_have_landed = may_have_landed or not _was_refused(failure, 409, 412)
             # The client may have retried, so only the object shows what happened.
             time.sleep(0.05 * attempt)
             base = envelope.writes[0]
             try:
                 envelope = self._get()
             except (BotoCoreError, ClientError, Refused):
+                if not may_have_landed:
+                    raise
                 break
             if name in envelope.writes:
                 return
-            if base not in envelope.writes:
+            if may_have_landed and base not in envelope.writes:
                 break  # too many writes have followed to tell
-            if envelope.writes[0] == base and _was_denied(failure):
+            if envelope.writes[0] == base and _was_refused(failure, 401, 403):
                 raise failure
+        if not may_have_landed:
+            cause = f"other writers kept changing {self._name}; nothing was written"
+            raise Refused("undrained", cause) from failure
         raise OutcomeUnknown(
             f"the put of {self._name} may have taken effect: {failure}"
         ) from failure
@@ -137,12 +144,12 @@ class S3Gate:
         return _Envelope(lines, payload, writes, arguments)
 
 
-def _was_denied(error: Exception) -> bool:
+def _was_refused(error: Exception, *statuses: int) -> bool:
     """Report whether a put was refused at the client's first attempt."""
     metadata = getattr(error, "response", None) or {}
     metadata = metadata.get("ResponseMetadata", {})
-    denied = metadata.get("HTTPStatusCode") in (401, 403)
-    return denied and not metadata.get("RetryAttempts")
+    refused = metadata.get("HTTPStatusCode") in statuses
+    return refused and not metadata.get("RetryAttempts")
 
 
 def _support_if_match(client: Any) -> None:
