@@ -9,8 +9,8 @@
 // clock, or a restart that loses data.
 //
 // A lock is the key holdfast:lock:<name>, which expires one TTL after its last
-// renewal. The server must use maxmemory-policy noeviction. The user needs these ACL
-// rules, plus +select for a database other than 0:
+// renewal. The server should use maxmemory-policy noeviction. The user needs these ACL
+// rules, plus +select for a database other than 0. Only +info is optional:
 //
 //	~holdfast:* &holdfast:* +ping +info +eval +get +set +del +exists +pttl
 //	+pexpire +publish +pubsub +subscribe +unsubscribe

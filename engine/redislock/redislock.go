@@ -15,9 +15,8 @@ type Option struct {
 	noEviction bool
 }
 
-// AssumeNoEviction states that the server's maxmemory-policy is noeviction, for a
-// managed service whose INFO omits it. A server that reports another policy is
-// still refused.
+// AssumeNoEviction turns off the warning about a server whose maxmemory-policy is unknown
+// or not noeviction.
 func AssumeNoEviction() Option { return Option{noEviction: true} }
 
 // Replicas grants a lock only after the given number of replicas, at least one,
@@ -33,12 +32,16 @@ func Replicas(n int) Option { return Option{replicas: n} }
 
 // New returns a locker that uses client. Close client after the locker. A nil o
 // selects the defaults. No request is sent until the first acquire, which fails with
-// [holdfast.ErrInvalid] if the server may evict keys or runs in cluster mode.
+// [holdfast.ErrInvalid] if the server runs in cluster mode. If the server may evict keys, a
+// warning goes to o.Logger, or else to the default logger.
 func New(client *redis.Client, o *holdfast.Options, options ...Option) (*holdfast.EfficiencyLocker, error) {
 	if client == nil {
 		return nil, fmt.Errorf("%w: redislock: the client is nil", holdfast.ErrInvalid)
 	}
 	d := majority.New(client)
+	if o != nil {
+		d.SetLogger(o.Logger)
+	}
 	for _, option := range options {
 		if option.noEviction {
 			d.AssumeNoEviction()

@@ -5,7 +5,6 @@ package redislock_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -69,22 +68,6 @@ func TestCasebookC66_OnlyTheOwnerExtendsAndDeletes(t *testing.T) {
 func TestCasebookC54_NoTokens(t *testing.T) {
 	if _, fenced := any(majority.New()).(driver.Fenced); fenced {
 		t.Error("the driver says that its grants have tokens")
-	}
-}
-
-func TestCasebookC68_ServerThatEvictsIsRefused(t *testing.T) {
-	server := redistest.Start(t)
-	client := majoritytest.Connect(t, server.Addr)
-	l := locker(t, client, long)
-	for _, policy := range []string{"allkeys-lru", "allkeys-random", "volatile-lru", "volatile-ttl"} {
-		client.ConfigSet(t.Context(), "maxmemory-policy", policy)
-		if _, err := l.TryAcquire(t.Context(), "invoices"); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "noeviction") {
-			t.Errorf("%s: %v, want ErrInvalid and what to set", policy, err)
-		}
-	}
-	client.ConfigSet(t.Context(), "maxmemory-policy", "noeviction")
-	if _, err := l.TryAcquire(t.Context(), "invoices"); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -18,18 +18,20 @@ const most = 15
 // after the locker. A nil o selects the defaults.
 //
 // No request is sent until the first acquire, which fails with [holdfast.ErrInvalid]
-// if a responding server may evict keys or two clients reach the same server.
+// if two clients reach the same server. If a server may evict keys, a warning goes to
+// o.Logger, or else to the default logger.
 func New(clients []*redis.Client, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
 	d, err := newDriver(clients)
 	if err != nil {
 		return nil, err
 	}
+	if o != nil {
+		d.SetLogger(o.Logger)
+	}
 	return holdfast.NewEfficiencyLocker(d, o)
 }
 
-// NewAssumingNoEviction is [New] for a managed service whose INFO omits the
-// maxmemory-policy: the caller states that it is noeviction. A server that reports
-// another policy is still refused.
+// NewAssumingNoEviction is [New] without the warning about eviction.
 func NewAssumingNoEviction(clients []*redis.Client, o *holdfast.Options) (*holdfast.EfficiencyLocker, error) {
 	d, err := newDriver(clients)
 	if err != nil {

@@ -314,7 +314,7 @@ func warm(t *testing.T, l *holdfast.EfficiencyLocker) {
 
 func TestServersThatAreRefused(t *testing.T) {
 	t.Parallel()
-	w, servers := majoritytest.Start(t, 3)
+	w, _ := majoritytest.Start(t, 3)
 	clients := w.Clients(t)
 	for name, c := range map[string]struct {
 		clients []*redis.Client
@@ -342,11 +342,5 @@ func TestServersThatAreRefused(t *testing.T) {
 	twice := majoritytest.World{w[0], w[1], "localhost:" + port}
 	if _, err := locker(t, twice, long).TryAcquire(t.Context(), "invoices"); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "are the same redis") {
 		t.Errorf("one server by two names: %v, want ErrInvalid", err)
-	}
-	if _, err := servers[2].Do("CONFIG", "SET", "maxmemory-policy", "allkeys-lru"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := locker(t, w, long).TryAcquire(t.Context(), "invoices"); !errors.Is(err, holdfast.ErrInvalid) || !strings.Contains(err.Error(), "noeviction") {
-		t.Errorf("a server that evicts: %v, want ErrInvalid and what to set", err)
 	}
 }

@@ -15,7 +15,8 @@ import (
 )
 
 // A Command is the name of a Redis command and its arguments, as go-redis takes
-// them: {"SET", "total", 42}. Keys are strings or []byte.
+// them: {"SET", "total", 42}. Keys are strings or []byte. A [time.Duration] that gives an
+// expiry, as in {"SET", "k", 1, "EX", time.Hour}, is converted to the command's unit.
 type Command []any
 
 // wholesale are the commands that take the gate's record with all else, or
@@ -36,6 +37,9 @@ func (g *Gate) compile(ctx context.Context, commands []Command) (s step, err err
 		}
 		if slices.Contains(wholesale, strings.ToLower(name)) {
 			return s, fmt.Errorf("%w: %s would remove the gate's record or leave its database", ErrCommand, name)
+		}
+		if c, err = convertExpiries(name, c); err != nil {
+			return s, err
 		}
 		keys, err := g.keysOf(ctx, name, c)
 		if err != nil {

@@ -220,3 +220,25 @@ func TestCommands(t *testing.T) {
 		t.Errorf("the list has %d words, want %d", n, redisgate.MaxWords-2)
 	}
 }
+
+// Durations were sent as nanoseconds, so an hour became 114,000 years.
+func TestDurationsAsExpiries(t *testing.T) {
+	client := connect(t, redistest.Start(t).Addr, 0)
+	g := open(t, client)
+	for _, c := range []redisgate.Command{
+		{"SET", "k", 1, "EX", time.Hour}, {"set", "k", 1, "xx", "px", new(time.Hour)}, {"GETEX", "k", "EX", time.Hour},
+		{"SETEX", "k", time.Hour, 1}, {"PSETEX", "k", time.Hour, 1}, {"EXPIRE", "k", time.Hour}, {"PEXPIRE", "k", time.Hour},
+	} {
+		err := do(t, g, 5, redisgate.Command{"SET", "k", 0}, c)
+		if ttl := client.TTL(t.Context(), "k").Val(); err != nil || ttl > time.Hour || ttl < 30*time.Minute {
+			t.Errorf("%v: the key expires in %v, %v", c, ttl, err)
+		}
+	}
+	if err := do(t, g, 5, redisgate.Command{"EXPIRE", "k", time.Second / 2}); !errors.Is(err, redisgate.ErrCommand) {
+		t.Errorf("half a second: got %v", err)
+	}
+	err := do(t, g, 5, redisgate.Command{"SET", "ex", time.Second})
+	if got := client.Get(t.Context(), "ex").Val(); got != "1000000000" {
+		t.Errorf("a duration as a value: got %q, %v", got, err)
+	}
+}

@@ -20,10 +20,13 @@ import (
 // go to standard error: its errors say the same.
 func init() { redis.SetLogger(&logging.VoidLogger{}) }
 
+const sentinelScheme = "redis+sentinel"
+
 // redisServers are one Redis, or several that do not know each other.
 type redisServers struct {
 	servers    []*redis.Options
-	noEviction bool // the user states the policy of servers that do not report it
+	noEviction bool   // turns the warning about eviction off
+	primary    string // if set, the servers are Sentinels that know a primary of this name
 }
 
 func parseRedis(text string, secure func() *tls.Config) (*System, error) {
@@ -31,12 +34,22 @@ func parseRedis(text string, secure func() *tls.Config) (*System, error) {
 	if strings.Contains(text, "?maxmemory") {
 		return nil, errors.New("the only option is ?maxmemory-policy=noeviction")
 	}
-	a, err := split(text, "6379")
+	port := "6379"
+	if strings.HasPrefix(text, sentinelScheme) {
+		port = "26379"
+	}
+	a, err := split(text, port)
 	if err != nil {
 		return nil, err
 	}
-	name := "Redis"
+	r := redisServers{noEviction: noEviction}
+	name, database := "Redis", a.path
 	switch n := len(a.hosts); {
+	case a.scheme == sentinelScheme:
+		r.primary, database, _ = strings.Cut(a.path, "/")
+		if r.primary == "" {
+			return nil, errors.New("want the primary's name after the Sentinels, such as /mymaster")
+		}
 	case a.scheme == "redlock":
 		if name = "Redlock"; n < 3 || n%2 == 0 {
 			return nil, fmt.Errorf("%d servers: want an odd number of independent servers, 3 or more", n)
@@ -48,24 +61,38 @@ func parseRedis(text string, secure func() *tls.Config) (*System, error) {
 		secure = func() *tls.Config { return &tls.Config{} }
 	}
 	db := 0
-	if a.path != "" {
-		if db, err = strconv.Atoi(a.path); err != nil || db < 0 {
-			return nil, fmt.Errorf("database %q: want its number, such as 0", a.path)
+	if database != "" {
+		if db, err = strconv.Atoi(database); err != nil || db < 0 {
+			return nil, fmt.Errorf("database %q: want its number, such as 0", database)
 		}
 	}
-	d := &dialler{hosts: a.hosts, secure: secure}
-	r := redisServers{noEviction: noEviction}
+	d := &dialler{hosts: a.hosts, secure: secure, discovers: r.primary != ""}
 	for _, host := range a.hosts {
 		r.servers = append(r.servers, &redis.Options{Addr: host, Username: a.user, Password: a.password, DB: db, Dialer: d.open})
 	}
 	return &System{Name: name, shown: a.shown(), kind: r, dial: d}, nil
 }
 
-func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*Line, error) {
-	var clients []*redis.Client
-	for _, server := range r.servers {
-		clients = append(clients, redis.NewClient(server))
+func (r redisServers) clients() (clients []*redis.Client) {
+	if r.primary == "" {
+		for _, server := range r.servers {
+			clients = append(clients, redis.NewClient(server))
+		}
+		return clients
 	}
+	first := r.servers[0]
+	o := &redis.FailoverOptions{
+		MasterName: r.primary, Username: first.Username, Password: first.Password, DB: first.DB, Dialer: first.Dialer,
+		SentinelPassword: first.Password, // a Sentinel without a password accepts any
+	}
+	for _, server := range r.servers {
+		o.SentinelAddrs = append(o.SentinelAddrs, server.Addr)
+	}
+	return []*redis.Client{redis.NewFailoverClient(o)}
+}
+
+func (r redisServers) open(_ context.Context, _ string, o *holdfast.Options) (*Line, error) {
+	clients := r.clients()
 	free := func() (err error) {
 		for _, c := range clients {
 			err = errors.Join(err, c.Close())

@@ -4,6 +4,8 @@ package foreign
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -106,7 +108,7 @@ func TestRedisMistakes(t *testing.T) {
 	wantRefusal(t, "redis://"+redistest.Start(t, "--rename-command", "EVAL", "").Addr, holdfast.ErrInvalid, "unknown command")
 	wantRefusal(t, "redis://"+s.Addr+"/99", holdfast.ErrInvalid, "DB index")
 	wantRefusal(t, "redis://nobody:secret@"+s.Addr, holdfast.ErrDenied, "WRONGPASS")
-	for _, right := range []string{"select", "info", "eval", "get", "set", "del", "pexpire", "publish", "pubsub"} {
+	for _, right := range []string{"select", "eval", "get", "set", "del", "pexpire", "publish", "pubsub"} {
 		command(t, s, "ACL SETUSER app on >secret ~* &* +@all -"+right)
 		wantRefusal(t, "redis://app:secret@"+s.Addr+"/1", holdfast.ErrDenied, right)
 	}
@@ -130,15 +132,46 @@ func managed(t *testing.T, s *redistest.Server) string {
 	return p.Addr()
 }
 
-func TestRedisHidesItsPolicy(t *testing.T) {
+// Such servers were refused, although other lock libraries work with them.
+func TestCasebookC68_ServerThatMayEvictCausesAWarning(t *testing.T) {
 	t.Parallel()
-	const vouch = "?maxmemory-policy=noeviction"
-	hosts := []string{managed(t, redistest.Start(t)), managed(t, redistest.Start(t)), managed(t, redistest.Start(t))}
-	for _, url := range []string{"redis://" + hosts[0], "redlock://" + strings.Join(hosts, ",") + "/1"} {
-		wantRefusal(t, url, holdfast.ErrInvalid, vouch)
-		check(t, lockOnce(t, url+vouch))
+	safe, evicting := redistest.Start(t), redistest.Start(t, "--maxmemory-policy", "volatile-lru")
+	withoutInfo := redistest.Start(t, "--rename-command", "INFO", "")
+	command(t, safe, "ACL SETUSER app on >secret ~* &* +@all -info")
+	hosts := []string{managed(t, safe), managed(t, evicting), withoutInfo.Addr}
+	for url, want := range map[string]string{
+		"redis://" + safe.Addr:                                      "",
+		"redis://" + evicting.Addr:                                  "volatile-lru",
+		"redis://" + evicting.Addr + "?maxmemory-policy=noeviction": "",
+		"redis://app:secret@" + safe.Addr:                           "unknown",
+		"redis://" + withoutInfo.Addr:                               "unknown",
+		"redlock://" + strings.Join(hosts, ",") + "/1":              "unknown",
+	} {
+		system, err := Parse(url, nil)
+		check(t, err)
+		var warning string
+		logger := slog.New(SettingsWarnings(func(format string, args ...any) { warning += fmt.Sprintf(format, args...) }))
+		conn, err := system.Open(t.Context(), &holdfast.Options{Logger: logger, TTL: time.Minute, OpenTimeout: time.Minute})
+		check(t, err)
+		check(t, conn.Efficiency.Run(t.Context(), "a", func(context.Context, *holdfast.Hold) error { return nil }))
+		check(t, conn.Close(t.Context()))
+		if !strings.Contains(warning, want) || want == "" && warning != "" {
+			t.Errorf("%s: the warning is %q, want %q", url, warning, want)
+		}
 	}
-	wantRefusal(t, "redis://"+redistest.Start(t, "--maxmemory-policy", "allkeys-lru").Addr+vouch, holdfast.ErrInvalid, "allkeys-lru")
+}
+
+func TestSentinelAddress(t *testing.T) {
+	t.Parallel()
+	sentinel, primary := redistest.StartSentinel(t), redistest.Start(t)
+	command(t, sentinel, "SENTINEL MONITOR main "+strings.Replace(primary.Addr, ":", " ", 1)+" 1")
+	command(t, primary, "ACL SETUSER app on >secret ~* &* +@all")
+	command(t, primary, "LPUSH holdfast:lock:a x") // only in database 0
+	check(t, lockOnce(t, "redis+sentinel://app:secret@"+port.For(t)+","+sentinel.Addr+"/main/1"))
+	wantRefusal(t, "redis+sentinel://"+sentinel.Addr+"/main", holdfast.ErrInvalid, "WRONGTYPE")
+	if _, err := Parse("redis+sentinel://"+sentinel.Addr, nil); err == nil {
+		t.Error("an address without the primary's name was accepted")
+	}
 }
 
 func TestRedlockWithSentinelClients(t *testing.T) {

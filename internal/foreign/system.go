@@ -75,6 +75,7 @@ func Parse(text string, secure func() *tls.Config) (*System, error) {
 
 var schemes = map[string]func(text string, secure func() *tls.Config) (*System, error){
 	"etcd": parseEtcd, "zk": parseZooKeeper, "postgres": parsePostgres, "postgresql": parsePostgres, "redis": parseRedis, "rediss": parseRedis, "redlock": parseRedis,
+	sentinelScheme: parseRedis,
 }
 
 // Open connects to the system. An error has the kinds of package driver, or wraps
@@ -111,6 +112,7 @@ type dialler struct {
 	secure    func() *tls.Config
 	protocols []string
 	hosts     []string              // of the address
+	discovers bool                  // the hosts name further servers
 	trouble   atomic.Pointer[error] // nil: the last attempt went well
 }
 
@@ -134,6 +136,9 @@ func (d *dialler) handshake(ctx context.Context, conn net.Conn, address string) 
 	config := settings(d.secure, d.protocols...).Clone()
 	if config.ServerName == "" {
 		origin, ok := endpoint.Origin(d.hosts, address)
+		if !ok && d.discovers {
+			origin, ok = address, true
+		}
 		if !ok {
 			return nil, errors.Join(fmt.Errorf("no host resolves to %s any more", address), conn.Close())
 		}

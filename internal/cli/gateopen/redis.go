@@ -24,7 +24,7 @@ func openRedis(ctx context.Context, p Config) (Gate, func(), error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	there, err := client.Exists(ctx, key).Result()
+	there, err := client.HLen(ctx, key).Result() // EXISTS is not among the gate's rights
 	if err == nil && there == 0 && !p.Create {
 		err = fmt.Errorf("%w at key %s", errNoGate, output.Quote(key))
 	}

@@ -1,11 +1,14 @@
 package majority
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -22,6 +25,8 @@ type Driver struct {
 	close context.CancelFunc
 
 	assumeNoEviction bool
+	logger           *slog.Logger
+	warned           sync.Once
 }
 
 // New returns a driver whose locks are held by who has them on most of the
@@ -48,9 +53,26 @@ func (d *Driver) Replicated(replicas int) {
 	}
 }
 
-// AssumeNoEviction accepts servers that do not report their maxmemory-policy. It is
-// called before the first session is opened.
+// AssumeNoEviction turns the warning about eviction off. It is called before the first
+// session is opened.
 func (d *Driver) AssumeNoEviction() { d.assumeNoEviction = true }
+
+// PolicyKey is the attribute of the warning about eviction that has the server's policy.
+const PolicyKey = "maxmemory-policy"
+
+// SetLogger selects the logger of that warning. Nil selects the default logger.
+func (d *Driver) SetLogger(logger *slog.Logger) { d.logger = logger }
+
+// warnOfEviction warns once. These locks tolerate loss, and a holder notices an evicted key
+// at its next renewal, so the server is not refused.
+func (d *Driver) warnOfEviction(addr, policy string) {
+	if policy == "noeviction" || d.assumeNoEviction {
+		return
+	}
+	d.warned.Do(func() {
+		cmp.Or(d.logger, slog.Default()).Warn("redis may evict locks when its memory is full, unless its policy is noeviction", "server", addr, PolicyKey, cmp.Or(policy, "unknown"))
+	})
+}
 
 // Close stops listening for released locks.
 func (d *Driver) Close() error {
@@ -59,14 +81,14 @@ func (d *Driver) Close() error {
 }
 
 // openBound is how long a server may take to say what it is, and openGrace how much
-// longer than most others: an evicting one should not slip through because it is slow.
+// longer than most others: a duplicate should not slip through because it is slow.
 const (
 	openBound = 5 * time.Second
 	openGrace = 250 * time.Millisecond
 )
 
 // Open looks at the servers; nothing is stored before a lock is asked for. A
-// server that may evict keys is refused (C68), and so is one that is given twice.
+// server that is given twice is refused.
 func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Session, error) {
 	answers, err := ask(ctx, d, openBound, openGrace, nil, func(ctx context.Context, _ int, n *node) (map[string]string, error) { return n.findPrimary(ctx, true) })
 	if err != nil {
@@ -78,15 +100,8 @@ func (d *Driver) Open(ctx context.Context, req driver.OpenRequest) (driver.Sessi
 			continue
 		}
 		addr := d.nodes[a.node].addr
-		policy, run := a.said["maxmemory_policy"], a.said["run_id"]
-		if policy == "" && !d.assumeNoEviction {
-			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
-				"redis at %s does not report its maxmemory-policy: if it is noeviction, add ?maxmemory-policy=noeviction to the address (in Go: redislock.AssumeNoEviction or redlock.NewAssumingNoEviction)", addr)}
-		}
-		if policy != "" && policy != "noeviction" {
-			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
-				"redis at %s may evict locks when its memory is full (maxmemory-policy is %q): set it to noeviction, or use a dedicated server for locks", addr, policy)}
-		}
+		d.warnOfEviction(addr, a.said["maxmemory_policy"])
+		run := a.said["run_id"]
 		if other, twice := seen[run]; twice && run != "" {
 			return nil, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Msg: fmt.Sprintf(
 				"%s and %s are the same redis: each server counts once", d.nodes[other].addr, addr)}

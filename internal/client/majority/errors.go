@@ -12,7 +12,7 @@ import (
 
 var (
 	errCluster  = errors.New("the server runs in cluster mode, which is not supported: use a standalone server")
-	errSentinel = errors.New("the server is a Sentinel: connect to the primary")
+	errSentinel = errors.New("the server is a Sentinel: connect to the primary, or use a redis+sentinel:// address (in Go, redis.NewFailoverClient)")
 )
 
 // refused reports whether err is a reply of the server, so that the command cannot

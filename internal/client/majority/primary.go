@@ -99,7 +99,8 @@ func (n *node) process(ctx context.Context, on line, cmd *redis.Cmd) {
 func primaryInfo(ctx context.Context, client *redis.Client) (map[string]string, error) {
 	for stale := client.PoolStats().IdleConns; ; stale-- {
 		text, err := client.Info(ctx).Result()
-		if err != nil {
+		hidden := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
+		if err != nil && !hidden {
 			return nil, err
 		}
 		info := map[string]string{}
@@ -118,6 +119,9 @@ func primaryInfo(ctx context.Context, client *redis.Client) (map[string]string, 
 		// The address may lead to the new primary by now. go-redis drops a pooled
 		// connection only when it refuses a write, so send one that changes nothing.
 		err = client.Process(ctx, single{redis.NewCmd(ctx, "del", "holdfast:probe")})
+		if hidden && !redis.IsReadOnlyError(err) {
+			return info, err // without INFO, a server that accepts writes is the primary
+		}
 		if stale == 0 || !redis.IsReadOnlyError(err) {
 			return nil, errors.New("the server is a replica: connect to the primary")
 		}
