@@ -30,6 +30,8 @@ import (
 
 // A job is a command to run under a lock: what run and elect have in common.
 type job struct {
+	dialTimeout time.Duration // 0 selects the client's default
+
 	domain       string // of the only service to use, or ""
 	name         string
 	argv         []string
@@ -160,7 +162,7 @@ type dialFunc = func(ctx context.Context, network, address string) (net.Conn, er
 func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
 	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
 		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken, ServiceDomain: j.domain,
-		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout,
+		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout, OpenTimeout: j.dialTimeout,
 		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
 	})
 	if err != nil {

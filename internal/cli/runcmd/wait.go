@@ -3,6 +3,7 @@ package runcmd
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/remote"
 	"holdfast/internal/cli/render"
+	"holdfast/internal/foreign"
 )
 
 const (
@@ -22,6 +24,9 @@ const (
 	announceAfter = 3 * time.Second
 	// redialPause spaces the attempts to reach a service that is not up.
 	redialPause = 500 * time.Millisecond
+	// redialTimeout bounds each of them. It is long because a new client discards the unfinished
+	// handshakes of the previous one, which gives a busy host or service more work.
+	redialTimeout = time.Minute
 )
 
 // waitFlags holds the flags that bound the wait for a lock.
@@ -61,10 +66,13 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 		}
 		a.reportOutage(err)
 		a.spent = time.Since(start)
+		a.dialTimeout = redialTimeout
 		var next error
 		if retry, next = a.dialOnce(wait); next == nil || wait.Err() == nil {
 			err = next // an interrupted attempt says less than the one before it
 		}
+		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
+		a.spent = max(a.spent, time.Since(start)-holdfast.DefaultOpenTimeout)
 	}
 	return a, err
 }
@@ -72,7 +80,7 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 // dialOnce connects, or reports whether a later attempt could succeed.
 func (a *acquisition) dialOnce(ctx context.Context) (retry bool, err error) {
 	if a.system != nil {
-		a.conn, err = a.connectEngine(ctx, a.last)
+		a.conn, err = a.connectEngine(ctx, slog.NewMultiHandler(a.last, foreign.SettingsWarnings(a.stderr.Printf)))
 		return exit.Code(err) == exit.Unreachable, err
 	}
 	start := time.Now()
