@@ -23,8 +23,11 @@
 //
 // # Keeping a minimum interval
 //
+// A gocron.DurationJob counts from the start of its scheduler, so with a plain locker it runs
+// on every replica in turn. Use an [Elector], or the option OncePer with the job's period.
+//
 // A locker with the option OncePer keeps the lock closed for 0.9 of that period from
-// the grant. Do not use it for a schedule, because a late run cancels the next one.
+// the grant. Do not use it for a calendar, because a late run cancels the next one.
 //
 // With RetryFailed, the lock stays open after a run that failed or that gocron
 // skipped after locking. This requires [Locker.Task], which reports the result. For

@@ -3,6 +3,7 @@ package gocronlock_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -336,4 +337,39 @@ func TestJobsRunInOffice(t *testing.T) {
 	for range candidates {
 		<-stopped
 	}
+}
+
+// Replicas start at different times, so a DurationJob ticks on each in turn.
+func TestDurationJobOnThreeReplicas(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		const period = 30 * time.Second
+		dial := hosts(t)
+		once, err := cluster.AcquireOptions{OncePer: period}.Option()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var plain, limited atomic.Int32
+		for range 3 {
+			locker := dial().Locker()
+			s, err := gocron.NewScheduler()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Shutdown()
+			add := func(name string, runs *atomic.Int32, opts ...holdfast.AcquireOption) error {
+				_, err := s.NewJob(gocron.DurationJob(period), gocron.NewTask(func() { runs.Add(1) }),
+					gocron.WithName(name), gocron.WithDistributedJobLocker(gocronlock.Fenced(locker, opts...)))
+				return err
+			}
+			if err := errors.Join(add("plain", &plain), add("limited", &limited, once)); err != nil {
+				t.Fatal(err)
+			}
+			s.Start()
+			<-time.After(period / 4)
+		}
+		<-time.After(10 * period)
+		if plain.Load() != 30 || limited.Load() != 10 {
+			t.Errorf("%d runs with a plain locker and %d with OncePer; want 30 and 10", plain.Load(), limited.Load())
+		}
+	})
 }
