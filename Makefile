@@ -110,7 +110,7 @@ test-all: ## run make test and make test-integration
 
 # internal/tools/testrun has the phases. It calls deps, the two parts of check, and the targets below.
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
-	@bin/testrun $(TESTRUN_FLAGS) integration
+	@bin/testrun $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
 
 releases: ## build the earlier releases' servers into bin/releases, for the clients' tests
@@ -180,7 +180,7 @@ check-without-go-lint:
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null bench/fleet
@@ -193,6 +193,11 @@ check-without-go-lint:
 	$(MAVEN) -Pcheck,bench test-compile
 	internal/tools/generate --check
 	$(GO) mod verify
+
+.PHONY: api-docs
+api-docs: venv ## write the Python and TypeScript API references to bin/api
+	@$(NODE_CLIENT_DEPS)
+	internal/tools/api-docs
 
 fmt: ## format all Go files
 	git ls-files '*.go' | xargs gofmt -w

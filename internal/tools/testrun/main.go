@@ -18,10 +18,10 @@ func main() {
 	plan := map[string]func() ([]phase, error){
 		"fast":        fastPlan,
 		"virtual":     virtualPlan,
-		"integration": func() ([]phase, error) { return integrationPlan(*raceAll) },
+		"integration": func() ([]phase, error) { return integrationPlan(*raceAll, flag.Args()[1:]) },
 	}[flag.Arg(0)]
-	if plan == nil || flag.NArg() > 1 {
-		fmt.Fprintln(os.Stderr, "usage: testrun [-race] fast|virtual|integration")
+	if plan == nil || flag.NArg() > 1 && flag.Arg(0) != "integration" {
+		fmt.Fprintln(os.Stderr, "usage: testrun [-race] fast|virtual|integration [STAGE...]")
 		os.Exit(2)
 	}
 	phases, err := plan()

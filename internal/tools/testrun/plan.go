@@ -79,6 +79,7 @@ var linkHoldfast = command{"link holdfast", []string{"go", "run", "-exec", "true
 
 // plan sorts work into phases.
 type plan struct {
+	selected             selection
 	compile, background  job
 	stallProof, realTime []job
 }
@@ -138,11 +139,25 @@ func virtualPlan() ([]phase, error) {
 
 func anyOf(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
-// integrationPlan runs every check and test, except what [fastPlan] runs in the same way.
-func integrationPlan(raceAll bool) ([]phase, error) {
-	p := plan{
-		stallProof: []job{{makeTarget("check-without-go-lint")}, {makeTarget("test-simulator")}, {makeTarget("test-page")}},
-		background: job{makeTarget("lint-go")},
+// integrationPlan runs the checks and tests of the selected stages. Without a selection it runs
+// all, except what [fastPlan] runs in the same way.
+func integrationPlan(raceAll bool, selected selection) ([]phase, error) {
+	if err := selected.validate(); err != nil {
+		return nil, err
+	}
+	p := plan{selected: selected}
+	if selected.has("check") {
+		p.stallProof = append(p.stallProof, job{makeTarget("check-without-go-lint")})
+		p.background = job{makeTarget("lint-go")}
+	}
+	if selected.has("core") {
+		p.stallProof = append(p.stallProof, job{makeTarget("test-simulator")})
+	}
+	if selected.has("other") {
+		p.stallProof = append(p.stallProof, job{makeTarget("test-page")})
+	}
+	if selected.has("node") && !selected.has("conformance") { // otherwise see followers
+		p.realTime = append(p.realTime, job{makeTarget("test-node")})
 	}
 	if err := p.addMainModule(raceAll); err != nil {
 		return nil, err
@@ -167,13 +182,16 @@ func (p *plan) addMainModule(raceAll bool) error {
 	race := build{".", slices.Concat(plain.flags, raceFlags)}
 	var plainPackages, racePackages []testPackage
 	for _, pkg := range slowestFirst(all) {
-		if pkg.path == module+"/internal/tidy" { // in make check
+		if pkg.path == module+"/internal/tidy" || !p.selected.hasPackage(pkg.path) { // make check runs tidy
 			continue
 		}
 		skip := []string{"TestSurface.*", "TestReleasesBuild"} // make runs these in the first phase
 		b, list := race, &racePackages
 		if stateMachines.has(pkg.path) || programs.has(pkg.path) && !raceAll {
-			done := testsOf(fast, pkg.path)
+			var done []string
+			if len(p.selected) == 0 { // a single stage cannot rely on make test
+				done = testsOf(fast, pkg.path)
+			}
 			if slices.Equal(done, pkg.tests) {
 				continue
 			}
@@ -183,17 +201,22 @@ func (p *plan) addMainModule(raceAll bool) error {
 		if test := b.test(pkg, "-skip="+anyOf(skip)); computeOnly.has(pkg.path) {
 			p.background = append(p.background, test)
 		} else {
-			p.add(pkg.path, append(job{test}, followers[pkg.path]...)...)
+			p.add(pkg.path, append(job{test}, p.followers(pkg.path)...)...)
 		}
 	}
 	p.compile = append(p.compile, plain.compile(plainPackages), race.compile(racePackages))
 	return nil
 }
 
-// followers run after a package's tests, in the same job.
-var followers = map[string]job{
-	module + "/clients/conformance": {makeTarget("test-node")}, // both write clients/node/dist
-	module + "/cmd/holdfast":        {makeTarget("test-portable")},
+// followers returns what runs after a package's tests, in the same job.
+func (p *plan) followers(importPath string) job {
+	switch {
+	case importPath == module+"/clients/conformance" && p.selected.has("node"):
+		return job{makeTarget("test-node")} // both write clients/node/dist
+	case importPath == module+"/cmd/holdfast":
+		return job{makeTarget("test-portable")}
+	}
+	return nil
 }
 
 func testsOf(packages []testPackage, importPath string) []string {
@@ -209,6 +232,9 @@ func (p *plan) addOtherModules(raceAll bool) error {
 		return err
 	}
 	for _, file := range append(adaptors, "internal/tools/go.mod") {
+		if !p.selected.hasPackage(module + "/" + filepath.Dir(file)) {
+			continue
+		}
 		// client-go has 716 packages, which compile faster without optimization.
 		b := build{filepath.Dir(file), []string{"-tags=integration", "-gcflags=k8s.io/...=-N -l -dwarf=false"}}
 		if raceAll {

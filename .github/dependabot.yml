@@ -1,0 +1,32 @@
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories: [/, /internal/tools, "/adaptor/*"]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}
+  - package-ecosystem: pip
+    directories: [/clients/python]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}
+  - package-ecosystem: npm
+    directories: [/clients/node, /clients/ormtest/node, /internal/tools/web]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}
+  - package-ecosystem: maven
+    directories: [/clients/java]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}
+  - package-ecosystem: docker
+    directories: [/deploy]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}
+  - package-ecosystem: github-actions
+    directories: [/]
+    schedule: {interval: weekly}
+    groups:
+      compatible: {update-types: [minor, patch]}

@@ -1,0 +1,64 @@
+# This workflow passes actionlint, but has not run on GitHub.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 4 * * 1"
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: golang:1.26-bookworm
+      # Tests trace processes and mount file systems, and need an init that reaps orphans.
+      options: --init --privileged
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [drill, fast, check, core, server, go, python, node, java, conformance, orms, gates, engines, cli, compat, release, other]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the tests build earlier releases
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run ${{ matrix.stage }}
+
+  vulnerabilities:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - language: Go
+            command: for module in . adaptor/*/; do go run golang.org/x/vuln/cmd/govulncheck@latest -C "$module" ./...; done
+          - language: Python
+            command: pipx run pip-audit clients/python
+          - language: TypeScript
+            command: npm audit --prefix clients/node
+          - language: Java
+            command: go run github.com/google/osv-scanner/v2/cmd/osv-scanner@latest scan source clients/java/holdfast-*/
+    name: vulnerabilities (${{ matrix.language }})
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+      - run: ${{ matrix.command }}

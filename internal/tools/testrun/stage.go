@@ -1,0 +1,61 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A stage is a part of the integration tests that can run alone.
+type stage struct {
+	name     string
+	packages group
+}
+
+// A package belongs to the first stage that has it, or else to the last.
+var stages = []stage{
+	{"check", group{"internal/tidy", "internal/tools"}},
+	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"})},
+	{"server", group{"server", "internal/node"}},
+	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}},
+	{"python", group{"clients/python"}},
+	{"node", nil},
+	{"java", group{"clients/java"}},
+	{"conformance", group{"clients/conformance"}},
+	{"orms", group{"clients"}},
+	{"gates", group{"gate", "fence", "idempotency"}},
+	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}},
+	{"cli", group{"cmd", "internal/cli"}},
+	{"compat", group{"internal/compat"}},
+	{"release", group{"internal/release", "deploy"}},
+	{"other", nil},
+}
+
+// A selection holds names of stages. An empty one selects all.
+type selection []string
+
+func (s selection) has(name string) bool { return len(s) == 0 || slices.Contains(s, name) }
+
+func (s selection) hasPackage(importPath string) bool {
+	i := slices.IndexFunc(stages, func(st stage) bool { return st.packages.has(importPath) })
+	if i < 0 {
+		i = len(stages) - 1
+	}
+	return s.has(stages[i].name)
+}
+
+func (s selection) validate() error {
+	for _, name := range s {
+		if !slices.Contains(stageNames(), name) {
+			return fmt.Errorf("unknown stage %q: the integration tests have %s", name, strings.Join(stageNames(), ", "))
+		}
+	}
+	return nil
+}
+
+func stageNames() (names []string) {
+	for _, s := range stages {
+		names = append(names, s.name)
+	}
+	return names
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestEachPackageHasOneStage(t *testing.T) {
+	for path, want := range map[string]string{
+		"holdfast": "other", "holdfast/server/core": "core", "holdfast/server/store": "server",
+		"holdfast/engine/cluster/internal/mux": "go", "holdfast/adaptor/gocronlock": "engines", "holdfast/gateway": "other",
+	} {
+		for _, name := range stageNames() {
+			if got := (selection{name}).hasPackage(path); got != (name == want) {
+				t.Errorf("stage %s has %s: %v", name, path, got)
+			}
+		}
+		if !selection(nil).hasPackage(path) {
+			t.Errorf("%s does not run by default", path)
+		}
+	}
+	if err := (selection{"gates", "gate"}).validate(); err == nil {
+		t.Error("an unknown stage was accepted")
+	}
+}
+
+func TestWorkflowRunsEveryStage(t *testing.T) {
+	workflow, err := os.ReadFile("../../../.github/workflows/ci.yml")
+	if want := "[drill, fast, " + strings.Join(stageNames(), ", ") + "]"; !strings.Contains(string(workflow), want) {
+		t.Errorf("the workflow lacks %s (%v)", want, err)
+	}
+}
