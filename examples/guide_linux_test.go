@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -111,6 +112,52 @@ func TestGuideSpanCoversTheWait(t *testing.T) {
 		}, locker, "invoices")
 		if !errors.Is(err, context.Canceled) || !errors.Is(recorded, context.Canceled) {
 			t.Errorf("the wait returned %v and its span recorded %v, want both cancelled", err, recorded)
+		}
+	})
+}
+
+func TestGuideBillsOncePerDay(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		client, failure := guideClient(t), errors.New("no paper")
+		for i, c := range []struct {
+			day          int
+			result, want error
+		}{{1, failure, failure}, {1, nil, nil}, {1, failure, nil}, {2, failure, failure}} {
+			due := time.Date(2027, 1, c.day, 2, 0, 0, 0, time.UTC)
+			if err := billOnce(t.Context(), client, due, func(context.Context, *holdfast.Grant) error { return c.result }); !errors.Is(err, c.want) {
+				t.Errorf("call %d: got %v, want %v", i, err, c.want)
+			}
+		}
+	})
+}
+
+func TestGuideSemaphore(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		client, began := guideClient(t), time.Now()
+		var all sync.WaitGroup
+		for range 6 {
+			all.Go(func() {
+				if err := export(t.Context(), client, func(context.Context, *holdfast.Grant) error { <-time.After(10 * time.Second); return nil }); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		if took := time.Since(began).Round(10 * time.Second); took != 20*time.Second {
+			t.Errorf("six jobs of 10 s took %v with three permits", took)
+		}
+	})
+}
+
+func TestGuideWatchesAValue(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		client := guideClient(t)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		time.AfterFunc(time.Second, func() { _, _ = client.Put(ctx, "config", []byte("blue"), cluster.PutOptions{}) })
+		var seen string
+		if err := watchValue(ctx, client, func(value []byte) { seen += string(value) }); seen != "blue" {
+			t.Errorf("saw %q, and then %v", seen, err)
 		}
 	})
 }

@@ -27,6 +27,43 @@ func connect(ctx context.Context) (*cluster.Client, error) {
 	return cluster.DialEnv(ctx, &cluster.Options{Label: "billing", Logger: slog.Default()})
 }
 
+// billOnce runs the job unless some host has completed it for this day, in UTC.
+func billOnce(ctx context.Context, client *cluster.Client, due time.Time, job work) error {
+	once, err := cluster.AcquireOptions{OnceFor: due.UTC().Format(time.DateOnly), RetryFailed: true}.Option()
+	if err != nil {
+		return err
+	}
+	err = client.Locker().Run(ctx, "billing", job, once)
+	if run := cluster.RunOf(err); run != nil && run.Outcome == cluster.RunSucceeded {
+		return nil
+	}
+	return err
+}
+
+// export runs the job under one of a semaphore's three permits.
+func export(ctx context.Context, client *cluster.Client, job work) error {
+	permit, err := cluster.AcquireOptions{Limit: 3}.Option()
+	if err != nil {
+		return err
+	}
+	return client.Locker().Run(ctx, "exports", job, permit)
+}
+
+// watchValue calls changed after each later put or delete.
+func watchValue(ctx context.Context, client *cluster.Client, changed func([]byte)) error {
+	for batch, err := range client.Watch(ctx, cluster.WatchOptions{Lock: "config"}) {
+		if err != nil {
+			return err
+		}
+		for _, event := range batch.Events {
+			if event.Kind == "put" || event.Kind == "deleted" {
+				changed(event.Value)
+			}
+		}
+	}
+	return nil
+}
+
 // runIfFree waits up to wait for the lock, and skips the job if it stays busy.
 func runIfFree(ctx context.Context, locker *holdfast.FencedLocker, wait time.Duration, job work) error {
 	waiting, cancel := context.WithTimeout(ctx, wait)
