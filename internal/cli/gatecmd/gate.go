@@ -9,6 +9,6 @@ import (
 
 // New returns the gate command.
 func New() *cobra.Command {
-	return flags.Group("gate", "Create, arm, inspect and move the gates of resources",
-		armCmd(), gateHTTPCmd(), initCmd(), gateMoveCmd(), gateShowCmd(), gateSQLCmd())
+	return flags.Group("gate", "Create, arm, inspect, move and prune the gates of resources",
+		armCmd(), gateHTTPCmd(), initCmd(), gateMoveCmd(), pruneCmd(), gateShowCmd(), gateSQLCmd())
 }

@@ -103,6 +103,11 @@ func (o *Flags) OpenDatabase(cmd *cobra.Command) (Database, error) {
 	return d, err
 }
 
+// OpenSchema is OpenDatabase for a command that has only --dsn. schema may be empty.
+func OpenSchema(cmd *cobra.Command, schema string) (Database, error) {
+	return (&Flags{Config: Config{schema: schema}}).OpenDatabase(cmd)
+}
+
 // findSchema returns the schema that has the lock's gate, or in which to create it.
 // It does not guess: arming a gate in the wrong schema succeeds and fences nothing.
 func findSchema(ctx context.Context, db *sql.DB, p Config) (string, error) {

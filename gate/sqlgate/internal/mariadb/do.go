@@ -187,7 +187,10 @@ func (g *Gate) explain(ctx context.Context, t fence.Token, end ending) error {
 	// Because t is stale?
 	again, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
 	defer cancel()
-	_, _, stale := g.judge(again, g.DB, t, fence.ToWrite)
+	verdict, _, stale := g.judge(again, g.DB, t, fence.ToWrite)
+	if verdict == fence.Raise {
+		stale = BelowFloor(again, &g.Base, g.DB, t)
+	}
 	switch {
 	case fence.KindOf(stale) != fence.KindNone && (state == stateClosed || state == stateRefused):
 		return stale

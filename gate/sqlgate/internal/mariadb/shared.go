@@ -34,6 +34,12 @@ func State(ctx context.Context, g *core.Base, q core.Queryer) (fence.State, erro
 	return readState(ctx, g, q, mariaSQL{lock: hexText(g.Guard.Lock)})
 }
 
+// BelowFloor returns a StaleError if t is below a floor of the connection's current database.
+func BelowFloor(ctx context.Context, g *core.Base, q core.Queryer, t fence.Token) error {
+	return g.BelowFloor(ctx, q, t, "SELECT MAX(number) FROM holdfast_prune_floor WHERE domain = "+hexText(t.Domain.String())+
+		" AND prefix = LEFT("+hexText(t.Lock)+", LENGTH(prefix))")
+}
+
 // SumOfMarks returns a number that changes whenever a mark rises.
 func SumOfMarks(s fence.State) *big.Int {
 	sum := new(big.Int)
@@ -51,6 +57,7 @@ func Busy(err error) bool { return mariaBusy(err) }
 
 // JoinKey returns the SQL for the prefix of the named locks that a token's joined connections
 // hold. Its arguments are SQL too. All databases of a server share these names.
+// internal/cli/prune computes them too.
 func JoinKey(lock, domain, number string) string {
 	const database = "CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY)"
 	return "LEFT(SHA2(CONCAT_WS(x'00', " + strings.Join([]string{database, lock, domain, number}, ", ") + "), 256), 40)"

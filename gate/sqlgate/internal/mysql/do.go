@@ -226,7 +226,7 @@ func (c claim) refusal(ctx context.Context, q core.Queryer) error {
 	// The loss of the lock has often cancelled ctx.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.gate.Bound)
 	defer cancel()
-	err := c.gate.judge(ctx, q, c.token, fence.ToWrite)
+	err := c.gate.judgeFailed(ctx, q, c.token, fence.ToWrite)
 	if fence.KindOf(err) == fence.KindNone {
 		return nil
 	}

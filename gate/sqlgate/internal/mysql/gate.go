@@ -136,7 +136,7 @@ func (g *Gate) armWithinBound(ctx context.Context, t fence.Token, use fence.Use)
 		case ctx.Err() != nil:
 			return &core.BrokenConnError{Err: g.undrained(t, context.Cause(ctx))}
 		case strings.HasPrefix(state, "ZHF"):
-			if refusal := g.judge(ctx, conn, t, use); refusal != nil {
+			if refusal := g.judgeFailed(ctx, conn, t, use); refusal != nil {
 				return refusal
 			}
 		}
@@ -182,6 +182,14 @@ LEFT JOIN holdfast_gate_intent AS i ON i.lock_name = x'%[1]x' AND i.domain = '%[
 	}
 	_, err = g.Verdict(r, intent, t, use)
 	return err
+}
+
+// judgeFailed is judge for a token whose call has failed. It also reads the floors of pruned marks.
+func (g *Gate) judgeFailed(ctx context.Context, q core.Queryer, t fence.Token, use fence.Use) error {
+	if err := g.judge(ctx, q, t, use); err != nil {
+		return err
+	}
+	return mariadb.BelowFloor(ctx, &g.Base, q, t)
 }
 
 // Show implements sqlgate.MySQL.Show.

@@ -208,7 +208,7 @@ func (g *Gate) explainCarried(ctx context.Context, carried []carriedToken, end E
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
 	defer cancel()
 	for _, c := range carried {
-		if _, _, refusal := c.gate.judge(bounded, g.DB, c.token, fence.ToWrite); errors.Is(refusal, fence.ErrRefused) {
+		if refusal := c.gate.refusal(bounded, g.DB, c.token); errors.Is(refusal, fence.ErrRefused) {
 			c.gate.Report(ctx, fence.ToWrite, c.token, refusal)
 			return &core.CallbackError{Err: fmt.Errorf("%w (the transaction was ended: %w)", refusal, end.Err)}
 		}

@@ -117,3 +117,19 @@ func (g *Gate) judgeBy(ctx context.Context, query RowQuery, t fence.Token, use f
 	verdict, err := g.Verdict(r.Record, intent, t, use)
 	return verdict, r, err
 }
+
+// refusal returns the error of judge for a token whose write has failed, or its refusal by a floor.
+func (g *Gate) refusal(ctx context.Context, q core.Queryer, t fence.Token) error {
+	verdict, _, err := g.judge(ctx, q, t, fence.ToWrite)
+	if verdict == fence.Raise {
+		return g.belowFloor(ctx, q, t)
+	}
+	return err
+}
+
+func (g *Gate) belowFloor(ctx context.Context, q core.Queryer, t fence.Token) error {
+	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	const query = `SELECT max(number) FROM @.holdfast_prune_floor WHERE domain = $1 AND starts_with($2, prefix)`
+	return g.BelowFloor(ctx, q, t, inSchema(query, g.schema), t.Domain.String(), t.Lock)
+}

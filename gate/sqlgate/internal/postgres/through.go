@@ -222,7 +222,7 @@ func (g *Gate) explainRollback(ctx context.Context, a admission, end Ending) err
 	state := sqlState(end.Err)
 	again, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
 	defer cancel()
-	_, _, stale := g.judge(again, g.DB, t, fence.ToWrite)
+	stale := g.refusal(again, g.DB, t)
 	switch {
 	case fence.KindOf(stale) != fence.KindNone && state == stateClosed:
 		return stale

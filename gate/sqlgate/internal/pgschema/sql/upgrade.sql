@@ -3,6 +3,7 @@
 DECLARE
 	t record;
 	writer text;
+	unpruned text := CASE WHEN to_regproc('"holdfast".holdfast_prune_refusal') IS NOT NULL THEN 'WHERE "holdfast".holdfast_prune_refusal(lock, domain, slot, number) IS NULL' END;
 BEGIN
 	FOR t IN SELECT * FROM "holdfast".holdfast_guard_token_columns() WHERE strpos(source, 'holdfast_guard_defer') = 0 LOOP
 		EXECUTE format('LOCK TABLE %s IN SHARE MODE', t.target);
@@ -13,9 +14,9 @@ BEGIN
 			), gates AS (
 				INSERT INTO "holdfast".holdfast_gate AS g SELECT lock, domain FROM marks ON CONFLICT (lock) DO UPDATE SET active = excluded.active WHERE g.active = ''
 			)
-			INSERT INTO "holdfast".holdfast_gate_mark AS m SELECT *, now(), 'upgrade' FROM marks ON CONFLICT (lock, domain, slot)
+			INSERT INTO "holdfast".holdfast_gate_mark AS m SELECT *, now(), 'upgrade' FROM marks %3$s ON CONFLICT (lock, domain, slot)
 			DO UPDATE SET number = excluded.number, token = excluded.token, raised_at = excluded.raised_at, raised_by = excluded.raised_by WHERE m.number < excluded.number
-		$copy$, t.mark, t.target);
+		$copy$, t.mark, t.target, unpruned);
 		FOR writer IN SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
 			FROM (SELECT coalesce(relacl, acldefault('r', relowner)) FROM pg_class WHERE oid = t.target
 				UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = t.target) AS c (acl), aclexplode(c.acl) AS a
