@@ -38,6 +38,7 @@ func pruneBesideHolders(t *testing.T, p *prunable) {
 	older, old := p.ended(prefix+"1"), p.ended(prefix+"1")
 	open := p.open(old.Lock)
 	check(t, open.write(old))
+	p.wantStale("before pruning", p.arm(older))
 	p.marked(prefix + "2")
 	unarmed, armed := p.hold(prefix+"2"), p.hold(prefix+"3")
 	check(t, p.arm(armed.Token()))
@@ -142,7 +143,7 @@ func TestPruneAndOldSnapshots(t *testing.T) {
 		}
 		p.marked("first")
 		p.prune("first", prune.Result{Removed: 1})
-		old := p.ended("order/1")
+		old := p.marked("order/1") // a snapshot that lacks the lock's row would fail for that reason
 		stale := begin(old)
 		p.marked("order/1")
 		p.marked("order/2")

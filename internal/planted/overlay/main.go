@@ -3,6 +3,8 @@
 //
 //	go run ./internal/planted/overlay
 //	go build -tags planted -overlay bin/planted/overlay.json ./cmd/holdfast
+//
+// Each text bug has its own overlay, bin/planted/NAME/overlay.json.
 package main
 
 import (
@@ -34,14 +36,27 @@ func run() error {
 	}
 	var names []string
 	for _, b := range bugs {
-		names = append(names, b.Name)
+		if !b.IsText() {
+			names = append(names, b.Name)
+			continue
+		}
+		own, err := table.ApplyText(os.DirFS("."), b)
+		if err != nil {
+			return err
+		}
+		if err := writeOverlay(filepath.Join(outputDir, b.Name), own); err != nil {
+			return err
+		}
 	}
 	copies["internal/planted/compiled.go"] = fmt.Sprintf("package planted\n\nfunc init() { compiled = %#v }\n", names)
+	return writeOverlay(outputDir, copies)
+}
 
+func writeOverlay(dir string, copies map[string]string) error {
 	replace := map[string]string{}
 	for path, text := range copies {
 		// The suffix keeps the copies out of ./... and away from the linters.
-		replace[path] = filepath.Join(outputDir, path+".planted")
+		replace[path] = filepath.Join(dir, path+".planted")
 		if err := write(replace[path], []byte(text)); err != nil {
 			return err
 		}
@@ -50,7 +65,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	return write(filepath.Join(outputDir, "overlay.json"), overlay)
+	return write(filepath.Join(dir, "overlay.json"), overlay)
 }
 
 func write(path string, data []byte) error {

@@ -11,10 +11,16 @@ import (
 
 // Apply returns a copy of each file that the bugs edit, by its path in the repository.
 // A copy has both versions of the code, and calls planted.On to choose between them.
-// One build therefore serves all bugs.
+// One build therefore serves all bugs but the text bugs, which Apply only checks.
 func Apply(repository fs.FS, bugs []Bug) (map[string]string, error) {
 	sources := map[string]*source{}
 	for _, b := range bugs {
+		if b.IsText() {
+			if _, err := ApplyText(repository, b); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		for _, e := range b.Edits {
 			if sources[e.File] == nil {
 				s, err := parseSource(repository, e.File)

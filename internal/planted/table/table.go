@@ -18,6 +18,9 @@
 //
 // The text of "-" or "after" must occur exactly once in its function. New code can use only
 // the packages that its file imports. To try an entry, run make sim-planted BUG=NAME.
+//
+// If "in" names no function, the bug edits the text of any file, such as embedded SQL or Lua.
+// "-" is then any text that occurs once in the file, and the test may be an integration test.
 package table
 
 import (

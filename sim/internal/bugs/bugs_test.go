@@ -100,11 +100,20 @@ func catchBySimulation(t *testing.T, b table.Bug) {
 	t.Errorf("not caught in %d seeds", seeds)
 }
 
-// catchByTest requires a bug's test to pass without it and fail with it. It passes no
-// build tags, so the test must be one that make test runs.
+// catchByTest requires a bug's test to pass without it and fail with it. Only a text bug
+// can name an integration test.
 func catchByTest(t *testing.T, b table.Bug) {
 	run := func(bug string) ([]byte, error) {
-		cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay=bin/planted/overlay.json", "-vet=off", "-count=1", "-run=^"+b.Test+"$", "./"+b.TestDir)
+		args := []string{"test", "./" + b.TestDir, "-vet=off", "-count=1", "-failfast", "-run=^" + b.Test + "$"}
+		switch {
+		case !b.IsText():
+			args = append(args, "-overlay=bin/planted/overlay.json")
+		case bug == "":
+			args = append(args, "-tags=integration")
+		default:
+			args = append(args, "-tags=integration", "-overlay=bin/planted/"+bug+"/overlay.json")
+		}
+		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Dir = "../../.."
 		cmd.Env = append(cmd.Environ(), planted.Env+"="+bug)
 		return cmd.CombinedOutput()
