@@ -27,7 +27,7 @@ FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOME
 export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env GOFLAGS 2>/dev/null)))
 LINK = -ldflags '-w -X main.version=$(VERSION)'
 
-.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
+.PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -264,6 +264,10 @@ bench-clients: bench-programs ## compare each client's lock, and a whole fenced 
 	$(MAVEN) -Pbench -Dmaven.test.skip=true --projects bench --also-make package
 	$(GO) build -o bin/gojob ./bench/clients/gojob
 	$(GO) run ./bench/clients $(CLIENTFLAGS)
+
+bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's JDBC provider
+	$(INTEGRATION) -count 1 ./clients/java -skip /recent -mvn '-pl boot-app/boot4 -am test -Dtest=StarterBenchmark -Dsurefire.failIfNoSpecifiedTests=false'
+	@grep '^CPU' clients/java/boot-app/boot4/target/surefire-reports/*StarterBenchmark-output.txt
 
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20

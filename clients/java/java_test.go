@@ -34,6 +34,7 @@ func TestMaven(t *testing.T) {
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
 		"HOLDFAST_TEST_POOLER=" + pgtest.Shared(t).SessionPooler(t, "postgres"),
+		"HOLDFAST_TEST_TRANSACTION_POOLER=" + pgtest.Shared(t).TransactionPooler(t, "postgres"),
 		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_MARIADB=" + mariatest.Shared(t).URL(""),
 	}

@@ -41,6 +41,8 @@ type language struct {
 	seesOuterTransaction bool
 	// runsRefusedBlock is set if a refused MySQL block still runs, in a read-only transaction.
 	runsRefusedBlock bool
+	// adapt changes the PostgreSQL cases for a row that has other rules than a fenced block.
+	adapt func([]testCase) []testCase
 }
 
 var languages = []language{
@@ -49,6 +51,7 @@ var languages = []language{
 	{rows: []string{"django", "sqlalchemy", "sqlalchemy-core", "sqlalchemy-async", "asyncpg", "psycopg", "psycopg-async"}, prepare: preparePython},
 	{rows: []string{"pg", "postgres3", "postgres4", "drizzle", "drizzle-postgres3", "kysely", "knex", "sequelize", "typeorm", "prisma"}, prepare: prepareNode},
 	{rows: []string{"jdbc", "jdbctemplate", "jpa"}, prepare: prepareJava},
+	{rows: []string{"starter"}, prepare: prepareJava, armsItself: true, adapt: starterCases},
 }
 
 func prepareGo() ([]string, error) {

@@ -42,7 +42,11 @@ const maxFailures = 8
 
 func (r *row) runAll(t *testing.T) {
 	failures := 0
-	for _, c := range slices.Concat(cases, takeoverCases, sessionCases) {
+	all := slices.Concat(cases, takeoverCases, sessionCases)
+	if r.adapt != nil {
+		all = r.adapt(all)
+	}
+	for _, c := range all {
 		for _, database := range r.databasesOf(c) {
 			if !t.Run(database+"/"+c.name, func(t *testing.T) { r.run(t, c, database) }) {
 				failures++

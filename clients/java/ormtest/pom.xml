@@ -32,12 +32,12 @@
   <dependencies>
     <dependency>
       <groupId>holdfast</groupId>
-      <artifactId>holdfast-spring</artifactId>
+      <artifactId>holdfast-spring-boot-starter</artifactId>
       <version>${project.version}</version>
     </dependency>
     <dependency>
-      <groupId>org.springframework</groupId>
-      <artifactId>spring-context</artifactId>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-autoconfigure</artifactId>
     </dependency>
     <dependency>
       <groupId>org.springframework</groupId>

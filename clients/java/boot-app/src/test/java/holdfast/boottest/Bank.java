@@ -1,5 +1,7 @@
 package holdfast.boottest;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import com.zaxxer.hikari.HikariDataSource;
 import holdfast.HoldfastClient;
 import holdfast.bank.BankApplication;
@@ -16,6 +18,7 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -63,6 +66,15 @@ final class Bank {
     jdbc = bean(JdbcTemplate.class);
   }
 
+  /** Returns a small node with other settings, which uses the first tenant's database. */
+  static ApplicationContextRunner node(String... properties) {
+    return nodeAt(NORTH.jdbcUrl()).withPropertyValues(properties);
+  }
+
+  static ApplicationContextRunner nodeAt(String url) {
+    return StarterTest.withPool(url).withPropertyValues("holdfast.server=" + SERVER.address());
+  }
+
   /** Returns the postings of both tenants, and deletes them. */
   static String takePostings() {
     String take = "WITH taken AS (DELETE FROM posting RETURNING note) TABLE taken ORDER BY 1";
@@ -87,7 +99,11 @@ final class Bank {
   }
 
   HikariDataSource reportPool() {
-    return context.getBean("reportPool", HikariDataSource.class);
+    return pool("reportPool");
+  }
+
+  HikariDataSource pool(String name) {
+    return context.getBean(name, HikariDataSource.class);
   }
 
   void insert(String note) {
@@ -115,11 +131,7 @@ final class Bank {
 
   /** Ends the lock "interest" unknown to its holder, and has a successor write to both tenants. */
   void takeOver() {
-    if (this == OLD) {
-      NORTH.execute("UPDATE shedlock SET lock_until = '2000-01-01' WHERE name = 'interest'");
-    } else {
-      SERVER.cli("lock", "revoke", "interest", "--now", "--token", holdersToken());
-    }
+    revoke();
     Runnable write = () -> insert("next");
     onAnotherThread(
         () ->
@@ -128,6 +140,20 @@ final class Bank {
                   write.run();
                   inSouth(write);
                 }));
+  }
+
+  /** Like {@link #takeOver}, with a successor that writes nothing. */
+  void supersede() {
+    revoke();
+    onAnotherThread(() -> jobs.interest(() -> {}));
+  }
+
+  void revoke() {
+    if (this == OLD) {
+      NORTH.execute("UPDATE shedlock SET lock_until = '2000-01-01' WHERE name = 'interest'");
+    } else {
+      SERVER.cli("lock", "revoke", "interest", "--now", "--token", holdersToken());
+    }
   }
 
   private String holdersToken() {
@@ -139,14 +165,27 @@ final class Bank {
   }
 
   int request(String method, String path) {
-    String port = context.getEnvironment().getProperty("local.server.port");
     try {
-      var url = URI.create("http://127.0.0.1:" + port + path).toURL();
-      var connection = (HttpURLConnection) url.openConnection(java.net.Proxy.NO_PROXY);
-      connection.setRequestMethod(method);
-      return connection.getResponseCode();
+      return open(method, path).getResponseCode();
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }
+  }
+
+  /** Returns the body of a successful response. */
+  String get(String path) {
+    try (var body = open("GET", path).getInputStream()) {
+      return new String(body.readAllBytes(), UTF_8);
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+
+  private HttpURLConnection open(String method, String path) throws IOException {
+    String port = context.getEnvironment().getProperty("local.server.port");
+    var url = URI.create("http://127.0.0.1:" + port + path).toURL();
+    var connection = (HttpURLConnection) url.openConnection(java.net.Proxy.NO_PROXY);
+    connection.setRequestMethod(method);
+    return connection;
   }
 }

@@ -8,7 +8,9 @@ import static holdfast.boottest.Bank.onAnotherThread;
 import static holdfast.boottest.Bank.takePostings;
 import static holdfast.testsupport.TestServer.until;
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -49,6 +51,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.task.support.TaskExecutorAdapter;
 import org.springframework.dao.DataAccessException;
+import org.springframework.dao.TransientDataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
@@ -72,6 +75,10 @@ class ComparisonTest {
     SECOND_POOL,
     ENTITY_TRANSACTION,
     COPY,
+    AUTOCOMMIT_COPY,
+    PROCEDURE,
+    SCRIPT,
+    SCRIPT_IN_A_TRANSACTION,
     UPDATABLE_RESULT,
     ASYNC_HELPER,
     INNER_JOB,
@@ -103,7 +110,9 @@ class ComparisonTest {
 
     write(OLD, writer, OLD::takeOver);
     assertEquals(south ? "[next] [job, next]" : "[job, next] [next]", takePostings());
-    assertStale(() -> write(NEW, writer, NEW::takeOver));
+    assertFalse(
+        assertStale(() -> write(NEW, writer, NEW::takeOver))
+            instanceof TransientDataAccessException);
     assertEquals("[next] [next]", takePostings());
   }
 
@@ -111,6 +120,7 @@ class ComparisonTest {
   private static void write(Bank bank, Writer writer, Runnable pause) {
     BankJobs jobs = bank.jobs;
     Runnable insert = () -> bank.insert("job");
+    Runnable script = () -> bank.jdbc.execute("SELECT post('job'); COMMIT;");
     Runnable persist = () -> bank.persist("job");
     switch (writer) {
       case TRANSACTIONAL_JOB -> jobs.interestInTransaction(steps(insert, pause));
@@ -124,6 +134,11 @@ class ComparisonTest {
       case SECOND_POOL -> jobs.interest(() -> withOwnManager(bank.reportPool(), pause));
       case ENTITY_TRANSACTION -> jobs.interest(() -> withEntityTransaction(bank, pause));
       case COPY -> jobs.interest(() -> bank.transact(pause, () -> copy(bank)));
+      case AUTOCOMMIT_COPY -> jobs.interest(steps(pause, () -> copy(bank)));
+      case PROCEDURE ->
+          jobs.interest(steps(pause, () -> bank.jdbc.execute("CALL post_and_commit('job')")));
+      case SCRIPT -> jobs.interest(steps(pause, script));
+      case SCRIPT_IN_A_TRANSACTION -> jobs.interestInTransaction(steps(pause, script));
       case UPDATABLE_RESULT -> jobs.interest(() -> insertRow(bank, pause));
       case ASYNC_HELPER -> jobs.interest(() -> jobs.help(steps(insert, pause)).join());
       case INNER_JOB -> jobs.interest(() -> jobs.fees(() -> bank.transact(persist, pause)));
@@ -178,6 +193,8 @@ class ComparisonTest {
         bank ->
             bank.jobs.interestInTransaction(
                 () -> {
+                  bank.jdbc.execute("SET LOCAL work_mem = '8MB'");
+                  bank.jdbc.execute("SET LOCAL ROLE pg_write_all_data");
                   bank.jdbc.execute("/* first */ SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
                   bank.jdbc.execute(settings);
                 }));
@@ -198,6 +215,18 @@ class ComparisonTest {
                   paging.setFetchSize(2);
                   bank.insert(paging.queryForList("SELECT generate_series(1, 5)").size() + " rows");
                 }));
+  }
+
+  @Test
+  void poolKeepsItsMetersAndEvicts() throws SQLException {
+    for (Bank bank : List.of(OLD, NEW)) {
+      Connection connection = bank.pool("northPool").getConnection();
+      var active = bank.bean(MeterRegistry.class).get("jdbc.connections.active");
+      assertTrue(active.gauges().stream().anyMatch(gauge -> gauge.value() > 0));
+      Connection physical = connection.unwrap(Connection.class);
+      bank.pool("northPool").evictConnection(connection);
+      until("the eviction", () -> assertDoesNotThrow(physical::isClosed));
+    }
   }
 
   @Test
@@ -224,7 +253,8 @@ class ComparisonTest {
           assertTrue(Grant.current("customer/0").remaining().compareTo(limit) > 0);
           assertEquals(
               "1d",
-              NEW.jdbc.queryForObject("SHOW idle_in_transaction_session_timeout", String.class));
+              NEW.jdbc.queryForObject(
+                  "SELECT current_setting('idle_in_transaction_session_timeout')", String.class));
         });
   }
 
@@ -342,15 +372,17 @@ class ComparisonTest {
   }
 
   @Test
-  void healthFollowsTheService() {
+  void outageLowersOnlyTheServicesOwnHealth() {
     String path = "/actuator/health/holdfast";
     Bank.SERVER.pause();
     try {
-      assertEquals(503, NEW.request("GET", path));
+      assertTrue(NEW.get(path).contains("DEGRADED"));
+      assertEquals(200, OLD.request("GET", "/actuator/health"));
+      assertEquals(200, NEW.request("GET", "/actuator/health"));
     } finally {
       Bank.SERVER.resume();
     }
-    until("the service to be healthy", () -> NEW.request("GET", path) == 200);
+    until("the service to be healthy", () -> NEW.get(path).contains("UP"));
   }
 
   private static void assertExcludes(BankJobs holder, BankJobs other) {
@@ -418,7 +450,7 @@ class ComparisonTest {
     return () -> List.of(steps).forEach(Runnable::run);
   }
 
-  private static void assertOnBoth(String postings, Consumer<Bank> scenario) {
+  static void assertOnBoth(String postings, Consumer<Bank> scenario) {
     scenario.accept(OLD);
     assertEquals(postings, takePostings(), "with the JDBC provider");
     scenario.accept(NEW);
@@ -428,10 +460,11 @@ class ComparisonTest {
   /**
    * After a slow reply, the client reconnects and renews early, and so learns of the loss itself.
    */
-  static void assertStale(Runnable work) {
+  static RuntimeException assertStale(Runnable work) {
     RuntimeException error = assertThrows(RuntimeException.class, work::run);
     if (!(NestedExceptionUtils.getMostSpecificCause(error) instanceof LockLostException)) {
       assertEquals("stale", RefusedException.find(error).orElseThrow(() -> error).kind());
     }
+    return error;
   }
 }

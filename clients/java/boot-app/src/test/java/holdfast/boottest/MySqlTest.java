@@ -16,9 +16,11 @@ import holdfast.testsupport.TestServer;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.LockExtender;
 import org.junit.jupiter.api.Test;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -151,6 +153,58 @@ class MySqlTest extends LedgerFixture {
   }
 
   @Test
+  void successorEndsAProcedureAfterItsCommit() {
+    outside.execute(
+        "CREATE PROCEDURE slow() BEGIN "
+            + insert("a")
+            + "; COMMIT; DO SLEEP(200); "
+            + insert("late")
+            + "; COMMIT; END");
+    var job = CompletableFuture.runAsync(() -> jobs.interest(() -> jdbc.execute("CALL slow()")));
+    TestServer.until("the first commit", () -> !notes(outside).isEmpty());
+    takeOver();
+    assertStale(job::join);
+    assertNotes("a", "next");
+  }
+
+  @Test
+  void jobThatOverrunsAloneCommitsItsOwnTransactions() {
+    jobs.interest(
+        () -> {
+          LockExtender.extendActiveLock(Duration.ZERO, Duration.ZERO);
+          jdbc.execute("TRUNCATE note");
+          write("a");
+          jdbc.execute(
+              (Statement statement) -> {
+                for (String sql :
+                    List.of(
+                        "BEGIN", insert("undone"), "ROLLBACK", "BEGIN", insert("b"), "COMMIT")) {
+                  statement.execute(sql);
+                }
+                return true;
+              });
+        });
+    assertNotes("a", "b");
+  }
+
+  @Test
+  void tablesStayLockedBetweenBorrowings() {
+    jobs.interest(
+        () -> {
+          jdbc.execute("LOCK TABLES note WRITE");
+          write("a");
+          try {
+            assertThrows(DataAccessException.class, () -> jdbc.execute("SELECT id FROM booking"));
+          } finally {
+            jdbc.execute("UNLOCK TABLES");
+          }
+          takeOver();
+          assertStale(() -> write("late"));
+        });
+    assertNotes("a", "next");
+  }
+
+  @Test
   void caughtDeadlockCommitsNothing() {
     outside.batchUpdate(insert("a"), insert("b"), "CREATE TABLE ballast (i int)");
     var rival = new TransactionTemplate(new JdbcTransactionManager(outside.getDataSource()));
@@ -251,8 +305,15 @@ class MySqlTest extends LedgerFixture {
                   .getBean(BankJobs.class)
                   .interest(
                       () -> {
+                        template.execute("TRUNCATE note");
                         template.update(insert("a"));
-                        assertInvalid("cannot fence", () -> template.execute("TRUNCATE note"));
+                        // The gate of release 0.5.0 lacks this procedure.
+                        outside.execute("DROP PROCEDURE holdfast_join");
+                        try {
+                          assertInvalid("cannot fence", () -> template.execute("TRUNCATE note"));
+                        } finally {
+                          outside.batchUpdate(MySqlGate.installSql().toArray(String[]::new));
+                        }
                       });
             });
     assertNotes("a");

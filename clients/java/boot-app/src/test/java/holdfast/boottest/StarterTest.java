@@ -77,6 +77,9 @@ class StarterTest {
         "service-domain=7",
         "in-memory=off",
         "enabled=no",
+        "legacy=all",
+        "shedlock.prefix=${missing}/",
+        "shedlock.previous-prefix=",
         "fencing.mode=strict",
         "fencing.schema=a'b",
         "fencing.idle-limit=0s",
@@ -140,6 +143,8 @@ class StarterTest {
                     () -> {
                       LockExtender.extendActiveLock(Duration.ZERO, Duration.ZERO); // it overruns
                       Bank.insert(jdbc, "alone");
+                      transactions.executeWithoutResult(
+                          status -> jdbc.execute("DELETE FROM shedlock; COMMIT"));
                       transactions.executeWithoutResult(
                           status -> Bank.insert(jdbc, "in a transaction"));
                     });
@@ -275,7 +280,7 @@ class StarterTest {
     }
   }
 
-  private static ApplicationContextRunner withPool(String url) {
+  static ApplicationContextRunner withPool(String url) {
     return RUNNER.withBean(HikariDataSource.class, () -> pool(url));
   }
 

@@ -101,6 +101,8 @@ public final class CurrentGrants {
     private final Object role;
     private volatile boolean closed;
     private volatile boolean suspended;
+    private final Thread thread = Thread.currentThread();
+    private final List<Runnable> cleanups = new CopyOnWriteArrayList<>();
 
     private Binding(List<Binding> bindings, Grant grant, Object role) {
       this.bindings = bindings;
@@ -123,11 +125,21 @@ public final class CurrentGrants {
       return !closed && !suspended;
     }
 
+    /** Returns the actions that run if the grant's own thread closes this. */
+    public List<Runnable> cleanups() {
+      return cleanups;
+    }
+
     @Override
     public void close() {
       closed = true;
       try {
         bindings.remove(this);
+        if (thread.equals(Thread.currentThread())) {
+          for (Runnable cleanup : cleanups) {
+            cleanup.run();
+          }
+        }
       } catch (OutOfMemoryError e) {
         // The binding no longer counts, and the caller still has to release the grant.
       }

@@ -56,6 +56,11 @@ public final class DefaultClient implements HoldfastClient {
     return sessions;
   }
 
+  /** Returns the label that others see. */
+  public String label() {
+    return settings.label();
+  }
+
   @Override
   public DefaultGrant acquire(String name, LockOptions options) throws InterruptedException {
     return acquirer.acquire(new Want(name, options), waitOf(options, Clock.FOREVER));

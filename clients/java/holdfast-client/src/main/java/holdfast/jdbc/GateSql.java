@@ -39,7 +39,8 @@ final class GateSql {
 
   // The first columns of a TransactionInfo. They are computed after the function in FROM has run.
   private static final String INFO =
-      "{key}, pg_current_xact_id_if_assigned()::text, {server}, current_setting('role')";
+      "{key}, pg_current_xact_id_if_assigned()::text, {server}, current_setting('role'),"
+          + " current_setting('synchronous_standby_names') <> ''";
 
   // Unlike a call, this cannot fail the transaction. It returns null if there is no gate.
   private static final String HAS_FENCE =
@@ -215,7 +216,7 @@ final class GateSql {
     try (PreparedStatement query = prepare(connection, CARRY, token, interval(idleLimit));
         ResultSet row = query.executeQuery()) {
       row.next();
-      boolean checkQueued = row.getBoolean(6);
+      boolean checkQueued = row.getBoolean(7);
       if (!checkQueued) {
         queueCheck(connection, token);
       }

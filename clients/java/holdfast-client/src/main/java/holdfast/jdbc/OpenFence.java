@@ -26,6 +26,10 @@ abstract class OpenFence {
 
   abstract void beforeCommit();
 
+  void beforeCommitOfOneWrite() {
+    beforeCommit();
+  }
+
   void afterCommit() {}
 
   void confirmStandbys() {}

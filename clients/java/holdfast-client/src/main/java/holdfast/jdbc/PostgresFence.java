@@ -82,6 +82,16 @@ final class PostgresFence extends OpenFence {
   }
 
   @Override
+  void beforeCommitOfOneWrite() {
+    if (transaction.hasStandbys()) {
+      beforeCommit();
+      return;
+    }
+    entries.forEach(entry -> entry.grant().check());
+    committing = true;
+  }
+
+  @Override
   void afterCommit() {
     confirmStandbys();
     if (hasStatus("aborted")) {

@@ -3,6 +3,7 @@ package holdfast.jdbc;
 import holdfast.DeniedException;
 import holdfast.Grant;
 import holdfast.InvalidException;
+import holdfast.internal.PostgresDriver;
 import java.sql.Connection;
 import java.sql.SQLException;
 
@@ -17,7 +18,7 @@ final class PostgresJoin {
         connection,
         c -> {
           grant.check();
-          sql.join(c, grant.token(), trustProxy ? null : loginProcess(c));
+          sql.join(c, grant.token(), trustProxy ? null : PostgresDriver.loginProcess(c));
         });
   }
 
@@ -68,20 +69,6 @@ final class PostgresJoin {
     }
     if (SqlErrors.isDenied(error)) {
       throw new DeniedException("cannot use the PostgreSQL gate: " + summary, error);
-    }
-  }
-
-  /**
-   * Returns the process ID that the server, or a pooler, sent at login. This library does not
-   * depend on the driver, so it finds the driver's public interface by name.
-   */
-  private static String loginProcess(Connection connection) throws SQLException {
-    try {
-      ClassLoader loader = connection.unwrap(Connection.class).getClass().getClassLoader();
-      Class<?> driver = Class.forName("org.postgresql.PGConnection", false, loader);
-      return String.valueOf(driver.getMethod("getBackendPID").invoke(connection.unwrap(driver)));
-    } catch (ReflectiveOperationException e) {
-      throw new InvalidException("join needs PostgreSQL's JDBC driver to rule out a pooler", e);
     }
   }
 }

@@ -41,6 +41,14 @@ public final class TransactionFence implements AutoCloseable {
   }
 
   /**
+   * Replaces {@link #beforeCommit} if the work was one successful INSERT, UPDATE or DELETE, which
+   * cannot have ended the transaction. On PostgreSQL, this saves a query.
+   */
+  public void beforeCommitOfOneWrite() {
+    fence.beforeCommitOfOneWrite();
+  }
+
+  /**
    * Throws unless the transaction was committed, and has reached the synchronous standbys. Call it
    * after {@code commit} has returned normally, and before any other use of the connection.
    *

@@ -49,7 +49,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
   private final Function<String, ? extends List<? extends Gate>> gates;
   private final @Nullable Predicate<String> earlyTakeover;
   private final @Nullable LockProvider previous;
-  private final AtomicBoolean warned = new AtomicBoolean();
+  private final AtomicBoolean warned; // shared with copies
 
   /** Creates a provider that arms no gates. Its jobs are fenced only where they pass the token. */
   public HoldfastLockProvider(HoldfastClient client) {
@@ -63,7 +63,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider(
       HoldfastClient client, Function<String, ? extends List<? extends Gate>> gates) {
-    this(client, gates, false, null, null);
+    this(client, gates, false, null, null, new AtomicBoolean());
   }
 
   /**
@@ -74,7 +74,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider(
       HoldfastClient.Builder settings, Function<String, ? extends List<? extends Gate>> gates) {
-    this(settings.build(), gates, true, null, null);
+    this(settings.build(), gates, true, null, null, new AtomicBoolean());
   }
 
   private HoldfastLockProvider(
@@ -82,7 +82,9 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
       Function<String, ? extends List<? extends Gate>> gates,
       boolean ownsClient,
       @Nullable Predicate<String> earlyTakeover,
-      @Nullable LockProvider previous) {
+      @Nullable LockProvider previous,
+      AtomicBoolean warned) {
+    this.warned = warned;
     this.client = requireNonNull(client, "client");
     this.gates = requireNonNull(gates, "gates");
     this.ownsClient = ownsClient;
@@ -99,7 +101,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider withEarlyTakeover(Predicate<String> names) {
     return new HoldfastLockProvider(
-        client, gates, ownsClient, requireNonNull(names, "names"), previous);
+        client, gates, ownsClient, requireNonNull(names, "names"), previous, warned);
   }
 
   /**
@@ -108,7 +110,7 @@ public final class HoldfastLockProvider implements ExtensibleLockProvider, AutoC
    */
   public HoldfastLockProvider withPreviousProvider(LockProvider provider) {
     return new HoldfastLockProvider(
-        client, gates, ownsClient, earlyTakeover, requireNonNull(provider, "provider"));
+        client, gates, ownsClient, earlyTakeover, requireNonNull(provider, "provider"), warned);
   }
 
   /**

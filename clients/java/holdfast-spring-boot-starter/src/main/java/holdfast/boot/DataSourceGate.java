@@ -1,6 +1,7 @@
 package holdfast.boot;
 
 import static java.lang.System.Logger.Level.DEBUG;
+import static java.lang.System.Logger.Level.WARNING;
 
 import holdfast.Gate;
 import holdfast.Grant;
@@ -10,6 +11,7 @@ import holdfast.internal.Checks;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Dialect;
 import holdfast.internal.spring.Jpa;
+import holdfast.internal.spring.LossPolicy;
 import holdfast.internal.spring.MySqlDialect;
 import holdfast.internal.spring.PersistenceContexts;
 import holdfast.internal.spring.PostgresDialect;
@@ -23,6 +25,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
@@ -62,12 +65,22 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
         }
       };
 
-  DataSourceGate(HoldfastProperties.Databases settings, ListableBeanFactory beans) {
+  DataSourceGate(
+      HoldfastProperties.Databases settings,
+      Set<HoldfastProperties.Legacy> legacy,
+      ListableBeanFactory beans) {
     this.settings = settings;
     inMemory = beans.getBeanNamesForType(TestService.class, false, false).length > 0;
     boolean required = settings.mode() == HoldfastProperties.Mode.REQUIRED && !inMemory;
+    // Only ShedLock's jobs overrun. The client's own blocks report a loss when they end.
+    boolean overruns = !legacy.contains(HoldfastProperties.Legacy.OVERRUN);
+    var policy =
+        new LossPolicy(
+            grant -> overruns && grant.gates().contains(this),
+            legacy.contains(HoldfastProperties.Legacy.EXCEPTIONS));
     fencing =
-        new DataSourceFencing(binding -> isArmedBy(binding.grant()), this::dialects, required);
+        new DataSourceFencing(
+            binding -> isArmedBy(binding.grant()), this::dialects, required, policy);
     primary =
         SingletonSupplier.of(
             () ->
@@ -81,12 +94,38 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
   static List<Gate> forJobs(BeanFactory beans) {
     List<Gate> gates = new ArrayList<>();
     beans.getBeanProvider(FencedTransactions.class).forEach(own -> gates.add(own.jdbcGate()));
+    if (!gates.isEmpty()) {
+      System.getLogger("holdfast")
+          .log(
+              WARNING,
+              "FencedTransactions is deprecated with the starter, which fences more: remove that bean");
+    }
     beans.getBeanProvider(FencingPostProcessor.class).forEach(all -> gates.add(all.gate()));
     return gates;
   }
 
   DataSourceFencing fencing() {
     return fencing;
+  }
+
+  /** Describes and logs the gates that exist, but that the application may not use. */
+  List<String> findDeniedGates() {
+    if (!isEnabled() || inMemory) {
+      return List.of();
+    }
+    var sources = new ArrayList<>(fencing.unfencedSources());
+    primary.obtain().ifPresent(sources::add);
+    List<String> problems = new ArrayList<>();
+    for (DataSourceFencing.Source source : sources) {
+      try {
+        source.findDeniedGate().ifPresent(problems::add);
+      } catch (SQLException | RuntimeException e) {
+        // The database has its own health indicator, and a routing data source may need a tenant.
+        System.getLogger("holdfast").log(DEBUG, "could not check the rights to a gate", e);
+      }
+    }
+    problems.forEach(fencing::warn);
+    return problems.stream().distinct().toList();
   }
 
   boolean isEnabled() {
@@ -151,8 +190,6 @@ final class DataSourceGate implements Gate, TransactionExecutionListener {
     MySqlGate mySql = new MySqlGate(dataSource);
     return inMemory
         ? List.of(new UnguardedDialect(gate, settings.schema()), MySqlDialect.withoutTokens(mySql))
-        : List.of(
-            new PostgresDialect(grant -> gate, /* allowsCaughtErrors= */ true),
-            new MySqlDialect(mySql));
+        : List.of(new PostgresDialect(gate, settings.schema()), new MySqlDialect(mySql));
   }
 }

@@ -1,9 +1,11 @@
 package holdfast.boot;
 
 import holdfast.Gate;
+import java.util.Set;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -19,10 +21,16 @@ final class FencingConfiguration {
   static FencingPostProcessor holdfastFencingPostProcessor(
       Environment environment, ConfigurableListableBeanFactory beans) {
     // A post-processor must not depend on other beans, so it binds its own copy.
-    var settings =
-        Binder.get(environment)
-            .bindOrCreate("holdfast.fencing", HoldfastProperties.Databases.class);
-    return new FencingPostProcessor(new DataSourceGate(settings, beans), beans);
+    Binder binder = Binder.get(environment);
+    var settings = binder.bindOrCreate("holdfast.fencing", HoldfastProperties.Databases.class);
+    var legacy =
+        binder
+            .bind("holdfast.legacy", Bindable.setOf(HoldfastProperties.Legacy.class))
+            .orElseGet(Set::of);
+    return new FencingPostProcessor(
+        new DataSourceGate(settings, legacy, beans),
+        beans,
+        !legacy.contains(HoldfastProperties.Legacy.EXECUTORS));
   }
 
   @Bean

@@ -2,8 +2,6 @@ package holdfast.boot;
 
 import static java.util.Objects.requireNonNull;
 
-import holdfast.Grant;
-import holdfast.internal.CurrentGrants;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Grants;
 import java.lang.reflect.Modifier;
@@ -16,10 +14,12 @@ import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.jdbc.DataSourceUnwrapper;
 import org.springframework.core.Ordered;
 import org.springframework.core.task.TaskDecorator;
 import org.springframework.jdbc.datasource.SmartDataSource;
@@ -27,7 +27,9 @@ import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.util.ClassUtils;
 
-/** Wraps each data source and task decorator, and exempts Spring Batch's records from fencing. */
+/**
+ * Wraps each data source, and adapts the beans that run tasks, watch pools or record Batch jobs.
+ */
 final class FencingPostProcessor implements BeanPostProcessor, SmartInitializingSingleton, Ordered {
   private static final String JOB_REPOSITORY =
       "org.springframework.batch.core.repository.JobRepository";
@@ -38,15 +40,24 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
       Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
   private final Set<String> seen = ConcurrentHashMap.newKeySet();
   private final @Nullable Class<?> jobRepository;
+  private final @Nullable Class<?> poolMetadata;
+  private final @Nullable Class<?> hikari;
+  private final boolean decoratesExecutors;
 
-  FencingPostProcessor(DataSourceGate gate, ConfigurableListableBeanFactory beans) {
+  FencingPostProcessor(
+      DataSourceGate gate, ConfigurableListableBeanFactory beans, boolean decoratesExecutors) {
     this.gate = gate;
     this.beans = beans;
+    this.decoratesExecutors = decoratesExecutors;
     ClassLoader loader = beans.getBeanClassLoader();
-    jobRepository =
-        ClassUtils.isPresent(JOB_REPOSITORY, loader)
-            ? ClassUtils.resolveClassName(JOB_REPOSITORY, loader)
-            : null;
+    jobRepository = find(JOB_REPOSITORY, loader);
+    poolMetadata =
+        find("org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider", loader);
+    hikari = find("com.zaxxer.hikari.HikariDataSource", loader);
+  }
+
+  private static @Nullable Class<?> find(String name, @Nullable ClassLoader loader) {
+    return ClassUtils.isPresent(name, loader) ? ClassUtils.resolveClassName(name, loader) : null;
   }
 
   DataSourceGate gate() {
@@ -74,7 +85,14 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
       listeners.add(gate);
       manager.setTransactionExecutionListeners(listeners);
     } else if (jobRepository != null && jobRepository.isInstance(bean)) {
-      return unfenced(bean);
+      var steps = new BatchSteps(bean, jobRepository.getClassLoader());
+      gate.fencing().refusals().onLoss(steps::stopCurrent);
+      return proxy(bean, steps);
+    } else if (hikari != null && poolMetadata != null && poolMetadata.isInstance(bean)) {
+      return seeingPools(bean, hikari);
+    } else if (decoratesExecutors && !ExecutorBeans.decorate(bean)) {
+      gate.fencing()
+          .warn("cannot fence the tasks of the bean " + name + ": they cannot be decorated");
     }
     return bean;
   }
@@ -135,15 +153,20 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
         && beans.getMergedBeanDefinition(name).getResolvableType().toClass().isInterface();
   }
 
-  /** Batch can restart a job only if it could record the failure. */
-  private static Object unfenced(Object repository) {
-    MethodInterceptor exempt =
+  /** Boot's meters read a private field of Hikari's data source, which is not set in a proxy. */
+  private Object seeingPools(Object provider, Class<?> poolClass) {
+    return proxy(
+        provider,
         invocation -> {
-          try (Grant.Scope scope = CurrentGrants.suspendFencing()) {
-            return invocation.proceed();
+          Object[] arguments = invocation.getArguments();
+          if (arguments.length == 1
+              && arguments[0] instanceof DataSource dataSource
+              && DataSourceUnwrapper.unwrap(dataSource, poolClass) instanceof DataSource pool
+              && wrapped.contains(pool)) {
+            arguments[0] = AopProxyUtils.getSingletonTarget(pool);
           }
-        };
-    return proxy(repository, exempt);
+          return invocation.proceed();
+        });
   }
 
   private static Object inheriting(Object decorator) {

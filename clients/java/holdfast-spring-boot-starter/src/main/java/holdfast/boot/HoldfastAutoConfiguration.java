@@ -19,6 +19,7 @@ import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.core.Ordered;
+import org.springframework.core.env.Environment;
 
 /** Provides a client, a ShedLock provider and fencing, unless the application declares its own. */
 @AutoConfiguration
@@ -28,6 +29,7 @@ import org.springframework.core.Ordered;
 @Import({
   FencingConfiguration.class,
   ShedLockConfiguration.class,
+  HealthChecks.class,
   MonitoringConfiguration.Boot3Health.class,
   MonitoringConfiguration.Boot4Health.class,
   MonitoringConfiguration.Meters.class
@@ -50,13 +52,15 @@ public final class HoldfastAutoConfiguration {
   @Lazy(false) // a wrong setting must stop the start
   @ConditionalOnMissingBean
   HoldfastClient holdfastClient(
-      HoldfastProperties properties, ObjectProvider<TestService> services) {
+      HoldfastProperties properties,
+      ObjectProvider<TestService> services,
+      Environment environment) {
     if (!properties.enabled()) {
       throw new InvalidException("holdfast.enabled must be true or false");
     }
     TestService service = services.getIfAvailable();
     if (service == null) {
-      return properties.newClient();
+      return properties.newClient(environment.getProperty("spring.application.name", ""));
     }
     System.getLogger("holdfast").log(WARNING, "locks are in memory, and exclude no other process");
     return service.client();

@@ -3,11 +3,13 @@ package holdfast.boot;
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
 import holdfast.internal.Checks;
+import holdfast.internal.config.Settings;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
@@ -20,13 +22,15 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param server Addresses of the service, as host:port. The default is 127.0.0.1:7433.
  * @param ttl How long locks outlive the last contact with this process.
  * @param closeTimeout How long running work keeps its locks after the client has begun to close.
- * @param label Describes this process to operators. The default is its name and process ID.
+ * @param label Describes this process to operators. The default is the application's name and the
+ *     process ID.
  * @param ca File with the certificates that the service must be signed by. It turns TLS on.
  * @param cert File with the certificate of this client.
  * @param key File with the private key of this client.
  * @param authTokenFile File with a bearer token.
  * @param serviceDomain Fence domain that the service must have.
  * @param inMemory Whether to keep locks in memory, for tests. They then exclude no other process.
+ * @param legacy Behaviors of release 0.5.0 to keep.
  * @param fencing Settings for databases.
  * @param shedlock Settings for jobs.
  */
@@ -43,11 +47,23 @@ record HoldfastProperties(
     @Nullable String authTokenFile,
     @Nullable String serviceDomain,
     boolean inMemory,
+    @DefaultValue Set<Legacy> legacy,
     @DefaultValue Databases fencing,
     @DefaultValue Jobs shedlock) {
 
   private static final Pattern SETTING =
       Pattern.compile("HOLDFAST_([A-Z_]+)|^(ttl|closeTimeout|label|servers)\\b");
+
+  enum Legacy {
+    /** A job cannot write once its lock has expired, even without a successor. */
+    OVERRUN,
+    /** The application's own executors do not pass locks on. */
+    EXECUTORS,
+    /** A refusal is an exception that Spring considers worth a retry. */
+    EXCEPTIONS,
+    /** The health check waits for the service, and an outage is DOWN. */
+    HEALTH
+  }
 
   enum Mode {
     AUTO,
@@ -87,9 +103,38 @@ record HoldfastProperties(
    *     lockAtMostFor. An asterisk matches any text.
    * @param keepOldProvider Whether jobs take their locks from both Holdfast and the application's
    *     own LockProvider, during a rolling migration.
+   * @param prefix Text before each job's lock name, which keeps applications apart.
+   * @param previousPrefix A prefix whose locks jobs take too, while the prefix is being changed. It
+   *     may be empty.
+   * @param keepAlive Whether a running job keeps its lock beyond lockAtMostFor.
    */
-  record Jobs(@DefaultValue List<String> earlyTakeover, boolean keepOldProvider) {
+  record Jobs(
+      @DefaultValue List<String> earlyTakeover,
+      boolean keepOldProvider,
+      @DefaultValue("") String prefix,
+      @Nullable String previousPrefix,
+      boolean keepAlive) {
+    private static final int MAX_PREFIX_BYTES = 256;
+
+    private static void checkPrefix(String property, @Nullable String value) {
+      if (value == null || value.isEmpty()) {
+        return;
+      }
+      Checks.name(property, value, MAX_PREFIX_BYTES);
+      // Boot keeps such a placeholder as text, which other applications could then share.
+      if (value.contains("${")) {
+        throw new InvalidException(
+            property + " is " + Checks.quote(value) + ": its placeholder has no value");
+      }
+    }
+
     Jobs {
+      checkPrefix("holdfast.shedlock.prefix", prefix);
+      checkPrefix("holdfast.shedlock.previous-prefix", previousPrefix);
+      if (prefix.equals(previousPrefix)) {
+        throw new InvalidException(
+            "holdfast.shedlock.previous-prefix must differ from holdfast.shedlock.prefix");
+      }
       if (earlyTakeover.equals(List.of("true"))) {
         throw new InvalidException(
             "holdfast.shedlock.early-takeover is true: want lock names, or * for all");
@@ -98,7 +143,7 @@ record HoldfastProperties(
   }
 
   /** Builds the client. Its errors name properties instead of variables. */
-  HoldfastClient newClient() {
+  HoldfastClient newClient(String application) {
     Map<String, String> environment = new HashMap<>(System.getenv());
     override(environment, "HOLDFAST_CA", ca);
     override(environment, "HOLDFAST_CERT", cert);
@@ -112,6 +157,8 @@ record HoldfastProperties(
     }
     if (label != null) {
       builder.label(label);
+    } else if (!Settings.displayable(application).isBlank()) {
+      builder.label(Settings.displayable(application) + "[" + ProcessHandle.current().pid() + "]");
     }
     try {
       return builder.build();

@@ -2,19 +2,16 @@ package holdfast.boot;
 
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
-import holdfast.DeniedException;
 import holdfast.HoldfastClient;
-import holdfast.HoldfastException;
 import holdfast.internal.DefaultClient;
 import holdfast.internal.Statistics;
 import holdfast.internal.session.Sessions;
-import holdfast.internal.spring.DataSourceFencing;
+import holdfast.internal.spring.Refusals;
 import io.micrometer.core.instrument.FunctionCounter;
 import io.micrometer.core.instrument.FunctionTimer;
 import io.micrometer.core.instrument.Gauge;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.core.instrument.binder.MeterBinder;
-import java.util.Optional;
 import java.util.concurrent.atomic.LongAdder;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -39,11 +36,12 @@ final class MonitoringConfiguration {
     @Bean
     @ConditionalOnMissingBean(name = "holdfastHealthIndicator")
     org.springframework.boot.actuate.health.HealthIndicator holdfastHealthIndicator(
-        ObjectProvider<HoldfastClient> clients) {
+        HealthChecks checks) {
       return () -> {
-        var health = org.springframework.boot.actuate.health.Health.up();
-        clients.forEach(client -> check(client).ifPresent(health::down));
-        return health.build();
+        var report = checks.report();
+        return org.springframework.boot.actuate.health.Health.status(report.status())
+            .withDetails(report.details())
+            .build();
       };
     }
   }
@@ -54,11 +52,10 @@ final class MonitoringConfiguration {
   static final class Boot4Health {
     @Bean
     @ConditionalOnMissingBean(name = "holdfastHealthIndicator")
-    HealthIndicator holdfastHealthIndicator(ObjectProvider<HoldfastClient> clients) {
+    HealthIndicator holdfastHealthIndicator(HealthChecks checks) {
       return () -> {
-        var health = Health.up();
-        clients.forEach(client -> check(client).ifPresent(health::down));
-        return health.build();
+        var report = checks.report();
+        return Health.status(report.status()).withDetails(report.details()).build();
       };
     }
   }
@@ -89,8 +86,8 @@ final class MonitoringConfiguration {
             processor ->
                 FunctionCounter.builder(
                         "holdfast.gate.refusals",
-                        processor.gate().fencing(),
-                        DataSourceFencing::refusals)
+                        processor.gate().fencing().refusals(),
+                        Refusals::count)
                     .description("Statements and commits that were refused")
                     .register(registry));
       };
@@ -112,30 +109,6 @@ final class MonitoringConfiguration {
       FunctionCounter.builder("holdfast.locks.losses", statistics.losses, LongAdder::doubleValue)
           .description("Locks that were lost before their release")
           .register(registry);
-    }
-  }
-
-  /** Returns why the client could not take a lock now. */
-  private static Optional<Exception> check(HoldfastClient client) {
-    try {
-      requireQuorum(client);
-      return Optional.empty();
-    } catch (HoldfastException e) {
-      return Optional.of(e);
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-      return Optional.of(e);
-    }
-  }
-
-  private static void requireQuorum(HoldfastClient client) throws InterruptedException {
-    try {
-      client.inspect("holdfast/health"); // a read needs a quorum, and writes nothing
-    } catch (DeniedException e) {
-      if (!(client instanceof DefaultClient own)) {
-        throw e;
-      }
-      own.sessions().checkSession(); // the policy may hide that name from valid credentials
     }
   }
 }

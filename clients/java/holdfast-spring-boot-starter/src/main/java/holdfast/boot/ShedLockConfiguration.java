@@ -5,11 +5,16 @@ import static java.lang.System.Logger.Level.WARNING;
 import holdfast.Gate;
 import holdfast.HoldfastClient;
 import holdfast.InvalidException;
+import holdfast.internal.spring.DataSourceFencing;
 import holdfast.shedlock.HoldfastLockProvider;
 import java.util.List;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.support.KeepAliveLockProvider;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -17,7 +22,6 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.util.ClassUtils;
-import org.springframework.util.PatternMatchUtils;
 
 /** Provides ShedLock's locks, alone or together with the application's old provider. */
 @Configuration(proxyBeanMethods = false)
@@ -50,7 +54,7 @@ final class ShedLockConfiguration {
           return bean;
         }
         if (beans.getBean(HoldfastProperties.class).shedlock().keepOldProvider()) {
-          return provider(beans, old);
+          return takingBothLocks(beans, old);
         }
         System.getLogger("holdfast")
             .log(
@@ -63,17 +67,42 @@ final class ShedLockConfiguration {
     };
   }
 
-  private static ExtensibleLockProvider provider(BeanFactory beans, @Nullable LockProvider old) {
-    String[] early =
-        beans.getBean(HoldfastProperties.class).shedlock().earlyTakeover().toArray(String[]::new);
-    List<Gate> gates = HAS_JDBC ? DataSourceGate.forJobs(beans) : List.of();
-    // The starter cannot know which jobs also send mail, so none is taken over early by default.
-    var provider =
-        new HoldfastLockProvider(beans.getBean(HoldfastClient.class), name -> gates)
-            .withEarlyTakeover(name -> PatternMatchUtils.simpleMatch(early, name));
-    if (old != null) {
-      provider = provider.withPreviousProvider(HAS_JDBC ? new DetachedLockProvider(old) : old);
+  /** Returns a proxy that keeps the bean's class, by which the application may inject it. */
+  private static Object takingBothLocks(BeanFactory beans, LockProvider old) {
+    if (old instanceof KeepAliveLockProvider
+        && !beans.getBean(HoldfastProperties.class).shedlock().keepAlive()) {
+      System.getLogger("holdfast")
+          .log(
+              WARNING,
+              "set holdfast.shedlock.keep-alive=true before you remove the KeepAliveLockProvider");
     }
+    LockProvider alone = configuration -> JobLockProvider.lockOld(old, configuration);
+    LockProvider both = provider(beans, HAS_JDBC ? new DetachedLockProvider(alone) : alone);
+    MethodInterceptor advice =
+        invocation -> {
+          Object[] arguments = invocation.getArguments();
+          if (invocation.getMethod().getName().equals("lock")
+              && arguments.length == 1
+              && arguments[0] instanceof LockConfiguration configuration) {
+            return (JobLockProvider.isLocking() ? alone : both).lock(configuration);
+          }
+          return invocation.proceed();
+        };
+    ProxyFactory factory = new ProxyFactory(old);
+    factory.setProxyTargetClass(DataSourceFencing.canKeepClass(old));
+    factory.addInterface(ExtensibleLockProvider.class);
+    factory.addAdvice(advice);
+    return factory.getProxy();
+  }
+
+  private static ExtensibleLockProvider provider(BeanFactory beans, @Nullable LockProvider old) {
+    List<Gate> gates = HAS_JDBC ? DataSourceGate.forJobs(beans) : List.of();
+    var provider =
+        new JobLockProvider(
+            beans.getBean(HoldfastProperties.class).shedlock(),
+            beans.getBean(HoldfastClient.class),
+            gates,
+            old);
     return HAS_JDBC ? new TransactionalLockProvider(provider) : provider;
   }
 }

@@ -1,8 +1,8 @@
 package holdfast.boot;
 
 import holdfast.Grant;
-import holdfast.LockLostException;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
@@ -39,11 +39,13 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
       return provider.lock(configuration);
     }
 
+    List<Grant> before = Grant.allCurrent();
     return provider
         .lock(configuration)
         .map(
             lock -> {
-              KeptLock kept = new KeptLock(configuration, lock);
+              KeptLock kept =
+                  new KeptLock(configuration, lock, JobLockProvider.grantsSince(before));
               TransactionSynchronizationManager.registerSynchronization(kept);
               keptLocks.put(configuration.getName(), kept);
               return kept;
@@ -55,15 +57,15 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
     private final LockConfiguration configuration;
 
     private final Thread thread = Thread.currentThread();
-    private final Grant grant;
+    private final List<Grant> grants;
     private SimpleLock lock;
     private boolean jobEnded;
     private boolean transactionEnded;
 
-    KeptLock(LockConfiguration configuration, SimpleLock lock) {
+    KeptLock(LockConfiguration configuration, SimpleLock lock, List<Grant> grants) {
       this.configuration = configuration;
       this.lock = lock;
-      grant = Grant.current(configuration.getName());
+      this.grants = grants;
     }
 
     /** A transaction that calls a job twice must not be kept out by its own first call. */
@@ -93,12 +95,8 @@ final class TransactionalLockProvider implements ExtensibleLockProvider {
         lock.unlock();
         return;
       }
-      try {
-        // The job has ended in time, so its limit must not roll back a slower caller.
-        grant.expireAfter(configuration.getLockAtMostFor().plus(COMMIT_TIME));
-      } catch (LockLostException e) {
-        // The commit reports the loss.
-      }
+      // The job has ended in time, so its limit must not roll back a slower caller.
+      JobLockProvider.expireAfter(grants, configuration.getLockAtMostFor().plus(COMMIT_TIME));
     }
 
     @Override

@@ -13,6 +13,7 @@ import holdfast.internal.CurrentGrants;
 import holdfast.internal.spring.DataSourceFencing;
 import holdfast.internal.spring.Dialect;
 import holdfast.internal.spring.Jpa;
+import holdfast.internal.spring.LossPolicy;
 import holdfast.internal.spring.PersistenceContexts;
 import holdfast.internal.spring.ShutdownOrder;
 import holdfast.jdbc.JdbcGate;
@@ -59,6 +60,9 @@ import org.springframework.util.ClassUtils;
  *   return new FencedTransactions(new PostgresGate(dataSource));
  * }
  * }</pre>
+ *
+ * <p>With Spring Boot, this class is deprecated: use holdfast-spring-boot-starter, which also
+ * fences the work that this class misses.
  *
  * <p>As a bean, it adds itself to the transaction managers of the gate's data source. Otherwise,
  * pass it to the manager's {@code addListener}. It needs Spring 6.1 or later.
@@ -291,7 +295,8 @@ public final class FencedTransactions
   /** A statement at the start of a transaction would fix its route before the work selects one. */
   private void fenceConnections(LazyConnectionDataSourceProxy lazy) {
     var fencing =
-        new DataSourceFencing(this::isCarried, source -> List.of(dialect), /* required= */ false);
+        new DataSourceFencing(
+            this::isCarried, source -> List.of(dialect), /* required= */ false, LossPolicy.STRICT);
     lazy.setTargetDataSource(fencing.wrap(requireNonNull(lazy.getTargetDataSource())));
   }
 

@@ -30,6 +30,20 @@ public final class Fencing {
   }
 
   /**
+   * Stops a lock from fencing this thread, without unlocking it. Call it after taking a lock that
+   * is left to expire, such as a rate limit. A transaction that is already open stays fenced.
+   *
+   * @param lock the lock's name, with any prefix
+   * @return whether the lock was fencing this thread
+   */
+  public static boolean detach(String lock) {
+    var bindings =
+        CurrentGrants.fencing().stream().filter(each -> lock.equals(each.grant().name())).toList();
+    bindings.forEach(Grant.Scope::close);
+    return !bindings.isEmpty();
+  }
+
+  /**
    * Returns a decorator that runs each task under the grants of the thread that submits it, and
    * leaves no grant on the executor's thread. The job must wait for its tasks, because they cannot
    * begin a write after its lock is released.

@@ -134,7 +134,7 @@ public final class Runner {
       case "pause" -> pause();
       case "fail" -> throw new ApplicationException();
       case "savepoint" -> session.savepoint(stepsOf(step, gate));
-      case "carry" -> gate.carry(session.connection(), grantOf(step));
+      case "carry" -> session.carry(gate, grantOf(step));
       case "try" -> {
         try {
           stepsOf(step, gate).run(session);
@@ -202,6 +202,7 @@ public final class Runner {
           case "jdbc", "mysql-jdbc" -> new PlainJdbc(pool);
           case "jdbctemplate", "mysql-spring" -> new SpringJdbc(pool);
           case "jpa" -> new SpringJpa(pool);
+          case "starter" -> new Starter(pool, client);
           default -> throw new IllegalArgumentException("unknown row " + row);
         };
     return new Database(pool, library);

@@ -1,5 +1,7 @@
 package holdfast.ormtest;
 
+import holdfast.Grant;
+import holdfast.jdbc.JdbcGate;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -22,5 +24,10 @@ interface Session {
   @FunctionalInterface
   interface Steps {
     void run(Session session) throws SQLException;
+  }
+
+  /** Adds another token to the transaction. */
+  default void carry(JdbcGate gate, Grant grant) throws SQLException {
+    gate.carry(connection(), grant);
   }
 }

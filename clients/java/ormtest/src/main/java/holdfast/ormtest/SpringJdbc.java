@@ -1,5 +1,6 @@
 package holdfast.ormtest;
 
+import holdfast.Gate;
 import holdfast.Grant;
 import holdfast.HoldfastClient;
 import holdfast.LockOptions;
@@ -48,6 +49,10 @@ class SpringJdbc implements Library, Session {
       HoldfastClient client, Function<DataSource, JdbcGate> gates, String lock, Steps steps) {
     JdbcGate gate = gates.apply(pool);
     listen(gate);
+    lockInTransaction(client, gate, lock, steps);
+  }
+
+  final void lockInTransaction(HoldfastClient client, Gate gate, String lock, Steps steps) {
     transact(
         TransactionDefinition.PROPAGATION_REQUIRED,
         outer -> {
@@ -90,7 +95,7 @@ class SpringJdbc implements Library, Session {
     return fencing;
   }
 
-  private void transact(int propagation, Steps steps) {
+  final void transact(int propagation, Steps steps) {
     TransactionTemplate template = new TransactionTemplate(manager);
     template.setPropagationBehavior(propagation);
     template.executeWithoutResult(

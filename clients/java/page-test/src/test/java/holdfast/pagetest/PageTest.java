@@ -47,8 +47,8 @@ class PageTest {
 
   // This is slower, but later releases have optional dependencies that the examples lack.
   private static final String COMPILE_WITH_MAVEN =
-      "mvn -B -q -f clients/java -pl holdfast-spring,holdfast-shedlock -am compile;"
-          + " mkdir released; cp -R clients/java/holdfast-*/target/classes/holdfast released";
+      "mvn -B -q -f clients/java -pl holdfast-spring-boot-starter -am compile;"
+          + " mkdir released; cp -R clients/java/holdfast-*/target/classes/* released";
 
   private final Map<String, String> environment = new HashMap<>();
   private Path directory;
@@ -120,7 +120,14 @@ class PageTest {
         "git archive " + commit + " " + pages + " clients/java | tar -x -C \"$TREE\"");
     String releasedPage = shell(tree, "cat " + pages);
     writeExamples(releasedPage, tree);
-    shell(tree, commit.equals("377cdad") ? COMPILE_WITH_JAVAC : COMPILE_WITH_MAVEN);
+    boolean hasStarter = !commit.equals("377cdad");
+    if (hasStarter) {
+      Files.writeString(
+          tree.resolve("Examples.java"),
+          template("ReleasedNode.java.txt"),
+          StandardOpenOption.APPEND);
+    }
+    shell(tree, hasStarter ? COMPILE_WITH_MAVEN : COMPILE_WITH_JAVAC);
     shell(tree, JAVAC + " -d examples -cp \"released:$LIBRARIES:$TOOLS\" Examples.java");
     for (String classPath : List.of("examples:released:$LIBRARIES:$TOOLS", "examples:$LIBRARIES")) {
       try (TestServer server = TestServer.start();
@@ -130,6 +137,20 @@ class PageTest {
         runSpringExamples(tree, classPath, "example.SpringExamples");
         runPlainExamples(tree, classPath, database);
       }
+    }
+    if (hasStarter) {
+      runBesideANewNode(tree);
+    }
+  }
+
+  /** Both nodes run the released application, on the gate that the released starter installs. */
+  private void runBesideANewNode(Path tree) throws Exception {
+    try (TestServer server = TestServer.start();
+        TestDatabase database = TestDatabase.create()) {
+      use(server, database);
+      String nodes = "example.ReleasedNode \"examples:$WITH_STARTER\"";
+      java(tree, "examples:released:$LIBRARIES:$TOOLS", nodes);
+      assertEquals(List.of("new", "old"), database.takeAudit());
     }
   }
 
@@ -204,6 +225,11 @@ class PageTest {
         Files.createDirectories(sources).resolve("Examples.java"),
         template("Examples.java.txt")
             .replace("// CLASSES", classes)
+            .replace(
+                "/* FIRST */",
+                classes.contains("LockingConfiguration")
+                    ? "LockingConfiguration"
+                    : "SharedClientConfiguration")
             .replace("/* COMPONENTS */", components)
             .replace("// STATEMENTS", statements));
   }

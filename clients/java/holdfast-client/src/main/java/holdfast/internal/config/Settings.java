@@ -106,7 +106,7 @@ public record Settings(
   }
 
   /** Returns the main class or jar without the arguments, which may be secret, and the PID. */
-  private static String programName() {
+  public static String programName() {
     String program = System.getProperty("sun.java.command", "java").split(" ", 2)[0];
     return displayable(program.replaceFirst(".*[/\\\\]", ""))
         + "["
@@ -124,7 +124,8 @@ public record Settings(
     }
   }
 
-  private static String displayable(String text) {
+  /** Returns as much of a text as a label can show. */
+  public static String displayable(String text) {
     String ascii = text.replaceAll("[^ -~]", "");
     return ascii.substring(0, Math.min(ascii.length(), 200));
   }

@@ -40,6 +40,11 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     hold.addLossWaiter();
   }
 
+  /** Returns whether a revocation is known, even if another loss came first. */
+  public boolean isRevoked() {
+    return hold.revoked;
+  }
+
   @Override
   public String name() {
     return hold.want.name();

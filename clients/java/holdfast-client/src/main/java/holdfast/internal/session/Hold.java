@@ -33,6 +33,9 @@ final class Hold {
   /** Set before {@link #finished}, because a closing client may then start the release itself. */
   volatile boolean failed;
 
+  /** Whether a revocation is known, even if another loss came first. */
+  volatile boolean revoked;
+
   /** When the client gives the grant up by itself. */
   volatile long expiresAt = Clock.FOREVER;
 

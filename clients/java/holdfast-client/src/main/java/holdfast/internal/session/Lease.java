@@ -137,6 +137,9 @@ final class Lease {
 
   /** Ends one hold, and logs the loss. */
   void lose(Hold hold, Loss loss) {
+    if (loss.reason() == LossReason.REVOKED) {
+      hold.revoked = true;
+    }
     if (hold.ended.set(loss)) {
       report(hold, loss, 0);
     }

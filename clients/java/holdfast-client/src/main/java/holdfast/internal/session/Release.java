@@ -104,6 +104,9 @@ final class Release extends Retries.Step {
   }
 
   private void complete(Call.Reply reply) {
+    if (lost && reply.message().flag("ended")) {
+      hold.revoked = true;
+    }
     Loss found = lost ? Loss.RELEASED : lossFoundBy(reply);
     if (!found.isRelease() && (wasAlive || carriesOutcome)) {
       session.lease.report(hold, found, 0);

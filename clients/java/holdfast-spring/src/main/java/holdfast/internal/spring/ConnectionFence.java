@@ -2,14 +2,11 @@ package holdfast.internal.spring;
 
 import holdfast.Grant;
 import holdfast.HoldfastException;
-import holdfast.LockLostException;
-import holdfast.LossReason;
-import holdfast.OutcomeUnknownException;
+import holdfast.RefusedException;
 import holdfast.internal.CurrentGrants.Binding;
 import holdfast.internal.SelfFencing;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.SQLTransactionRollbackException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -25,8 +22,6 @@ import org.jspecify.annotations.Nullable;
  * it would be without it. Its refusals are {@link SQLException}s, after which frameworks clean up.
  */
 final class ConnectionFence implements SelfFencing {
-  private static final String INTERRUPTED = "70100";
-  private static final int PING_SECONDS = 10;
 
   private final Connection connection;
   private final DataSourceFencing.Source source;
@@ -34,11 +29,13 @@ final class ConnectionFence implements SelfFencing {
   private @Nullable Boolean readOnly;
   private boolean stopped;
   private boolean inspected;
-  private boolean ownTransactions;
+  private boolean supported;
+  private final SessionFence session;
 
   // The state of the current transaction. The map says whether the database checks each grant.
-  private final Map<Grant, Boolean> joined = new HashMap<>();
+  private final Map<Grant, Boolean> carried = new HashMap<>();
   private boolean begun;
+  private boolean onlySettings;
   private boolean opaque;
   private Dialect.@Nullable Transaction transaction;
   private @Nullable HoldfastException failure;
@@ -46,28 +43,38 @@ final class ConnectionFence implements SelfFencing {
   ConnectionFence(Connection connection, DataSourceFencing.Source source) {
     this.connection = connection;
     this.source = source;
+    session = new SessionFence(connection, source);
   }
 
   @Override
   public void stopFencing() throws SQLException {
-    stopped = joined.isEmpty();
+    stopped = carried.isEmpty();
     if (connection.isWrapperFor(SelfFencing.class)) {
       connection.unwrap(SelfFencing.class).stopFencing();
     }
   }
 
-  @Nullable Object execute(Statement statement, String sql, boolean repeatable, JdbcCall call)
-      throws SQLException {
-    if (isIdle()) {
+  @Nullable Object execute(Statement statement, String sql, JdbcCall call) throws SQLException {
+    session.resume();
+    if (isIdle() && !session.hasLockedTables()) {
       begun = true;
+      onlySettings = false;
       return call.run();
     }
-    StatementKind kind = dialect().kindOf(sql);
-    if (kind == StatementKind.IMPLICIT_COMMIT || kind == StatementKind.LOCK_TABLES) {
-      return executeAfterCommit(statement, kind, call);
-    }
+    StatementKind kind = kindOf(sql);
     try {
-      return executeAs(kind, statement, repeatable, call);
+      if (session.hasLockedTables()) {
+        return session.execute(kind, call);
+      }
+      JdbcCall marked =
+          kind == StatementKind.WRITE || kind == StatementKind.BEGIN ? asOpaque(call) : call;
+      return connection.getAutoCommit()
+          ? executeAlone(statement, kind, sql, marked)
+          : executeAs(kind, sql, marked);
+
+    } catch (HoldfastException e) {
+      throw source.refusal(e);
+
     } finally {
       if (kind == StatementKind.SESSION_SETTING) {
         readOnly = null;
@@ -75,35 +82,89 @@ final class ConnectionFence implements SelfFencing {
     }
   }
 
-  private @Nullable Object executeAs(
-      StatementKind kind, Statement statement, boolean repeatable, JdbcCall sent)
+  private @Nullable Object executeAs(StatementKind kind, String sql, JdbcCall call)
       throws SQLException {
-    JdbcCall call =
-        kind == StatementKind.WRITE || kind == StatementKind.BEGIN ? asOpaque(sent) : sent;
-    if (connection.getAutoCommit()) {
-      try {
-        return executeAlone(statement, kind, repeatable, call);
-      } catch (HoldfastException e) {
-        throw refusal(e);
-      }
-    }
     return switch (kind) {
       case COMMIT -> {
         commit(this::sendCommit);
         yield call.run(); // only for its result
       }
       case ROLLBACK -> rollback(call);
-      default -> executeInTransaction(kind != StatementKind.TRANSACTION_SETTING, call);
+      case IMPLICIT_COMMIT, LOCK_TABLES -> {
+        commit(this::sendCommit); // which the server would do unchecked
+        session.joinOrReport(armAll(kind));
+        yield session.execute(kind, call);
+      }
+      case ENDS_TRANSACTION, LEAVES_TRANSACTION -> executeScript(kind, call);
+      case ROLE_SETTING ->
+          executeInTransaction(
+              /* carries= */ false,
+              () -> {
+                transaction().saveRole();
+                return call.run();
+              });
+      default -> {
+        if (!begun && kind == StatementKind.WRITE && dialect().mayCommitUnseen(sql)) {
+          session.join(armAll(kind));
+        }
+        // Carrying is a query, after which the isolation level is fixed.
+        yield executeInTransaction(!kind.isSetting(), call);
+      }
     };
   }
 
-  /** Runs a call that is no statement, but may begin the transaction. */
+  /**
+   * Runs statements that end the JDBC transaction. The database checks that commit as any other.
+   */
+  private @Nullable Object executeScript(StatementKind kind, JdbcCall call) throws SQLException {
+    if (kind == StatementKind.LEAVES_TRANSACTION && !begun) {
+      session.join(armAll(kind));
+    }
+    Object result =
+        executeInTransaction(
+            /* carries= */ true,
+            () -> {
+              for (Binding binding : notCarried()) {
+                carry(binding);
+              }
+              if (kind == StatementKind.LEAVES_TRANSACTION) {
+                reportUnlessJoined("a job's script continues after its COMMIT or ROLLBACK");
+              }
+              return call.run();
+            });
+    forgetTransaction();
+    begun = dialect().isInTransaction(connection);
+    return result;
+  }
+
+  /** Runs a call that is no statement, but may begin the transaction or lead to writes. */
   @Nullable Object use(JdbcCall call) throws SQLException {
-    if (isIdle() || connection.getAutoCommit()) {
+    if (isIdle() || session.hasLockedTables()) {
       begun = true;
       return asOpaque(call).run();
     }
-    return executeInTransaction(/* carries= */ true, asOpaque(call));
+    if (!connection.getAutoCommit()) {
+      return executeInTransaction(/* carries= */ true, asOpaque(call));
+    }
+    try {
+      session.resume();
+      session.joinOrWarn(armAll(StatementKind.WRITE));
+    } catch (HoldfastException e) {
+      throw source.refusal(e);
+    }
+    return call.run();
+  }
+
+  /** Runs a call, and replaces the error of a lost connection with the reason for that loss. */
+  @Nullable Object explaining(JdbcCall call) throws SQLException {
+    try {
+      return call.run();
+    } catch (SQLException e) {
+      if (transaction == null || e.getCause() instanceof HoldfastException || !session.isLost(e)) {
+        throw session.explain(e);
+      }
+      throw failure == null ? explain(e) : source.refusal(failure);
+    }
   }
 
   @Nullable Object setReadOnly(JdbcCall call) throws SQLException {
@@ -113,7 +174,10 @@ final class ConnectionFence implements SelfFencing {
 
   @Nullable Object commit(JdbcCall call) throws SQLException {
     try {
-      return !begun || isIdle() || connection.getAutoCommit() ? call.run() : commitFenced(call);
+      boolean unchecked = !begun || session.hasLockedTables() || isIdle();
+      return unchecked || (failure == null && connection.getAutoCommit())
+          ? call.run()
+          : commitFenced(call, /* oneWrite= */ false);
     } finally {
       forgetTransaction();
     }
@@ -144,11 +208,11 @@ final class ConnectionFence implements SelfFencing {
 
   @Nullable Object close(JdbcCall call) throws SQLException {
     forgetTransaction();
-    return call.run();
+    return session.close(call);
   }
 
   private boolean isIdle() throws SQLException {
-    if (stopped || (joined.isEmpty() && failure == null && source.bindings().isEmpty())) {
+    if (stopped || (carried.isEmpty() && failure == null && source.bindings().isEmpty())) {
       return true;
     }
     if (!inspected) {
@@ -162,8 +226,14 @@ final class ConnectionFence implements SelfFencing {
   private Dialect dialect() throws SQLException {
     if (dialect == null) {
       dialect = source.dialect(connection);
+      supported = dialect.supports(connection.getMetaData().getDatabaseProductName());
     }
     return dialect;
+  }
+
+  private StatementKind kindOf(String sql) throws SQLException {
+    Dialect known = dialect();
+    return supported ? known.kindOf(sql) : StatementKind.of(sql);
   }
 
   /** The answer is kept, because it takes a query on MySQL. */
@@ -189,75 +259,61 @@ final class ConnectionFence implements SelfFencing {
     };
   }
 
-  /**
-   * Runs a statement such as MySQL's TRUNCATE, which commits first and has no transaction itself. A
-   * fenced commit takes the place of that one, so a holder that is already stale stops here.
-   */
-  private @Nullable Object executeAfterCommit(
-      Statement statement, StatementKind kind, JdbcCall call) throws SQLException {
-    JdbcCall report =
-        () -> {
-          source.reportUnfenced(connection, "a job runs DDL, TRUNCATE or LOCK TABLES");
-          return null;
-        };
-    executeAs(StatementKind.ROW_WRITE, statement, /* repeatable= */ false, report);
-    if (!connection.getAutoCommit()) {
-      commit(this::sendCommit);
-    }
-    Object result = call.run();
-    stopped = kind == StatementKind.LOCK_TABLES;
-    return result;
-  }
-
-  /** Gives a statement in autocommit mode a transaction of its own, if it can run in one. */
-  private @Nullable Object executeAlone(
-      Statement statement, StatementKind kind, boolean repeatable, JdbcCall call)
-      throws SQLException {
-    if (kind == StatementKind.SESSION_SETTING || kind == StatementKind.ROLLBACK) {
-      return call.run();
-    }
-    boolean gated = false;
+  /** Arms outside a JDBC transaction, and returns the grants that the database must check. */
+  private List<Binding> armAll(StatementKind kind) throws SQLException {
+    List<Binding> gated = new ArrayList<>();
     for (Binding binding : source.bindings()) {
-      boolean armed = arm(binding.grant(), ownTransactions);
-      gated |= armed;
+      boolean armed = arm(binding.grant(), session.isInSqlTransaction());
       if (kind != StatementKind.QUERY) {
-        check(binding.grant(), armed);
+        source.policy().check(binding.grant(), armed);
+      }
+      if (armed && !isReadOnly()) {
+        gated.add(binding);
       }
     }
-    if (gated && kind == StatementKind.BEGIN) {
-      source.reportUnfenced(
-          connection, "a job sends BEGIN in autocommit mode: use a JDBC transaction");
-      ownTransactions = true;
+    return gated;
+  }
+
+  /**
+   * Gives a statement in autocommit mode a transaction of its own, which also works behind a pooler
+   * and in guarded tables. If it cannot run in one, the connection joins the tokens.
+   */
+  private @Nullable Object executeAlone(
+      Statement statement, StatementKind kind, String sql, JdbcCall call) throws SQLException {
+    if (session.isInSqlTransaction()) {
+      return session.execute(kind, call);
     }
-    if (!gated || ownTransactions || kind == StatementKind.COMMIT || isReadOnly()) {
+    if (kind.isSetting() || kind == StatementKind.ROLLBACK) {
       return call.run();
+    }
+    List<Binding> gated = armAll(kind);
+    if (gated.isEmpty() || kind == StatementKind.COMMIT) {
+      return call.run();
+    }
+    if (dialect().needsAutoCommit(connection, kind, sql)) {
+      session.joinOrReport(gated);
+      return session.execute(kind, call);
     }
     if (kind == StatementKind.QUERY) {
       Optional<Object> rows = dialect().tryRead(connection, statement, call);
       if (rows.isPresent()) {
         return rows.get();
       }
+    } else if (kind == StatementKind.WRITE && dialect().mayCommitUnseen(sql)) {
+      session.join(gated);
     }
-    try {
-      return executeAndCommit(statement, kind != StatementKind.QUERY, call);
-    } catch (SQLException e) {
-      if (!repeatable || !dialect().needsAutoCommit(e)) {
-        throw e;
-      }
-      source.reportUnfenced(connection, "a job's statement cannot run inside a transaction");
-      return call.run();
-    }
+    return executeAndCommit(statement, kind, call);
   }
 
-  private @Nullable Object executeAndCommit(Statement statement, boolean carries, JdbcCall call)
+  private @Nullable Object executeAndCommit(Statement statement, StatementKind kind, JdbcCall call)
       throws SQLException {
     int fetchSize = statement.getFetchSize();
     statement.setFetchSize(0); // a cursor would not survive the commit
     forgetTransaction();
     connection.setAutoCommit(false);
     try {
-      Object result = executeKeepingPartialWork(carries, call);
-      commitFenced(this::sendCommit);
+      Object result = executeKeepingPartialWork(kind != StatementKind.QUERY, call);
+      commitFenced(this::sendCommit, kind == StatementKind.ROW_WRITE);
       return result;
     } catch (Throwable t) {
       rollBackAfter(t);
@@ -280,7 +336,7 @@ final class ConnectionFence implements SelfFencing {
           && transaction != null
           && transaction.keepsPartialWork()
           && !connection.isClosed()) {
-        commitFenced(this::sendCommit);
+        commitFenced(this::sendCommit, /* oneWrite= */ false);
       }
       throw e;
     }
@@ -289,66 +345,72 @@ final class ConnectionFence implements SelfFencing {
   private @Nullable Object executeInTransaction(boolean carries, JdbcCall call)
       throws SQLException {
     try {
-      checkJoined();
+      checkCarried();
       List<Binding> armed = new ArrayList<>();
-      for (Binding binding : notJoined()) {
+      for (Binding binding : notCarried()) {
         if (arm(binding.grant(), begun)) {
           armed.add(binding);
         }
       }
-      // Carrying begins the transaction, so it follows all arming. Other grants join at the commit.
+      // Carrying begins the transaction, so it follows all arming. Others follow at the commit.
       for (Binding binding : armed) {
         if (carries && binding.role() != Grants.INHERITED && !isReadOnly()) {
-          join(binding);
+          carry(binding);
         }
       }
       return call.run();
     } catch (HoldfastException e) {
       failure = e; // the application may catch it, and must not commit the rest
-      throw refusal(e);
+      throw source.refusal(e);
     } catch (SQLException e) {
       if (transaction != null) {
         transaction.noteError(e);
       }
-      // MySQL's drivers do not yet know that a killed statement's connection is gone.
-      boolean killed = INTERRUPTED.equals(e.getSQLState()) && !connection.isValid(PING_SECONDS);
-      throw killed || connection.isClosed() ? explain(e) : e;
+      // A guard refuses a stale token before the commit.
+      boolean stale =
+          RefusedException.find(e).filter(found -> found.kind().equals("stale")).isPresent();
+      throw stale || session.isLost(e) ? explain(e) : e;
     } finally {
+      onlySettings = !carries && (onlySettings || !begun);
       begun = true;
     }
   }
 
-  private @Nullable Object commitFenced(JdbcCall call) throws SQLException {
+  private @Nullable Object commitFenced(JdbcCall call, boolean oneWrite) throws SQLException {
     try {
-      checkJoined();
-      for (Binding binding : notJoined()) {
+      checkCarried();
+      for (Binding binding : notCarried()) {
         boolean armed = arm(binding.grant(), /* inTransaction= */ true);
         if (armed
             ? dialect().hasWritten(connection)
             : !binding.grant().isHeld() && !connection.isReadOnly()) {
-          join(binding);
+          carry(binding);
         }
       }
       Dialect.Transaction fenced = transaction;
       if (fenced == null) {
         return call.run();
       }
-      fenced.seal();
+      if (oneWrite) {
+        fenced.sealOneWrite();
+      } else {
+        fenced.seal();
+      }
       Object result = call.run();
       fenced.confirm();
       return result;
     } catch (HoldfastException | SQLException e) {
       // Spring may not roll back after a failed commit, and restoring autocommit would commit.
       rollBackAfter(e);
-      throw e instanceof SQLException sql ? explain(sql) : refusal((HoldfastException) e);
+      throw e instanceof SQLException sql ? explain(sql) : source.refusal((HoldfastException) e);
     }
   }
 
-  private List<Binding> notJoined() {
-    return source.bindings().stream().filter(each -> !joined.containsKey(each.grant())).toList();
+  private List<Binding> notCarried() {
+    return source.bindings().stream().filter(each -> !carried.containsKey(each.grant())).toList();
   }
 
-  private void join(Binding binding) throws SQLException {
+  private void carry(Binding binding) throws SQLException {
     Grant grant = binding.grant();
     if (Grants.isReleased(grant)) {
       if (binding.role() != Grants.INHERITED && binding.isFencing()) {
@@ -357,49 +419,46 @@ final class ConnectionFence implements SelfFencing {
       return;
     }
     boolean armed = arm(grant, /* inTransaction= */ true);
-    check(grant, armed);
-    if (armed && begun && dialect().predates(connection, grant)) {
+    source.policy().check(grant, armed);
+    if (armed && begun && !onlySettings && dialect().predates(connection, grant)) {
       source.reportUnfenced(connection, DataSourceFencing.beganEarly(grant));
       armed = false;
     }
     if (armed) {
-      if (transaction == null) {
-        transaction = dialect().begin(connection, source::reportUnfencedPart);
-        if (opaque) {
-          transaction.noteOpaqueWork();
-        }
-      }
-      transaction.carry(Grants.ignoringRelease(grant));
+      transaction().carry(source.policy().view(grant));
     }
-    joined.put(grant, armed);
+    carried.put(grant, armed);
   }
 
-  private void checkJoined() {
+  private Dialect.Transaction transaction() throws SQLException {
+    if (transaction == null) {
+      transaction = dialect().begin(connection, this::reportUnlessJoined);
+      if (opaque) {
+        transaction.noteOpaqueWork();
+      }
+    }
+    return transaction;
+  }
+
+  private void reportUnlessJoined(String reason) {
+    carried.forEach(
+        (grant, armed) -> {
+          if (armed && !session.covers(grant)) {
+            source.reportUnfencedPart(reason);
+          }
+        });
+  }
+
+  private void checkCarried() {
     if (failure != null) {
       throw failure;
     }
-    joined.forEach(ConnectionFence::check);
-  }
-
-  /** In a database without a gate, a job that merely overruns commits as it does under ShedLock. */
-  private static void check(Grant grant, boolean armed) {
-    Optional<LockLostException> loss = Grants.loss(grant);
-    if (loss.isPresent() && (armed || loss.get().reason() != LossReason.MAX_HOLD)) {
-      throw loss.get();
-    }
+    carried.forEach(source.policy()::check);
   }
 
   private SQLException explain(SQLException error) {
     failure = transaction == null ? null : transaction.explain(error).orElse(null);
-    return failure == null ? error : refusal(failure);
-  }
-
-  private SQLException refusal(HoldfastException cause) {
-    if (cause instanceof OutcomeUnknownException) {
-      return new SQLException(cause.getMessage(), "08007", cause);
-    }
-    source.countRefusal();
-    return new SQLTransactionRollbackException(cause.getMessage(), "40000", cause);
+    return failure == null ? error : source.refusal(failure);
   }
 
   private @Nullable Object sendCommit() throws SQLException {
@@ -425,6 +484,6 @@ final class ConnectionFence implements SelfFencing {
     failure = null;
     begun = false;
     opaque = false;
-    joined.clear();
+    carried.clear();
   }
 }

@@ -10,6 +10,8 @@ import java.sql.DatabaseMetaData;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Set;
 import org.jspecify.annotations.Nullable;
 
@@ -31,20 +33,27 @@ final class ConnectionProxy implements InvocationHandler {
     return Proxies.of(Connection.class, target, new ConnectionProxy(target, fence));
   }
 
+  static Connection targetOf(Connection connection) {
+    return Proxies.handlerOf(connection) instanceof ConnectionProxy own
+        ? targetOf(own.target)
+        : connection;
+  }
+
   @Override
   public @Nullable Object invoke(Object proxy, Method method, Object[] arguments)
       throws SQLException {
     JdbcCall call = () -> Proxies.forward(target, method, arguments);
     return switch (method.getName()) {
-      case "createStatement" -> wrapStatement(proxy, call.run(), "");
+      case "createStatement" -> wrapStatement(proxy, fence.explaining(call), "");
       case "prepareStatement", "prepareCall" ->
-          wrapStatement(proxy, call.run(), (String) arguments[0]);
+          wrapStatement(proxy, fence.explaining(call), (String) arguments[0]);
       case "getMetaData" -> wrapMetaData(proxy, target.getMetaData());
       case "commit" -> fence.commit(call);
-      case "rollback" -> arguments.length == 0 ? fence.rollback(call) : call.run();
+      case "rollback" -> arguments.length == 0 ? fence.rollback(call) : fence.explaining(call);
+      case "releaseSavepoint" -> fence.explaining(call);
       case "setAutoCommit" -> fence.setAutoCommit((Boolean) arguments[0], call);
       case "setReadOnly" -> fence.setReadOnly(call);
-      case "setSavepoint" -> fence.use(call);
+      case "setSavepoint", "getCopyAPI" -> fence.explaining(() -> fence.use(call));
       case "close" -> fence.close(call);
       case "isWrapperFor" ->
           arguments[0] == SelfFencing.class || target.isWrapperFor((Class<?>) arguments[0]);
@@ -81,28 +90,42 @@ final class ConnectionProxy implements InvocationHandler {
         (proxy, method, arguments) -> {
           JdbcCall call = () -> Proxies.forward(rows, method, arguments);
           return ROW_WRITES.contains(method.getName())
-              ? fence.execute(statement, "", /* repeatable= */ false, call)
+              ? fence.execute(statement, "", call)
               : call.run();
         });
   }
 
   private Statement wrapStatement(Object connection, @Nullable Object created, String prepared) {
     Statement statement = (Statement) requireNonNull(created);
+    List<String> batch = new ArrayList<>();
     return Proxies.of(
         Statement.class,
         statement,
         (proxy, method, arguments) -> {
           String name = method.getName();
+          if (name.equals("addBatch") && arguments.length == 1) {
+            batch.add((String) arguments[0]);
+          } else if (name.equals("clearBatch")) {
+            batch.clear();
+          }
           if (!name.startsWith("execute")) {
             return name.equals("getConnection")
                 ? connection
                 : wrapIfUpdatable(statement, Proxies.forward(statement, method, arguments));
           }
           String sql =
-              arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
-          boolean repeatable = !name.endsWith("Batch"); // a failed batch is emptied
+              name.endsWith("Batch") && !batch.isEmpty()
+                  ? take(batch)
+                  : arguments.length > 0 && arguments[0] instanceof String text ? text : prepared;
           JdbcCall call = () -> Proxies.forward(statement, method, arguments);
-          return wrapIfUpdatable(statement, fence.execute(statement, sql, repeatable, call));
+          return wrapIfUpdatable(
+              statement, fence.explaining(() -> fence.execute(statement, sql, call)));
         });
+  }
+
+  private static String take(List<String> batch) {
+    String script = String.join("\n;", batch);
+    batch.clear();
+    return script;
   }
 }

@@ -3,15 +3,19 @@ package holdfast.internal.spring;
 import static java.lang.System.Logger.Level.WARNING;
 
 import holdfast.Grant;
+import holdfast.HoldfastException;
 import holdfast.InvalidException;
+import holdfast.RefusedException;
 import holdfast.internal.Checks;
 import holdfast.internal.CurrentGrants;
 import holdfast.internal.CurrentGrants.Binding;
+import holdfast.internal.SelfFencing;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -19,12 +23,12 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.atomic.LongAdder;
 import java.util.function.Function;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
+import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.util.ClassUtils;
 
@@ -36,7 +40,12 @@ public final class DataSourceFencing {
   private final Function<DataSource, List<Dialect>> dialects;
   private final boolean required;
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
-  private final LongAdder refusals = new LongAdder();
+  private final LossPolicy policy;
+  private final Refusals refusals;
+  private final Set<Source> unfencedSources = ConcurrentHashMap.newKeySet();
+
+  // By the driver's connection: those that went back to their pool between BEGIN and COMMIT.
+  private final Map<Connection, JoinedSession> unfinished = new ConcurrentHashMap<>();
 
   // For each grant, the databases that it has used, and whether each is armed.
   private final Map<Grant, Map<Database, Boolean>> visited =
@@ -52,7 +61,12 @@ public final class DataSourceFencing {
    * @param required whether work that cannot be fenced fails, instead of logging a warning
    */
   public DataSourceFencing(
-      Predicate<Binding> applies, Function<DataSource, List<Dialect>> dialects, boolean required) {
+      Predicate<Binding> applies,
+      Function<DataSource, List<Dialect>> dialects,
+      boolean required,
+      LossPolicy policy) {
+    this.policy = policy;
+    refusals = new Refusals(policy.retryable());
     this.applies = applies;
     this.dialects = dialects;
     this.required = required;
@@ -63,6 +77,13 @@ public final class DataSourceFencing {
     Source source = source(target);
     MethodInterceptor fence =
         invocation -> {
+          // A pool recognizes only its own connections, as in Hikari's evictConnection.
+          Object[] arguments = invocation.getArguments();
+          for (int i = 0; i < arguments.length; i++) {
+            if (arguments[i] instanceof Connection connection) {
+              arguments[i] = ConnectionProxy.targetOf(connection);
+            }
+          }
           Object result = invocation.proceed();
           return result instanceof Connection connection
                   && invocation.getMethod().getReturnType() == Connection.class
@@ -100,17 +121,36 @@ public final class DataSourceFencing {
     if (all.isEmpty()) {
       return all;
     }
+    List<Binding> own = new ArrayList<>();
+    List<Binding> inherited = new ArrayList<>();
+    for (Binding binding : all) {
+      if (!applies.test(binding)) {
+        continue;
+      }
+      if (binding.role() != Grants.INHERITED) {
+        // A thread that has left a lock to expire may take it again.
+        own.removeIf(
+            earlier ->
+                earlier.grant().name().equals(binding.grant().name())
+                    && !earlier.grant().isHeld()
+                    && policy.mayOverrun().test(earlier.grant()));
+        own.add(binding);
+      } else if (!Grants.isReleased(binding.grant())) {
+        inherited.add(binding);
+      }
+    }
     // A task that has a lock of its own does not depend on the job that started it.
-    List<Binding> own =
-        all.stream().filter(applies).filter(each -> each.role() != Grants.INHERITED).toList();
-    return own.isEmpty()
-        ? all.stream().filter(applies).filter(each -> !Grants.isReleased(each.grant())).toList()
-        : own;
+    return own.isEmpty() ? inherited : own;
   }
 
-  /** Returns how many statements and commits have been refused. */
-  public long refusals() {
-    return refusals.sum();
+  /** Returns the record of refused work. */
+  public Refusals refusals() {
+    return refusals;
+  }
+
+  /** Returns the data sources in which a job could not arm a gate. */
+  public Set<Source> unfencedSources() {
+    return Set.copyOf(unfencedSources);
   }
 
   /** Logs once that something is not fenced, or throws if fencing is required. */
@@ -119,6 +159,11 @@ public final class DataSourceFencing {
     if (required) {
       throw new InvalidException(message);
     }
+    warn(message);
+  }
+
+  /** Logs a warning once. */
+  public void warn(String message) {
     if (warnings.size() < MAX_WARNINGS && warnings.add(message)) {
       System.getLogger("holdfast").log(WARNING, message);
     }
@@ -154,6 +199,69 @@ public final class DataSourceFencing {
       }
     }
 
+    /** Describes a gate in the current database that the application may not use. */
+    public Optional<String> findDeniedGate() throws SQLException {
+      try (Connection connection = dataSource.getConnection()) {
+        Optional<Dialect> dialect = supported(connection);
+        if (dialect.isEmpty()) {
+          return Optional.empty();
+        }
+        String problem =
+            "cannot fence database "
+                + connection.getCatalog()
+                + ": "
+                + connection.getMetaData().getUserName()
+                + " may not use its gate: grant ";
+        return dialect.get().missingRights(connection).map(problem::concat);
+      }
+    }
+
+    /** Asks on another connection whether a successor explains the loss of a joined one. */
+    Optional<RefusedException> findSuccessor(List<Grant> grants) {
+      try (Grant.Scope scope = CurrentGrants.suspendFencing();
+          Connection other = dataSource.getConnection()) {
+        probe(other, grants);
+        return Optional.empty();
+      } catch (SQLException | HoldfastException e) {
+        return RefusedException.find(e).filter(refusal -> refusal.kind().equals("stale"));
+      }
+    }
+
+    /** Has the database check the tokens, on a connection that is outside a transaction. */
+    void probe(Connection connection, List<Grant> grants) throws SQLException {
+      boolean autoCommit = connection.getAutoCommit();
+      connection.setAutoCommit(false);
+      Dialect.Transaction transaction =
+          dialect(connection).begin(connection, this::reportUnfencedPart);
+      try {
+        for (Grant grant : grants) {
+          transaction.carry(policy.view(grant));
+        }
+      } finally {
+        transaction.close();
+        if (!connection.isClosed()) {
+          connection.rollback();
+          connection.setAutoCommit(autoCommit);
+        }
+      }
+    }
+
+    /** Keeps a session for the connection's next borrower, who may send the COMMIT. */
+    void keepUnfinished(Connection connection, JoinedSession session) throws SQLException {
+      for (Connection earlier : List.copyOf(unfinished.keySet())) {
+        if (earlier.isClosed()) {
+          unfinished.remove(earlier);
+        }
+      }
+      unfinished.put(connection.unwrap(Connection.class), session);
+    }
+
+    @Nullable JoinedSession takeUnfinished(Connection connection) throws SQLException {
+      return unfinished.isEmpty() || connection.isWrapperFor(SelfFencing.class)
+          ? null
+          : unfinished.remove(connection.unwrap(Connection.class));
+    }
+
     /** Arms the connection's database once, and returns whether it can check the grant. */
     boolean arm(Connection connection, boolean readOnly, Grant grant, boolean inTransaction)
         throws SQLException {
@@ -169,12 +277,15 @@ public final class DataSourceFencing {
       Optional<String> obstacle;
       if (!dialect.supports(product)) {
         obstacle = Optional.of("there is no gate for " + product);
-      } else if (!grant.isHeld()) {
+      } else if (Grants.isReleased(grant) || policy.loss(grant, /* gated= */ true).isPresent()) {
         return true; // the grant's own check refuses its writes
       } else {
         obstacle = inTransaction ? armBeside(connection, grant) : dialect.arm(connection, grant);
       }
       if (obstacle.isPresent()) {
+        if (dialect.supports(product)) {
+          unfencedSources.add(this);
+        }
         reportUnfenced(connection, obstacle.get());
       }
       databases.put(database, obstacle.isEmpty());
@@ -201,8 +312,16 @@ public final class DataSourceFencing {
       return DataSourceFencing.this.bindings();
     }
 
-    void countRefusal() {
-      refusals.increment();
+    LossPolicy policy() {
+      return policy;
+    }
+
+    SQLException refusal(HoldfastException cause) {
+      return refusals.of(cause, bindings());
+    }
+
+    void warn(String message) {
+      DataSourceFencing.this.warn(message);
     }
 
     void reportUnfenced(Connection connection, String reason) throws SQLException {

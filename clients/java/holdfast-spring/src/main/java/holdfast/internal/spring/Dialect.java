@@ -44,9 +44,7 @@ public interface Dialect {
   }
 
   /** Classifies one of the application's statements. */
-  default StatementKind kindOf(String sql) {
-    return StatementKind.of(sql);
-  }
+  StatementKind kindOf(String sql);
 
   /** Returns whether the connection is not expected to write. It begins no transaction. */
   default boolean isReadOnly(Connection connection) throws SQLException {
@@ -77,8 +75,27 @@ public interface Dialect {
   /** Returns whether a commit of the connection's transaction could change any data. */
   boolean hasWritten(Connection connection) throws SQLException;
 
-  /** Returns whether a statement has failed only because it ran in a transaction. */
-  boolean needsAutoCommit(SQLException error);
+  /** Returns whether a statement in autocommit mode must not be put into a transaction. */
+  boolean needsAutoCommit(Connection connection, StatementKind kind, String sql)
+      throws SQLException;
+
+  /** Returns whether a statement can end the transaction around it without notice. */
+  default boolean mayCommitUnseen(String sql) {
+    return false;
+  }
+
+  /** Returns whether the server has an open transaction, whatever JDBC's mode is. */
+  boolean isInTransaction(Connection connection) throws SQLException;
+
+  /**
+   * Joins a connection in autocommit mode to an armed token.
+   *
+   * @return the call that leaves it, or nothing behind a pooler or with an older gate
+   */
+  Optional<JdbcCall> join(Connection connection, Grant grant) throws SQLException;
+
+  /** Returns what the connection's role lacks, if the database has a gate that it may not use. */
+  Optional<String> missingRights(Connection connection) throws SQLException;
 
   /** Keeps work that runs despite a refusal from changing data before the rollback. */
   default void disable(Connection connection) throws SQLException {}
@@ -87,6 +104,9 @@ public interface Dialect {
   interface Transaction {
     /** Adds an armed token. */
     void carry(Grant grant) throws SQLException;
+
+    /** Runs before a change of role that precedes the tokens. */
+    default void saveRole() throws SQLException {}
 
     /** Notes work that may set a savepoint, or end the transaction without an error. */
     default void noteOpaqueWork() {}
@@ -101,6 +121,11 @@ public interface Dialect {
 
     /** Throws unless a commit would now be checked against all tokens. */
     default void seal() throws SQLException {}
+
+    /** Like {@link #seal}, if the work was one successful write of rows. */
+    default void sealOneWrite() throws SQLException {
+      seal();
+    }
 
     /** Throws unless the commit that has just returned is durable. */
     default void confirm() {}

@@ -6,7 +6,8 @@ import holdfast.LossReason;
 import holdfast.internal.CurrentGrants;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.ScheduledFuture;
+import java.util.concurrent.RunnableScheduledFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
 
 /** How long a grant covers work that has not ended with its job. */
@@ -22,14 +23,26 @@ public final class Grants {
   /** Returns a task that runs under this thread's grants, in roles that follow from their own. */
   public static Runnable passTo(Runnable submitted, Runnable task, UnaryOperator<Object> role) {
     // A schedule outlives the job that has set it up.
-    List<CurrentGrants.Binding> bindings =
-        submitted instanceof ScheduledFuture ? List.of() : CurrentGrants.fencing();
+    boolean scheduled =
+        submitted instanceof RunnableScheduledFuture<?> future
+            && (future.isPeriodic() || future.getDelay(TimeUnit.NANOSECONDS) > 0);
+    List<CurrentGrants.Binding> bindings = scheduled ? List.of() : CurrentGrants.fencing();
     return () ->
         CurrentGrants.runTask(
             () -> {
-              bindings.forEach(each -> CurrentGrants.bind(each.grant(), role.apply(each.role())));
+              bindings.forEach(each -> bindOnce(each.grant(), role.apply(each.role())));
               task.run();
             });
+  }
+
+  /** An executor may have several decorators, and a task may submit itself without end. */
+  private static void bindOnce(Grant grant, Object role) {
+    boolean bound =
+        CurrentGrants.fencing().stream()
+            .anyMatch(each -> each.grant().equals(grant) && each.role() == role);
+    if (!bound && !(role == INHERITED && isReleased(grant))) {
+      CurrentGrants.bind(grant, role);
+    }
   }
 
   static boolean isReleased(Grant grant) {
@@ -38,26 +51,6 @@ public final class Grants {
 
   static Optional<LockLostException> loss(Grant grant) {
     return end(grant).filter(end -> end.reason() != LossReason.RELEASED);
-  }
-
-  /**
-   * Returns a view for a transaction that is under way. If another thread releases the grant, the
-   * database still accepts the commit unless there is a successor.
-   */
-  static Grant ignoringRelease(Grant grant) {
-    return Proxies.of(
-        Grant.class,
-        grant,
-        (proxy, method, arguments) -> {
-          if (!method.getName().equals("check")) {
-            return Proxies.forward(grant, method, arguments);
-          }
-          Optional<LockLostException> loss = loss(grant);
-          if (loss.isPresent()) {
-            throw loss.get();
-          }
-          return null;
-        });
   }
 
   private static Optional<LockLostException> end(Grant grant) {

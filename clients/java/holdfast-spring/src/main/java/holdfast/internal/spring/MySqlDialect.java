@@ -10,9 +10,18 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Optional;
 import java.util.function.Consumer;
+import java.util.regex.Pattern;
 
 /** Fences with the gate for MySQL and MariaDB. */
 public class MySqlDialect implements Dialect {
+  private static final Pattern UNSEEN_COMMIT =
+      Pattern.compile(
+          "\\b(call|execute|commit|begin|start|create|alter|drop|rename|truncate)\\b",
+          Pattern.CASE_INSENSITIVE);
+  private static final int NO_SUCH_PROCEDURE = 1305;
+  private static final int TABLE_DENIED = 1142;
+  private static final int PROCEDURE_DENIED = 1370;
+
   private final MySqlGate gate;
 
   /** Creates the dialect. */
@@ -36,6 +45,11 @@ public class MySqlDialect implements Dialect {
       @Override
       public Transaction begin(Connection connection, Consumer<String> unfenced) {
         return grant -> {};
+      }
+
+      @Override
+      public Optional<JdbcCall> join(Connection connection, Grant grant) {
+        return Optional.of(() -> null);
       }
     };
   }
@@ -136,8 +150,55 @@ public class MySqlDialect implements Dialect {
   }
 
   @Override
-  public boolean needsAutoCommit(SQLException error) {
-    return false;
+  public boolean needsAutoCommit(Connection connection, StatementKind kind, String sql) {
+    return kind == StatementKind.BEGIN
+        || kind == StatementKind.IMPLICIT_COMMIT
+        || kind == StatementKind.LOCK_TABLES;
+  }
+
+  @Override
+  public boolean mayCommitUnseen(String sql) {
+    return UNSEEN_COMMIT.matcher(sql).find();
+  }
+
+  @Override
+  public boolean isInTransaction(Connection connection) throws SQLException {
+    return MySqlSession.isInTransaction(connection);
+  }
+
+  @Override
+  public Optional<JdbcCall> join(Connection connection, Grant grant) throws SQLException {
+    String database = MySqlSession.databasePrefix(connection); // the job may select another
+    try {
+      MySqlSession.call(connection, database + "holdfast_join", grant);
+    } catch (SQLException e) {
+      if (e.getErrorCode() == NO_SUCH_PROCEDURE || isDenied(e) || "ZHF32".equals(e.getSQLState())) {
+        return Optional.empty();
+      }
+      throw e;
+    }
+    return Optional.of(
+        () -> {
+          MySqlSession.call(connection, database + "holdfast_leave", grant);
+          return null;
+        });
+  }
+
+  @Override
+  public Optional<String> missingRights(Connection connection) {
+    try {
+      MySqlSession.execute(connection, "SELECT 1 FROM holdfast_gate_mark WHERE FALSE");
+      MySqlSession.execute(connection, "CALL holdfast_arm(NULL, 'probe')");
+      return Optional.empty();
+    } catch (SQLException e) {
+      return isDenied(e)
+          ? Optional.of("SELECT, INSERT, UPDATE, DELETE and EXECUTE")
+          : Optional.empty();
+    }
+  }
+
+  private static boolean isDenied(SQLException error) {
+    return error.getErrorCode() == TABLE_DENIED || error.getErrorCode() == PROCEDURE_DENIED;
   }
 
   /** Even a read-only transaction would let TRUNCATE through, whose implicit commit ends it. */

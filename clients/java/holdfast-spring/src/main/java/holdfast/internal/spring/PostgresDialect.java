@@ -8,9 +8,11 @@ import holdfast.HoldfastException;
 import holdfast.InvalidException;
 import holdfast.RefusedException;
 import holdfast.UnavailableException;
+import holdfast.internal.PostgresDriver;
 import holdfast.jdbc.PostgresGate;
 import holdfast.jdbc.TransactionFence;
 import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -18,6 +20,7 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
 
 /** Fences with the PostgreSQL gate. */
 public class PostgresDialect implements Dialect {
@@ -27,21 +30,23 @@ public class PostgresDialect implements Dialect {
 
   private final Function<Grant, PostgresGate> gates;
   private final boolean allowsCaughtErrors;
+  private final @Nullable PostgresSchema schema;
 
   /** Creates the dialect. A grant's gate supplies the schema and the idle limit. */
   public PostgresDialect(Function<Grant, PostgresGate> gates) {
-    this(gates, /* allowsCaughtErrors= */ false);
+    this.gates = gates;
+    allowsCaughtErrors = false;
+    schema = null;
   }
 
   /**
-   * Creates the dialect for code that was written without a gate.
-   *
-   * @param allowsCaughtErrors whether a commit after an ordinary SQL error rolls back and returns
-   *     normally, as the driver's does
+   * Creates the dialect for code that was written without a gate. Connections can join, and a
+   * commit after an ordinary SQL error rolls back and returns normally, as the driver's does.
    */
-  public PostgresDialect(Function<Grant, PostgresGate> gates, boolean allowsCaughtErrors) {
-    this.gates = gates;
-    this.allowsCaughtErrors = allowsCaughtErrors;
+  public PostgresDialect(PostgresGate gate, String schema) {
+    gates = grant -> gate;
+    allowsCaughtErrors = true;
+    this.schema = new PostgresSchema(schema);
   }
 
   @Override
@@ -92,10 +97,36 @@ public class PostgresDialect implements Dialect {
     return isTrue(connection, "SELECT pg_is_in_recovery()");
   }
 
-  /** VACUUM gets the first error, and a procedure that commits gets the second. */
   @Override
-  public boolean needsAutoCommit(SQLException error) {
-    return "25001".equals(error.getSQLState()) || "2D000".equals(error.getSQLState());
+  public StatementKind kindOf(String sql) {
+    return PostgresStatements.kindOf(sql);
+  }
+
+  @Override
+  public boolean needsAutoCommit(Connection connection, StatementKind kind, String sql)
+      throws SQLException {
+    return kind != StatementKind.QUERY
+        && kind != StatementKind.ROW_WRITE
+        && PostgresStatements.needAutoCommit(connection, sql);
+  }
+
+  @Override
+  public boolean isInTransaction(Connection connection) throws SQLException {
+    try {
+      return PostgresDriver.isInTransaction(connection);
+    } catch (InvalidException e) {
+      return !connection.getAutoCommit(); // another driver does not tell
+    }
+  }
+
+  @Override
+  public Optional<JdbcCall> join(Connection connection, Grant grant) throws SQLException {
+    return schema == null ? Optional.empty() : schema.join(connection, grant);
+  }
+
+  @Override
+  public Optional<String> missingRights(Connection connection) throws SQLException {
+    return schema == null ? Optional.empty() : schema.missingRights(connection);
   }
 
   /** Runs a query whose result is one Boolean. */
@@ -110,13 +141,50 @@ public class PostgresDialect implements Dialect {
     private final Connection connection;
     private Optional<TransactionFence> fence = Optional.empty();
     private int tokens;
+    private @Nullable String firstRole;
 
     FencedBlock(Connection connection) {
       this.connection = connection;
     }
 
     @Override
+    public void saveRole() throws SQLException {
+      if (firstRole == null) {
+        firstRole = role();
+      }
+    }
+
+    @Override
     public void carry(Grant grant) throws SQLException {
+      if (firstRole == null) {
+        send(grant);
+        return;
+      }
+      // The job's role may have no access to the gate.
+      String selected = role();
+      setRole(firstRole);
+      send(grant);
+      setRole(selected);
+    }
+
+    /** Unlike a query, SHOW leaves the isolation level open. */
+    private String role() throws SQLException {
+      try (Statement query = connection.createStatement();
+          ResultSet row = query.executeQuery("SHOW role")) {
+        row.next();
+        return row.getString(1);
+      }
+    }
+
+    private void setRole(String role) throws SQLException {
+      try (PreparedStatement query =
+          connection.prepareStatement("SELECT set_config('role', ?, true)")) {
+        query.setString(1, role);
+        query.execute();
+      }
+    }
+
+    private void send(Grant grant) throws SQLException {
       PostgresGate gate = gates.apply(grant);
       tokens++;
       if (tokens > MAX_TOKENS_WITHOUT_LIMIT) {
@@ -145,6 +213,11 @@ public class PostgresDialect implements Dialect {
         System.getLogger("holdfast")
             .log(WARNING, "a commit has written nothing, because the work had caught an SQL error");
       }
+    }
+
+    @Override
+    public void sealOneWrite() {
+      fence.ifPresent(TransactionFence::beforeCommitOfOneWrite);
     }
 
     @Override

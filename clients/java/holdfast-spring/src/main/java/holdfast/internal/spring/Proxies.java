@@ -28,14 +28,29 @@ final class Proxies {
 
   /** Returns a proxy that is equal only to itself. The handler's arguments are never null. */
   static <T> T of(Class<T> type, T target, InvocationHandler handler) {
-    InvocationHandler withIdentity =
-        (proxy, method, arguments) ->
-            method.getName().equals("equals")
-                ? Boolean.valueOf(proxy == arguments[0])
-                : handler.invoke(proxy, method, arguments == null ? NO_ARGUMENTS : arguments);
+
     Class<?> actual = target.getClass();
     return type.cast(
-        Proxy.newProxyInstance(actual.getClassLoader(), INTERFACES.get(actual), withIdentity));
+        Proxy.newProxyInstance(
+            actual.getClassLoader(), INTERFACES.get(actual), new WithIdentity(handler)));
+  }
+
+  /** Returns the handler of one of these proxies, or null for any other object. */
+  static @Nullable InvocationHandler handlerOf(Object object) {
+    return Proxy.isProxyClass(object.getClass())
+            && Proxy.getInvocationHandler(object) instanceof WithIdentity own
+        ? own.handler()
+        : null;
+  }
+
+  private record WithIdentity(InvocationHandler handler) implements InvocationHandler {
+    @Override
+    public @Nullable Object invoke(Object proxy, Method method, Object[] arguments)
+        throws Throwable {
+      return method.getName().equals("equals")
+          ? Boolean.valueOf(proxy == arguments[0])
+          : handler.invoke(proxy, method, arguments == null ? NO_ARGUMENTS : arguments);
+    }
   }
 
   static @Nullable Object forward(Object target, Method method, Object[] arguments)

@@ -16,24 +16,40 @@ public enum StatementKind {
   ROLLBACK("(rollback|abort)(\\s+(work|transaction))?"),
   /** MySQL commits, and then refuses access to other tables, including the gate's. */
   LOCK_TABLES("(lock\\s+tables?|flush\\b.*\\b(read\\s+lock|for\\s+export))\\b.*"),
+  UNLOCK_TABLES("unlock\\s+tables?"),
   /** MySQL commits before and after it. */
   IMPLICIT_COMMIT(
       "(alter|analyze|check|create|drop|flush|grant|optimize|rename|repair|revoke|truncate)\\b"
           + "(?!\\s+(or\\s+replace\\s+)?(temporary|prepare)\\b).*"),
   /** A single statement that neither commits nor sets a savepoint. */
   ROW_WRITE("(insert|update|delete|replace|with)\\b[^;]*"),
-  WRITE(".*");
+  WRITE(".*"),
+  /** PostgreSQL statements of which only the last ends the transaction. */
+  ENDS_TRANSACTION,
+  /** PostgreSQL statements that continue after the end of the transaction. */
+  LEAVES_TRANSACTION,
+  /** PostgreSQL settings that include the role. */
+  ROLE_SETTING;
 
   private static final List<StatementKind> POSTGRES =
-      List.of(TRANSACTION_SETTING, SESSION_SETTING, QUERY, BEGIN, COMMIT, ROLLBACK);
+      List.of(ROW_WRITE, QUERY, TRANSACTION_SETTING, SESSION_SETTING, BEGIN, COMMIT, ROLLBACK);
   private static final List<StatementKind> MYSQL = List.of(values());
 
   private final Pattern pattern;
+
+  /** Creates a kind that no first words indicate. */
+  StatementKind() {
+    this("(?!)");
+  }
 
   StatementKind(String words) {
     String comments = "(?:\\s++|--[^\\n]*+|/\\*.*?\\*/)*+";
     pattern =
         Pattern.compile(comments + words + "[;\\s]*+", Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
+  }
+
+  boolean isSetting() {
+    return this == TRANSACTION_SETTING || this == SESSION_SETTING || this == ROLE_SETTING;
   }
 
   static StatementKind of(String sql) {

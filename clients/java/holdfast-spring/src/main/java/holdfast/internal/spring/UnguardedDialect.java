@@ -33,4 +33,9 @@ public final class UnguardedDialect extends PostgresDialect {
       }
     };
   }
+
+  @Override
+  public Optional<JdbcCall> join(Connection connection, Grant grant) {
+    return Optional.of(() -> null);
+  }
 }

@@ -1,0 +1,207 @@
+package holdfast.boottest;
+
+import static holdfast.boottest.Bank.NEW;
+import static holdfast.boottest.Bank.OLD;
+import static holdfast.boottest.Bank.takePostings;
+import static holdfast.boottest.ComparisonTest.assertOnBoth;
+import static holdfast.boottest.ComparisonTest.assertStale;
+import static holdfast.testsupport.TestServer.until;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import holdfast.bank.BankJobs;
+import holdfast.spring.Fencing;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import javax.sql.DataSource;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockExtender;
+import net.javacrumbs.shedlock.core.LockProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.core.task.AsyncTaskExecutor;
+import org.springframework.core.task.SimpleAsyncTaskExecutor;
+import org.springframework.dao.DataAccessException;
+import org.springframework.dao.TransientDataAccessException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.scheduling.concurrent.ConcurrentTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
+
+/** Locks that reach their lockAtMostFor, and the threads that they fence. */
+class ExpiryTest {
+  @Test
+  void jobThatOverrunsAloneCommits() {
+    assertOnBoth(
+        "[after, before, helper] [south]",
+        bank ->
+            bank.jobs.interest(
+                () -> {
+                  bank.transact(() -> bank.insert("before"), ExpiryTest::overrun);
+                  bank.insert("after");
+                  bank.jobs.help(() -> bank.insert("helper")).join();
+                  Bank.inSouth(() -> bank.insert("south"));
+                }));
+  }
+
+  @Test
+  void successorStopsAnOverrunUntilTheLockIsDetached() {
+    assertOnBoth(
+        "[detached] []",
+        bank ->
+            bank.jobs.interest(
+                () -> {
+                  overrun();
+                  runSuccessor(bank);
+                  if (bank == NEW) {
+                    String message = assertStale(() -> bank.insert("late")).getMessage();
+                    assertTrue(message.contains("Fencing.detach(\"interest\")"), message);
+                    assertTrue(Fencing.detach("interest"));
+                  }
+                  bank.insert("detached");
+                }));
+  }
+
+  @Test
+  void expiryDoesNotHideARevocation() {
+    NEW.jobs.interest(
+        () -> {
+          NEW.revoke();
+          overrun();
+          until(
+              "a refusal",
+              () -> {
+                try {
+                  NEW.jdbc.update("DELETE FROM posting");
+                  return false;
+                } catch (DataAccessException e) {
+                  return e.getMessage().contains("revoked");
+                }
+              });
+        });
+  }
+
+  @Test
+  void threadMayTakeAnExpiredLockAgain() {
+    assertOnBoth(
+        "[sent, sent] []",
+        bank ->
+            Bank.onAnotherThread(
+                () -> {
+                  for (int i = 0; i < 2; i++) {
+                    leaveToExpire(bank.bean(LockProvider.class));
+                    bank.insert("sent");
+                  }
+                  runSuccessor(bank);
+                }));
+  }
+
+  @Test
+  void legacySettingsRefuseAnOverrunAsRetryable() {
+    Bank.node("holdfast.legacy=overrun,exceptions")
+        .run(
+            context ->
+                context
+                    .getBean(BankJobs.class)
+                    .interest(
+                        () -> {
+                          overrun();
+                          var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
+                          assertThrows(
+                              TransientDataAccessException.class, () -> Bank.insert(jdbc, "late"));
+                        }));
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {"holdfast.enabled=true", "holdfast.legacy=executors", "holdfast.enabled=false"})
+  void executorBeansPassLocksOnAndKeepTheirDecorators(String setting) {
+    var decorated = new AtomicInteger();
+    var pool = new ThreadPoolTaskExecutor();
+    pool.setTaskDecorator(
+        task -> {
+          decorated.incrementAndGet();
+          return task;
+        });
+    boolean control = setting.endsWith("false");
+    boolean fenced = setting.endsWith("true");
+    var node =
+        Bank.node(setting)
+            .withBean(ThreadPoolTaskExecutor.class, () -> pool)
+            .withBean(ThreadPoolTaskScheduler.class)
+            .withBean(SimpleAsyncTaskExecutor.class)
+            .withBean(
+                ConcurrentTaskExecutor.class,
+                () -> new ConcurrentTaskExecutor(Bank::onAnotherThread));
+    (control ? node.withUserConfiguration(ComparisonTest.OldProvider.class) : node)
+        .run(
+            context -> {
+              var jdbc = new JdbcTemplate(context.getBean(DataSource.class));
+              context
+                  .getBean(BankJobs.class)
+                  .interest(
+                      () -> {
+                        (control ? OLD : NEW).supersede();
+                        for (var executor :
+                            context.getBeansOfType(AsyncTaskExecutor.class).values()) {
+                          var task = executor.submitCompletable(() -> Bank.insert(jdbc, "t"));
+                          if (fenced) {
+                            assertStale(task::join);
+                          } else {
+                            task.join();
+                          }
+                        }
+                      });
+            });
+    assertEquals(fenced ? "[] []" : "[t, t, t, t] []", takePostings());
+    assertEquals(1, decorated.get());
+  }
+
+  @Test
+  void pooledThreadForgetsALockThatIsLeftToExpire() {
+    assertOnBoth(
+        "[next task, next task] []",
+        bank ->
+            Bank.node()
+                .withBean(ThreadPoolTaskExecutor.class)
+                .withBean(ThreadPoolTaskScheduler.class)
+                .run(
+                    context -> {
+                      for (var oneThread :
+                          context.getBeansOfType(AsyncTaskExecutor.class).values()) {
+                        oneThread.submit(() -> leaveToExpire(bank.bean(LockProvider.class))).get();
+                        runSuccessor(bank);
+                        oneThread.submit(() -> bank.insert("next task")).get();
+                      }
+                    }));
+  }
+
+  private static void overrun() {
+    LockExtender.extendActiveLock(Duration.ZERO, Duration.ZERO);
+  }
+
+  private static void leaveToExpire(LockProvider provider) {
+    until(
+        "the lock",
+        () ->
+            provider
+                .lock(
+                    new LockConfiguration(
+                        Instant.now(), "interest", Duration.ofMillis(1), Duration.ZERO))
+                .isPresent());
+  }
+
+  private static void runSuccessor(Bank bank) {
+    var ran = new AtomicBoolean();
+    until(
+        "a successor",
+        () -> {
+          Bank.onAnotherThread(() -> bank.jobs.interest(() -> ran.set(true)));
+          return ran.get();
+        });
+  }
+}

@@ -1,0 +1,122 @@
+package holdfast.boot;
+
+import static java.util.Objects.requireNonNull;
+
+import holdfast.Gate;
+import holdfast.Grant;
+import holdfast.HoldfastClient;
+import holdfast.LockLostException;
+import holdfast.shedlock.HoldfastLockProvider;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.Set;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
+import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockProvider;
+import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.KeepAliveLockProvider;
+import org.jspecify.annotations.Nullable;
+import org.springframework.util.PatternMatchUtils;
+
+/**
+ * Applies the starter's settings for jobs: prefixes, keep-alive and the application's old provider.
+ */
+final class JobLockProvider implements ExtensibleLockProvider {
+  private static final Duration UNLIMITED = Duration.ofDays(3650);
+
+  // The application's providers that the thread's request has reached. One may wrap another.
+  private static final ThreadLocal<@Nullable List<LockProvider>> REACHED = new ThreadLocal<>();
+
+  private final HoldfastProperties.Jobs settings;
+  private final LockProvider provider;
+  private final NameConflicts conflicts;
+
+  JobLockProvider(
+      HoldfastProperties.Jobs settings,
+      HoldfastClient client,
+      List<Gate> gates,
+      @Nullable LockProvider old) {
+    this.settings = settings;
+    conflicts = new NameConflicts(client);
+    var base = new HoldfastLockProvider(client, name -> gates);
+    String[] early = settings.earlyTakeover().toArray(String[]::new);
+    String previous = settings.previousPrefix();
+    provider =
+        prefixed(
+            base,
+            settings.prefix(),
+            early,
+            previous == null ? old : prefixed(base, previous, early, old));
+  }
+
+  /** Returns whether this thread is already taking a Holdfast lock. */
+  static boolean isLocking() {
+    return REACHED.get() != null;
+  }
+
+  /** Calls one of the application's providers as a part of that request. */
+  static Optional<SimpleLock> lockOld(LockProvider old, LockConfiguration configuration) {
+    requireNonNull(REACHED.get()).add(old);
+    return old.lock(configuration);
+  }
+
+  @Override
+  public Optional<SimpleLock> lock(LockConfiguration configuration) {
+    List<Grant> before = Grant.allCurrent();
+    List<LockProvider> reached = new ArrayList<>();
+    REACHED.set(reached);
+    try {
+      Optional<SimpleLock> lock = provider.lock(configuration);
+      if (lock.isEmpty()) {
+        conflicts.check(settings.prefix() + configuration.getName());
+      } else if (settings.keepAlive()
+          || reached.stream().anyMatch(KeepAliveLockProvider.class::isInstance)) {
+        // The client renews the lease, which still ends if this process stops.
+        expireAfter(grantsSince(before), UNLIMITED);
+      }
+      return lock;
+    } finally {
+      REACHED.remove();
+    }
+  }
+
+  /** Returns the thread's grants that are not among these. */
+  static List<Grant> grantsSince(List<Grant> before) {
+    Set<Grant> earlier = Set.copyOf(before);
+    return Grant.allCurrent().stream().filter(each -> !earlier.contains(each)).toList();
+  }
+
+  static void expireAfter(List<Grant> grants, Duration limit) {
+    for (Grant grant : grants) {
+      try {
+        grant.expireAfter(limit);
+      } catch (LockLostException e) {
+        // The client has logged the loss, and the gate decides about the job's writes.
+      }
+    }
+  }
+
+  private static LockProvider prefixed(
+      HoldfastLockProvider base, String prefix, String[] early, @Nullable LockProvider previous) {
+    return configuration -> {
+      // The starter cannot know which jobs also send mail, so none is taken over early by default.
+      var provider =
+          base.withEarlyTakeover(
+              name ->
+                  PatternMatchUtils.simpleMatch(early, configuration.getName())
+                      || PatternMatchUtils.simpleMatch(early, name));
+      if (previous != null) {
+        provider = provider.withPreviousProvider(renamed -> previous.lock(configuration));
+      }
+      Duration limit = configuration.getLockAtMostFor();
+      return provider.lock(
+          new LockConfiguration(
+              configuration.getLockAtMostUntil().minus(limit),
+              prefix + configuration.getName(),
+              limit,
+              configuration.getLockAtLeastFor()));
+    };
+  }
+}
