@@ -17,7 +17,9 @@ func TestAlertRules(t *testing.T) {
 	}
 	metrics := startImage(t).await(t, 7435, "/metrics")
 	for _, series := range regexp.MustCompile(`holdfast_\w+(\{\w+=".*?\})?`).FindAllString(rules, -1) {
-		if !strings.Contains(metrics, "\n"+series+" ") && !strings.Contains(metrics, "\n"+series+"{") {
+		if strings.HasPrefix(series, "holdfast_identity_") { // this server has no policy; the manual's table is generated
+			find(t, "../docs/reference/metrics.md", "`("+series+"){")
+		} else if !strings.Contains(metrics, "\n"+series+" ") && !strings.Contains(metrics, "\n"+series+"{") {
 			t.Errorf("the server does not export %s", series)
 		}
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"reflect"
 	"testing"
 	"testing/cryptotest"
 
@@ -34,7 +35,10 @@ func runJobWorlds(t *testing.T, from, to uint64) {
 			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
 		}
 	}
-	for _, what := range []string{"succeeded", "failed", "lost", "refused", "refunded", "cleared", "forgotten", "extended"} {
+	for _, what := range []string{
+		"succeeded", "failed", "lost", "refused", "refunded", "cleared", "forgotten",
+		"Extend", "SetTime", "SetJob", "RetireJob", "DismissFailures", "StartFailed", "ClearRuns",
+	} {
 		if met[what] == 0 {
 			t.Errorf("never happened: %s", what)
 		}
@@ -44,8 +48,8 @@ func runJobWorlds(t *testing.T, from, to uint64) {
 
 func countJobs(met map[string]int, a replica.Applied) {
 	for i, r := range a.Did.Results {
-		if _, ok := a.Entry.Commands[i].(core.Extend); ok && r.Status == core.Done {
-			met["extended"]++
+		if r.Status == core.Done {
+			met[reflect.TypeOf(a.Entry.Commands[i]).Name()]++
 		} else if r.Refusal != nil && r.Refusal.Run != nil {
 			met["refused"]++
 		}

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -17,7 +18,12 @@ import (
 	"holdfast/sim/internal/workload"
 )
 
-func TestManyJobWorlds(t *testing.T) { runJobWorlds(t, 4, 40) }
+var (
+	firstJobSeed = flag.Uint64("first-job-seed", 4, "the first seed of TestManyJobWorlds")
+	jobSeeds     = flag.Uint64("job-seeds", 36, "how many seeds it runs")
+)
+
+func TestManyJobWorlds(t *testing.T) { runJobWorlds(t, *firstJobSeed, *firstJobSeed+*jobSeeds) }
 
 const (
 	day        = 24 * time.Hour

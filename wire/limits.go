@@ -105,3 +105,6 @@ func ParseID(s string) (uint64, bool) {
 	id, err := strconv.ParseUint(s, 10, 64)
 	return id, err == nil && s[0] != '0'
 }
+
+// RunNotStarted is the outcome of a failure to start. Only the runs of a Job message have it.
+const RunNotStarted = "not-started"

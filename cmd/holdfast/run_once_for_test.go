@@ -85,7 +85,7 @@ func TestCommandThatNeverStartedUsesNoKey(t *testing.T) {
 	run(t, 0, dev(t).on(), "run", "job", foreignGate, "--", "true")
 	run(t, exit.NotExecutable, s.on(), onceFor("monday", "--", writeExecutable(t, "\x7fELF\x00"))...)
 	run(t, exit.Failure, s.on(), onceFor("monday", "--retry-failed", foreignGate, "--", "true")...)
-	run(t, exit.Missing, s.on(), "lock", "get", "job")
+	run(t, exit.Missing, s.on(), "lock", "get", "job").says(`"monday" could not start`)
 	run(t, 0, s.on(), onceFor("monday", "--", "echo", "ran")...).prints("ran")
 }
 

@@ -1,5 +1,6 @@
 # The members of one cluster must share their job and namespace labels, and differ from
 # other clusters in one of them. The job may have any name.
+# The rules need Prometheus 2.42 or later.
 groups:
   - name: holdfast
     rules:
@@ -85,6 +86,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Requests keep exceeding the quota {{ $labels.reason }}. Run holdfast auth usage to find the identity."
+      - alert: HoldfastLimitAlmostReached
+        expr: max by (job, namespace, limit) (holdfast_capacity_used / holdfast_capacity_limit) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used. Raise it, or free space, as with holdfast job clear."
+      # A very small quota is full in normal use.
+      - alert: HoldfastQuotaAlmostReached
+        expr: max by (job, namespace, identity, quota) (holdfast_identity_usage / (holdfast_identity_limit >= 10)) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.identity }} uses {{ $value | humanizePercentage }} of its quota {{ $labels.quota }}. Run holdfast auth usage."
       - alert: HoldfastDiskAlmostFull
         expr: holdfast_disk_free_bytes < 512 * 1024 * 1024
         for: 5m
@@ -120,38 +134,53 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses its changed {{ $labels.use }} certificate files, and still uses the old ones. Its log gives the cause."
+      # Only the leader reports queues and jobs. keep_firing_for bridges a change of leader.
       - alert: HoldfastQueueStalled
         expr: max by (job, namespace) (holdfast_oldest_waiter_seconds{kind="plain"}) > 900
         for: 1m
+        keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: "A request has waited over 15 minutes for a lock. Run holdfast lock queues to find it."
       - alert: HoldfastQueueLong
         expr: max by (job, namespace) (holdfast_longest_queue) > 1000
         for: 5m
+        keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: "Over 1,000 requests wait for one lock. Run holdfast lock queues."
       - alert: HoldfastPossibleDeadlock
         expr: max by (job, namespace) (holdfast_possible_deadlocks) > 0
         for: 2m
+        keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
           summary: "Sessions wait for each other in a cycle. Run holdfast lock queues, then stop a client or revoke a grant."
       # A scraper that may not see lock names gets one alert for all jobs.
       - alert: HoldfastJobFailed
         expr: >
-          max by (job, namespace, lock) (holdfast_job_failed) == 1
-          or on (job, namespace) max by (job, namespace) (holdfast_jobs{state="failed"}) > 0
+          max by (job, namespace, lock) (holdfast_job_failed_keys or holdfast_job_failed) > 0
+          or on (job, namespace) max by (job, namespace) (holdfast_jobs_with_failed_keys or holdfast_jobs{state="failed"}) > 0
         for: 1m
+        keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
-          summary: 'The last run of {{ or $labels.lock "a job" }} failed or lost its lock. Run holdfast lock list, and holdfast lock get NAME for the cause.'
+          summary: 'A key of {{ or $labels.lock "a job" }} failed, lost its lock or could not start. Run holdfast job list --unhealthy, and repeat or dismiss it.'
       - alert: HoldfastJobOverdue
         expr: >
           max by (job, namespace, lock) (holdfast_job_overdue) == 1
           or on (job, namespace) max by (job, namespace) (holdfast_jobs{state="overdue"}) > 0
         for: 1m
+        keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
-          summary: 'The next run of {{ or $labels.lock "a job" }} has not started or not ended in its usual time. Run holdfast lock list, and check its scheduler.'
+          summary: 'The next run of {{ or $labels.lock "a job" }} has not succeeded in time. Run holdfast job list --unhealthy, and check its scheduler.'
+      - alert: HoldfastJobKeysForgotten
+        expr: >
+          max by (job, namespace, lock) (holdfast_job_forgotten_keys) > 0
+          or on (job, namespace) max by (job, namespace) (delta(holdfast_job_keys_forgotten_early_total[1h])) > 0
+        for: 1m
+        keep_firing_for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Keys of {{ or $labels.lock "a job" }} were forgotten early, and can run again. Give its runs a shorter --remember.'

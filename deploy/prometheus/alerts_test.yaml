@@ -355,3 +355,29 @@ tests:
         values: 1x60
     promql_expr_test:
       - {expr: ALERTS, eval_time: 60m, exp_samples: []}
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_capacity_used{job="holdfast",limit="state-bytes"}', values: 79x30 80x30}
+      - {series: 'holdfast_capacity_limit{job="holdfast",limit="state-bytes"}', values: 100x60}
+      - {series: 'holdfast_identity_usage{job="holdfast",identity="a",quota="locks"}', values: 79x30 80x30}
+      - {series: 'holdfast_identity_limit{job="holdfast",identity="a",quota="locks"}', values: 100x60}
+      - {series: 'holdfast_job_forgotten_keys{job="holdfast",lock="events"}', values: 0x30 5x30}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HoldfastLimitAlmostReached"}', value: 1}
+          - {labels: '{alertname="HoldfastQuotaAlmostReached"}', value: 1}
+          - {labels: '{alertname="HoldfastJobKeysForgotten"}', value: 1}
+  # A later success does not hide a failed key. No member reports it while the leader changes.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_job_failed{job="holdfast",instance="a",lock="billing"}', values: 0x30 stale}
+      - {series: 'holdfast_job_failed_keys{job="holdfast",instance="a",lock="billing"}', values: 1x30 stale}
+      - {series: 'holdfast_job_failed_keys{job="holdfast",instance="b",lock="billing"}', values: _x33 1x17 0x10}
+    promql_expr_test:
+      - expr: sum(count_over_time(ALERTS{alertname="HoldfastJobFailed",alertstate="firing"}[19m30s]))
+        eval_time: 40m
+        exp_samples: [{value: 20}]
+      - {expr: ALERTS, eval_time: 60m, exp_samples: []}

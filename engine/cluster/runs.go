@@ -23,6 +23,8 @@ const (
 	// RunLost means that the grant was revoked or its session ended. The work may or may
 	// not have been done.
 	RunLost = wire.RunLost
+	// RunNotStarted occurs only in a [Job]. The key is still free.
+	RunNotStarted = wire.RunNotStarted
 )
 
 // A Run is the latest attempt at one [AcquireOptions.OnceFor] key of a lock. Only the
@@ -45,7 +47,9 @@ type Run struct {
 	Exit     *Exit // nil unless the holder called [Client.SetExit]
 	// Cause says why a run was lost: its session "expired" or was "ended" by its client, an
 	// "operator" or "max-hold" took the grant, or the service was "restored". It may be empty.
-	Cause string
+	Cause    string
+	Reason   string // why it did not start, if its client said so
+	Previous *Run   // the attempt before this one; a run keeps three
 }
 
 // Exit says how the process of a run ended.
@@ -92,21 +96,25 @@ func RunOf(err error) *Run {
 	return nil
 }
 
+// parseTime returns the zero time for an absent one.
+func parseTime(text string) time.Time {
+	t, _ := time.Parse(time.RFC3339, text)
+	return t
+}
+
 func runOf(m *holdfastv1.Run) *Run {
 	if m == nil {
 		return nil
 	}
-	started, _ := time.Parse(time.RFC3339, m.GetStarted()) // zero if absent
-	ended, _ := time.Parse(time.RFC3339, m.GetEnded())
 	var exit *Exit
 	if m.ExitCode != nil {
 		exit = &Exit{Code: int(m.GetExitCode()), Signal: m.GetSignal()}
 	}
 	return &Run{
 		Key: m.GetKey(), Outcome: m.GetOutcome(), Attempts: int(m.GetAttempts()), Grant: m.GetGrant(),
-		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: started, Ended: ended,
+		SessionID: m.GetSessionId(), Label: m.GetLabel(), Host: m.GetHost(), Started: parseTime(m.GetStarted()), Ended: parseTime(m.GetEnded()),
 		StartedAgo: wire.FromMillis(m.GetStartedAgoMs()), EndedAgo: wire.FromMillis(m.GetEndedAgoMs()),
-		ForgetIn: wire.FromMillis(m.GetForgetInMs()), Exit: exit, Cause: m.GetCause(),
+		ForgetIn: wire.FromMillis(m.GetForgetInMs()), Exit: exit, Cause: m.GetCause(), Reason: m.GetReason(), Previous: runOf(m.GetPrevious()),
 	}
 }
 

@@ -105,7 +105,7 @@ func causedBy(noServer, last *driver.Error) *driver.Error {
 // are retried; a write that is refused as overloaded may need an operator.
 func isRead(req any) bool {
 	switch req.(type) {
-	case *holdfastv1.GetLockRequest, *holdfastv1.ListLocksRequest, *holdfastv1.ListSessionsRequest, *holdfastv1.CheckTokenRequest,
+	case *holdfastv1.GetLockRequest, *holdfastv1.ListLocksRequest, *holdfastv1.ListSessionsRequest, *holdfastv1.CheckTokenRequest, *holdfastv1.ListJobsRequest,
 		*holdfastv1.PollRequest, *holdfastv1.ListAuditRequest, *holdfastv1.ListRefusalsRequest, *holdfastv1.SignTokenRequest, *holdfastv1.KeyTokenRequest:
 		return true
 	}

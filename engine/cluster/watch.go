@@ -65,6 +65,7 @@ type Event struct {
 	Refused   *RefusedToken // refused: the token that a gate has refused; else nil
 	OnceFor   string        // granted, released, forgotten: the key of the run, if any
 	Failed    bool          // released: the holder reported a failure
+	Time      time.Time     // of day at the leader; zero before cluster version 9
 }
 
 // Watch iterates over lock events until ctx is done or the loop exits. It resumes
@@ -200,11 +201,18 @@ func (d *decoder) event(e *holdfastv1.Event) Event {
 		refused = refusedToken(e.GetRefused())
 	}
 	return Event{
-		Audit: audit, Refused: refused, OnceFor: e.GetOnceFor(), Failed: e.GetFailed(),
+		Audit: audit, Refused: refused, OnceFor: e.GetOnceFor(), Failed: e.GetFailed(), Time: timeOfMillis(e.GetUnixMs()),
 		Revision: e.GetRevision(), Kind: e.GetKind(), Cause: e.GetCause(), Lock: e.GetLock(),
 		SessionID: e.GetSessionId(), Label: e.GetLabel(), Host: e.GetHost(),
 		Grant: e.GetGrant(), Token: d.token(e.GetToken()), Shared: e.GetShared(),
 		HasValue: e.Value != nil, Value: e.GetValue(), Clock: wire.FromMillis(e.GetClockMs()),
 		By: e.GetBy(), Burnt: e.GetBurnt(),
 	}
+}
+
+func timeOfMillis(unixMilli int64) time.Time {
+	if unixMilli == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(unixMilli).UTC()
 }

@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/cli/flags"
 	"holdfast/internal/cli/gatecmd"
 	"holdfast/internal/cli/initcmd"
+	"holdfast/internal/cli/jobcmd"
 	"holdfast/internal/cli/labcmd"
 	"holdfast/internal/cli/lockcmd"
 	"holdfast/internal/cli/output"
@@ -69,7 +70,7 @@ Start a server with 'holdfast serve', then run a command under a lock with
 Some commands have more; see their --help.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	addVersionFlag(root)
-	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), valuecmd.New(), sessioncmd.New())
+	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())

@@ -152,9 +152,12 @@ func sealed(file []byte, change func(string) string) []byte {
 // A writer that fails is reported.
 func TestWriteReportsItsWriter(t *testing.T) {
 	s := everyKind(t).s
-	whole := len(backupOf(t, s))
+	var whole bytes.Buffer
+	if _, err := Write(&whole, s, Info{Term: 1}); err != nil {
+		t.Fatal(err)
+	}
 	full := errors.New("full")
-	for n := 0; n < whole; n += 50 {
+	for n := 0; n < whole.Len(); n += 50 {
 		if _, err := Write(&limited{n, full}, s, Info{Term: 1}); !errors.Is(err, full) {
 			t.Fatalf("after %d bytes: %v", n, err)
 		}

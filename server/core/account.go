@@ -152,6 +152,10 @@ func (s *State) checkAccounts() {
 	fresh := *s
 	fresh.accounts = newAccounts()
 	fresh.chargeSessions()
+	s.monitors.Ascend(func(m monitor) bool {
+		fresh.chargeMonitor(m, 1)
+		return true
+	})
 	s.locks.Ascend(func(e lockEntry) bool {
 		if fresh.chargeLock(e.full, 1); e.full != nil {
 			fresh.chargeRuns(e.full.job, 1)

@@ -121,6 +121,8 @@ func (t *step) run(c Command) Result {
 		return t.forgetRuns(c)
 	case Extend:
 		return t.extend(c)
+	case SetTime, SetJob, RetireJob, DismissFailures, StartFailed, ClearRuns:
+		return t.runScheduleCommand(c)
 	case KVTxn, KVCompact, OpenLease, RevokeLease, SetEtcdURL, BindLease, ExtendLogin:
 		return t.runKeys(c)
 	}
@@ -167,6 +169,8 @@ func VersionOf(c Command) uint32 {
 		return JobsVersion
 	case kindExitRelease:
 		return ArchiveVersion
+	case kindSetTime, kindSetJob, kindRetireJob, kindDismissFailures, kindStartFailed, kindClearRuns:
+		return SchedulesVersion
 	}
 	return 1
 }

@@ -33,16 +33,24 @@ type archivedRun struct {
 	startedUnixMilli         int64
 	attempts                 uint32
 	outcome                  RunOutcome
+	dismissed                bool
+	pausedMillis             int64
+	details                  *Run // the whole run, for up to MaxRuns failed keys of a lock
 }
 
 func (a *archivedRun) run() *Run {
+	if a.details != nil {
+		return a.details
+	}
 	return &Run{
 		Key: a.key, Outcome: a.outcome, Attempts: a.attempts, Grant: a.grant, Started: a.started, Ended: a.ended,
-		StartedUnixMilli: a.startedUnixMilli, Remember: time.Duration(a.forgetAt - a.ended),
+		StartedUnixMilli: a.startedUnixMilli, Remember: time.Duration(a.forgetAt - a.ended), dismissed: a.dismissed, pausedMillis: a.pausedMillis,
 	}
 }
 
-func (a *archivedRun) usage() Usage { return Usage{Snapshot: int64(58 + len(a.key))} }
+func (a *archivedRun) usage() Usage {
+	return Usage{Snapshot: int64(68+len(a.key)) + a.details.storedBytes("")}
+}
 
 // archive holds the archived runs of all locks.
 type archive struct {
@@ -101,25 +109,39 @@ func (v archive) add(j *job, a *archivedRun) {
 	v.byKey.ReplaceOrInsert(a)
 	v.byDue.ReplaceOrInsert(a)
 	j.archived++
+	if a.failing() {
+		j.archivedFailures++
+	}
 }
 
 func (v archive) remove(j *job, a *archivedRun) {
 	v.byKey.Delete(a)
 	v.byDue.Delete(a)
 	j.archived--
+	if a.failing() {
+		j.archivedFailures--
+	}
 }
 
-// jobSizeLess puts the job with the most archived runs last.
+// jobSizeLess puts the job with the most archived runs last. Jobs without any are ordered
+// by their other runs.
 func jobSizeLess(a, b *job) bool {
+	if a.archived+b.archived == 0 && len(a.runs) != len(b.runs) {
+		return len(a.runs) < len(b.runs)
+	}
 	return cmp.Or(cmp.Compare(a.archived, b.archived), strings.Compare(a.lock, b.lock)) < 0
 }
 
 // archiveRun adds a run that j no longer lists to the archive, and enforces the limits.
 func (t *step) archiveRun(j *job, r *Run) {
-	t.archive.add(j, &archivedRun{
+	a := &archivedRun{
 		lock: j.lock, key: r.Key, grant: r.Grant, started: r.Started, ended: r.Ended, forgetAt: r.ForgetAt(),
-		startedUnixMilli: r.StartedUnixMilli, attempts: r.Attempts, outcome: r.Outcome,
-	})
+		startedUnixMilli: r.StartedUnixMilli, attempts: r.Attempts, outcome: r.Outcome, dismissed: r.dismissed, pausedMillis: r.pausedMillis,
+	}
+	if t.version >= SchedulesVersion && r.Failing() && j.archivedFailures < MaxRuns {
+		a.details = r.withPrevious(0)
+	}
+	t.archive.add(j, a)
 	j.owner = r.owner
 	if j.archived <= MaxArchived && t.archive.byKey.Len() <= t.archive.limit {
 		return
@@ -167,6 +189,7 @@ func (s *State) checkArchive(j *job, listed map[string]bool) {
 		n++
 		must(keyFits(a.key) && a.outcome > RunRunning && a.attempts > 0 && a.grant > 0 && a.grant <= s.LastNumber() &&
 			a.started <= a.ended && a.ended <= a.forgetAt && a.forgetAt > 0, "lock %q: bad archived run of grant %d", j.lock, a.grant)
+		must(a.details == nil || a.details.Key == a.key && a.details.Grant == a.grant && a.details.Outcome == a.outcome, "lock %q: wrong details of grant %d", j.lock, a.grant)
 		must(!listed[a.key] && s.archive.find(j, a.key) == a, "invariant 10: lock %q: the key of grant %d has two runs", j.lock, a.grant)
 	})
 	must(n == j.archived && n <= MaxArchived && (n == 0 || s.version >= ArchiveVersion), "lock %q: has %d archived runs, and counts %d", j.lock, n, j.archived)

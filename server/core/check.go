@@ -42,6 +42,7 @@ func (s *State) check(indexes bool) (err error) {
 	s.checkRefused()
 	s.checkKeys()
 	s.checkJobs()
+	s.checkMonitors()
 	if indexes {
 		s.checkIndexes()
 		s.checkAccounts()

@@ -58,8 +58,14 @@ const (
 	kindForgetRuns
 	kindExtend
 	kindExitRelease
+	kindSetTime
+	kindSetJob
+	kindRetireJob
+	kindDismissFailures
+	kindStartFailed
+	kindClearRuns
 
-	lastKind = kindExitRelease
+	lastKind = kindClearRuns
 )
 
 // kindOf returns the kind of a command; 0 for one that this code does not

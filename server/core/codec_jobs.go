@@ -10,7 +10,7 @@ func jobKind(c Command) uint64 {
 	case Extend:
 		return kindExtend
 	}
-	return 0
+	return scheduleKind(c)
 }
 
 // jobCommand is command for the kinds of [JobsVersion] and [ArchiveVersion].
@@ -41,7 +41,7 @@ func (x *codec) jobCommand(kind uint64, c *Command) bool {
 			c.Exit = x.exit(c.Exit, x.rest())
 		})
 	default:
-		return false
+		return x.scheduleCommand(kind, c)
 	}
 	return true
 }
@@ -52,8 +52,8 @@ func (x *codec) jobFields(c *Acquire) {
 	x.signed(&c.UnixMilli)
 }
 
-// run writes r, or reads a new one if r is nil.
-func (x *codec) run(stored *Run) *Run {
+// run writes r, or reads a new one if r is nil. It has at most previous earlier attempts.
+func (x *codec) run(stored *Run, previous int) *Run {
 	var r Run
 	if stored != nil {
 		r = *stored
@@ -78,6 +78,12 @@ func (x *codec) run(stored *Run) *Run {
 			r.Exit = x.exit(r.Exit, MaxSignal)
 		}
 	}
+	if x.format >= SchedulesVersion {
+		x.signed(&r.pausedMillis)
+		x.flag(&r.dismissed, "run is dismissed")
+		x.text(&r.Reason, MaxLabel, "run's reason")
+		r.Previous = x.optionalRun(r.Previous, previous-1)
+	}
 	if x.writing {
 		return stored
 	}
@@ -98,7 +104,7 @@ func (x *codec) runsOf(s *State, l *lock) {
 		runs = make([]*Run, n)
 	}
 	for i, stored := range runs {
-		r := x.run(stored)
+		r := x.run(stored, maxPrevious)
 		if !x.writing {
 			runs[i] = r
 		}
@@ -111,6 +117,9 @@ func (x *codec) runsOf(s *State, l *lock) {
 		return
 	}
 	j := l.editJob()
+	if x.format >= SchedulesVersion {
+		x.flag(&j.retired, "job is retired")
+	}
 	if x.format >= ArchiveVersion && hasArchive {
 		x.archiveOf(s, j)
 	}
@@ -148,6 +157,11 @@ func (x *codec) archivedRun(a archivedRun) archivedRun {
 	x.clock(&a.ended, "run's end")
 	x.clock(&a.forgetAt, "run's retention")
 	x.signed(&a.startedUnixMilli)
+	if x.format >= SchedulesVersion {
+		x.signed(&a.pausedMillis)
+		x.flag(&a.dismissed, "run is dismissed")
+		a.details = x.optionalRun(a.details, 0)
+	}
 	return a
 }
 

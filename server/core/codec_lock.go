@@ -84,7 +84,7 @@ func (x *codec) refusal(r *refusal) {
 	if r.rule != ruleKeyUsed {
 		return
 	}
-	if run := x.run(r.run); !x.writing {
+	if run := x.run(r.run, 0); !x.writing {
 		r.run = run
 	}
 }
@@ -313,6 +313,9 @@ func (x *codec) event(e Event) Event {
 	if x.format >= JobsVersion {
 		x.text(&e.OnceFor, MaxRunKey, "run's key")
 		x.flag(&e.Failed, "failed")
+	}
+	if x.format >= SchedulesVersion {
+		x.signed(&e.UnixMilli)
 	}
 	if e.Kind == EventAudit {
 		var c AuditCall

@@ -18,11 +18,12 @@ import (
 // Format 6 adds each session's credential, and the extended logins after the policy.
 // Format 7 adds the runs of each lock, and the keys of waiters, refusals and events.
 // Format 8 adds the exit and cause of each run, each lock's archive, and the totals of runs.
+// Format 9 adds times of day, earlier attempts, dismissals, schedules and failures to start.
 // Everything stands in the order of its tree. What can
 // be derived (indexes, counts) is not in it.
 const (
 	stateMagic  = "HS"
-	stateFormat = 8 // the newest; see stateFormatOf
+	stateFormat = 9 // the newest; see stateFormatOf
 )
 
 // Encode writes the canonical encoding of the state, D8's contents with the
@@ -161,6 +162,7 @@ func (x *codec) state(s *State) {
 	x.statePolicy(s)
 	x.stateLogins(s)
 	x.runTotals(&s.runTotals)
+	x.stateMonitors(s)
 }
 
 func (x *codec) stateSessions(s *State) {

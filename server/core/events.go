@@ -23,7 +23,7 @@ func (t *step) emitBy(x session, e *Event) {
 	if x.who != nil {
 		e.Session, e.Label, e.Host = x.id, x.who.label, x.who.host
 	}
-	e.Revision, e.Clock = t.rev(), t.clock
+	e.Revision, e.Clock, e.UnixMilli = t.rev(), t.clock, t.UnixMilliAt(t.clock)
 	if t.out.Events == nil {
 		t.out.Events = make([]Event, 0, cap(t.out.Results)) // most commands emit one
 	}

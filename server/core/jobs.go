@@ -12,7 +12,7 @@ import (
 
 // ClearRun forgets the run of a key. Without Grant it is an operator's, and clears an
 // ended run. With Grant it is the holder's, whose work never started: it takes back
-// that grant's run, and does nothing if there is none.
+// that grant's run, if there is one, and records a failure to start.
 type ClearRun struct {
 	Lock, Key string
 	Grant     uint64
@@ -76,19 +76,24 @@ func (s *State) usedKey(l *lock, o *occurrence) *refusal {
 	if r == nil || !r.blocks(o.retryFailed) {
 		return nil
 	}
-	return &refusal{rule: ruleKeyUsed, lock: l.name, run: r}
+	return &refusal{rule: ruleKeyUsed, lock: l.name, run: r.withPrevious(0)}
 }
 
 // startRun adds the run of a new grant to l.
 func (t *step) startRun(l *lock, g *grant, o *occurrence, who *identity) {
 	r := &Run{
 		Key: o.key, Outcome: RunRunning, Attempts: 1, Grant: g.Number, Session: g.Session, Label: who.label, Host: who.host,
-		Started: t.clock, StartedUnixMilli: o.clockZero + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
+		Started: t.clock, StartedUnixMilli: cmp.Or(t.clockZero, o.clockZero) + time.Duration(t.clock).Milliseconds(), Remember: o.remember, owner: who.owner,
 	}
 	if before := t.findRun(l.job, o.key); before != nil {
 		r.Attempts = max(before.Attempts, before.Attempts+1)
+		if t.version >= SchedulesVersion {
+			r.Previous = before.withPrevious(maxPrevious - 1)
+		}
 	}
-	t.setRuns(l, slices.Concat(l.job.all(), []*Run{r}))
+	j := l.editJob()
+	j.runs, j.retired = slices.Concat(j.runs, []*Run{r}), false
+	t.setJob(l, j)
 }
 
 // endRun records the outcome of g's run in l and returns its key, or "" if g has none.
@@ -103,7 +108,9 @@ func (t *step) endRun(l *lock, g *grant, e end) (key string) {
 		return running.Key
 	}
 	ended := *running
-	ended.Outcome, ended.Ended = outcomeOf(g, e), t.clock
+	ended.Outcome, ended.dismissed = outcomeOf(g, e), l.job.retired
+	t.stampEnd(&ended)
+	t.monitorEnd(l.name, &ended)
 	if t.version >= ArchiveVersion {
 		t.describeEnd(&ended, g, e)
 	}
@@ -229,11 +236,14 @@ func (t *step) clearRun(c ClearRun) Result {
 		cause = CauseCancelled
 	}
 	t.forget(l, cause, c.By, []*Run{r})
+	if c.Grant != 0 && t.version >= SchedulesVersion {
+		t.addUnstarted(c.Lock, *r)
+	}
 	return Result{Status: Done, Revision: t.rev(), Run: r}
 }
 
 func (t *step) forgetRuns(c ForgetRuns) Result {
-	for n := 0; n < MaxForgotten; {
+	for n := t.forgetUnstarted(c.Until); n < MaxForgotten; {
 		j, ok := t.dueJobs.Min()
 		if !ok || j.due > c.Until {
 			break

@@ -156,7 +156,7 @@ func (x *codec) period(l *lock) {
 // cluster version can decode; versions below 3 count as 3. At version 3, closings
 // keep their ends but lose their periods, as if that release had made them. At version 7,
 // locks likewise lose their archives, which that release would not have kept. Keys,
-// leases, other runs and the access policy are never dropped: the view keeps the version that
+// leases, other runs, schedules and the access policy are never dropped: the view keeps the version that
 // they need, and an older release refuses it.
 func (s *State) ReadableBy(version uint32) *State {
 	view := *s
@@ -166,6 +166,9 @@ func (s *State) ReadableBy(version uint32) *State {
 
 // lowestVersion returns the oldest cluster version that can hold the state's content.
 func (s *State) lowestVersion() uint32 {
+	if s.schedules > 0 {
+		return SchedulesVersion
+	}
 	if s.policy != nil && s.policy.Document.Sets(policy.MaxRemember) {
 		return ArchiveVersion
 	}

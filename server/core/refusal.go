@@ -87,6 +87,12 @@ const (
 	ruleStillRunning
 	ruleExtendRevoked
 	ruleRememberQuota
+	ruleSchedulesVersion
+	ruleSchedule
+	ruleSchedules
+	ruleNoJob
+	ruleNoFailure
+	ruleFailureText
 	ruleEnd // one above the last
 )
 
@@ -168,6 +174,13 @@ var rules = [ruleEnd]struct {
 	ruleStillRunning:   {Conflict, "key %q is still running: wait for its end, or revoke its grant"},
 	ruleExtendRevoked:  {NotHeld, "the session holds a revoked grant, so its TTL cannot be raised: release that grant"},
 	ruleRememberQuota:  {TooMany, quotaText(policy.MaxRemember, "set remember, which defaults to 45 days, to a shorter time")},
+
+	ruleSchedulesVersion: {TooNew, fmt.Sprintf("managing jobs needs cluster version %d", SchedulesVersion)},
+	ruleSchedule:         {Malformed, "bad schedule: want either a cron expression or an interval"},
+	ruleSchedules:        {TooMany, fmt.Sprintf("%d jobs are declared, which is the limit: retire one", maxSchedules)},
+	ruleNoJob:            {NotFound, "no job %q: it has no schedule and no runs"},
+	ruleNoFailure:        {NotFound, "key %q is not among the job's failed keys"},
+	ruleFailureText:      {Malformed, fmt.Sprintf("bad label, host or reason: want at most %d bytes of UTF-8 without control characters", MaxLabel)},
 }
 
 // refusal is what is remembered of a refused request.

@@ -39,7 +39,8 @@ type Result struct {
 	Lost []SessionID
 	// Revision is, for Put, Delete, Revoke and Reopen, that of the change.
 	Revision Revision
-	// Number is, for Revoke, the number that was burnt.
+	// Number is, for Revoke, the number that was burnt. For DismissFailures and ClearRuns, it
+	// counts the keys.
 	Number uint64
 	// OpensIn is, for EndPeriod, the rest of a lock-delay that keeps the lock closed.
 	OpensIn time.Duration
@@ -189,14 +190,16 @@ type Event struct {
 	Token   uint64
 	Slot    uint32
 	Shared  bool
-	Failed  bool          // EventReleased, from [JobsVersion]: the holder reported a failure
-	OnceFor string        // the key of the grant's run
-	Burnt   uint64        // EventRevoked: the revocation token's number
-	Value   []byte        // EventPut, EventGranted; shared, read only
-	OpensAt Clock         // EventClosed
-	By      string        // operator's name, for the audit
-	Audit   *AuditCall    // EventAudit; shared, read only
-	Refused *RefusedToken // EventRefused; shared, read only
+	Failed  bool   // EventReleased, from [JobsVersion]: the holder reported a failure
+	OnceFor string // the key of the grant's run
+	Burnt   uint64 // EventRevoked: the revocation token's number
+	Value   []byte // EventPut, EventGranted; shared, read only
+	OpensAt Clock  // EventClosed
+	// UnixMilli is the time of day, from [SchedulesVersion]; otherwise 0.
+	UnixMilli int64
+	By        string        // operator's name, for the audit
+	Audit     *AuditCall    // EventAudit; shared, read only
+	Refused   *RefusedToken // EventRefused; shared, read only
 }
 
 // Applied is all that one entry did.

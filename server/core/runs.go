@@ -53,8 +53,13 @@ type Run struct {
 	// Exit and Cause are recorded from [ArchiveVersion].
 	Exit  *Exit // nil unless the release had one
 	Cause Cause // why it was lost
+	// Previous and Reason are recorded from [SchedulesVersion].
+	Previous *Run   // the attempt before this one, or nil
+	Reason   string // why it did not start
 
-	owner uint64 // the identity that is charged for it, or 0
+	owner        uint64 // the identity that is charged for it, or 0
+	pausedMillis int64  // for how long the log's clock stopped during the run
+	dismissed    bool   // its failure needs no more attention
 }
 
 // Exit says how the process of a run ended, for display. No rule depends on it.
@@ -99,6 +104,10 @@ type job struct {
 	owner        uint64 // of the run that was archived last
 	evicted      uint32 // see forgottenEarly
 	evictedUntil Clock
+
+	retired                    bool  // no further run is expected
+	failures, archivedFailures int   // failed keys, and those of them in the archive; derived
+	estimate                   int64 // see estimateDeadline; derived
 }
 
 // editJob returns a copy of the lock's job, to be changed and passed to [State.setJob]. It
@@ -162,6 +171,14 @@ func (j *job) running() *Run {
 	return j.runs[len(j.runs)-1]
 }
 
+// ended returns the runs that have ended.
+func (j *job) ended() []*Run {
+	if j.running() != nil {
+		return j.runs[:len(j.runs)-1]
+	}
+	return j.runs
+}
+
 // without returns a copy of the runs that do not match.
 func (j *job) without(match func(*Run) bool) []*Run {
 	return slices.DeleteFunc(slices.Clone(j.all()), match)
@@ -182,6 +199,7 @@ func (s *State) setJob(l *lock, j *job) {
 		return
 	}
 	j.bytes, j.due = 0, 0
+	j.failures, j.estimate = j.archivedFailures, j.estimateDeadline()
 	if len(j.runs) == 0 {
 		j.bytes = recordBytes(j.lock, nil)
 	}
@@ -190,7 +208,10 @@ func (s *State) setJob(l *lock, j *job) {
 	}
 	exempt := j.exempt()
 	for _, r := range j.runs {
-		j.bytes += runBytes(j.lock, r.Key) + int64(len(r.Label)+len(r.Host))
+		j.bytes += r.storedBytes(j.lock)
+		if r.Failing() {
+			j.failures++
+		}
 		if at := r.ForgetAt(); r.Outcome != RunRunning && r != exempt && (j.due == 0 || at < j.due) {
 			j.due = at
 		}
@@ -203,21 +224,22 @@ func (s *State) indexJob(j *job, sign int64) {
 	if j == nil {
 		return
 	}
-	if sign > 0 {
-		s.jobs.ReplaceOrInsert(j)
-	} else {
-		s.jobs.Delete(j)
+	update := func(index *btree.BTreeG[*job], belongs bool) {
+		switch {
+		case !belongs:
+		case sign > 0:
+			index.ReplaceOrInsert(j)
+		default:
+			index.Delete(j)
+		}
 	}
+	update(s.jobs, true)
+	update(s.dueJobs, j.due != 0)
+	update(s.troubledJobs, j.troubled())
+	update(s.estimates, j.estimate != 0)
 	s.chargeRuns(j, sign)
 	if j.running() != nil {
 		s.running += sign
-	}
-	switch {
-	case j.due == 0:
-	case sign > 0:
-		s.dueJobs.ReplaceOrInsert(j)
-	default:
-		s.dueJobs.Delete(j)
 	}
 }
 
@@ -244,6 +266,9 @@ func (s *State) HasRunningJob() bool { return s.running > 0 }
 // NextForget returns when the leader must propose [ForgetRuns], if any run is due.
 func (s *State) NextForget() (Clock, bool) {
 	j, ok := s.dueJobs.Min()
+	if m, unstarted := s.dueMonitors.Min(); unstarted && (!ok || m.due < j.due) {
+		return m.due, true
+	}
 	if !ok {
 		return 0, false
 	}
@@ -282,11 +307,7 @@ type JobView struct {
 // EachJob calls fn for the locks that have runs until it returns false. Other locks cost it nothing.
 func (s *State) EachJob(fn func(JobView) bool) {
 	s.jobs.Descend(func(j *job) bool {
-		ended := j.runs
-		if j.running() != nil {
-			ended = ended[:len(ended)-1]
-		}
-		return fn(JobView{j.lock, ended, j.lastSuccess(), j.forgottenEarly(s.clock)})
+		return fn(JobView{j.lock, j.ended(), j.lastSuccess(), j.forgottenEarly(s.clock)})
 	})
 }
 
@@ -305,6 +326,7 @@ func (s *State) checkJobs() {
 			if j.running() != nil {
 				running++
 			}
+			must(s.troubledJobs.Has(j) == j.troubled() && s.estimates.Has(j) == (j.estimate != 0), "lock %q: wrong in the indexes of unhealthy jobs", l.name)
 			listed, _ := s.jobs.Get(j)
 			must(listed == j, "lock %q: missing from the index of jobs", l.name)
 			if jobs++; j.due != 0 {

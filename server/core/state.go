@@ -69,6 +69,13 @@ type State struct {
 	runTotals RunTotals
 	running   int64 // runs in progress; derived
 
+	troubledJobs *btree.BTreeG[*job]    // those with failed or evicted keys; see jobSizeLess
+	estimates    *btree.BTreeG[*job]    // those with an estimated deadline, by it
+	monitors     *sizedTree[monitor]    // by lock
+	dueMonitors  *btree.BTreeG[monitor] // those with a failure to start, by when one is to be forgotten
+	schedules    int64                  // declared jobs; derived
+	clockZero    int64                  // the time of day of clock 0, by the last SetTime
+
 	keyState
 
 	policy         *policy.Policy // nil without access control
@@ -114,6 +121,10 @@ func New(c Config) *State {
 	s.dueJobs = newDueJobs()
 	s.jobs = btree.NewG(degree, jobSizeLess)
 	s.archive = newArchive()
+	s.troubledJobs = btree.NewG(degree, jobSizeLess)
+	s.estimates = btree.NewG(degree, jobEstimateLess)
+	s.monitors = newSizedTree(monitorLess)
+	s.dueMonitors = btree.NewG(degree, monitorDueLess)
 	s.audits = newHistory[AuditRecord]()
 	s.refusals = newHistory[RefusedRecord]()
 	s.setPendingLimit(maxPending)
@@ -151,6 +162,10 @@ func (s *State) Clone() *State {
 	c.waitsByKey = s.waitsByKey.Clone()
 	c.dueJobs = s.dueJobs.Clone()
 	c.jobs = s.jobs.Clone()
+	c.troubledJobs = s.troubledJobs.Clone()
+	c.estimates = s.estimates.Clone()
+	c.monitors = s.monitors.Clone()
+	c.dueMonitors = s.dueMonitors.Clone()
 	c.archive = s.archive.clone()
 	c.events = s.events.clone()
 	c.audits = s.audits.Clone()

@@ -31,7 +31,7 @@ func (s *State) Usage() Usage {
 	for _, m := range s.members {
 		u.Snapshot += int64(20 + len(m.Name) + len(m.ClientAddr) + len(m.PeerAddr))
 	}
-	for _, part := range [...]Usage{s.sessions.total, s.lanes.total, s.grants.total, s.tombs.total, s.waits.total, s.locks.total, s.events.total, s.archive.byKey.total} {
+	for _, part := range [...]Usage{s.sessions.total, s.lanes.total, s.grants.total, s.tombs.total, s.waits.total, s.locks.total, s.events.total, s.archive.byKey.total, s.monitors.total} {
 		u.add(part, 1)
 	}
 	return u
@@ -74,7 +74,7 @@ func (l lane) usage() Usage {
 			bytes += 68 + len(h.Lock) + len(h.Label) + len(h.Host)
 		}
 		if run := r.run; run != nil {
-			bytes += 96 + MaxSignal + len(run.Key) + len(run.Label) + len(run.Host)
+			bytes += 112 + MaxSignal + len(run.Key) + len(run.Label) + len(run.Host)
 		}
 	}
 	return sessionUsage(bytes)
@@ -104,7 +104,7 @@ func (e lockEntry) usageWithoutRuns() Usage {
 }
 
 func (r *record) usage() Usage {
-	bytes := 72 + len(r.Lock) + len(r.Label) + len(r.Host) + len(r.Value) + len(r.By) + len(r.OnceFor)
+	bytes := 80 + len(r.Lock) + len(r.Label) + len(r.Host) + len(r.Value) + len(r.By) + len(r.OnceFor)
 	if c := r.Audit; c != nil {
 		bytes += 32 + len(c.Call) + len(c.By) + len(c.Credential) + len(c.Peer) + len(c.On) + len(c.Kind) + len(c.Told)
 	}

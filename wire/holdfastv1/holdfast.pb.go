@@ -907,7 +907,10 @@ type Run struct {
 	Signal     string `protobuf:"bytes,14,opt,name=signal,proto3" json:"signal,omitempty"`
 	// Why a run was lost, from cluster version 8: its session "expired" or was "ended" by its
 	// client, an "operator" or "max-hold" took the grant, or the service was "restored".
-	Cause         string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause string `protobuf:"bytes,15,opt,name=cause,proto3" json:"cause,omitempty"`
+	// In a Job, the outcome can also be "not-started". This is the client's reason, if it gave one.
+	Reason        string `protobuf:"bytes,16,opt,name=reason,proto3" json:"reason,omitempty"`
+	Previous      *Run   `protobuf:"bytes,17,opt,name=previous,proto3" json:"previous,omitempty"` // the attempt before this one; a run keeps three, from cluster version 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1045,6 +1048,20 @@ func (x *Run) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *Run) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Run) GetPrevious() *Run {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
 }
 
 type CancelRequest struct {
@@ -3096,7 +3113,8 @@ type Event struct {
 	// granted, released: the key of the grant's run. forgotten: the key of a run that was
 	// cleared (cause operator), refunded (cancelled) or too old (expired).
 	OnceFor       string `protobuf:"bytes,20,opt,name=once_for,json=onceFor,proto3" json:"once_for,omitempty"`
-	Failed        bool   `protobuf:"varint,21,opt,name=failed,proto3" json:"failed,omitempty"` // released: the holder reported a failure; set from cluster version 7
+	Failed        bool   `protobuf:"varint,21,opt,name=failed,proto3" json:"failed,omitempty"`               // released: the holder reported a failure; set from cluster version 7
+	UnixMs        int64  `protobuf:"varint,22,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"` // time of day at the leader; 0 before cluster version 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3276,6 +3294,13 @@ func (x *Event) GetFailed() bool {
 		return x.Failed
 	}
 	return false
+}
+
+func (x *Event) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
 }
 
 // AuditCall describes an operator call and its outcome.
@@ -7060,7 +7085,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\bonce_for\x18\b \x01(\tR\aonceFor\x12\x18\n" +
 	"\aattempt\x18\t \x01(\rR\aattempt\x12'\n" +
 	"\x0fforgotten_early\x18\n" +
-	" \x01(\rR\x0eforgottenEarly\"\xa4\x03\n" +
+	" \x01(\rR\x0eforgottenEarly\"\xea\x03\n" +
 	"\x03Run\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1a\n" +
@@ -7080,7 +7105,9 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"forgetInMs\x12 \n" +
 	"\texit_code\x18\r \x01(\x05H\x00R\bexitCode\x88\x01\x01\x12\x16\n" +
 	"\x06signal\x18\x0e \x01(\tR\x06signal\x12\x14\n" +
-	"\x05cause\x18\x0f \x01(\tR\x05causeB\f\n" +
+	"\x05cause\x18\x0f \x01(\tR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x10 \x01(\tR\x06reason\x12,\n" +
+	"\bprevious\x18\x11 \x01(\v2\x10.holdfast.v1.RunR\bpreviousB\f\n" +
 	"\n" +
 	"_exit_code\"t\n" +
 	"\rCancelRequest\x121\n" +
@@ -7264,7 +7291,7 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\await_ms\x18\x04 \x01(\x04R\x06waitMs\"V\n" +
 	"\fPollResponse\x12*\n" +
 	"\x06events\x18\x01 \x03(\v2\x12.holdfast.v1.EventR\x06events\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"\xc1\x04\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\xda\x04\n" +
 	"\x05Event\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -7288,7 +7315,8 @@ const file_holdfast_v1_holdfast_proto_rawDesc = "" +
 	"\x05audit\x18\x12 \x01(\v2\x16.holdfast.v1.AuditCallR\x05audit\x123\n" +
 	"\arefused\x18\x13 \x01(\v2\x19.holdfast.v1.RefusedTokenR\arefused\x12\x19\n" +
 	"\bonce_for\x18\x14 \x01(\tR\aonceFor\x12\x16\n" +
-	"\x06failed\x18\x15 \x01(\bR\x06failedB\b\n" +
+	"\x06failed\x18\x15 \x01(\bR\x06failed\x12\x17\n" +
+	"\aunix_ms\x18\x16 \x01(\x03R\x06unixMsB\b\n" +
 	"\x06_value\"\xcb\x01\n" +
 	"\tAuditCall\x12\x12\n" +
 	"\x04call\x18\x01 \x01(\tR\x04call\x12\x0e\n" +
@@ -7729,137 +7757,138 @@ var file_holdfast_v1_holdfast_proto_depIdxs = []int32{
 	0,   // 3: holdfast.v1.AcquireRequest.session:type_name -> holdfast.v1.SessionRef
 	1,   // 4: holdfast.v1.AcquireRequest.request:type_name -> holdfast.v1.RequestID
 	11,  // 5: holdfast.v1.AcquireResponse.grant:type_name -> holdfast.v1.Grant
-	0,   // 6: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 7: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 8: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
-	0,   // 9: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 10: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 11: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
-	1,   // 12: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
-	0,   // 13: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
-	29,  // 14: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
-	28,  // 15: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
-	27,  // 16: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
-	29,  // 17: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
-	30,  // 18: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
-	86,  // 19: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
-	12,  // 20: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
-	12,  // 21: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
-	28,  // 22: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
-	27,  // 23: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
-	35,  // 24: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
-	27,  // 25: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
-	40,  // 26: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
-	40,  // 27: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
-	41,  // 28: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
-	51,  // 29: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
-	44,  // 30: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
-	27,  // 31: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
-	41,  // 32: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
-	51,  // 33: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
-	52,  // 34: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
-	57,  // 35: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
-	27,  // 36: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
-	51,  // 37: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
-	64,  // 38: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
-	91,  // 39: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
-	92,  // 40: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
-	64,  // 41: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
-	64,  // 42: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
-	74,  // 43: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
-	2,   // 44: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
-	75,  // 45: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
-	77,  // 46: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
-	9,   // 47: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
-	13,  // 48: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
-	15,  // 49: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
-	7,   // 50: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
-	0,   // 51: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
-	79,  // 52: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
-	5,   // 53: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
-	85,  // 54: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
-	81,  // 55: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
-	85,  // 56: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
-	3,   // 57: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
-	76,  // 58: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
-	78,  // 59: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
-	10,  // 60: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
-	14,  // 61: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
-	16,  // 62: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
-	8,   // 63: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
-	82,  // 64: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
-	84,  // 65: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
-	83,  // 66: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
-	29,  // 67: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
-	12,  // 68: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
-	0,   // 69: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
-	2,   // 70: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
-	4,   // 71: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
-	7,   // 72: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
-	9,   // 73: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	13,  // 74: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
-	15,  // 75: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	17,  // 76: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
-	19,  // 77: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
-	21,  // 78: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
-	23,  // 79: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
-	25,  // 80: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
-	31,  // 81: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
-	33,  // 82: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	36,  // 83: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	38,  // 84: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
-	42,  // 85: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
-	45,  // 86: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
-	47,  // 87: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
-	53,  // 88: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
-	49,  // 89: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
-	55,  // 90: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
-	58,  // 91: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
-	65,  // 92: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	67,  // 93: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	69,  // 94: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	71,  // 95: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	60,  // 96: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
-	62,  // 97: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
-	73,  // 98: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
-	87,  // 99: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
-	89,  // 100: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
-	3,   // 101: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	5,   // 102: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
-	8,   // 103: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
-	10,  // 104: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	14,  // 105: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
-	16,  // 106: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	18,  // 107: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
-	20,  // 108: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
-	22,  // 109: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
-	24,  // 110: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
-	26,  // 111: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
-	32,  // 112: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
-	34,  // 113: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	37,  // 114: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	39,  // 115: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
-	43,  // 116: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
-	46,  // 117: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
-	48,  // 118: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
-	54,  // 119: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
-	50,  // 120: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
-	56,  // 121: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
-	59,  // 122: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
-	66,  // 123: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	68,  // 124: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	70,  // 125: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	72,  // 126: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	61,  // 127: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
-	63,  // 128: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
-	80,  // 129: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
-	88,  // 130: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
-	90,  // 131: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
-	101, // [101:132] is the sub-list for method output_type
-	70,  // [70:101] is the sub-list for method input_type
-	70,  // [70:70] is the sub-list for extension type_name
-	70,  // [70:70] is the sub-list for extension extendee
-	0,   // [0:70] is the sub-list for field type_name
+	12,  // 6: holdfast.v1.Run.previous:type_name -> holdfast.v1.Run
+	0,   // 7: holdfast.v1.CancelRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 8: holdfast.v1.CancelRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 9: holdfast.v1.ReleaseRequest.session:type_name -> holdfast.v1.SessionRef
+	0,   // 10: holdfast.v1.PutRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 11: holdfast.v1.PutRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 12: holdfast.v1.DeleteRequest.session:type_name -> holdfast.v1.SessionRef
+	1,   // 13: holdfast.v1.DeleteRequest.request:type_name -> holdfast.v1.RequestID
+	0,   // 14: holdfast.v1.SignTokenRequest.session:type_name -> holdfast.v1.SessionRef
+	29,  // 15: holdfast.v1.CheckTokenResponse.holder:type_name -> holdfast.v1.Holder
+	28,  // 16: holdfast.v1.GetLockResponse.lock:type_name -> holdfast.v1.Lock
+	27,  // 17: holdfast.v1.GetLockResponse.read:type_name -> holdfast.v1.ReadInfo
+	29,  // 18: holdfast.v1.Lock.holders:type_name -> holdfast.v1.Holder
+	30,  // 19: holdfast.v1.Lock.queue:type_name -> holdfast.v1.Waiter
+	86,  // 20: holdfast.v1.Lock.closed_by:type_name -> holdfast.v1.Closer
+	12,  // 21: holdfast.v1.Lock.runs:type_name -> holdfast.v1.Run
+	12,  // 22: holdfast.v1.Lock.last_success:type_name -> holdfast.v1.Run
+	28,  // 23: holdfast.v1.ListLocksResponse.locks:type_name -> holdfast.v1.Lock
+	27,  // 24: holdfast.v1.ListLocksResponse.read:type_name -> holdfast.v1.ReadInfo
+	35,  // 25: holdfast.v1.ListSessionsResponse.sessions:type_name -> holdfast.v1.SessionInfo
+	27,  // 26: holdfast.v1.ListSessionsResponse.read:type_name -> holdfast.v1.ReadInfo
+	40,  // 27: holdfast.v1.WatchResponse.events:type_name -> holdfast.v1.Event
+	40,  // 28: holdfast.v1.PollResponse.events:type_name -> holdfast.v1.Event
+	41,  // 29: holdfast.v1.Event.audit:type_name -> holdfast.v1.AuditCall
+	51,  // 30: holdfast.v1.Event.refused:type_name -> holdfast.v1.RefusedToken
+	44,  // 31: holdfast.v1.ListAuditResponse.records:type_name -> holdfast.v1.AuditRecord
+	27,  // 32: holdfast.v1.ListAuditResponse.read:type_name -> holdfast.v1.ReadInfo
+	41,  // 33: holdfast.v1.AuditRecord.call:type_name -> holdfast.v1.AuditCall
+	51,  // 34: holdfast.v1.RefusalReport.token:type_name -> holdfast.v1.RefusedToken
+	52,  // 35: holdfast.v1.ReportRefusalsRequest.reports:type_name -> holdfast.v1.RefusalReport
+	57,  // 36: holdfast.v1.ListRefusalsResponse.records:type_name -> holdfast.v1.RefusalRecord
+	27,  // 37: holdfast.v1.ListRefusalsResponse.read:type_name -> holdfast.v1.ReadInfo
+	51,  // 38: holdfast.v1.RefusalRecord.token:type_name -> holdfast.v1.RefusedToken
+	64,  // 39: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.Member
+	91,  // 40: holdfast.v1.ClusterStatusResponse.certificates:type_name -> holdfast.v1.Certificate
+	92,  // 41: holdfast.v1.ClusterStatusResponse.client_certificates:type_name -> holdfast.v1.ClientCertificate
+	64,  // 42: holdfast.v1.AddMemberResponse.members:type_name -> holdfast.v1.Member
+	64,  // 43: holdfast.v1.RemoveMemberResponse.members:type_name -> holdfast.v1.Member
+	74,  // 44: holdfast.v1.SessionRequest.frames:type_name -> holdfast.v1.ClientFrame
+	2,   // 45: holdfast.v1.ClientFrame.open:type_name -> holdfast.v1.OpenSessionRequest
+	75,  // 46: holdfast.v1.ClientFrame.attach:type_name -> holdfast.v1.AttachRequest
+	77,  // 47: holdfast.v1.ClientFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesRequest
+	9,   // 48: holdfast.v1.ClientFrame.acquire:type_name -> holdfast.v1.AcquireRequest
+	13,  // 49: holdfast.v1.ClientFrame.cancel:type_name -> holdfast.v1.CancelRequest
+	15,  // 50: holdfast.v1.ClientFrame.release:type_name -> holdfast.v1.ReleaseRequest
+	7,   // 51: holdfast.v1.ClientFrame.end:type_name -> holdfast.v1.EndSessionRequest
+	0,   // 52: holdfast.v1.AttachRequest.session:type_name -> holdfast.v1.SessionRef
+	79,  // 53: holdfast.v1.KeepAlivesResponse.pulses:type_name -> holdfast.v1.SessionPulse
+	5,   // 54: holdfast.v1.SessionPulse.alive:type_name -> holdfast.v1.KeepAliveResponse
+	85,  // 55: holdfast.v1.SessionPulse.error:type_name -> holdfast.v1.ErrorInfo
+	81,  // 56: holdfast.v1.SessionResponse.frames:type_name -> holdfast.v1.ServerFrame
+	85,  // 57: holdfast.v1.ServerFrame.error:type_name -> holdfast.v1.ErrorInfo
+	3,   // 58: holdfast.v1.ServerFrame.open:type_name -> holdfast.v1.OpenSessionResponse
+	76,  // 59: holdfast.v1.ServerFrame.attach:type_name -> holdfast.v1.AttachResponse
+	78,  // 60: holdfast.v1.ServerFrame.keep_alives:type_name -> holdfast.v1.KeepAlivesResponse
+	10,  // 61: holdfast.v1.ServerFrame.acquire:type_name -> holdfast.v1.AcquireResponse
+	14,  // 62: holdfast.v1.ServerFrame.cancel:type_name -> holdfast.v1.CancelResponse
+	16,  // 63: holdfast.v1.ServerFrame.release:type_name -> holdfast.v1.ReleaseResponse
+	8,   // 64: holdfast.v1.ServerFrame.end:type_name -> holdfast.v1.EndSessionResponse
+	82,  // 65: holdfast.v1.ServerFrame.queued:type_name -> holdfast.v1.QueuedNotice
+	84,  // 66: holdfast.v1.ServerFrame.detached:type_name -> holdfast.v1.DetachedNotice
+	83,  // 67: holdfast.v1.ServerFrame.members:type_name -> holdfast.v1.MembersNotice
+	29,  // 68: holdfast.v1.ErrorInfo.holder:type_name -> holdfast.v1.Holder
+	12,  // 69: holdfast.v1.ErrorInfo.run:type_name -> holdfast.v1.Run
+	0,   // 70: holdfast.v1.RefundPeriodRequest.session:type_name -> holdfast.v1.SessionRef
+	2,   // 71: holdfast.v1.LockService.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
+	4,   // 72: holdfast.v1.LockService.KeepAlive:input_type -> holdfast.v1.KeepAliveRequest
+	7,   // 73: holdfast.v1.LockService.EndSession:input_type -> holdfast.v1.EndSessionRequest
+	9,   // 74: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	13,  // 75: holdfast.v1.LockService.Cancel:input_type -> holdfast.v1.CancelRequest
+	15,  // 76: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	17,  // 77: holdfast.v1.LockService.Put:input_type -> holdfast.v1.PutRequest
+	19,  // 78: holdfast.v1.LockService.Delete:input_type -> holdfast.v1.DeleteRequest
+	21,  // 79: holdfast.v1.LockService.SignToken:input_type -> holdfast.v1.SignTokenRequest
+	23,  // 80: holdfast.v1.LockService.CheckToken:input_type -> holdfast.v1.CheckTokenRequest
+	25,  // 81: holdfast.v1.LockService.GetLock:input_type -> holdfast.v1.GetLockRequest
+	31,  // 82: holdfast.v1.LockService.ListLocks:input_type -> holdfast.v1.ListLocksRequest
+	33,  // 83: holdfast.v1.LockService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	36,  // 84: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	38,  // 85: holdfast.v1.LockService.Poll:input_type -> holdfast.v1.PollRequest
+	42,  // 86: holdfast.v1.LockService.ListAudit:input_type -> holdfast.v1.ListAuditRequest
+	45,  // 87: holdfast.v1.LockService.RevokeGrant:input_type -> holdfast.v1.RevokeGrantRequest
+	47,  // 88: holdfast.v1.LockService.ExpelSession:input_type -> holdfast.v1.ExpelSessionRequest
+	53,  // 89: holdfast.v1.LockService.ReportRefusals:input_type -> holdfast.v1.ReportRefusalsRequest
+	49,  // 90: holdfast.v1.LockService.ReportRefusal:input_type -> holdfast.v1.ReportRefusalRequest
+	55,  // 91: holdfast.v1.LockService.ListRefusals:input_type -> holdfast.v1.ListRefusalsRequest
+	58,  // 92: holdfast.v1.LockService.RecordMove:input_type -> holdfast.v1.RecordMoveRequest
+	65,  // 93: holdfast.v1.LockService.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	67,  // 94: holdfast.v1.LockService.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	69,  // 95: holdfast.v1.LockService.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	71,  // 96: holdfast.v1.LockService.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	60,  // 97: holdfast.v1.LockService.Backup:input_type -> holdfast.v1.BackupRequest
+	62,  // 98: holdfast.v1.LockService.GetStatus:input_type -> holdfast.v1.GetStatusRequest
+	73,  // 99: holdfast.v1.LockService.Session:input_type -> holdfast.v1.SessionRequest
+	87,  // 100: holdfast.v1.PeriodService.ReopenLock:input_type -> holdfast.v1.ReopenLockRequest
+	89,  // 101: holdfast.v1.PeriodService.RefundPeriod:input_type -> holdfast.v1.RefundPeriodRequest
+	3,   // 102: holdfast.v1.LockService.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	5,   // 103: holdfast.v1.LockService.KeepAlive:output_type -> holdfast.v1.KeepAliveResponse
+	8,   // 104: holdfast.v1.LockService.EndSession:output_type -> holdfast.v1.EndSessionResponse
+	10,  // 105: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	14,  // 106: holdfast.v1.LockService.Cancel:output_type -> holdfast.v1.CancelResponse
+	16,  // 107: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	18,  // 108: holdfast.v1.LockService.Put:output_type -> holdfast.v1.PutResponse
+	20,  // 109: holdfast.v1.LockService.Delete:output_type -> holdfast.v1.DeleteResponse
+	22,  // 110: holdfast.v1.LockService.SignToken:output_type -> holdfast.v1.SignTokenResponse
+	24,  // 111: holdfast.v1.LockService.CheckToken:output_type -> holdfast.v1.CheckTokenResponse
+	26,  // 112: holdfast.v1.LockService.GetLock:output_type -> holdfast.v1.GetLockResponse
+	32,  // 113: holdfast.v1.LockService.ListLocks:output_type -> holdfast.v1.ListLocksResponse
+	34,  // 114: holdfast.v1.LockService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	37,  // 115: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	39,  // 116: holdfast.v1.LockService.Poll:output_type -> holdfast.v1.PollResponse
+	43,  // 117: holdfast.v1.LockService.ListAudit:output_type -> holdfast.v1.ListAuditResponse
+	46,  // 118: holdfast.v1.LockService.RevokeGrant:output_type -> holdfast.v1.RevokeGrantResponse
+	48,  // 119: holdfast.v1.LockService.ExpelSession:output_type -> holdfast.v1.ExpelSessionResponse
+	54,  // 120: holdfast.v1.LockService.ReportRefusals:output_type -> holdfast.v1.ReportRefusalsResponse
+	50,  // 121: holdfast.v1.LockService.ReportRefusal:output_type -> holdfast.v1.ReportRefusalResponse
+	56,  // 122: holdfast.v1.LockService.ListRefusals:output_type -> holdfast.v1.ListRefusalsResponse
+	59,  // 123: holdfast.v1.LockService.RecordMove:output_type -> holdfast.v1.RecordMoveResponse
+	66,  // 124: holdfast.v1.LockService.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	68,  // 125: holdfast.v1.LockService.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	70,  // 126: holdfast.v1.LockService.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	72,  // 127: holdfast.v1.LockService.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	61,  // 128: holdfast.v1.LockService.Backup:output_type -> holdfast.v1.BackupResponse
+	63,  // 129: holdfast.v1.LockService.GetStatus:output_type -> holdfast.v1.GetStatusResponse
+	80,  // 130: holdfast.v1.LockService.Session:output_type -> holdfast.v1.SessionResponse
+	88,  // 131: holdfast.v1.PeriodService.ReopenLock:output_type -> holdfast.v1.ReopenLockResponse
+	90,  // 132: holdfast.v1.PeriodService.RefundPeriod:output_type -> holdfast.v1.RefundPeriodResponse
+	102, // [102:133] is the sub-list for method output_type
+	71,  // [71:102] is the sub-list for method input_type
+	71,  // [71:71] is the sub-list for extension type_name
+	71,  // [71:71] is the sub-list for extension extendee
+	0,   // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_holdfast_proto_init() }

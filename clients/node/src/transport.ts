@@ -13,6 +13,8 @@ export interface Request<M extends ChangeMethod = ChangeMethod> {
   readonly body: Omit<RequestOf<M>, "session">;
   /** The service has confirmed that this acquire is in the lock's queue. It may be called repeatedly. */
   queued?(): void;
+  /** An attempt has failed, and another may follow. */
+  deferred?(error: CallError): void;
   answered(response: ResponseOf<M>): void;
   /** The service has refused the request, or was unavailable for one TTL. */
   failed(error: CallError): void;

@@ -184,3 +184,10 @@ test("an idle session ends, and the next call opens another", async (t) => {
   await until("the session to end", async () => (await server.sessions("idle")).length === 0);
   await client.withLock("idle", (grant) => grant.check());
 });
+
+test("a wait that ends names a full quota", async (t) => {
+  const full = await Server.start("--max-state-bytes", "100");
+  const client = full.client(t);
+  t.after(() => full.stop());
+  await assert.rejects(client.withLock("large", { value: "x".repeat(300), waitMs: 2000 }, assert.fail), /max-state-bytes/);
+});

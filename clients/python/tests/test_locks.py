@@ -200,3 +200,11 @@ def test_sign_and_idempotency_key(client, server, name):
     with client.lock(name) as successor:
         assert successor.idempotency_key("charge 42") == key
         assert successor.idempotency_key("charge 43") != key
+
+
+def test_a_wait_that_ends_names_a_full_quota(tmp_path):
+    with Server(tmp_path, "--max-state-bytes", "100") as full:
+        with holdfast.Client(full.ready().address) as client:
+            with pytest.raises(holdfast.Unavailable, match="max-state-bytes"):
+                with client.lock("job", once_for="mon", wait=2):
+                    pytest.fail("the job ran")

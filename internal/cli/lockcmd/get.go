@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
@@ -26,8 +27,8 @@ func lockGetCmd() *cobra.Command {
 		Long: `Shows each holder of a lock with its grant number, token, last renewal and the
 command that revokes it, followed by the queue. For a lock closed by --once-per
 it shows who closed it and the command that reopens it. For a job that uses
---once-for it shows the last success and the remembered runs, newest first. A lock
-that is free, open and has no value or runs does not exist: exit code 66.
+--once-for it shows the schedule, the failed keys and the runs, newest first. A lock
+that is free, open, and has no value, runs or schedule does not exist: exit code 66.
 
 ` + exit.Help,
 		Args: flags.ExactArgs("NAME"),
@@ -48,7 +49,10 @@ that is free, open and has no value or runs does not exist: exit code 66.
 		defer remote.Close(client)
 		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
 		defer cancel()
-		l, err := client.Get(ctx, args[0], cluster.GetOptions{QueueLimit: queuePlaces})
+		l, job, err := getWithJob(ctx, client, args[0])
+		if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
+			return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
+		}
 		if remote.IsNotFound(err) {
 			return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or value", args[0]))
 		}
@@ -56,15 +60,38 @@ that is free, open and has no value or runs does not exist: exit code 66.
 			return err
 		}
 		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), render.ToLockJSON(l, servers))
+			out := render.ToLockJSON(l, servers)
+			if job != nil {
+				out.Job = new(render.ToJobJSON(job))
+			}
+			return output.JSON(cmd.OutOrStdout(), out)
 		}
-		return printLock(cmd.OutOrStdout(), l, servers)
+		return printLock(cmd.OutOrStdout(), l, job, servers)
 	}
 	return cmd
 }
 
+// getWithJob reads a lock, and its job if it is one. A declared job is found even without runs.
+func getWithJob(ctx context.Context, client *cluster.Client, name string) (*cluster.Lock, *cluster.Job, error) {
+	l, lockErr := client.Get(ctx, name, cluster.GetOptions{QueueLimit: queuePlaces})
+	if remote.IsNotFound(lockErr) {
+		l = &cluster.Lock{Name: name}
+	} else if lockErr != nil {
+		return nil, nil, lockErr
+	}
+	for job, err := range client.Jobs(ctx, cluster.JobFilter{Name: name}) {
+		if err == nil && job.Schedule == nil {
+			return l, job, lockErr
+		}
+		if driver.KindOf(err) != driver.Unsupported { // an older server has only the runs
+			return l, job, err
+		}
+	}
+	return l, nil, lockErr
+}
+
 // printLock shows a lock to a person.
-func printLock(w io.Writer, l *cluster.Lock, servers string) error {
+func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) error {
 	p := &output.Page{W: w}
 	p.Line("lock", output.Quote(l.Name))
 	if l.Limit > 1 {
@@ -107,6 +134,9 @@ func printLock(w io.Writer, l *cluster.Lock, servers string) error {
 	}
 	if rest := l.Waiters - len(l.Queue); rest > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))
+	}
+	if job != nil {
+		render.PrintJob(p, job)
 	}
 	printRuns(p, l)
 	return p.Err

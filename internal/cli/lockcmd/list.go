@@ -1,10 +1,13 @@
 package lockcmd
 
 import (
+	"context"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
+	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/cli/flags"
@@ -64,6 +67,7 @@ func listLocks(cmd *cobra.Command, prefix, format string) error {
 	}
 	out := cmd.OutOrStdout()
 	var rows [][]string
+	unhealthy := sync.OnceValues(func() (map[string]string, error) { return unhealthyJobs(cmd.Context(), client, prefix) })
 	for l, err := range client.List(cmd.Context(), prefix, cluster.ListOptions{PageSize: 1000}) {
 		if err != nil {
 			return err
@@ -74,10 +78,31 @@ func listLocks(cmd *cobra.Command, prefix, format string) error {
 			}
 			continue
 		}
-		rows = append(rows, render.LockRow(l))
+		row := render.LockRow(l)
+		if l.RunCount > 0 {
+			notes, err := unhealthy()
+			if err != nil {
+				return err
+			}
+			row[1] += notes[l.Name]
+		}
+		rows = append(rows, row)
 	}
 	if format == flags.FormatJSON {
 		return nil
 	}
 	return render.Table(out, []string{"NAME", "STATE", "GRANT", render.IdentityColumn, "HOLDER", "HELD", "RENEWED", "WAITERS"}, rows)
+}
+
+// unhealthyJobs returns a note for each such job, whose last run may well have succeeded.
+func unhealthyJobs(ctx context.Context, client *cluster.Client, prefix string) (map[string]string, error) {
+	notes := map[string]string{}
+	for j, err := range client.Jobs(ctx, cluster.JobFilter{Prefix: prefix, Unhealthy: true}) {
+		if err == nil {
+			notes[j.Name] = " (job: " + render.JobState(j) + ")"
+		} else if driver.KindOf(err) != driver.Unsupported {
+			return nil, err
+		}
+	}
+	return notes, nil
 }

@@ -188,7 +188,7 @@ func explainRevoke(ctx context.Context, stderr io.Writer, client *cluster.Client
 	case len(l.Holders) == 0:
 		return exit.WithCode(exit.Failure, fmt.Errorf("nothing revoked: grant %d does not hold lock %q, which has no holder", grant, name))
 	}
-	if err := printLock(stderr, l, servers); err != nil {
+	if err := printLock(stderr, l, nil, servers); err != nil {
 		return err
 	}
 	h := l.Holders[0]

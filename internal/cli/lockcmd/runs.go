@@ -32,6 +32,9 @@ func printRuns(p *output.Page, l *cluster.Lock) {
 	p.Line("runs", output.Number(uint64(l.RunCount)))
 	for _, r := range l.Runs {
 		p.Line("  "+output.Printable(r.Outcome), render.RunText(r))
+		for before := r.Previous; before != nil; before = before.Previous {
+			p.Line("    earlier", render.RunText(*before))
+		}
 	}
 	if rest := l.RunCount - len(l.Runs); rest > 0 {
 		p.Line("  …", fmt.Sprintf("and %d more", rest))

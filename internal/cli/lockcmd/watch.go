@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -119,6 +120,9 @@ func printEvent(w io.Writer, e *cluster.Event, format string) error {
 	}
 	if e.HasValue {
 		fmt.Fprintf(&b, "  value %s", output.Value(e.Value))
+	}
+	if !e.Time.IsZero() {
+		fmt.Fprintf(&b, "  at %s", e.Time.Local().Format(time.DateTime+" MST"))
 	}
 	_, err := fmt.Fprintln(w, b.String())
 	return err

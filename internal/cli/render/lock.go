@@ -35,6 +35,7 @@ type LockJSON struct {
 	RunCount       int          `json:"run_count,omitempty"`
 	LastSuccess    *RunJSON     `json:"last_success,omitempty"`
 	ForgottenEarly int          `json:"forgotten_early,omitempty"`
+	Job            *JobJSON     `json:"job,omitempty"` // only in lock get
 	CreateRevision string       `json:"create_revision"`
 	ModifyRevision string       `json:"modify_revision"`
 	Revision       string       `json:"revision"` // of the state that was read
@@ -117,6 +118,7 @@ type EventJSON struct {
 	Refused     *RefusalJSON `json:"refused,omitempty"`
 	OnceFor     string       `json:"once_for,omitempty"`
 	Failed      bool         `json:"failed,omitempty"`
+	Time        time.Time    `json:"time,omitzero"`
 }
 
 // ToLockJSON converts a lock. servers appears in the commands that it suggests.
@@ -180,7 +182,7 @@ func ToEventJSON(e *cluster.Event) EventJSON {
 		Revision: output.Number(e.Revision), Kind: e.Kind, Cause: e.Cause, Lock: e.Lock, Session: output.OptionalNumber(e.SessionID),
 		Label: e.Label, Host: e.Host, Grant: output.OptionalNumber(e.Grant), Shared: e.Shared,
 		Value: output.OptionalBytes(e.HasValue, e.Value), ClockMS: output.Millis(e.Clock), By: e.By, Burnt: output.OptionalNumber(e.Burnt),
-		OnceFor: e.OnceFor, Failed: e.Failed,
+		OnceFor: e.OnceFor, Failed: e.Failed, Time: e.Time,
 	}
 	if e.Audit != nil {
 		audit := ToAuditJSON(&cluster.AuditRecord{Revision: e.Revision, Clock: e.Clock, AuditCall: *e.Audit})

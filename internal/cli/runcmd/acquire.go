@@ -106,6 +106,7 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 
 // refused adds the exit code to a final error.
 func (a *acquisition) refused(wait context.Context, err error) error {
+	var refusal *driver.Error
 	switch run := cluster.RunOf(err); {
 	case run != nil && run.Outcome == cluster.RunLost:
 		return exit.WithCode(a.conflictCode, a.alreadyRun(run)) // never quiet: the work may not have begun
@@ -113,6 +114,8 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 		return a.skipped(a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case wait.Err() != nil && a.client != nil && errors.Is(err, holdfast.ErrOverloaded) && errors.As(err, &refusal):
+		return exit.WithCode(exit.Conflict, fmt.Errorf("lock %q was not granted within %v: %w; try again later", a.name, a.wait, refusal))
 	case wait.Err() != nil && a.client != nil:
 		return a.timedOut(errors.Is(err, holdfast.ErrBusy))
 	case errors.Is(err, holdfast.ErrUnavailable) && a.conn != nil:

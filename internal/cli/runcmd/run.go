@@ -89,7 +89,8 @@ tries to record the outcome for as long as the lease lasts, and says if it canno
 
 --once-per is a minimum interval: it closes the lock, for all its users, for nine
 tenths of the period from the grant. 'holdfast lock reopen NAME' opens it early.
-A command that could not be started uses up no key and no period.
+A command that could not be started uses up no key and no period, but its key is
+reported as failed.
 
 --engine uses a lock system that you already run, instead of 'holdfast serve':
   etcd://HOST:2379,HOST:2379,…[/PREFIX]   zk://HOST:2181,HOST:2181,…[/ROOT]
@@ -132,13 +133,16 @@ func NewRun() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := r.findCommand(); err != nil {
+				return r.failedToStart(cmd.Context(), "the command is missing or not executable", err)
+			}
 			closeGates, err := r.openGates(cmd, &f.jobFlags, f.limit)
 			if err != nil {
-				return err
+				return r.failedToStart(cmd.Context(), "a gate of --arm or --fence could not be opened", err)
 			}
 			defer closeGates()
 			if err := r.openOutput(cmd.Context(), f); err != nil {
-				return err
+				return r.failedToStart(cmd.Context(), "the file of --output could not be opened", err)
 			}
 			supervise.ReapIfInit()
 			return r.run(cmd.Context())
@@ -186,7 +190,7 @@ func (f *runFlags) request(cmd *cobra.Command, args []string, stderr *diag.Async
 	if f.limit > 1 {
 		r.acquire.Limit = uint32(f.limit)
 	}
-	return r, r.findCommand()
+	return r, nil
 }
 
 // run acquires, runs the command under the lock, and releases.

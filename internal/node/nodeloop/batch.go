@@ -2,6 +2,7 @@ package nodeloop
 
 import (
 	"slices"
+	"time"
 
 	"holdfast/internal/node/keyspace"
 	"holdfast/server/core"
@@ -75,6 +76,22 @@ func (l *Loop) nextBatch() (items []proposal) {
 	return items
 }
 
+// maxDriftMillis is how far the state's time of day may be from the leader's.
+const maxDriftMillis = 500
+
+// withTimeOfDay begins an entry with a correction of the time of day, if one is needed.
+func (l *Loop) withTimeOfDay(items []proposal, now time.Duration) []proposal {
+	st := l.State()
+	if l.cfg.UnixMilli == nil || st.Version() < core.SchedulesVersion {
+		return items
+	}
+	actual := l.cfg.UnixMilli()
+	if drift := actual - st.UnixMilliAt(l.lease.Clock(now)); max(drift, -drift) <= maxDriftMillis {
+		return items
+	}
+	return slices.Insert(items, 0, proposal{cmd: core.SetTime{UnixMilli: actual}, reply: func(Answer) {}})
+}
+
 // endCost is the number of grants, waits and lanes that a command removes.
 func endCost(st *core.State, cmd core.Command) int {
 	switch c := cmd.(type) {
@@ -88,7 +105,7 @@ func endCost(st *core.State, cmd core.Command) int {
 		return st.RevokeCost(c)
 	case core.Reopen:
 		return st.ReopenCost(c.Lock)
-	case core.ForgetRuns:
+	case core.ForgetRuns, core.ClearRuns, core.RetireJob, core.DismissFailures:
 		return core.MaxForgotten
 	case core.Cancel:
 		if req, r, ok := st.Lane(c.Session, c.Request.Lane); ok && req == c.Request && r.Status == core.Granted {
@@ -108,6 +125,10 @@ func size(cmd core.Command) int {
 		return fixed + len(c.Lock) + len(c.Value) + len(c.OnceFor)
 	case core.ClearRun:
 		return fixed + len(c.Lock) + len(c.Key) + len(c.By)
+	case core.SetJob, core.RetireJob, core.DismissFailures, core.StartFailed:
+		return fixed + core.MaxLockName + core.MaxRunKey + 3*core.MaxLabel
+	case core.ClearRuns:
+		return fixed + len(c.By) + len(c.Locks)*(core.MaxLockName+2)
 	case core.Put:
 		return fixed + len(c.Lock) + len(c.Value)
 	case core.Delete:

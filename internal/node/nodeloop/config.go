@@ -23,6 +23,8 @@ type Config struct {
 	Self core.Member
 	Limits
 
+	// UnixMilli reads the time of day. If it is nil, the log records none.
+	UnixMilli func() int64
 	// Now reads a monotonic clock, which must be positive.
 	Now      func() time.Duration
 	Disk     Disk

@@ -62,7 +62,8 @@ func (r Request) urgent() bool {
 // the policy so that one can stop a client that overloads the cluster.
 func Urgent(cmd core.Command) bool {
 	switch cmd.(type) {
-	case core.Release, core.Cancel, core.End, core.Revoke, core.EndPeriod, core.ClearRun, core.Clear, core.Audit, core.RevokeLease, core.SetPolicy, core.Adopt:
+	case core.Release, core.Cancel, core.End, core.Revoke, core.EndPeriod, core.ClearRun, core.Clear, core.Audit, core.RevokeLease, core.SetPolicy, core.Adopt,
+		core.ClearRuns, core.RetireJob, core.DismissFailures:
 		return true
 	}
 	return false

@@ -105,6 +105,7 @@ func (l *Loop) propose(now time.Duration) {
 		return
 	}
 	q.linger.noteAcquires(items, now)
+	items = l.withTimeOfDay(items, now)
 	e := entry{handle: l.nextHandle(), items: items, proposed: now}
 	cmds := make([]core.Command, len(items))
 	var fromLease, revokes []core.Command

@@ -42,7 +42,7 @@ func (l *Loop) admitStorage(cmd core.Command, batched int64) error {
 		reason = s.advice(s.watermark() + s.reserve/3)
 	case keyBytes > 0: // the keyspace has its own limits
 	case usage.Stored+batched+data > l.cfg.StoredBytes && !overwrites(st, cmd):
-		reason = fmt.Sprintf("quota exceeded: values, runs and once-per records take %d of %d bytes: delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
+		reason = fmt.Sprintf("quota exceeded: values, runs and once-per records take %d of %d bytes: clear runs (holdfast job clear), delete values or raise --max-state-bytes", usage.Stored+batched, l.cfg.StoredBytes)
 	}
 	if reason == "" || IsRetry(st, cmd) {
 		return nil
@@ -85,6 +85,10 @@ func dataBytes(cmd core.Command) int64 {
 	switch c := cmd.(type) {
 	case core.Put:
 		return int64(core.RecordOverhead + len(c.Lock) + len(c.Value))
+	case core.SetJob:
+		return int64(core.RecordOverhead + len(c.Lock) + len(c.Schedule.Cron) + len(c.Schedule.TimeZone))
+	case core.StartFailed:
+		return int64(core.RecordOverhead + len(c.Lock) + len(c.Key) + len(c.Reason))
 	case core.Acquire:
 		if len(c.Value) > smallValue || c.OncePer > 0 || c.OnceFor != "" || c.LockDelay > shortLockDelay {
 			return int64(core.RecordOverhead + len(c.Lock) + len(c.Value) + len(c.OnceFor))

@@ -85,6 +85,13 @@ var table = []row{
 	{"ListAudit", admins, `{"limit":1}`, "", ""},
 	{"RevokeGrant", operators, `{"lock":"$NAME","grant":$GRANT}`, "", ""},
 	{"ReopenLock", operators, `{"lock":"team/a"}`, "nothing to reopen", ""},
+	{"SetJob", operators, `{"lock":"$NAME","schedule":{"everyMs":1000}}`, "", ""},
+	{"RetireJob", operators, `{"lock":"team/a"}`, "no job", ""},
+	{"DismissFailures", operators, `{"lock":"team/a"}`, "no job", ""},
+	{"ClearRuns", operators, `{"prefix":"team/a/"}`, "", ""},
+	{"ClearRuns", admins, `{"prefix":"team/a"}`, "", ""},
+	{"ListJobs", readers, `{"prefix":"team/a/"}`, "", ""},
+	{"ReportStartFailure", lockers, `{"lock":"$NAME","key":"k"}`, "", ""},
 	{"ClearRun", operators, `{"lock":"team/a","key":"k"}`, "no run of key", ""},
 	{"RecordMove", operators, `{"lock":"team/a"}`, "from:", ""},
 	{"ExpelSession", admins, `{"sessionId":1}`, "no session", ""},
@@ -133,7 +140,8 @@ var table = []row{
 }
 
 // leaderOnly are the calls that a follower authorizes and then redirects.
-var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ClearRun", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy"}
+var leaderOnly = []string{"ListAudit", "RevokeGrant", "ReopenLock", "ClearRun", "ExpelSession", "RemoveMember", "TransferLeadership", "GetPolicy", "ApplyPolicy",
+	"SetJob", "RetireJob", "DismissFailures", "ClearRuns"}
 
 var names atomic.Int64
 

@@ -35,7 +35,10 @@ var shots = flag.String("shots", "", "write screenshots to this directory")
 const rootToken, viewerToken = "root-token-0123456789", "viewer-token-0123456789"
 
 // member is the configuration of a server in a child process.
-type member struct{ Name, Dir, Addr, Etcd, Peer, Founders string }
+type member struct {
+	Name, Dir, Addr, Etcd, Peer, Founders string
+	MaxSessions                           int
+}
 
 func TestMain(m *testing.M) {
 	var c member
@@ -43,6 +46,7 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	cfg := server.Config{Dir: c.Dir, Listen: c.Addr, EtcdListen: c.Etcd, Version: "v1.2.3", Console: true, Logger: slog.New(slog.DiscardHandler)}
+	cfg.MaxSessions = c.MaxSessions
 	if cfg.Cluster.Name, cfg.Cluster.PeerListen = c.Name, c.Peer; c.Founders != "" {
 		cfg.Cluster.Founders, _ = server.ParseFounders(c.Founders)
 		cfg.ElectionTimeout = 2 * time.Second

@@ -202,7 +202,8 @@ func TestSnapshotAndRestart(t *testing.T) {
 
 // TestCasebookC38_WallClockIsNeverUsed: no file of the node asks for the time
 // of day (the one time.Now is the start of the monotonic clock), and the log
-// holds durations since the service began.
+// holds durations since the service began. Two functions date the records;
+// TestTimeOfDayMovesNoLease covers them.
 func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 	virtual.Test(t, func(t *testing.T) {
 		files, err := filepath.Glob("*.go")
@@ -221,6 +222,9 @@ func TestCasebookC38_WallClockIsNeverUsed(t *testing.T) {
 				t.Fatal(err)
 			}
 			ast.Inspect(file, func(x ast.Node) bool {
+				if f, ok := x.(*ast.FuncDecl); ok && (f.Name.Name == "timeOfDay" || f.Name.Name == "withTimeOfDay") {
+					return false
+				}
 				sel, ok := x.(*ast.SelectorExpr)
 				if !ok {
 					return true

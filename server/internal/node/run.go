@@ -17,6 +17,9 @@ import (
 // spaceInterval is the time between checks of free disk space on an idle node.
 const spaceInterval = 5 * time.Second
 
+// timeOfDay dates events and runs. No lease or timer may use it.
+func timeOfDay() int64 { return time.Now().UnixMilli() }
+
 // newLoop connects a loop to the real clock, disk and peers.
 func (n *Node) newLoop(s *store.Store, m *replica.Machine, peers *transport) {
 	c, id := n.cfg, s.Meta().NodeID
@@ -26,10 +29,11 @@ func (n *Node) newLoop(s *store.Store, m *replica.Machine, peers *transport) {
 			Sessions: c.MaxSessions, Pending: c.MaxPending,
 			EntryCommands: nodeloop.MaxEntryCommands, EntryEnds: core.MaxPerSession,
 			SnapshotEntries: c.SnapshotEntries, SnapshotBytes: c.SnapshotBytes,
-			StoredBytes: c.MaxStateBytes, SessionBytes: max(c.MaxStateBytes, 2*DefaultMaxStateBytes),
+			StoredBytes: c.MaxStateBytes, SessionBytes: c.maxSessionBytes(),
 			SpaceInterval: cmp.Or(c.hooks.SpaceEvery, spaceInterval),
 		},
-		Now: n.now, Disk: n.disk, Peers: peers, Clients: &n.in, Log: n.log,
+		UnixMilli: timeOfDay,
+		Now:       n.now, Disk: n.disk, Peers: peers, Clients: &n.in, Log: n.log,
 		Observer: n.observer(peers), VersionOf: c.hooks.VersionOf,
 	}
 	if n.port != nil {
@@ -49,7 +53,7 @@ func (n *Node) newLoop(s *store.Store, m *replica.Machine, peers *transport) {
 func (n *Node) observer(peers *transport) nodeloop.Observer {
 	return nodeloop.Observer{
 		Progress: func() { n.beat.Add(1) },
-		Refused:  func(error) { n.met.refused.Inc() },
+		Refused:  n.observeRefusal,
 		Role:     n.roleChanged,
 		Members:  func(st *core.State) { peers.setMembers(st.Members()) },
 		Proposed: func(cmds []core.Command) {
@@ -108,6 +112,7 @@ func (n *Node) publish() {
 		}
 		n.met.show(s)
 		n.met.stored.Set(float64(n.loop.State().Usage().Stored))
+		n.logCapacities()
 	}
 	if h.CaughtUp && s.LeaderID != 0 {
 		signal(n.led)

@@ -32,7 +32,10 @@ type Node struct {
 	keys   keyFeed
 	policy atomic.Pointer[AppliedPolicy]
 	met    *nodeMetrics
-	port   *peer.Port // nil: no port for members
+
+	capacityLog capacityLog
+
+	port *peer.Port // nil: no port for members
 
 	identity identity
 	checker  *integrity.Checker

@@ -37,7 +37,8 @@ type Diagnosis struct {
 	Totals Totals
 
 	JobCount, UnhealthyJobCount int
-	UnhealthyJobs               []JobHealth // the first ones by name
+	Jobs                        []JobHealth // the first ones that are unhealthy or declared
+	Capacities                  []Capacity
 }
 
 // Diagnose reports on the locks that the caller may read.
@@ -47,13 +48,14 @@ func (c *Call) Diagnose(ctx context.Context, stale bool) (r Diagnosis, info Read
 		r.Totals = totalsFor(who, s)
 		readable := func(lock string) bool { return who.Can(policy.Read, lock) }
 		r.Report = contention.Analyze(s, now.Clock, readable)
-		jobs := surveyJobs(s, now, readable)
-		r.JobCount, r.UnhealthyJobCount = len(jobs.Healthy)+len(jobs.Unhealthy), len(jobs.Unhealthy)
-		r.UnhealthyJobs = jobs.Unhealthy[:min(len(jobs.Unhealthy), maxJobsListed)]
-		r.Incomplete = r.Incomplete || jobs.Incomplete
+		jobs := surveyJobs(s, time.Now(), who, maxJobsListed)
+		r.JobCount, r.UnhealthyJobCount, r.Jobs = jobs.total, jobs.unhealthy, jobs.overview()
 		jobBytes := 0
-		for _, j := range r.UnhealthyJobs {
-			jobBytes += itemBytes + len(j.Lock) + runBytes(j.LastRun) + runBytes(j.LastSuccess)
+		for i := range r.Jobs {
+			jobBytes += 2 * r.Jobs[i].addFailures(s, failuresListed) // an unhealthy one is listed twice
+		}
+		if r.Totals.WholeCluster {
+			r.Capacities = c.s.capacities(s)
 		}
 		waits := len(r.Queues)
 		for _, d := range r.Deadlocks {
@@ -70,6 +72,7 @@ type Inspection struct {
 	Ended    []core.EndedGrant
 	Since    core.Clock // of the oldest retained event
 	Refusals []core.RefusedToken
+	Job      *JobHealth // nil if the lock is no job
 }
 
 // InspectLock returns a lock with its history. A free lock has only a name.
@@ -84,7 +87,12 @@ func (c *Call) InspectLock(ctx context.Context, name string, stale bool) (in Ins
 				in.Refusals = append(in.Refusals, r.RefusedToken)
 			}
 		}
-		return lockBytes(&in.Lock) + (len(in.Ended)+len(in.Refusals))*recordBytes
+		jobBytes := 0
+		if status, ok := s.Job(name); ok {
+			in.Job = new(judgeJob(status, time.Now()))
+			jobBytes = in.Job.addFailures(s, failuresShown)
+		}
+		return lockBytes(&in.Lock) + jobBytes + (len(in.Ended)+len(in.Refusals))*recordBytes
 	})
 	return in, info, err
 }

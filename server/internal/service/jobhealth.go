@@ -1,87 +1,178 @@
 package service
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"strings"
 	"time"
 
+	"holdfast/internal/node/policy"
 	"holdfast/server/core"
+	"holdfast/server/internal/calendar"
 )
 
 const (
-	// The service is not told a job's schedule, and infers it from the gaps between runs. A
-	// job has a schedule once minPauses of them have lasted minPause. Runs that follow each
-	// other directly, as in a backfill, promise no further run.
-	minPause, minPauses = 30 * time.Second, 2
-	// minLateness is the least delay that makes a job overdue.
-	minLateness = 5 * time.Minute
+	// clockSkew is how long before an occurrence a success counts for it. A short job on a
+	// host whose clock is ahead ends before it is due.
+	clockSkew = 5 * time.Second
 
-	maxJobsScanned = 50_000
-	maxJobsListed  = 100
+	maxJobsListed, maxJobsInPage = 100, 1000
+	// A single job comes with this many failed keys, and one in a list with this many.
+	failuresShown, failuresListed = 1000, 3
 )
 
-// JobHealth says whether a lock with runs needs attention.
+// JobHealth says whether a job needs attention.
 type JobHealth struct {
-	Lock           string
-	LastRun        *core.Run // the newest that has ended, or nil
-	LastSuccess    *core.Run // or nil
-	Overdue        bool
-	ForgottenEarly uint32
+	core.JobStatus
+	NextDue, Deadline time.Time // zero if unknown
+	Overdue           bool
+	Failures          []*core.Run
 }
 
-// Failed reports whether the last ended run failed or was lost.
-func (j JobHealth) Failed() bool { return j.LastRun != nil && j.LastRun.Outcome != core.RunSucceeded }
+// Unhealthy reports whether the job is overdue or has failed keys.
+func (j *JobHealth) Unhealthy() bool { return j.Overdue || j.FailedKeys > 0 }
 
-// JobReport describes the jobs at one moment.
-type JobReport struct {
-	Unhealthy, Healthy []JobHealth // by name
-	Incomplete         bool        // there were too many to examine
+func judgeJob(status core.JobStatus, now time.Time) JobHealth {
+	j := JobHealth{JobStatus: status}
+	since := time.UnixMilli(j.ExpectedSince).UTC()
+	switch {
+	case j.Schedule.Every > 0:
+		j.NextDue = since.Add(j.Schedule.Every)
+	case j.Declared():
+		c, err := calendar.Parse(j.Schedule.Cron, j.Schedule.TimeZone)
+		if err != nil { // this member lacks the time zone, and must not call the job healthy
+			j.Overdue = true
+			return j
+		}
+		if j.SucceededAt == j.ExpectedSince {
+			since = since.Add(clockSkew)
+		}
+		j.NextDue = c.Next(since)
+	case j.Estimate != 0:
+		j.Deadline = time.UnixMilli(j.Estimate).UTC()
+	}
+	if !j.NextDue.IsZero() {
+		j.Deadline = j.NextDue.Add(j.Schedule.Grace)
+	}
+	j.Overdue = !j.Deadline.IsZero() && now.After(j.Deadline)
+	return j
 }
 
-// surveyJobs reports on the readable locks that have runs.
-func surveyJobs(s *core.State, now Moment, readable func(lock string) bool) (r JobReport) {
-	scanned := 0
-	s.EachJob(func(v core.JobView) bool {
-		scanned++
-		r.Incomplete = scanned > maxJobsScanned
-		if r.Incomplete || !readable(v.Lock) {
-			return !r.Incomplete
+// addFailures fills in the failed keys, and returns the size of the job in a response.
+func (j *JobHealth) addFailures(s *core.State, limit int) int {
+	j.Failures = s.Failures(j.Lock, limit)
+	bytes := itemBytes + 2*core.MaxLabel + len(j.Lock) + runBytes(j.LastRun) + runBytes(j.LastSuccess)
+	for _, r := range j.Failures {
+		bytes += runBytes(r)
+	}
+	return bytes
+}
+
+// jobReport describes the jobs at one moment.
+type jobReport struct {
+	total, unhealthy                         int
+	healthy, failed, overdue, withFailedKeys int // the first three ignore all but the last run
+	declared                                 []JobHealth
+	undeclared                               []JobHealth // the first ones by [compareUrgency]
+}
+
+// compareUrgency puts the jobs that alert first. A recurring job goes before locks with
+// fewer keys, such as one for each order.
+func compareUrgency(a, b JobHealth) int {
+	alerts := func(j *JobHealth) float64 { return oneIf(j.Unhealthy() || j.ForgottenEarly > 0) }
+	return cmp.Or(cmp.Compare(alerts(&b), alerts(&a)), cmp.Compare(oneIf(b.Declared()), oneIf(a.Declared())), cmp.Compare(b.Keys, a.Keys))
+}
+
+// surveyJobs counts the jobs that who may read, and keeps at most limit undeclared ones.
+// If who may read every lock, the other healthy ones cost nothing.
+func surveyJobs(s *core.State, now time.Time, who *policy.Identity, limit int) (r jobReport) {
+	var cutoff *JobHealth
+	trim := func() {
+		slices.SortStableFunc(r.undeclared, compareUrgency)
+		if len(r.undeclared) > limit {
+			r.undeclared, cutoff = r.undeclared[:limit], new(r.undeclared[limit-1])
 		}
-		j := JobHealth{Lock: v.Lock, LastSuccess: v.LastSuccess, ForgottenEarly: v.ForgottenEarly}
-		if len(v.Ended) > 0 {
-			j.LastRun = v.Ended[len(v.Ended)-1]
-			limit, scheduled := overdueAfter(v.Ended)
-			j.Overdue = scheduled && now.Run(j.LastRun).StartedAgo > limit
+	}
+	visit := func(status core.JobStatus) {
+		j := judgeJob(status, now)
+		r.count(&j)
+		if j.Declared() {
+			r.declared = append(r.declared, j)
+		} else if cutoff == nil || compareUrgency(j, *cutoff) < 0 {
+			r.undeclared = append(r.undeclared, j)
 		}
-		if j.Failed() || j.Overdue {
-			r.Unhealthy = append(r.Unhealthy, j)
-		} else {
-			r.Healthy = append(r.Healthy, j)
+		if len(r.undeclared) > 2*limit {
+			trim()
 		}
-		return true
-	})
-	byName := func(a, b JobHealth) int { return strings.Compare(a.Lock, b.Lock) }
-	slices.SortFunc(r.Unhealthy, byName)
-	slices.SortFunc(r.Healthy, byName)
+	}
+	if who.CanAll(policy.Read) {
+		omitted := s.SurveyJobs(now.UnixMilli(), limit, visit)
+		r.total, r.healthy = r.total+omitted, r.healthy+omitted
+	} else {
+		for _, readable := range who.Locks[policy.Read] {
+			for status := range s.Jobs(readable.From, readable.To) {
+				visit(status)
+			}
+		}
+	}
+	trim()
 	return r
 }
 
-// overdueAfter returns how long after the start of the last run the next one should have
-// ended. It uses the longest interval, so that a job that skips weekends is not overdue on them.
-func overdueAfter(ended []*core.Run) (limit time.Duration, scheduled bool) {
-	var interval, longestRun time.Duration
-	pauses := 0
-	for i, r := range ended {
-		took := time.Duration(r.Ended - r.Started)
-		longestRun = max(longestRun, took)
-		if i+1 == len(ended) {
-			break
-		}
-		untilNext := time.Duration(ended[i+1].StartedUnixMilli-r.StartedUnixMilli) * time.Millisecond
-		interval = max(interval, untilNext)
-		if untilNext-took >= minPause {
-			pauses++
+func (r *jobReport) count(j *JobHealth) {
+	add := func(n *int, applies bool) {
+		if applies {
+			*n++
 		}
 	}
-	return interval + longestRun + max(interval/4, longestRun, minLateness), pauses >= minPauses
+	r.total++
+	add(&r.unhealthy, j.Unhealthy())
+	add(&r.healthy, !j.LastRun.Failing() && !j.Overdue)
+	add(&r.failed, j.LastRun.Failing())
+	add(&r.overdue, j.Overdue)
+	add(&r.withFailedKeys, j.FailedKeys > 0)
+}
+
+// overview returns the most urgent of the jobs that are unhealthy or declared.
+func (r *jobReport) overview() []JobHealth {
+	jobs := slices.DeleteFunc(slices.Concat(r.declared, r.undeclared), func(j JobHealth) bool { return !j.Unhealthy() && !j.Declared() })
+	slices.SortStableFunc(jobs, compareUrgency)
+	jobs = jobs[:min(len(jobs), maxJobsListed)]
+	slices.SortFunc(jobs, func(a, b JobHealth) int {
+		return cmp.Or(cmp.Compare(oneIf(b.Unhealthy()), oneIf(a.Unhealthy())), strings.Compare(a.Lock, b.Lock))
+	})
+	return jobs
+}
+
+// JobFilter selects jobs.
+type JobFilter struct {
+	Filter
+	Declared, Unhealthy bool
+	After               string
+}
+
+// ListJobs returns a page of the jobs that the caller may read.
+func (c *Call) ListJobs(ctx context.Context, f JobFilter) (p Page[JobHealth], err error) {
+	names, failures, pool := policy.Prefix(f.Prefix), failuresListed, c.s.pools.lists
+	if f.Lock != "" {
+		names, failures, pool = policy.Range{From: f.Lock, To: f.Lock + "\x00"}, failuresShown, c.s.pools.lookups
+	}
+	p.Info, err = c.queryAs(ctx, f.need, pool, false, f.Validate(), func(s *core.State, _ Moment) (bytes int) {
+		who, now := c.identity(), time.Now()
+		for status := range s.Jobs(max(names.From, f.After+"\x00"), names.To) {
+			j := judgeJob(status, now)
+			if f.Declared && !j.Declared() || f.Unhealthy && !j.Unhealthy() || !who.Can(policy.Read, j.Lock) {
+				continue
+			}
+			p.More = len(p.Items) == maxJobsInPage || bytes > MaxPageBytes/2
+			if p.More {
+				break
+			}
+			bytes += j.addFailures(s, failures)
+			p.Items = append(p.Items, j)
+		}
+		return bytes
+	})
+	return p, err
 }

@@ -22,6 +22,7 @@ type Run struct {
 	StartedAt, EndedAt   time.Time // EndedAt is zero while it is running
 	StartedAgo, EndedAgo time.Duration
 	ForgetIn             time.Duration
+	Before               *Run // the previous attempt, or nil
 }
 
 // Run adds the times to r. The log's clock stops while the service is down, and a wall
@@ -31,8 +32,11 @@ func (m Moment) Run(r *core.Run) Run {
 	out := Run{Run: r, StartedAt: time.UnixMilli(r.StartedUnixMilli).UTC()}
 	out.StartedAgo = max(m.Since(r.Started), time.Since(out.StartedAt))
 	if r.Outcome != core.RunRunning {
-		took := time.Duration(r.Ended - r.Started)
+		took := time.Duration(r.EndedUnixMilli()-r.StartedUnixMilli) * time.Millisecond
 		out.EndedAt, out.EndedAgo, out.ForgetIn = out.StartedAt.Add(took), max(out.StartedAgo-took, 0), m.Until(r.ForgetAt())
+	}
+	if r.Previous != nil {
+		out.Before = new(m.Run(r.Previous))
 	}
 	return out
 }
@@ -152,5 +156,5 @@ func runBytes(r *core.Run) int {
 	if r == nil {
 		return 0
 	}
-	return 2*itemBytes + core.MaxSignal + len(r.Key) + len(r.Label) + len(r.Host)
+	return 2*itemBytes + core.MaxSignal + len(r.Key) + len(r.Label) + len(r.Host) + len(r.Reason) + runBytes(r.Previous)
 }

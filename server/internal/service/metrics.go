@@ -58,6 +58,7 @@ func newMetrics(s *Service) *metrics {
 	}, []string{"method"}))
 
 	add(m, &queueMetrics{service: s})
+	add(m, capacityMetrics{s})
 	m.jobs = add(m, &jobMetrics{service: s})
 	gauge := func(name, help string, read func() float64) {
 		add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, read))

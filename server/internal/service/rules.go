@@ -37,6 +37,7 @@ var rules = map[string]rule{
 	"ListIdentities": identified, "ListLeases": identified, "ListKeyLocks": identified, "SurveyMembers": identified, "ExtendSession": identified,
 	"RevokeGrant": audited, "ReopenLock": audited, "RecordMove": audited, "ExpelSession": audited, "Backup": audited,
 	"AddMember": audited, "RemoveMember": audited, "TransferLeadership": audited, "ApplyPolicy": audited, "ClearRun": audited,
+	"SetJob": audited, "RetireJob": audited, "DismissFailures": audited, "ClearRuns": audited, "ListJobs": identified, "ReportStartFailure": identified,
 
 	"Record": public, "Report": public, // served to peers only
 

@@ -17,13 +17,28 @@ func diagnose(ctx context.Context, c *call, m *pb.DiagnoseRequest) (*pb.Diagnose
 		return nil, err
 	}
 	r, info, err := c.Diagnose(ctx, m.AllowStale)
+	jobs := messages(info.Moment, r.Jobs, jobMessage)
 	return &pb.DiagnoseResponse{
 		Waiters: uint32(r.Waiters), QueueCount: uint32(r.QueueCount), LongestQueue: uint32(r.LongestQueue), Queues: messages(info, r.Queues, queueMessage),
 		DeadlockCount: uint32(r.DeadlockCount), Deadlocks: messages(info, r.Deadlocks, deadlockMessage),
 		Incomplete: r.Incomplete, Cluster: cluster, Read: readInfo(info),
-		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), UnhealthyJobs: messages(info.Moment, r.UnhealthyJobs, unhealthyJobMessage),
-		Totals: &pb.Totals{Locks: uint64(r.Totals.Locks), Sessions: uint64(r.Totals.Sessions), Leases: uint64(r.Totals.Leases), WholeCluster: r.Totals.WholeCluster},
+		JobCount: uint32(r.JobCount), UnhealthyJobCount: uint32(r.UnhealthyJobCount), UnhealthyJobs: unhealthyJobs(jobs), Jobs: jobs,
+		Capacities: messages(info, r.Capacities, capacityMessage),
+		Totals:     &pb.Totals{Locks: uint64(r.Totals.Locks), Sessions: uint64(r.Totals.Sessions), Leases: uint64(r.Totals.Leases), WholeCluster: r.Totals.WholeCluster},
 	}, err
+}
+
+func unhealthyJobs(jobs []*pb.Job) (out []*pb.UnhealthyJob) {
+	for _, j := range jobs {
+		if j.LastRun != nil && (j.Overdue || j.FailedKeyCount > 0) {
+			out = append(out, &pb.UnhealthyJob{Lock: j.Lock, LastRun: j.LastRun, LastSuccess: j.LastSuccess, Overdue: j.Overdue})
+		}
+	}
+	return out
+}
+
+func capacityMessage(_ service.ReadInfo, c *service.Capacity) *pb.Capacity {
+	return &pb.Capacity{Name: c.Name, Used: uint64(c.Used), Limit: uint64(c.Limit)}
 }
 
 func queueMessage(r service.ReadInfo, q *contention.Queue) *pb.Queue {
@@ -43,6 +58,9 @@ func inspectLock(ctx context.Context, c *call, m *pb.InspectLockRequest) (*pb.In
 	out := &pb.InspectLockResponse{
 		Lock: lockMessage(info, &in.Lock), ClosingRevision: uint64(in.Lock.Closing),
 		Ended: messages(info.Moment, in.Ended, endedMessage), HistoryMs: wire.Millis(info.Since(in.Since)), Read: readInfo(info),
+	}
+	if in.Job != nil {
+		out.Job = jobMessage(info.Moment, in.Job)
 	}
 	for i := range in.Refusals {
 		out.Refusals = append(out.Refusals, refusedMessage(&in.Refusals[i]))

@@ -34,17 +34,15 @@ func runMessage(r service.Run) *pb.Run {
 	if r.Exit != nil {
 		out.ExitCode, out.Signal = new(r.Exit.Code), r.Exit.Signal
 	}
+	if r.NotStarted() {
+		out.Outcome, out.Reason = wire.RunNotStarted, r.Reason
+	}
+	if r.Before != nil {
+		out.Previous = runMessage(*r.Before)
+	}
 	out.Cause = service.CauseNames[r.Cause]
 	if r.Cause == core.CauseEpoch {
 		out.Cause = "restored"
-	}
-	return out
-}
-
-func unhealthyJobMessage(now service.Moment, j *service.JobHealth) *pb.UnhealthyJob {
-	out := &pb.UnhealthyJob{Lock: j.Lock, LastRun: runMessage(now.Run(j.LastRun)), Overdue: j.Overdue}
-	if j.LastSuccess != nil {
-		out.LastSuccess = runMessage(now.Run(j.LastSuccess))
 	}
 	return out
 }

@@ -103,6 +103,7 @@ func eventMessage(now service.Moment, e *core.Event) *pb.Event {
 		Revision: uint64(e.Revision), Kind: service.EventNames[e.Kind], Cause: service.CauseNames[e.Cause], Lock: e.Lock, Value: e.Value,
 		SessionId: uint64(e.Session), Label: e.Label, Host: e.Host, Grant: e.Grant, TokenNumber: e.Token, Slot: e.Slot, Shared: e.Shared,
 		ClockMs: clockMillis(e.Clock), By: e.By, Burnt: e.Burnt, OpensAtMs: wire.MillisUp(time.Duration(e.OpensAt)), OnceFor: e.OnceFor, Failed: e.Failed,
+		UnixMs: e.UnixMilli,
 	}
 	if e.Audit != nil {
 		out.Audit = auditMessage(e.Audit)

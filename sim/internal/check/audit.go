@@ -39,24 +39,26 @@ type sessionModel struct {
 
 // An entryModel collects the effects of the entry that is being checked.
 type entryModel struct {
-	term      uint64
-	clock     core.Clock
-	joined    []requestID             // new requests that wait, in order
-	requester map[uint64]requestID    // by grant number: the request that got it
-	direct    map[uint64]bool         // grants that did not wait
-	released  map[uint64]core.Release // by grant
-	revoked   map[uint64]core.Revoke  // by grant: the one that frees it, or the last
-	now       map[uint64]bool         // grants that are revoked at once
-	dropped   map[uint64]bool         // grants whose request was cancelled
-	cancels   map[requestID]bool      // requests that waited, and were cancelled
-	expired   map[core.SessionID]bool // by a valid expiry
-	ended     map[core.SessionID]bool // by any command
-	cleared   map[core.SessionID]bool // named by a clear
-	clears    []core.ClearRun
-	left      []core.Notice            // of requests that left a queue, in order
-	settled   map[requestID]bool       // waiters that got an outcome
-	granted   map[core.SessionID]bool  // sessions with a waiter that was granted
-	shared    map[core.Revision]uint64 // number of shared grants
+	term       uint64
+	clock      core.Clock
+	joined     []requestID             // new requests that wait, in order
+	requester  map[uint64]requestID    // by grant number: the request that got it
+	direct     map[uint64]bool         // grants that did not wait
+	released   map[uint64]core.Release // by grant
+	revoked    map[uint64]core.Revoke  // by grant: the one that frees it, or the last
+	now        map[uint64]bool         // grants that are revoked at once
+	dropped    map[uint64]bool         // grants whose request was cancelled
+	cancels    map[requestID]bool      // requests that waited, and were cancelled
+	expired    map[core.SessionID]bool // by a valid expiry
+	ended      map[core.SessionID]bool // by any command
+	cleared    map[core.SessionID]bool // named by a clear
+	clears     []core.ClearRun
+	keyChanges []keyChange
+	bulkClears []string                 // the locks of each ClearRuns
+	left       []core.Notice            // of requests that left a queue, in order
+	settled    map[requestID]bool       // waiters that got an outcome
+	granted    map[core.SessionID]bool  // sessions with a waiter that was granted
+	shared     map[core.Revision]uint64 // number of shared grants
 }
 
 type requestID struct {
@@ -159,6 +161,8 @@ func (a *audit) command(c core.Command, r core.Result) {
 		a.expire(c)
 	case core.Extend:
 		a.extend(c, r)
+	case core.SetJob, core.RetireJob, core.DismissFailures, core.StartFailed, core.ClearRuns, core.ForgetRuns:
+		a.jobCommand(c, r)
 	case core.ClearRun:
 		a.entry.clears = append(a.entry.clears, c)
 	case core.Acquire:

@@ -13,6 +13,10 @@ import (
 type runsModel struct {
 	ended   map[string]runModel // by key
 	running *runModel
+
+	schedule         core.Schedule
+	failed           map[string]bool // keys, after the last entry
+	started, retired core.Clock      // the latest of each
 }
 
 type runModel struct {
@@ -43,6 +47,7 @@ func (a *audit) runStarts(e core.Event, by requestID) {
 	if before, ran := m.ended[c.OnceFor]; ran && (!c.RetryFailed || before.outcome == core.RunSucceeded) {
 		a.ck.Violate(spec.KeyRunsOnce, "grant %d of %s runs key %q again after grant %d", e.Grant, e.Lock, c.OnceFor, before.grant)
 	}
+	m.started = e.Clock
 	m.running = &runModel{key: c.OnceFor, grant: e.Grant, outcome: core.RunRunning, remember: c.Remember}
 }
 
@@ -61,18 +66,21 @@ func (a *audit) runEnds(e core.Event, h holder, failed bool) {
 		r.outcome = core.RunSucceeded
 	}
 	m.ended[r.key] = *r
+	succeeded := r.outcome == core.RunSucceeded
+	a.changeKey(keyChange{lock: e.Lock, key: r.key, mayFail: !succeeded, mayClear: succeeded || m.retired >= m.started})
 }
 
 // runForgotten checks that a run is forgotten by a command that names it, or when it is due.
 func (a *audit) runForgotten(e core.Event) {
 	m := a.runsOf(e.Lock)
 	r, known := m.ended[e.OnceFor]
+	a.changeKey(keyChange{lock: e.Lock, key: e.OnceFor, mayFail: true, mayClear: e.Cause != core.CauseCancelled})
 	switch e.Cause {
 	case core.CauseCancelled:
 		known = m.running != nil && slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, Grant: m.running.grant})
 		m.running = nil
 	case core.CauseOperator:
-		known = known && slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, By: e.By})
+		known = known && (slices.Contains(a.entry.clears, core.ClearRun{Lock: e.Lock, Key: e.OnceFor, By: e.By}) || slices.Contains(a.entry.bulkClears, e.Lock))
 		delete(m.ended, e.OnceFor)
 	default:
 		known = known && time.Duration(e.Clock-r.ended) >= r.remember
@@ -96,6 +104,7 @@ func (a *audit) checkRuns(st *core.State) {
 			got[r.Key] = runModel{r.Key, r.Grant, r.Outcome, r.Remember, r.Ended}
 		}
 		m := a.runsOf(l.Name)
+		a.checkJob(st, l.Name)
 		if a.runsUnknown {
 			m.ended = got // no grant survives a restore, so none is running
 			continue

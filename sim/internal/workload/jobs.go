@@ -10,7 +10,7 @@ import (
 )
 
 // In a world with Jobs, clients run occurrences of the plain locks. They also refund
-// and clear runs, and extend their sessions.
+// and clear runs, manage jobs, and extend their sessions.
 
 // occurrence is what a request for a job adds to its acquire.
 type occurrence struct {
@@ -48,8 +48,23 @@ func (h *Grant) beginRun(key string) bool {
 		return false
 	case n == 2 && !c.w.Scheduled:
 		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: core.ClearRun{Lock: h.Lock.Name, Key: c.drawKey(), By: "operator"}}, func(world.Response) {})
+	case n <= 4 && !c.w.Scheduled:
+		c.sendOnce(world.Message{Call: world.CallCommand, Cmd: c.drawJobCommand(h.Lock.Name)}, func(world.Response) {})
 	}
 	return true
+}
+
+// drawJobCommand returns one of the commands that manage a job.
+func (c *client) drawJobCommand(lock string) core.Command {
+	span := random.Between(c.rng, core.MinRemember, 3*c.w.TTL)
+	return random.Pick[core.Command](c.rng,
+		core.SetJob{Lock: lock, Schedule: core.Schedule{Every: span}},
+		core.SetJob{Lock: lock, Schedule: core.Schedule{Cron: "@daily", TimeZone: "UTC", Grace: span}},
+		core.RetireJob{Lock: lock},
+		core.DismissFailures{Lock: lock, Key: random.Pick(c.rng, "", c.drawKey())},
+		core.StartFailed{Lock: lock, Key: c.drawKey(), Remember: span},
+		core.ClearRuns{Locks: []string{lock}, OlderThan: span - core.MinRemember, By: "cleaner"},
+	)
 }
 
 // RunJob does on one host what "holdfast run --once-for KEY --retry-failed" does: it

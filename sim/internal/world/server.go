@@ -93,6 +93,10 @@ func (s *Server) Boot() {
 		Replica: m, Lease: lease.New(lease.Config{Tick: s.w.Tick}),
 		inbox: nodeloop.Inbox{Limit: s.w.Pending}, peers: map[uint64]nodeloop.PeerStatus{},
 	}
+	var timeOfDay func() int64
+	if s.w.Jobs { // the members' clocks differ by seconds
+		timeOfDay = func() int64 { return 1_800_000_000_000 + s.w.Now.Milliseconds() + int64(s.ID%3)*1000 }
+	}
 	s.Loop = nodeloop.New(nodeloop.Config{
 		ID: s.ID, Replica: m, Lease: s.Lease, Tick: s.w.Tick,
 		Limits: nodeloop.Limits{
@@ -100,7 +104,7 @@ func (s *Server) Boot() {
 			SnapshotEntries: s.w.SnapshotEvery, SnapshotBytes: math.MaxUint64, SpaceInterval: time.Second,
 			StoredBytes: math.MaxInt64, SessionBytes: math.MaxInt64,
 		},
-		Now: s.Now, Disk: d, Peers: s, Clients: s, Log: s, Observer: s.observer(),
+		UnixMilli: timeOfDay, Now: s.Now, Disk: d, Peers: s, Clients: s, Log: s, Observer: s.observer(),
 	})
 	s.Logf("starts at %d", m.State().Index())
 	s.tickLater()

@@ -228,6 +228,7 @@ export class FramesChannel implements Channel, FrameListener<Request> {
   /** Sends a refused request again after a pause. The probe ends the connection if the server no longer leads. */
   #defer(request: Request, error: CallError): void {
     this.check();
+    request.deferred?.(error);
     this.#deferred.add(request);
     this.#pause(backoffMs((this.#failing.get(request)?.failures ?? 0) + 1, this.#service.timing.maxBackoffMs), () => {
       for (const next of this.#pending) if (this.#deferred.delete(next)) this.#write(next);

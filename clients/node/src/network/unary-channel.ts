@@ -76,7 +76,7 @@ export class UnaryChannel implements Channel, LineOwner {
     const session = this.#session;
     const answer =
       isAcquire(request) && request.body.waitForever
-        ? this.#waits.wait({ session, ...request.body }, cancellation)
+        ? this.#waits.wait({ session, ...request.body }, cancellation, (error) => request.deferred?.(error))
         : this.#service.call(request.method, { session, ...request.body } as never, cancellation);
     const finish = (report: () => void): void => {
       if (cancellation.cancelled) return;

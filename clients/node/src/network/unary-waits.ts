@@ -32,13 +32,13 @@ export class UnaryWaits {
     this.#closed = closed;
   }
 
-  async wait(request: RequestOf<"Acquire">, cancellation: Cancellation): Promise<ResponseOf<"Acquire">> {
+  async wait(request: RequestOf<"Acquire">, cancellation: Cancellation, onFailure: (error: CallError) => void): Promise<ResponseOf<"Acquire">> {
     const maxMs = Math.min(this.#service.timing.ttlMs, maxResendMs);
     // The request is sent again at growing intervals, in case its connection is dead.
     for (let timeoutMs = Math.min(firstResendMs, maxMs); ; timeoutMs = Math.min(2 * timeoutMs, maxMs)) {
       const send = (): Promise<ResponseOf<"Acquire"> | undefined> =>
         this.#connections.run(cancellation, () => this.#attempt(request, timeoutMs, cancellation));
-      const response = await this.#service.retry(send, { cancellation, patienceMs: this.#service.timing.ttlMs });
+      const response = await this.#service.retry(send, { cancellation, patienceMs: this.#service.timing.ttlMs, onFailure });
       if (response) return response;
     }
   }

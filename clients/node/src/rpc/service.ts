@@ -23,6 +23,7 @@ interface RetryOptions {
   readonly patienceMs: number;
   /** Gives up at once if every address is misconfigured. */
   readonly failFast?: boolean;
+  readonly onFailure?: (error: CallError) => void;
 }
 
 /** The servers as one service: resends each unary call, unchanged, until one of them answers. */
@@ -77,7 +78,7 @@ export class Service {
   }
 
   /** Repeats `send` while it fails in a way that a retry may fix. */
-  async retry<T>(send: () => Promise<T>, { cancellation, patienceMs, failFast }: RetryOptions): Promise<T> {
+  async retry<T>(send: () => Promise<T>, { cancellation, patienceMs, failFast, onFailure }: RetryOptions): Promise<T> {
     let recent: CallError[] = [];
     let failingMs = 0;
     for (let failures = 1; ; failures++) {
@@ -87,6 +88,7 @@ export class Service {
         return await send();
       } catch (error) {
         if (!(error instanceof CallError && error.retryable)) throw error;
+        onFailure?.(error);
         recent = [...recent, error].slice(-reportedFailures);
       }
       // A slow server gets its chance with the longer timeout. A much longer attempt was held up in this process.

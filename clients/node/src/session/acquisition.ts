@@ -179,18 +179,18 @@ class Acquisition implements Caller {
   /** The lock is called busy only if the service says so. */
   async #timeoutError(): Promise<Error> {
     const { lock } = this.terms;
-    const { placed, heldBack, session } = this.#attempt;
+    const { placed, heldBack, session, overload } = this.#attempt;
     const answers = Promise.all([withinGrace(this.#attempt.withdraw()), withinGrace(this.sessions.peek(lock))]);
     const [confirmed, state] = await processHold.during(answers);
     const message = `lock ${JSON.stringify(lock)} was not granted within ${this.budget.totalMs} ms`;
     // A request that was held back had earlier ones of this client before it.
     const busy = placed || (state !== undefined && ((heldBack && session.isConnected) || isInUse(state, session.id)));
-    if (confirmed && busy) {
+    if (confirmed && busy && !overload) {
       const first = state?.holders?.[0];
       const holder = first && { label: first.label ?? "", host: first.host ?? "" };
       return new BusyError(holder ? `${message}; ${heldBy(holder)}` : message, { lock, holder });
     }
-    const cause = session.renewalError ?? "it has not confirmed that the lock is busy";
+    const cause = overload?.message ?? session.renewalError ?? "it has not confirmed that the lock is busy";
     return new UnavailableError(`${message}, and the Holdfast service is unavailable: ${cause}`, { lock });
   }
 }

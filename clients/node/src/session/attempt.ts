@@ -33,6 +33,8 @@ export class Attempt implements Request<"Acquire">, Admissible {
   caller: Caller | undefined;
   /** Whether the service has confirmed its place in the queue. */
   placed = false;
+  /** Why the service is not accepting the request, such as a full quota. */
+  overload: CallError | undefined;
   #id: RequestId | undefined;
   #state: "open" | "cancelling" | "settled" = "open";
   #resent = false;
@@ -83,8 +85,13 @@ export class Attempt implements Request<"Acquire">, Admissible {
     return settled;
   }
 
+  deferred(error: CallError): void {
+    this.overload = error.kind === "overloaded" ? error : undefined;
+  }
+
   queued(): void {
     this.placed = true;
+    this.overload = undefined;
     this.session.nesting.start();
     if (this.caller) this.caller.queued();
     else this.#cancel();

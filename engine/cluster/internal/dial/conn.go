@@ -25,6 +25,7 @@ type Clients struct {
 	holdfastv1connect.AccessServiceClient
 	holdfastv1connect.InventoryServiceClient
 	holdfastv1connect.JobServiceClient
+	holdfastv1connect.ScheduleServiceClient
 }
 
 func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) Clients {
@@ -36,6 +37,7 @@ func newClients(h connect.HTTPClient, url string, opts ...connect.ClientOption) 
 		holdfastv1connect.NewAccessServiceClient(h, url, opts...),
 		holdfastv1connect.NewInventoryServiceClient(h, url, opts...),
 		holdfastv1connect.NewJobServiceClient(h, url, opts...),
+		holdfastv1connect.NewScheduleServiceClient(h, url, opts...),
 	}
 }
 

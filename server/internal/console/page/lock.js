@@ -3,6 +3,7 @@ import { freeNow, reopen, revoke } from "./actions.js";
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration, ownerName, time, value } from "./format.js";
+import { jobBadges, jobCards } from "./jobs.js";
 import { refusalCard } from "./refusals.js";
 import { keyCell, lastRunBadge, runsCard } from "./runs.js";
 import { timeline } from "./timeline.js";
@@ -16,17 +17,19 @@ export async function loadLock({ params, allowStale, signal }) {
     call("AccessService/Can", { right: "operate", lock: name }, signal),
     call("LockService/ClusterStatus", {}, signal),
   ]);
-  const { lock, refusals = [] } = inspection;
+  const { lock, job, refusals = [] } = inspection;
   const { queue = [] } = lock;
   const keyColumn = queue.some((w) => w.onceFor) ? ["Key"] : [];
+  const badges = jobBadges(job);
   const leads = cluster.nodeId === cluster.leaderId;
   return {
     title: name,
     poll: { lock: name, afterRevision: inspection.read.revision },
     render: (live) => [
-      h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock), lastRunBadge(lock)),
+      h("div", { class: "title" }, h("h1", { class: "name" }, name), lockState(lock), ...(badges.length > 0 ? badges : [lastRunBadge(lock)])),
       live && allowed && !leads && leaderNotice(cluster),
       lock.closedCause && closedNotice(inspection, live, live && allowed && leads),
+      ...jobCards(job),
       holders(lock, live, live && allowed && leads),
       lock.value !== undefined && card("Value", "", h("pre", {}, value(lock.value))),
       runsCard(inspection),

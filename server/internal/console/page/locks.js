@@ -2,6 +2,7 @@
 import { call } from "./api.js";
 import { h } from "./dom.js";
 import { count, duration } from "./format.js";
+import { jobBadges } from "./jobs.js";
 import { lastRunBadge } from "./runs.js";
 import { card, identityLink, lockLink, lockState, owner, pages, reopening, stack, table } from "./widgets.js";
 
@@ -10,6 +11,8 @@ export async function loadLocks({ params, allowStale, signal, who }) {
   const prefix = params.get("prefix") ?? "";
   const pageToken = params.get("page") ?? "";
   const { locks = [], nextPageToken, read } = await call("LockService/ListLocks", { prefix, pageToken, pageSize: 50, allowStale }, signal);
+  // A job can be unhealthy although its last run succeeded.
+  const report = locks.some((lock) => lock.runCount) ? await call("DiagnosticsService/Diagnose", { allowStale }, signal) : undefined;
   return {
     title: "Locks",
     poll: { prefix, afterRevision: read.revision },
@@ -19,7 +22,9 @@ export async function loadLocks({ params, allowStale, signal, who }) {
         table("Locks", ["Lock", "State", "Holder", "Identity", "Held for", "Waiters"], locks.map((lock) => {
           const { name, holders: [first] = [], holderCount = 0 } = lock;
           const holder = holderCount > 1 ? `${count(holderCount)} holders` : first && owner(first);
-          const state = stack(h("span", {}, lockState(lock), " ", lastRunBadge(lock)), lock.closedCause && `Opens ${reopening(lock, live)}`);
+          const [problem] = jobBadges(report?.jobs?.find((job) => job.lock === name));
+          const health = lock.runs?.[0]?.outcome === "failed" ? lastRunBadge(lock) : problem ?? lastRunBadge(lock);
+          const state = stack(h("span", {}, lockState(lock), " ", health), lock.closedCause && `Opens ${reopening(lock, live)}`);
           const identities = [...new Set(lock.holders?.map((held) => held.identity))].filter(Boolean);
           const identity = identities.length > 1 ? "Several" : identityLink(identities[0]);
           return [name, lockLink(name), state, holder, identity, first && duration(first.heldMs), count(lock.waiters)];

@@ -1,9 +1,9 @@
-/** @import {Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
+/** @import {Capacity, Deadlock, Diagnosis, Identity, Query, View} from "./types.js" */
 import { call } from "./api.js";
 import { h } from "./dom.js";
-import { count, duration } from "./format.js";
+import { count, duration, size } from "./format.js";
+import { jobsCards } from "./jobs.js";
 import { memberCard, unreachable, warnings } from "./members.js";
-import { jobsCard } from "./runs.js";
 import { card, href, identityLink, lockLink, owner, portion, table } from "./widgets.js";
 
 /** Loads the cluster's health and queues. @param {Query} query @returns {Promise<View>} */
@@ -15,6 +15,8 @@ export async function loadOverview({ allowStale, signal, who }) {
   const { cluster, queues = [], deadlocks = [] } = report;
   const nodes = [cluster, ...reports.filter((node) => node.nodeId !== cluster.nodeId)];
   const degraded = nodes.some((node) => !node.ready) || cluster.members?.some((m) => unreachable(cluster, m));
+  const scarce = (report.capacities ?? []).filter((capacity) => percent(capacity) >= 80);
+  const health = degraded ? "Degraded" : scarce.length > 0 ? "Near a limit" : "Healthy";
   /** @param {boolean} live @param {boolean} answering */
   const members = (live, answering) => memberCard(cluster, reports, live ? "live" : answering ? "local" : "old");
   return {
@@ -25,17 +27,18 @@ export async function loadOverview({ allowStale, signal, who }) {
       h("dl", { class: "stats" },
         !answering ? stat("Cluster", "No contact", "This member does not answer", "bad")
           : !live ? stat("Cluster", "No quorum", `${reports.length} of ${cluster.members?.length} members answer`, "bad")
-            : stat("Cluster", degraded ? "Degraded" : "Healthy", `Term ${count(cluster.term)}`, degraded ? "warn" : "good"),
+            : stat("Cluster", health, `Term ${count(cluster.term)}`, health === "Healthy" ? "good" : "warn"),
         ...counts(report, who)),
       report.totals && !report.totals.wholeCluster && h("small", { "data-key": "scope" }, "These counts cover your own sessions, and the locks that you may read."),
       ...nodes.flatMap(warnings).sort().map((text) => h("p", { class: "notice warn" }, text)),
       (degraded || !live) && members(live, answering),
+      ...scarce.map(capacityNotice),
       ...fullQuotas(who),
-      report.incomplete && h("p", { class: "notice warn" }, "There are too many queues, holders or jobs to examine them all. The counts are lower bounds."),
+      report.incomplete && h("p", { class: "notice warn" }, "There are too many queues or holders to examine them all. The counts are lower bounds."),
       deadlocks.length > 0 && card("Possible deadlocks", portion(deadlocks, report.deadlockCount),
         h("p", { class: "notice bad" }, "These sessions wait for each other. Holdfast will not break the cycle: stop one of the clients, or revoke its grant."),
         ...deadlocks.map(cycle)),
-      jobsCard(report),
+      ...jobsCards(report),
       who.readsLocks && card("Queues", portion(queues, report.queueCount), table("Queues", ["Lock", "Waiters", "Oldest waiter", "Identity", "Waiting for"],
         queues.map((q) => [q.lock, lockLink(q.lock), count(q.waiters), owner(q.oldest), identityLink(q.oldest.identity), duration(q.oldest.waitedMs)]),
         "No client is waiting for a lock.")),
@@ -54,6 +57,19 @@ function counts({ totals, waiters, longestQueue, queues: [oldest] = [] }, who) {
       stat("Oldest waiter", oldest ? duration(oldest.oldest.waitedMs) : "None", oldest?.lock),
     ] : []),
   ];
+}
+
+/** @param {Capacity} capacity */
+function percent({ used, limit }) {
+  return Math.floor(100 * Number(used ?? 0) / Number(limit));
+}
+
+/** @param {Capacity} capacity */
+function capacityNotice(capacity) {
+  const { name, used, limit } = capacity;
+  const amount = name.endsWith("bytes") ? size : count;
+  const advice = name === "state-bytes" ? " When it is full, no job can start. Use holdfast job clear, delete values or raise --max-state-bytes." : "";
+  return h("p", { class: "notice warn", "data-key": name }, `The limit ${name} is ${percent(capacity)}% used: ${amount(used)} of ${amount(limit)}.${advice}`);
 }
 
 /** @param {Identity} who */

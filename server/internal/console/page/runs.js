@@ -1,7 +1,7 @@
-/** @import {Diagnosis, Inspection, Lock, Run} from "./types.js" */
+/** @import {Inspection, Lock, Run} from "./types.js" */
 import { h } from "./dom.js";
 import { count, duration, printable, time } from "./format.js";
-import { badge, card, lockLink, owner, portion, stack, table } from "./widgets.js";
+import { badge, card, owner, stack, table } from "./widgets.js";
 
 /** @type {Record<string, [tone: string, text: string]>} */
 const outcomes = {
@@ -9,6 +9,7 @@ const outcomes = {
   succeeded: ["good", "Succeeded"],
   failed: ["bad", "Failed"],
   lost: ["bad", "Lost"],
+  "not-started": ["bad", "Not started"],
 };
 
 /** @type {Record<string, string>} */
@@ -33,16 +34,23 @@ export function lastRunBadge({ runs: [run] = [] }) {
 }
 
 /** Shows an outcome with its cause and exit status. @param {Run} run @param {string} [operator] */
-function outcomeCell(run, operator) {
+export function outcomeCell(run, operator) {
   const { cause, exitCode, signal } = run;
   const loss = cause && `${causes[cause] ?? cause} ${printable(operator)}`.trim();
   const exit = (exitCode || signal) && `Exit code ${exitCode ?? 0}${signal ? ` after ${printable(signal)}` : ""}`;
-  return stack(badge(...outcomeOf(run)), [loss, exit].filter(Boolean).join(". "));
+  return stack(badge(...outcomeOf(run)), [loss, exit, printable(run.reason)].filter(Boolean).join(". "));
 }
 
 /** Shows the key of a run or a waiter. @param {string} [key] */
 export function keyCell(key) {
   return key && h("span", { class: "name" }, printable(key));
+}
+
+/** @param {Run} [run] @returns {Node[]} */
+function earlierAttempts(run) {
+  if (!run) return [];
+  const details = [outcomeOf(run)[1], run.host && `on ${printable(run.host)}`, `${duration(run.endedAgoMs)} ago`, run.exitCode && `with exit code ${run.exitCode}`];
+  return [h("small", { class: "attempt" }, `${count(run.attempts)}: ${details.filter(Boolean).join(" ")}`), ...earlierAttempts(run.previous)];
 }
 
 /** Lists the remembered runs of a job, if there are any. @param {Inspection} inspection */
@@ -60,21 +68,6 @@ export function runsCard({ lock: { runs = [], runCount = 0, lastSuccess, forgott
       h("code", {}, run.grant),
       stack(`${duration(run.startedAgoMs)} ago`, time(run.started)),
       run.ended && duration(Math.max(0, Number(run.startedAgoMs ?? 0) - Number(run.endedAgoMs ?? 0))),
-      count(run.attempts),
+      h("div", {}, count(run.attempts), ...earlierAttempts(run.previous)),
     ]), "Only the keys and outcomes of these runs are kept."));
-}
-
-/** Lists the jobs that have failed or are overdue, if there are any jobs. @param {Diagnosis} report */
-export function jobsCard({ jobCount = 0, unhealthyJobCount = 0, unhealthyJobs = [] }) {
-  const title = "Failed and overdue jobs";
-  const note = unhealthyJobs.length < unhealthyJobCount ? portion(unhealthyJobs, unhealthyJobCount) : `${count(unhealthyJobCount)} of ${count(jobCount)}`;
-  return jobCount > 0 && card(title, note,
-    table(title, ["Job", "Problem", "Last run", "Client", "Last success"], unhealthyJobs.map(({ lock, lastRun, lastSuccess, overdue }) => [
-      lock,
-      lockLink(lock),
-      h("div", {}, lastRun.outcome !== "succeeded" && outcomeCell(lastRun), overdue && badge("warn", "Overdue")),
-      stack(keyCell(lastRun.key), `${duration(lastRun.endedAgoMs)} ago`),
-      owner(lastRun),
-      lastSuccess ? `${duration(lastSuccess.endedAgoMs)} ago` : "None",
-    ]), "No job has failed its last run or is overdue."));
 }

@@ -6,15 +6,17 @@
  * @typedef {Owner & {grant: string, tokenNumber: string, heldMs?: string, ttlLeftMs?: string, shared?: boolean, revoked?: boolean}} Holder
  * @typedef {Owner & {place?: number, waitedMs?: string, shared?: boolean, onceFor?: string}} Waiter
  * @typedef {Owner & {key: string, outcome: string, attempts?: number, started: string, ended?: string, startedAgoMs?: string, endedAgoMs?: string,
- *   grant: string, exitCode?: number, signal?: string, cause?: string}} Run
- * @typedef {{lock: string, lastRun: Run, lastSuccess?: Run, overdue?: boolean}} UnhealthyJob
+ *   grant: string, exitCode?: number, signal?: string, cause?: string, reason?: string, previous?: Run}} Run
+ * @typedef {{lock: string, lastRun?: Run, lastSuccess?: Run, overdue?: boolean, retired?: boolean, nextDue?: string, deadline?: string, succeeded?: string,
+ *   schedule?: {cron?: string, timeZone?: string, everyMs?: string, graceMs?: string}, failedKeyCount?: number, failedKeys?: Run[]}} Job
+ * @typedef {{name: string, used?: string, limit: string}} Capacity
  * @typedef {{name: string, holders?: Holder[], holderCount?: number, waiters?: number, queue?: Waiter[], limit?: number,
  *   value?: string, closedCause?: string, opensInMs?: string, closedBy?: Owner, runs?: Run[], runCount?: number, lastSuccess?: Run, forgottenEarly?: number}} Lock
  * @typedef {{read: {revision?: string}}} Read
  * @typedef {{event: Owner & {grant: string, tokenNumber: string, cause: string, by?: string, onceFor?: string, failed?: boolean}, agoMs?: string, heldMs?: string, revoked?: boolean}} EndedGrant
  * @typedef {{lock?: string, gate?: string, place?: string, from?: string, kind: string, use?: string, offered?: string, seen?: string,
  *   count?: number, last: string, ahead?: boolean}} Refusal
- * @typedef {Read & {lock: Lock, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, refusals?: Refusal[]}} Inspection
+ * @typedef {Read & {lock: Lock, job?: Job, closingRevision?: string, ended?: EndedGrant[], historyMs?: string, refusals?: Refusal[]}} Inspection
  * @typedef {{id: string, name?: string, clientAddress?: string, learner?: boolean, known?: boolean, reached?: boolean, matchIndex?: string,
  *   receivesSnapshot?: boolean, supports?: number}} Member
  * @typedef {{nodeId: string, leaderId?: string, term?: string, commitIndex?: string, ready?: boolean, notReadyReason?: string,
@@ -22,7 +24,7 @@
  * @typedef {{steps: {waiter: Waiter, holds: string, waitsFor: string}[], length: number}} Deadlock
  * @typedef {Read & {waiters?: number, queueCount?: number, longestQueue?: number, queues?: {lock: string, waiters: number, oldest: Waiter}[],
  *   deadlockCount?: number, deadlocks?: Deadlock[], incomplete?: boolean, cluster: Cluster,
- *   jobCount?: number, unhealthyJobCount?: number, unhealthyJobs?: UnhealthyJob[],
+ *   jobCount?: number, unhealthyJobCount?: number, unhealthyJobs?: Job[], jobs?: Job[], capacities?: Capacity[],
  *   totals?: {locks?: string, sessions?: string, leases?: string, wholeCluster?: boolean}}} Diagnosis
  * @typedef {{enforced?: boolean, identity?: string, credential?: string, operator?: boolean, readsLocks?: boolean, readsKeys?: boolean,
  *   quotas?: {name: string, limit: string, used?: string}[]}} Identity

@@ -39,6 +39,11 @@ class Ask:
         """Whether the service is known to have queued the request."""
         return self._call is not None and self._call.queued
 
+    @property
+    def failure(self) -> str:
+        """Why the last attempt failed, such as a full quota, or an empty string."""
+        return self._call.failure if self._call else ""
+
     def start(self, shortcut: Shortcut | None = None) -> None:
         """Send the request once a lane is free, unless its caller has sent it."""
         session, want = self._session, self._want

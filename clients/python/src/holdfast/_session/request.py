@@ -241,6 +241,8 @@ class Request:
         if self._was_queued:
             return self.fail(self._timed_out(None))
         problem = "the service did not answer within the wait"
+        if self._ask and self._ask.failure:
+            problem = f"not granted within the wait: {self._ask.failure}"
         self.fail(Unavailable(f"acquire {self._want.name!r}: {problem}"))
 
     def _timed_out(self, refusal: HoldfastError | None) -> Busy:

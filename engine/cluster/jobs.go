@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"holdfast/driver"
+	"holdfast/wire"
+	"holdfast/wire/holdfastv1"
+)
+
+// A Schedule says when a job must succeed. It has either Cron or Every.
+type Schedule struct {
+	Cron     string        // five fields, or a name such as @daily
+	TimeZone string        // of Cron; default UTC
+	Every    time.Duration // the longest time between two successes
+	Grace    time.Duration // how long after it is due a run may succeed; Cron needs one
+}
+
+// A Job is a lock that has runs, a schedule or a failure to start. Unknown times are zero.
+type Job struct {
+	Name                      string
+	Schedule                  *Schedule // nil unless it is declared
+	Retired, Running, Overdue bool
+	NextDue                   time.Time // the first occurrence after the last success
+	Deadline                  time.Time // when it becomes overdue; an estimate without a Schedule
+	Succeeded                 time.Time // the end of the last success
+	LastRun                   *Run      // the newest that has ended or failed to start
+	FailedKeyCount            int
+	FailedKeys                []Run // the newest 3, or 1,000 with [JobFilter.Name]
+}
+
+// JobFilter selects jobs. The zero value selects all.
+type JobFilter struct {
+	Name, Prefix string // at most one of them
+	Declared     bool
+	Unhealthy    bool // overdue, or with failed keys
+}
+
+const noSchedules = "cannot manage jobs"
+
+// SetJob declares when a job must succeed, and returns the next three occurrences of
+// [Schedule.Cron]. It is an audited operator call; by names the operator.
+func (c *Client) SetJob(ctx context.Context, name string, s Schedule, by string) (*Job, []time.Time, error) {
+	if s.Every < 0 || s.Grace < 0 {
+		return nil, nil, invalid(name, "set job: the interval or the grace is negative")
+	}
+	schedule := &holdfastv1.Schedule{Cron: s.Cron, TimeZone: s.TimeZone, EveryMs: wire.MillisUp(s.Every), GraceMs: wire.MillisUp(s.Grace)}
+	res, err := newerCall(ctx, c.mux, always, clients.SetJob, &holdfastv1.SetJobRequest{Lock: name, Schedule: schedule, By: by}, noSchedules)
+	if err != nil {
+		return nil, nil, err
+	}
+	var occurrences []time.Time
+	for _, text := range res.GetOccurrences() {
+		occurrences = append(occurrences, parseTime(text))
+	}
+	return jobOf(res.GetJob()), occurrences, nil
+}
+
+// RetireJob removes a job's schedule and ends its alerts until it runs again. Its keys stay
+// used. It is an audited operator call.
+func (c *Client) RetireJob(ctx context.Context, name, by string) error {
+	_, err := newerCall(ctx, c.mux, ifNot, clients.RetireJob, &holdfastv1.RetireJobRequest{Lock: name, By: by}, noSchedules)
+	return err
+}
+
+// DismissFailures stops reporting a failed key, or all if key is nil, and returns their
+// number. It frees no key. It is an audited operator call.
+func (c *Client) DismissFailures(ctx context.Context, name string, key *string, by string) (int, error) {
+	res, err := newerCall(ctx, c.mux, ifNot, clients.DismissFailures, &holdfastv1.DismissFailuresRequest{Lock: name, Key: key, By: by}, noSchedules)
+	return int(res.GetDismissed()), err
+}
+
+// ClearRuns is [Client.ClearRun] for all runs under a prefix that ended at least olderThan
+// ago. It works in batches, so after an error it may have cleared more than it returns.
+func (c *Client) ClearRuns(ctx context.Context, prefix string, olderThan time.Duration, by string) (cleared int, _ error) {
+	if olderThan < 0 {
+		return 0, invalid(prefix, "clear runs: the age is %v: want 0 or more", olderThan)
+	}
+	req := &holdfastv1.ClearRunsRequest{Prefix: prefix, OlderThanMs: wire.MillisUp(olderThan), By: by}
+	for {
+		res, err := newerCall(ctx, c.mux, ifNot, clients.ClearRuns, req, noSchedules)
+		cleared += int(res.GetCleared())
+		if res.GetNext() == "" {
+			return cleared, err
+		}
+		req.From = res.GetNext()
+	}
+}
+
+// Jobs lists jobs by name. An error ends the sequence.
+func (c *Client) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*Job, error] {
+	return func(yield func(*Job, error) bool) {
+		req := &holdfastv1.ListJobsRequest{Lock: f.Name, Prefix: f.Prefix, Declared: f.Declared, Unhealthy: f.Unhealthy}
+		for more := true; more; {
+			res, err := newerCall(ctx, c.mux, always, clients.ListJobs, req, noSchedules)
+			if e, failed := errors.AsType[*driver.Error](err); failed {
+				yield(nil, asRead(e))
+				return
+			}
+			for _, m := range res.GetJobs() {
+				if !yield(jobOf(m), nil) {
+					return
+				}
+				req.After = m.GetLock()
+			}
+			more = res.GetMore()
+		}
+	}
+}
+
+// StartFailure describes a job that failed before it acquired its lock.
+type StartFailure struct {
+	Key                 string
+	Label, Host, Reason string        // for display, at most 256 bytes each
+	Remember            time.Duration // as in [AcquireOptions]
+}
+
+// ReportStartFailure makes a key count as failed, unless it has succeeded. The key stays
+// free. A holder uses [Client.RefundPeriod] instead.
+func (c *Client) ReportStartFailure(ctx context.Context, name string, f StartFailure) error {
+	req := &holdfastv1.ReportStartFailureRequest{Lock: name, Key: f.Key, Label: f.Label, Host: f.Host, Reason: f.Reason, RememberMs: wire.MillisUp(f.Remember)}
+	_, err := newerCall(ctx, c.mux, always, clients.ReportStartFailure, req, noSchedules)
+	return err
+}
+
+func jobOf(m *holdfastv1.Job) *Job {
+	j := &Job{
+		Name: m.GetLock(), Retired: m.GetRetired(), Running: m.GetRunning(), Overdue: m.GetOverdue(),
+		NextDue: parseTime(m.GetNextDue()), Deadline: parseTime(m.GetDeadline()), Succeeded: parseTime(m.GetSucceeded()),
+		LastRun: runOf(m.GetLastRun()), FailedKeyCount: int(m.GetFailedKeyCount()),
+	}
+	if s := m.GetSchedule(); s != nil {
+		j.Schedule = &Schedule{s.GetCron(), s.GetTimeZone(), wire.FromMillis(s.GetEveryMs()), wire.FromMillis(s.GetGraceMs())}
+	}
+	for _, r := range m.GetFailedKeys() {
+		j.FailedKeys = append(j.FailedKeys, *runOf(r))
+	}
+	return j
+}
