@@ -79,8 +79,9 @@ func New(s spec.Setup, out io.Writer) *World {
 	return w
 }
 
-// maxSteps is the number of events beyond which a run counts as a livelock.
-const maxSteps = 5_000_000
+// maxSteps is the number of events beyond which a run counts as a livelock. An overloaded world
+// that recovers can need half of it.
+const maxSteps = 10_000_000
 
 // RunUntil runs events up to a time, or until a violation.
 func (w *World) RunUntil(until time.Duration) {
