@@ -56,6 +56,13 @@ dist: ## write archives, .deb packages, the client packages to dist/ (TARGETS=li
 	@$(if $(filter java,$(CLIENTS)),internal/tools/require 'the Java client' $(JAVA_NEEDS))
 	@GO='$(GO)' CLIENTS='$(CLIENTS)' internal/release/dist '$(DIST)' '$(VERSION)' $(TARGETS)
 
+.PHONY: test-packages
+test-packages: ## as root, test the Debian package, the image and Compose in a virtual machine, and the arm64 drill
+	@internal/tools/require 'make test-packages' debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86 qemu-aarch64=qemu-user mkfs.ext4=e2fsprogs
+	@$(MAKE) --no-print-directory dist DIST=bin/packages/current CLIENTS= TARGETS='linux/amd64 linux/arm64'
+	internal/release/packagetest/arm64
+	internal/release/packagetest/run
+
 module: ## write a copy that go get can fetch to dist/module: make module MODULE=host/path
 	@$(GO) run ./internal/release/modcopy '$(MODULE)' '$(MODULE_VERSION)' '$(DIST)/module'
 
@@ -180,7 +187,7 @@ check-without-go-lint:
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
-	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
+	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null examples/python clients/conformance/adapters clients/commandtest/testdata clients/ormtest/python bench/clients internal/compat/clients
 	MYPYPATH=clients/python/src '$(VENV)/mypy' --strict --config-file clients/python/pyproject.toml --cache-dir /dev/null bench/fleet

@@ -1,5 +1,9 @@
 # Build from the repository root: docker build -f deploy/Dockerfile -t holdfast .
-FROM golang:1.26 AS build
+# With BINARY=prebuilt, the context is a directory with a static holdfast, such as an unpacked archive.
+ARG BINARY=source
+ARG BASE=gcr.io/distroless/static-debian12:nonroot
+
+FROM golang:1.26 AS source
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
@@ -8,7 +12,14 @@ ARG VERSION=development
 RUN CGO_ENABLED=0 go build -trimpath -tags grpcnotrace -ldflags "-s -w -X main.version=${VERSION}" -o /out/holdfast ./cmd/holdfast \
     && mkdir /out/data
 
-FROM gcr.io/distroless/static-debian12:nonroot
+FROM scratch AS prebuilt
+WORKDIR /out/data
+# Patterns, because a builder without BuildKit also runs this stage in a clone, which has no binary.
+COPY LICENS[E] holdfas[t] /out/
+
+FROM ${BINARY} AS build
+
+FROM ${BASE}
 COPY --from=build /out/holdfast /usr/bin/holdfast
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
