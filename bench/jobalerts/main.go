@@ -143,6 +143,6 @@ func (b bench) changeLeaders(ctx context.Context) error {
 		<-time.After(3 * time.Second) // out of step with the scrapes
 	}
 	_ = leader.StopWith(syscall.SIGKILL) // it reports the signal
-	<-time.After(15 * time.Second) // an election and two scrapes
+	<-time.After(15 * time.Second)       // an election and two scrapes
 	return nil
 }
