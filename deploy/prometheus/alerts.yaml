@@ -174,7 +174,7 @@ groups:
         keep_firing_for: 3m
         labels: {severity: warning}
         annotations:
-          summary: 'The next run of {{ or $labels.lock "a job" }} has not succeeded in time. Run holdfast job list --unhealthy, and check its scheduler.'
+          summary: 'The next run of {{ or $labels.lock "a job" }} has not succeeded in time. Run holdfast job list --unhealthy, and check its scheduler. Only runs with --once-for count.'
       - alert: HoldfastJobKeysForgotten
         expr: >
           max by (job, namespace, lock) (holdfast_job_forgotten_keys) > 0
