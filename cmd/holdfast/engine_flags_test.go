@@ -52,7 +52,10 @@ func TestEveryFlagIsPortableOrRefused(t *testing.T) {
 	for _, form := range foreign.Forms {
 		scheme, _, _ := strings.Cut(form, "HOST")
 		engine := scheme + "127.0.0.1:1"
-		if scheme == "redlock://" {
+		switch scheme {
+		case "redis+sentinel://":
+			engine += "/main"
+		case "redlock://":
 			engine += ",127.0.0.1:2,127.0.0.1:3"
 		}
 		for _, command := range []string{"run", "elect"} {
