@@ -5,7 +5,7 @@ BIN     := bin/holdfast
 RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' internal/cli/buildinfo/buildinfo.go)
 VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
-MODULES := . internal/tools $(ADAPTORS)
+MODULES := . internal/browsertest internal/tools $(ADAPTORS)
 # client-go has 716 packages. To save time they are not linted, and are compiled without optimization.
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
@@ -186,6 +186,7 @@ check-without-go-lint:
 	cd clients/node && npm run --silent typecheck && npm run --silent lint
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
+	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
 	cd clients/python && '$(VENV)/mypy' --strict --cache-dir /dev/null && '$(VENV)/flake8' && PYTHONPATH=src '$(VENV)/lint-imports' --no-cache
@@ -333,7 +334,7 @@ conformance: ## run the conformance suite on one engine: make conformance ENGINE
 
 shots: build ## take screenshots of each lab step: light and dark, wide and narrow
 	@internal/tools/require 'make shots' 'chromium-headless-shell|chromium=chromium-headless-shell'
-	$(GO) run ./lab/internal/shots -holdfast $(BIN) -out docs/pictures/lab
+	$(GO) run -C internal/browsertest ./shots -holdfast '$(CURDIR)/$(BIN)' -out '$(CURDIR)/docs/pictures/lab'
 
 clean: ## remove build output
 	rm -rf bin dist

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/tools/go/packages"
+	"holdfast/internal/testkit/gotypes"
 )
 
 // TestMustNotCompile type-checks the programs in testdata/compile. The comment
@@ -19,17 +19,9 @@ import (
 // fail for that reason alone.
 func TestMustNotCompile(t *testing.T) {
 	fset := token.NewFileSet()
-	cfg := &packages.Config{Mode: packages.NeedName | packages.NeedTypes | packages.NeedExportFile, Fset: fset}
-	loaded, err := packages.Load(cfg, "holdfast", "holdfast/driver", "holdfast/fence", "holdfast/gate/memgate", "context", "time")
+	known, err := gotypes.Load(".", "holdfast", "holdfast/driver", "holdfast/fence", "holdfast/gate/memgate", "context", "time")
 	if err != nil {
 		t.Fatal(err)
-	}
-	known := importer{}
-	for _, p := range loaded {
-		if len(p.Errors) != 0 {
-			t.Fatal(p.Errors)
-		}
-		known[p.PkgPath] = p.Types
 	}
 
 	files, err := filepath.Glob("testdata/compile/*.go")
@@ -49,7 +41,7 @@ func TestMustNotCompile(t *testing.T) {
 			}
 			want, _, _ := strings.Cut(strings.TrimPrefix(string(src), "// "), "\n")
 			var wrongs []string
-			conf := types.Config{Importer: known, Error: func(err error) { wrongs = append(wrongs, err.Error()) }}
+			conf := types.Config{Importer: importer(known), Error: func(err error) { wrongs = append(wrongs, err.Error()) }}
 			_, _ = conf.Check("main", fset, []*ast.File{file}, nil)
 			if strings.HasPrefix(want, "compiles") {
 				controls++

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
@@ -23,6 +21,7 @@ import (
 	"holdfast/gate/memgate"
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
+	"holdfast/internal/testkit/s3test"
 )
 
 // document is what replaces a file, a request's body, or an object.
@@ -115,18 +114,12 @@ func openHTTP(ctx context.Context, _ string) (pair, error) {
 
 const bucket = "shop"
 
-// startS3 starts a server of a bucket in this process. The caller calls stop.
-func startS3() (client *minio.Client, stop func(), err error) {
-	backend := s3mem.New()
-	if err := backend.CreateBucket(bucket); err != nil {
-		return nil, nil, err
-	}
-	server := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
-	client, err = minio.New(server.Listener.Addr().String(), &minio.Options{Creds: credentials.NewStaticV4("key", "secret", ""), Region: "us-east-1"})
+func startS3() (*minio.Client, error) {
+	addr, err := s3test.Start(bucket)
 	if err != nil {
-		server.Close()
+		return nil, err
 	}
-	return client, server.Close, err
+	return minio.New(addr, &minio.Options{Creds: credentials.NewStaticV4("key", "secret", ""), Region: "us-east-1"})
 }
 
 func putPlain(client *minio.Client) func(context.Context) error {
@@ -137,13 +130,12 @@ func putPlain(client *minio.Client) func(context.Context) error {
 }
 
 func openObject(ctx context.Context, _ string) (pair, error) {
-	client, stop, err := startS3()
+	client, err := startS3()
 	if err != nil {
 		return pair{}, err
 	}
 	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: "guarded.json", Lock: lock, Logger: quiet})
 	if err != nil {
-		stop()
 		return pair{}, err
 	}
 	return pair{
@@ -154,18 +146,17 @@ func openObject(ctx context.Context, _ string) (pair, error) {
 				return err
 			})
 		},
-		close: stop,
+		close: func() {},
 	}, nil
 }
 
 func openPrefix(ctx context.Context, _ string) (pair, error) {
-	client, stop, err := startS3()
+	client, err := startS3()
 	if err != nil {
 		return pair{}, err
 	}
 	g, err := s3gate.NewPrefix(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: "guarded", Lock: lock, Logger: quiet})
 	if err != nil {
-		stop()
 		return pair{}, err
 	}
 	return pair{
@@ -173,6 +164,6 @@ func openPrefix(ctx context.Context, _ string) (pair, error) {
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(ctx context.Context, b *s3gate.Batch) error { return b.Put(ctx, "document.json", document) })
 		},
-		close: stop,
+		close: func() {},
 	}, nil
 }

@@ -7,19 +7,16 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/s3test"
 	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 )
@@ -34,17 +31,15 @@ func TestMain(m *testing.M) {
 // addresses. PYTEST_ADDOPTS selects tests, as in "-k fork". When pytest is run directly,
 // it starts this test with -serve.
 func TestPytest(t *testing.T) {
-	bucket := s3mem.New()
-	testutil.Check(t, bucket.CreateBucket("shop"))
-	s3 := httptest.NewServer(gofakes3.New(bucket, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
-	defer s3.Close()
+	s3, err := s3test.Start("shop")
+	testutil.Check(t, err)
 
 	env := []string{
 		"HOLDFAST_TEST_BINARY=" + testbin.Holdfast(t),
 		"HOLDFAST_TEST_MYSQL=" + mariatest.SharedMySQL(t).URL(""),
 		"HOLDFAST_TEST_POSTGRES=" + pgtest.Shared(t).TCP("postgres"),
 		"HOLDFAST_TEST_REDIS=redis://" + redistest.Start(t).Addr,
-		"HOLDFAST_TEST_S3=" + s3.URL,
+		"HOLDFAST_TEST_S3=http://" + s3,
 	}
 	if *serve {
 		fmt.Printf("%s\nready\n", strings.Join(env, "\n"))
@@ -53,7 +48,7 @@ func TestPytest(t *testing.T) {
 	}
 	pytest := proc.Program{Args: []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}, Env: env}
 	testutil.Check(t, pytest.Start())
-	err := pytest.Process().Wait()
+	err = pytest.Process().Wait()
 	if err != nil || strings.Contains(pytest.Output(), " skipped") {
 		t.Fatalf("pytest: %v\n%s", err, pytest.Output())
 	}

@@ -6,18 +6,17 @@ import (
 	"bufio"
 	"bytes"
 	"database/sql"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/minio/minio-go/v7"
 
 	"holdfast/internal/cli/exit"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/s3test"
 	"holdfast/lab/stage"
 )
 
@@ -66,18 +65,13 @@ func drillKeys(t *testing.T, s *redistest.Server) string {
 // drillBucket is a bucket, and a list of what is in it.
 func drillBucket(t *testing.T) (endpoint string, keys func() string) {
 	t.Helper()
-	backend := s3mem.New()
-	if err := backend.CreateBucket("test"); err != nil {
-		t.Fatal(err)
-	}
-	server := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
-	t.Cleanup(server.Close)
-	return server.URL + "/test", func() (all string) {
-		list, err := backend.ListBucket("test", nil, gofakes3.ListBucketPage{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, o := range list.Contents {
+	addr, err := s3test.Start("test")
+	noError(t, err)
+	client, err := minio.New(addr, &minio.Options{Region: "us-east-1"})
+	noError(t, err)
+	return "http://" + addr + "/test", func() (all string) {
+		for o := range client.ListObjects(t.Context(), "test", minio.ListObjectsOptions{Recursive: true}) {
+			noError(t, o.Err)
 			all += o.Key + " "
 		}
 		return all

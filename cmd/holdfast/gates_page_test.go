@@ -20,8 +20,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/minio/minio-go/v7"
 	"github.com/redis/go-redis/v9"
 
@@ -34,6 +32,7 @@ import (
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/redistest"
+	"holdfast/internal/testkit/s3test"
 	"holdfast/internal/testkit/testutil"
 )
 
@@ -94,9 +93,9 @@ func fileSite(t *testing.T, dir string) recipeSite {
 // recipeBucket starts an S3 server. It reports every third put by Python as
 // failed after applying it, like a retry that meets its own success.
 func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
-	backend := s3mem.New()
-	noError(t, backend.CreateBucket("shop"))
-	fake := gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
+	addr, err := s3test.Start("shop")
+	noError(t, err)
+	fake := s3test.Proxy{Addr: addr}
 	var puts atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.Contains(r.UserAgent(), "Boto3") {
@@ -112,7 +111,7 @@ func recipeBucket(t *testing.T) (client *minio.Client, env []string) {
 		fake.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	client, err := minio.New(server.Listener.Addr().String(), &minio.Options{Region: "us-east-1"})
+	client, err = minio.New(server.Listener.Addr().String(), &minio.Options{Region: "us-east-1"})
 	noError(t, err)
 	return client, []string{"AWS_ENDPOINT_URL=" + server.URL, "AWS_ACCESS_KEY_ID=test", "AWS_SECRET_ACCESS_KEY=test", "AWS_DEFAULT_REGION=us-east-1", "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_RESPONSE_CHECKSUM_VALIDATION=when_required"} // unlike S3, gofakes3 keeps the old checksum after a put that has none

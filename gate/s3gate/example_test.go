@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// exampleStore is a bucket of a server in this process.
+// exampleStore is a bucket of a test server.
 func exampleStore() (store s3gate.Store, closing func()) {
 	server := httptest.NewServer(fake())
 	client, err := minio.New(server.Listener.Addr().String(), &minio.Options{Region: region})

@@ -13,11 +13,10 @@ import (
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/awsstore"
 	"holdfast/gate/s3gate/miniostore"
+	"holdfast/internal/testkit/s3test"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
@@ -30,13 +29,13 @@ const (
 	secretKey = "holdfast-secret"
 )
 
-// fake is an S3 server in this process, with one bucket.
-func fake() http.Handler {
-	backend := s3mem.New()
-	if err := backend.CreateBucket(bucket); err != nil {
+// fake returns a handler for a new S3 server with one bucket.
+func fake() s3test.Proxy {
+	addr, err := s3test.Start(bucket)
+	if err != nil {
 		panic(err)
 	}
-	return gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
+	return s3test.Proxy{Addr: addr}
 }
 
 // listen returns the address of the bucket that a server has.
@@ -51,7 +50,7 @@ func listen(t fencetest.T, server http.Handler) (where string) {
 // passes through every fault on its way.
 func serve(t fencetest.T, faults ...func(http.Handler) http.Handler) (where string) {
 	t.Helper()
-	server := fake()
+	var server http.Handler = fake()
 	for _, f := range faults {
 		server = f(server)
 	}

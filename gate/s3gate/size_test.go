@@ -22,11 +22,12 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
+	"holdfast/internal/testkit/s3test"
 )
 
-// A slowLink connects a client to a server in memory, in virtual time.
+// A slowLink connects a client to a server in virtual time.
 type slowLink struct {
-	server  http.Handler
+	server  s3test.Proxy
 	perByte time.Duration
 }
 
@@ -41,7 +42,7 @@ func (l *slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
 	in, w := httptest.NewRequest(r.Method, r.URL.RequestURI(), bytes.NewReader(body)), httptest.NewRecorder()
 	in.Header = r.Header.Clone()
 	in.Header.Set("Content-Length", strconv.Itoa(len(body)))
-	l.server.ServeHTTP(w, in)
+	s3test.Proxy{Addr: l.server.Addr, DisableKeepAlives: true}.ServeHTTP(w, in)
 	resp := w.Result()
 	resp.Body = slowBody{resp.Body, r.Context(), l.perByte}
 	return resp, nil

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/tools/go/packages"
+	"holdfast/internal/testkit/gotypes"
 )
 
 // TestSurfaceGo lists the API in the manner of the Go distribution's api files. A
@@ -20,20 +20,13 @@ func TestSurfaceGo(t *testing.T) {
 	var objects []types.Object
 	for _, file := range append(must(filepath.Glob(root+"/adaptor/*/go.mod"))(t), root+"/go.mod") {
 		module := strings.TrimSuffix(file, "/go.mod")
-		config := &packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: module}
-		if module != root {
-			// Type-checking an adaptor's library is much faster than compiling it.
-			config.Mode |= packages.NeedSyntax | packages.NeedImports | packages.NeedDeps
-		}
-		for _, p := range must(packages.Load(config, "./..."))(t) {
-			if p.Name == "main" || slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
+		// With the flags of the adaptors' tests, client-go is compiled only once.
+		for path, p := range must(gotypes.Load(module, "-gcflags=k8s.io/...=-N -l -dwarf=false", "./..."))(t) {
+			if p.Name() == "main" || slices.Contains(strings.Split(path, "/"), "internal") {
 				continue
 			}
-			if len(p.Errors) > 0 {
-				t.Fatal(p.Errors)
-			}
-			for _, name := range p.Types.Scope().Names() {
-				if o := p.Types.Scope().Lookup(name); o.Exported() {
+			for _, name := range p.Scope().Names() {
+				if o := p.Scope().Lookup(name); o.Exported() {
 					objects = append(objects, o)
 				}
 			}

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/minio/minio-go/v7"
 	_ "modernc.org/sqlite"
 
@@ -24,6 +22,7 @@ import (
 	"holdfast/gate/s3gate/miniostore"
 	"holdfast/gate/sqlgate"
 	"holdfast/idempotency"
+	"holdfast/internal/testkit/s3test"
 )
 
 // Every gate of the fixtures is for this lock and has seen this number.
@@ -92,11 +91,7 @@ func testFixtureEmbeddedGates(t *testing.T, r release) {
 
 // startS3 returns an empty bucket named "bucket", and the address of its server.
 func startS3(t *testing.T) (store s3gate.Store, addr string) {
-	backend := s3mem.New()
-	check(t, backend.CreateBucket("bucket"))
-	s := httptest.NewServer(gofakes3.New(backend).Server())
-	t.Cleanup(s.Close)
-	addr = s.Listener.Addr().String()
+	addr = must(s3test.Start("bucket"))(t)
 	return miniostore.New(must(minio.New(addr, &minio.Options{Region: "us-east-1"}))(t), "bucket"), addr
 }
 

@@ -27,7 +27,7 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/engine/etcdlock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "holdfast/engine/cluster", "holdfast/engine/memlock", "go.etcd.io/etcd/server", "go.etcd.io/raft"}},
 		{"holdfast/fence", []string{"github.com", "golang.org/x", "google.golang.org", "go.etcd.io"}},
 		{"holdfast/gate/memgate", []string{"holdfast/driver", "holdfast/internal", "github.com", "google.golang.org"}},
-		{"holdfast/cmd/holdfast", []string{"holdfast/lab/internal", "holdfast/internal/testkit", "testing", "github.com/chromedp"}},
+		{"holdfast/cmd/holdfast", []string{"holdfast/internal/testkit", "testing", "github.com/chromedp"}},
 		{"holdfast/gate/sqlgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "google.golang.org"}},
 		{"holdfast/gate/httpgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "github.com", "golang.org/x", "google.golang.org"}},
 		{"holdfast/gate/grpcgate", []string{"holdfast/driver", "holdfast/internal", "modernc.org", "connectrpc.com"}},
@@ -95,6 +95,19 @@ func TestAdaptorsAreModules(t *testing.T) {
 		}
 		if strings.Contains(read("go.mod"), library+" ") {
 			t.Errorf("the root module requires %s", library)
+		}
+	}
+}
+
+// Go raises an application's libraries to the versions in Holdfast's go.mod, even those that only tests import.
+func TestRootModuleOmitsLargeTestLibraries(t *testing.T) {
+	mod, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, library := range []string{"github.com/chromedp/", "github.com/johannesboyne/gofakes3", "golang.org/x/tools"} {
+		if strings.Contains(string(mod), library) {
+			t.Errorf("go.mod requires %s: use it from internal/tools or internal/browsertest", library)
 		}
 	}
 }

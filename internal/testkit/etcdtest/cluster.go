@@ -18,6 +18,7 @@ import (
 
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/partition"
+	"holdfast/internal/testkit/testbin"
 )
 
 // A Cluster is three members that know each other.
@@ -32,19 +33,7 @@ var program = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv("HOLDFAST_TEST_ETCD"); path != "" {
 		return path, nil
 	}
-	mod, err := exec.Command("go", "env", "GOMOD").Output()
-	if err != nil {
-		return "", fmt.Errorf("etcdtest: go env GOMOD: %w", err)
-	}
-	tools := filepath.Join(filepath.Dir(strings.TrimSpace(string(mod))), "internal", "tools")
-	build := exec.Command("go", "-C", tools, "tool", "-n", "go.etcd.io/etcd/server/v3")
-	var errs bytes.Buffer
-	build.Stderr = &errs
-	path, err := build.Output()
-	if err != nil {
-		return "", fmt.Errorf("etcdtest: %v: %w\n%s", build, err, errs.String())
-	}
-	return strings.TrimSpace(string(path)), nil
+	return testbin.Tool("go.etcd.io/etcd/server/v3")
 })
 
 // Start starts a cluster with its data below dir, and waits until it answers.

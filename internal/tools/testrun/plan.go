@@ -32,6 +32,8 @@ var (
 		"adaptor", "bench", "chaos", "clients", "cmd", "deploy", "examples", "internal/cli/remote", "internal/compat",
 		"internal/foreign", "internal/release", "lab", "server/internal/progresstest",
 	}
+	// make check runs these.
+	checks = group{"internal/tidy", "internal/tools/sourcecheck"}
 	// startFirst has the slowest packages, so that a phase does not end with one of them alone.
 	startFirst = group{"cmd", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
 )
@@ -159,10 +161,11 @@ func integrationPlan(raceAll bool, selected selection) ([]phase, error) {
 	if selected.has("node") && !selected.has("conformance") { // otherwise see followers
 		p.realTime = append(p.realTime, job{makeTarget("test-node")})
 	}
-	if err := p.addMainModule(raceAll); err != nil {
+	// The other modules come first, so that the phase does not end with the browser tests alone.
+	if err := p.addOtherModules(raceAll); err != nil {
 		return nil, err
 	}
-	if err := p.addOtherModules(raceAll); err != nil {
+	if err := p.addMainModule(raceAll); err != nil {
 		return nil, err
 	}
 	p.compile = append(p.compile, linkHoldfast, makeTarget("compile-test-programs"))
@@ -182,7 +185,7 @@ func (p *plan) addMainModule(raceAll bool) error {
 	race := build{".", slices.Concat(plain.flags, raceFlags)}
 	var plainPackages, racePackages []testPackage
 	for _, pkg := range slowestFirst(all) {
-		if pkg.path == module+"/internal/tidy" || !p.selected.hasPackage(pkg.path) { // make check runs tidy
+		if checks.has(pkg.path) || !p.selected.hasPackage(pkg.path) {
 			continue
 		}
 		skip := []string{"TestSurface.*", "TestReleasesBuild"} // make runs these in the first phase
@@ -231,7 +234,7 @@ func (p *plan) addOtherModules(raceAll bool) error {
 	if err != nil {
 		return err
 	}
-	for _, file := range append(adaptors, "internal/tools/go.mod") {
+	for _, file := range append(adaptors, "internal/browsertest/go.mod", "internal/tools/go.mod") {
 		if !p.selected.hasPackage(module + "/" + filepath.Dir(file)) {
 			continue
 		}
@@ -246,7 +249,9 @@ func (p *plan) addOtherModules(raceAll bool) error {
 		}
 		p.compile = append(p.compile, b.compile(packages))
 		for _, pkg := range packages {
-			p.add(pkg.path, b.test(pkg))
+			if !checks.has(pkg.path) {
+				p.add(pkg.path, b.test(pkg))
+			}
 		}
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/testkit/browser"
+	"holdfast/internal/browsertest/browser"
 )
 
 // looks are the combinations of theme and width that TestScenesInBrowser does not audit.

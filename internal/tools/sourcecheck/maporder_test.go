@@ -1,6 +1,6 @@
 //go:build integration
 
-package tidy
+package sourcecheck
 
 import (
 	"go/ast"
@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/tools/go/packages"
 )
+
+const root = "../../.."
 
 // TestNoMapOrder refuses every range over a map in the six machines: the
 // order of a Go map is random, and must not reach an output. A loop whose
@@ -42,7 +44,7 @@ func TestNoMapOrder(t *testing.T) {
 					return true
 				}
 				if line := pkg.Fset.Position(loop.Pos()).Line; !excused[line] && !excused[line-1] {
-					t.Errorf("%s: range over a map: order would be random; sort, or say in a comment why order cannot matter", position(pkg.Fset, loop.Pos()))
+					t.Errorf("%s: range over a map: order would be random; sort, or say in a comment why order cannot matter", pkg.Fset.Position(loop.Pos()))
 				}
 				return true
 			})

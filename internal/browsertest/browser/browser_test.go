@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testkit/browser"
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/testkit/testutil"
 
 	"github.com/chromedp/chromedp/kb"

@@ -4,24 +4,41 @@ package lab_test
 
 import (
 	"context"
+	"log"
 	"log/slog"
 	"os"
 	"strings"
 	"testing"
 
-	"holdfast/internal/testkit/browser"
+	"holdfast/internal/browsertest/browser"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/lab"
 )
+
+// holdfastPath is the executable that runs the labs' workers and servers.
+var holdfastPath string
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "holdfast-browsertest-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	if holdfastPath, err = testbin.Build(dir, testbin.HoldfastPackage); err != nil {
+		log.Panic(err)
+	}
+	m.Run()
+}
 
 // startLab runs a lab with workers that are real processes, and returns its
 // origin; settings may change how it runs.
 func startLab(t *testing.T, settings ...func(*lab.Config)) string {
 	t.Helper()
 	config := lab.Config{
-		WorkerCommand: []string{os.Args[0], "lab-worker"}, SweeperCommand: []string{os.Args[0], "lab-sweeper"},
+		WorkerCommand: []string{holdfastPath, "lab-worker"}, SweeperCommand: []string{holdfastPath, "lab-sweeper"},
 		Logger: slog.New(slog.DiscardHandler),
 	}
-	lab.Patient(&config)
+	lab.SetWorkerTimeout(&config, patience)
 	for _, set := range settings {
 		set(&config)
 	}

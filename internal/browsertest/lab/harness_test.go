@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/testkit/browser"
+	"holdfast/internal/browsertest/browser"
 )
 
 // patience bounds every wait for something that should come at once. The

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/harness/proc"
-	"holdfast/internal/testkit/browser"
 )
 
 // patience bounds every wait for the page.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/harness/port"
-	"holdfast/internal/testkit/browser"
 	"holdfast/internal/testkit/testchild"
 	"holdfast/internal/testkit/testwait"
 	pb "holdfast/wire/holdfastv1"

@@ -1,6 +1,6 @@
 //go:build integration
 
-package tidy
+package sourcecheck
 
 import (
 	"go/ast"
@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/tools/go/packages"
@@ -27,7 +28,7 @@ func TestOtherPlatforms(t *testing.T) {
 			Env:  append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED=0"),
 			ParseFile: func(fset *token.FileSet, name string, src []byte) (*ast.File, error) {
 				file, err := parser.ParseFile(fset, name, src, parser.SkipObjectResolution)
-				if err == nil && !within(name, dir) {
+				if err == nil && !strings.HasPrefix(name, dir+"/") {
 					dropBodies(file)
 				}
 				return file, err
@@ -38,7 +39,7 @@ func TestOtherPlatforms(t *testing.T) {
 		}
 		checked := 0
 		for p := range packages.Postorder(loaded) {
-			_, ours := folderOf(p.PkgPath)
+			ours := strings.HasPrefix(p.PkgPath+"/", "holdfast/")
 			if ours && len(p.Syntax) > 0 {
 				checked++
 			}

@@ -14,8 +14,7 @@ import (
 
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/testkit/browser"
-	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/lab"
 )
@@ -36,7 +35,7 @@ func newVenue(t *testing.T) *venue {
 
 // TestScenesInBrowser plays each scene by mouse on a laptop and by keyboard on a phone.
 func TestScenesInBrowser(t *testing.T) {
-	v, binary := newVenue(t), testbin.Holdfast(t)
+	v, binary := newVenue(t), holdfastPath
 	withCluster := func(c *lab.Config) { c.ServerCommand = []string{binary, "serve"} }
 	for _, c := range []struct {
 		scene           string

@@ -21,7 +21,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/chromedp/chromedp/kb"
 
-	"holdfast/internal/testkit/browser"
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/testkit/testchild"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/internal/testkit/testwait"

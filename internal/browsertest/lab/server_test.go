@@ -8,10 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/browsertest/browser"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
-	"holdfast/internal/testkit/browser"
-	"holdfast/internal/testkit/testbin"
 )
 
 // twoTabs gives two tabs of one person worlds of their own.
@@ -108,7 +107,7 @@ func runLab(t *testing.T, binary, listen string) (*proc.Program, string) {
 
 // killedServer kills the lab under a visitor, and starts it again.
 func killedServer(t *testing.T, v *venue) {
-	binary := testbin.Holdfast(t)
+	binary := holdfastPath
 	lab, address := runLab(t, binary, port.For(t))
 	p := v.visit(t, address, "#ttl=10&a=kept", browser.Look{Still: true})
 	p.do("A", "acquire")
