@@ -20,6 +20,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -106,6 +107,13 @@ class MigrationTest {
     Bank.node("holdfast.shedlock.keep-alive=true", "holdfast.ttl=12h")
         .run(
             context -> context.getBean(BankJobs.class).fees(MigrationTest::assertOutlastsItsLimit));
+  }
+
+  @Test
+  void executorThatCannotBeFencedIsNamed(CapturedOutput log) {
+    Bank.node()
+        .withBean("importers", ExecutorService.class, Executors::newCachedThreadPool)
+        .run(context -> assertTrue(log.getAll().contains("the ExecutorService importers")));
   }
 
   @Test

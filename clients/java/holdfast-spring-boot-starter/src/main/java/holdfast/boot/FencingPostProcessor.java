@@ -11,6 +11,7 @@ import java.util.Collections;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.jspecify.annotations.Nullable;
@@ -22,6 +23,7 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.jdbc.DataSourceUnwrapper;
 import org.springframework.core.Ordered;
 import org.springframework.core.task.TaskDecorator;
+import org.springframework.core.task.TaskExecutor;
 import org.springframework.jdbc.datasource.SmartDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.ConfigurableTransactionManager;
@@ -90,6 +92,14 @@ final class FencingPostProcessor implements BeanPostProcessor, SmartInitializing
       return proxy(bean, steps);
     } else if (hikari != null && poolMetadata != null && poolMetadata.isInstance(bean)) {
       return seeingPools(bean, hikari);
+    } else if (decoratesExecutors
+        && bean instanceof ExecutorService
+        && !(bean instanceof TaskExecutor)) {
+      gate.fencing()
+          .warn(
+              "cannot fence the tasks of the ExecutorService "
+                  + name
+                  + ": if a job writes through it, use a ThreadPoolTaskExecutor bean instead");
     } else if (decoratesExecutors && !ExecutorBeans.decorate(bean)) {
       gate.fencing()
           .warn("cannot fence the tasks of the bean " + name + ": they cannot be decorated");
