@@ -156,7 +156,7 @@ final class Bank {
     }
   }
 
-  private String holdersToken() {
+  String holdersToken() {
     try {
       return bean(HoldfastClient.class).inspect("interest").holders().get(0).token();
     } catch (InterruptedException e) {

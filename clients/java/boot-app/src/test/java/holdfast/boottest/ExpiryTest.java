@@ -66,23 +66,20 @@ class ExpiryTest {
                 }));
   }
 
-  @Test
-  void expiryDoesNotHideARevocation() {
+  /** With this TTL no keepalive reports the revocation, as for a node that was paused. */
+  @ParameterizedTest
+  @ValueSource(strings = {"--now=true", "--now=false"})
+  void expiryDoesNotHideARevocation(String mode) {
     NEW.jobs.interest(
         () -> {
-          NEW.revoke();
+          String token = NEW.holdersToken();
+          Bank.SERVER.cli("lock", "revoke", "interest", mode, "--token", token);
           overrun();
-          until(
-              "a refusal",
-              () -> {
-                try {
-                  NEW.jdbc.update("DELETE FROM posting");
-                  return false;
-                } catch (DataAccessException e) {
-                  return e.getMessage().contains("revoked");
-                }
-              });
+          var refusal = assertThrows(DataAccessException.class, () -> NEW.insert("late"));
+          assertTrue(refusal.getMessage().contains("revoked"), refusal::getMessage);
         });
+    runSuccessor(NEW);
+    assertEquals("[] []", takePostings());
   }
 
   @Test

@@ -12,6 +12,7 @@ public enum Method {
   GET_LOCK("LockService/GetLock", ""),
   GET_STATUS("LockService/GetStatus", ""),
   CLUSTER_STATUS("LockService/ClusterStatus", ""),
+  INSPECT_LOCK("DiagnosticsService/InspectLock", ""),
   REFUND_PERIOD("PeriodService/RefundPeriod", "");
 
   final String path;

@@ -15,12 +15,14 @@ import holdfast.internal.rpc.Method;
 import holdfast.internal.rpc.RpcException;
 import java.time.Duration;
 import java.util.List;
+import org.jspecify.annotations.Nullable;
 
 /** The caller's handle of one hold. */
 public final class DefaultGrant extends AbstractHeld implements Grant {
   final Hold hold;
   private final Sessions client;
   private final Session session;
+  private @Nullable RevocationLookup revocationLookup;
 
   DefaultGrant(Sessions client, Hold hold) {
     super(List.of(hold));
@@ -40,8 +42,9 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
     hold.addLossWaiter();
   }
 
-  /** Returns whether a revocation is known, even if another loss came first. */
+  /** Returns whether a grant that was lost in another way was also revoked. It may block. */
   public boolean isRevoked() {
+    revocationLookup().refresh();
     return hold.revoked;
   }
 
@@ -150,6 +153,13 @@ public final class DefaultGrant extends AbstractHeld implements Grant {
 
   boolean isShared() {
     return hold.want.options().isShared();
+  }
+
+  private synchronized RevocationLookup revocationLookup() {
+    if (revocationLookup == null) {
+      revocationLookup = new RevocationLookup(client, hold);
+    }
+    return revocationLookup;
   }
 
   private static void scheduleExpiry(Hold hold, long delay) {

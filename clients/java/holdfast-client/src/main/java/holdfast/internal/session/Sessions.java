@@ -107,16 +107,13 @@ public final class Sessions {
   /** Returns the response of GetLock, which needs no session. */
   public Json getLock(String name) throws RpcException, InterruptedException {
     String body = "{\"lock\":" + Json.quote(name) + ",\"queueLimit\":1}";
-    return query(
-        cancelled ->
-            rpc.search(
-                    Method.GET_LOCK,
-                    body,
-                    rpc.sharedPool(),
-                    cancelled,
-                    this::hasNoSession,
-                    error -> {})
-                .message());
+    return query(cancelled -> search(Method.GET_LOCK, body, cancelled));
+  }
+
+  /** Makes a call that needs no session, on any server that answers. */
+  Json search(Method method, String body, BooleanSupplier cancelled) throws RpcException {
+    return rpc.search(method, body, rpc.sharedPool(), cancelled, this::hasNoSession, error -> {})
+        .message();
   }
 
   /** Lets running work finish, ends the session and stops all threads. */
