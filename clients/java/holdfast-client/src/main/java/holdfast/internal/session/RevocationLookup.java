@@ -56,21 +56,22 @@ final class RevocationLookup {
   private boolean apply(Json inspection) {
     for (Json holder : inspection.object("lock").objects("holders")) {
       if (holder.number("grant") == hold.number) {
-        noteRevocation(holder);
+        noteRevocation(holder, holder.text("revokeCause"));
         return false;
       }
     }
     for (Json ended : inspection.objects("ended")) {
       if (ended.object("event").number("grant") == hold.number) {
-        noteRevocation(ended);
+        noteRevocation(ended, ended.object("event").text("cause"));
       }
     }
     return true;
   }
 
-  private void noteRevocation(Json grant) {
-    // The history does not distinguish an operator's revocation from one at the maximum hold.
-    if (grant.flag("revoked") && hold.want.options().getMaxHold().isZero()) {
+  private void noteRevocation(Json grant, String cause) {
+    // After a graceful revocation the history has only a flag, which a maximum hold sets too.
+    boolean graceful = grant.flag("revoked") && hold.want.options().getMaxHold().isZero();
+    if (graceful || cause.equals("operator")) {
       hold.revoked = true;
     }
   }
