@@ -21,19 +21,23 @@ func (w *simulation) onEntry(fn func(replica.Applied)) {
 	}
 }
 
+func runJobWorld(t *testing.T, seed uint64, met map[string]int) {
+	s := Draw(seed)
+	s.Jobs, s.Release, s.KeyClients, s.Clients = true, core.NewestVersion(), 0, min(s.Clients, 10)
+	cryptotest.SetGlobalRandom(t, seed)
+	w := newSimulation(s, nil)
+	w.onEntry(func(a replica.Applied) { countJobs(met, a) })
+	w.play()
+	for _, v := range w.Violations {
+		t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
+	}
+}
+
 // runJobWorlds runs the worlds of some seeds with jobs. Every way of ending a run must occur.
 func runJobWorlds(t *testing.T, from, to uint64) {
 	met := map[string]int{}
 	for seed := from; seed < to; seed++ {
-		s := Draw(seed)
-		s.Jobs, s.Release, s.KeyClients, s.Clients = true, core.NewestVersion(), 0, min(s.Clients, 10)
-		cryptotest.SetGlobalRandom(t, seed)
-		w := newSimulation(s, nil)
-		w.onEntry(func(a replica.Applied) { countJobs(met, a) })
-		w.play()
-		for _, v := range w.Violations {
-			t.Errorf("seed %d at %v: %s: %s", seed, v.At, v.Property, v.Why)
-		}
+		runJobWorld(t, seed, met)
 	}
 	for _, what := range []string{
 		"succeeded", "failed", "lost", "refused", "refunded", "cleared", "forgotten",
@@ -72,3 +76,6 @@ func countJobs(met map[string]int, a replica.Applied) {
 }
 
 func TestJobWorlds(t *testing.T) { runJobWorlds(t, 0, 4) }
+
+// A leader that was paused during a transfer dropped proposals when it resumed.
+func TestLeaderPausedDuringATransfer(t *testing.T) { runJobWorld(t, 3792, map[string]int{}) }

@@ -272,6 +272,15 @@ func (m *Machine) noteLast(snap *raftpb.Snapshot, entries []*raftpb.Entry) {
 // TransferTo hands leadership over to another voter.
 func (m *Machine) TransferTo(id uint64) { m.guard(func() { m.node.TransferLeader(id) }) }
 
+// AbortTransfer ends a transfer of leadership, if one is under way.
+func (m *Machine) AbortTransfer() {
+	m.guard(func() {
+		if s := m.node.BasicStatus(); s.LeadTransferee != 0 {
+			m.node.TransferLeader(s.ID) // a transfer to the leader itself only replaces the earlier one
+		}
+	})
+}
+
 // ForceElection makes a voter campaign at once, although it may lack entries that
 // this leader has not committed. Any vote request deposes the leader, and Raft's
 // rules for votes keep the committed entries.

@@ -106,6 +106,10 @@ func (l *Loop) propose(now time.Duration) {
 	}
 	q.linger.noteAcquires(items, now)
 	items = l.withTimeOfDay(items, now)
+	if l.members.transferAt != 0 {
+		// The transfer has timed out. Raft counts ticks, so after a pause it would still drop proposals.
+		l.replica.AbortTransfer()
+	}
 	e := entry{handle: l.nextHandle(), items: items, proposed: now}
 	cmds := make([]core.Command, len(items))
 	var fromLease, revokes []core.Command
