@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,11 +34,12 @@ func probe(ctx context.Context, s Store, key string, quick bool) error {
 			return nil
 		}
 	}
-	if quick && refusesUnknownETag(ctx, s, key+".holdfast-probe-"+rand.Text()) {
+	var probed Store = boundPerPut{s}
+	if quick && refusesUnknownETag(ctx, probed, key+".holdfast-probe-"+rand.Text()) {
 		return nil
 	}
-	for w := newWait(); ; {
-		err := probeOnce(ctx, s, key+".holdfast-probe-"+rand.Text())
+	for w := newWait(); ; probed = s { // repeated attempts share one bound
+		err := probeOnce(ctx, probed, key+".holdfast-probe-"+rand.Text())
 		if err == nil && known {
 			passed.Store(s, nil)
 		}
@@ -45,6 +47,18 @@ func probe(ctx context.Context, s Store, key string, quick bool) error {
 			return err
 		}
 	}
+}
+
+// boundPerPut restarts the bound after each put that the store has decided. Some stores, such
+// as SeaweedFS, take seconds for every refusal, and the probe causes nine.
+type boundPerPut struct{ Store }
+
+func (s boundPerPut) Put(ctx context.Context, key string, body []byte, etag string) error {
+	err := s.Store.Put(ctx, key, body, etag)
+	if b, ok := ctx.Value(boundKey{}).(*boundContext); ok && slices.Contains([]answer{done, missing, refused, raced}, answerOf(err)) {
+		b.restart()
+	}
+	return err
 }
 
 // refusesUnknownETag reports whether If-Match fails for a missing object. Some stores that can

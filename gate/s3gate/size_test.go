@@ -83,6 +83,18 @@ func openOverLink(t *testing.T, link *slowLink, basic bool) *s3gate.Gate {
 	return g
 }
 
+// The whole probe had one bound, so no gate could be created in a store with slow refusals.
+func TestProbeMayTakeLongerThanTheBound(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		openOverLink(t, &slowLink{fake(), 10 * time.Millisecond}, false)
+		if took := time.Since(began); took < 2*s3gate.DefaultBound {
+			t.Errorf("opening took only %v, so the link is too fast for this test", took)
+		}
+	})
+}
+
 // Arming downloads and uploads the object, and makes its header longer.
 func TestWhatWasWrittenCanBeArmed(t *testing.T) {
 	t.Parallel()
