@@ -34,6 +34,7 @@ type Config struct {
 	TrustLocks bool   // files: locks hold there, though the gate does not know it
 	Create     bool   // create the gate if the resource has none
 	Unique     bool   // PostgreSQL and MySQL, to arm: accept a new lock, and refuse several gates of the lock, even if one is in the default schema
+	FullProbe  bool   // S3: test the store as for a new gate
 	Adopt      bool   // S3, with Create: take over a plain object
 	// Sign gives the signed form of tokens that are sent to the gate; nil: they
 	// stay plain.

@@ -33,10 +33,11 @@ func openS3(ctx context.Context, p Config) (Gate, func(), error) {
 	if err != nil {
 		return nil, nil, exit.Usagef("--endpoint: %w", err)
 	}
+	statCtx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	_, err = client.StatObject(statCtx, bucket, key, minio.StatObjectOptions{})
+	exists := err == nil
 	if !p.Create {
-		ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
-		defer cancel()
-		_, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
 		switch status := minio.ToErrorResponse(err).StatusCode; {
 		case status == http.StatusNotFound:
 			return nil, nil, fmt.Errorf("%w at %s: the bucket or the object does not exist", errNoGate, at.Redacted())
@@ -46,7 +47,7 @@ func openS3(ctx context.Context, p Config) (Gate, func(), error) {
 			return nil, nil, err
 		}
 	}
-	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: key, Adopt: p.Adopt, QuickProbe: !p.Create, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
+	g, err := s3gate.New(ctx, s3gate.Config{Store: miniostore.New(client, bucket), Key: key, Adopt: p.Adopt, QuickProbe: exists && !p.FullProbe, Lock: p.Lock, Name: "s3", Slots: p.Slots, AllowShared: true, Logger: DiscardLogger()})
 	if err != nil {
 		return nil, nil, err
 	}
