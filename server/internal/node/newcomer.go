@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"time"
 
 	"holdfast/server/peer"
@@ -31,16 +32,23 @@ func newNewcomer(cfg Config, me *identity) newcomer {
 // until asks round after round. A round without a plan and without an error
 // says for what it waits.
 func (n *newcomer) until(ctx context.Context, round func(context.Context) (plan *peer.Plan, waits string, err error)) (*peer.Plan, error) {
-	every := time.NewTicker(min(n.cfg.ElectionTimeout/2, time.Second))
-	defer every.Stop()
+	interval := min(n.cfg.ElectionTimeout/2, time.Second)
 	for {
+		next := time.NewTimer(interval)
 		plan, waits, err := round(ctx)
 		if plan != nil || err != nil {
 			return plan, err
 		}
 		n.wait(waits)
 		select {
-		case <-every.C:
+		case <-next.C:
+			// The round was slow. Without a random pause, members that are short of CPU would
+			// keep each other's handshakes from finishing.
+			next.Reset(rand.N(12 * interval))
+		default:
+		}
+		select {
+		case <-next.C:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%s: %s: %w", n.task, waits, context.Cause(ctx))
 		}
