@@ -125,7 +125,6 @@ releases: ## build the earlier releases' servers into bin/releases, for the clie
 
 compile-test-programs: build releases
 	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
-	$(GO) list -export -test -deps -tags integration,portable ./cmd/holdfast >/dev/null
 
 test-page:
 	node --test $$(find lab/page_test -name '*.test.js')

@@ -169,6 +169,9 @@ func integrationPlan(raceAll bool, selected selection) ([]phase, error) {
 		return nil, err
 	}
 	p.compile = append(p.compile, linkHoldfast, makeTarget("compile-test-programs"))
+	if selected.has("cli") {
+		p.compile = append(p.compile, build{".", []string{"-tags=integration,portable"}}.compile([]testPackage{{path: module + "/cmd/holdfast"}}))
+	}
 	return p.phases(job{makeTarget("deps")}), nil
 }
 
@@ -207,7 +210,10 @@ func (p *plan) addMainModule(raceAll bool) error {
 			p.add(pkg.path, append(job{test}, p.followers(pkg.path)...)...)
 		}
 	}
-	p.compile = append(p.compile, plain.compile(plainPackages), race.compile(racePackages))
+	p.compile = append(p.compile, plain.compile(plainPackages))
+	if len(racePackages) > 0 {
+		p.compile = append(p.compile, race.compile(racePackages))
+	}
 	return nil
 }
 
