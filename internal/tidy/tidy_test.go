@@ -4,9 +4,7 @@ package tidy
 
 import (
 	"bytes"
-	"fmt"
 	"go/ast"
-	"go/token"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -216,14 +214,4 @@ func TestWords(t *testing.T) {
 			}
 		}
 	}
-}
-
-// position formats where a node stands.
-func position(fset *token.FileSet, pos token.Pos) string {
-	p := fset.Position(pos)
-	rel, err := filepath.Rel(root, p.Filename)
-	if err != nil {
-		rel = p.Filename
-	}
-	return fmt.Sprintf("%s:%d", filepath.ToSlash(rel), p.Line)
 }
