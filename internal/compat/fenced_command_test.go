@@ -52,7 +52,9 @@ func TestSuccessorsFenceACommand(t *testing.T) {
 		}
 	}
 	eachRelease(t, func(t *testing.T, r release) { race(t, r.programs(t).gateWriter) })
-	t.Run("current", func(t *testing.T) { race(t, must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t)) })
+	t.Run("current", func(t *testing.T) {
+		race(t, must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t))
+	})
 }
 
 // takeOverCommand lets succeed arm the next token and write as writer 0. The lock service is not
