@@ -7,12 +7,14 @@ import (
 
 	"holdfast/internal/cli"
 	"holdfast/internal/cli/buildinfo"
+	"holdfast/internal/cli/hostload"
 )
 
 // version is set by the release build: -ldflags "-X main.version=v1.2.3".
 var version string
 
 func main() {
+	hostload.EndTurn()
 	buildinfo.Version = version
 	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
 }
