@@ -9,6 +9,9 @@ import { AdaptiveTimeout } from "../rpc/timeout.js";
 import { backoffMs, sleep } from "../timers.js";
 import type { Renewed, Report } from "../transport.js";
 import type { Assignment } from "./protocol.js";
+import { Turns } from "./turns.js";
+
+const turns = new Turns();
 
 /** The client's thread, as the worker sees it. */
 export interface Owner {
@@ -52,6 +55,7 @@ export class KeepaliveLoop {
     try {
       for (;;) {
         await sleep(this.#pauseMs(), this.#stopped);
+        await this.#stopped.race(turns.wait(this.#renewedAt + this.#assignment.timing.ttlMs));
         const report = await this.#renew();
         this.#failures = report.type === "renewed" ? 0 : this.#failures + 1;
         this.#owner.report(report);

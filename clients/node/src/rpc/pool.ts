@@ -4,7 +4,7 @@ import { TLSSocket } from "node:tls";
 import { Cancellation } from "../cancellation.js";
 import { monotonicMs } from "../clock.js";
 import type { Timing } from "../config/settings.js";
-import { startTimeout, startTimer } from "../timers.js";
+import { startTimeout } from "../timers.js";
 import { CallError, noAnswer } from "./call-error.js";
 
 const budget = 4;
@@ -130,7 +130,7 @@ export class Pool<Reply> {
     const delayMs = this.connected ? 0 : Math.max(this.#affordsAt(1), ...repeatAt) - monotonicMs();
     if (delayMs <= 0) void this.#greet();
     this.#stopTimer();
-    this.#stopTimer = startTimer(delayMs > 0 ? delayMs : this.#repeatMs, () => this.#greetWhenDue(), { ref: false });
+    this.#stopTimer = startTimeout(delayMs > 0 ? delayMs : this.#repeatMs, () => this.#greetWhenDue());
   }
 
   async #greet(): Promise<void> {

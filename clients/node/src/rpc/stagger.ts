@@ -1,5 +1,5 @@
 import { Cancellation } from "../cancellation.js";
-import { startTimer } from "../timers.js";
+import { startTimeout } from "../timers.js";
 import { CallError } from "./call-error.js";
 
 /** How long a server has to itself before the next one is tried as well. */
@@ -25,7 +25,8 @@ export async function firstToAnswer<Candidate, Result>(
       stopTimer();
       const candidate = candidates[started++];
       if (candidate === undefined || finished.cancelled) return;
-      stopTimer = startTimer(headStartMs, startNext, { ref: false });
+      // If this thread is the slow one, another handshake would only slow it further.
+      stopTimer = startTimeout(headStartMs, startNext);
       attempt(candidate, finished).then(resolve, (error: unknown) => {
         if (errors.push(error) === candidates.length) reject(combine(errors));
         else startNext();
