@@ -5,6 +5,7 @@ package server
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -231,4 +232,29 @@ func testRollingUpgrade(t *testing.T) {
 		t.Errorf("an older release on newer data: %v", err)
 	}
 	k.check()
+}
+
+// The addresses must not share one time limit, which a silent member would use up in every round.
+func TestJoinPassesASilentAddress(t *testing.T) {
+	virtual.Test(t, func(t *testing.T) {
+		r := newCluster(t, 3)
+		d := r.joiner()
+		const silent = "silent.test:7434"
+		d.cfg.Peers.Join = append([]string{silent}, d.cfg.Peers.Join...)
+		node.HooksOf(&d.cfg).Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr == silent {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return d.dial(ctx, addr)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			_, _ = d.launch(ctx) // it is never added
+		}()
+		defer func() { cancel(); <-stopped }()
+		d.says("has not added this node")
+	})
 }

@@ -40,11 +40,12 @@ func join(ctx context.Context, cfg Config, me *identity) (*peer.Plan, error) {
 
 // round asks every address once.
 func (j *joining) round(ctx context.Context) (plan *peer.Plan, waits string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, max(2*j.cfg.ElectionTimeout, 2*time.Second))
-	defer cancel()
 	var reasons []string
 	for _, addr := range j.cfg.Peers.Join {
-		a, err := peer.Ask(ctx, j.cfg.dialing(), addr, peer.Question{})
+		// Each address has its own time limit, so that a silent one does not hide the others.
+		asking, cancel := context.WithTimeout(ctx, max(2*j.cfg.ElectionTimeout, 2*time.Second))
+		a, err := peer.Ask(asking, j.cfg.dialing(), addr, peer.Question{})
+		cancel()
 		switch {
 		case err != nil:
 			reasons = append(reasons, fmt.Sprintf("%s does not answer: %v", addr, err))
