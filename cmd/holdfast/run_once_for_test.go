@@ -141,6 +141,7 @@ identities:
 
 func TestOnceForRefusesMistakenKeys(t *testing.T) {
 	t.Parallel()
+	s := dev(t) // a failure to start is reported to the service
 	for want, keys := range map[string][]string{
 		"not expanded":         {"$(date +%F)", "db-$(date +", "$(JOB)", "db-$(JOB)", "$day", "db-$DAY", "a${day}", "`date`", "{{ ds }}", "${{ github.run_id }}", "%DATE%", "%F"},
 		"is a flag":            {"--retry-failed", "--wait=1h", "--server", "-h", "--"},
@@ -148,7 +149,7 @@ func TestOnceForRefusesMistakenKeys(t *testing.T) {
 		"nothing was acquired": {"2027-03-14", "-1", "--monday", "US$5", "100%", "a%2Fb", `{"day":{"n":1}}`},
 	} {
 		for _, key := range keys {
-			if _, _, stderr := execute(onceFor(key, "--", "/no/such/command")...); !strings.Contains(stderr, want) {
+			if _, _, stderr := execute(onceFor(key, "--server", s.addr, "--", "/no/such/command")...); !strings.Contains(stderr, want) {
 				t.Errorf("key %q: got %q, want %q", key, stderr, want)
 			}
 		}
