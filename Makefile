@@ -135,6 +135,10 @@ test-node: build releases ## test the TypeScript client
 test-java: releases ## test the Java modules, with Spring Boot applications and the page's examples
 	$(INTEGRATION) -count 1 ./clients/java
 
+.PHONY: test-java-client
+test-java-client: releases
+	$(INTEGRATION) -count 1 ./clients/java -mvn '-pl holdfast-client -am verify'
+
 # The tests of those guarantees that hold without Linux's process controls.
 PORTABLE := Portable|WrapperExit|Lingering|ForwardedOnce|DescriptorsPass|ExecFailures|NestedRun|C55|ScheduleIsKept|TermThenKill|TestTerminal|DrillLeavesNothing|GroupDies/^(wrapper|guardian)$$
 

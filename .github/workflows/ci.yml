@@ -26,7 +26,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [drill, fast, check, core, server, go, python, node, java, conformance, orms, gates, engines, cli, compat, release, other]
+        stage: [drill, fast, check, core, server, go, python, node, java, spring, conformance, orms, gates, engines, cli, compat, release, other]
     steps:
       - uses: actions/checkout@v5
         with:

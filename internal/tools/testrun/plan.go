@@ -38,8 +38,14 @@ var (
 	startFirst = group{"cmd", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
 )
 
-// SQLite is translated from C. Its pointer checks are slow and cover none of our code.
-var raceFlags = []string{"-race", "-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0"}
+// Checks inside SQLite, which is translated from C, and inside Go's cryptographic primitives
+// are slow and cover none of our code.
+var raceFlags = []string{
+	"-race",
+	"-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0",
+	"-gcflags=modernc.org/sqlite/lib=-dwarf=false -race=false",
+	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
+}
 
 // A build is one way to compile the tests of a module.
 type build struct {
@@ -160,6 +166,9 @@ func integrationPlan(raceAll bool, selected selection) ([]phase, error) {
 	}
 	if selected.has("node") && !selected.has("conformance") { // otherwise see followers
 		p.realTime = append(p.realTime, job{makeTarget("test-node")})
+	}
+	if selected.has("java") && !selected.has("spring") { // that stage tests all Java modules
+		p.realTime = append(p.realTime, job{makeTarget("test-java-client")})
 	}
 	// The other modules come first, so that the phase does not end with the browser tests alone.
 	if err := p.addOtherModules(raceAll); err != nil {

@@ -24,6 +24,7 @@ type phase struct {
 	name string
 	jobs []job
 	// background runs beside the jobs at the lowest priority, in the time that they spend waiting.
+	// When it has ended, one more job uses that time.
 	background job
 	// required means that a failure makes the later phases pointless.
 	required bool
@@ -73,19 +74,23 @@ func (r *report) runPhase(p phase) {
 	began := time.Now()
 	queue := make(chan job)
 	var running sync.WaitGroup
+	work := func() {
+		for j := range queue {
+			for _, c := range j {
+				r.runCommand(c)
+			}
+		}
+	}
 	running.Go(func() {
 		for _, c := range p.background {
 			r.runCommand(command{c.name + " (background)", append([]string{"nice", "-n", "19"}, c.args...)})
 		}
+		if len(p.background) > 0 {
+			work()
+		}
 	})
 	for range workers {
-		running.Go(func() {
-			for j := range queue {
-				for _, c := range j {
-					r.runCommand(c)
-				}
-			}
-		})
+		running.Go(work)
 	}
 	for _, j := range p.jobs {
 		queue <- j
