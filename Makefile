@@ -124,7 +124,7 @@ releases: ## build the earlier releases' servers into bin/releases, for the clie
 	$(INTEGRATION) -count 1 -run '^TestReleasesBuild$$' ./internal/compat
 
 compile-test-programs: build releases
-	$(GO) -C internal/tools tool -n go.etcd.io/etcd/server/v3
+	$(GO) -C internal/tools run -exec true go.etcd.io/etcd/server/v3
 
 test-page:
 	node --test $$(find lab/page_test -name '*.test.js')

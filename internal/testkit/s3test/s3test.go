@@ -22,7 +22,7 @@ type process struct {
 
 // shared starts the child, which exits when this process closes its input by exiting.
 var shared = sync.OnceValues(func() (*process, error) {
-	path, err := testbin.Tool("s3server")
+	path, err := testbin.Tool("./s3server")
 	if err != nil {
 		return nil, err
 	}

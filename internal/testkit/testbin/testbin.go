@@ -4,6 +4,7 @@ package testbin
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -39,13 +40,23 @@ func Holdfast(t testing.TB) string {
 	return file
 }
 
-// Tool builds a tool that internal/tools/go.mod lists, and returns its path in the build cache.
-func Tool(name string) (string, error) {
+// Tool builds a main package in the module internal/tools, and returns its path in the build
+// cache. It avoids go tool, which ignores the compiler flags in GOFLAGS and would therefore
+// compile the standard library and every dependency a second time.
+func Tool(pkg string) (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
 	}
-	return goOutput("-C", filepath.Join(root, "internal", "tools"), "tool", "-n", name)
+	args := []string{"-C", filepath.Join(root, "internal", "tools"), "run", "-exec", "echo", pkg}
+	file, err := goOutput(args...)
+	if err != nil {
+		return "", err
+	}
+	if _, err := os.Stat(file); err != nil {
+		return goOutput(args...) // the run that links the executable uses a temporary copy
+	}
+	return file, nil
 }
 
 // moduleRoot finds the root module, also from the tests of a module that requires it.
