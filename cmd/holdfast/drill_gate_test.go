@@ -151,6 +151,8 @@ func killedDrill(t *testing.T, gate, address string, left func() string) {
 	t.Helper()
 	cmd, dir := drillRun(t, "--gate", gate, "--fencing", "on", "--ttl", "2s", "-o", "json")
 	cmd.Env = append(cmd.Env, address, "AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret")
+	var stderr proc.Buffer
+	cmd.Stderr = &stderr
 	drill, out, err := proc.StartReading(cmd)
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +161,7 @@ func killedDrill(t *testing.T, gate, address string, left func() string) {
 	for lines := bufio.NewScanner(out); lines.Scan() && !strings.Contains(lines.Text(), `"written"`); {
 	}
 	if now := left(); !strings.HasPrefix(strings.ReplaceAll(now, "-", "_"), "holdfast_drill_") {
-		t.Errorf("while a drill runs, %q is there", now)
+		t.Errorf("while a drill runs, %q is there\n%s", now, stderr.String())
 	}
 	drill.Kill()
 	eventually(t, "the removal of all that it made", func() bool { return left() == "" && len(leftovers(t, dir)) == 0 })

@@ -68,7 +68,7 @@ type Config struct {
 	Domain fence.Domain
 	// Bound is how long Arm, Do and Move wait for another writer, and how long the
 	// statements of one Do may take on SQLite. Keep it below the required failover time.
-	// Default DefaultBound.
+	// Default DefaultBound. Opening a gate on a database server may take 30 s longer.
 	//
 	// MariaDB ends a guarded transaction that is idle for half of Bound. PostgreSQL does
 	// so only if Bound is set, or if the schema is from an older release; see [Install].

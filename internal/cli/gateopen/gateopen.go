@@ -52,16 +52,19 @@ type gateKind struct {
 	// open opens a gate. If there is none and p.Create is not set, the error
 	// wraps errNoGate. Closing frees what the gate uses.
 	open func(ctx context.Context, p Config) (g Gate, closing func(), err error)
+	// ownTimeouts means that open limits its own waits. It may need longer than one call,
+	// because it installs the gate or downloads an object.
+	ownTimeouts bool
 }
 
 var kinds = []gateKind{
 	{name: "file", flag: pathFlag, open: openFile, want: "the guarded file"},
 	{name: "http", flag: pathFlag, open: OpenHTTP, want: "the file given as --marks or --control to a running holdfast gate http; to arm, also the gate's URL"},
-	{name: "mariadb", flag: DSNFlag, open: openMariaDB, want: wantMySQL},
-	{name: "mysql", flag: DSNFlag, open: openMySQL, want: wantMySQL},
-	{name: "postgres", flag: DSNFlag, open: openPostgres, want: "postgres://user@host/database, or host=… dbname=…"},
+	{name: "mariadb", flag: DSNFlag, open: openMariaDB, ownTimeouts: true, want: wantMySQL},
+	{name: "mysql", flag: DSNFlag, open: openMySQL, ownTimeouts: true, want: wantMySQL},
+	{name: "postgres", flag: DSNFlag, open: openPostgres, ownTimeouts: true, want: "postgres://user@host/database, or host=… dbname=…"},
 	{name: "redis", flag: DSNFlag, open: openRedis, want: "redis://user:password@host:6379/0, with #KEY after it if the gate has a Config.Key"},
-	{name: "s3", flag: endpointFlag, open: openS3, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; uses AWS keys from the environment or the credentials file, or else the role of the pod, container or instance"},
+	{name: "s3", flag: endpointFlag, open: openS3, ownTimeouts: true, want: "https://host/bucket/key of the guarded object, or of a prefix's manifest; uses AWS keys from the environment or the credentials file, or else the role of the pod, container or instance"},
 	{name: "sqlite", flag: pathFlag, open: openSQLite, want: "the database file"},
 }
 
@@ -106,7 +109,7 @@ func (k gateKind) openAt(ctx context.Context, p Config) (Gate, func(), error) {
 	case p.Adopt && k.name != "s3":
 		return nil, nil, exit.Usagef("--adopt is for --kind s3, not %s", k.name)
 	}
-	if k.name != "s3" { // that gate downloads its object, and bounds its own waits
+	if !k.ownTimeouts {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, remote.CallTimeout)
 		defer cancel()

@@ -59,12 +59,14 @@ func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
 	if p.Slots > 1 && p.Slots < MaxSlots { // lock revoke passes MaxSlots for any lock
 		return nil, nil, exit.Usagef("the MySQL gate supports one exclusive holder, and the lock has %d permits", p.Slots)
 	}
-	db, name, err := connectMySQL(ctx, p.Place)
+	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	db, name, err := connectMySQL(lookup, p.Place)
 	if err != nil {
 		return nil, nil, err
 	}
 	if !p.Create {
-		if err := findMySQLGate(ctx, db, name, p); err != nil {
+		if err := findMySQLGate(lookup, db, name, p); err != nil {
 			return nil, nil, errors.Join(err, db.Close())
 		}
 	}

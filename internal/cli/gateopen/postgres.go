@@ -48,6 +48,8 @@ func openDatabase(ctx context.Context, p Config) (Database, error) {
 	p.schema = cmp.Or(p.schema, config.RuntimeParams[schemaParameter])
 	delete(config.RuntimeParams, schemaParameter)
 	db := stdlib.OpenDB(*config)
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
 	schema, err := findSchema(ctx, db, p)
 	if errors.Is(err, errNoGate) {
 		err = fmt.Errorf("%w in schema %s of database %s", err, cmp.Or(p.schema, sqlgate.DefaultSchema), config.Database)
@@ -94,9 +96,7 @@ func (o *Flags) OpenDatabase(cmd *cobra.Command) (Database, error) {
 	if p.Place == "" {
 		return Database{}, exit.Usagef("--dsn is missing: want postgres://user@host/database")
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	d, err := openDatabase(ctx, p)
+	d, err := openDatabase(cmd.Context(), p)
 	if errors.Is(err, errNoGate) {
 		err = exit.WithCode(exit.Missing, fmt.Errorf("%w; run 'holdfast gate sql install'", err))
 	}

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/gate/sqlgate"
 	"holdfast/internal/cli/exit"
+	"holdfast/internal/cli/remote"
 	"holdfast/internal/input/dsn"
 )
 
@@ -63,8 +64,10 @@ func openMariaDB(ctx context.Context, p Config) (Gate, func(), error) {
 		return nil, nil, exit.Usagef("--dsn: %w", err)
 	}
 	db := sql.OpenDB(connector)
+	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
 	var there bool
-	err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM holdfast_gate WHERE lock_name = ?)`, p.Lock).Scan(&there)
+	err = db.QueryRowContext(lookup, `SELECT EXISTS (SELECT 1 FROM holdfast_gate WHERE lock_name = ?)`, p.Lock).Scan(&there)
 	const noSuchTable = 1146
 	if refused, ok := errors.AsType[*mysql.MySQLError](err); ok && refused.Number == noSuchTable {
 		err = nil

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // prepare creates the gate's tables or checks those that exist, and probes
@@ -18,7 +19,7 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 	if g.DB.Stats().MaxOpenConnections == 1 {
 		return core.CannotFence("the pool has one connection, so a slow callback would block arming: allow two or more (SetMaxOpenConns)")
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	ctx, cancel := context.WithTimeout(ctx, g.Bound+opening.Allowance)
 	defer cancel()
 	writer, err := g.connect(ctx)
 	if err != nil {
@@ -45,6 +46,8 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 }
 
 func (g *Gate) connect(ctx context.Context) (*sql.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
 	conn, err := g.DB.Conn(ctx)
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
@@ -215,9 +218,11 @@ func (g *Gate) probe(ctx context.Context, writer, other *sql.Conn) (err error) {
 	if err := core.Exec(ctx, writer, fmt.Sprintf(beginProbe, seconds(g.Bound/2))); err != nil {
 		return err
 	}
-	err = core.Retry(ctx, mariaBusy, false, func() (err error) { first, err = try(writer); return err })
+	waiting, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	err = core.Retry(waiting, mariaBusy, false, func() (err error) { first, err = try(writer); return err })
 	if err != nil {
-		if mariaBusy(err) || ctx.Err() != nil {
+		if mariaBusy(err) || waiting.Err() != nil {
 			return fmt.Errorf("%w: another program is still opening a gate; try again: %w", fence.ErrUndrained, err)
 		}
 		return err

@@ -13,6 +13,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/mariadb"
+	"holdfast/gate/sqlgate/internal/opening"
 )
 
 // procedureTime is added to the deadline of a call that limits its own waits in the server.
@@ -38,7 +39,7 @@ func New(ctx context.Context, db *sql.DB, c core.Config) (*Gate, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.Bound+procedureTime)
+	ctx, cancel := context.WithTimeout(ctx, c.Bound+opening.Allowance)
 	defer cancel()
 	err = migrate(ctx, db, "gate "+c.Name, func(conn *sql.Conn) error {
 		if err := prepare(ctx, conn); err != nil {

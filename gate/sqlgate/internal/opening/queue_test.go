@@ -32,3 +32,17 @@ func TestQueueWaitsOnlyWhileOpensSucceed(t *testing.T) {
 		})
 	}
 }
+
+func TestQueueOutlastsASlowOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all sync.WaitGroup
+		for range 2 {
+			all.Go(func() {
+				if err := Do(t.Context(), "pool", time.Second, func() error { <-time.After(Allowance); return nil }); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+	})
+}

@@ -34,7 +34,7 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 }
 
 func (g *Gate) prepareOnce(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	ctx, cancel := context.WithTimeout(ctx, g.Bound+opening.Allowance)
 	defer cancel()
 	conn, err := g.connect(ctx)
 	if err != nil {
@@ -82,11 +82,21 @@ func (g *Gate) probe(ctx context.Context, writer *sql.Conn, version string) (err
 }
 
 func (g *Gate) connect(ctx context.Context) (*sql.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
 	conn, err := g.DB.Conn(ctx)
 	if err != nil && ctx.Err() != nil {
 		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
 	}
 	return conn, err
+}
+
+// limitToBound makes the server end each wait and each pause of tx within the bound.
+func (g *Gate) limitToBound(ctx context.Context, tx *sql.Tx) error {
+	bounded, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	_, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(bounded), "on")
+	return err
 }
 
 // checkServer looks for what is known not to work, so that the error can say
@@ -153,14 +163,14 @@ func (g *Gate) probeSession(ctx context.Context, conn *sql.Conn) error {
 // server for which all else was proven.
 func (g *Gate) probeLocks(ctx context.Context, writer, other *sql.Conn) (proven string, err error) {
 	err = g.inTx(ctx, writer, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+		if err := g.limitToBound(ctx, tx); err != nil {
 			return err
 		}
 		if err := tx.QueryRowContext(ctx, g.sql.probeLock).Scan(&proven); err != nil {
 			return err
 		}
 		return g.inTx(ctx, other, func(tx *sql.Tx) error {
-			if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+			if err := g.limitToBound(ctx, tx); err != nil {
 				return err
 			}
 			var free int
@@ -188,12 +198,12 @@ func (g *Gate) prove(ctx context.Context, writer, other *sql.Conn, version strin
 		return err
 	}
 	defer old.Rollback()
-	if _, err := old.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil { // this takes the snapshot
+	if err := g.limitToBound(ctx, old); err != nil { // this takes the snapshot
 		return err
 	}
 	set := func(to string) error {
 		return g.inTx(ctx, writer, func(tx *sql.Tx) error {
-			if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+			if err := g.limitToBound(ctx, tx); err != nil {
 				return err
 			}
 			_, err := tx.ExecContext(ctx, g.sql.probeSet, to)
@@ -208,7 +218,7 @@ func (g *Gate) prove(ctx context.Context, writer, other *sql.Conn, version strin
 		return core.CannotFence("a transaction at REPEATABLE READ may lock a row that changed after its snapshot was taken (%w)", core.OrNone(err))
 	}
 	err = g.inTx(ctx, writer, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+		if err := g.limitToBound(ctx, tx); err != nil {
 			return err
 		}
 		_, err := tx.ExecContext(ctx, g.sql.probeStep)

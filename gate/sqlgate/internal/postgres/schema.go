@@ -124,7 +124,7 @@ func readSchema(ctx context.Context, q core.Queryer, schema string) (map[string]
 
 func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 	err := g.inTx(ctx, conn, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+		if err := g.limitToBound(ctx, tx); err != nil {
 			return err
 		}
 		_, err := tx.ExecContext(ctx, pgschema.Install(g.schema))
@@ -149,7 +149,7 @@ func (g *Gate) addLock(ctx context.Context, conn *sql.Conn, lock string) error {
 	err := conn.QueryRowContext(ctx, g.sql.hasLock, lock).Scan(&there)
 	if err == nil && !there {
 		err = g.inTx(ctx, conn, func(tx *sql.Tx) error {
-			if _, err := tx.ExecContext(ctx, g.sql.limit, serverLimit(ctx), "on"); err != nil {
+			if err := g.limitToBound(ctx, tx); err != nil {
 				return err
 			}
 			_, err := tx.ExecContext(ctx, g.sql.addLock, lock)

@@ -1,0 +1,53 @@
+//go:build integration
+
+package sqlgate_test
+
+import (
+	"net/url"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/harness/faultproxy"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
+	"holdfast/internal/testkit/testutil"
+)
+
+// withLatency returns dsn with a proxy in place of the server on port.
+func withLatency(t *testing.T, dsn string, port int, roundTrip time.Duration) string {
+	proxy := faultproxy.For(t, faultproxy.Config{Target: loopback(port), Latency: roundTrip / 2})
+	return strings.Replace(dsn, loopback(port), proxy.Addr(), 1)
+}
+
+// All round trips of the installation and the probe had to fit into one bound, so a
+// gate could not be opened from another region or from a busy host.
+func TestGateOpensOnADistantServer(t *testing.T) {
+	t.Parallel()
+	c := sqlgate.Config{Lock: "invoices", Bound: 6 * time.Second}
+	for name, open := range map[string]func(*testing.T){
+		"PostgreSQL": func(t *testing.T) {
+			server := pgtest.Shared(t)
+			database := testutil.Must(url.Parse(server.Database(t)))(t).Path[1:]
+			db := openPG(t, withLatency(t, server.TCP(database), server.Port(), 120*time.Millisecond))
+			testutil.Must(sqlgate.NewPostgres(t.Context(), db, c))(t)
+		},
+		"MariaDB": func(t *testing.T) {
+			server := mariatest.Shared(t)
+			db := openMaria(t, withLatency(t, server.TCP(path.Base(server.Database(t))), server.Port(), 300*time.Millisecond))
+			testutil.Must(sqlgate.NewMariaDB(t.Context(), db, c))(t)
+		},
+		"MySQL": func(t *testing.T) {
+			server := mariatest.SharedMySQL(t)
+			db := openMaria(t, withLatency(t, server.TCP(path.Base(server.Database(t))), server.Port(), 250*time.Millisecond))
+			testutil.Must(sqlgate.NewMySQL(t.Context(), db, c))(t)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			open(t)
+		})
+	}
+}
