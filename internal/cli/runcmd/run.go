@@ -338,8 +338,8 @@ const runExitHelp = `Exit codes:
            reached; nothing was started (--conflict-exit-code N replaces 75 only
            if the lock is held or closed)
   79       the lock was lost while the command ran (lease expired, revoked,
-           session ended, maximum hold); the command was ended; the cause is
-           on stderr
+           session ended, maximum hold), or just before; the command was ended
+           or not started; the cause is on stderr
   126      the command is not executable; nothing was started
   127      the command was not found; nothing was started
   128+n    holdfast itself was ended by signal n before the command started
