@@ -40,8 +40,8 @@ var kinds = []kind{
 	{"file", openFile},
 	{"HTTP middleware, marks in memory", openHTTP},
 	{"gRPC interceptor, marks in memory", openGRPC},
-	{"S3 object, in-process server", openObject},
-	{"S3 prefix, in-process server", openPrefix},
+	{"S3 object, in-memory server", openObject},
+	{"S3 prefix, in-memory server", openPrefix},
 }
 
 // lock is the lock of all gates, and held the token of all writes.
