@@ -80,9 +80,9 @@ func held(t *testing.T, g *holdfast.Grant, d time.Duration) {
 }
 
 // TestCasebookC73_SessionOfTheDatabaseDies: a lease does not hang on a database
-// session; when the line falls silent the holder knows in time.
+// session; when the line falls silent the holder knows in time. It runs alone, because
+// the holder must replace all of its connections within a short lease.
 func TestCasebookC73_SessionOfTheDatabaseDies(t *testing.T) {
-	t.Parallel()
 	c := pgtest.Shared(t)
 	dsn := c.Database(t)
 	operator := open(t, dsn)

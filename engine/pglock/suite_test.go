@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if err := flag.Set("test.parallel", "16"); err != nil { // they mostly wait for leases to run out
+	if err := flag.Set("test.parallel", "8"); err != nil { // many wait for leases, but others start servers or apply load
 		panic(err)
 	}
 	os.Exit(pgtest.Main(m))
@@ -125,8 +125,8 @@ var claims = drivertest.Claims{
 	Choose:   "you run PostgreSQL already",
 }
 
+// TestCapabilities measures times, so it does not share the server with the load of other tests.
 func TestCapabilities(t *testing.T) {
-	t.Parallel()
 	c := pgtest.Shared(t)
 	name := database(t, direct(t).db)
 	line := func(t testing.TB) (driver.Driver, []*drivertest.Proxy) {
