@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testutil"
+	"holdfast/internal/testkit/testwait"
 )
 
 // withLatency returns dsn with a proxy in place of the server on port.
@@ -50,4 +51,17 @@ func TestGateOpensOnADistantServer(t *testing.T) {
 			open(t)
 		})
 	}
+}
+
+// The probe's last statement had no time limit, so a server that fell silent then blocked
+// the caller for ever, and with it all others that opened a gate on the pool.
+func TestMariaDBOpenEndsIfTheServerFallsSilent(t *testing.T) {
+	t.Parallel()
+	server := mariatest.Shared(t)
+	addr, paused := faultproxy.PauseAt(t, loopback(server.Port()), "ROLLBACK")
+	db := openMaria(t, strings.Replace(server.TCP(path.Base(server.Database(t))), loopback(server.Port()), addr, 1))
+	testwait.Until(t, "a failure at the end of the probe", func() bool { // a busy machine may fail it earlier
+		_, err := sqlgate.NewMariaDB(t.Context(), db, sqlgate.Config{Lock: "invoices"})
+		return err != nil && paused()
+	})
 }

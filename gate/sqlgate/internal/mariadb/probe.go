@@ -206,7 +206,9 @@ func (g *Gate) probe(ctx context.Context, writer, other *sql.Conn) (err error) {
 		return core.CannotFence("multi-statement queries could contain an unchecked COMMIT: remove multiStatements=true from the DSN")
 	}
 	defer func() {
-		if failed := core.Exec(context.WithoutCancel(ctx), writer, endProbe); failed != nil {
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), g.Bound)
+		defer cancel()
+		if failed := core.Exec(cleanup, writer, endProbe); failed != nil {
 			err = errors.Join(err, &core.BrokenConnError{Err: failed})
 		}
 	}()
