@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,10 +59,20 @@ func TestGateOpensOnADistantServer(t *testing.T) {
 func TestMariaDBOpenEndsIfTheServerFallsSilent(t *testing.T) {
 	t.Parallel()
 	server := mariatest.Shared(t)
-	addr, paused := faultproxy.PauseAt(t, loopback(server.Port()), "ROLLBACK")
+	var proxy atomic.Pointer[faultproxy.Proxy]
+	cutAtRollback := func(_ faultproxy.Direction, data []byte) []byte {
+		if strings.Contains(string(data), "ROLLBACK") {
+			proxy.Load().Cut() // in both directions, or the server's idle limit would end the wait
+		}
+		return data
+	}
+	proxy.Store(faultproxy.For(t, faultproxy.Config{
+		Target: loopback(server.Port()), NewFilter: func(*faultproxy.Conn) faultproxy.Filter { return cutAtRollback },
+	}))
+	addr := proxy.Load().Addr()
 	db := openMaria(t, strings.Replace(server.TCP(path.Base(server.Database(t))), loopback(server.Port()), addr, 1))
 	testwait.Until(t, "a failure at the end of the probe", func() bool { // a busy machine may fail it earlier
 		_, err := sqlgate.NewMariaDB(t.Context(), db, sqlgate.Config{Lock: "invoices"})
-		return err != nil && paused()
+		return err != nil && proxy.Load().Faults().Stalled > 0
 	})
 }
