@@ -2,7 +2,7 @@
 
 GO      ?= go
 BIN     := bin/holdfast
-RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' internal/cli/buildinfo/buildinfo.go)
+RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cmd/internal/cli/buildinfo/buildinfo.go)
 VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
 MODULES := . internal/browsertest internal/tools $(ADAPTORS)
@@ -149,7 +149,7 @@ test-portable: ## test the process supervision that macOS uses, on Linux
 test-simulator: build planted-overlay
 	$(BIN) sim --seeds $(SIMWORLDS)
 	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
-	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./internal/cli/simcmd
+	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./cmd/internal/cli/simcmd
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race
@@ -171,7 +171,7 @@ check: check-without-go-lint lint-go ## check compatibility, formatting, lint, t
 lint-go:
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
 	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
-	bin/lint -tags planted,integration ./internal/cli/simcmd ./sim/... ./cmd/holdfast
+	bin/lint -tags planted,integration ./cmd/internal/cli/simcmd ./sim/... ./cmd/holdfast
 
 check-without-go-lint:
 	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
@@ -216,7 +216,7 @@ fmt: ## format all Go files
 generate: ## regenerate the code derived from the .proto files, and the manual's tables
 	@internal/tools/require 'make generate' jq=jq protoc=protobuf-compiler
 	internal/tools/generate
-	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./internal/tidy -write-tables
+	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./cmd/internal/cli -write-tables
 
 bench: bench-programs ## compare with etcd, ZooKeeper and Redis, then measure scale and gates (BENCHFLAGS=-help)
 	@internal/tools/require 'make bench' redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java
@@ -319,7 +319,7 @@ soak: build ## run the long tests (200 server kills, 10,000 log truncations), th
 
 gates-soak: deps ## run the long gate tests: 2,000 writes with random pauses, kills at each system call, random proxy requests
 	GOBIN=$(CURDIR)/bin $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
-	HOLDFAST_SOAK=1 $(INTEGRATION) -race -count 1 -p 2 -timeout 14m -v -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53|(Routed)?ProxyIsTransparent)' ./gate/... ./internal/cli/gatecmd ./cmd/holdfast | grep --line-buffered -v '^=== '
+	HOLDFAST_SOAK=1 $(INTEGRATION) -race -count 1 -p 2 -timeout 14m -v -run '^Test(Pair|Gate$$|Prefix$$|CasebookC53|(Routed)?ProxyIsTransparent)' ./gate/... ./cmd/internal/cli/gatecmd ./cmd/holdfast | grep --line-buffered -v '^=== '
 
 engines-soak: deps ## run the long engine tests against real servers (ENGINES=zklock selects one)
 	@# Two phases, so that restarting servers do not starve the load cases.

@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
 )
 
 // The end of a session that only waits takes nothing from the command: it

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 )
 
 // pasteAdvice runs the rest of the line after intro in a shell, with more arguments. The

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 // A file is there only when it is complete; it is never replaced unasked, and

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/harness/localcluster"
 )
 

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testwait"
 )

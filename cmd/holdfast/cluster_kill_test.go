@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 // Kill -9 of the leader under load, then of all nodes: no acknowledged grant is

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/clustercmd"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/clustercmd"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/port"
 )
 

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/localcluster"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/internal/cli/clustercmd"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/clustercmd"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
 )
 
 func clusterStatus(t *testing.T, env []string, args ...string) clustercmd.ClusterJSON {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/input"
 	"holdfast/internal/pki"

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/port"
 	"holdfast/internal/testkit/testwait"
 	"holdfast/server/tlsfiles/tlstest"

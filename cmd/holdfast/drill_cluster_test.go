@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/drillcmd"
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/drillcmd"
+	"holdfast/cmd/internal/cli/exit"
 )
 
 // TestDrillKillsTheLeader plays the story on three nodes, in a shell where a

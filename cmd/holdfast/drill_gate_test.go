@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/pgtest"

@@ -16,11 +16,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/fence"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/runcmd"
 	"holdfast/internal/harness/port"
 )
 

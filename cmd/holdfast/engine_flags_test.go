@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"holdfast/internal/cli"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/flags"
+	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
 	"holdfast/internal/foreign"
 	"holdfast/internal/testkit/pgtest"
 )

@@ -10,10 +10,10 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/driver/drivertest"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/flags"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/testkit/etcdtest"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/redistest"

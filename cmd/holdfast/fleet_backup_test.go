@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/localcluster"
 )
 

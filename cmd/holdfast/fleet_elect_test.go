@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/runcmd"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/runcmd"
 )
 
 // aloneInOffice is inOffice, and says so if another command is in office at the

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testwait"

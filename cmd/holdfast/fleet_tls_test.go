@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/clustercmd"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/clustercmd"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
 	"holdfast/internal/harness/localcluster"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"

@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gatecmd"
 	"holdfast/fence"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/gatecmd"
 	"holdfast/internal/testkit/pgtest"
 )
 

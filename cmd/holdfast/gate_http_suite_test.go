@@ -20,11 +20,11 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/fence"
 	"holdfast/fence/fencetest"
 	"holdfast/fence/fencetest/pair"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/cli/gateopen"
 )
 
 // proxiedAPI is an API that knows nothing of tokens, with a real proxy before

@@ -15,11 +15,11 @@ import (
 	"testing"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gatecmd"
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/engine/cluster"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/gatecmd"
-	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/server/tlsfiles/tlstest"
 )

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/gateopen"
 )
 
 func gateToken(lock string, n uint64) fence.Token {

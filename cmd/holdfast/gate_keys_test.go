@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/gate/httpgate"
-	"holdfast/internal/cli/exit"
 )
 
 // The recipe of docs/gates/signed-tokens.md: a command under a lock has its token signed, and

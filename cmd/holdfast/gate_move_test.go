@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/fence"
 	"holdfast/gate/filegate"
-	"holdfast/internal/cli/exit"
 	"holdfast/internal/foreign"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/pki"
 	"holdfast/internal/testkit/mariatest"
 	"holdfast/internal/testkit/testutil"

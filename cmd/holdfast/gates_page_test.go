@@ -23,12 +23,12 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/redis/go-redis/v9"
 
+	"holdfast/cmd/internal/cli/gateopen"
 	"holdfast/fence"
 	"holdfast/gate/filegate"
 	"holdfast/gate/redisgate"
 	"holdfast/gate/s3gate"
 	"holdfast/gate/s3gate/miniostore"
-	"holdfast/internal/cli/gateopen"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/harness/venv"
 	"holdfast/internal/testkit/redistest"

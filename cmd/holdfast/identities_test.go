@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
 	"holdfast/internal/harness/port"
 )
 

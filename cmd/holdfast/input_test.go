@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 )
 
 // A job that could not start left no trace, so the service called it healthy.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 // C82: who holds the lock, since when, who waits, and the command that frees

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 )
 
 // Another service does not know the handle's session. It would report the hold as lost or

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 func acquireHold(name, length, handle string, args ...string) []string {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/render"
 )
 
 func TestLockList(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/lockcmd"
 	"holdfast/fence"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/lockcmd"
 )
 
 // One call takes a grant back and shuts the gates of every kind to it. A gate that

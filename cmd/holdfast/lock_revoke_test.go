@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/lockcmd"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/fence"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/lockcmd"
-	"holdfast/internal/cli/output"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
 )
 
 func TestLockRevoke(t *testing.T) {

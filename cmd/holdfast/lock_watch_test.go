@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/internal/harness/port"
 )
 

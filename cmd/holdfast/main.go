@@ -1,13 +1,13 @@
 // Command holdfast is the lock service and its command-line tools. The commands
-// are implemented in internal/cli; the tests here drive the whole binary.
+// are implemented in cmd/internal/cli; the tests here drive the whole binary.
 package main
 
 import (
 	"os"
 
-	"holdfast/internal/cli"
-	"holdfast/internal/cli/buildinfo"
-	"holdfast/internal/cli/hostload"
+	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/buildinfo"
+	"holdfast/cmd/internal/cli/hostload"
 )
 
 // version is set by the release build: -ldflags "-X main.version=v1.2.3".

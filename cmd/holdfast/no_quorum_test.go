@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 // A member that answered was reported as unreachable, and scripts could not tell from

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/servecmd"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/servecmd"
 )
 
 // block is the page's first block of a language.

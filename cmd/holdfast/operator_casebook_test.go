@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
 	"holdfast/internal/harness/port"
 	"holdfast/server/tlsfiles/tlstest"
 )

@@ -5,7 +5,7 @@ package main
 import (
 	"testing"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/server/tlsfiles/tlstest"
 )
 

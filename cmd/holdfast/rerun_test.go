@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 )
 
 // C60: --retry-failed allows another run after a failure, which says so; a

@@ -20,11 +20,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/backupcmd"
 	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/gate/memgate"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/cli/backupcmd"
 )
 
 // serveOn starts a server on a data directory.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/supervise"
+	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/supervise"
 )
 
 // execute runs a command line in this process; for those that end before anything

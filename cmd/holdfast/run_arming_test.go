@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/cli/exit"
+	"holdfast/cmd/internal/cli/exit"
 	"holdfast/internal/testkit/testwait"
 )
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/internal/harness/faultproxy"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 )
 
 // C57: each way to end has its own code.

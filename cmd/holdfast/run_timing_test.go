@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/platform/proctable"
 )

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/harness/port"
 )
 

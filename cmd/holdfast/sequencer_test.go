@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/tokencmd"
 	"holdfast/fence/sequencer"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/tokencmd"
 )
 
 // signingKey makes a key with the command that the manual names.

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/daemon"
+	"holdfast/cmd/internal/cli/daemon"
 )
 
 // manager listens as a service manager does.

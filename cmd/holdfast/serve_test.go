@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/harness/port"
 )
 

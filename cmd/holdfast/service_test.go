@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
 	"holdfast/internal/harness/port"
 )
 

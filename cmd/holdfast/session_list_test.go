@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
 )
 
 func TestSessionList(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/simcmd"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/simcmd"
 	"holdfast/sim"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/cli"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/stagecmd"
+	"holdfast/cmd/internal/cli"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/stagecmd"
 )
 
 // TestHiddenCommands: what the program starts of itself refuses what it would

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
 	"holdfast/server/tlsfiles"
 	"holdfast/server/tlsfiles/tlstest"
 )

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/cmd/internal/cli/topcmd"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/render"
-	"holdfast/internal/cli/topcmd"
 	"holdfast/internal/harness/faultproxy"
 	"holdfast/internal/harness/port"
 )

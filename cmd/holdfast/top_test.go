@@ -14,10 +14,10 @@ import (
 	"testing"
 
 	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/topcmd"
 	"holdfast/engine/cluster"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/remote"
-	"holdfast/internal/cli/topcmd"
 )
 
 var updateTop = flag.Bool("update-top", false, "write the golden files of top anew")

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
-	"holdfast/internal/cli/topcmd"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/topcmd"
 )
 
 func init() {

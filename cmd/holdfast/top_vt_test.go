@@ -17,7 +17,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/topcmd"
+	"holdfast/cmd/internal/cli/topcmd"
 	"holdfast/internal/harness/proc"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/output"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/harness/proc"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/internal/cli/diag"
-	"holdfast/internal/cli/exit"
-	"holdfast/internal/cli/supervise"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/internal/platform/proctable"
 )
 

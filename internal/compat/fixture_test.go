@@ -49,6 +49,11 @@ func (r release) andLater(t *testing.T, test func(*testing.T, release)) {
 	}
 }
 
+// has reports whether r is the first release with a feature, or a later one.
+func (r release) has(first release) bool {
+	return slices.Index(releases, r) >= slices.Index(releases, first)
+}
+
 func (r release) recording() bool { return *record == string(r) }
 
 func (r release) path(name string) string { return filepath.Join("testdata", string(r), name) }

@@ -3,202 +3,104 @@
 package compat
 
 import (
-	"context"
 	"database/sql"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"os/exec"
+	"path"
 	"strings"
 	"testing"
 
-	"holdfast"
-	"holdfast/engine/cluster"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
-	"holdfast/internal/cli/prune"
+	"holdfast/internal/testkit/mariatest"
+	"holdfast/internal/testkit/pgtest"
 	"holdfast/internal/testkit/testbin"
+	"holdfast/server"
 )
 
-func TestPruneRules(t *testing.T) {
-	eachPrunable(t, func(t *testing.T, p *prunable) {
-		p.install()
-		p.prune("none/", prune.Result{})
-		pruneBesideHolders(t, p)
-		pruneAfterAMove(t, p)
-		pruneAJoinedMark(t, p)
-		pruneWithALateJob(t, p)
-		pruneAndRestore(t, p)
-	})
+// A gateDatabase is a database whose gate is installed and pruned with the holdfast command.
+type gateDatabase struct {
+	t        *testing.T
+	kind     string
+	dsn, url string // for the driver, and for the command
+	db       *sql.DB
+	mysql    *mariatest.Server // nil for PostgreSQL
+	service  *server.Server
+	current  string // this tree's command
 }
 
-func pruneBesideHolders(t *testing.T, p *prunable) {
-	const prefix = `o_%'\é/` // no pattern, and no SQL
-	bystanders := []*holdfast.Grant{p.hold(`ox%'\é/1`), p.hold(`O_%'\é/1`)}
-	p.marked(`ox%'\é/2`)
-	older, old := p.ended(prefix+"1"), p.ended(prefix+"1")
-	open := p.open(old.Lock)
-	check(t, open.write(old))
-	p.wantStale("before pruning", p.arm(older))
-	p.marked(prefix + "2")
-	unarmed, armed := p.hold(prefix+"2"), p.hold(prefix+"3")
-	check(t, p.arm(armed.Token()))
-	p.prune(prefix, prune.Result{Removed: 2, Recent: 1, HeldBy: prefix + "2"})
-	if n := p.count(fmt.Sprintf("%s WHERE number = %d", p.either("holdfast_gate_intent", "holdfast_gate_writer"), old.Number)); n != 0 {
-		t.Errorf("%d rows of a pruned token are left", n)
+func newGateDatabase(t *testing.T, kind string) *gateDatabase {
+	d := &gateDatabase{t: t, kind: kind, service: serve(t, t.TempDir()), current: testbin.Holdfast(t)}
+	switch kind {
+	case "postgres":
+		d.dsn = pgtest.Shared(t).Database(t)
+		d.url, d.db = d.dsn, openDB(t, "pgx", d.dsn)
+		return d
+	case "mysql":
+		d.mysql = mariatest.SharedMySQL(t)
+	case "mariadb":
+		d.mysql = mariatest.Shared(t)
 	}
-	for _, stale := range []fence.Token{old, older} {
-		p.wantStale("arming", p.arm(stale))
-		if err := open.write(stale); fence.KindOf(err) != fence.KindStale {
-			t.Errorf("a gate that was open: got %v, want a StaleError", err)
+	d.dsn = d.mysql.Database(t)
+	d.url, d.db = d.mysql.URL(path.Base(d.dsn)), openDB(t, "mysql", d.dsn)
+	return d
+}
+
+func eachDatabaseKind(t *testing.T, test func(t *testing.T, kind string)) {
+	for _, kind := range []string{"postgres", "mysql", "mariadb"} {
+		t.Run(kind, func(t *testing.T) { test(t, kind) })
+	}
+}
+
+func (d *gateDatabase) install(binary string, flags ...string) {
+	run(d.t, nil, append([]string{binary, "gate", "sql", "install", "--dsn", d.url}, flags...)...)
+}
+
+// ended returns the token of a grant that was released.
+func (d *gateDatabase) ended(lock string) fence.Token {
+	g := must(connect(d.t, d.service, "").Locker().Acquire(d.t.Context(), lock))(d.t)
+	check(d.t, g.Release(d.t.Context()))
+	return g.Token()
+}
+
+// marked is ended for a token that has armed the gate.
+func (d *gateDatabase) marked(lock string) fence.Token {
+	t := d.ended(lock)
+	check(d.t, d.arm(t))
+	return t
+}
+
+// arm calls the procedure that Python, TypeScript, Java and plain SQL use.
+func (d *gateDatabase) arm(t fence.Token) error {
+	call := fmt.Sprintf(`CALL holdfast.holdfast_arm('%s', '10 ms')`, t)
+	if d.mysql != nil {
+		call = fmt.Sprintf(`CALL holdfast_arm('%s', '%s')`, t.Lock, t)
+	}
+	_, err := d.db.Exec(call)
+	return err
+}
+
+func (d *gateDatabase) wantStale(what string, t fence.Token) {
+	d.t.Helper()
+	if err := d.arm(t); sqlgate.RefusalKind(err) != fence.KindStale {
+		d.t.Errorf("%s: got %v, want a stale token", what, err)
+	}
+}
+
+func (d *gateDatabase) pruneCommand(url string, flags ...string) []string {
+	return append([]string{d.current, "gate", "prune", "--server", d.service.Addr(), "--dsn", url}, flags...)
+}
+
+// pruneOne prunes a prefix that must have a single mark, of an ended grant.
+func (d *gateDatabase) pruneOne(prefix string) {
+	d.t.Helper()
+	var result map[string]any
+	check(d.t, json.Unmarshal(run(d.t, nil, d.pruneCommand(d.url, "--prefix", prefix, "-o", "json")...), &result))
+	for field, want := range map[string]any{"removed": 1.0, "kept_recent": 0.0, "kept_in_use": 0.0, "kept_other_domain": 0.0, "floor_held_by": nil} {
+		if result[field] != want {
+			d.t.Fatalf("prune %q: %s is %v, want %v", prefix, field, result[field], want)
 		}
-	}
-	if err := p.arm(tokenOf(old.Lock, mark)); sqlgate.RefusalKind(err) != fence.KindDomain {
-		t.Errorf("a pruned lock with a token of another domain: %v", err)
-	}
-	check(t, p.arm(tokenOf(prefix+"foreign", 1)))
-	check(t, open.write(p.hold(old.Lock).Token()))
-	for _, g := range append(bystanders, unarmed, armed) {
-		check(t, p.open(g.Token().Lock).write(g.Token()))
-	}
-}
-
-func pruneAfterAMove(t *testing.T, p *prunable) {
-	foreign := tokenOf("moved/in", 1)
-	check(t, p.arm(foreign))
-	for from, to := range map[fence.Token]fence.Token{foreign: p.ended("moved/in"), p.marked("moved/out"): tokenOf("moved/out", 1)} {
-		check(t, p.open(from.Lock).move(t.Context(), fence.Move{From: from.Domain, Expected: []fence.Token{from}, To: to.Domain, Token: to}))
-	}
-	p.prune("moved/", prune.Result{OtherDomain: 4})
-}
-
-func pruneAJoinedMark(t *testing.T, p *prunable) {
-	joined, revocation := p.marked("joined/1"), p.ended("joined/1")
-	revocation.Mode = fence.Revocation
-	conn := must(p.connect().Conn(t.Context()))(t)
-	defer conn.Close()
-	must(conn.ExecContext(t.Context(), fmt.Sprintf(p.either(`CALL holdfast_join('%s', NULL)`, `CALL holdfast_join('joined/1', '%s')`), joined)))(t)
-	p.prune("joined/", prune.Result{InUse: 1})
-	check(t, p.arm(revocation)) // below the floor, but above its mark
-	if conn.PingContext(t.Context()) == nil {
-		t.Error("the joined connection survived its successor")
-	}
-	p.prune("joined/", prune.Result{Removed: 1})
-}
-
-// A job that was paused goes on with an old floor and an old list.
-func pruneWithALateJob(t *testing.T, p *prunable) {
-	p.marked("late/1")
-	floor := p.prune("late/", prune.Result{Removed: 1})
-	old := p.marked("late/2")
-	p.prune("late/", prune.Result{Removed: 1})
-	check(t, p.arm(p.hold("late/1").Token()))
-	store := p.job("late/").Store
-	for err := prune.ErrBusy; err != nil; {
-		if !errors.Is(err, prune.ErrBusy) {
-			t.Fatal(err)
-		}
-		err = store.SetFloor(t.Context(), floor)
-	}
-	if removed, err := store.Remove(t.Context(), floor, []string{"late/1"}); removed != 0 || err != nil && !errors.Is(err, prune.ErrBusy) {
-		t.Errorf("removed %d marks of a live holder: %v", removed, err)
-	}
-	p.wantStale("after a lower floor", p.arm(old))
-}
-
-func pruneAndRestore(t *testing.T, p *prunable) {
-	old := p.marked("dumped/1")
-	p.prune("dumped/", prune.Result{Removed: 1})
-	if p.mysql == nil {
-		dump := run(t, nil, "pg_dump", "--format=custom", p.libpq())
-		p.useNewDatabase()
-		run(t, dump, "pg_restore", "--exit-on-error", "--dbname", p.libpq())
-	} else {
-		dump := mysqlClient(t, p.mysql, p.dsn, nil, "mariadb-dump")
-		p.useNewDatabase()
-		mysqlClient(t, p.mysql, p.dsn, dump, "mariadb")
-		p.install()
-	}
-	p.wantStale("after a restore", p.arm(old))
-	p.marked(old.Lock)
-}
-
-// A transaction can raise a mark with a snapshot from before the floor, or from before the deletion.
-func TestPruneAndOldSnapshots(t *testing.T) {
-	eachPrunable(t, func(t *testing.T, p *prunable) {
-		p.install()
-		must(p.db.Exec(`CREATE TABLE orders (id int)`))(t)
-		if p.mysql == nil {
-			check(t, sqlgate.GuardGroups(t.Context(), p.db, "", "orders", "order/{id}"))
-		}
-		begin := func(offered fence.Token) (commit func() error) {
-			tx := must(p.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead}))(t)
-			must(tx.Exec(`SELECT * FROM orders`))(t)
-			return func() error {
-				defer tx.Rollback()
-				if _, err := tx.Exec(fmt.Sprintf(p.either(`SELECT holdfast_carry('%[2]s', '1 minute')`, `CALL holdfast_raise('%s', '%s')`), offered.Lock, offered)); err != nil {
-					return err
-				}
-				return tx.Commit()
-			}
-		}
-		p.marked("first")
-		p.prune("first", prune.Result{Removed: 1})
-		old := p.marked("order/1") // a snapshot that lacks the lock's row would fail for that reason
-		stale := begin(old)
-		p.marked("order/1")
-		p.marked("order/2")
-		live := begin(p.hold("order/2").Token())
-		job := p.job("order/")
-		job.Wait = 0
-		if _, err := job.Run(t.Context()); !errors.Is(err, prune.ErrBusy) {
-			check(t, err)
-		}
-		if stale() == nil {
-			t.Fatal("a snapshot from before the floor admitted an old token")
-		}
-		check(t, live())
-
-		job = p.job("order/")
-		p.marked("order/3")
-		job.Store = listHook{job.Store, func() { stale = begin(old) }}
-		must(job.Run(t.Context()))(t)
-		if stale() == nil {
-			t.Error("a snapshot from before the deletion admitted an old token")
-		}
-	})
-}
-
-// A listHook calls a function before the first batch.
-type listHook struct {
-	prune.Store
-	before func()
-}
-
-func (h listHook) List(ctx context.Context, f prune.Floor, after string) ([]prune.Lock, error) {
-	if after == "" {
-		h.before()
-	}
-	return h.Store.List(ctx, f, after)
-}
-
-// A list shows only the first 100 permits of a lock, and the oldest may be in a later slot.
-func TestPruneSeesEveryPermit(t *testing.T) {
-	p := newPrunable(t, "postgres")
-	p.install()
-	p.marked("pool/other")
-	permits := make([]*holdfast.Grant, 101)
-	clients := make([]*cluster.Client, len(permits))
-	for i := range 2*len(permits) - 1 {
-		slot := i % len(permits)
-		if permits[slot] == nil {
-			clients[slot] = connect(t, p.server, "")
-		} else {
-			check(t, permits[slot].Release(t.Context()))
-		}
-		permits[slot] = must(clients[slot].Acquire(t.Context(), "pool/1", cluster.AcquireOptions{Limit: 101}))(t)
-	}
-	if floor := p.prune("pool/", prune.Result{Removed: 1, HeldBy: "pool/1"}); floor.Number != permits[100].Token().Number {
-		t.Errorf("floor %d, want the oldest permit, %s", floor.Number, permits[100].Token())
 	}
 }
 
@@ -210,46 +112,16 @@ func wantFailure(t *testing.T, code int, text string, args ...string) {
 	}
 }
 
-func TestPruneRefusesAnIncompleteView(t *testing.T) {
-	p := newPrunable(t, "postgres")
-	p.install()
-	wantError := func(text string) {
-		t.Helper()
-		if _, err := p.job("").Run(t.Context()); err == nil || !strings.Contains(err.Error(), text) {
-			t.Errorf("got %v, want %q", err, text)
-		}
-	}
-	original := p.ended("order/1")
-	original.Incarnation++
-	check(t, p.arm(original))
-	wantError("incarnation")
-	p.marked("order/2")
-	operator := connect(t, p.server, opsToken)
-	must(operator.ApplyPolicy(t.Context(), fmt.Sprintf(`roles:
-  admin: [{allow: [operate], locks: ["*"]}]
-  team: [{allow: [lock], locks: [%s, order/1]}]
-identities:
-  ops: {roles: [admin], tokens: [%s]}
-  team: {roles: [team], tokens: [%s]}`, prune.TokenLock, opsToken, teamToken), "test"))(t)
-	p.client = connect(t, p.server, teamToken)
-	wantError("as an operator")
-	p.client = operator
-	p.prune("order/", prune.Result{Removed: 2})
-}
-
 // The application's role keeps working with the rights that it had, and can still delete nothing.
 func TestPruneKeepsPostgresRights(t *testing.T) {
-	j, p := newJobDatabase(t, withMySQL), newPrunable(t, "postgres")
-	p.dsn = j.ownerDSN
-	p.db = openDB(t, "pgx", j.dsn+"&search_path=holdfast")
-	old := p.marked("order/1")
-	p.prune("order/", prune.Result{Removed: 1})
-	p.wantStale("as the application", p.arm(old))
-	p.marked("order/1")
-	p.marked("order/1")
-	if _, err := prune.NewPostgres(t.Context(), j.db, sqlgate.DefaultSchema); err == nil {
-		t.Error("the application may prune")
-	}
+	j, d := newJobDatabase(t, withMySQL), newGateDatabase(t, "postgres")
+	d.url, d.db = j.ownerDSN, j.db
+	old := d.marked("order/1")
+	d.pruneOne("order/")
+	d.wantStale("as the application", old)
+	d.marked("order/1")
+	d.marked("order/1")
+	wantFailure(t, 1, "owner", d.pruneCommand(j.dsn, "--prefix", "order/")...)
 	for statement, db := range map[string]*sql.DB{
 		`SET LOCAL holdfast.pruning = 'on'; DELETE FROM holdfast.holdfast_gate_mark`: j.db,
 
@@ -266,53 +138,53 @@ func TestPruneKeepsPostgresRights(t *testing.T) {
 
 // A released gate is upgraded and pruned. Then each release puts its own gate back, and offers an
 // old token with its own code.
-func TestPruneBesideTheReleases(t *testing.T) {
-	current := testbin.Holdfast(t)
-	eachPrunable(t, func(t *testing.T, p *prunable) {
-		wantFailure(t, 64, "--prefix", p.command(current)...)
-		wantFailure(t, 66, "gate sql install", p.command(current, "--prefix", "account/")...)
-		install := []string{"gate", "sql", "install", "--dsn", p.url}
-		if p.mysql == nil {
-			must(p.db.Exec(shopTables))(t)
-			install = append(install, guardFlags["account/7"]...)
+func TestPruneBesideTheReleases(t *testing.T) { eachDatabaseKind(t, testPruneBesideTheReleases) }
+
+func testPruneBesideTheReleases(t *testing.T, kind string) {
+	d := newGateDatabase(t, kind)
+	wantFailure(t, 64, "--prefix", d.pruneCommand(d.url)...)
+	wantFailure(t, 66, "gate sql install", d.pruneCommand(d.url, "--prefix", "account/")...)
+	var guard []string
+	if d.mysql == nil {
+		must(d.db.Exec(shopTables))(t)
+		guard = guardFlags["account/7"]
+	}
+	d.install(withMySQL.binary(t), guard...)
+	old := d.marked("account/7")
+	if d.mysql == nil { // an upgrade from the first release copies the row's token to the marks
+		must(d.db.Exec(fenced(old.String(), guardedWrites[old.Lock])))(t)
+	}
+	wantFailure(t, 66, "gate sql install", d.pruneCommand(d.url, "--prefix", "account/")...)
+	d.install(d.current)
+	for _, r := range releases {
+		d.pruneOne("account/")
+		if d.mysql == nil || r.has(withMySQL) {
+			d.install(r.binary(t), guard...)
 		}
-		run(t, nil, append([]string{withMySQL.binary(t)}, install...)...)
-		old := p.marked("account/7")
-		if p.mysql == nil { // an upgrade from the first release copies the row's token to the marks
-			must(p.db.Exec(fenced(old.String(), guardedWrites[old.Lock])))(t)
+		if d.mysql == nil && r == releases[0] { // its procedure arms only the lock of a whole table
+			d.install(r.binary(t), "--table", "invoice", "--lock", old.Lock)
 		}
-		wantFailure(t, 66, "gate sql install", p.command(current, "--prefix", "account/")...)
-		p.install()
-		for _, r := range releases {
-			p.prune("account/", prune.Result{Removed: 1})
-			if p.mysql == nil || r == withMySQL {
-				run(t, nil, append([]string{r.binary(t)}, install...)...)
-			}
-			if p.mysql == nil && r == releases[0] { // its procedure arms only the lock of a whole table
-				run(t, nil, r.binary(t), "gate", "sql", "install", "--dsn", p.url, "--table", "invoice", "--lock", old.Lock)
-			}
-			p.wantStale("after the install of "+string(r), p.arm(old))
-			if args := p.armingBy(r, old); args != nil {
-				wantFailure(t, 1, "stale token", args...)
-			}
-			run(t, nil, append([]string{current}, install...)...)
-			old = p.ended(old.Lock)
-			if args := p.armingBy(r, old); args != nil {
-				run(t, nil, args...)
-			} else {
-				check(t, p.arm(old))
-			}
+		d.wantStale("after the install of "+string(r), old)
+		if args := d.armingBy(r, old); args != nil {
+			wantFailure(t, 1, "stale token", args...)
 		}
-	})
+		d.install(d.current, guard...)
+		old = d.ended(old.Lock)
+		if args := d.armingBy(r, old); args != nil {
+			run(t, nil, args...)
+		} else {
+			check(t, d.arm(old))
+		}
+	}
 }
 
 // armingBy returns the command that arms with a release's Go gate, or nil if it has none for this database.
-func (p *prunable) armingBy(r release, t fence.Token) []string {
+func (d *gateDatabase) armingBy(r release, t fence.Token) []string {
 	switch {
-	case p.mysql == nil:
-		return []string{r.programs(p.t).gateWriter, p.dsn, t.String(), "SELECT"}
-	case r == releases[0] || p.kind == "mysql" && r != withMySQL:
+	case d.mysql == nil:
+		return []string{r.programs(d.t).gateWriter, d.dsn, t.String(), "SELECT"}
+	case r == releases[0] || d.kind == "mysql" && !r.has(withMySQL):
 		return nil
 	}
-	return []string{r.binary(p.t), "gate", "arm", "--kind", p.kind, "--dsn", p.url, "--lock", t.Lock, "--token", t.String()}
+	return []string{r.binary(d.t), "gate", "arm", "--kind", d.kind, "--dsn", d.url, "--lock", t.Lock, "--token", t.String()}
 }

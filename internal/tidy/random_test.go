@@ -11,7 +11,7 @@ import (
 
 // randomnessMay is the one file that may replace the source of keys and
 // secrets: that of processes that do nothing but run the simulator's worlds.
-const randomnessMay = "internal/cli/simcmd/world.go"
+const randomnessMay = "cmd/internal/cli/simcmd/world.go"
 
 // Nobody else replaces crypto/rand.Reader, or calls what does.
 func TestRandomnessIsReplacedInOnePlace(t *testing.T) {

@@ -3,7 +3,6 @@
 package etcdclients
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"flag"
@@ -17,22 +16,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cli"
 	"holdfast/internal/harness/proc"
 	"holdfast/internal/node/policy"
 	"holdfast/internal/testkit/etcdtest"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testutil"
 	"holdfast/server/tlsfiles/tlstest"
 )
-
-// TestMain lets the test binary act as the holdfast command, so that the members run
-// with the race detector when the tests do.
-func TestMain(m *testing.M) {
-	if filepath.Base(os.Args[0]) == "holdfast" {
-		os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
-	}
-	os.Exit(m.Run())
-}
 
 var check = testutil.Check
 
@@ -48,11 +38,13 @@ var holdfastProgram = flag.String("holdfast", "", "run this holdfast binary as t
 
 func startCluster(t *testing.T, mutualTLS bool, options ...func(*etcdtest.Holdfast)) *cluster {
 	dir := t.TempDir()
-	c := &cluster{config: etcdtest.Holdfast{Program: filepath.Join(dir, "holdfast")}}
+	c := &cluster{config: etcdtest.Holdfast{Program: *holdfastProgram}}
+	if c.config.Program == "" {
+		c.config.Program = testbin.HoldfastLikeTest(t)
+	}
 	for _, option := range options {
 		option(&c.config)
 	}
-	check(t, os.Symlink(cmp.Or(*holdfastProgram, must(os.Executable())(t)), c.config.Program))
 	if mutualTLS {
 		authority := tlstest.NewCA(t, "test CA")
 		cert, key, ca := authority.Write(dir, "all", tlstest.Certificate{CommonName: "test", DNSNames: []string{"m0", "m1", "m2", "localhost"}, IPs: []net.IP{{127, 0, 0, 1}}})

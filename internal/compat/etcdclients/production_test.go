@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 )
 
 // A page runs the code blocks of docs/operate/production.md in one shell. Only the network is
@@ -35,7 +36,7 @@ func openPage(t *testing.T) *page {
 	const rotate = "## Rotate credentials\n"
 	text = strings.Replace(text, rotate, string(must(os.ReadFile("testdata/rotation.md"))(t))+rotate, 1)
 	p := &page{net: fmt.Sprintf("127.%d.%d", 1+rand.N(254), rand.N(256)), dir: filepath.Join(root, "holdfast-cluster"), program: filepath.Join(root, "holdfast")}
-	check(t, os.Symlink(must(os.Executable())(t), p.program))
+	check(t, os.Symlink(testbin.HoldfastLikeTest(t), p.program))
 	script, heading := "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n", ""
 	for _, m := range headingOrBlock.FindAllStringSubmatch(text, -1) {
 		if m[2] == "" {

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -16,7 +18,7 @@ import (
 const HoldfastPackage = "holdfast/cmd/holdfast"
 
 // Build writes the executable of a main package of the root module to dir and returns its path.
-func Build(dir, pkg string) (string, error) {
+func Build(dir, pkg string, flags ...string) (string, error) {
 	file := filepath.Join(dir, path.Base(pkg))
 	root, err := moduleRoot()
 	if err != nil {
@@ -24,20 +26,31 @@ func Build(dir, pkg string) (string, error) {
 	}
 	// Unlike go build, go run keeps the executable in the build cache, so all test packages
 	// share one link step. With -exec it runs "cp <executable> <file>" in its place.
-	if out, err := exec.Command("go", "-C", root, "run", "-exec", "cp", pkg, file).CombinedOutput(); err != nil {
+	args := slices.Concat([]string{"-C", root, "run", "-exec", "cp"}, flags, []string{pkg, file})
+	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", pkg, err, out)
 	}
 	return file, nil
 }
 
 // Holdfast returns the path of a holdfast executable that is removed when the test ends.
-func Holdfast(t testing.TB) string {
+func Holdfast(t testing.TB, flags ...string) string {
 	t.Helper()
-	file, err := Build(t.TempDir(), HoldfastPackage)
+	file, err := Build(t.TempDir(), HoldfastPackage, flags...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return file
+}
+
+// HoldfastLikeTest is [Holdfast] with the race detector if the running test has it.
+func HoldfastLikeTest(t testing.TB) string {
+	t.Helper()
+	info, _ := debug.ReadBuildInfo()
+	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return Holdfast(t, "-race")
+	}
+	return Holdfast(t)
 }
 
 // Tool builds a main package in the module internal/tools, and returns its path in the build

@@ -26,7 +26,7 @@ var stages = []stage{
 	{"orms", group{"clients"}},
 	{"gates", group{"gate", "fence", "idempotency"}},
 	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}},
-	{"cli", group{"cmd", "internal/cli"}},
+	{"cli", group{"cmd"}},
 	{"compat", group{"internal/compat"}},
 	{"release", group{"internal/release", "deploy"}},
 	{"other", nil},

@@ -57,7 +57,7 @@ func Busy(err error) bool { return mariaBusy(err) }
 
 // JoinKey returns the SQL for the prefix of the named locks that a token's joined connections
 // hold. Its arguments are SQL too. All databases of a server share these names.
-// internal/cli/prune computes them too.
+// cmd/internal/cli/prune computes them too.
 func JoinKey(lock, domain, number string) string {
 	const database = "CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY)"
 	return "LEFT(SHA2(CONCAT_WS(x'00', " + strings.Join([]string{database, lock, domain, number}, ", ") + "), 256), 40)"

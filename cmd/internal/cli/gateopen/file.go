@@ -1,0 +1,57 @@
+package gateopen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/gate/filegate"
+)
+
+func openFile(ctx context.Context, p Config) (Gate, func(), error) {
+	if !p.Create {
+		if err := findFileGate(p.Place); err != nil {
+			return nil, nil, err
+		}
+	}
+	g, err := filegate.New(ctx, filegate.Config{Path: p.Place, Lock: p.Lock, Name: "file", Slots: p.Slots, AllowShared: true, TrustLocks: p.TrustLocks, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, err
+	}
+	return g, func() {}, nil
+}
+
+// CreateFile opens or creates the gate of a file.
+func CreateFile(ctx context.Context, path, lock string) (Named, error) {
+	g, _, err := openFile(ctx, Config{Place: path, Lock: lock, Create: true})
+	return Named{Flag: "--output", Name: output.Label("file " + path), Gate: g, place: path}, err
+}
+
+// stateDirectory returns the gate's directory beside the file that path leads
+// to. Neither needs to exist.
+func stateDirectory(path string) string {
+	const maxLinks = 40
+	dir, name := filepath.Split(path)
+	for range maxLinks {
+		target, err := os.Readlink(dir + name)
+		if err != nil {
+			break
+		}
+		if !filepath.IsAbs(target) {
+			target = dir + target
+		}
+		dir, name = filepath.Split(target)
+	}
+	return dir + "." + name + ".holdfast"
+}
+
+func findFileGate(path string) error {
+	_, err := os.Stat(stateDirectory(path))
+	if errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%w beside %s", errNoGate, path)
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package gateopen
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/fence"
+	"holdfast/gate/httpgate"
+	"holdfast/internal/platform"
+)
+
+// MaxSocketPath is the longest path of a Unix socket, on Linux.
+const MaxSocketPath = 107
+
+// ControlSocket is where operators reach the proxy that has path as --marks or as
+// --control.
+func ControlSocket(path string) string {
+	if info, err := os.Stat(path); err == nil && info.Mode()&fs.ModeSocket != 0 {
+		return path
+	}
+	return path + ".control"
+}
+
+// ControlTransport goes to the socket of the proxy, whatever the URL.
+func ControlTransport(marks string) *http.Transport {
+	return &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "unix", ControlSocket(marks))
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, platform.ErrConnRefused) {
+			return nil, errors.New("no proxy is running with these marks: start it with 'holdfast gate http'")
+		}
+		return conn, err
+	}}
+}
+
+func isURL(place string) bool {
+	return strings.HasPrefix(place, "http://") || strings.HasPrefix(place, "https://")
+}
+
+// OpenHTTP finds a running proxy by its marks or control socket, or any HTTP gate
+// by its URL. There is nothing to create: such a gate creates its own marks.
+func OpenHTTP(ctx context.Context, p Config) (Gate, func(), error) {
+	if isURL(p.Place) {
+		return openURL(ctx, p)
+	}
+	if _, err := os.Stat(p.Place); err != nil {
+		return nil, nil, fmt.Errorf("%w; start the proxy with 'holdfast gate http', which creates its marks", err)
+	}
+	transport := ControlTransport(p.Place)
+	g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: "http://gate", Lock: p.Lock, Name: "http", Sign: p.Sign, Client: &http.Client{Transport: transport}, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, err := g.Show(ctx); err != nil {
+		transport.CloseIdleConnections()
+		if errors.Is(err, httpgate.ErrNoGate) {
+			err = fmt.Errorf("%w at %s", errNoGate, p.Place)
+		}
+		return nil, nil, err
+	}
+	return httpGate{g}, transport.CloseIdleConnections, nil
+}
+
+func openURL(ctx context.Context, p Config) (Gate, func(), error) {
+	g, err := httpgate.NewRemote(httpgate.RemoteConfig{URL: p.Place, Lock: p.Lock, Sign: p.Sign, Logger: DiscardLogger()})
+	if err != nil {
+		return nil, nil, err
+	}
+	// A gate of this lock rejects the zero wait with 400 before it looks for a
+	// token. This tells it from an unguarded API, and logs no refusal.
+	query := url.Values{"lock": {p.Lock}, "wait": {"0"}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, strings.TrimSuffix(p.Place, "/")+httpgate.ArmPath+"?"+query.Encode(), nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, nil, fmt.Errorf("reach the gate at %s: %w", req.URL.Host, errors.Unwrap(err))
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusBadRequest {
+		return nil, nil, fmt.Errorf("%w at %s, which responds with %s", errNoGate, req.URL.Host, resp.Status)
+	}
+	return publicGate{httpGate{g}}, func() {}, nil
+}
+
+// An httpGate bounds its wait for the server, as the other kinds do themselves.
+type httpGate struct{ *httpgate.Remote }
+
+func (g httpGate) Arm(ctx context.Context, t fence.Token) error {
+	ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	return g.Remote.Arm(ctx, t)
+}
+
+// A publicGate is reached at the port for clients, where it can only be armed.
+type publicGate struct{ httpGate }
+
+var errArmOnly = exit.Usagef("a gate's URL is for arming only: set --path to the proxy's --marks or --control")
+
+func (publicGate) Show(context.Context) (fence.State, error) { return fence.State{}, errArmOnly }
+
+func (publicGate) Move(context.Context, fence.Move) error { return errArmOnly }

@@ -1,0 +1,113 @@
+package gateopen
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/gate/sqlgate"
+	"holdfast/internal/input/dsn"
+)
+
+const wantMySQL = "mysql://user:password@host:port/database"
+
+// IsMySQL reports whether the flags select the kind mysql.
+func (o *Flags) IsMySQL() bool { return o.kind == "mysql" }
+
+// OpenMySQLDatabase connects to the database of --dsn, for a command that concerns all of its locks.
+func OpenMySQLDatabase(cmd *cobra.Command) (db *sql.DB, name string, err error) {
+	place := flags.ValueOrEnv(cmd, DSNFlag)
+	if place == "" {
+		return nil, "", exit.Usagef("--dsn is missing: want %s", wantMySQL)
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	defer cancel()
+	return connectMySQL(ctx, place)
+}
+
+func connectMySQL(ctx context.Context, place string) (db *sql.DB, name string, err error) {
+	config, err := dsn.ParseMariaDB(place)
+	if err != nil {
+		return nil, "", exit.Usagef("--dsn: %w", err)
+	}
+	if config.DBName == "" {
+		return nil, "", exit.Usagef("--dsn names no database: want %s", wantMySQL)
+	}
+	config.Params = map[string]string{"autocommit": "1"} // the server's default may differ
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, "", exit.Usagef("--dsn: %w", err)
+	}
+	db = sql.OpenDB(connector)
+	if err := db.PingContext(ctx); err != nil {
+		return nil, "", errors.Join(fmt.Errorf("connect to the database at %s: %w", config.Addr, err), db.Close())
+	}
+	return db, config.DBName, nil
+}
+
+func openMySQL(ctx context.Context, p Config) (Gate, func(), error) {
+	if p.Slots > 1 && p.Slots < MaxSlots { // lock revoke passes MaxSlots for any lock
+		return nil, nil, exit.Usagef("the MySQL gate supports one exclusive holder, and the lock has %d permits", p.Slots)
+	}
+	lookup, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+	defer cancel()
+	db, name, err := connectMySQL(lookup, p.Place)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !p.Create {
+		if err := findMySQLGate(lookup, db, name, p); err != nil {
+			return nil, nil, errors.Join(err, db.Close())
+		}
+	}
+	config := sqlgate.Config{Lock: p.Lock, Name: "mysql", Logger: DiscardLogger()}
+	if !p.Create {
+		config.Logger = slog.New(mysqlNotices{slog.DiscardHandler})
+	}
+	if p.Unique || p.Slots == MaxSlots { // gate arm and lock revoke hold no lease that would end the wait
+		config.Bound = sqlgate.DefaultBound
+	}
+	g, err := sqlgate.NewMySQL(ctx, db, config)
+	if err != nil {
+		return nil, nil, errors.Join(err, db.Close())
+	}
+	return g, func() { db.Close() }, nil
+}
+
+// mysqlNotices prints the warnings of the MySQL gate that no error repeats.
+type mysqlNotices struct{ slog.Handler }
+
+func (mysqlNotices) Enabled(context.Context, slog.Level) bool { return true }
+
+func (mysqlNotices) Handle(_ context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, "the gate is outdated") || strings.HasPrefix(r.Message, "arming waits") {
+		fmt.Fprintf(os.Stderr, "warning: mysql: %s\n", r.Message)
+	}
+	return nil
+}
+
+// findMySQLGate fails unless the gate is installed. Only arming accepts a lock that is new to it.
+func findMySQLGate(ctx context.Context, db *sql.DB, name string, p Config) error {
+	var known bool
+	// The MariaDB gate has no holdfast_gate_writer.
+	err := db.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM holdfast_gate LEFT JOIN holdfast_gate_writer USING (lock_name) WHERE lock_name = ?)`, p.Lock).Scan(&known)
+	const noSuchTable = 1146
+	refused, ok := errors.AsType[*mysql.MySQLError](err)
+	if ok && refused.Number == noSuchTable {
+		return fmt.Errorf("%w in database %s", errNoGate, name)
+	}
+	if err == nil && !known && !p.Unique {
+		return fmt.Errorf("%w for this lock in database %s, because no holder has armed it yet", errNoGate, name)
+	}
+	return err
+}

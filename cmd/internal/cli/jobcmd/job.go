@@ -1,0 +1,54 @@
+// Package jobcmd implements "holdfast job".
+package jobcmd
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/engine/cluster"
+)
+
+// maxPeriod is the service's limit for every duration of a job.
+const maxPeriod = 400 * 24 * time.Hour
+
+// New returns the job command.
+func New() *cobra.Command {
+	cmd := flags.Group("job", "Declare schedules, and find failed and overdue jobs", setCmd(), listCmd(), retireCmd(), dismissCmd(), clearCmd())
+	for _, sub := range cmd.Commands() {
+		sub.PreRunE = remote.RefuseEngine
+	}
+	remote.AddServerFlags(cmd)
+	return cmd
+}
+
+// operate completes an operator's command. check validates the command line before any
+// server is contacted. do returns the result as text and for JSON.
+func operate(cmd *cobra.Command, check func(args []string) error, do func(*cluster.Client, []string) (string, any, error)) *cobra.Command {
+	format := flags.AddOutput(cmd)
+	remote.AddOperatorFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := check(args); err != nil {
+			return err
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		text, result, err := do(client, args)
+		if err != nil {
+			return err
+		}
+		if *format == flags.FormatJSON {
+			return output.JSON(cmd.OutOrStdout(), result)
+		}
+		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
+		return err
+	}
+	return cmd
+}

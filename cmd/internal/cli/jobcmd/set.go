@@ -1,0 +1,79 @@
+package jobcmd
+
+import (
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
+)
+
+const setHelp = `Declares when the job NAME must succeed. NAME is the lock of its --once-for runs.
+Holdfast does not start the job. It is overdue when no run has succeeded since an
+occurrence whose grace has passed, and stays so until a success or 'job retire'.
+
+Where cron and Kubernetes differ, only the runs that both start are expected. So a
+time that summer time skips is left out, and '0 0 */2 * 1' means odd-dated Mondays.
+
+Occurrences count from the last success, or else from the first declaration.
+Setting a job again replaces all its settings, but not that time. Only operators
+may do this, and 'holdfast audit' shows it.
+
+`
+
+type setJSON struct {
+	render.JobJSON
+	Occurrences []time.Time `json:"occurrences,omitempty"`
+}
+
+func setCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "set NAME (--schedule CRON | --every DURATION)",
+		Short: "Declare a job's schedule",
+		Long:  setHelp + exit.Help,
+		Example: `  holdfast job set billing --schedule '0 2 * * 1-5' --time-zone Europe/Berlin --grace 4h
+  holdfast job set sync --every 26h`,
+		Args: flags.ExactArgs("NAME"),
+	}
+	var s cluster.Schedule
+	fs := cmd.Flags()
+	fs.StringVar(&s.Cron, "schedule", "", "five `CRON` fields in quotes, or a name such as @daily")
+	fs.StringVar(&s.TimeZone, "time-zone", "", "the scheduler's time `zone`, such as Europe/Berlin (default UTC)")
+	fs.Var(flags.Duration(&s.Every, time.Second, maxPeriod), "every", "the longest time between two successes, for a job without a calendar")
+	fs.Var(flags.Duration(&s.Grace, 0, maxPeriod), "grace", "how long after it is due a run may succeed (default 1h; with --every, 0)")
+	check := func(args []string) error {
+		switch {
+		case fs.Changed("schedule") == fs.Changed("every"):
+			return exit.Usagef("give either --schedule, such as '0 2 * * *', or --every, such as 26h")
+		case fs.Changed("time-zone") && (s.TimeZone == "" || s.Every > 0):
+			return exit.Usagef("--time-zone needs --schedule, and a name such as Europe/Berlin")
+		case !utf8.ValidString(s.Cron) || !utf8.ValidString(s.TimeZone):
+			return exit.Usagef("--schedule and --time-zone must be UTF-8")
+		}
+		return flags.CheckLockName(args[0])
+	}
+	return operate(cmd, check, func(c *cluster.Client, args []string) (string, any, error) {
+		if s.Every == 0 && !fs.Changed("grace") {
+			s.Grace = time.Hour
+		}
+		job, occurrences, err := c.SetJob(cmd.Context(), args[0], s, remote.OperatorName())
+		if err != nil {
+			return "", nil, err
+		}
+		var text strings.Builder
+		p := &output.Page{W: &text}
+		p.Line("job", output.Quote(job.Name))
+		render.PrintJob(p, job)
+		for _, t := range occurrences {
+			p.Line("occurs", render.DueTime(t))
+		}
+		return text.String(), setJSON{render.ToJobJSON(job), occurrences}, nil
+	})
+}

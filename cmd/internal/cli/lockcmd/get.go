@@ -1,0 +1,167 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+)
+
+// queuePlaces is how much of a queue lock get shows.
+const queuePlaces = 1000
+
+func lockGetCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "get NAME",
+		Short: "Show a lock's holders, waiters, value and runs",
+		Long: `Shows each holder of a lock with its grant number, token, last renewal and the
+command that revokes it, followed by the queue. For a lock closed by --once-per
+it shows who closed it and the command that reopens it. For a job that uses
+--once-for it shows the schedule, the failed keys and the runs, newest first. A lock
+that is free, open, and has no value, runs or schedule does not exist: exit code 66.
+
+` + exit.Help,
+		Args: flags.ExactArgs("NAME"),
+	}
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := flags.CheckLockName(args[0]); err != nil {
+			return err
+		}
+		servers, err := remote.Servers(cmd)
+		if err != nil {
+			return err
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+		defer cancel()
+		l, job, err := getWithJob(ctx, client, args[0])
+		if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
+			return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
+		}
+		if remote.IsNotFound(err) {
+			return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or value", args[0]))
+		}
+		if err != nil {
+			return err
+		}
+		if *format == flags.FormatJSON {
+			out := render.ToLockJSON(l, servers)
+			if job != nil {
+				out.Job = new(render.ToJobJSON(job))
+			}
+			return output.JSON(cmd.OutOrStdout(), out)
+		}
+		return printLock(cmd.OutOrStdout(), l, job, servers)
+	}
+	return cmd
+}
+
+// getWithJob reads a lock, and its job if it is one. A declared job is found even without runs.
+func getWithJob(ctx context.Context, client *cluster.Client, name string) (*cluster.Lock, *cluster.Job, error) {
+	l, lockErr := client.Get(ctx, name, cluster.GetOptions{QueueLimit: queuePlaces})
+	if remote.IsNotFound(lockErr) {
+		l = &cluster.Lock{Name: name}
+	} else if lockErr != nil {
+		return nil, nil, lockErr
+	}
+	for job, err := range client.Jobs(ctx, cluster.JobFilter{Name: name}) {
+		if err == nil && job.Schedule == nil {
+			return l, job, lockErr
+		}
+		if driver.KindOf(err) != driver.Unsupported { // an older server has only the runs
+			return l, job, err
+		}
+	}
+	return l, nil, lockErr
+}
+
+// printLock shows a lock to a person.
+func printLock(w io.Writer, l *cluster.Lock, job *cluster.Job, servers string) error {
+	p := &output.Page{W: w}
+	p.Line("lock", output.Quote(l.Name))
+	if l.Limit > 1 {
+		p.Line("permits", fmt.Sprintf("%d of %d in use", len(l.Holders), l.Limit))
+	}
+	if l.Sealed {
+		p.Line("sealed", "a shared holder was revoked: new requests wait until all current holders have released the lock")
+	}
+	if l.Closed {
+		p.Line("closed", fmt.Sprintf("by %s, opens in %s, at %s", l.ClosedCause, output.Duration(l.OpensIn), time.Now().Add(l.OpensIn).Format(time.DateTime)))
+	}
+	if reopen := render.ReopenCommand(l, servers); reopen != "" {
+		closer := "not recorded by the release that closed it"
+		if by := l.ClosedBy; by != nil {
+			closer = fmt.Sprintf("%s, session %d", output.HolderName(by.Label, by.Host, by.SessionID), by.SessionID)
+		}
+		p.Line("  closed by", closer)
+		p.Line("  to reopen", reopen)
+	}
+	if l.HasValue {
+		p.Line("value", output.Value(l.Value))
+	}
+	if len(l.Holders) == 0 {
+		p.Line("held by", "nobody")
+	}
+	for _, h := range l.Holders {
+		printHolder(p, l.Name, h, servers)
+	}
+	p.Line("waiting", output.Number(uint64(l.Waiters)))
+	for _, q := range l.Queue {
+		mode := ""
+		if q.Shared {
+			mode = ", shared"
+		}
+		if q.OnceFor != "" {
+			mode = fmt.Sprintf(", key %q", q.OnceFor)
+		}
+		p.Line(fmt.Sprintf("  place %d", q.Place), fmt.Sprintf("%s, session %d, for %s%s",
+			render.WaiterName(q), q.SessionID, output.Duration(q.Waited), mode))
+	}
+	if rest := l.Waiters - len(l.Queue); rest > 0 {
+		p.Line("  …", fmt.Sprintf("and %d more", rest))
+	}
+	if job != nil {
+		render.PrintJob(p, job)
+	}
+	printRuns(p, l)
+	return p.Err
+}
+
+func printHolder(p *output.Page, name string, h cluster.Holder, servers string) {
+	mode := "exclusive"
+	if h.Shared {
+		mode = "shared"
+	}
+	p.Line("held by", output.HolderName(h.Label, h.Host, h.SessionID)+", "+mode)
+	if h.Identity != "" {
+		p.Line("  identity", output.Printable(h.Identity))
+	}
+	p.Line("  label", output.Printable(h.Label))
+	p.Line("  host", output.Printable(h.Host))
+	p.Line("  session", output.Number(h.SessionID))
+	p.Line("  grant", output.Number(h.Grant))
+	p.Line("  token", h.Token.String())
+	p.Line("  since", fmt.Sprintf("%s (%s)", render.Since(h.Held).Format(time.DateTime), output.Duration(h.Held)))
+	p.Line("  last renewal", fmt.Sprintf("%s; lease good for %s", output.Ago(h.LastHeard), output.Duration(h.TTLLeft)))
+	if h.Revoked {
+		p.Line("  revoked", fmt.Sprintf("%s, by %s: released when the holder stops or its lease expires", h.RevokeWhy, output.Printable(h.RevokeBy)))
+	}
+	p.Line("  to stop it", render.FreeCommand(name, h.Grant, servers))
+	p.Line("  to free it", render.FreeCommand(name, h.Grant, servers, "--now"))
+	p.Line("  caution", "--now does not wait for the holder to stop; use it for an abandoned hold")
+}

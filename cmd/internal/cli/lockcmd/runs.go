@@ -1,0 +1,174 @@
+package lockcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
+)
+
+// printRuns shows the runs of a job, if the lock has any.
+func printRuns(p *output.Page, l *cluster.Lock) {
+	if l.RunCount == 0 {
+		return
+	}
+	success := "none is remembered"
+	if l.LastSuccess != nil {
+		success = render.RunText(*l.LastSuccess)
+	}
+	p.Line("last success", success)
+	if l.ForgottenEarly > 0 {
+		p.Line("warning", fmt.Sprintf("keys forgotten early, because there were too many: %d; they can run again", l.ForgottenEarly))
+	}
+	p.Line("runs", output.Number(uint64(l.RunCount)))
+	for _, r := range l.Runs {
+		p.Line("  "+output.Printable(r.Outcome), render.RunText(r))
+		for before := r.Previous; before != nil; before = before.Previous {
+			p.Line("    earlier", render.RunText(*before))
+		}
+	}
+	if rest := l.RunCount - len(l.Runs); rest > 0 {
+		p.Line("  …", fmt.Sprintf("and %d more", rest))
+	}
+}
+
+const checkHelp = `Tells monitoring whether a job that uses --once-for has succeeded recently. The
+time counts from the end of the last successful run, whatever its key.
+
+Exit codes:
+  0        the job has succeeded within that time
+  1        it has not, it has never run, or the check failed; see stderr
+  64       invalid flags or arguments
+  69       no server reachable`
+
+type checkJSON struct {
+	Lock        string          `json:"lock"`
+	OK          bool            `json:"ok"`
+	LastSuccess *render.RunJSON `json:"last_success"` // null if none is remembered
+}
+
+func lockCheckCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "check NAME --succeeded-within DURATION",
+		Short:   "Check that a job has succeeded recently",
+		Long:    checkHelp,
+		Example: "  holdfast lock check billing --succeeded-within 26h",
+		Args:    flags.ExactArgs("NAME"),
+	}
+	var within time.Duration
+	cmd.Flags().Var(flags.Duration(&within, time.Millisecond, 0), "succeeded-within", "the greatest acceptable age of the last success")
+	format := flags.AddOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := flags.CheckLockName(args[0]); err != nil {
+			return err
+		}
+		if within == 0 {
+			return exit.Usagef("--succeeded-within is missing: give the greatest acceptable age, such as 26h")
+		}
+		l, err := getJob(cmd, args[0])
+		if err != nil {
+			return err
+		}
+		verdict := judge(l, within)
+		if w := cmd.OutOrStdout(); *format == flags.FormatJSON {
+			err = output.JSON(w, checkJSON{l.Name, verdict == nil, render.ToLockJSON(l, remote.DefaultServer).LastSuccess})
+		} else if verdict == nil {
+			_, err = fmt.Fprintf(w, "job %q: %s\n", l.Name, render.RunText(*l.LastSuccess))
+		}
+		if err != nil {
+			return err
+		}
+		return verdict
+	}
+	return cmd
+}
+
+// getJob reads a lock with its runs. A lock that does not exist has none.
+func getJob(cmd *cobra.Command, name string) (*cluster.Lock, error) {
+	client, err := remote.Dial(cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer remote.Close(client)
+	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+	defer cancel()
+	if err := client.CheckJobs(ctx, cmd.CommandPath()); err != nil {
+		return nil, err
+	}
+	l, err := client.Get(ctx, name, cluster.GetOptions{QueueLimit: 1})
+	if remote.IsNotFound(err) {
+		return &cluster.Lock{Name: name}, nil
+	}
+	return l, err
+}
+
+// judge returns nil if the job has succeeded within the given time, or else what it did.
+func judge(l *cluster.Lock, within time.Duration) error {
+	if l.LastSuccess != nil && l.LastSuccess.EndedAgo <= within {
+		return nil
+	}
+	why := "no success is remembered"
+	if l.LastSuccess != nil {
+		why = render.RunText(*l.LastSuccess)
+	}
+	if len(l.Runs) == 0 {
+		why = "no run with --once-for is remembered"
+	} else if l.Runs[0].Outcome != cluster.RunSucceeded {
+		why += "; last run: " + render.RunText(l.Runs[0])
+	}
+	return fmt.Errorf("job %q has not succeeded within %v: %s", l.Name, within, why)
+}
+
+const clearRunHelp = `Forgets the run of one --once-for key, so that the key can run again. Only
+operators may do this, and 'holdfast audit' shows it. A key that is running cannot
+be cleared. To repeat a run that failed, --retry-failed is enough.
+
+`
+
+type clearedJSON struct {
+	Lock string         `json:"lock"`
+	Run  render.RunJSON `json:"run"`
+}
+
+func lockClearRunCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "clear-run NAME KEY",
+		Short: "Forget one run of a job, so that its key can run again",
+		Long:  clearRunHelp + exit.HelpFor("the key is not remembered"),
+		Args:  flags.ExactArgs("NAME", "KEY"),
+	}
+	format := flags.AddOutput(cmd)
+	remote.AddOperatorFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, key := args[0], args[1]
+		if err := cmp.Or(flags.CheckLockName(name), flags.CheckRunKey(key)); err != nil {
+			return err
+		}
+		client, err := remote.Dial(cmd)
+		if err != nil {
+			return err
+		}
+		defer remote.Close(client)
+		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
+		defer cancel()
+		run, err := client.ClearRun(ctx, name, key, remote.OperatorName())
+		if err != nil {
+			return err
+		}
+		if *format == flags.FormatJSON {
+			return output.JSON(cmd.OutOrStdout(), clearedJSON{name, render.ToRunJSON(*run)})
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "cleared from lock %s: %s\n", output.Quote(name), render.RunText(*run))
+		return err
+	}
+	return cmd
+}

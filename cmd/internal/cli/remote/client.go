@@ -1,0 +1,110 @@
+// Package remote connects a command to the lock service or to another engine.
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/user"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/driver"
+	"holdfast/engine/cluster"
+)
+
+// Time limits of one call, and of the search for a server.
+const (
+	CallTimeout   = 10 * time.Second
+	searchTimeout = 2 * time.Second
+)
+
+// Dial connects an operator's command to the service.
+func Dial(cmd *cobra.Command) (*cluster.Client, error) { return dial(cmd, nil) }
+
+// DialReporting is Dial for a long-running command whose outages o reports. The
+// returned function closes the client.
+func DialReporting(cmd *cobra.Command, o *OutageReporter) (*cluster.Client, func(), error) {
+	client, err := dial(cmd, o.Dial)
+	return client, func() { o.Stop(); Close(client) }, err
+}
+
+func dial(cmd *cobra.Command, open func(ctx context.Context, network, address string) (net.Conn, error)) (*cluster.Client, error) {
+	servers, err := Servers(cmd)
+	if err != nil {
+		return nil, err
+	}
+	secure, err := TLSConfig(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	token, err := BearerToken(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	c, err := cluster.Dial(cmd.Context(), servers, &cluster.Options{
+		Label: "holdfast " + cmd.Name(), Host: HostName(), OpenTimeout: searchTimeout, Dialer: open, Resolver: net.DefaultResolver, TLSNow: secure, AuthTokenNow: token,
+		ServiceDomain: ServiceDomain(cmd),
+	})
+	if err != nil {
+		return nil, Unreachable(servers, err)
+	}
+	return c, nil
+}
+
+// HostName returns this machine's name as a label.
+func HostName() string {
+	h, err := os.Hostname()
+	if err != nil {
+		return ""
+	}
+	return output.Label(h)
+}
+
+// UserName returns the current user's name as a label.
+func UserName() string {
+	if u, err := user.Current(); err == nil {
+		return output.Label(u.Username)
+	}
+	return "uid " + strconv.Itoa(os.Getuid())
+}
+
+// OperatorName returns user@host, for audit records.
+func OperatorName() string { return output.Label(UserName() + "@" + HostName()) }
+
+// IsNotFound reports whether the service does not know what was asked for.
+func IsNotFound(err error) bool { return driver.KindOf(err) == driver.NotFound }
+
+// Close closes a client that has no session to release.
+func Close(c *cluster.Client) { _ = c.Close(context.Background()) }
+
+// MemberStatus queries one member directly and checks its identity.
+func MemberStatus(cmd *cobra.Command, ctx context.Context, m cluster.Member, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
+	st, err := ServerStatus(cmd, ctx, m.ClientAddr, o)
+	if err == nil && st.NodeID != m.ID {
+		return nil, fmt.Errorf("node %s answers at its address", output.MemberID(st.NodeID))
+	}
+	return st, err
+}
+
+// ServerStatus asks the server at one address.
+func ServerStatus(cmd *cobra.Command, ctx context.Context, address string, o cluster.ClusterStatusOptions) (*cluster.ClusterStatus, error) {
+	if address == "" {
+		return nil, errors.New("its client address is unknown")
+	}
+	secure, err := TLSConfig(cmd, func(string, ...any) {}) // Dial has printed the warnings
+	if err != nil {
+		return nil, err
+	}
+	token, err := BearerToken(cmd, diag.Printer(cmd))
+	if err != nil {
+		return nil, err
+	}
+	return cluster.StatusOf(ctx, address, &cluster.Options{OpenTimeout: searchTimeout, TLSNow: secure, AuthTokenNow: token}, o)
+}

@@ -1,0 +1,123 @@
+package remote
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/internal/foreign"
+	"holdfast/internal/input"
+)
+
+// AddEngineFlag adds --engine to cmd.
+func AddEngineFlag(cmd *cobra.Command) {
+	cmd.Flags().String("engine", "", "`address` of an external lock system to use instead of a Holdfast server: "+strings.Join(foreign.Forms, ", ")+" (default $"+flags.EnvEngine+")")
+	var begins []cobra.Completion
+	for _, form := range foreign.Forms {
+		scheme, _, _ := strings.Cut(form, "HOST")
+		begins = append(begins, scheme)
+	}
+	complete := cobra.FixedCompletions(begins, cobra.ShellCompDirectiveNoSpace|cobra.ShellCompDirectiveNoFileComp)
+	if err := cmd.RegisterFlagCompletionFunc("engine", complete); err != nil {
+		panic(err) // the flag is there
+	}
+}
+
+// anyEngine lists the flags that work with another engine. Every other flag is refused
+// there, so that a new one cannot be ignored.
+var anyEngine = []string{
+	"engine", "ca", "cert", "key", "help", "output", "ttl", "wait",
+	"grace", "label", "arm", "fence", "trust-proxy", "require-fencing", "no-wait", "conflict-exit-code", // run
+	"rest", "stop-on-success", "stop-on-failure", "health-listen", // elect
+	"fencing", "gate", "dsn", "endpoint", "a", "b", // drill
+	"kind", "path", "lock", "schema", "slots", "trust-locks", "all", // gate move
+}
+
+// refusalReasons explains some of the refused flags.
+var refusalReasons = map[string]string{
+	"once-for":      "remembering runs requires a Holdfast server",
+	"server":        "it selects a Holdfast server",
+	"shared":        "shared locks require a Holdfast server",
+	"limit":         "permits require a Holdfast server",
+	"once-per":      "closing a lock for a period requires a Holdfast server",
+	"retry-failed":  "remembering runs requires a Holdfast server",
+	"max-hold":      "a maximum hold time requires a Holdfast server; use timeout(1) to end the command",
+	"value":         "publishing a value requires a Holdfast server",
+	"share-session": "signing tokens requires a Holdfast server",
+	"prefer":        "asking the primary to step down requires a Holdfast server",
+	"show":          "looking up the primary requires a Holdfast server",
+	"follow":        "looking up the primary requires a Holdfast server",
+	"nodes":         "it starts a Holdfast cluster",
+	"kill-leader":   "it kills a Holdfast server",
+}
+
+// Engine is the lock system that a command shall use instead of our own server;
+// nil: none. What is said on the command line counts more than the environment.
+func Engine(cmd *cobra.Command, secure func() *tls.Config) (*foreign.System, error) {
+	from, text := "--engine", cmd.Flag("engine").Value.String()
+	if !cmd.Flag("engine").Changed {
+		from, text = flags.EnvEngine, input.Getenv(flags.EnvEngine)
+		if text == "" || flags.Changed(cmd, "server") {
+			return nil, nil
+		}
+		for _, name := range []string{"server", DomainFlag} {
+			if flags.Lookup(cmd, name) != nil && input.Getenv(flags.EnvName(name)) != "" {
+				return nil, exit.Usagef("%s and %s are both set: unset one, or choose with --engine or --server", flags.EnvEngine, flags.EnvName(name))
+			}
+		}
+	}
+	system, err := foreign.Parse(text, secure)
+	if err != nil {
+		return nil, exit.Usagef("%s: %w", from, err)
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if err == nil && !slices.Contains(anyEngine, f.Name) {
+			err = exit.Usagef("--%s cannot be used with %s: %s", f.Name, from, cmp.Or(refusalReasons[f.Name], "it requires a Holdfast server"))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return system, nil
+}
+
+// RefuseEngine keeps a command that needs a Holdfast server from asking the default one
+// when the environment selects another engine.
+func RefuseEngine(cmd *cobra.Command, _ []string) error {
+	if input.Getenv(flags.EnvEngine) != "" && flags.ValueOrEnv(cmd, "server") == "" {
+		return exit.Usagef("%s is set, but %s needs a Holdfast server; unset it, or give --server", flags.EnvEngine, cmd.CommandPath())
+	}
+	return nil
+}
+
+// EngineError gives an error of another lock system its exit code, and says what
+// to do.
+func EngineError(system *foreign.System, err error) error {
+	code := exit.Code(err)
+	switch {
+	case errors.Is(err, holdfast.ErrInvalid):
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	case code == exit.Unreachable:
+		why := system.Trouble()
+		switch {
+		case why != nil && !errors.Is(why, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, io.EOF):
+			why = errors.New("timed out; if it requires TLS or a client certificate, set --ca or --cert")
+		default:
+			why = exit.Explain(err)
+		}
+		return exit.WithCode(code, fmt.Errorf("%s at %s does not answer: %w; check that it is running, and the address in --engine or %s", system.Name, system, oneLine{why}, flags.EnvEngine))
+	}
+	return exit.WithCode(code, fmt.Errorf("%s at %s: %w", system.Name, system, oneLine{exit.Explain(err)}))
+}

@@ -1,0 +1,71 @@
+package remote
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/driver"
+	"holdfast/internal/client/clientconfig"
+)
+
+// TokenFileFlag is the name of the flag for an operator's token file.
+const TokenFileFlag = "operator-token-file"
+
+// AuthTokenFlag is the name of the flag for any client's token file.
+const AuthTokenFlag = "auth-token-file"
+
+// AddOperatorFlag adds --operator-token-file to cmd and its subcommands.
+func AddOperatorFlag(cmd *cobra.Command) {
+	cmd.PersistentFlags().String(TokenFileFlag, "", "`file` that contains an operator token, as TOKEN or NAME:TOKEN (default $"+flags.EnvName(TokenFileFlag)+")")
+}
+
+// BearerToken returns the source of the configured token, or nil. A flag goes before a
+// variable, and then an operator's token before an ordinary one. Reload errors go to logf.
+func BearerToken(cmd *cobra.Command, logf func(format string, args ...any)) (func() string, error) {
+	names := []string{TokenFileFlag, AuthTokenFlag}
+	if flags.Changed(cmd, AuthTokenFlag) && !flags.Changed(cmd, TokenFileFlag) {
+		names = names[1:]
+	}
+	for _, name := range names {
+		if flags.Lookup(cmd, name) != nil && flags.ValueOrEnv(cmd, name) != "" {
+			return TokenFrom(name, flags.ValueOrEnv(cmd, name), slog.New(diag.Handler{Printf: logf}))
+		}
+	}
+	return nil, nil
+}
+
+// TokenFrom follows the token file that a flag names.
+func TokenFrom(flag, path string, log *slog.Logger) (func() string, error) {
+	token, err := clientconfig.Token(path, log)
+	if err != nil {
+		return nil, exit.Usagef("--%s: %w", flag, err)
+	}
+	return token, nil
+}
+
+// ExplainDenied adds advice on credentials to a denied call.
+func ExplainDenied(cmd *cobra.Command, err error) error {
+	flag := TokenFileFlag
+	switch {
+	case err == nil || hostRefusal.MatchString(err.Error()):
+		return err
+	case strings.Contains(err.Error(), "authentication required: ") || strings.Contains(err.Error(), `identity "anonymous" lacks`):
+		flag = AuthTokenFlag
+	case driver.KindOf(err) != driver.Denied:
+		return err
+	case strings.Contains(err.Error(), "permission denied: "): // the caller is authenticated
+		return fmt.Errorf("%w; 'holdfast auth whoami' shows your roles, and an operator can change them", err)
+	case !strings.Contains(err.Error(), "operator") && !strings.Contains(err.Error(), "certificate"):
+		return err
+	}
+	if flags.Lookup(cmd, flag) == nil {
+		return err
+	}
+	return fmt.Errorf("%w; authenticate with --%s, or with --cert and --key", err, flag)
+}

@@ -1,0 +1,46 @@
+package runcmd
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+)
+
+// connectionFlags returns the flags that say how to reach the service, quoted for a shell.
+func connectionFlags(cmd *cobra.Command) (words []string) {
+	for _, name := range []string{"server", remote.DomainFlag, "ca", "cert", "key", remote.AuthTokenFlag} {
+		if flags.Changed(cmd, name) {
+			words = append(words, "--"+name, output.ShellQuote(flags.ValueOrEnv(cmd, name)))
+		}
+	}
+	return words
+}
+
+// lockCommand returns a subcommand of "holdfast lock" for the job's lock and service, ready
+// to be pasted into a shell.
+func (j *job) lockCommand(subcommand string, more ...string) string {
+	var args []string
+	dashed := false
+	for _, arg := range append([]string{j.name}, more...) {
+		args = append(args, output.ShellQuote(arg))
+		dashed = dashed || strings.HasPrefix(arg, "-")
+	}
+	words := slices.Concat(args, j.connection)
+	if dashed {
+		words = slices.Concat(j.connection, []string{"--"}, args)
+	}
+	return "holdfast lock " + subcommand + " " + strings.Join(words, " ")
+}
+
+func (j *job) reopenAdvice() string {
+	return "an operator can open it now with: " + j.lockCommand("reopen")
+}
+
+func (r *runRequest) clearAdvice() string {
+	return "an operator can allow another run with: " + r.lockCommand("clear-run", r.acquire.OnceFor)
+}

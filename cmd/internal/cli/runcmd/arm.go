@@ -1,0 +1,112 @@
+package runcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/fence"
+	"holdfast/gate/sqlgate"
+)
+
+// drainWait is how long arming waits for a previous holder's writes to finish.
+const drainWait = time.Minute
+
+// armPause spaces the attempts to arm a gate.
+const armPause = 200 * time.Millisecond
+
+// notStarted is the consequence of a failure to arm under run and elect.
+const notStarted = "the command was not started"
+
+// openGates opens or creates the gates of --arm and --fence, so that a mistake is reported
+// before the lock is acquired.
+func (j *job) openGates(cmd *cobra.Command, f *jobFlags, permits int) (closeGates func(), err error) {
+	c := gateopen.Config{Lock: j.name, Slots: uint32(permits), Create: true}
+	switch {
+	case len(f.arm) > 0 && j.system != nil && !j.system.Fenced:
+		return nil, exit.Usagef("--arm: %s has no fencing tokens to arm a gate with", j.system.Name)
+	case f.audience != "" && (len(f.arm) == 0 || j.system != nil):
+		return nil, exit.Usagef("--audience needs --arm and a Holdfast server, which signs the token")
+	case f.audience != "" && !slices.ContainsFunc(f.arm, func(spec string) bool { return strings.HasPrefix(spec, "http=") }):
+		return nil, exit.Usagef("--audience needs --arm http=PLACE: other kinds of gate take no signed token")
+	case f.audience != "":
+		c.Sign = func(ctx context.Context, t fence.Token) (string, error) { return j.client.Signer(f.audience)(ctx, t) }
+	}
+	var closeArmed func()
+	if err = j.openFenced(cmd.Context(), f, c); err == nil {
+		j.gates, closeArmed, err = gateopen.OpenSpecs(cmd, f.arm, c)
+	}
+	if err != nil {
+		j.closeFenced()
+		if exit.Code(err) != exit.Usage {
+			err = exit.WithCode(exit.Failure, err)
+		}
+		return nil, fmt.Errorf("%w; nothing was acquired", err)
+	}
+	return func() { closeArmed(); j.closeFenced() }, nil
+}
+
+// arm arms the gates in order. It gives up when ctx ends or the lock is lost. An
+// error ends with its consequence.
+func (j *job) arm(ctx context.Context, lock heldLock, consequence string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(lock.Context(), cancel)()
+	failed := func(flag, name string, err error) error {
+		return fmt.Errorf("%s %s: %w; %s", flag, name, cmp.Or(exit.Explain(context.Cause(lock.Context())), err), consequence)
+	}
+	for _, d := range j.fenced {
+		token := lock.(*holdfast.Grant).Token()
+		err := j.armGate(ctx, d.gate, token)
+		if err == nil {
+			err = d.tryJoin(ctx, token)
+		}
+		if err != nil {
+			return failed("--fence", d.variable, err)
+		}
+	}
+	for _, g := range j.gates {
+		if err := j.armGate(ctx, g.Gate, lock.(*holdfast.Grant).Token()); err != nil {
+			return failed(g.Flag, g.Name, err)
+		}
+	}
+	return nil
+}
+
+// armGate repeats an arming while an earlier holder's work blocks it. A concurrent index
+// build may rightly take hours, so only --wait limits the wait for one.
+func (j *job) armGate(ctx context.Context, g gateopen.Gate, token fence.Token) error {
+	start := time.Now()
+	deadline := start.Add(drainWait)
+	var announced, announcedBuild bool
+	for {
+		err := g.Arm(ctx, token)
+		if !errors.Is(err, fence.ErrUndrained) || ctx.Err() != nil {
+			return err
+		}
+		now, building := time.Now(), errors.Is(err, sqlgate.ErrIndexBuild)
+		if building {
+			deadline = now.Add(drainWait)
+		}
+		if now.After(deadline) || building && !j.waitUntil.IsZero() && now.After(j.waitUntil) {
+			return err
+		}
+		blocked, ok := errors.AsType[*fence.UndrainedError](err)
+		if ok && (building && !announcedBuild || !announced && now.Sub(start) >= announceAfter) {
+			j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
+			announced, announcedBuild = true, building
+		}
+		interrupt.Sleep(ctx, armPause)
+	}
+}

@@ -1,0 +1,329 @@
+package runcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/cmd/internal/cli/tty"
+	"holdfast/driver"
+	"holdfast/elect"
+	"holdfast/engine/cluster"
+	"holdfast/internal/foreign"
+)
+
+// A campaign is this process's participation in an election.
+type campaign struct {
+	job
+	flags  electFlags
+	began  time.Time
+	cancel context.CancelFunc // ends the campaign
+	ran    bool               // the command has started before
+
+	mu       sync.Mutex
+	elector  candidate      // nil until a server was found
+	why      error          // why no server was found
+	joined   bool           // has been primary or queued
+	fatal    error          // a permanent error that ended the campaign
+	signals  chan os.Signal // to the running command, or nil
+	stopping bool           // this process was asked to exit
+}
+
+// A candidate is a fenced or an efficiency elector.
+type candidate interface {
+	Standing() elect.Standing
+	Check() error
+}
+
+// run campaigns until a signal or the command's exit ends the process.
+func (r *campaign) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.cancel = cancel
+	if r.flags.health != "" {
+		if err := r.serveHealth(r.flags.health); err != nil {
+			return err
+		}
+	}
+	go r.dispatch(supervise.Notify())
+	if r.system != nil {
+		return r.campaignOnEngine(ctx)
+	}
+	conn := &remote.OutageReporter{W: r.stderr}
+	client, err := dialUntilReachable(ctx, r, func() (*cluster.Client, error) {
+		return r.job.connect(ctx, slog.DiscardHandler, conn.Dial)
+	})
+	if err != nil {
+		return r.result(err)
+	}
+	defer func() { _ = client.Close(context.Background()) }()
+	defer conn.Stop()
+	r.client = client
+	if err := r.checkNested(ctx, "", false, false); err != nil {
+		return err
+	}
+	o := r.options()
+	o.Board, o.Value, o.Prefer = client.Board(), r.value, r.flags.prefer
+	return r.campaignFenced(ctx, client.Locker(), o)
+}
+
+func (r *campaign) options() *elect.Options {
+	return &elect.Options{
+		Rest: r.flags.rest, Tolerance: 2 * r.job.options.TTL, StopOnReturn: r.flags.stopOnSuccess, StopOnFailure: r.flags.stopOnFailure,
+		Logger: slog.New(diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}),
+	}
+}
+
+func (r *campaign) campaignOnEngine(ctx context.Context) error {
+	conn, err := dialUntilReachable(ctx, r, func() (*foreign.Line, error) { return r.connectEngine(ctx, slog.DiscardHandler) })
+	if err != nil {
+		return r.result(err)
+	}
+	defer func() { _ = conn.Close(context.Background()) }()
+	if err := r.checkNested(ctx, "", false, false); err != nil {
+		return err
+	}
+	o := r.options()
+	o.Logger = slog.New(engineLogHandler{diag.Handler{Printf: (&dedupPrinter{next: r.stderr.Printf}).printf}, r})
+	if conn.Fenced != nil {
+		return r.campaignFenced(ctx, conn.Fenced, o)
+	}
+	elector, err := elect.NewEfficiencyElector(conn.Efficiency, r.name, o)
+	if err != nil {
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	}
+	r.setElector(elector)
+	return r.result(elector.Run(ctx, func(ctx context.Context, h *holdfast.Hold) error { return r.runTerm(ctx, h) }))
+}
+
+func (r *campaign) campaignFenced(ctx context.Context, locker *holdfast.FencedLocker, o *elect.Options) error {
+	elector, err := elect.New(locker, r.name, o)
+	if err != nil {
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	}
+	r.setElector(elector)
+	return r.result(elector.Run(ctx, func(ctx context.Context, g *holdfast.Grant) error { return r.runTerm(ctx, g) }))
+}
+
+// setElector makes the elector visible to the health probes.
+func (r *campaign) setElector(c candidate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.elector = c
+}
+
+// hasJoined reports whether this candidate was ever primary or queued. It is called
+// after each failed attempt.
+func (r *campaign) hasJoined() bool {
+	now, _ := r.status()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.joined = r.joined || now.Stands() || now.Offices > 0
+	return r.joined
+}
+
+// abort ends the campaign with an error that retrying cannot fix.
+func (r *campaign) abort(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fatal = err
+	r.cancel()
+}
+
+// result converts the elector's error to the program's.
+func (r *campaign) result(err error) error {
+	r.mu.Lock()
+	stopping, fatal := r.stopping, r.fatal
+	r.mu.Unlock()
+	switch {
+	case err == nil || stopping:
+		return nil
+	case fatal != nil:
+		return fatal
+	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
+		return exit.WithCode(exit.Usage, exit.Explain(err))
+	}
+	return err
+}
+
+const dialPause = time.Second
+
+// dialUntilReachable retries without limit, because a candidate may boot before the
+// service.
+func dialUntilReachable[C any](ctx context.Context, r *campaign, connect func() (C, error)) (C, error) {
+	once := dedupPrinter{next: r.stderr.Printf}
+	for {
+		client, err := connect()
+		if err == nil || ctx.Err() != nil || exit.Code(err) != exit.Unreachable {
+			return client, err
+		}
+		once.printf("%s; trying again until one answers", exit.Message(err))
+		r.mu.Lock()
+		r.why = err
+		r.mu.Unlock()
+		interrupt.Sleep(ctx, dialPause)
+	}
+}
+
+// status returns the candidate's state and the result of its health check.
+func (r *campaign) status() (elect.Standing, error) {
+	r.mu.Lock()
+	elector, why := r.elector, r.why
+	r.mu.Unlock()
+	if elector == nil {
+		out := time.Since(r.began)
+		return elect.Standing{State: elect.Asking, For: out, Out: out, Why: why}, why
+	}
+	return elector.Standing(), elector.Check()
+}
+
+// dispatch forwards signals to the running command and notes stop signals.
+func (r *campaign) dispatch(signals <-chan os.Signal) {
+	for s := range signals {
+		r.mu.Lock()
+		command := r.signals
+		if supervise.IsStopSignal(s) {
+			r.stopping = true
+			if command == nil {
+				r.cancel()
+			}
+		}
+		r.mu.Unlock()
+		switch {
+		case command != nil:
+			select {
+			case command <- s:
+			default: // the queue is full
+			}
+		case s == tty.Suspend:
+			tty.StopSelf()
+		}
+	}
+}
+
+var errStopping = errors.New("shutting down")
+
+// route directs signals to a command, or to none, and reports whether this process
+// is to exit. interrupted passes on a Ctrl-C, which reaches only the command.
+func (r *campaign) route(signals chan os.Signal, interrupted bool) (stopping bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.signals, r.stopping = signals, r.stopping || interrupted
+	if r.stopping {
+		r.cancel()
+	}
+	return r.stopping
+}
+
+// A term is the lease of one term as primary. Its context also ends on a handover.
+type term struct {
+	heldLock
+	ctx context.Context
+}
+
+// Context implements lease.
+func (t term) Context() context.Context { return t.ctx }
+
+// runTerm runs the command for one term as primary.
+func (r *campaign) runTerm(ctx context.Context, lock heldLock) error {
+	if err := r.arm(ctx, lock, notStarted); err != nil {
+		r.stderr.Printf("%v", err)
+		return cmp.Or(context.Cause(ctx), exit.WithCode(exit.Failure, exit.ErrSilent))
+	}
+	signals := make(chan os.Signal, 32)
+	if r.route(signals, false) {
+		return errStopping
+	}
+	token := "without a token"
+	if grant, fenced := lock.(*holdfast.Grant); fenced {
+		token = "token " + output.Number(grant.Token().Number)
+	}
+	r.stderr.Printf("became primary in election %q, %s: starting %s", r.name, token, output.Printable(r.argv[0]))
+	end := r.execute(lock, supervise.Command{Lease: term{lock, ctx}, Signals: signals, Service: true})
+	r.ran = r.ran || end.Err == nil
+	execErr, _ := errors.AsType[*supervise.ExecError](end.Err)
+	switch {
+	case r.route(nil, end.Interrupted):
+		return errStopping
+	case execErr != nil && !execErr.Transient && !r.ran:
+		// A command that ran before may be in the middle of an upgrade, and is retried.
+		r.abort(startError(end.Err))
+		return end.Err
+	case end.Err != nil && end.Lost == nil:
+		r.stderr.Printf("%s", exit.Message(end.Err))
+		return exit.WithCode(exit.Code(startError(end.Err)), exit.ErrSilent)
+	case end.Lost != nil:
+		r.stderr.Printf("no longer primary; campaigning again")
+		// The lease may have been renewed after all, but the command is gone.
+		return fmt.Errorf("%w: %w", holdfast.ErrLost, end.Lost)
+	case end.Code != 0:
+		r.stderr.Printf("the command ended with exit code %d", end.Code)
+		return exit.WithCode(end.Code, exit.ErrSilent)
+	}
+	r.stderr.Printf("the command ended with exit code 0")
+	return nil
+}
+
+// A dedupPrinter drops a message that repeats the previous one.
+type dedupPrinter struct {
+	mu   sync.Mutex
+	last string
+	next func(format string, args ...any)
+}
+
+func (o *dedupPrinter) printf(format string, args ...any) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if text := fmt.Sprintf(format, args...); text != o.last {
+		o.last = text
+		o.next("%s", text)
+	}
+}
+
+// engineLogHandler explains the elector's errors when another engine is unreachable or
+// denies access.
+type engineLogHandler struct {
+	diag.Handler
+	run *campaign
+}
+
+// Handle implements slog.Handler.
+func (h engineLogHandler) Handle(ctx context.Context, r slog.Record) error {
+	var failed error
+	r.Attrs(func(a slog.Attr) bool {
+		if err, ok := a.Value.Any().(error); ok {
+			failed = err
+		}
+		return true
+	})
+	joined := h.run.hasJoined()
+	switch driver.KindOf(failed) {
+	case driver.Unavailable:
+		h.Printf("%s; trying again until it is reachable", exit.Message(remote.EngineError(h.run.system, failed)))
+	case driver.Denied:
+		err := remote.EngineError(h.run.system, failed)
+		if !joined {
+			h.run.abort(err)
+			return nil
+		}
+		h.Printf("%s; trying again", exit.Message(err))
+	default:
+		return h.Handler.Handle(ctx, r)
+	}
+	return nil
+}
+
+// WithAttrs changes nothing.
+func (h engineLogHandler) WithAttrs([]slog.Attr) slog.Handler { return h }

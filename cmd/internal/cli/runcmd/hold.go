@@ -1,0 +1,217 @@
+package runcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/engine/cluster"
+)
+
+// HoldCommands returns the subcommands of "holdfast lock" that hold a lock across the
+// steps of a pipeline. Their parent must have the server flags.
+func HoldCommands() []*cobra.Command {
+	return []*cobra.Command{newAcquire(), newRenew(), newRelease()}
+}
+
+const acquireHelp = `Waits for the lock NAME, prints its fencing token, and exits while the lock stays
+held. No process stays behind. The hold ends with 'holdfast lock release', or
+--for after the grant or the last 'holdfast lock renew'.
+
+The handle file holds the session's secret, so its mode is 0600. Later steps may
+use it from any directory or machine. An existing file is replaced only if it is
+empty, or is the handle of a hold that has ended.
+
+Nothing stops a step when the hold is lost: arm a gate where a late write would do
+harm. All steps share one token, so a retried step is not fenced from its
+predecessor. Leader changes can stretch an abandoned hold to twice --for.
+
+Exit codes:
+  0        the lock is held
+  64       bad usage or handle file
+  69       no server reachable, or no quorum
+  75       not acquired: busy, not granted in time, closed, or a limit is reached
+  79       the lock was lost before the command could return
+  128+n    ended by signal n
+  1        arming or something else failed`
+
+type acquireFlags struct {
+	jobFlags
+	waitFlags
+	length time.Duration
+	handle string
+}
+
+func newAcquire() *cobra.Command {
+	f := new(acquireFlags)
+	cmd := &cobra.Command{
+		Use:     "acquire NAME --for DURATION --handle FILE",
+		Short:   "Acquire a lock that stays held for later commands",
+		Long:    acquireHelp,
+		Example: `  holdfast lock acquire deploy/prod --for 30m --handle "lock-$RUN_ID.json"`,
+		Args:    flags.ExactArgs("NAME"),
+		RunE:    f.run,
+	}
+	f.waitFlags.register(cmd)
+	durationFlag(cmd, &f.length, "for", holdfast.MinTTL, holdfast.MaxTTL, "how long the lock stays held after the grant and after each renewal, 1s to 24h")
+	cmd.Flags().StringVar(&f.handle, "handle", "", "`file` to write, for 'lock renew' and 'lock release'")
+	cmd.Flags().StringVar(&f.label, "label", "", "the holder's display name, at most 256 bytes (default: user and command)")
+	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm with the token, as in sqlite=/srv/shop.db; may be repeated")
+	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
+	return cmd
+}
+
+// request validates the command line without contacting a server.
+func (f *acquireFlags) request(cmd *cobra.Command, name string, stderr *diag.AsyncWriter) (*runRequest, error) {
+	if err := cmp.Or(flags.CheckLockName(name), f.waitFlags.check(cmd)); err != nil {
+		return nil, err
+	}
+	switch {
+	case f.length == 0:
+		return nil, exit.Usagef("--for is missing: say how long the lock stays held without a renewal, such as 30m")
+	case f.handle == "":
+		return nil, exit.Usagef("--handle is missing: name the file that later steps use to renew and release the lock")
+	case flags.ValueOrEnv(cmd, "engine") != "" && !flags.Changed(cmd, "server"):
+		// Otherwise this hold and a run in the same environment would not exclude each other.
+		return nil, exit.Usagef("%s is set, but %s needs a Holdfast server; unset it, or give --server", flags.EnvEngine, cmd.CommandPath())
+	}
+	// A waiter that is killed may still be granted the lock, and keeps it for its TTL.
+	f.ttl = min(f.length, holdfast.DefaultTTL)
+	r := &runRequest{job: job{name: name}, acquire: cluster.AcquireOptions{Try: f.noWait}, wait: f.wait, conflictCode: exit.Conflict}
+	if err := f.configure(cmd, &r.job, stderr); err != nil {
+		return nil, err
+	}
+	if r.label == "" {
+		r.label = output.Label(remote.UserName() + ": lock acquire")
+	}
+	return r, nil
+}
+
+func (f *acquireFlags) run(cmd *cobra.Command, args []string) error {
+	stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
+	defer stderr.Close()
+	r, err := f.request(cmd, args[0], stderr)
+	if err != nil {
+		return err
+	}
+	old, err := replaceableHandle(f.handle)
+	if err != nil {
+		return err
+	}
+	closeGates, err := r.openGates(cmd, &f.jobFlags, 1)
+	if err != nil {
+		return err
+	}
+	defer closeGates()
+	ctx, interrupted, stop := interrupt.Notify(cmd.Context())
+	defer stop()
+	err = f.hold(ctx, r, old, cmd.OutOrStdout())
+	if s := interrupted(); s != 0 && err != nil {
+		return exit.WithCode(exit.Signal+int(s), fmt.Errorf("ended by %s; the lock is not held", output.SignalName(s)))
+	}
+	return err
+}
+
+// hold acquires the lock and detaches its session. After any error, closing the client
+// ends the session.
+func (f *acquireFlags) hold(ctx context.Context, r *runRequest, old *handle, stdout io.Writer) error {
+	a, err := r.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer a.close()
+	if err := a.client.CheckJobs(ctx, "holdfast lock acquire"); err != nil {
+		return a.refused(ctx, err)
+	}
+	if err := f.checkEnded(ctx, a.client, old); err != nil {
+		return err
+	}
+	if err := f.checkQuota(ctx, a.client); err != nil {
+		return err
+	}
+	lock, err := a.get(ctx)
+	if err != nil {
+		return err
+	}
+	// Another pipeline may have written the file during the wait.
+	if old, err = replaceableHandle(f.handle); err == nil {
+		err = f.checkEnded(ctx, a.client, old)
+	}
+	if err != nil {
+		return err
+	}
+	if err := r.arm(ctx, lock, "the lock is not held"); err != nil {
+		return exit.WithCode(exit.Failure, err)
+	}
+	grant := lock.(*holdfast.Grant)
+	proof, err := a.client.SessionProof(grant)
+	if err != nil {
+		return holdError(r.name, err)
+	}
+	// The file comes before the long TTL, so that a kill never leaves a long hold without it.
+	h := &handle{Version: handleVersion, Lock: r.name, Token: grant.Token().String(), Session: proof, Servers: r.servers}
+	if err := h.write(f.handle); err != nil {
+		return err
+	}
+	if err := a.client.Detach(ctx, grant, f.length); err != nil {
+		return holdError(r.name, err)
+	}
+	if _, err := fmt.Fprintln(stdout, h.Token); err != nil {
+		return errors.Join(fmt.Errorf("cannot print the token: %w", err), a.client.EndDetached(context.WithoutCancel(ctx), proof))
+	}
+	return nil
+}
+
+// checkQuota refuses a --for that the service would refuse only after the wait and the grant.
+func (f *acquireFlags) checkQuota(ctx context.Context, client *cluster.Client) error {
+	who, err := client.WhoAmI(ctx)
+	if err != nil {
+		return nil // the service still enforces the quota
+	}
+	for _, q := range who.Quotas {
+		if limit := time.Duration(q.Limit) * time.Millisecond; q.Name == "max-ttl-ms" && limit > 0 && f.length > limit {
+			return exit.WithCode(exit.Conflict, fmt.Errorf("--for %v exceeds the max-ttl quota of identity %q; use --for %v or less", f.length, who.Name, limit))
+		}
+	}
+	return nil
+}
+
+// checkEnded refuses to replace the only means of releasing a hold.
+func (f *acquireFlags) checkEnded(ctx context.Context, client *cluster.Client, old *handle) error {
+	if old == nil {
+		return nil
+	}
+	check, err := client.CheckToken(ctx, old.Token)
+	switch {
+	case err != nil:
+		return fmt.Errorf("--handle %q: cannot tell whether its hold has ended: %w", f.handle, err)
+	case check.State == cluster.TokenCurrent:
+		return exit.Usagef("--handle %q still holds lock %q; use a separate file for each pipeline run", f.handle, old.Lock)
+	case check.State != cluster.TokenEnded:
+		return exit.Usagef("--handle %q belongs to another lock service; remove it, or use another file", f.handle)
+	}
+	return nil
+}
+
+// holdError gives the loss of a hold its exit code.
+func holdError(name string, err error) error {
+	switch {
+	case errors.Is(err, holdfast.ErrSessionLost):
+		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q is no longer held: its hold has expired, was released, or was ended by an operator", name))
+	case errors.Is(err, holdfast.ErrNotHeld):
+		return exit.WithCode(exit.Lost, fmt.Errorf("lock %q was lost: %w", name, err))
+	}
+	return err
+}

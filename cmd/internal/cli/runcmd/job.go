@@ -1,0 +1,259 @@
+package runcmd
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/gateopen"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/supervise"
+	"holdfast/engine/cluster"
+	"holdfast/internal/foreign"
+	"holdfast/internal/platform/proctable"
+)
+
+// A job is a command to run under a lock: what run and elect have in common.
+type job struct {
+	dialTimeout time.Duration // 0 selects the client's default
+
+	domain       string // of the only service to use, or ""
+	name         string
+	argv         []string
+	path         string // of the executable
+	servers      string
+	connection   []string           // see connectionFlags
+	authToken    func() string      // nil: none
+	tls          func() *tls.Config // nil: no TLS
+	system       *foreign.System    // nil: a Holdfast server
+	options      holdfast.Options
+	grace        time.Duration
+	value        []byte // to publish, or nil
+	label        string
+	shareSession bool
+	gates        []gateopen.Named
+	fenced       []*fencedDatabase
+	waitUntil    time.Time // the end of --wait; zero: no limit
+
+	stderr  *diag.AsyncWriter
+	renewed chan struct{}   // receives after each renewal
+	client  *cluster.Client // nil until connected, and with another engine
+}
+
+// jobFlags holds the flags that run and elect share.
+type jobFlags struct {
+	ttl, grace   time.Duration
+	value, label string
+	shareSession bool
+	fencing      bool
+	arm          []string
+	audience     string
+	fence        []string
+	trustProxy   bool
+}
+
+// durationFlag adds a flag for a duration; max 0 is no limit.
+func durationFlag(cmd *cobra.Command, d *time.Duration, name string, min, max time.Duration, usage string) {
+	cmd.Flags().Var(flags.Duration(d, min, max), name, usage)
+}
+
+func (f *jobFlags) register(cmd *cobra.Command) {
+	durationFlag(cmd, &f.ttl, "ttl", holdfast.MinTTL, holdfast.MaxTTL, "how long the lock stays held after its last renewal, 1s to 24h (default 15s)")
+	durationFlag(cmd, &f.grace, "grace", time.Millisecond, 0, "time between SIGTERM and SIGKILL, at most half of --ttl (default: the smaller of 5s and ttl/3)")
+	cmd.Flags().StringVar(&f.value, "value", "", "`text` to publish with the lock while it is held, at most 4096 bytes")
+	cmd.Flags().StringVar(&f.label, "label", "", "the holder's display name, at most 256 bytes (default: user and command)")
+	flags.AddBool(cmd.Flags(), &f.shareSession, "share-session", "give the command "+flags.EnvSession+", which lets it get its token signed (holdfast sequencer) and end the session")
+	flags.AddBool(cmd.Flags(), &f.fencing, "require-fencing", "refuse to use an engine that has no fencing tokens")
+	cmd.Flags().StringArrayVar(&f.arm, "arm", nil, "`KIND=PLACE` of a gate to arm before the command starts, as in sqlite=/srv/shop.db; fences only writes through that gate; may be repeated")
+	cmd.Flags().StringVar(&f.audience, "audience", "", "with --arm: sign the token for the gate with this `name`")
+	cmd.Flags().StringArrayVar(&f.fence, "fence", nil, "fence the command's connections to the PostgreSQL database whose URL is in this environment `VARIABLE`; may be repeated")
+	flags.AddBool(cmd.Flags(), &f.trustProxy, "trust-proxy", "with --fence: accept a proxy that gives each client a database session of its own")
+	remote.AddEngineFlag(cmd)
+	remote.AddServerFlags(cmd)
+}
+
+// splitCommand finds the lock's name and the command in the arguments.
+func splitCommand(cmd *cobra.Command, args []string) (name string, argv []string, err error) {
+	this := cmd.CommandPath()
+	dash := cmd.ArgsLenAtDash()
+	switch {
+	case dash < 0 && len(args) > 1:
+		return "", nil, exit.Usagef("put '--' before the command: %s %s -- %s", this, output.Printable(args[0]), output.Printable(strings.Join(args[1:], " ")))
+	case dash < 0 || len(args) == dash:
+		return "", nil, exit.Usagef("no command; usage: %s NAME [flags] -- CMD [ARG…]", this)
+	case dash == 0:
+		return "", nil, exit.Usagef("no lock name; usage: %s NAME [flags] -- CMD [ARG…]", this)
+	case dash > 1:
+		return "", nil, exit.Usagef("%d arguments before '--', expected only the lock name: %s NAME [flags] -- CMD [ARG…]", dash, this)
+	}
+	return args[0], args[dash:], flags.CheckLockName(args[0])
+}
+
+// request validates the shared flags and arguments.
+func (f *jobFlags) request(cmd *cobra.Command, args []string, stderr *diag.AsyncWriter) (j job, err error) {
+	if j.name, j.argv, err = splitCommand(cmd, args); err != nil {
+		return j, err
+	}
+	if err := f.configure(cmd, &j, stderr); err != nil {
+		return j, err
+	}
+	if j.system, err = remote.Engine(cmd, j.tls); err != nil {
+		return j, err
+	}
+	if j.system != nil && f.fencing && !j.system.Fenced {
+		return j, exit.Usagef("--require-fencing: %s has no fencing tokens, so stale writes cannot be rejected; use etcd, ZooKeeper, PostgreSQL or 'holdfast serve', or omit the flag if a duplicate run is harmless", j.system.Name)
+	}
+	if j.label == "" {
+		j.label = output.Label(remote.UserName() + ": " + filepath.Base(j.argv[0]))
+	}
+	return j, nil
+}
+
+// configure validates the settings of the session and the connection, and stores them in j.
+func (f *jobFlags) configure(cmd *cobra.Command, j *job, stderr *diag.AsyncWriter) (err error) {
+	switch {
+	case len(f.value) > maxValue:
+		return exit.Usagef("--value has %d bytes; the limit is %d", len(f.value), maxValue)
+	case len(f.label) > holdfast.MaxLabel:
+		return exit.Usagef("--label has %d bytes; the limit is %d", len(f.label), holdfast.MaxLabel)
+	case f.label != output.Label(f.label):
+		return exit.Usagef("--label %q must be UTF-8 without control characters", f.label)
+	}
+	if j.options, j.grace, err = holdfast.RunTiming(f.ttl, f.grace); err != nil {
+		return exit.WithCode(exit.Usage, fmt.Errorf("--ttl and --grace: %w", err))
+	}
+	j.stderr, j.renewed = stderr, make(chan struct{}, 1)
+	if j.tls, err = remote.TLSConfig(cmd, stderr.Printf); err != nil {
+		return err
+	}
+	if j.servers, err = remote.Servers(cmd); err != nil {
+		return err
+	}
+	if j.authToken, err = remote.BearerToken(cmd, stderr.Printf); err != nil {
+		return err
+	}
+	j.shareSession, j.domain = f.shareSession, remote.ServiceDomain(cmd)
+	if cmd.Flags().Changed("value") {
+		j.value = []byte(f.value)
+	}
+	j.label, j.connection = f.label, connectionFlags(cmd)
+	return nil
+}
+
+// A dialFunc opens a connection; nil selects the default dialer.
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// connect dials the Holdfast service.
+func (j *job) connect(ctx context.Context, log slog.Handler, open dialFunc) (*cluster.Client, error) {
+	client, err := cluster.Dial(ctx, j.servers, &cluster.Options{
+		TTL: j.options.TTL, Margin: j.options.Margin, AuthTokenNow: j.authToken, ServiceDomain: j.domain,
+		KeepaliveInterval: j.options.KeepaliveInterval, CallTimeout: j.options.CallTimeout, OpenTimeout: j.dialTimeout,
+		Label: j.label, Host: remote.HostName(), Logger: slog.New(log), TLSNow: j.tls, Dialer: open, Resolver: net.DefaultResolver, OnPulse: j.onKeepalive,
+	})
+	if err != nil {
+		return nil, remote.Unreachable(j.servers, err)
+	}
+	return client, nil
+}
+
+// connectEngine opens the engine given by --engine.
+func (j *job) connectEngine(ctx context.Context, log slog.Handler) (*foreign.Line, error) {
+	o := j.options
+	o.Label, o.Host, o.Logger, o.OnPulse = j.label, remote.HostName(), slog.New(log), j.onKeepalive
+	conn, err := j.system.Open(ctx, &o)
+	if err != nil {
+		return nil, remote.EngineError(j.system, err)
+	}
+	return conn, nil
+}
+
+// A heldLock is a lock under which a command runs: a *holdfast.Grant, or, on a
+// lock system without tokens, a *holdfast.Hold.
+type heldLock interface {
+	supervise.Lease
+	Lock() string
+	Release(ctx context.Context, opts ...holdfast.ReleaseOption) error
+}
+
+func (j *job) onKeepalive(p holdfast.PulseInfo) {
+	if p.Err == nil {
+		select {
+		case j.renewed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// findCommand checks that the command can be run here.
+func (j *job) findCommand() (err error) {
+	if err = supervise.Supported(); err == nil {
+		j.path, err = supervise.LookPath(j.argv[0])
+	}
+	if err != nil {
+		return startError(fmt.Errorf("%w; nothing was acquired", err))
+	}
+	return nil
+}
+
+// startError adds the exit code to the error of a command that never started.
+func startError(err error) error {
+	if e, ok := errors.AsType[*supervise.ExecError](err); ok {
+		return exit.WithCode(e.Code, err)
+	}
+	return exit.WithCode(exit.Failure, err)
+}
+
+// execute completes c with the job's settings and runs it under lock.
+func (j *job) execute(lock heldLock, c supervise.Command) supervise.Result {
+	c.Path, c.Args, c.Env, c.Grace = j.path, j.argv, append(childEnv(os.Environ(), lock), c.Env...), j.grace
+	c.Headroom = j.options.KeepaliveInterval
+	c.Renewed, c.Logf, c.Explain = j.renewed, j.stderr.Printf, exit.Message
+	if grant, fenced := lock.(*holdfast.Grant); fenced && j.shareSession {
+		proof, err := j.client.SessionProof(grant)
+		if err != nil {
+			return supervise.Result{Err: err}
+		}
+		c.Env = append(c.Env, flags.EnvSession+"="+proof)
+	}
+	defer j.watchGates(lock)()
+	end := j.runFenced(lock, c)
+	if len(end.Survivors) > 0 {
+		j.stderr.Printf("processes started by the command are still running without the lock: %s", proctable.Format(end.Survivors))
+	}
+	return end
+}
+
+// childEnv returns env with the lock's variables in place of inherited ones.
+func childEnv(env []string, lock heldLock) []string {
+	values := []string{lock.Lock()}
+	if grant, fenced := lock.(*holdfast.Grant); fenced {
+		t := grant.Token()
+		values = append(values, t.String(), output.Number(t.Number))
+	}
+	out := make([]string, 0, len(env)+len(values))
+	for _, e := range env {
+		name, _, _ := strings.Cut(e, "=")
+		if name != flags.EnvSession && !slices.Contains(flags.EnvGrant, name) {
+			out = append(out, e)
+		}
+	}
+	for i, value := range values {
+		out = append(out, flags.EnvGrant[i]+"="+value)
+	}
+	return out
+}

@@ -1,0 +1,134 @@
+package runcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/diag"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/engine/cluster"
+)
+
+const renewHelp = `Renews a hold of 'holdfast lock acquire' for the length of its --for, and prints
+its fencing token. Run it before each step, and stop if it fails.
+
+` + handleHelp + `
+  79       the lock was lost: expired, released, revoked, or its session was ended`
+
+const releaseHelp = `Releases a hold of 'holdfast lock acquire'. It also succeeds if the hold has ended
+already, and it keeps the handle file, so it is safe to repeat. It warns if the
+hold was lost before its release.
+
+` + handleHelp
+
+const handleHelp = `The servers are those in the handle, unless --server or HOLDFAST_SERVER names
+others. Credentials are not in the handle. If HOLDFAST_TOKEN holds another token
+of the same lock, the handle is refused.
+
+Exit codes:
+  0        success
+  1        refused or failed; see stderr
+  64       bad usage or handle file
+  66       the handle file does not exist
+  69       the handle's service is not reachable, or has no quorum`
+
+func newRenew() *cobra.Command {
+	cmd := &cobra.Command{Use: "renew --handle FILE", Short: "Renew a hold, and fail if it was lost", Long: renewHelp}
+	return withHandle(cmd, func(ctx context.Context, client *cluster.Client, h *handle) error {
+		if _, err := client.RenewDetached(ctx, h.Session, h.token); err != nil {
+			return holdError(h.Lock, err)
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), h.Token)
+		return err
+	})
+}
+
+func newRelease() *cobra.Command {
+	cmd := &cobra.Command{Use: "release --handle FILE", Short: "Release a hold", Long: releaseHelp}
+	return withHandle(cmd, func(ctx context.Context, client *cluster.Client, h *handle) error {
+		// Ending a session succeeds whether or not it still exists, so ask first.
+		_, err := client.RenewDetached(ctx, h.Session, h.token)
+		switch err = holdError(h.Lock, err); {
+		case errors.Is(err, holdfast.ErrUnavailable):
+			return err
+		case h.Released:
+		case err == nil:
+			// After the release, the file may belong to the next holder. If it is read-only,
+			// a repeated release warns needlessly.
+			_ = h.markReleased()
+		case exit.Code(err) == exit.Lost:
+			diag.Printer(cmd)("warning: %v; the last step may have run without the lock", err)
+		}
+		return client.EndDetached(ctx, h.Session)
+	})
+}
+
+// withHandle completes a command that reads --handle and calls the handle's service.
+func withHandle(cmd *cobra.Command, call func(context.Context, *cluster.Client, *handle) error) *cobra.Command {
+	path := cmd.Flags().String("handle", "", "the `file` that 'holdfast lock acquire' wrote")
+	var wait time.Duration
+	durationFlag(cmd, &wait, "wait", 0, 0, "keep trying for this long while the service is unreachable or has no quorum")
+	cmd.Args = flags.ExactArgs()
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *path == "" {
+			return exit.Usagef("--handle is missing: name the file that 'holdfast lock acquire' wrote")
+		}
+		h, err := readHandle(*path)
+		if err != nil {
+			return err
+		}
+		stderr := diag.NewAsyncWriter(cmd.ErrOrStderr())
+		defer stderr.Close()
+		r := &runRequest{wait: wait}
+		if err := new(jobFlags).configure(cmd, &r.job, stderr); err != nil {
+			return err
+		}
+		if t, ok := exportedToken(h.Lock); ok && t != h.token {
+			return exit.Usagef("--handle %q has token %d of lock %q, but HOLDFAST_TOKEN has token %d, so the file belongs to another hold; use a separate file for each pipeline run, or unset HOLDFAST_TOKEN if it is left from an earlier one",
+				*path, h.token.Number, h.Lock, t.Number)
+		}
+		if flags.ValueOrEnv(cmd, "server") == "" {
+			r.servers = h.Servers
+		}
+		// Another service would report the session as ended, while the lock is still held.
+		domain := h.token.Domain.String()
+		if r.domain != "" && r.domain != domain {
+			return exit.Usagef("--%s is %.64q, but --handle %q belongs to another lock service, with domain %s", remote.DomainFlag, r.domain, *path, domain)
+		}
+		r.domain = domain
+		return r.callWithinWait(cmd.Context(), func(ctx context.Context) error { return call(ctx, r.client, h) })
+	}
+	return cmd
+}
+
+// callWithinWait connects, and repeats an idempotent call during an outage until --wait
+// expires. The first attempt has its own timeout, however short --wait is.
+func (r *runRequest) callWithinWait(ctx context.Context, call func(context.Context) error) error {
+	wait, cancel := context.WithTimeout(ctx, r.wait)
+	defer cancel()
+	a, err := r.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer a.close()
+	for err = call(ctx); exit.Code(err) == exit.Unreachable; err = call(wait) {
+		if errors.Is(err, holdfast.ErrUnavailable) {
+			err = remote.Unreachable(r.servers, err)
+		}
+		interrupt.Sleep(wait, redialPause)
+		if wait.Err() != nil {
+			return cmp.Or(a.outage, err) // an interrupted attempt says less than the one before it
+		}
+		a.reportOutage(err)
+	}
+	return err
+}

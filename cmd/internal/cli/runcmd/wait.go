@@ -1,0 +1,146 @@
+package runcmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast"
+	"holdfast/cmd/internal/cli/exit"
+	"holdfast/cmd/internal/cli/flags"
+	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
+	"holdfast/cmd/internal/cli/render"
+	"holdfast/engine/cluster"
+	"holdfast/internal/foreign"
+)
+
+const (
+	// announceAfter is how long a request waits in the queue before the user is told.
+	announceAfter = 3 * time.Second
+	// redialPause spaces the attempts to reach a service that is not up.
+	redialPause = 500 * time.Millisecond
+	// redialTimeout bounds each of them. It is long because a new client discards the unfinished
+	// handshakes of the previous one, which gives a busy host or service more work.
+	redialTimeout = time.Minute
+)
+
+// waitFlags holds the flags that bound the wait for a lock.
+type waitFlags struct {
+	wait   time.Duration
+	noWait bool
+}
+
+func (f *waitFlags) register(cmd *cobra.Command) {
+	durationFlag(cmd, &f.wait, "wait", 0, 0, "how long to wait for a server and the lock; 0 means --no-wait (default: no limit)")
+	flags.AddBool(cmd.Flags(), &f.noWait, "no-wait", "do not wait: exit with 75 if the lock is held")
+}
+
+// check validates the flags, and turns --wait 0 into --no-wait.
+func (f *waitFlags) check(cmd *cobra.Command) error {
+	if f.noWait && f.wait > 0 {
+		return exit.Usagef("--wait and --no-wait cannot be combined")
+	}
+	f.noWait = f.noWait || f.wait == 0 && cmd.Flags().Changed("wait")
+	return nil
+}
+
+// dial connects. The first attempt has its own timeout, however short --wait is. Further
+// attempts follow until --wait expires.
+func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
+	a := &acquisition{runRequest: r, last: &lastRefusal{}}
+	start := time.Now()
+	if r.wait > 0 || r.acquire.Try {
+		r.waitUntil = start.Add(r.wait)
+	}
+	wait, cancel := context.WithTimeout(ctx, r.wait)
+	defer cancel()
+	retry, err := a.dialOnce(ctx)
+	for retry {
+		if interrupt.Sleep(wait, redialPause); wait.Err() != nil {
+			break
+		}
+		a.reportOutage(err)
+		a.spent = time.Since(start)
+		a.dialTimeout = redialTimeout
+		var next error
+		if retry, next = a.dialOnce(wait); next == nil || wait.Err() == nil {
+			err = next // an interrupted attempt says less than the one before it
+		}
+		// A long attempt has used up part of the wait, but the acquire still needs time for an answer.
+		a.spent = max(a.spent, time.Since(start)-holdfast.DefaultOpenTimeout)
+	}
+	return a, err
+}
+
+// dialOnce connects, or reports whether a later attempt could succeed.
+func (a *acquisition) dialOnce(ctx context.Context) (retry bool, err error) {
+	if a.system != nil {
+		a.conn, err = a.connectEngine(ctx, slog.NewMultiHandler(a.last, foreign.SettingsWarnings(a.stderr.Printf)))
+		return exit.Code(err) == exit.Unreachable, err
+	}
+	start := time.Now()
+	a.client, err = a.connect(ctx, a.last, nil)
+	// Dial fails before its timeout only if the settings rule out every server.
+	return err != nil && time.Since(start) >= holdfast.DefaultOpenTimeout, err
+}
+
+// reportOutage says once that the service is unreachable, and that the wait goes on.
+func (a *acquisition) reportOutage(err error) {
+	if a.outage == nil {
+		a.stderr.Printf("still trying, within --wait %v: %s", a.wait, output.Printable(err.Error()))
+	}
+	a.outage = err
+}
+
+// announceWait returns an option for one acquire. If that stays in the queue for long,
+// the user is told what it waits for. stop must be called when the acquire has returned.
+func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, stop func()) {
+	queued := make(chan struct{}, 1)
+	if a.conflictCode == exit.OK {
+		return holdfast.Queued(queued), func() {} // the wait may end in a quiet skip
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		select {
+		case <-queued:
+			interrupt.Sleep(ctx, announceAfter)
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		if obstacle := a.obstacle(ctx); ctx.Err() == nil {
+			a.stderr.Printf("waiting for lock %q: %s", a.name, obstacle)
+		}
+	}()
+	return holdfast.Queued(queued), func() { cancel(); <-done }
+}
+
+// obstacle describes what keeps a queued request waiting, as far as the service tells.
+func (a *acquisition) obstacle(ctx context.Context) string {
+	if a.client != nil {
+		ctx, cancel := context.WithTimeout(ctx, remote.CallTimeout)
+		defer cancel()
+		switch l, err := a.client.Get(ctx, a.name, cluster.GetOptions{QueueLimit: 1}); {
+		case err != nil:
+		case len(l.Holders) > 0:
+			return heldBy(l)
+		case l.Closed:
+			return fmt.Sprintf("it is closed by %s, and opens in %s", l.ClosedCause, formatWait(l.OpensIn))
+		}
+	}
+	return "another client holds it"
+}
+
+// heldBy describes the first holder of a lock that has one.
+func heldBy(l *cluster.Lock) string {
+	h := l.Holders[0]
+	return fmt.Sprintf("it is held by %s for %v (grant %d), %d waiting", render.HolderName(h), h.Held.Round(time.Millisecond), h.Grant, l.Waiters)
+}
