@@ -58,8 +58,8 @@ var allowedImports = map[string][]string{
 	// The server.
 	"server":          with(leaves, "wire", "fence", "driver", "internal/node", "internal/sessionconn", "internal/client/endpoint"),
 	"server/backup":   {"server/core", "server/store", "internal/node/keyspace", "internal/platform"},
-	"server/core":     {"internal/node/keyspace", "internal/node/policy"},
-	"server/lease":    {"server/core"},
+	"server/core":     {"internal/node/keyspace", "internal/node/policy", "internal/node/tree"},
+	"server/lease":    {"server/core", "internal/node/tree"},
 	"server/peer":     nil,
 	"server/replica":  {"server/core"},
 	"server/store":    {"internal/platform"},

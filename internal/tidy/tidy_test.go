@@ -115,7 +115,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 
 // pure lists the rooms that do no I/O, read no clock, start no goroutine and
 // draw no random number.
-var pure = []string{"server/core", "server/lease", "server/replica", "internal/client/watchdog", "internal/client/inflight", "internal/node/nodeloop", "internal/node/keyspace", "fence"}
+var pure = []string{"server/core", "server/lease", "server/replica", "internal/client/watchdog", "internal/client/inflight", "internal/node/nodeloop", "internal/node/keyspace", "internal/node/tree", "fence"}
 
 // impure lists what a pure room must not import.
 var impure = []string{"os", "net", "net/http", "math/rand", "math/rand/v2", "crypto/rand", "log", "log/slog", "sync", "context", "syscall"}

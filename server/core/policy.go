@@ -240,7 +240,7 @@ func (s *State) LocksIn(names policy.Set, prefix, after string, limit int) (out 
 // SessionsOf is [State.Sessions] for the sessions of one owner.
 func (s *State) SessionsOf(owner uint64, after SessionID, limit int) (out []SessionView) {
 	budget := maxPlaceScan
-	s.sessions.AscendFrom(session{id: after}, func(x session) bool {
+	ascendTable(s.sessions, session{id: after}, func(x session) bool {
 		if x.id != after && x.who.owner == owner && len(out) < limit {
 			out = append(out, s.sessionView(x, &budget))
 		}

@@ -1,6 +1,10 @@
 package keyspace
 
-import "iter"
+import (
+	"iter"
+
+	"holdfast/internal/node/tree"
+)
 
 // KeysIn returns the current keys of a span in ascending order.
 func (s *Store) KeysIn(span Span) iter.Seq[*KeyValue] {
@@ -10,6 +14,6 @@ func (s *Store) KeysIn(span Span) iter.Seq[*KeyValue] {
 // LeasesFrom returns the lease IDs from first on in ascending order, with their owners.
 func (s *Store) LeasesFrom(first int64) iter.Seq2[int64, uint64] {
 	return func(yield func(id int64, owner uint64) bool) {
-		s.leases.AscendGreaterOrEqual(lease{id: first}, func(l lease) bool { return yield(l.id, l.holder.Owner) })
+		tree.AscendFrom(s.leases, lease{id: first}, func(l lease) bool { return yield(l.id, l.holder.Owner) })
 	}
 }

@@ -1,5 +1,7 @@
 package keyspace
 
+import "holdfast/internal/node/tree"
+
 // lease is a lease ID that keys can be attached to. Its session times it.
 type lease struct {
 	id      int64
@@ -49,7 +51,7 @@ func (s *Store) Leases() (ids []int64) {
 
 // LeaseKeys returns the keys attached to a lease in ascending order.
 func (s *Store) LeaseKeys(id int64) (keys [][]byte) {
-	s.attached.AscendGreaterOrEqual(&KeyValue{Lease: id}, func(kv *KeyValue) bool {
+	tree.AscendFrom(s.attached, &KeyValue{Lease: id}, func(kv *KeyValue) bool {
 		if kv.Lease == id {
 			keys = append(keys, kv.Key)
 		}
