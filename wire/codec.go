@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"strings"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // Limits returns the option, for clients and handlers, that refuses messages larger
@@ -97,23 +98,23 @@ func UnmarshalJSON(data []byte, m proto.Message) error {
 
 // What protojson says, with an ordinary or a no-break space behind "proto:".
 var (
-	protoPrefix = regexp.MustCompile(`^proto:[\s\x{a0}]+`)
-	badValue    = regexp.MustCompile(`^(\(line [\d:]+\): )invalid value for (\w+) field (\w+): ((?s:.*))$`)
-	badToken    = regexp.MustCompile(`^syntax error (\(line [\d:]+\): )unexpected token ((?s:.*))$`)
+	protoPrefix = lazyregexp.New(`^proto:[\s\x{a0}]+`)
+	badValue    = lazyregexp.New(`^(\(line [\d:]+\): )invalid value for (\w+) field (\w+): ((?s:.*))$`)
+	badToken    = lazyregexp.New(`^syntax error (\(line [\d:]+\): )unexpected token ((?s:.*))$`)
 )
 
 // inWords says what is allowed where protojson only says what is not. A text
 // that it does not know stays as it is.
 func inWords(text string) string {
-	text = protoPrefix.ReplaceAllString(text, "")
-	if m := badValue.FindStringSubmatch(text); m != nil {
+	text = protoPrefix().ReplaceAllString(text, "")
+	if m := badValue().FindStringSubmatch(text); m != nil {
 		where, kind, field, value := m[1], m[2], m[3], m[4]
 		if field == "secret" {
 			return fmt.Sprintf("%sfield secret: want %s", where, allowed(kind, field))
 		}
 		return fmt.Sprintf("%sfield %s is %s: want %s", where, field, clip(value), allowed(kind, field))
 	}
-	if m := badToken.FindStringSubmatch(text); m != nil {
+	if m := badToken().FindStringSubmatch(text); m != nil {
 		return fmt.Sprintf("%sunexpected %s: want a JSON object, or an array for a list field", m[1], clip(m[2]))
 	}
 	if strings.Contains(text, "unexpected EOF") || strings.HasPrefix(text, "syntax error") {

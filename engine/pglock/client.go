@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"fmt"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
@@ -15,6 +14,7 @@ import (
 
 	"holdfast"
 	"holdfast/driver"
+	"holdfast/internal/lazyregexp"
 )
 
 // DefaultSchema is where the engine keeps its tables.
@@ -79,7 +79,7 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 	if schema == "" {
 		schema = DefaultSchema
 	}
-	if !schemaName.MatchString(schema) || strings.HasPrefix(schema, "pg_") {
+	if !schemaName().MatchString(schema) || strings.HasPrefix(schema, "pg_") {
 		return nil, fmt.Errorf("%w: pglock: schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", holdfast.ErrInvalid, schema)
 	}
 	e := &engine{db: db, schema: schema}
@@ -93,7 +93,7 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 	return e, nil
 }
 
-var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+var schemaName = lazyregexp.New(`^[a-z_][a-z0-9_]{0,62}$`)
 
 // installed reads the catalogue itself: what answers by name may answer from
 // before somebody else's commit.

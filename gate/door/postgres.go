@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"holdfast/fence"
@@ -59,7 +60,7 @@ func PostgresMarks(ctx context.Context, db *sql.DB, o PostgresOptions) (*Marks, 
 	if o.silence == 0 {
 		o.silence = silence
 	}
-	if !schemaName.MatchString(o.Schema) || strings.HasPrefix(o.Schema, "pg_") {
+	if !schemaName().MatchString(o.Schema) || strings.HasPrefix(o.Schema, "pg_") {
 		return nil, fmt.Errorf("%w: door: Schema is %.70q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed, o.Schema)
 	}
 	if db.Stats().MaxOpenConnections == 1 {
@@ -86,7 +87,7 @@ func PostgresMarks(ctx context.Context, db *sql.DB, o PostgresOptions) (*Marks, 
 	return m, nil
 }
 
-var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+var schemaName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`) })
 
 // first takes the marks when the process begins.
 func (s *postgresStore) first(ctx context.Context, standby bool) (before lastRun, err error) {

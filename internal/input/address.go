@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // Transport is what the scheme of an address says about encryption.
@@ -58,12 +59,12 @@ func split(s string, separator func(rune) bool) (items []string) {
 	return items
 }
 
-var spacedEquals = regexp.MustCompile(` ?= ?`)
+var spacedEquals = lazyregexp.New(` ?= ?`)
 
 // Fields is List for items that contain no space, so that spaces and semicolons
 // separate them too. It keeps "name = value" together.
 func Fields(s string) []string {
-	return split(spacedEquals.ReplaceAllString(words(s), "="), func(r rune) bool { return r == ',' || r == ';' || r == ' ' })
+	return split(spacedEquals().ReplaceAllString(words(s), "="), func(r rune) bool { return r == ',' || r == ';' || r == ' ' })
 }
 
 // Addresses applies Address to each item of a non-empty list, which may be in

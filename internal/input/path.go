@@ -7,8 +7,9 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // Lookup finds an environment variable, as os.LookupEnv does.
@@ -47,10 +48,10 @@ func isEmptyDir(path string) bool {
 	return err == nil && len(entries) == 0
 }
 
-var variable = regexp.MustCompile(`\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})`)
+var variable = lazyregexp.New(`\$(?:[A-Za-z_]\w*|\{[A-Za-z_]\w*\})`)
 
 func expand(path string, lookup Lookup) (_ string, err error) {
-	path = variable.ReplaceAllStringFunc(path, func(ref string) string {
+	path = variable().ReplaceAllStringFunc(path, func(ref string) string {
 		name := strings.Trim(ref, "${}")
 		value, _ := lookup(name)
 		if !exists(value) {
@@ -86,15 +87,15 @@ func homeDir(name string, lookup Lookup) (string, error) {
 
 // mistakes are the signs that some tool did not process a path as its author expected.
 var mistakes = []struct {
-	pattern *regexp.Regexp
+	pattern lazyregexp.Regexp
 	what    string
 }{
-	{regexp.MustCompile(`\$[A-Za-z_{(]|%[A-Za-z_]\w{2,}%|\{\{|^~`), "an unexpanded variable (only ~, $NAME and ${NAME} are expanded)"},
-	{regexp.MustCompile(`[\p{Cc}\x{feff}\x{200b}]`), "an invisible character"},
+	{lazyregexp.New(`\$[A-Za-z_{(]|%[A-Za-z_]\w{2,}%|\{\{|^~`), "an unexpanded variable (only ~, $NAME and ${NAME} are expanded)"},
+	{lazyregexp.New(`[\p{Cc}\x{feff}\x{200b}]`), "an invisible character"},
 }
 
 // strays are legal in a name, and suspect only if the path exists without them.
-var strays = regexp.MustCompile(`^file://|^["'“‘]|["'”’]?([,;]|\s+#.*)?$`)
+var strays = lazyregexp.New(`^file://|^["'“‘]|["'”’]?([,;]|\s+#.*)?$`)
 
 // checkNew looks for mistakes in the part of path that does not exist yet.
 func checkNew(path string) error {
@@ -107,11 +108,11 @@ func checkNew(path string) error {
 		missing = rest
 	}
 	for _, m := range mistakes {
-		if m.pattern.MatchString(missing) {
+		if m.pattern().MatchString(missing) {
 			return fmt.Errorf("the path does not exist and contains %s; if the name is intended, create it first", m.what)
 		}
 	}
-	if meant := strings.ReplaceAll(strays.ReplaceAllString(path, ""), `\`, "/"); missing != "" && exists(meant) {
+	if meant := strings.ReplaceAll(strays().ReplaceAllString(path, ""), `\`, "/"); missing != "" && exists(meant) {
 		return fmt.Errorf("the path does not exist, but %s does: check for a stray quote, separator or comment; if the name is intended, create it first", Quote(meant))
 	}
 	return nil

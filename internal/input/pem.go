@@ -6,8 +6,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // MaxPEMBytes limits the size of certificate and key files.
@@ -17,9 +18,9 @@ var (
 	// PEM is ASCII, so dropping NUL bytes and byte order marks decodes UTF-16, even in
 	// a bundle that was concatenated from files with different encodings.
 	toASCII    = strings.NewReplacer("\x00", "", "\xff\xfe", "", "\xfe\xff", "", bom, "", "\u00a0", " ")
-	pemComment = regexp.MustCompile(`(?m)^[ \t]*#.*`)
-	pemBlock   = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]{1,64})-----(.*?)-----END ([A-Z0-9 ]{1,64})-----`)
-	pemRemnant = regexp.MustCompile(`(?m)-----(BEG|END)|(BEGIN|END) [A-Z0-9 ]*(CERTIFICATE|KEY)|^[ \t]*MI[A-Za-z0-9+/]{60}`)
+	pemComment = lazyregexp.New(`(?m)^[ \t]*#.*`)
+	pemBlock   = lazyregexp.New(`(?s)-----BEGIN ([A-Z0-9 ]{1,64})-----(.*?)-----END ([A-Z0-9 ]{1,64})-----`)
+	pemRemnant = lazyregexp.New(`(?m)-----(BEG|END)|(BEGIN|END) [A-Z0-9 ]*(CERTIFICATE|KEY)|^[ \t]*MI[A-Za-z0-9+/]{60}`)
 	escapedEOL = strings.NewReplacer(`\n`, "", `\r`, "")
 )
 
@@ -29,16 +30,16 @@ func pemBlocks(data []byte) (blocks []*pem.Block, err error) {
 	if len(data) > 1 && data[0] == 0x30 && data[1] > 0x80 {
 		return nil, errors.New("the file is binary DER or PKCS #12: convert it to PEM with openssl")
 	}
-	text := pemComment.ReplaceAllString(lineEnds.Replace(toASCII.Replace(string(data))), "")
+	text := pemComment().ReplaceAllString(lineEnds.Replace(toASCII.Replace(string(data))), "")
 	for rest := text; ; {
 		damaged := func(offset int, cause string) error {
 			return fmt.Errorf("line %d: damaged PEM block: %s", 1+strings.Count(text[:len(text)-len(rest)+offset], "\n"), cause)
 		}
-		before, m := rest, pemBlock.FindStringSubmatchIndex(rest)
+		before, m := rest, pemBlock().FindStringSubmatchIndex(rest)
 		if m != nil {
 			before = rest[:m[0]]
 		}
-		if at := pemRemnant.FindStringIndex(before); at != nil {
+		if at := pemRemnant().FindStringIndex(before); at != nil {
 			return nil, damaged(at[0], "its BEGIN or END line is missing or malformed")
 		}
 		if m == nil {

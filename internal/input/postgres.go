@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // Postgres calls the driver's parse function on a connection string, after passing
@@ -71,26 +72,26 @@ func repairPEM(path string, certificates bool) ([]byte, error) {
 }
 
 var (
-	postgresURL     = regexp.MustCompile(`^postgres(ql)?://`)
-	urlParameter    = regexp.MustCompile(`[?&](\w+)=([^&]*)`)
-	keywordValue    = regexp.MustCompile(`(\w+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|\S)*))`)
-	backslashEscape = regexp.MustCompile(`\\(.)`)
+	postgresURL     = lazyregexp.New(`^postgres(ql)?://`)
+	urlParameter    = lazyregexp.New(`[?&](\w+)=([^&]*)`)
+	keywordValue    = lazyregexp.New(`(\w+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|\S)*))`)
+	backslashEscape = lazyregexp.New(`\\(.)`)
 )
 
 // postgresParameter returns the last value of a parameter, or else of its variable.
 func postgresParameter(dsn, name string) string {
 	value := os.Getenv("PG" + strings.ToUpper(name))
-	if postgresURL.MatchString(dsn) {
-		for _, m := range urlParameter.FindAllStringSubmatch(dsn, -1) {
+	if postgresURL().MatchString(dsn) {
+		for _, m := range urlParameter().FindAllStringSubmatch(dsn, -1) {
 			if m[1] == name {
 				value, _ = url.PathUnescape(m[2]) // the driver reports a bad escape
 			}
 		}
 		return value
 	}
-	for _, m := range keywordValue.FindAllStringSubmatch(dsn, -1) {
+	for _, m := range keywordValue().FindAllStringSubmatch(dsn, -1) {
 		if m[1] == name {
-			value = backslashEscape.ReplaceAllString(m[2]+m[3], "$1")
+			value = backslashEscape().ReplaceAllString(m[2]+m[3], "$1")
 		}
 	}
 	return value
@@ -98,11 +99,11 @@ func postgresParameter(dsn, name string) string {
 
 // withPostgresParameter appends a parameter, which overrides earlier values.
 func withPostgresParameter(dsn, name, value string) string {
-	if !postgresURL.MatchString(dsn) {
+	if !postgresURL().MatchString(dsn) {
 		return fmt.Sprintf("%s %s='%s'", dsn, name, strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value))
 	}
 	separator := "?"
-	if urlParameter.MatchString(dsn) {
+	if urlParameter().MatchString(dsn) {
 		separator = "&"
 	}
 	return strings.TrimRight(dsn, "?&") + separator + name + "=" + strings.ReplaceAll(url.QueryEscape(value), "+", "%20")

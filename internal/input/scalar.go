@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // words cleans s and reduces each run of white space to one space.
@@ -25,19 +26,19 @@ func Bool(s string) (bool, error) {
 }
 
 var (
-	grouped = regexp.MustCompile(`^[1-9]\d{0,2}([,_' ]\d{3})+$`)
+	grouped = lazyregexp.New(`^[1-9]\d{0,2}([,_' ]\d{3})+$`)
 	// Helm prints large numbers with an exponent. "1.000" does not match, because
 	// it means a thousand in many countries.
-	wholeFloat = regexp.MustCompile(`^\d{1,19}(\.00?|(\.\d{1,19})?[eE]\+?\d\d?)$`)
+	wholeFloat = lazyregexp.New(`^\d{1,19}(\.00?|(\.\d{1,19})?[eE]\+?\d\d?)$`)
 	separators = strings.NewReplacer(",", "", "_", "", "'", "", " ", "")
 )
 
 // Int parses a decimal integer, which may have digit groups or an exponent.
 func Int(s string) (int64, error) {
 	switch s = words(s); {
-	case grouped.MatchString(s):
+	case grouped().MatchString(s):
 		s = separators.Replace(s)
-	case wholeFloat.MatchString(s):
+	case wholeFloat().MatchString(s):
 		r, _ := new(big.Rat).SetString(s)
 		s = r.RatString()
 	}
@@ -49,7 +50,7 @@ func Int(s string) (int64, error) {
 }
 
 // quantity matches a decimal number and its unit.
-var quantity = regexp.MustCompile(`^(\d{1,19}(?:\.\d{0,19})?|\.\d{1,19}) ?(\pL+)(?:,? )?`)
+var quantity = lazyregexp.New(`^(\d{1,19}(?:\.\d{0,19})?|\.\d{1,19}) ?(\pL+)(?:,? )?`)
 
 // scale multiplies a number that quantity matched, rounding down.
 func scale(number string, unit int64) *big.Int {
@@ -70,7 +71,7 @@ func Size(s string) (int64, error) {
 		return n, nil
 	}
 	s = strings.ToLower(words(s))
-	m := quantity.FindStringSubmatch(s)
+	m := quantity().FindStringSubmatch(s)
 	switch {
 	case m == nil || m[0] != s:
 		return 0, errors.New("not a size")
@@ -90,7 +91,7 @@ const Day = 24 * time.Hour
 
 const durationExamples = "such as 500ms, 15s, 1h30m or 7d"
 
-var isoDuration = regexp.MustCompile(`(?i)^P((?:\d+[WD])*)(?:T((?:[\d.]+[HMS])+))?$`)
+var isoDuration = lazyregexp.New(`(?i)^P((?:\d+[WD])*)(?:T((?:[\d.]+[HMS])+))?$`)
 
 // Duration parses Go's duration syntax, extended by days, weeks, spelled-out units,
 // spaces, any letter case and ISO 8601.
@@ -99,12 +100,12 @@ func Duration(s string) (time.Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return d, nil
 	}
-	if m := isoDuration.FindStringSubmatch(s); m != nil {
+	if m := isoDuration().FindStringSubmatch(s); m != nil {
 		s = strings.ToLower(m[1] + m[2])
 	}
 	total := new(big.Int)
 	for rest := s; ; {
-		m := quantity.FindStringSubmatch(rest)
+		m := quantity().FindStringSubmatch(rest)
 		if m == nil {
 			return 0, errors.New("want a number with its unit, " + durationExamples)
 		}

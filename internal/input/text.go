@@ -10,11 +10,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf16"
+
+	"holdfast/internal/lazyregexp"
 )
 
 const bom = "\ufeff"
@@ -37,13 +38,13 @@ func Clean(s string) string {
 	return s
 }
 
-var userinfo = regexp.MustCompile(`://.*@`)
+var userinfo = lazyregexp.New(`://.*@`)
 
 // Quote formats s for an error message: quoted, shortened, and without the
 // credentials of a URL.
 func Quote(s string) string {
 	const limit = 120
-	if s = userinfo.ReplaceAllString(s, "://…@"); len(s) > limit {
+	if s = userinfo().ReplaceAllString(s, "://…@"); len(s) > limit {
 		return fmt.Sprintf("%q… (%d bytes)", strings.ToValidUTF8(s[:limit], ""), len(s))
 	}
 	return strconv.Quote(s)

@@ -98,10 +98,11 @@ var allowedImports = map[string][]string{
 	"internal/tools":                        nil,
 	"deploy":                                nil,
 
-	"internal/asynclog": nil,
-	"internal/input":    nil,
-	"internal/pki":      nil,
-	"internal/platform": nil,
+	"internal/asynclog":   nil,
+	"internal/input":      nil,
+	"internal/lazyregexp": nil,
+	"internal/pki":        nil,
+	"internal/platform":   nil,
 }
 
 // allowedInTests adds the real servers, engines and gates that a folder's tests run.
@@ -145,7 +146,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule)
+	allowed := with(allowedImports[rule], rule, "internal/lazyregexp")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

@@ -4,20 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // SQLAlchemy puts the driver into the scheme, as in mysql+pymysql.
-var mysqlScheme = regexp.MustCompile(`(?i)^(mysql2?|mariadb)(\+\w+)?:`)
+var mysqlScheme = lazyregexp.New(`(?i)^(mysql2?|mariadb)(\+\w+)?:`)
 
 // tlsBySSLMode translates MySQL's modes.
 var tlsBySSLMode = map[string]string{"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": verifyCA, "VERIFY_IDENTITY": "true"}
 
 // IsMySQL reports whether dsn is a URL of MySQL or MariaDB.
-func IsMySQL(dsn string) bool { return mysqlScheme.MatchString(dsn) }
+func IsMySQL(dsn string) bool { return mysqlScheme().MatchString(dsn) }
 
 // ParseMariaDB parses mysql://user:password@host:port/database, with ?tls=true (or skip-verify)
 // for TLS, or ?socket=/path. It also accepts the usual options of applications' drivers.

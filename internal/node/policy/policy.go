@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // The limits bound the time for which compiling pauses a replica.
@@ -21,7 +22,7 @@ const (
 	maxFormerNames = 8
 )
 
-var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
+var validName = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
 
 // Policy is a compiled document. It is immutable.
 type Policy struct {
@@ -124,7 +125,7 @@ func Compile(stored string) (*Policy, error) {
 }
 
 func checkName(name string) error {
-	if !validName.MatchString(name) {
+	if !validName().MatchString(name) {
 		return errors.New("invalid name: want up to 64 ASCII letters, digits and _ . @ -")
 	}
 	return nil

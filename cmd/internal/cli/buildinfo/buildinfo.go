@@ -4,9 +4,10 @@ package buildinfo
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"runtime"
 	"runtime/debug"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // Release is the number of this tree. The Makefile reads it, and the packages and the Helm
@@ -17,7 +18,7 @@ const Release = "v0.6.0"
 var Version string
 
 // untagged matches the version that Go gives a commit without a tag, and captures its hash.
-var untagged = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
+var untagged = lazyregexp.New(`[-.]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
 // Info is what version prints.
 type Info struct {
@@ -35,7 +36,7 @@ func Read() Info {
 	if ok && v.Version == "" {
 		v.Version = cmp.Or(info.Main.Replace, &info.Main).Version // an install by git URL uses a replace
 	}
-	if m := untagged.FindStringSubmatch(v.Version); m != nil {
+	if m := untagged().FindStringSubmatch(v.Version); m != nil {
 		v.Version, v.Revision = Release, m[1]
 	} else if v.Version == "" || v.Version == "(devel)" {
 		v.Version = Release

@@ -4,7 +4,6 @@ package clustercmd
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/lazyregexp"
 )
 
 // New returns the cluster command.
@@ -29,11 +29,11 @@ func New() *cobra.Command {
 	return cmd
 }
 
-var memberID = regexp.MustCompile(`^[0-9a-f]{16}$`)
+var memberID = lazyregexp.New(`^[0-9a-f]{16}$`)
 
 // parseMember reads a member's ID, as 'cluster status' shows it, or its name.
 func parseMember(word string) (name string, id uint64, err error) {
-	if memberID.MatchString(word) {
+	if memberID().MatchString(word) {
 		id, err = strconv.ParseUint(word, 16, 64)
 		if err == nil && id != 0 {
 			return "", id, nil

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/door"
 	"holdfast/gate/httpgate"
+	"holdfast/internal/lazyregexp"
 )
 
 // A gateRoute is a part of an API, with all below it, and its lock.
@@ -99,7 +99,7 @@ func (r *gateRoutes) find(u *url.URL) http.Handler {
 		return r.rest
 	}
 	// Some servers drop parameters, and some take capitals for small letters.
-	loose := strings.ToLower(parameters.ReplaceAllString(u.Path, ""))
+	loose := strings.ToLower(parameters().ReplaceAllString(u.Path, ""))
 	for _, route := range r.all {
 		if below(loose, strings.ToLower(route.path)) {
 			if below(u.Path, route.path) {
@@ -114,18 +114,18 @@ func (r *gateRoutes) find(u *url.URL) http.Handler {
 func below(at, route string) bool { return at == route || strings.HasPrefix(at, route+"/") }
 
 var (
-	parameters = regexp.MustCompile(`;[^/]*`)                     // of a part of a path
-	decodable  = regexp.MustCompile(`\\|%[0-9A-Fa-f][0-9A-Fa-f]`) // once more
+	parameters = lazyregexp.New(`;[^/]*`)                     // of a part of a path
+	decodable  = lazyregexp.New(`\\|%[0-9A-Fa-f][0-9A-Fa-f]`) // once more
 )
 
 // plainPath reports whether everybody who reads a path understands the same: an
 // upstream may make /prices/..%2Finvoices to /invoices, whose lock is another,
 // and so it may /prices/..;/invoices and /prices/..%252Finvoices.
 func plainPath(u *url.URL) bool {
-	for _, at := range []string{u.Path, parameters.ReplaceAllString(u.Path, "")} {
+	for _, at := range []string{u.Path, parameters().ReplaceAllString(u.Path, "")} {
 		if clean := path.Clean(at); at != clean && at != clean+"/" {
 			return false
 		}
 	}
-	return !decodable.MatchString(u.Path) && !strings.Contains(strings.ToLower(u.RawPath), "%2f")
+	return !decodable().MatchString(u.Path) && !strings.Contains(strings.ToLower(u.RawPath), "%2f")
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,18 +18,19 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 	"holdfast/internal/pki"
 )
 
 type clientKind struct{ operator, browser bool }
 
 // clientName admits what is safe as a directory name and as a common name.
-var clientName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
+var clientName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
 
 // issueClient creates the subdirectory of a team, an operator or a browser.
 func (r *request) issueClient(kind clientKind) (string, error) {
 	name := input.Clean(r.args[0])
-	if !clientName.MatchString(name) {
+	if !clientName().MatchString(name) {
 		return "", exit.Usagef("the name %s is invalid: want 1 to 64 letters, digits and . _ @ -, starting with a letter or digit", input.Quote(name))
 	}
 	members, err := r.members()

@@ -8,7 +8,6 @@ import (
 	"net"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 )
 
 type memberOptions struct{ dataDir, san, join string }
@@ -133,7 +133,7 @@ var ownSettings = []string{
 	"peer-listen", "peer-advertise", "peer-cert", "peer-key", "peer-ca", "initial-cluster", "join",
 }
 
-var fileInConfigDir = regexp.MustCompile(`\$\{?CONFIG_DIR\}?/(\w[\w.-]*)`)
+var fileInConfigDir = lazyregexp.New(`\$\{?CONFIG_DIR\}?/(\w[\w.-]*)`)
 
 func (r *request) inherit(m member, others []memberConfig, ports portSet) (in inheritance, err error) {
 	from := &others[0]
@@ -154,7 +154,7 @@ func (r *request) inherit(m member, others []memberConfig, ports portSet) (in in
 		}
 		in.settings = fmt.Appendf(in.settings, "\n# As on %s\n%s", from.name, text)
 	}
-	for _, match := range fileInConfigDir.FindAllSubmatch(in.settings, -1) {
+	for _, match := range fileInConfigDir().FindAllSubmatch(in.settings, -1) {
 		name := string(match[1])
 		if in.files[name], err = input.ReadFile(filepath.Join(from.dir, name), input.MaxPEMBytes); err != nil {
 			return in, fmt.Errorf("copy a file that the config file of %s names: %w", from.name, err)

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 	"holdfast/server/core"
 )
 
@@ -54,7 +54,7 @@ func parseMembers(text string) (members []member, err error) {
 	return members, assignPorts(members)
 }
 
-var memberAddress = regexp.MustCompile(`^(?i:https://)?(\[.+\]|[^:/]+)(?::(\d{1,9}))?(?::(\d{1,9}))?/?$`)
+var memberAddress = lazyregexp.New(`^(?i:https://)?(\[.+\]|[^:/]+)(?::(\d{1,9}))?(?::(\d{1,9}))?/?$`)
 
 func parseMember(text, defaultName string) (m member, err error) {
 	m.name = defaultName
@@ -67,7 +67,7 @@ func parseMember(text, defaultName string) (m member, err error) {
 	if slices.Contains([]string{caDir, clientDir, operatorDir}, m.name) {
 		return m, errors.New("the name is reserved for another directory of the output")
 	}
-	parts := memberAddress.FindStringSubmatch(text)
+	parts := memberAddress().FindStringSubmatch(text)
 	if parts == nil {
 		return m, errors.New("want NAME=HOST[:PORT[:PEERPORT]], with an IPv6 address in brackets")
 	}
@@ -85,14 +85,14 @@ func parseMember(text, defaultName string) (m member, err error) {
 }
 
 // hostName requires a letter in the last label, which rules out mistyped IP addresses.
-var hostName = regexp.MustCompile(`^(\w[\w-]*\.)*(\w[\w-]*)?[a-z][\w-]*$`)
+var hostName = lazyregexp.New(`^(\w[\w-]*\.)*(\w[\w-]*)?[a-z][\w-]*$`)
 
 func parseHost(text string) (string, error) {
 	host := strings.TrimSuffix(strings.ToLower(strings.Trim(text, "[]")), ".")
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && ip.Zone() == "" {
 		return ip.String(), nil
 	}
-	if len(host) > 253 || !hostName.MatchString(host) {
+	if len(host) > 253 || !hostName().MatchString(host) {
 		return "", fmt.Errorf("%s is not a host name or IP address that clients can connect to", input.Quote(text))
 	}
 	return host, nil

@@ -4,9 +4,10 @@ import (
 	"errors"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // An address is a connection string, split so that it can be written again with another
@@ -24,13 +25,13 @@ type parameter struct {
 }
 
 var (
-	schemePattern   = regexp.MustCompile(`^([A-Za-z][\w+.:-]*)://`)
-	postgresSchemes = regexp.MustCompile(`^(jdbc:postgresql|r2dbc:(pool:)?postgres(ql)?|(postgres|postgresql|postgis|pgsql|psql|pg|pgx[45]?|ecto|timescale(db)?)(\+\w+)?)$`)
-	hostPattern     = regexp.MustCompile(`^(?:\[([^\]]+)\]|([^:\[\]]*))(?::(\d*))?$`)
-	keyPattern      = regexp.MustCompile(`^[\w.\[\]-]+$`)
-	keywordPair     = regexp.MustCompile(`(?s)^([A-Za-z_][\w.]*)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'\\])(?:\\.|[^\s\\])*)|$)`)
-	plainValue      = regexp.MustCompile(`^[\w./-]+$`)
-	backslashEscape = regexp.MustCompile(`(?s)\\(.)`)
+	schemePattern   = lazyregexp.New(`^([A-Za-z][\w+.:-]*)://`)
+	postgresSchemes = lazyregexp.New(`^(jdbc:postgresql|r2dbc:(pool:)?postgres(ql)?|(postgres|postgresql|postgis|pgsql|psql|pg|pgx[45]?|ecto|timescale(db)?)(\+\w+)?)$`)
+	hostPattern     = lazyregexp.New(`^(?:\[([^\]]+)\]|([^:\[\]]*))(?::(\d*))?$`)
+	keyPattern      = lazyregexp.New(`^[\w.\[\]-]+$`)
+	keywordPair     = lazyregexp.New(`(?s)^([A-Za-z_][\w.]*)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'\\])(?:\\.|[^\s\\])*)|$)`)
+	plainValue      = lazyregexp.New(`^[\w./-]+$`)
+	backslashEscape = lazyregexp.New(`(?s)\\(.)`)
 )
 
 // These errors quote nothing, because any part of a malformed address may be a password.
@@ -42,20 +43,20 @@ var (
 
 func parseAddress(text string) (address, error) {
 	text = strings.TrimSpace(text)
-	m := schemePattern.FindStringSubmatch(text)
+	m := schemePattern().FindStringSubmatch(text)
 	switch {
-	case m != nil && postgresSchemes.MatchString(m[1]):
+	case m != nil && postgresSchemes().MatchString(m[1]):
 		return parseURL(m[1], text[len(m[0]):])
 	case m != nil && (strings.Contains(m[1], "mysql") || strings.Contains(m[1], "mariadb")), strings.Contains(text, "@tcp("):
 		return address{}, errMySQL
 	}
 	var a address
 	for text != "" {
-		pair := keywordPair.FindStringSubmatch(text)
+		pair := keywordPair().FindStringSubmatch(text)
 		if pair == nil {
 			return address{}, errNotPostgres
 		}
-		key, value := pair[1], backslashEscape.ReplaceAllString(pair[2]+pair[3], "$1")
+		key, value := pair[1], backslashEscape().ReplaceAllString(pair[2]+pair[3], "$1")
 		if key != "password" && key != "sslpassword" && strings.Contains(pair[3], ";") {
 			return address{}, errNotPostgres // ADO.NET's form, whose password would become part of this value
 		}
@@ -80,7 +81,7 @@ func parseURL(scheme, rest string) (a address, err error) {
 	}
 	var hosts, ports []string
 	for host := range strings.SplitSeq(authority, ",") {
-		m := hostPattern.FindStringSubmatch(host)
+		m := hostPattern().FindStringSubmatch(host)
 		if m == nil {
 			return a, errMalformed
 		}
@@ -110,7 +111,7 @@ func (a *address) parseQuery(query string) error {
 		written, value, _ := strings.Cut(text, "=")
 		key, keyErr := unescape(written)
 		value, valueErr := unescape(value)
-		if keyErr != nil || valueErr != nil || !keyPattern.MatchString(key) {
+		if keyErr != nil || valueErr != nil || !keyPattern().MatchString(key) {
 			return errMalformed
 		}
 		a.parameters = append(a.parameters, parameter{key, value, text})
@@ -122,7 +123,7 @@ func (a address) isJDBC() bool { return strings.HasPrefix(a.scheme, "jdbc:") }
 
 // format writes one parameter in the address's syntax.
 func (a address) format(key, value string) string {
-	if a.scheme == "" && plainValue.MatchString(value) {
+	if a.scheme == "" && plainValue().MatchString(value) {
 		return key + "=" + value // some programs search for a setting, and do not expect quotes
 	}
 	if a.scheme == "" {

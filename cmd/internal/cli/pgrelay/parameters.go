@@ -2,9 +2,10 @@ package pgrelay
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/internal/lazyregexp"
 )
 
 // relayKeywords say where and how to log in. The relay uses them, and the program does not get them.
@@ -27,13 +28,13 @@ var aliases = map[string]string{
 
 // transportParameter matches the parameters that protect or redirect a connection. If the
 // relay left an unknown one to the program, it would apply to the wrong connection.
-var transportParameter = regexp.MustCompile(`(?i)^(ssl|tls|gssenc|require(peer|ssl)|hostaddr|socket(factory|_dir|$)|unix_sock|pg(host|port|dbname)$)`)
+var transportParameter = lazyregexp.New(`(?i)^(ssl|tls|gssenc|require(peer|ssl)|hostaddr|socket(factory|_dir|$)|unix_sock|pg(host|port|dbname)$)`)
 
 // satisfied matches the transport parameters that the relay's connection meets anyway.
-var satisfied = regexp.MustCompile(`(?i)^(\w+=|gssencmode=(disable|allow|prefer)|ssl_min_protocol_version=TLSv1(\.[12])?|sslcompression=.*|sslResponseTimeout=.*|requiressl=0)$`)
+var satisfied = lazyregexp.New(`(?i)^(\w+=|gssencmode=(disable|allow|prefer)|ssl_min_protocol_version=TLSv1(\.[12])?|sslcompression=.*|sslResponseTimeout=.*|requiressl=0)$`)
 
 func checkTransport(name, key, value string) error {
-	if transportParameter.MatchString(key) && !satisfied.MatchString(key+"="+value) {
+	if transportParameter().MatchString(key) && !satisfied().MatchString(key+"="+value) {
 		return fmt.Errorf("the relay cannot apply %q to its connection to the database; use host, sslmode, sslrootcert, sslcert and sslkey instead", name)
 	}
 	return nil

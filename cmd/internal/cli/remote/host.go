@@ -1,7 +1,7 @@
 package remote
 
-import "regexp"
+import "holdfast/internal/lazyregexp"
 
 // hostRefusal matches a server's refusal of the Host header. It has the same kind
 // as a missing credential, but needs different advice, which it includes.
-var hostRefusal = regexp.MustCompile(`host "[^"]*" is not allowed: [^;\n]*--allowed-hosts[^;\n]*`)
+var hostRefusal = lazyregexp.New(`host "[^"]*" is not allowed: [^;\n]*--allowed-hosts[^;\n]*`)

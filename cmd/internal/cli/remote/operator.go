@@ -53,7 +53,7 @@ func TokenFrom(flag, path string, log *slog.Logger) (func() string, error) {
 func ExplainDenied(cmd *cobra.Command, err error) error {
 	flag := TokenFileFlag
 	switch {
-	case err == nil || hostRefusal.MatchString(err.Error()):
+	case err == nil || hostRefusal().MatchString(err.Error()):
 		return err
 	case strings.Contains(err.Error(), "authentication required: ") || strings.Contains(err.Error(), `identity "anonymous" lacks`):
 		flag = AuthTokenFlag

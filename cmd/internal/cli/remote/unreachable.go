@@ -3,12 +3,12 @@ package remote
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
+	"holdfast/internal/lazyregexp"
 	"holdfast/internal/platform"
 )
 
@@ -25,13 +25,13 @@ func Unreachable(servers string, err error) error {
 	switch causes := tlsCauses(exit.Message(err)); {
 	case len(causes) > 0:
 		text = fmt.Sprintf("%s (tried %s)", strings.Join(causes, "; "), servers)
-	case noLeader.MatchString(text):
+	case noLeader().MatchString(text):
 		text = fmt.Sprintf("the lock service at %s answers, but has no leader: %s; a majority of its members must be running and connected; see 'holdfast cluster status'",
-			servers, noLeader.FindStringSubmatch(text)[1])
-	case otherService.MatchString(text):
+			servers, noLeader().FindStringSubmatch(text)[1])
+	case otherService().MatchString(text):
 		text = fmt.Sprintf("no server of the expected lock service is reachable at %s: %s", servers, text)
-	case hostRefusal.MatchString(text):
-		text = hostRefusal.FindString(text)
+	case hostRefusal().MatchString(text):
+		text = hostRefusal().FindString(text)
 	case strings.Contains(text, "403 Forbidden"):
 		text = fmt.Sprintf("the server at %s, or a proxy in front of it, refused the request (403 Forbidden); add the host name that reaches the server to its --allowed-hosts, or check the proxy's access rules", servers)
 	case errors.Is(err, platform.ErrConnRefused):
@@ -43,12 +43,12 @@ func Unreachable(servers string, err error) error {
 }
 
 var (
-	noLeader     = regexp.MustCompile(`the cluster has no leader \(.*?\): (.*)`)
-	otherService = regexp.MustCompile(`belongs to another lock service`)
-	hostPort     = regexp.MustCompile(`\S+:\d+`)
+	noLeader     = lazyregexp.New(`the cluster has no leader \(.*?\): (.*)`)
+	otherService = lazyregexp.New(`belongs to another lock service`)
+	hostPort     = lazyregexp.New(`\S+:\d+`)
 	// tlsCause matches the client library's explanation of a TLS mismatch, without the
 	// address before it and the transport's error after it.
-	tlsCause = regexp.MustCompile(`(?:^|: )([^:]* (?:TLS|certificate).*?)(?:: (?:tls: |remote error: |connected, ).*)?$`)
+	tlsCause = lazyregexp.New(`(?:^|: )([^:]* (?:TLS|certificate).*?)(?:: (?:tls: |remote error: |connected, ).*)?$`)
 )
 
 // tlsCauses returns the distinct TLS problems in a message with one line per server.
@@ -57,9 +57,9 @@ func tlsCauses(message string) (causes []string) {
 		if strings.Contains(line, "not ready: ") {
 			continue // the server answered; a TLS problem here is between members
 		}
-		m := tlsCause.FindStringSubmatch(line)
+		m := tlsCause().FindStringSubmatch(line)
 		if m != nil && !slices.ContainsFunc(causes, func(c string) bool {
-			return hostPort.ReplaceAllString(c, "") == hostPort.ReplaceAllString(m[1], "")
+			return hostPort().ReplaceAllString(c, "") == hostPort().ReplaceAllString(m[1], "")
 		}) {
 			causes = append(causes, m[1])
 		}

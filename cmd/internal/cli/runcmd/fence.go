@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +23,7 @@ import (
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
+	"holdfast/internal/lazyregexp"
 )
 
 // A fencedDatabase is the database of one --fence.
@@ -35,7 +35,7 @@ type fencedDatabase struct {
 	firstUse bool // the database had no gate
 }
 
-var variableName = regexp.MustCompile(`^[A-Za-z_][\w.-]*$`)
+var variableName = lazyregexp.New(`^[A-Za-z_][\w.-]*$`)
 
 // openFenced opens the gates of --fence. The caller calls closeFenced, also after an error.
 func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) error {
@@ -47,7 +47,7 @@ func (j *job) openFenced(ctx context.Context, f *jobFlags, c gateopen.Config) er
 	}
 	var databases []*fencedDatabase
 	for _, variable := range slices.Compact(slices.Sorted(slices.Values(f.fence))) {
-		if !variableName.MatchString(variable) {
+		if !variableName().MatchString(variable) {
 			// The argument is probably the URL itself, with its password.
 			return exit.Usagef("--fence takes the name of an environment variable, not its value: write --fence DATABASE_URL, without $")
 		}

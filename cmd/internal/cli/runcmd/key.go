@@ -3,7 +3,6 @@ package runcmd
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -18,11 +17,12 @@ import (
 	"holdfast/cmd/internal/cli/supervise"
 	"holdfast/engine/cluster"
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 )
 
 // unexpanded matches a key that a shell or a template should have replaced. Such a key never
 // changes, so its job would run once and then be skipped.
-var unexpanded = regexp.MustCompile(strings.Join([]string{
+var unexpanded = lazyregexp.New(strings.Join([]string{
 	`^\$(\(.*|[A-Za-z_]\w*)$`,                // $(today) or $day as the whole key
 	`\$\((date\b|[A-Z_][A-Z0-9_]*[)=]|\w+ )`, // db-$(date +%F), db-$(JOB)
 	`\$(\{[A-Za-z_{]|[A-Z_]{2})`,             // db-${day}, db-$DAY
@@ -56,7 +56,7 @@ func (f *runFlags) checkKey(cmd *cobra.Command, stderr *diag.AsyncWriter) error 
 	switch key, trimmed := input.Quote(f.onceFor), input.Trim(f.onceFor); {
 	case isFlag(cmd, trimmed):
 		return exit.Usagef("--once-for: the key %s is a flag; if a variable should supply the key, set it and quote it", key)
-	case unexpanded.MatchString(trimmed):
+	case unexpanded().MatchString(trimmed):
 		return exit.Usagef("--once-for: the key %s was not expanded, so it would never change; compute it in a shell, within double quotes", key)
 	case trimmed != f.onceFor:
 		stderr.Printf("warning: the key %s starts or ends with white space, so it is different from %s", key, input.Quote(trimmed))

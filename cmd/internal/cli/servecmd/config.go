@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 	"holdfast/server"
 )
 
@@ -94,7 +94,7 @@ func refuseEmpty(fs *pflag.FlagSet) error {
 }
 
 // serviceLink matches what Kubernetes injects for a service named holdfast or holdfast-*.
-var serviceLink = regexp.MustCompile(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
+var serviceLink = lazyregexp.New(`^\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
 
 // warnOfUnknownEnv reports HOLDFAST_* variables that are probably misspelled. They
 // do not stop the server, because other programs may have set them.
@@ -105,7 +105,7 @@ func warnOfUnknownEnv(log *slog.Logger, fs *pflag.FlagSet, environ []string) {
 		name, _, _ := strings.Cut(entry, "=")
 		name = input.Trim(name)
 		setting, ours := strings.CutPrefix(strings.ToUpper(name), flags.EnvPrefix)
-		if !ours || slices.Contains(known, name) || serviceLink.MatchString(entry) {
+		if !ours || slices.Contains(known, name) || serviceLink().MatchString(entry) {
 			continue
 		}
 		attrs := []any{"ignored", name}

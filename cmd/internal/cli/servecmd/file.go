@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 )
 
 const maxConfigBytes = 1 << 20
@@ -163,7 +163,7 @@ func scalarText(node *yaml.Node) (string, error) {
 
 // linePrefix matches a line up to its value. Text copied from a web page has
 // no-break spaces there, which YAML does not treat as white space.
-var linePrefix = regexp.MustCompile(`(?m)^[ \x{a0}]*(-[ \x{a0}]+)?([\w-]+:[ \x{a0}])?`)
+var linePrefix = lazyregexp.New(`(?m)^[ \x{a0}]*(-[ \x{a0}]+)?([\w-]+:[ \x{a0}])?`)
 
 // readMapping returns the keys and values of the file's mapping, alternating.
 func readMapping(path string) (pairs []*yaml.Node, err error) {
@@ -171,7 +171,7 @@ func readMapping(path string) (pairs []*yaml.Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("config file: %w", err)
 	}
-	text = linePrefix.ReplaceAllStringFunc(text, strings.NewReplacer("\u00a0", " ").Replace)
+	text = linePrefix().ReplaceAllStringFunc(text, strings.NewReplacer("\u00a0", " ").Replace)
 	for dec := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var doc yaml.Node
 		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"sync"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -55,7 +56,7 @@ func (g *Gate) connect(ctx context.Context) (*sql.Conn, error) {
 	return conn, err
 }
 
-var mariaVersion = regexp.MustCompile(`(\d+)\.(\d+)\.\d+-MariaDB`)
+var mariaVersion = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(\d+)\.(\d+)\.\d+-MariaDB`) })
 
 // checkServer looks for what is known not to work, so that the error can say
 // what to change. It returns the name of the database.
@@ -65,7 +66,7 @@ func (g *Gate) checkServer(ctx context.Context, conn *sql.Conn) (string, error) 
 	if err := conn.QueryRowContext(ctx, `SELECT VERSION(), DATABASE()`).Scan(&version, &database); err != nil {
 		return "", fmt.Errorf("not a MariaDB database, or the query failed: %w", err)
 	}
-	found := mariaVersion.FindStringSubmatch(version)
+	found := mariaVersion().FindStringSubmatch(version)
 	if found == nil {
 		return "", core.CannotFence("server version is %q: MySQL lacks MariaDB's compound statements and idle transaction timeout: use NewMySQL or the gate kind mysql", core.Clip(version))
 	}

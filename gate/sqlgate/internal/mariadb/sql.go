@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"sync"
 	"time"
 
 	"holdfast/fence"
@@ -27,13 +28,13 @@ const (
 
 // mariaError finds the server's number and SQLSTATE in an error of
 // github.com/go-sql-driver/mysql; 0 if no server sent it.
-var mariaErrorText = regexp.MustCompile(`Error (\d+) \(([0-9A-Z]{5})\): `)
+var mariaErrorText = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`Error (\d+) \(([0-9A-Z]{5})\): `) })
 
 func mariaError(err error) (number int, state string) {
 	if err == nil {
 		return 0, ""
 	}
-	found := mariaErrorText.FindStringSubmatch(err.Error())
+	found := mariaErrorText().FindStringSubmatch(err.Error())
 	if found == nil {
 		return 0, ""
 	}

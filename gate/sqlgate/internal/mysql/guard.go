@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -29,8 +30,8 @@ var events = []struct {
 }{{"insert", []string{"NEW"}}, {"update", []string{"OLD", "NEW"}}, {"delete", []string{"OLD"}}}
 
 var (
-	braces    = regexp.MustCompile(`\{([^{}]+)\}`)
-	plainText = regexp.MustCompile(`^[\w/.-]+$`)
+	braces    = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\{([^{}]+)\}`) })
+	plainText = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\w/.-]+$`) })
 )
 
 // A Guard is the guard that a table should have. Its methods return the error of invalid names.
@@ -51,8 +52,8 @@ func TableGuard(table, lock string) Guard {
 
 // GroupGuard describes a table whose rows name their lock by a template.
 func GroupGuard(table, template string) Guard {
-	g := Guard{table: table, texts: braces.Split(template, -1)}
-	for _, m := range braces.FindAllStringSubmatch(template, -1) {
+	g := Guard{table: table, texts: braces().Split(template, -1)}
+	for _, m := range braces().FindAllStringSubmatch(template, -1) {
 		g.columns = append(g.columns, m[1])
 	}
 	example := strings.Join(g.texts, "x")
@@ -77,7 +78,7 @@ func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``"
 func (g Guard) lockOf(row string) string {
 	var parts []string
 	for i, text := range g.texts {
-		if plainText.MatchString(text) {
+		if plainText().MatchString(text) {
 			parts = append(parts, "'"+text+"'")
 		} else if text != "" {
 			parts = append(parts, fmt.Sprintf("UNHEX('%x')", text))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"holdfast/fence"
@@ -39,7 +40,7 @@ func migrate(ctx context.Context, db *sql.DB, what string, change func(*sql.Conn
 func install(ctx context.Context, conn *sql.Conn) error {
 	for _, statement := range InstallScript() {
 		var err error
-		if m := createdProcedure.FindStringSubmatch(statement); m != nil {
+		if m := createdProcedure().FindStringSubmatch(statement); m != nil {
 			err = define(ctx, conn, m[1], statement)
 		} else if !strings.HasPrefix(statement, dropProcedure) {
 			err = core.Exec(ctx, conn, statement)
@@ -71,7 +72,7 @@ FROM information_schema.ROUTINES WHERE routine_schema = DATABASE() AND routine_n
 		case errors.Is(err, sql.ErrNoRows):
 			err = core.Exec(ctx, conn, create)
 		case err != nil:
-		case isUnknown || comment != revisionComment.FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
+		case isUnknown || comment != revisionComment().FindString(create) || !strings.HasSuffix(codeOf(create), codeOf(body.String)):
 			err = replace(ctx, conn, name, create)
 		}
 		if errorNumber(err) != lockTimeout || time.Now().After(deadline) {
@@ -94,9 +95,9 @@ func replace(ctx context.Context, conn *sql.Conn, name, create string) error {
 }
 
 // notCode matches what a client or server may change in the text of a procedure.
-var notCode = regexp.MustCompile(`-- .*|[\s']`)
+var notCode = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`-- .*|[\s']`) })
 
-func codeOf(text string) string { return notCode.ReplaceAllString(text, "") }
+func codeOf(text string) string { return notCode().ReplaceAllString(text, "") }
 
 func (s Script) run(ctx context.Context, conn *sql.Conn) error {
 	for _, statement := range s {

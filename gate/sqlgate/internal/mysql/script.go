@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"holdfast/gate/sqlgate/internal/mariadb"
 )
@@ -69,8 +70,10 @@ const (
 )
 
 var (
-	createdProcedure = regexp.MustCompile(regexp.QuoteMeta(createProcedure) + `(\w+)`)
-	revisionComment  = regexp.MustCompile(`holdfast revision \d+`)
+	createdProcedure = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(regexp.QuoteMeta(createProcedure) + `(\w+)`)
+	})
+	revisionComment = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`holdfast revision \d+`) })
 
 	macros = strings.NewReplacer(
 		"CREATE PROCEDURE holdfast_", createProcedure+"holdfast_",
@@ -89,8 +92,8 @@ func dropOnMySQL(procedure string) string { return dropProcedure + procedure + "
 func read(names ...string) (s Script) {
 	for _, name := range names {
 		for statement := range strings.SplitSeq(strings.TrimSuffix(macros.Replace(readFile(name)), "//\n"), "//\n") {
-			if revisionComment.MatchString(statement) {
-				s = append(s, dropOnMySQL(createdProcedure.FindStringSubmatch(statement)[1]))
+			if revisionComment().MatchString(statement) {
+				s = append(s, dropOnMySQL(createdProcedure().FindStringSubmatch(statement)[1]))
 			}
 			s = append(s, statement)
 		}

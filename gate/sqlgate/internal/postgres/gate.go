@@ -54,14 +54,14 @@ func New(ctx context.Context, db *sql.DB, c core.Config, transact Transactor) (*
 	return g, nil
 }
 
-var schemaName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
+var schemaName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`) })
 
 // quotedSchema returns Config.Schema as it stands in SQL: it may be a keyword.
 func quotedSchema(name string) (string, error) {
 	if name == "" {
 		name = core.DefaultSchema
 	}
-	if !schemaName.MatchString(name) || strings.HasPrefix(name, "pg_") {
+	if !schemaName().MatchString(name) || strings.HasPrefix(name, "pg_") {
 		return "", fmt.Errorf("%w: sqlgate: Schema is %q: want 1–63 characters from a-z, 0-9 and _, not starting with a digit or pg_", fence.ErrMalformed, core.Clip(name))
 	}
 	return `"` + name + `"`, nil

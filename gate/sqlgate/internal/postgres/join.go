@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"sync"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -45,13 +46,15 @@ func (g *Gate) Join(ctx context.Context, exec Exec, loginPID *uint32, t fence.To
 }
 
 // newerNumber finds the successor's number in the messages of holdfast_guard_judge.
-var newerNumber = regexp.MustCompile(`stale token: offered \d+, (?:already seen|and) (\d+)`)
+var newerNumber = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`stale token: offered \d+, (?:already seen|and) (\d+)`)
+})
 
 func (g *Gate) explainJoin(t fence.Token, err error) error {
 	if err == nil {
 		return nil
 	}
-	if match := newerNumber.FindStringSubmatch(err.Error()); match != nil {
+	if match := newerNumber().FindStringSubmatch(err.Error()); match != nil {
 		seen := t
 		_, _ = fmt.Sscan(match[1], &seen.Number) // the server's bigint fits
 		if _, stale := fence.Judge(g.Guard, t.Domain, seen, t, fence.ToWrite); stale != nil {
@@ -102,14 +105,16 @@ func (g *Gate) Evict(ctx context.Context, t fence.Token, pids []uint32) error {
 }
 
 // awaited finds the blocker in the message of holdfast_evict_pause, before the driver's SQLSTATE.
-var awaited = regexp.MustCompile(`still active: waiting for (.*?)(?: \((?:SQLSTATE )?55P03\))?$`)
+var awaited = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`still active: waiting for (.*?)(?: \((?:SQLSTATE )?55P03\))?$`)
+})
 
 // unevicted returns the error for an eviction that gave up, or nil if err has another cause.
 func (g *Gate) unevicted(t fence.Token, err error) error {
 	if sqlState(err) != stateNoLock {
 		return nil
 	}
-	match := awaited.FindStringSubmatch(serverError(err).Error())
+	match := awaited().FindStringSubmatch(serverError(err).Error())
 	if match == nil {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
@@ -54,7 +55,7 @@ func guardByTemplate(ctx context.Context, db *sql.DB, table, text string) error 
 	return nil
 }
 
-var braces = regexp.MustCompile(`\{[^{}]+\}`)
+var braces = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\{[^{}]+\}`) })
 
 func rowsText(schema, table, token, template string) (string, error) {
 	column, err := literal("token column", token)
@@ -71,11 +72,11 @@ func templateText(schema, table, column, template string) (string, error) {
 		return "", err
 	}
 	var columns []string
-	pattern := braces.ReplaceAllStringFunc(strings.ReplaceAll(template, "%", "%%"), func(s string) string {
+	pattern := braces().ReplaceAllStringFunc(strings.ReplaceAll(template, "%", "%%"), func(s string) string {
 		columns = append(columns, strings.ReplaceAll(s[1:len(s)-1], "%%", "%"))
 		return "%s"
 	})
-	if len(columns) == 0 || strings.ContainsAny(pattern, "{}") || fence.ValidateLockName(braces.ReplaceAllString(template, "x")) != nil {
+	if len(columns) == 0 || strings.ContainsAny(pattern, "{}") || fence.ValidateLockName(braces().ReplaceAllString(template, "x")) != nil {
 		return "", fmt.Errorf("%w: sqlgate: the lock of a row is %q: want a name with columns in braces, such as account/{id}", fence.ErrMalformed, core.Clip(template))
 	}
 	args := make([]string, 0, 2+len(columns))

@@ -3,11 +3,11 @@ package policyfile
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/internal/input"
+	"holdfast/internal/lazyregexp"
 	"holdfast/internal/node/policy"
 )
 
@@ -95,40 +95,40 @@ func (c *checker) identity(name string) {
 
 // mistake is a way to write an entry that will never match.
 type mistake struct {
-	pattern *regexp.Regexp
+	pattern lazyregexp.Regexp
 	cause   string
 }
 
 var prefixMistakes = []mistake{
-	{regexp.MustCompile(`^\^|/\.[*+]$|^\.[*+]$|\[\w-\w\]|\?\*?$`), "looks like a pattern, but only a final * is special: write team/ or team*"},
-	{regexp.MustCompile(`\$\{.*\}|\$\(.*\)|\{\{.*\}\}|^\$[A-Z_]+(/|$)|^<.*>$`), "looks like a variable or placeholder, and these are not expanded"},
+	{lazyregexp.New(`^\^|/\.[*+]$|^\.[*+]$|\[\w-\w\]|\?\*?$`), "looks like a pattern, but only a final * is special: write team/ or team*"},
+	{lazyregexp.New(`\$\{.*\}|\$\(.*\)|\{\{.*\}\}|^\$[A-Z_]+(/|$)|^<.*>$`), "looks like a variable or placeholder, and these are not expanded"},
 }
 
 var certificateMistakes = []mistake{
-	{regexp.MustCompile(`(?i)^/?(subject|CN|O|OU|C|DC)\s*=|^(DNS|URI|email|CN|IP|IP Address):`), "has a label: give only the value, such as billing for CN=billing"},
-	{regexp.MustCompile(`(?i)^(/|\.\.?/|~/|[a-z]:\\|-----BEGIN)|^[^:]*\.(pem|crt|cer|der|p12|pfx|key)$`), "looks like a file: give a name from the certificate, as 'openssl x509 -noout -subject' prints it after CN="},
-	{regexp.MustCompile(`(?i)^(sha\d+[:/ ])|^([0-9a-f]{2}:){15}`), "looks like a fingerprint: give the certificate's common name, DNS name, email address or URI"},
-	{regexp.MustCompile(`\*$`), "is no pattern: list each name, or define the identity anonymous for all other certificates"},
+	{lazyregexp.New(`(?i)^/?(subject|CN|O|OU|C|DC)\s*=|^(DNS|URI|email|CN|IP|IP Address):`), "has a label: give only the value, such as billing for CN=billing"},
+	{lazyregexp.New(`(?i)^(/|\.\.?/|~/|[a-z]:\\|-----BEGIN)|^[^:]*\.(pem|crt|cer|der|p12|pfx|key)$`), "looks like a file: give a name from the certificate, as 'openssl x509 -noout -subject' prints it after CN="},
+	{lazyregexp.New(`(?i)^(sha\d+[:/ ])|^([0-9a-f]{2}:){15}`), "looks like a fingerprint: give the certificate's common name, DNS name, email address or URI"},
+	{lazyregexp.New(`\*$`), "is no pattern: list each name, or define the identity anonymous for all other certificates"},
 	prefixMistakes[1],
 }
 
 var (
-	strayCharacter = regexp.MustCompile(`^\s|\s$|\p{Cf}|[^\P{Zs} ]|^[“”‘’]|\n`)
-	separator      = regexp.MustCompile(`[,;]|^\[.*\]$| - `)
+	strayCharacter = lazyregexp.New(`^\s|\s$|\p{Cf}|[^\P{Zs} ]|^[“”‘’]|\n`)
+	separator      = lazyregexp.New(`[,;]|^\[.*\]$| - `)
 )
 
 // entry checks a prefix or a certificate name. A list item in quotes is meant literally.
 func (c *checker) entry(what, text string, mistakes []mistake) {
 	tolerated := c.printed || c.stored[text]
 	report := func(tolerated bool, cause string) { c.report(tolerated, "%s %s %s", what, input.Quote(text), cause) }
-	if i := slices.IndexFunc(mistakes, func(m mistake) bool { return m.pattern.MatchString(text) }); i >= 0 {
+	if i := slices.IndexFunc(mistakes, func(m mistake) bool { return m.pattern().MatchString(text) }); i >= 0 {
 		report(tolerated, mistakes[i].cause)
 		return
 	}
 	switch {
-	case strayCharacter.MatchString(text):
+	case strayCharacter().MatchString(text):
 		report(tolerated, "has a stray space, quote or invisible character: remove it")
-	case separator.MatchString(text) || c.layout.singles[text] && strings.Contains(text, " "):
+	case separator().MatchString(text) || c.layout.singles[text] && strings.Contains(text, " "):
 		report(tolerated || c.layout.quotedItems[text], `is one entry, not several: write a list as [a, b], or one such name as ["a, b"]`)
 	}
 }

@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/internal/lazyregexp"
 )
 
 func decode(text string) (f file, err error) {
@@ -28,8 +29,8 @@ func decode(text string) (f file, err error) {
 }
 
 var (
-	wrongType    = regexp.MustCompile(`(?s)cannot unmarshal .* into (\S+)$`)
-	unknownField = regexp.MustCompile(`(?s)field ([A-Za-z_-]*).* not found in type (\S+)$`)
+	wrongType    = lazyregexp.New(`(?s)cannot unmarshal .* into (\S+)$`)
+	unknownField = lazyregexp.New(`(?s)field ([A-Za-z_-]*).* not found in type (\S+)$`)
 	wanted       = map[string]string{
 		"policyfile.file": "roles and identities, and optionally renewal-grace and login-ttl", "policyfile.rule": "allow, locks and keys",
 		"policyfile.identity": "roles, certificates, tokens, password, passwords, former-names and quotas",
@@ -52,10 +53,10 @@ func explain(err error) error {
 	}
 	first := types.Errors[0]
 	line, _, _ := strings.Cut(first, ":")
-	if m := unknownField.FindStringSubmatch(first); m != nil {
+	if m := unknownField().FindStringSubmatch(first); m != nil {
 		return fmt.Errorf("%s: unknown field %.16q: the fields here are %s", line, m[1], wanted[m[2]])
 	}
-	if m := wrongType.FindStringSubmatch(first); m != nil {
+	if m := wrongType().FindStringSubmatch(first); m != nil {
 		if want, ok := wanted[m[1]]; ok {
 			return fmt.Errorf("%s: want %s", line, want)
 		}
@@ -66,24 +67,24 @@ func explain(err error) error {
 
 // strayText is what editors, chats and web pages leave in a copied file.
 var strayText = []struct {
-	pattern *regexp.Regexp
+	pattern lazyregexp.Regexp
 	cause   string
 }{
-	{regexp.MustCompile("^\\s*(```|~~~)"), "a Markdown code fence is not YAML: delete the fence lines"},
-	{regexp.MustCompile(`^[ -]*\t\s*[^#\s]`), "the line is indented with a tab, which YAML forbids: use spaces"},
-	{regexp.MustCompile(`^[^#]*[^\P{Zs} ]`), "the line has a non-breaking or other special space: replace it with an ordinary space"},
-	{regexp.MustCompile(`^[^#]*\p{Cf}|[^\P{Cc}\t\r\n]`), "the line has an invisible character: type the line again"},
-	{regexp.MustCompile(`^[^#]*[“”‘’]`), `the line has typographic quotes: use plain ones (")`},
-	{regexp.MustCompile(`^\s*[–—•]`), "the list item starts with a dash or bullet: use a hyphen (-)"},
-	{regexp.MustCompile(`^(<{7}|={7}|>{7})`), "the line marks a merge conflict: resolve it"},
-	{regexp.MustCompile(`^\s*(\$ )?cat\s.*<<|^EOF\s*$`), "the line belongs to a shell command: keep only the lines between <<EOF and EOF"},
+	{lazyregexp.New("^\\s*(```|~~~)"), "a Markdown code fence is not YAML: delete the fence lines"},
+	{lazyregexp.New(`^[ -]*\t\s*[^#\s]`), "the line is indented with a tab, which YAML forbids: use spaces"},
+	{lazyregexp.New(`^[^#]*[^\P{Zs} ]`), "the line has a non-breaking or other special space: replace it with an ordinary space"},
+	{lazyregexp.New(`^[^#]*\p{Cf}|[^\P{Cc}\t\r\n]`), "the line has an invisible character: type the line again"},
+	{lazyregexp.New(`^[^#]*[“”‘’]`), `the line has typographic quotes: use plain ones (")`},
+	{lazyregexp.New(`^\s*[–—•]`), "the list item starts with a dash or bullet: use a hyphen (-)"},
+	{lazyregexp.New(`^(<{7}|={7}|>{7})`), "the line marks a merge conflict: resolve it"},
+	{lazyregexp.New(`^\s*(\$ )?cat\s.*<<|^EOF\s*$`), "the line belongs to a shell command: keep only the lines between <<EOF and EOF"},
 }
 
 // withStrayText returns the likely cause of a decoding error, or else the error.
 func withStrayText(text string, err error) error {
 	for i, line := range strings.Split(text, "\n") {
 		for _, stray := range strayText {
-			if stray.pattern.MatchString(line) {
+			if stray.pattern().MatchString(line) {
 				return fmt.Errorf("line %d: %s (%w)", i+1, stray.cause, err)
 			}
 		}

@@ -6,16 +6,16 @@ import (
 	"crypto/sha256"
 	"errors"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 
+	"holdfast/internal/lazyregexp"
 	"holdfast/internal/node/policy"
 )
 
 // A token has no colon, because a client's token file may read NAME:TOKEN.
-var validToken = regexp.MustCompile(`^[!-9;-~]{16,512}$`)
+var validToken = lazyregexp.New(`^[!-9;-~]{16,512}$`)
 
 // maxMoved bounds the passwords of other identities with which one is compared.
 const maxMoved = 8
@@ -26,7 +26,7 @@ func hashToken(token string) (string, error) {
 		return "", errors.New("a token hash is that of the empty string")
 	case strings.HasPrefix(token, policy.TokenScheme):
 		return token, nil
-	case validToken.MatchString(token) && token[0] != '#':
+	case validToken().MatchString(token) && token[0] != '#':
 		return policy.HashToken(token), nil
 	case referenceIn(token) != "":
 		return "", errors.New("a token " + referenceIn(token))
