@@ -7,14 +7,12 @@ import (
 
 	"holdfast/cmd/internal/cli"
 	"holdfast/cmd/internal/cli/buildinfo"
-	"holdfast/cmd/internal/cli/hostload"
 )
 
 // version is set by the release build: -ldflags "-X main.version=v1.2.3".
 var version string
 
 func main() {
-	hostload.EndTurn()
 	buildinfo.Version = version
 	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
 }
