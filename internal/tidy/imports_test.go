@@ -89,7 +89,7 @@ var allowedImports = map[string][]string{
 	"engine/cluster/internal/fakeserver":    {"fence", "driver", "wire", "internal/testkit/virtual"},
 	"fence/fencetest":                       {"fence", "internal/harness"},
 	"internal/client/majority/majoritytest": with(testSupport, "internal/client/majority"),
-	"internal/browsertest":                  {"internal/harness"},
+	"internal/browsertest":                  {"internal/harness", "internal/testkit/testbin"},
 	"internal/release":                      nil,
 	"clients":                               nil,
 	"internal/compat":                       nil,

@@ -4,16 +4,19 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"sync"
+
+	"holdfast/internal/testkit/testbin"
 )
 
 // axeScript reads axe-core from where npm put it, beside the other tools of
 // this repository.
 var axeScript = sync.OnceValues(func() (string, error) {
-	_, here, _, _ := runtime.Caller(0)
-	web := filepath.Join(filepath.Dir(here), "..", "..", "tools", "web")
-	text, err := os.ReadFile(filepath.Join(web, "node_modules", "axe-core", "axe.min.js"))
+	root, err := testbin.Root()
+	if err != nil {
+		return "", err
+	}
+	text, err := os.ReadFile(filepath.Join(root, "internal", "tools", "web", "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {
 		return "", fmt.Errorf("axe-core is not installed: run internal/tools/web/install (needs npm): %w", err)
 	}

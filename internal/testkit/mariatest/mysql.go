@@ -2,10 +2,10 @@ package mariatest
 
 import (
 	"path/filepath"
-	"runtime"
 	"strconv"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testbin"
 )
 
 // StartMySQL is [Start] for MySQL. The binary log and the performance schema are off
@@ -21,9 +21,12 @@ func StartMySQLOnDisk(options ...string) (*Server, error) {
 
 func (s *Server) createMySQL(onDisk bool, options []string) (err error) {
 	s.isMySQL = true
+	root, err := testbin.Root()
+	if err != nil {
+		return err
+	}
 	s.dir, err = proc.Account{}.TempDir("mariatest-", onDisk)
-	_, here, _, _ := runtime.Caller(0)
-	script := filepath.Join(filepath.Dir(here), "mysqld")
+	script := filepath.Join(root, "internal", "testkit", "mariatest", "mysqld")
 	s.server = proc.Program{Dir: s.dir, Args: append([]string{script, s.dir, strconv.Itoa(s.port)}, options...)}
 	return err
 }

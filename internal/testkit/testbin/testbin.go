@@ -20,7 +20,7 @@ const HoldfastPackage = "holdfast/cmd/holdfast"
 // Build writes the executable of a main package of the root module to dir and returns its path.
 func Build(dir, pkg string, flags ...string) (string, error) {
 	file := filepath.Join(dir, path.Base(pkg))
-	root, err := moduleRoot()
+	root, err := Root()
 	if err != nil {
 		return "", err
 	}
@@ -57,7 +57,7 @@ func HoldfastLikeTest(t testing.TB) string {
 // cache. It avoids go tool, which ignores the compiler flags in GOFLAGS and would therefore
 // compile the standard library and every dependency a second time.
 func Tool(pkg string) (string, error) {
-	root, err := moduleRoot()
+	root, err := Root()
 	if err != nil {
 		return "", err
 	}
@@ -72,8 +72,8 @@ func Tool(pkg string) (string, error) {
 	return file, nil
 }
 
-// moduleRoot finds the root module, also from the tests of a module that requires it.
-func moduleRoot() (string, error) { return goOutput("list", "-m", "-f", "{{.Dir}}", "holdfast") }
+// Root returns the folder of the root module, also from the tests of a module that requires it.
+func Root() (string, error) { return goOutput("list", "-m", "-f", "{{.Dir}}", "holdfast") }
 
 func goOutput(args ...string) (string, error) {
 	var stderr bytes.Buffer
