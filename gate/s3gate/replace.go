@@ -143,7 +143,8 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		}
 		// A put that was sent once and refused did not happen. A Store that does not use
 		// net/http has no count, so it may have retried.
-		rejected := !repeat && requests.Load() == 1 && (answerOf(sent) == refused || answerOf(sent) == raced)
+		once := !repeat && requests.Load() == 1
+		rejected := once && (answerOf(sent) == refused || answerOf(sent) == raced)
 		now, err := g.load(ctx)
 		if err != nil {
 			if !rejected {
@@ -156,7 +157,7 @@ func (g *Gate) replace(ctx context.Context, was version, e envelope) (now versio
 		}
 		at := slices.Index(now.writes, was.writes[0])
 		if answerOf(sent) == failed {
-			if at <= 0 && (repeat || requests.Load() > 1) { // only the last attempt is known to have failed
+			if at <= 0 && !once { // only the last attempt is known to have failed
 				sent = fmt.Errorf("%w: %w", ErrOutcomeUnknown, sent)
 			}
 			return now, false, fmt.Errorf("gate %s: cannot write object %q: %w", g.guard.Gate, g.key, sent)

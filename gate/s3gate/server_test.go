@@ -88,7 +88,9 @@ func ofMinio(t fencetest.T, where string) s3gate.Store {
 }
 
 // ofAWS connects through aws-sdk-go-v2, with its retries as they are by default.
-func ofAWS(t fencetest.T, where string) s3gate.Store {
+func ofAWS(t fencetest.T, where string) s3gate.Store { return ofAWSWith(t, where) }
+
+func ofAWSWith(t fencetest.T, where string, change ...func(*s3.Options)) s3gate.Store {
 	t.Helper()
 	end := strings.LastIndex(where, "/")
 	return awsstore.New(s3.New(s3.Options{
@@ -97,7 +99,7 @@ func ofAWS(t fencetest.T, where string) s3gate.Store {
 			return aws.Credentials{AccessKeyID: accessKey, SecretAccessKey: secretKey}, nil
 		}),
 		HTTPClient: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
-	}), where[end+1:])
+	}, change...), where[end+1:])
 }
 
 // eachClient runs a test with each way to reach a server: what a client does with

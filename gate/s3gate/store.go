@@ -15,7 +15,9 @@ import (
 const MaxObject = 64 << 20
 
 // A Store gives a gate access to one bucket. Implementations may retry requests: the
-// gate recognizes its own write even if the retry is refused.
+// gate recognizes its own write even if the retry is refused. It counts the requests of
+// a put through the context, with net/http/httptrace. If it cannot, it assumes a retry, and
+// reports a put that the store forbids with [ErrOutcomeUnknown].
 type Store interface {
 	// Get returns an object and its ETag, in the form that Put expects.
 	Get(ctx context.Context, key string) (body []byte, etag string, err error)

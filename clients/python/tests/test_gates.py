@@ -6,12 +6,15 @@ import sqlite3
 import urllib.error
 import urllib.request
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import boto3
 import psycopg
 import pytest
 import redis
+from botocore.awsrequest import AWSResponse
+from botocore.config import Config
 from support import PACKAGE, REPOSITORY, cli, resource
 
 import holdfast
@@ -280,6 +283,31 @@ def test_s3_refusal_beneath_many_writes(request, client, name):
         gate.write(token, "late")
     assert refused.value.kind == "stale"
     assert site.read() == "successor"
+
+
+@pytest.mark.parametrize("sends", [1, 2], ids=["by the gate", "by boto3"])
+@pytest.mark.parametrize("status", [403, 412])
+def test_s3_put_sent_twice(request, client, name, monkeypatch, sends, status):
+    """A denied repeat was reported as a failure while the first put was in flight."""
+
+    def respond(request, **_):
+        puts.append(request)
+        if len(puts) == 2 and status == 412:
+            for _ in range(17):  # the object no longer shows whether the first landed
+                site.gate.write(grant, "later")
+        code = 503 if len(puts) == 1 else status
+        body = SimpleNamespace(stream=lambda: [b""])
+        return AWSResponse(request.url, code, {}, body)
+
+    site, puts = open_site(s3_site, request, name), []
+    config = Config(retries={"total_max_attempts": sends})
+    faulty = boto3.client("s3", endpoint_url=resource("S3"), config=config)
+    faulty.meta.events.register("before-send.s3.PutObject", respond)
+    gate = gates.S3Gate(faulty, "shop", site.place.rpartition("/")[2])
+    monkeypatch.setattr("holdfast.gates._s3._ATTEMPTS", 3)
+    with client.lock(name, arm=[site.gate]) as grant:
+        with pytest.raises(holdfast.OutcomeUnknown):
+            gate.write(grant, "twice")
 
 
 def test_the_redis_script_is_that_of_the_go_gate():

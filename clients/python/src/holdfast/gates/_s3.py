@@ -85,6 +85,8 @@ class S3Gate:
                 raise
             except (BotoCoreError, ClientError) as error:
                 failure = error
+            # A denial says nothing about an earlier put, which may still be in flight.
+            denied = not may_have_landed and _was_refused(failure, 401, 403)
             may_have_landed = may_have_landed or not _was_refused(failure, 409, 412)
             # The client may have retried, so only the object shows what happened.
             time.sleep(0.05 * attempt)
@@ -99,7 +101,7 @@ class S3Gate:
                 return
             if may_have_landed and base not in envelope.writes:
                 break  # too many writes have followed to tell
-            if envelope.writes[0] == base and _was_refused(failure, 401, 403):
+            if envelope.writes[0] == base and denied:
                 raise failure
         if not may_have_landed:
             cause = f"other writers kept changing {self._name}; nothing was written"
