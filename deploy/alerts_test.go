@@ -3,11 +3,21 @@
 package deploy
 
 import (
+	"crypto/rand"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testwait"
 )
 
+// The manual named no port and no credential. Under an access policy, a scrape of the client
+// port then lacked the metrics about identities, and their alerts never fired.
 func TestAlertRules(t *testing.T) {
 	run(t, "promtool", "check", "rules", "prometheus/alerts.yaml")
 	run(t, "promtool", "test", "rules", "prometheus/alerts_test.yaml")
@@ -15,12 +25,72 @@ func TestAlertRules(t *testing.T) {
 	for _, alert := range regexp.MustCompile(`Holdfast\w+`).FindAllString(rules, -1) {
 		find(t, "prometheus/alerts_test.yaml", `alertname="(`+alert+`)"}', value`)
 	}
-	metrics := startImage(t).await(t, 7435, "/metrics")
-	for _, series := range regexp.MustCompile(`holdfast_\w+(\{\w+=".*?\})?`).FindAllString(rules, -1) {
-		if strings.HasPrefix(series, "holdfast_identity_") { // this server has no policy; the manual's table is generated
-			find(t, "../docs/reference/metrics.md", "`("+series+"){")
-		} else if !strings.Contains(metrics, "\n"+series+" ") && !strings.Contains(metrics, "\n"+series+"{") {
-			t.Errorf("the server does not export %s", series)
+
+	h, dir := startImage(t)
+	token := fillQuota(t, h, dir)
+	has := startPrometheus(t, h, dir, token)
+	for _, job := range []string{"holdfast", "helm"} {
+		testwait.Until(t, "the quota alert of the job "+job, func() bool {
+			return has(fmt.Sprintf(`ALERTS{alertname="HoldfastQuotaAlmostReached",identity="billing",job=%q}`, job))
+		})
+		for _, series := range regexp.MustCompile(`holdfast_\w+(\{.*?\})?`).FindAllString(rules, -1) {
+			// Any scrape counts, because the latest may have timed out on a busy machine.
+			if !has(fmt.Sprintf(`last_over_time(%s[1h]) and on (job) up{job=%q}`, series, job)) {
+				t.Errorf("the scrape of the job %s lacks %s", job, series)
+			}
 		}
+	}
+
+	// The same scrape without the token names nobody.
+	page := run(t, "curl", "-fsS", "--noproxy", "*", "--cacert", dir+"/client/ca.pem", "--cert", dir+"/client/cert.pem", "--key", dir+"/client/key.pem",
+		fmt.Sprintf("https://%s:7433/metrics", h))
+	if !strings.Contains(page, "\nholdfast_is_leader ") || strings.Contains(page, "billing") {
+		t.Errorf("a scrape without a token got:\n%s", page)
+	}
+}
+
+// fillQuota applies the manual's policy for Prometheus, with an identity that uses 80% of a
+// quota. It returns the token of Prometheus.
+func fillQuota(t *testing.T, h host, dir string) (token string) {
+	token, billing := rand.Text(), rand.Text()
+	policy := strings.NewReplacer(
+		"TOKEN", token,
+		"roles:\n", "roles:\n  admin: [{allow: [operate], locks: ['*']}]\n  billing: [{allow: [lock], locks: [billing]}]\n",
+		"identities:\n", fmt.Sprintf("identities:\n  ops: {roles: [admin], tokens: [%s]}\n  billing: {roles: [billing], tokens: [%s], quotas: {locks: 10}}\n", rand.Text(), billing),
+	).Replace(find(t, "../docs/operate/monitoring.md", "(?s)```yaml\n(roles:.*?)```"))
+	retry(t, append([]string{"auth", "apply", write(t, dir+"/policy.yaml", policy)}, h.flags(dir+"/operator")...)...)
+	as := append(h.flags(dir+"/client"), "--auth-token-file", write(t, dir+"/billing.token", billing))
+	for i := range 8 {
+		retry(t, append([]string{"lock", "acquire", fmt.Sprint("billing/", i), "--for", "1h", "--handle", fmt.Sprint(dir, "/handle", i)}, as...)...)
+	}
+	return token
+}
+
+// startPrometheus runs the shipped configuration with h as its target. It adds the job "helm",
+// which scrapes as the chart's annotations ask. has reports whether a query has a result.
+func startPrometheus(t *testing.T, h host, dir, token string) (has func(query string) bool) {
+	config := find(t, "prometheus/prometheus.yaml", `(?s)(.*)`)
+	config = regexp.MustCompile(`"10\.0\.0\.1(:\d+)".*\]`).ReplaceAllString(config, `"`+string(h)+`$1"]`)
+	config = strings.ReplaceAll(config, "_interval: 15s", "_interval: 1s")
+	config += fmt.Sprintf("  - {job_name: helm, static_configs: [{targets: ['%s:%s']}]}\n", h, find(t, "helm/holdfast/values.yaml", `prometheus.io/port: "(\d+)"`))
+	if strings.Contains(config, "10.0.0.") {
+		t.Fatalf("a target was not replaced:\n%s", config)
+	}
+	home := t.TempDir()
+	if err := os.Symlink(dir+"/client", filepath.Join(home, "holdfast")); err != nil {
+		t.Fatal(err)
+	}
+	write(t, home+"/holdfast/token", token+"\n")
+	write(t, home+"/alerts.yaml", find(t, "prometheus/alerts.yaml", `(?s)(.*)`))
+	p := &proc.Program{LogWriter: t.Output(), Args: []string{
+		"prometheus", "--config.file", write(t, home+"/prometheus.yaml", config), "--storage.tsdb.path", home + "/data",
+		"--web.listen-address", string(h) + ":9090", "--log.level", "warn",
+	}}
+	if err := p.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Kill)
+	return func(query string) bool {
+		return strings.Contains(h.await(t, 9090, "/api/v1/query?query="+url.QueryEscape(query)), `"metric"`)
 	}
 }

@@ -4,23 +4,29 @@ package deploy
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// startImage runs the Dockerfile's default command as a single server with TLS.
-func startImage(t *testing.T) host {
+// startImage runs the Dockerfile's default command as a single server with TLS. It returns
+// the directory that cluster init wrote.
+func startImage(t *testing.T) (h host, dir string) {
 	var args []string
 	if err := json.Unmarshal([]byte(find(t, "Dockerfile", `(?m)^CMD (.*)`)), &args); err != nil {
 		t.Fatal(err)
 	}
-	h, dir := newHost(), t.TempDir()
-	run(t, "holdfast", "cluster", "init", "--dir", dir+"/c", "n1="+string(h))
-	h.start(t, args, "/etc/holdfast", dir+"/c/n1", "/data", t.TempDir())
+	h, dir = newHost(), t.TempDir()+"/c"
+	run(t, "holdfast", "cluster", "init", "--dir", dir, "n1="+string(h))
+	h.start(t, args, "/etc/holdfast", dir+"/n1", "/data", t.TempDir())
 	h.await(t, 7435, "/readyz")
-	retry(t, "run", "job", "--once-for", "today", "--conflict-exit-code", "0",
-		"--server", string(h), "--ca", dir+"/c/client/ca.pem", "--cert", dir+"/c/client/cert.pem", "--key", dir+"/c/client/key.pem", "--", "true")
-	return h
+	retry(t, slices.Concat([]string{"run", "job", "--once-for", "today", "--conflict-exit-code", "0"}, h.flags(dir+"/client"), []string{"--", "true"})...)
+	return h, dir
+}
+
+// flags connects a command to h with the certificate in dir.
+func (h host) flags(dir string) []string {
+	return []string{"--server", string(h), "--ca", dir + "/ca.pem", "--cert", dir + "/cert.pem", "--key", dir + "/key.pem"}
 }
 
 func TestDockerfile(t *testing.T) {
