@@ -68,9 +68,9 @@ func jobTable(ctx context.Context, out io.Writer, rows []jobRow) (err error) {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
 		own := clients[0]
-		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s |", row.name, own.median(), slices.Min(own.rates), slices.Max(own.rates), row.redisLock)
+		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s |", row.name, own.rate(), slices.Min(own.rates), slices.Max(own.rates), row.redisLock)
 		for _, other := range clients[1:] {
-			fmt.Fprintf(out, " %.0f | %.2f× |", other.median(), own.median()/other.median())
+			fmt.Fprintf(out, " %.0f | %.2f× |", other.rate(), own.rate()/other.rate())
 		}
 		fmt.Fprintln(out)
 	}

@@ -25,10 +25,8 @@ import (
 	"io"
 	"log"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"holdfast/bench/internal/systems"
@@ -58,12 +56,7 @@ func main() {
 	if !slices.Contains([]string{"locks", "jobs", "all", "scope"}, *table) {
 		log.Fatal("-table must be locks, jobs, all or scope")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Stdout)
-	stop()
-	if err != nil {
-		log.Fatal(err)
-	}
+	testbed.Main("clients", func(ctx context.Context) error { return run(ctx, os.Stdout) })
 }
 
 func run(ctx context.Context, out io.Writer) error {
@@ -102,8 +95,8 @@ func lockTables(ctx context.Context, out io.Writer, selected []comparison) error
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
-		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s | %.0f | %.2f× | %.0f | %.0f |\n", c.name, own.median(), slices.Min(own.rates), slices.Max(own.rates),
-			c.peerName, other.median(), own.median()/other.median(), own.microsPerPair(), other.microsPerPair())
+		fmt.Fprintf(out, "| %s | %.0f | %.0f–%.0f | %s | %.0f | %.2f× | %.0f | %.0f |\n", c.name, own.rate(), slices.Min(own.rates), slices.Max(own.rates),
+			c.peerName, other.rate(), own.rate()/other.rate(), own.microsPerPair(), other.microsPerPair())
 		if own.idleBytes > 0 {
 			fmt.Fprintf(&idleRows, "| %s | %.3f%% | %d MB | %s | %.3f%% | %d MB |\n", c.name, own.idleCPU, own.idleBytes/1e6, c.peerName, other.idleCPU, other.idleBytes/1e6)
 		}

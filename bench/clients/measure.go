@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
 	"holdfast/bench/internal/load"
+	"holdfast/bench/internal/report"
 	"holdfast/bench/internal/testbed"
 )
 
@@ -25,7 +25,7 @@ type client struct {
 	idleBytes int64   // resident
 }
 
-func (c *client) median() float64 { return slices.Sorted(slices.Values(c.rates))[len(c.rates)/2] }
+func (c *client) rate() float64 { return report.Median(c.rates) }
 
 func (c *client) microsPerPair() float64 {
 	return float64(c.serverCPU.Microseconds()) / float64(c.pairs)

@@ -55,7 +55,7 @@ func mysqlTable(ctx context.Context, out io.Writer, python string) error {
 			if committed != w.reported {
 				return fmt.Errorf("%s: the worker reported %d jobs, but committed %d", w.mode, w.reported, committed)
 			}
-			fmt.Fprintf(out, "| %s | %.0f | %.2f× |\n", name, w.median(), clients[0].median()/w.median())
+			fmt.Fprintf(out, "| %s | %.0f | %.2f× |\n", name, w.rate(), clients[0].rate()/w.rate())
 		}
 		return nil
 	})

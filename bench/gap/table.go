@@ -7,6 +7,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"holdfast/bench/internal/report"
 )
 
 // WriteTable prints results side by side.
@@ -47,8 +49,8 @@ func row(w io.Writer, name string, list []Outage) {
 	leader := column(list, func(o Outage) time.Duration { return o.Leader })
 	all := column(list, func(o Outage) time.Duration { return o.All })
 	fmt.Fprintf(w, "%-*s\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t\n", nameWidth, name, len(list),
-		millis(gap[0]), millis(median(gap)), millis(gap[len(gap)-1]),
-		millis(median(leader)), millis(leader[len(leader)-1]), millis(median(all)), millis(all[len(all)-1]))
+		millis(gap[0]), millis(report.Median(gap)), millis(gap[len(gap)-1]),
+		millis(report.Median(leader)), millis(leader[len(leader)-1]), millis(report.Median(all)), millis(all[len(all)-1]))
 }
 
 // column is one figure of all outages, in rising order.
@@ -59,12 +61,6 @@ func column(list []Outage, of func(Outage) time.Duration) []time.Duration {
 	}
 	slices.Sort(c)
 	return c
-}
-
-// median is the middle of a sorted list, or the mean of the two in the middle.
-func median(sorted []time.Duration) time.Duration {
-	n := len(sorted)
-	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
 func millis(d time.Duration) string { return d.Round(time.Millisecond).String() }

@@ -7,12 +7,11 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"runtime"
 	"strings"
-	"syscall"
 	"time"
 
+	"holdfast/bench/internal/testbed"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
 	"holdfast/gate/sqlgate/pgxgate"
@@ -52,12 +51,7 @@ var held = fence.Token{Domain: fence.Domain{1}, Incarnation: 1, Lock: lock, Mode
 var quiet = slog.New(slog.DiscardHandler)
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
-		fmt.Fprintln(os.Stderr, "gates:", err)
-		os.Exit(1)
-	}
+	testbed.Main("gates", func(ctx context.Context) error { return run(ctx, os.Args[1:], os.Stdout, os.Stderr) })
 }
 
 // run is the program: it measures, and prints the table.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"holdfast/bench/internal/report"
 )
 
 // A pair is one resource and two ways to write to it.
@@ -81,10 +83,11 @@ func table(out io.Writer, results []result) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(w, "%-*s\tplain p50\tp99\tper second\tguarded p50\tp99\tper second\tratio\t\n", nameWidth, "write to")
 	for _, r := range results {
+		plain, guarded := report.Median(r.plain), report.Median(r.guarded)
 		fmt.Fprintf(w, "%-*s\t%v\t%v\t%.0f\t%v\t%v\t%.0f\t%.2f\t\n", nameWidth, r.name,
-			short(r.plain.at(0.5)), short(r.plain.at(0.99)), r.plain.perSecond(),
-			short(r.guarded.at(0.5)), short(r.guarded.at(0.99)), r.guarded.perSecond(),
-			float64(r.guarded.at(0.5))/float64(r.plain.at(0.5)))
+			short(plain), short(r.plain.at(0.99)), r.plain.perSecond(),
+			short(guarded), short(r.guarded.at(0.99)), r.guarded.perSecond(),
+			float64(guarded)/float64(plain))
 	}
 	return w.Flush()
 }

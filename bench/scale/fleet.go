@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -32,21 +31,6 @@ func newFleet(s settings, dir string) (*testbed.Cluster, error) {
 func (t *trial) await(ctx context.Context, began time.Time, what string, ok func() bool) (time.Duration, error) {
 	err := t.fleet.Await(ctx, what, func(context.Context) bool { return ok() })
 	return time.Since(began), err
-}
-
-// memory is what the kernel says of a process: resident now, and at most so
-// far, in bytes.
-func memory(n *node) (now, most float64, err error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Process().PID()))
-	if err != nil {
-		return 0, 0, err
-	}
-	read := func(key string) float64 {
-		_, rest, _ := strings.Cut(string(text), key)
-		kb, _ := strconv.ParseFloat(strings.Fields(rest + " 0")[0], 64)
-		return kb * 1024
-	}
-	return read("VmRSS:"), read("VmHWM:"), nil
 }
 
 // snapshotBytes is the size of the newest snapshot in a node's directory.

@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/bench/internal/testbed"
 	"holdfast/driver"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
@@ -84,10 +85,7 @@ func (l *line) reach(ctx context.Context) error {
 			return fmt.Errorf("connecting: %w", err)
 		}
 		if try%len(l.hosts) == len(l.hosts)-1 {
-			select {
-			case <-time.After(20 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			_ = testbed.Wait(ctx, 20*time.Millisecond) // the next attempt notices the end of ctx
 		}
 	}
 }

@@ -102,11 +102,7 @@ func (t *trial) measurePairs(result *report.Round) step {
 // rest leaves the nodes with keepalives and the probe for two measuring periods, in which
 // they finish the snapshots that the load began.
 func (t *trial) rest(ctx context.Context) error {
-	select {
-	case <-time.After(2 * t.duration):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+	return testbed.Wait(ctx, 2*t.duration)
 }
 
 // measureMemory divides all resident memory of the largest node, including that

@@ -199,12 +199,12 @@ func (t *trial) weigh(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		rss, most, err := memory(n)
+		rss, most, err := testbed.ReadMemory(n.Process().PID())
 		if err != nil {
 			return err
 		}
 		t.tell(n.Name+", "+st.Role, "%s resident (peak %s), Go heap %s in use; %d sessions, %d locks",
-			megabytes(rss), megabytes(most), megabytes(m["go_memstats_heap_inuse_bytes"]), st.Sessions, st.Locks)
+			megabytes(float64(rss)), megabytes(float64(most)), megabytes(m["go_memstats_heap_inuse_bytes"]), st.Sessions, st.Locks)
 	}
 	began := time.Now()
 	if err := t.eachLine(func(l *line) error { return l.persist(ctx, func() error { return l.keepAlive(ctx) }) }); err != nil {
@@ -305,12 +305,12 @@ func (t *trial) snapshot(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		rss, most, err := memory(n)
+		rss, most, err := testbed.ReadMemory(n.Process().PID())
 		if err != nil {
 			return err
 		}
 		t.tell("  "+n.Name, "snapshot of %s; mean time to encode %s, to write %s; loop iterations over 0.2 s: %.0f; %s resident (peak %s)",
-			megabytes(float64(snapshotBytes(n))), mean(m, "encode"), mean(m, "write"), longTurns(m), megabytes(rss), megabytes(most))
+			megabytes(float64(snapshotBytes(n))), mean(m, "encode"), mean(m, "write"), longTurns(m), megabytes(float64(rss)), megabytes(float64(most)))
 	}
 	if err := c.persist(ctx, func() error { return c.endAll(ctx) }); err != nil {
 		return err

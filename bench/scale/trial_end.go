@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"time"
+
+	"holdfast/bench/internal/testbed"
 )
 
 // reconnect lets every line look for the leader, speak for its sessions again,
@@ -134,10 +136,8 @@ func (t *trial) restartAll(ctx context.Context) error {
 // suspected, and looks once more.
 func (t *trial) settle(ctx context.Context) error {
 	t.doing("waiting TTL/8, after which the leader suspects silent sessions")
-	select {
-	case <-time.After(t.ttl/8 + time.Second):
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := testbed.Wait(ctx, t.ttl/8+time.Second); err != nil {
+		return err
 	}
 	if err := t.beatsMissed(); err != nil {
 		return err

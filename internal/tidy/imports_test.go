@@ -77,10 +77,9 @@ var allowedImports = map[string][]string{
 	"sim":                  with(stateMachines, "server/backup", "internal/node", "internal/client/watchdog", "fence", "gate/memgate"),
 	"lab":                  with(product, "internal/harness"),
 	"examples":             public,
-	"bench":                with(product, "internal/harness"),
+	"bench":                with(product, "internal/harness", "internal/testkit/pgtest"),
 	"bench/clients":        with(product, "bench/internal", "internal/harness", "internal/testkit/mariatest", "internal/testkit/pgtest"),
-	"bench/gates":          with(product, "internal/harness", "internal/testkit"),
-	"bench/relay":          {"internal/harness", "internal/testkit/pgtest"},
+	"bench/gates":          with(product, "bench/internal", "internal/harness", "internal/testkit"),
 	"chaos":                with(product, "bench/internal", "internal/harness", "internal/testkit/pgtest"),
 
 	// Test support and checks of the repository.

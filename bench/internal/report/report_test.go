@@ -74,3 +74,19 @@ func TestPlotIsToScale(t *testing.T) {
 		t.Errorf("got %+v, %v", svg, err)
 	}
 }
+
+func TestMedian(t *testing.T) {
+	for want, values := range map[float64][]float64{7: {7}, 2: {9, 1, 2}, 3: {100, 2, 1, 4}} {
+		first := values[0]
+		if got := Median(values); got != want || values[0] != first {
+			t.Errorf("got %v and left %v, want %v and the same order", got, values, want)
+		}
+	}
+}
+
+func TestPeakMemoryIsTheHighestOfAllRounds(t *testing.T) {
+	rs := Results{{Series: []Series{{Rounds: []Round{{PeakBytes: 1e6}, {PeakBytes: 43e6}, {PeakBytes: 2e6}}}}}}
+	if got := rs.Text(); !strings.Contains(got, "peak memory 43 MB") {
+		t.Errorf("got\n%s", got)
+	}
+}

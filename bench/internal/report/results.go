@@ -31,6 +31,7 @@ type Round struct {
 	Value                float64       // in the row's unit
 	P50, P99             time.Duration `json:",omitempty"`
 	ClientCPU, ServerCPU time.Duration `json:",omitempty"` // per pair
+	PeakBytes            int64         `json:",omitempty"` // resident memory of a measured command
 	Note                 string        `json:",omitempty"`
 	Error                string        `json:",omitempty"`
 }
@@ -60,8 +61,8 @@ type Row struct {
 // Results is a list of rows in table order.
 type Results []Row
 
-// Median returns the median of each figure, with the note of the last round. If a
-// round failed, it returns that round.
+// Median returns the median of each figure, with the highest peak memory and the note of
+// the last round. If a round failed, it returns that round.
 func (s Series) Median() Round {
 	if len(s.Rounds) == 0 {
 		return Round{Error: "not measured"}
@@ -72,22 +73,29 @@ func (s Series) Median() Round {
 		}
 	}
 	return Round{
-		Value:     median(s.Rounds, func(r Round) float64 { return r.Value }),
-		P50:       median(s.Rounds, func(r Round) time.Duration { return r.P50 }),
-		P99:       median(s.Rounds, func(r Round) time.Duration { return r.P99 }),
-		ClientCPU: median(s.Rounds, func(r Round) time.Duration { return r.ClientCPU }),
-		ServerCPU: median(s.Rounds, func(r Round) time.Duration { return r.ServerCPU }),
+		Value:     Median(column(s.Rounds, func(r Round) float64 { return r.Value })),
+		P50:       Median(column(s.Rounds, func(r Round) time.Duration { return r.P50 })),
+		P99:       Median(column(s.Rounds, func(r Round) time.Duration { return r.P99 })),
+		ClientCPU: Median(column(s.Rounds, func(r Round) time.Duration { return r.ClientCPU })),
+		ServerCPU: Median(column(s.Rounds, func(r Round) time.Duration { return r.ServerCPU })),
+		PeakBytes: slices.Max(column(s.Rounds, func(r Round) int64 { return r.PeakBytes })),
 		Note:      s.Rounds[len(s.Rounds)-1].Note,
 	}
 }
 
-func median[T float64 | time.Duration](rounds []Round, field func(Round) T) T {
-	var all []T
+// column returns one figure of each round.
+func column[T any](rounds []Round, field func(Round) T) (all []T) {
 	for _, r := range rounds {
 		all = append(all, field(r))
 	}
-	slices.Sort(all)
-	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
+	return all
+}
+
+// Median returns the middle value, or the mean of the two in the middle. There must be
+// at least one value.
+func Median[T float64 | time.Duration](values []T) T {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // series returns the series of a system, which is empty if there is none.

@@ -40,6 +40,13 @@ func both(a, b, unit time.Duration) string {
 func (r Round) latency() string { return both(r.P50, r.P99, time.Millisecond) }
 func (r Round) cpu() string     { return both(r.ClientCPU, r.ServerCPU, time.Microsecond) }
 
+func (r Round) peak() string {
+	if r.PeakBytes == 0 {
+		return ""
+	}
+	return fmt.Sprintf("peak memory %d MB", r.PeakBytes/1e6)
+}
+
 func (r Round) value() string {
 	if r.Error != "" {
 		return "failed"
@@ -104,7 +111,7 @@ func (rs Results) Text() string {
 				rounds = append(rounds, round.value())
 			}
 			m := s.Median()
-			note, _, _ := strings.Cut(cmp.Or(m.Error, m.Note), "\n")
+			note, _, _ := strings.Cut(cmp.Or(m.Error, m.Note, m.peak()), "\n")
 			fmt.Fprintf(w, "\n  %s\t%s\t%s\t%s\t%s\t%s\t%s", label(s.System), m.value(), strings.Join(rounds, " "),
 				r.comparison(s.System), m.latency(), m.cpu(), note)
 		}

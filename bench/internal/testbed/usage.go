@@ -34,3 +34,17 @@ func ReadUsage(pids ...int) (u Usage, err error) {
 	}
 	return u, nil
 }
+
+// ReadMemory returns the resident bytes of a process, now and at their peak.
+func ReadMemory(pid int) (now, peak int64, err error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, 0, fmt.Errorf("reading memory use: %w", err)
+	}
+	// The two lines are adjacent, and missing once the process has exited.
+	_, lines, _ := strings.Cut(string(status), "VmHWM:")
+	if _, err := fmt.Sscanf(lines, "%d kB\nVmRSS: %d kB", &peak, &now); err != nil {
+		return 0, 0, fmt.Errorf("reading memory use of process %d: %w", pid, err)
+	}
+	return now * 1024, peak * 1024, nil
+}
