@@ -232,8 +232,12 @@ bench-scale: build $(BASELINE:%=bin/baseline-%) ## measure memory, snapshots and
 bin/baseline-%:
 	src=$$(mktemp -d) && trap 'rm -rf "$$src"' EXIT && git archive $* | tar -x -C "$$src" && $(GO) build -C "$$src" -o '$(CURDIR)/$@' ./cmd/holdfast
 
-bench-overload: build ## measure holders under read floods, and expiry with 10,000 connections and a paused leader
-	$(GO) run ./bench/overload -holdfast $(BIN)
+# These groups save no results, because they are not rows of the table that make bench writes.
+BENCH_GROUP = bin/bench -holdfast $(BIN) -out '' -workloads
+
+.PHONY: bench-alerts bench-runner
+bench-overload: bench-runner ## measure holders under read floods, and expiry with 10,000 connections and a paused leader
+	$(BENCH_GROUP) overload
 
 .PHONY: bench-fleet
 bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, beside etcd (10 minutes; FLEETFLAGS=-help)
@@ -243,16 +247,20 @@ bench-fleet: bench-programs ## measure changes of leader with 3,300 clients, bes
 	$(GO) build -o bin/fleet-worker ./bench/fleet/goworker
 	$(GO) run ./bench/fleet $(FLEETFLAGS)
 
-bench-output: build ## measure run --output of 1 GB against a synced redirect
-	$(GO) run ./bench/output -holdfast $(BIN)
+bench-output: bench-runner ## measure run --output of 1 GB against a synced redirect
+	$(BENCH_GROUP) output
 
-bench-shards: build ## measure how fast shards move after a join or a crash, and a restart of 100 workers
-	$(GO) run ./bench/shards -holdfast $(BIN)
+bench-shards: bench-runner ## measure how fast shards move after a join or a crash, and a restart of 100 workers
+	$(BENCH_GROUP) shards
+
+bench-alerts: bench-runner ## measure scrapes beside 500,000 once-for locks, and check job alerts through changes of leader
+	@internal/tools/require 'make bench-alerts' prometheus=prometheus
+	$(BENCH_GROUP) alerts
 
 .PHONY: bench-relay test-fence
-bench-relay: build ## measure psql with and without run --fence (6 minutes; RELAYFLAGS=-help)
+bench-relay: bench-runner ## measure psql with and without run --fence (6 minutes; RELAYFLAGS=-help)
 	@internal/tools/require 'make bench-relay' initdb=postgresql
-	$(GO) run ./bench/relay -holdfast $(BIN) $(RELAYFLAGS)
+	$(BENCH_GROUP) relay $(RELAYFLAGS)
 
 test-fence: deps ## test run --fence with eight programs on Debian's PostgreSQL and on 18, and in over 1,000 takeovers
 	GOBIN='$(CURDIR)/bin' $(GO) install -tags postgres github.com/golang-migrate/migrate/v4/cmd/migrate@v4.19.1
@@ -283,8 +291,10 @@ bench-spring: ## compare the Spring starter's CPU time with that of ShedLock's J
 bench-gap: bench-programs ## measure failover time only: kill the leaders of Holdfast and etcd 20 times each
 	bin/bench -workloads kill -rounds 20
 
-bench-programs: build
+bench-runner: build
 	$(GO) build -o bin/bench ./bench
+
+bench-programs: bench-runner
 	$(GO) build -C internal/tools -o ../../bin/etcd go.etcd.io/etcd/server/v3
 
 chaos: build ## inject faults into 3- and 5-node clusters for CHAOSTIME (3m); some faults need root

@@ -24,16 +24,11 @@ const (
 
 // accessWorkloads compare Holdfast with itself, on one cluster.
 func accessWorkloads(ours system) []workload {
-	other := func(name string) []system {
-		s := ours
-		s.name = name
-		return []system{ours, s}
-	}
 	return []workload{
 		{name: "policy", title: "1,000 access rules, 512 workers", unit: report.PairsPerSecond, target: report.Target{Peer: "no-policy", Min: 0.9},
-			systems: other("no-policy"), measure: policyCost},
+			systems: []system{ours, ours.named("no-policy")}, measure: policyCost},
 		{name: "flood", title: "128 workers during a flood", unit: report.PairsPerSecond, target: report.Target{Peer: "no-flood"},
-			systems: other("no-flood"), measure: withPolicy(besideFlood)},
+			systems: []system{ours, ours.named("no-flood")}, measure: withPolicy(besideFlood)},
 	}
 }
 

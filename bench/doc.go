@@ -6,6 +6,9 @@
 //	make bench BENCHFLAGS='-workloads pairs-512,kill -rounds 9'
 //	bin/bench -workloads pairs-512 -systems holdfast -profile /tmp/profiles
 //
+// The groups output, relay, shards, overload and alerts measure features of Holdfast
+// alone. They run only when -workloads names them or one of their workloads.
+//
 // Results are merged into the directory given by -out, so one workload can be
 // rerun alone. A failed round makes the exit code 1; a missed target does not.
 //

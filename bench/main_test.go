@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -16,10 +17,55 @@ func TestArguments(t *testing.T) {
 		"-systems consul":                `unknown system "consul"`,
 		"-workloads kill -systems redis": "none of the selected",
 		"-rounds 0":                      "must be positive",
+		"-workloads relay -job dump":     `unknown job "dump"`,
+		"-nodes 0":                       "must be positive",
+		"-bytes -1":                      "must not be negative",
 		"-duration -1s":                  "must be positive",
 	} {
 		if err := run(t.Context(), strings.Fields(args), io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", args, err, want)
+		}
+	}
+}
+
+func planOf(t *testing.T, args string) (settings, []workload) {
+	t.Helper()
+	s, err := parseFlags(strings.Fields(args), io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan, err := s.plan()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s, plan
+}
+
+func TestDefaultPlanOmitsGroups(t *testing.T) {
+	_, plan := planOf(t, "")
+	for _, w := range plan {
+		if w.group != "" {
+			t.Errorf("%s runs without being named", w.name)
+		}
+	}
+}
+
+func TestGroupsAndTheirRounds(t *testing.T) {
+	for args, want := range map[string]string{
+		"-workloads relay":                          "relay-inserts:5 relay-copy:5",
+		"-workloads relay -job copy -rounds 3":      "relay-copy:3",
+		"-workloads shards":                         "shards-join:5 shards-kill:5 shards-restart:1",
+		"-workloads overload -rounds 2":             "few-readers:1 many-readers:1 unread-watches:1 paused-leader:1",
+		"-workloads alerts,output,shards-kill,kill": "kill:3 shards-kill:5 output:5 alerts:1",
+	} {
+		s, plan := planOf(t, args)
+		r := &runner{settings: s}
+		var got []string
+		for _, w := range plan {
+			got = append(got, fmt.Sprint(w.name, ":", r.roundsOf(w)))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %v, want %s", args, got, want)
 		}
 	}
 }

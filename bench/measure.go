@@ -81,8 +81,8 @@ func handOff(waiters int) measureFunc {
 	}
 }
 
-// medianLatency makes p50, in milliseconds, the value of a round.
-func medianLatency(measure measureFunc) measureFunc {
+// p50Latency makes p50, in milliseconds, the value of a round.
+func p50Latency(measure measureFunc) measureFunc {
 	return func(ctx context.Context, t *trial) (report.Round, error) {
 		round, err := measure(ctx, t)
 		round.Value = round.P50.Seconds() * 1000

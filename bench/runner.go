@@ -32,6 +32,7 @@ type clusterKey struct {
 	server localcluster.Server
 	config testbed.Config
 	fresh  bool
+	owner  string // the only workload that may use the cluster, if any
 }
 
 func (r *runner) keyOf(w workload, s system) clusterKey {
@@ -39,14 +40,18 @@ func (r *runner) keyOf(w workload, s system) clusterKey {
 	if r.profileDir != "" {
 		w.cluster.PprofFlag = s.pprof
 	}
-	return clusterKey{s.server, w.cluster, w.fresh}
+	key := clusterKey{server: s.server, config: w.cluster, fresh: w.fresh}
+	if w.group != "" {
+		key.owner = w.name
+	}
+	return key
 }
 
 func (r *runner) roundsOf(w workload) int {
 	if w.fresh {
 		return 1
 	}
-	return r.rounds
+	return cmp.Or(w.rounds, r.rounds)
 }
 
 // run measures the workloads and saves the results after each.
@@ -94,6 +99,10 @@ func (r *runner) runWorkload(ctx context.Context, w workload) (report.Row, error
 			}
 			outcome := report.Number(round.Value) + " " + w.unit
 			if err != nil {
+				if w.group != "" && round.Note != "" {
+					// These workloads fail when a figure exceeds its limit, so keep the figures.
+					err = fmt.Errorf("%w (%s; %s)", err, outcome, round.Note)
+				}
 				round, outcome = report.Round{Error: err.Error()}, "FAILED: "+err.Error()
 				r.failed++
 			}
@@ -107,7 +116,7 @@ func (r *runner) runWorkload(ctx context.Context, w workload) (report.Row, error
 }
 
 func (r *runner) runRound(ctx context.Context, w workload, s system, n int) (round report.Round, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*testbed.Timeout+s.warmup+6*r.duration)
+	ctx, cancel := context.WithTimeout(ctx, 2*testbed.Timeout+s.warmup+6*r.duration+w.extraTime)
 	defer cancel()
 	key := r.keyOf(w, s)
 	t := &trial{settings: r.settings, system: s.name, cluster: r.clusters[key], dial: s.dial, prefix: fmt.Sprintf("bench-%03d-", r.done), warmup: r.duration / 8}
@@ -117,6 +126,12 @@ func (r *runner) runRound(ctx context.Context, w workload, s system, n int) (rou
 		}
 		r.clusters[key] = t.cluster
 		t.warmup += s.warmup
+		if w.prepare != nil {
+			if err := w.prepare(ctx, t); err != nil {
+				r.stop(key)
+				return round, fmt.Errorf("preparing the workload: %w", err)
+			}
+		}
 	}
 	t.profiler = &profiler{dir: r.profileDir, name: fmt.Sprintf("%s.%s.%d", w.name, s.name, n), cluster: t.cluster, servers: s.pprof != ""}
 	runtime.GC() // no system pays for the garbage of the previous one

@@ -16,10 +16,9 @@ const setSize = 100
 
 // setWorkload compares a lock set with the same acquires in sequence, on one cluster.
 func setWorkload(ours system) workload {
-	sequence := ours
-	sequence.name = "in-sequence"
+	sequence := ours.named("in-sequence")
 	return workload{name: "set-100", title: "A set of 100 free locks, acquire p50", unit: "ms", target: report.Target{Peer: sequence.name, Max: 0.1},
-		systems: []system{ours, sequence}, measure: medianLatency(freeSet)}
+		systems: []system{ours, sequence}, measure: p50Latency(freeSet)}
 }
 
 // freeSet times the acquisition of all the locks. Releases are not timed.

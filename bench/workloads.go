@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
@@ -20,6 +22,12 @@ type system struct {
 	warmup time.Duration // extra load before the first round on a new cluster
 }
 
+// named returns the system under another name, for a second way to use the same servers.
+func (s system) named(name string) system {
+	s.name = name
+	return s
+}
+
 // A measureFunc measures one round of one system.
 type measureFunc func(ctx context.Context, t *trial) (report.Round, error)
 
@@ -32,6 +40,20 @@ type workload struct {
 	fresh             bool           // run a single round, on a cluster of its own
 	measure           measureFunc
 	order             int // set by plan
+
+	// A workload with a group runs only when it or its group is named, and shares no cluster.
+	group     string
+	rounds    int                                 // replaces the -rounds flag, unless 0
+	extraTime time.Duration                       // added to the time limit of a round
+	prepare   func(context.Context, *trial) error // if set, called once for each new cluster
+}
+
+// selectedBy reports whether a value of the -workloads flag selects w.
+func (w workload) selectedBy(list string) bool {
+	if list == "" {
+		return w.group == ""
+	}
+	return selected(list, w.name) || selected(list, cmp.Or(w.group, w.name))
 }
 
 func (w workload) systemNames() (names []string) {
@@ -64,7 +86,7 @@ func workloads(s settings) []workload {
 	atLeast := func(ratio float64) report.Target { return report.Target{Peer: report.Etcd, Min: ratio} }
 	atMost := func(ratio float64) report.Target { return report.Target{Peer: report.Etcd, Max: ratio} }
 	const rate = report.PairsPerSecond
-	return append([]workload{
+	standard := []workload{
 		{name: "pairs-512", title: "512 workers", unit: rate, target: atLeast(12),
 			systems: replicated, measure: throughput(512, sharedClients)},
 		{name: "pairs-128", title: "128 workers", unit: rate, target: atLeast(8),
@@ -72,9 +94,9 @@ func workloads(s settings) []workload {
 		{name: "clients-512", title: "512 workers, a client each", unit: rate, target: atLeast(7),
 			systems: withLeader, measure: throughput(512, 512)},
 		{name: "latency", title: "One worker, acquire p50", unit: "ms", target: atMost(0.36),
-			systems: replicated, measure: medianLatency(throughput(1, 1))},
+			systems: replicated, measure: p50Latency(throughput(1, 1))},
 		{name: "handoff", title: "128 waiters, hand-off p50", unit: "ms", target: atMost(1.0 / 6),
-			systems: replicated, measure: medianLatency(handOff(128))},
+			systems: replicated, measure: p50Latency(handOff(128))},
 		{name: "open-loop", title: "Open loop, 1,000 pairs/s, 32 clients, server CPU per pair", unit: "µs", target: atMost(0.55),
 			systems: withLeader, measure: openLoop(1000, 32)},
 		{name: "one-node", title: "One node, 512 workers", unit: rate, target: report.Target{Peer: report.Redis, Min: 1},
@@ -101,5 +123,7 @@ func workloads(s settings) []workload {
 		{name: "etcd-api-memory", title: "Memory with " + report.Number(float64(s.keys)) + " etcd keys", unit: "MB", target: atMost(1),
 			systems: sameClient, fresh: true, measure: keyMemory},
 		setWorkload(holdfast),
-	}, accessWorkloads(holdfast)...)
+	}
+	return slices.Concat(standard, accessWorkloads(holdfast), relayWorkloads(s, holdfast), shardWorkloads(s, holdfast),
+		overloadWorkloads(s, holdfast), []workload{outputWorkload(s, holdfast), alertsWorkload(s, holdfast)})
 }

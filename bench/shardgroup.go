@@ -15,8 +15,8 @@ import (
 	"holdfast/shard"
 )
 
-// A group runs workers in this process, each with its own client, and counts their shards.
-type group struct {
+// A shardGroup runs workers in this process, each with its own client, and counts their shards.
+type shardGroup struct {
 	endpoints string
 	count     int
 	ttl       time.Duration
@@ -27,12 +27,12 @@ type group struct {
 	total int
 }
 
-func newGroup(endpoints string, count int, ttl time.Duration) *group {
-	return &group{endpoints: endpoints, count: count, ttl: ttl, loads: map[int]int{}}
+func newShardGroup(endpoints string, count int, ttl time.Duration) *shardGroup {
+	return &shardGroup{endpoints: endpoints, count: count, ttl: ttl, loads: map[int]int{}}
 }
 
 // start runs more workers, until stop is called.
-func (g *group) start(ctx context.Context, workers int) (stop func()) {
+func (g *shardGroup) start(ctx context.Context, workers int) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	for range workers {
@@ -50,7 +50,7 @@ func (g *group) start(ctx context.Context, workers int) (stop func()) {
 	}
 }
 
-func (g *group) runWorker(ctx context.Context, id int) error {
+func (g *shardGroup) runWorker(ctx context.Context, id int) error {
 	client, err := cluster.Dial(ctx, g.endpoints, &cluster.Options{TTL: g.ttl})
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (g *group) runWorker(ctx context.Context, id int) error {
 	})
 }
 
-func (g *group) add(id, shards int) {
+func (g *shardGroup) add(id, shards int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.total += shards
@@ -77,7 +77,7 @@ func (g *group) add(id, shards int) {
 	}
 }
 
-func (g *group) running() int {
+func (g *shardGroup) running() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.total
@@ -85,7 +85,7 @@ func (g *group) running() int {
 
 // awaitBalance returns how long it takes until that many workers run all shards, in
 // near-equal parts.
-func (g *group) awaitBalance(ctx context.Context, workers int) (time.Duration, error) {
+func (g *shardGroup) awaitBalance(ctx context.Context, workers int) (time.Duration, error) {
 	began := time.Now()
 	err := testbed.Poll(ctx, func() bool {
 		g.mu.Lock()
