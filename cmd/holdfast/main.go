@@ -7,12 +7,14 @@ import (
 
 	"holdfast/cmd/internal/cli"
 	"holdfast/cmd/internal/cli/buildinfo"
+	"holdfast/cmd/internal/cli/gcpolicy"
 )
 
 // version is set by the release build: -ldflags "-X main.version=v1.2.3".
 var version string
 
 func main() {
+	gcpolicy.DelayFirstCollection()
 	buildinfo.Version = version
 	os.Exit(cli.Execute(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -15,10 +15,9 @@ import (
 	"holdfast/internal/platform"
 )
 
-// The helpers run during initialization, for two reasons. Parent-death signals are tied to
-// threads: the one that forks must live on, and the one that execs must be the one that was
-// forked. Both are the main thread, to which only an init function is pinned. And the
-// program's other packages take most of its start-up time, which every run would pay three times.
+// The guardian runs during initialization, for two reasons. Parent-death signals are tied to
+// threads, so the one that forks must live on. That is the main thread, to which only an init
+// function is pinned. And every run would pay again for initializing the program's other packages.
 func init() {
 	if len(os.Args) < 2 {
 		return
@@ -28,7 +27,7 @@ func init() {
 	}
 }
 
-// helperMain runs a helper process if args name one.
+// helperMain runs the guardian if args name it. A stub with valid arguments never gets here.
 func helperMain(args []string) (code int, ok bool) {
 	if args[0] != GuardCommand && args[0] != ChildCommand {
 		return 0, false
@@ -37,9 +36,6 @@ func helperMain(args []string) (code int, ok bool) {
 		fds := adoptFDs(args[1])
 		if grace, err := time.ParseDuration(args[2]); err == nil && args[0] == GuardCommand && len(fds) == 1+lifelineFDs {
 			return guardMain(fds, grace, args[3], args[4:]), true
-		}
-		if parent, err := strconv.Atoi(args[2]); err == nil && args[0] == ChildCommand && len(fds) == 1 {
-			return childMain(fds[0], parent, args[3], args[4:]), true
 		}
 	}
 	fmt.Fprintln(os.Stderr, "holdfast: this subcommand is started by 'holdfast run' only")
@@ -104,22 +100,6 @@ func dropStdio() {
 	_ = unix.Dup2(null, 0)
 	_ = unix.Dup2(null, 1)
 	unix.Close(null)
-}
-
-// childMain is the stub that execs the command when the guardian allows it.
-func childMain(fd, parent int, path string, argv []string) int {
-	if err := prepareStub(); err != nil || unix.Getppid() != parent {
-		return 1
-	}
-	var buf [1]byte
-	_, _ = unix.Write(fd, buf[:]) // ready
-	if n, err := readRetry(fd, buf[:]); n != 1 || err != nil {
-		return 1 // the guardian died or canceled the start
-	}
-	err := syscall.Exec(path, argv, os.Environ())
-	errno, _ := err.(syscall.Errno)
-	_, _ = unix.Write(fd, []byte{byte(errno)})
-	return codeNotExecutable
 }
 
 func readRetry(fd int, buf []byte) (int, error) {

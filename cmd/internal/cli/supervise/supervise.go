@@ -22,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/cmd/internal/cli/supervise/stub"
 	"holdfast/internal/platform/proctable"
 )
 
@@ -29,7 +30,7 @@ import (
 // the user's arguments follow them.
 const (
 	GuardCommand = "__guard" // FDS GRACE PATH ARGV…
-	ChildCommand = "__child" // FD PARENT PATH ARGV…
+	ChildCommand = stub.Command
 )
 
 // A Lease limits how long a command may run. *holdfast.Grant implements it.

@@ -3,8 +3,6 @@
 package supervise
 
 import (
-	"os"
-	"os/signal"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -26,13 +24,6 @@ const waitAll = 0
 // helperAttr starts a process in its own group. There is no parent-death signal; a
 // helper notices the death of its parent when their socket closes.
 func helperAttr(syscall.Signal) *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
-
-// prepareStub undoes tty.WithoutTTOU for the command: exec keeps a signal ignored, but
-// resets a caught one to its default action.
-func prepareStub() error {
-	signal.Notify(make(chan os.Signal, 1), unix.SIGTTOU)
-	return nil
-}
 
 func socketPair() ([2]int, error) {
 	syscall.ForkLock.RLock()
