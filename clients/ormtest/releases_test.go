@@ -4,7 +4,7 @@ package ormtest
 
 import (
 	"maps"
-	"os/exec"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,15 +23,14 @@ const placeholderLock = "placeholder-lock"
 // "guarded", by the name of its database.
 func releasedSchemas(t *testing.T) map[string]string {
 	scripts := map[string]string{}
-	for _, program := range must(filepath.Glob(root + "/bin/releases/*/holdfast"))(t) {
-		installer := exec.Command(program, "gate", "sql", "install", "--print", "--table", "guarded", "--lock", placeholderLock)
-		script := string(must(installer.Output())(t))
+	for _, file := range must(filepath.Glob(root + "/internal/compat/testdata/*/installer.sql"))(t) {
+		script := string(must(os.ReadFile(file))(t))
 		if !slices.Contains(slices.Collect(maps.Values(scripts)), script) {
-			scripts["release-"+filepath.Base(filepath.Dir(program))] = script
+			scripts["release-"+filepath.Base(filepath.Dir(file))] = script
 		}
 	}
 	if scripts[firstRelease] == "" || scripts[lastWithoutFence] == "" {
-		t.Fatal("bin/releases lacks the released installers: run make releases")
+		t.Fatal("internal/compat/testdata lacks the released installers")
 	}
 	return scripts
 }

@@ -9,6 +9,5 @@
 // The script record writes a new release's directory, by running these tests with
 // -record in a copy of its commit. The files never change afterwards.
 //
-// The tests in mixed_test.go and schema_test.go build each release from the git history
-// and run it beside this tree.
+// Other tests build each release from the git history and run it beside this tree.
 package compat

@@ -17,12 +17,13 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/testkit/testbin"
 	"holdfast/internal/testkit/testwait"
 )
 
-// upgradeToEtcdAPI replaces three members one by one, each with an etcd port.
-func upgradeToEtcdAPI(t *testing.T, released, current string) {
-	ctx := t.Context()
+// TestUpgradeToEtcdAPI replaces three members one by one, each with an etcd port.
+func TestUpgradeToEtcdAPI(t *testing.T) {
+	ctx, released, current := t.Context(), releases[0].binary(t), testbin.Holdfast(t)
 	c := startMembers(t, released, false)
 	members, servers := c.Nodes, c.Endpoints()
 	var clients []*clientv3.Client

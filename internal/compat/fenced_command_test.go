@@ -51,7 +51,7 @@ func TestSuccessorsFenceACommand(t *testing.T) {
 			})
 		}
 	}
-	eachRelease(t, func(t *testing.T, r release) { race(t, r.programs(t).gateWriter) })
+	eachProgram(t, func(t *testing.T, r release) { race(t, r.programs(t).gateWriter) })
 	t.Run("current", func(t *testing.T) {
 		race(t, must(testbin.Build(t.TempDir(), "./internal/compat/testdata/gatewriter"))(t))
 	})

@@ -17,7 +17,7 @@ var record = flag.String("record", "", "write the testdata of this release; only
 type release string
 
 // releases lists them from the oldest to the newest.
-var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL}
+var releases = []release{"0cb21a2", withKeys, withClients, withJobs, withMySQL, withSchedules}
 
 // withKeys is the first release with cluster versions 4 and 5, the etcd API, the access
 // policy and guards for groups of rows.
@@ -33,6 +33,9 @@ const withJobs release = "377cdad"
 // withMySQL is the first release with the MySQL gate, cluster version 8 and PostgreSQL's
 // fenced blocks without a guard.
 const withMySQL release = "2d2ddea"
+
+// withSchedules is the first release with cluster version 9, joins and pruning floors.
+const withSchedules release = "0409935"
 
 // eachRelease runs a subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) { releases[0].andLater(t, test) }

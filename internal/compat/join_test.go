@@ -142,7 +142,7 @@ func TestRacingTakeovers(t *testing.T) {
 		func(n uint64) { check(t, j.open().Arm(t.Context(), token(n))) },
 		func(n uint64) { must(j.db.Exec(`CALL holdfast.holdfast_arm($1)`, token(n).String()))(t) },
 	}
-	for _, r := range releases {
+	for _, r := range runnable() {
 		successors = append(successors, j.armBy(r))
 	}
 	for i := range *takeovers {
@@ -159,11 +159,11 @@ func TestRacingTakeovers(t *testing.T) {
 // A release's installer puts back its own version of every function that it knows.
 func TestEvictionSurvivesOlderInstallers(t *testing.T) {
 	const functions = `SELECT md5(string_agg(xmin::text, ' ' ORDER BY oid)) FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace`
-	eachRelease(t, func(t *testing.T, r release) {
+	eachProgram(t, func(t *testing.T, r release) {
 		j := newJobDatabase(t, r)
 		before := j.value(functions)
 		j.install(r)
-		if r == withMySQL && j.value(functions) != before {
+		if r.has(withMySQL) && j.value(functions) != before {
 			t.Error("the release replaced functions, which only their owner may do")
 		}
 		if j.writesLate(1, j.armBy(r)) {

@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,16 +29,15 @@ import (
 func TestBesideTheReleases(t *testing.T) {
 	current := testbin.Holdfast(t)
 	t.Run("rolling upgrade", func(t *testing.T) {
-		eachRelease(t, func(t *testing.T, r release) { rollingUpgrade(t, r.binary(t), current) })
+		eachProgram(t, func(t *testing.T, r release) { rollingUpgrade(t, r.binary(t), current) })
 	})
-	t.Run("upgrade to the etcd API", func(t *testing.T) { upgradeToEtcdAPI(t, releases[0].binary(t), current) })
 	t.Run("upgrade with keys and a policy", func(t *testing.T) {
-		withKeys.andLater(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
+		withKeys.programsFrom(t, func(t *testing.T, r release) { upgradeWithKeys(t, r.binary(t), current) })
 	})
 	for name, start := range engines {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
-			eachRelease(t, func(t *testing.T, r release) { shareEngine(t, url, r.binary(t), current) })
+			eachProgram(t, func(t *testing.T, r release) { shareEngine(t, url, r.binary(t), current) })
 		})
 	}
 }
@@ -95,44 +91,6 @@ func startMembers(t *testing.T, binary string, etcdAPI bool) *localcluster.Clust
 	}))(t)
 	t.Cleanup(c.Close)
 	return c
-}
-
-// binary returns the release's holdfast command.
-func (r release) binary(t *testing.T) string { return r.programs(t).holdfast }
-
-// releasePrograms has the paths of the programs that are built from a release.
-type releasePrograms struct{ holdfast, gateWriter string }
-
-// programs builds them unoptimized to save time. They are kept in bin/releases, because Go's
-// cache does not recognize source in a new temporary directory.
-func (r release) programs(t *testing.T) releasePrograms {
-	dir := must(filepath.Abs(filepath.Join(root, "bin", "releases", string(r))))(t)
-	writer := readFile(t, "testdata/gatewriter", "main.go")
-	p := releasePrograms{dir + "/holdfast", fmt.Sprintf("%s/gatewriter-%08x", dir, crc32.ChecksumIEEE([]byte(writer)))}
-	tree := ""
-	for binary, source := range map[string]string{p.holdfast: "./cmd/holdfast", p.gateWriter: "./gatewriter"} {
-		if _, err := os.Stat(binary); err == nil {
-			continue
-		}
-		if tree == "" {
-			tree = t.TempDir()
-			run(t, run(t, nil, "git", "-C", root, "archive", string(r)), "tar", "-x", "-C", tree)
-			check(t, os.CopyFS(tree+"/gatewriter", os.DirFS("testdata/gatewriter")))
-		}
-		partial := fmt.Sprint(binary, ".", os.Getpid())
-		run(t, nil, "go", "-C", tree, "build", "-buildvcs=false", "-gcflags=holdfast/...=-N -l -dwarf=false", "-ldflags=-w", "-o", partial, source)
-		check(t, os.Rename(partial, binary))
-	}
-	return p
-}
-
-// TestReleasesBuild lets a run compile the releases before it starts any test in real time.
-func TestReleasesBuild(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release) {
-		if out := string(run(t, nil, r.binary(t), "--help")); !strings.Contains(out, "serve") {
-			t.Errorf("the help lacks the serve command:\n%s", out)
-		}
-	})
 }
 
 // contend has four clients take one lock in a loop. progress waits for n more grants.

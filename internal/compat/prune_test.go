@@ -30,8 +30,8 @@ type gateDatabase struct {
 	current  string // this tree's command
 }
 
-func newGateDatabase(t *testing.T, kind string) *gateDatabase {
-	d := &gateDatabase{t: t, kind: kind, service: serve(t, t.TempDir()), current: testbin.Holdfast(t)}
+func newGateDatabase(t *testing.T, kind, serviceData string) *gateDatabase {
+	d := &gateDatabase{t: t, kind: kind, service: serve(t, serviceData), current: testbin.Holdfast(t)}
 	switch kind {
 	case "postgres":
 		d.dsn = pgtest.Shared(t).Database(t)
@@ -114,7 +114,7 @@ func wantFailure(t *testing.T, code int, text string, args ...string) {
 
 // The application's role keeps working with the rights that it had, and can still delete nothing.
 func TestPruneKeepsPostgresRights(t *testing.T) {
-	j, d := newJobDatabase(t, withMySQL), newGateDatabase(t, "postgres")
+	j, d := newJobDatabase(t, withMySQL), newGateDatabase(t, "postgres", t.TempDir())
 	d.url, d.db = j.ownerDSN, j.db
 	old := d.marked("order/1")
 	d.pruneOne("order/")
@@ -141,7 +141,7 @@ func TestPruneKeepsPostgresRights(t *testing.T) {
 func TestPruneBesideTheReleases(t *testing.T) { eachDatabaseKind(t, testPruneBesideTheReleases) }
 
 func testPruneBesideTheReleases(t *testing.T, kind string) {
-	d := newGateDatabase(t, kind)
+	d := newGateDatabase(t, kind, t.TempDir())
 	wantFailure(t, 64, "--prefix", d.pruneCommand(d.url)...)
 	wantFailure(t, 66, "gate sql install", d.pruneCommand(d.url, "--prefix", "account/")...)
 	var guard []string

@@ -126,7 +126,7 @@ func TestReleasesOnTheCurrentSchema(t *testing.T) {
 	current := testbin.Holdfast(t)
 	service := serve(t, t.TempDir())
 	locker := connect(t, service, "").Locker()
-	eachRelease(t, func(t *testing.T, r release) {
+	eachProgram(t, func(t *testing.T, r release) {
 		s, released := newShop(t, current, guardFlags), r.programs(t)
 		s.runPage(r)
 		for lock, write := range guardedWrites {
@@ -161,7 +161,7 @@ func TestReleasesOnTheCurrentSchema(t *testing.T) {
 
 func TestInstallUpgradesReleasedSchemas(t *testing.T) {
 	current := testbin.Holdfast(t)
-	eachRelease(t, func(t *testing.T, r release) {
+	eachProgram(t, func(t *testing.T, r release) {
 		s := newShop(t, r.binary(t), r.guards())
 		superseded := map[string]string{}
 		for lock := range r.guards() {
@@ -183,7 +183,7 @@ func TestInstallUpgradesReleasedSchemas(t *testing.T) {
 
 func TestFencingSurvivesAnOlderInstaller(t *testing.T) {
 	current := testbin.Holdfast(t)
-	eachRelease(t, func(t *testing.T, r release) {
+	eachProgram(t, func(t *testing.T, r release) {
 		s := newShop(t, current, guardFlags)
 		for lock := range guardedWrites {
 			s.arm(lock) // an older installer's functions refuse locks that they do not know

@@ -5,8 +5,8 @@ import { after, test } from "node:test";
 import { PostgresGate } from "holdfast-client";
 import pg from "pg";
 import { startPostgres } from "./support/postgres.mjs";
-import { run, start, temporaryDirectory, unusedAddress } from "./support/processes.mjs";
-import { examplesOf, repositoryDir } from "./support/project.mjs";
+import { start, temporaryDirectory, unusedAddress } from "./support/processes.mjs";
+import { examplesOf } from "./support/project.mjs";
 
 const postgres = await startPostgres();
 after(() => postgres.stop());
@@ -54,7 +54,7 @@ test("a connection that has left survives the successor", async (t) => {
 
 test("a failure closes the connection, also for its pool", async () => {
   const held = await armed("failing", 1);
-  await run(join(repositoryDir, "bin/releases/2d2ddea/holdfast"), ["gate", "sql", "install", "--dsn", postgres.url, "--schema", "old"]);
+  await postgres.installRelease("2d2ddea", "old");
   for (const [action, error] of [
     [(c) => gate.join(c, token("failing", 2)), { kind: "unarmed" }],
     [(c) => gate.join(c, "'"), { kind: "malformed" }],

@@ -66,8 +66,7 @@ for (const [release] of clientFiles.filter(([, files]) => files)) {
 }
 
 test("on a released schema, the gate keeps the released limits and warns once", async (t) => {
-  await postgres.pool.query("CREATE TABLE old (id int)");
-  await run(join(releases, "2db5e9a/holdfast"), ["gate", "sql", "install", "--dsn", postgres.url, "--schema", "old", "--table", "old", "--lock", "old"]);
+  await postgres.installRelease("2db5e9a", "old");
   const warned = t.mock.method(process, "emitWarning", () => {});
   const limits = "SELECT current_setting('idle_in_transaction_session_timeout') AS idle, current_setting('lock_timeout') AS lock";
   for (const gate of [new PostgresGate(postgres.pool, { schema: "old" }), new PostgresGate(postgres.pool, { schema: "old" })]) {

@@ -1,7 +1,7 @@
-import { chownSync, existsSync, readdirSync } from "node:fs";
+import { chownSync, existsSync, readFileSync, readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import pg from "pg";
-import { run, start, temporaryDirectory, unusedAddress } from "./processes.mjs";
+import { packageDir, run, start, temporaryDirectory, unusedAddress } from "./processes.mjs";
 import { binary } from "./server.mjs";
 
 function findProgram(name) {
@@ -38,6 +38,12 @@ export async function startPostgres() {
     tcpUrl: server.tcpUrl,
     pool,
     install: (...flags) => run(binary, ["gate", "sql", "install", "--dsn", url, ...flags]),
+    /** Installs a release's gate in a schema, and guards a new table with the lock of the same name. */
+    async installRelease(release, name) {
+      const script = readFileSync(join(packageDir, "../../internal/compat/testdata", release, "installer.sql"), "utf8");
+      await pool.query("CREATE TABLE guarded (id int)");
+      await pool.query(script.replaceAll('"holdfast"', `"${name}"`).replaceAll("placeholder-lock", name));
+    },
     async startReplica() {
       await run(findProgram("pg_basebackup"), ["--dbname", url, "--no-sync", "--checkpoint=fast", "--write-recovery-conf", "-D", "replica"], options);
       return serve("replica");
