@@ -6,11 +6,12 @@ RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cmd/internal/cli/
 VERSION ?= $(RELEASE)
 ADAPTORS := $(patsubst %/go.mod,%,$(wildcard adaptor/*/go.mod))
 MODULES := . internal/browsertest internal/tools $(ADAPTORS)
-# client-go has 716 packages. To save time they are not linted, and are compiled without optimization.
+# client-go has 716 packages. To save time, its adaptor is only type-checked and not linted.
 CLIENTGO := adaptor/clientgolock
 SHELL   := /bin/bash -o pipefail
 SIMWORLDS ?= 300
 PROGRESS_SEEDS ?= 39
+PLANTED_TESTS ?= ./sim/internal/bugs ./cmd/holdfast ./cmd/internal/cli/simcmd
 CHAOSTIME ?= 3m
 STEADYTIME ?= 90m
 ENGINES ?= $(patsubst engine/%/doc.go,%,$(wildcard engine/*/doc.go))
@@ -21,10 +22,17 @@ MODULE_VERSION ?= $(RELEASE)
 # Where require-node installs Node.js if the system's is too old.
 export PATH := $(CURDIR)/bin/node/bin:$(PATH)
 # Compiling takes most of a first run, so omit DWARF, and let the compiler collect garbage
-# only when it nears 2 GiB. make check runs vet's analyzers. All targets share these flags,
-# so that no package compiles twice. For a debugger, use plain go build.
-FAST_BUILD := -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -vet=off
+# only when it nears 2 GiB. make check runs vet's analyzers. With -trimpath, clones in other
+# folders share the build cache. For a debugger, use plain go build.
+FAST_BUILD := -trimpath -gcflags=all=-dwarf=false -ldflags=-w '-toolexec=env GOGC=off GOMEMLIMIT=2GiB' -vet=off
 export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env GOFLAGS 2>/dev/null)))
+# The drill and the tests also compile large libraries without inlining, and the largest without
+# any optimization. They share these flags, so that no package compiles twice.
+UNOPTIMIZED := $(foreach p,github.com go.etcd.io/etcd google.golang.org/grpc,'-gcflags=$p/...=-l -dwarf=false') \
+	$(foreach p,modernc.org k8s.io,'-gcflags=$p/...=-N -l -dwarf=false')
+ifneq ($(filter-out test-packages,$(filter drill lab patroni test test-% race check compat lint-go releases sim-planted conformance,$(MAKECMDGOALS))),)
+GOFLAGS := $(strip $(subst $(UNOPTIMIZED),,$(GOFLAGS)) $(UNOPTIMIZED))
+endif
 LINK = -ldflags '-w -X main.version=$(VERSION)'
 
 .PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
@@ -90,19 +98,24 @@ patroni: ## show Patroni failing PostgreSQL over on three Holdfast nodes (about 
 	@internal/tools/require 'make patroni' $(PATRONI_NEEDS)
 	@$(INTEGRATION) -count 1 -v -run '^TestPatroni$$' ./internal/compat/etcdclients | grep --line-buffered -v '^=== '
 
-deps: ## check for the programs that test-all needs; as root on Debian, install them
-	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
-	@internal/tools/require 'make test-all (packaging)' dpkg-deb=dpkg promtool=prometheus systemd-analyze=systemd
-	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client jnativescan=openjdk=25
+.PHONY: required-deps test-required
+deps: required-deps ## check for the programs that test-all needs; as root on Debian, install them
+	@internal/tools/require 'make test-all' dpkg-deb=dpkg $(PATRONI_NEEDS)
+	@internal/tools/require-conda traefik=traefik helm=kubernetes-helm docker-compose=docker-compose kube-apiserver=kubernetes-server kubectl=kubernetes-client
 	@$(REQUIRE_MYSQL) mongod=mongodb=8
-	@internal/tools/require 'make test-all (etcd clients)' $(PATRONI_NEEDS) etcdctl=etcd-client
+	clients/recipetest/install
+
+required-deps:
+	@internal/tools/require 'make test-all' flock=util-linux gcc=gcc git=git curl=curl jq=jq openssl=openssl 'chromium-headless-shell|chromium=chromium-headless-shell' node=nodejs npm=npm initdb=postgresql mariadbd=mariadb-server redis-server=redis-server java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java strace=strace nginx=nginx haproxy=haproxy pgbouncer=pgbouncer
+	@internal/tools/require 'make test-all' prometheus=prometheus promtool=prometheus systemd-analyze=systemd etcdctl=etcd-client
+	@internal/tools/require-conda jnativescan=openjdk=25
+	@$(REQUIRE_MYSQL)
 	@internal/tools/require-venv
 	$(NODE_CLIENT_DEPS)
 	internal/tools/web/install
 	internal/tools/web/install $(ETCD_CLIENTS)
 	internal/tools/web/install clients/node/test/runtimes
 	clients/ormtest/node/install
-	clients/recipetest/install
 	@internal/tools/require 'the Java client' $(JAVA_NEEDS)
 	clients/java/build
 
@@ -119,6 +132,10 @@ test-all: ## run make test and make test-integration
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
 	@bin/testrun $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
+
+test-required: test-runner ## run what every change must pass after make test: a subset of test-integration
+	@SIMWORLDS=30 PROGRESS_SEEDS=3 PLANTED_TESTS=./sim/internal/bugs bin/testrun required
+	@echo "make test-required: all passed"
 
 releases: ## build the earlier releases' servers into bin/releases, for the clients' tests
 	$(INTEGRATION) -count 1 -run '^TestReleasesBuild$$' ./internal/compat
@@ -149,7 +166,7 @@ test-portable: ## test the process supervision that macOS uses, on Linux
 test-simulator: build planted-overlay
 	$(BIN) sim --seeds $(SIMWORLDS)
 	$(GO) test -vet=off -timeout 0 ./server/internal/progresstest -run TestSeeds -from 2 -seeds $(PROGRESS_SEEDS)
-	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' ./sim/internal/bugs ./cmd/holdfast ./cmd/internal/cli/simcmd
+	$(GO) test -vet=off -timeout 60m $(PLANTED) -run 'Planted' $(PLANTED_TESTS)
 
 race: ## run test-all with the race detector in the tests of whole programs and adaptors too (much slower)
 	@$(MAKE) --no-print-directory test-all TESTRUN_FLAGS=-race

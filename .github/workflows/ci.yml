@@ -6,27 +6,28 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1"
+    - cron: "17 4 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   test:
+    name: ${{ matrix.stage || 'required' }}
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 180
     container:
       image: golang:1.26-bookworm
       # Tests trace processes and mount file systems, and need an init that reaps orphans.
       options: --init --privileged
     strategy:
-      fail-fast: false
       matrix:
-        stage: [drill, fast, check, core, server, go, python, node, java, spring, conformance, orms, gates, engines, cli, compat, release, other]
+        # A change runs the required tier, and each night runs everything.
+        stage: ["${{ github.event_name == 'schedule' && 'full' || '' }}"]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -47,6 +47,9 @@ func TestPytest(t *testing.T) {
 		return
 	}
 	pytest := proc.Program{Args: []string{testutil.Must(venv.Python())(t), "-m", "pytest", "-q", "-p", "no:cacheprovider"}, Env: env}
+	if os.Getenv("HOLDFAST_TEST_TIER") == "required" {
+		pytest.Args = append(pytest.Args, "-m", "not full")
+	}
 	testutil.Check(t, pytest.Start())
 	err = pytest.Process().Wait()
 	if err != nil || strings.Contains(pytest.Output(), " skipped") {

@@ -14,6 +14,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import pytest
+
 PACKAGE = Path(__file__).resolve().parents[1]
 REPOSITORY = PACKAGE.parents[1]
 PATIENCE = 120  # seconds; reached only by tests that fail
@@ -30,6 +32,11 @@ def until(condition):
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(0.01)
     return result
+
+
+def in_full_tier(*values):
+    """Return parameters that the required tier leaves out."""
+    return [pytest.param(value, marks=pytest.mark.full) for value in values]
 
 
 def cli(*args, check=True, release=None, **options):

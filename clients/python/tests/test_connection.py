@@ -120,6 +120,7 @@ def test_a_wait_with_a_limit_outlasts_an_outage(
                 waiting.result(PATIENCE).release()
 
 
+@pytest.mark.full
 def test_a_server_without_the_upgrade(connect, tmp_path, monkeypatch, name):
     binary = REPOSITORY / "bin/releases/0cb21a2/holdfast"  # make releases builds it
     monkeypatch.setenv("HOLDFAST_TEST_BINARY", str(binary))

@@ -12,7 +12,7 @@ import sqlalchemy
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 from sqlalchemy import orm, text
-from support import cli
+from support import cli, in_full_tier
 from test_fenced import NOTE, Invoice, read
 
 import holdfast
@@ -87,7 +87,9 @@ def test_another_schema(database, client, name):
 
 
 @pytest.mark.parametrize(
-    "installers", [[None], ["0cb21a2"], ["377cdad"], [None, "377cdad"]], ids=str
+    "installers",
+    [[None], *in_full_tier(["0cb21a2"], ["377cdad"], [None, "377cdad"])],
+    ids=str,
 )
 @pytest.mark.parametrize(
     "guard", [("--lock", "a"), ("--lock-template", "a/{id}", "--row-token", "fence")]

@@ -163,6 +163,7 @@ def test_the_connections_options_and_role_apply(plain, single, client, name):
     assert read(plain) == "x"
 
 
+@pytest.mark.full
 def test_an_older_schema_keeps_its_limits(database, client, name, caplog):
     def limits():
         gate = PostgresGate(lambda: psycopg.connect(database), schema="old", idle=600)

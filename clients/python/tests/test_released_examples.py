@@ -9,7 +9,7 @@ from pathlib import Path
 
 import page
 import pytest
-from support import PACKAGE, REPOSITORY, resource
+from support import PACKAGE, REPOSITORY, in_full_tier, resource
 from test_frameworks import manage, rows, serving_api
 
 # A stall of the machine must not end a transaction.
@@ -41,7 +41,9 @@ def blocks_of(text):
     return re.findall(r"```python\n(.*?)```", text, re.S)
 
 
-@pytest.mark.parametrize("release", ["2db5e9a", "377cdad", "2d2ddea"])
+@pytest.mark.parametrize(
+    "release", [*in_full_tier("2db5e9a", "377cdad", "2d2ddea"), "0409935"]
+)
 def test_scripts(pages, database):
     script = [b for b in blocks_of(pages) if "arm=[gate]" in b and b[0] != "#"]
     page.run(sys.executable, "-c", "\n".join([BEFORE, *script]))
@@ -49,7 +51,7 @@ def test_scripts(pages, database):
     assert rows(database, query) == [(70, True), (130, True)]
 
 
-@pytest.mark.parametrize("release", ["377cdad", "2d2ddea"])
+@pytest.mark.parametrize("release", [*in_full_tier("377cdad", "2d2ddea"), "0409935"])
 def test_django_and_fastapi(pages, release, monkeypatch):
     shutil.copytree("clients/python/tests/django_project", ".", dirs_exist_ok=True)
     if os.environ["PYTHONPATH"] == str(PACKAGE / "src"):  # they patch a private module
@@ -63,7 +65,7 @@ def test_django_and_fastapi(pages, release, monkeypatch):
             with path.open("a") as migration:
                 migration.write(textwrap.indent(block, "    "))
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    ran = {"377cdad": "Ran 8 tests", "2d2ddea": "Ran 9 tests"}[release]
+    ran = "Ran 8 tests" if release == "377cdad" else "Ran 9 tests"
     assert ran in manage("test", "--noinput", "shop.tests.InTransaction")
     with serving_api() as post:
         assert post("/accounts/7/deposit", 3) == [101, 102, 103]

@@ -3,10 +3,11 @@
 // that use the real clock follow, and only work of the lowest priority runs beside them.
 // No test is ever retried.
 //
-// Run it from the repository's root, through make test, test-virtual or test-integration.
+// Run it from the repository's root, through make test, test-virtual, test-required or test-integration.
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -15,21 +16,39 @@ import (
 func main() {
 	raceAll := flag.Bool("race", false, "in the integration tests, use the race detector for whole programs and adaptors too")
 	flag.Parse()
-	plan := map[string]func() ([]phase, error){
-		"fast":        fastPlan,
-		"virtual":     virtualPlan,
-		"integration": func() ([]phase, error) { return integrationPlan(*raceAll, flag.Args()[1:]) },
-	}[flag.Arg(0)]
-	if plan == nil || flag.NArg() > 1 && flag.Arg(0) != "integration" {
-		fmt.Fprintln(os.Stderr, "usage: testrun [-race] fast|virtual|integration [STAGE...]")
-		os.Exit(2)
-	}
-	phases, err := plan()
+	phases, err := choosePlan(flag.Args(), *raceAll)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
+		os.Exit(2)
+	}
+	var budgets []stage
+	if flag.Arg(0) == "required" {
+		budgets = stages
+	}
+	if !run(os.Stdout, phases, budgets) {
 		os.Exit(1)
 	}
-	if !run(os.Stdout, phases) {
-		os.Exit(1)
+}
+
+func choosePlan(args []string, raceAll bool) ([]phase, error) {
+	tiers, err := parseTiers(tiersText)
+	if err != nil {
+		return nil, err
 	}
+	switch {
+	case len(args) > 0 && args[0] == "integration":
+		return (&plan{tiers: tiers, selected: args[1:], raceAll: raceAll}).integration()
+	case len(args) != 1:
+	case args[0] == "fast":
+		return fastPlan(tiers)
+	case args[0] == "virtual":
+		return virtualPlan()
+	case args[0] == "required":
+		// The variable reaches the tests that have their own rows or test runner.
+		if err := os.Setenv("HOLDFAST_TEST_TIER", "required"); err != nil {
+			return nil, err
+		}
+		return (&plan{tiers: tiers, required: true}).integration()
+	}
+	return nil, errors.New("usage: testrun [-race] fast|virtual|required|integration [STAGE...]")
 }

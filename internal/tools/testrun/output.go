@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +20,7 @@ type event struct {
 type result struct {
 	text            string   // everything except the output of tests that passed
 	tests           []timing // top-level tests
+	passed          []string // including subtests
 	failed, skipped []string
 	unfinished      []string // tests that were running when their process exited
 	cached          bool
@@ -42,6 +45,9 @@ func parseOutput(output []byte) (res result) {
 			res.skipped = append(res.skipped, e.Test)
 		case e.Action == "pass" || e.Action == "fail":
 			passed[e.Test] = e.Action == "pass"
+			if passed[e.Test] {
+				res.passed = append(res.passed, e.Test)
+			}
 			// The time of a test leaves out its parallel subtests.
 			if longestSubtest[top] = max(longestSubtest[top], e.Elapsed); isSubtest {
 				continue
@@ -61,6 +67,16 @@ func parseOutput(output []byte) (res result) {
 	}
 	res.text = text.String()
 	return res
+}
+
+// checkRan returns an error unless a subtest has passed for each row.
+func (res result) checkRan(rows []string) error {
+	for _, row := range rows {
+		if !slices.ContainsFunc(res.passed, regexp.MustCompile(namePattern(row)).MatchString) {
+			return fmt.Errorf("tiers.txt: no subtest matches %s", row)
+		}
+	}
+	return nil
 }
 
 func unfinishedTests(events []event) (running []string) {

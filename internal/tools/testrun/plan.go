@@ -11,7 +11,9 @@ import (
 type group []string
 
 func (g group) index(importPath string) int {
-	return slices.IndexFunc(g, func(dir string) bool { return strings.HasPrefix(importPath+"/", module+"/"+dir+"/") })
+	return slices.IndexFunc(g, func(dir string) bool {
+		return dir == "." && importPath == module || strings.HasPrefix(importPath+"/", module+"/"+dir+"/")
+	})
 }
 
 func (g group) has(importPath string) bool { return g.index(importPath) >= 0 }
@@ -38,56 +40,13 @@ var (
 	startFirst = group{"cmd/holdfast", "internal/release", "clients", "internal/compat", "sim", "lab", "gate/sqlgate", "engine", "server"}
 )
 
-// Checks inside SQLite, which is translated from C, and inside Go's cryptographic primitives
-// are slow and cover none of our code.
-var raceFlags = []string{
-	"-race",
-	"-gcflags=modernc.org/...=-dwarf=false -d=checkptr=0",
-	"-gcflags=modernc.org/sqlite/lib=-dwarf=false -race=false",
-	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
-}
-
-// A build is one way to compile the tests of a module.
-type build struct {
-	dir   string
-	flags []string
-}
-
-// compile fills the build cache for the packages' tests, without linking or running them.
-func (b build) compile(packages []testPackage) command {
-	args := slices.Concat([]string{"go", "-C", b.dir, "list", "-export", "-test", "-deps", "-f", "{{/* no output */}}"}, b.flags)
-	for _, p := range packages {
-		args = append(args, p.path)
-	}
-	return command{b.label("compile " + b.dir), args}
-}
-
-func (b build) test(p testPackage, flags ...string) command {
-	// make check runs vet's analyzers.
-	args := slices.Concat([]string{"go", "-C", b.dir, "test", "-json", "-vet=off", "-timeout=60m"}, b.flags, flags)
-	if p.runsPrograms {
-		args = append(args, "-count=1")
-	}
-	return command{b.label(p.path), append(args, p.path)}
-}
-
-func (b build) label(name string) string {
-	if slices.Contains(b.flags, "-race") {
-		return name + " (race)"
-	}
-	return name
-}
-
-func makeTarget(name string) command {
-	return command{"make " + name, []string{"make", "--no-print-directory", name}}
-}
-
-// linkHoldfast puts the executable into the build cache, where package testbin finds it.
-var linkHoldfast = command{"link holdfast", []string{"go", "run", "-exec", "true", "./cmd/holdfast"}}
-
 // plan sorts work into phases.
 type plan struct {
-	selected             selection
+	tiers    tiers
+	selected selection
+	required bool // leave out what only the full tier has
+	raceAll  bool
+
 	compile, background  job
 	stallProof, realTime []job
 }
@@ -116,16 +75,21 @@ func slowestFirst(packages []testPackage) []testPackage {
 	return packages
 }
 
-// fastPlan runs the tests of go test ./...
-func fastPlan() ([]phase, error) {
+// fastPackages returns the packages and tests of make test.
+func fastPackages(t tiers) ([]testPackage, error) {
 	packages, err := listPackages(".", "")
+	return slices.DeleteFunc(packages, func(p testPackage) bool { return !t.fast.has(p.path) }), err
+}
+
+func fastPlan(t tiers) ([]phase, error) {
+	packages, err := fastPackages(t)
 	if err != nil {
 		return nil, err
 	}
 	b := build{dir: "."}
-	p := plan{compile: job{b.compile(packages), linkHoldfast}}
+	p := plan{compile: job{b.compile(packages)}}
 	for _, pkg := range slowestFirst(packages) {
-		p.add(pkg.path, b.test(pkg))
+		p.add(pkg.path, b.test(pkg, pkg.tests))
 	}
 	return p.phases(), nil
 }
@@ -140,52 +104,84 @@ func virtualPlan() ([]phase, error) {
 	b := build{".", []string{"-tags=integration"}}
 	p := plan{compile: job{b.compile(packages)}}
 	for _, pkg := range slowestFirst(packages) {
-		p.stallProof = append(p.stallProof, job{b.test(pkg, "-run="+anyOf(pkg.virtual))})
+		p.stallProof = append(p.stallProof, job{b.test(pkg, pkg.virtual)})
 	}
 	return p.phases()[:2], nil
 }
 
-func anyOf(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
-
-// integrationPlan runs the checks and tests of the selected stages. Without a selection it runs
+// integration runs the checks and tests of the selected stages. Without a selection it runs
 // all, except what [fastPlan] runs in the same way.
-func integrationPlan(raceAll bool, selected selection) ([]phase, error) {
-	if err := selected.validate(); err != nil {
+func (p *plan) integration() ([]phase, error) {
+	if err := p.selected.validate(); err != nil {
 		return nil, err
 	}
-	p := plan{selected: selected}
-	if selected.has("check") {
-		p.stallProof = append(p.stallProof, job{makeTarget("check-without-go-lint")})
-		p.background = job{makeTarget("lint-go")}
-	}
-	if selected.has("core") {
-		p.stallProof = append(p.stallProof, job{makeTarget("test-simulator")})
-	}
-	if selected.has("other") {
-		p.stallProof = append(p.stallProof, job{makeTarget("test-page")})
-	}
-	if selected.has("node") && !selected.has("conformance") { // otherwise see followers
-		p.realTime = append(p.realTime, job{makeTarget("test-node")})
-	}
-	if selected.has("java") && !selected.has("spring") { // that stage tests all Java modules
-		p.realTime = append(p.realTime, job{makeTarget("test-java-client")})
-	}
+	p.addMakeTargets()
 	// The other modules come first, so that the phase does not end with the browser tests alone.
-	if err := p.addOtherModules(raceAll); err != nil {
+	if err := p.addOtherModules(); err != nil {
 		return nil, err
 	}
-	if err := p.addMainModule(raceAll); err != nil {
+	if err := p.addMainModule(); err != nil {
 		return nil, err
 	}
-	p.compile = append(p.compile, linkHoldfast, makeTarget("compile-test-programs"))
-	if selected.has("cli") {
-		p.compile = append(p.compile, build{".", []string{"-tags=integration,portable"}}.compile([]testPackage{{path: module + "/cmd/holdfast"}}))
+	p.compile = append(p.compile, linkHoldfast, makeTarget(compileStage, "compile-test-programs"))
+	if p.selected.has("cli") && !p.required {
+		portable := build{".", []string{"-tags=integration,portable"}}
+		p.compile = append(p.compile, portable.compile([]testPackage{{path: module + "/cmd/holdfast"}}))
 	}
-	return p.phases(job{makeTarget("deps")}), nil
+	deps := "deps"
+	if p.required {
+		deps = "required-deps"
+	}
+	return p.phases(job{makeTarget(installStage, deps)}), nil
 }
 
-func (p *plan) addMainModule(raceAll bool) error {
-	fast, err := listPackages(".", "")
+func (p *plan) addMakeTargets() {
+	if p.selected.has("check") {
+		p.stallProof = append(p.stallProof, job{makeTarget("check", "check-without-go-lint")})
+		p.background = job{makeTarget("check", "lint-go")}
+	}
+	if p.selected.has("core") {
+		p.stallProof = append(p.stallProof, job{makeTarget("core", "test-simulator")})
+	}
+	if p.selected.has("other") {
+		p.stallProof = append(p.stallProof, job{makeTarget("other", "test-page")})
+	}
+	if p.selected.has("node") && !p.selected.has("conformance") { // otherwise see followers
+		p.realTime = append(p.realTime, job{makeTarget("node", "test-node")})
+	}
+	if p.selected.has("java") && !p.selected.has("spring") { // that stage tests all Java modules
+		p.realTime = append(p.realTime, job{makeTarget("java", "test-java-client")})
+	}
+}
+
+// testsToRun returns those of a package's tests that this plan runs.
+func (p *plan) testsToRun(pkg testPackage) (tests []string, err error) {
+	if checks.has(pkg.path) || !p.selected.hasPackage(pkg.path) {
+		return nil, nil
+	}
+	tests = pkg.tests
+	if p.required {
+		tests, err = p.tiers.requiredTests(pkg)
+	}
+	return slices.DeleteFunc(slices.Clone(tests), runByMake), err
+}
+
+func runByMake(test string) bool {
+	return strings.HasPrefix(test, "TestSurface") || test == "TestReleasesBuild"
+}
+
+func (p *plan) usesRace(importPath string) bool {
+	switch {
+	case stateMachines.has(importPath):
+		return false
+	case programs.has(importPath):
+		return p.raceAll
+	}
+	return !p.required || p.tiers.race.has(importPath)
+}
+
+func (p *plan) addMainModule() error {
+	fast, err := fastPackages(p.tiers)
 	if err != nil {
 		return err
 	}
@@ -197,42 +193,44 @@ func (p *plan) addMainModule(raceAll bool) error {
 	race := build{".", slices.Concat(plain.flags, raceFlags)}
 	var plainPackages, racePackages []testPackage
 	for _, pkg := range slowestFirst(all) {
-		if checks.has(pkg.path) || !p.selected.hasPackage(pkg.path) {
+		tests, err := p.testsToRun(pkg)
+		if err != nil {
+			return err
+		}
+		b, list := plain, &plainPackages
+		if p.usesRace(pkg.path) {
+			b, list = race, &racePackages
+		} else if len(p.selected) == 0 { // a single stage cannot rely on make test
+			tests = without(tests, testsOf(fast, pkg.path))
+		}
+		if len(tests) == 0 {
 			continue
 		}
-		skip := []string{"TestSurface.*", "TestReleasesBuild"} // make runs these in the first phase
-		b, list := race, &racePackages
-		if stateMachines.has(pkg.path) || programs.has(pkg.path) && !raceAll {
-			var done []string
-			if len(p.selected) == 0 { // a single stage cannot rely on make test
-				done = testsOf(fast, pkg.path)
-			}
-			if slices.Equal(done, pkg.tests) {
-				continue
-			}
-			b, list, skip = plain, &plainPackages, append(skip, done...)
-		}
 		*list = append(*list, pkg)
-		if test := b.test(pkg, "-skip="+anyOf(skip)); computeOnly.has(pkg.path) {
+		if test := b.test(pkg, tests); computeOnly.has(pkg.path) {
 			p.background = append(p.background, test)
 		} else {
 			p.add(pkg.path, append(job{test}, p.followers(pkg.path)...)...)
 		}
 	}
-	p.compile = append(p.compile, plain.compile(plainPackages))
-	if len(racePackages) > 0 {
-		p.compile = append(p.compile, race.compile(racePackages))
-	}
+	p.addCompilation(plain, plainPackages)
+	p.addCompilation(race, racePackages)
 	return nil
+}
+
+func (p *plan) addCompilation(b build, packages []testPackage) {
+	if len(packages) > 0 {
+		p.compile = append(p.compile, b.compile(packages))
+	}
 }
 
 // followers returns what runs after a package's tests, in the same job.
 func (p *plan) followers(importPath string) job {
 	switch {
 	case importPath == module+"/clients/conformance" && p.selected.has("node"):
-		return job{makeTarget("test-node")} // both write clients/node/dist
-	case importPath == module+"/cmd/holdfast":
-		return job{makeTarget("test-portable")}
+		return job{makeTarget("node", "test-node")} // both write clients/node/dist
+	case importPath == module+"/cmd/holdfast" && !p.required:
+		return job{makeTarget("cli", "test-portable")}
 	}
 	return nil
 }
@@ -244,28 +242,31 @@ func testsOf(packages []testPackage, importPath string) []string {
 	return nil
 }
 
-func (p *plan) addOtherModules(raceAll bool) error {
+func (p *plan) addOtherModules() error {
 	adaptors, err := filepath.Glob("adaptor/*/go.mod")
 	if err != nil {
 		return err
 	}
 	for _, file := range append(adaptors, "internal/browsertest/go.mod", "internal/tools/go.mod") {
-		if !p.selected.hasPackage(module + "/" + filepath.Dir(file)) {
+		b := build{filepath.Dir(file), []string{"-tags=integration"}}
+		if path := module + "/" + b.dir; !p.selected.hasPackage(path) || p.required && p.tiers.full.has(path) {
 			continue
 		}
-		// client-go has 716 packages, which compile faster without optimization.
-		b := build{filepath.Dir(file), []string{"-tags=integration", "-gcflags=k8s.io/...=-N -l -dwarf=false"}}
-		if raceAll {
+		if p.raceAll {
 			b.flags = append(b.flags, raceFlags...)
 		}
 		packages, err := listPackages(b.dir, "integration")
 		if err != nil {
 			return err
 		}
-		p.compile = append(p.compile, b.compile(packages))
+		p.addCompilation(b, packages)
 		for _, pkg := range packages {
-			if !checks.has(pkg.path) {
-				p.add(pkg.path, b.test(pkg))
+			tests, err := p.testsToRun(pkg)
+			if err != nil {
+				return err
+			}
+			if len(tests) > 0 {
+				p.add(pkg.path, b.test(pkg, tests))
 			}
 		}
 	}

@@ -2,29 +2,22 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"io"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 )
 
-const (
-	// workers is the number of jobs that run at once.
-	workers = 2
-	// slowestShown is the length of the lists of slow packages and tests.
-	slowestShown = 20
-)
+// workers is the number of jobs that run at once.
+const workers = 2
 
 // A phase starts when the one before it has ended.
 type phase struct {
 	name string
 	jobs []job
 	// background runs beside the jobs at the lowest priority, in the time that they spend waiting.
-	// When it has ended, one more job uses that time.
 	background job
 	// required means that a failure makes the later phases pointless.
 	required bool
@@ -34,38 +27,22 @@ type phase struct {
 type job []command
 
 type command struct {
-	name string
-	args []string
-}
-
-// timing is the duration of a phase, a command or a test.
-type timing struct {
-	name string
-	took time.Duration
-}
-
-type report struct {
-	mu                      sync.Mutex
-	out                     io.Writer
-	phases, commands, tests []timing
-	failed                  []string
+	name, stage string
+	args        []string
+	// rows are subtests that must run. A pattern that matches none would otherwise pass.
+	rows []string
 }
 
 // run runs the phases in order, and reports whether every command succeeded.
-func run(out io.Writer, phases []phase) bool {
-	r := &report{out: out}
+func run(out io.Writer, phases []phase, budgets []stage) bool {
+	r := &report{out: out, stages: map[string]usage{}}
 	for _, p := range phases {
 		r.runPhase(p)
 		if p.required && len(r.failed) > 0 {
 			break
 		}
 	}
-	r.printTimes("Slowest tests", slowest(r.tests))
-	r.printTimes("Slowest packages and commands", slowest(r.commands))
-	r.printTimes("Phases", r.phases)
-	if len(r.failed) > 0 {
-		fmt.Fprintf(out, "\nFailed:\n  %s\n", strings.Join(r.failed, "\n  "))
-	}
+	r.print(budgets)
 	return len(r.failed) == 0
 }
 
@@ -83,10 +60,9 @@ func (r *report) runPhase(p phase) {
 	}
 	running.Go(func() {
 		for _, c := range p.background {
-			r.runCommand(command{c.name + " (background)", append([]string{"nice", "-n", "19"}, c.args...)})
-		}
-		if len(p.background) > 0 {
-			work()
+			c.name += " (background)"
+			c.args = append([]string{"nice", "-n", "19"}, c.args...)
+			r.runCommand(c)
 		}
 	})
 	for range workers {
@@ -108,6 +84,13 @@ func (r *report) runCommand(c command) {
 	began := time.Now()
 	err := cmd.Run()
 	took, res := time.Since(began), parseOutput(output.Bytes())
+	if err == nil {
+		err = res.checkRan(c.rows)
+	}
+	var cpu time.Duration
+	if state := cmd.ProcessState; state != nil {
+		cpu = state.UserTime() + state.SystemTime()
+	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,26 +106,13 @@ func (r *report) runCommand(c command) {
 	} else if res.cached {
 		status, res.tests = "cached", nil
 	}
-	fmt.Fprintf(r.out, "%-6s %6.1f s  %s\n", status, took.Seconds(), c.name)
+	fmt.Fprintf(r.out, "%-6s %6.1f s %6.1f s CPU  %s\n", status, took.Seconds(), cpu.Seconds(), c.name)
 	for _, name := range res.skipped {
 		fmt.Fprintf(r.out, "SKIP             %s %s\n", c.name, name)
 	}
 	r.commands = append(r.commands, timing{c.name, took})
+	r.addToStage(c.stage, took, cpu)
 	for _, t := range res.tests {
 		r.tests = append(r.tests, timing{c.name + " " + t.name, t.took})
-	}
-}
-
-func slowest(all []timing) []timing {
-	slices.SortStableFunc(all, func(a, b timing) int { return cmp.Compare(b.took, a.took) })
-	return all[:min(len(all), slowestShown)]
-}
-
-func (r *report) printTimes(title string, times []timing) {
-	if len(times) > 0 {
-		fmt.Fprintf(r.out, "\n%s:\n", title)
-	}
-	for _, t := range times {
-		fmt.Fprintf(r.out, "%8.1f s  %s\n", t.took.Seconds(), t.name)
 	}
 }

@@ -19,7 +19,7 @@ func sampleModule(t *testing.T) (build, testPackage) {
 			func inBubble(t *testing.T) { synctest.Test(t, func(t *testing.T) { t.Log("noise") }) }
 			func TestPasses(t *testing.T) { inBubble(t) }
 			func TestSkips(t *testing.T) { t.SkipNow() }
-			func TestFails(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("the cause") }) }`,
+			func TestFails(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("the cause") }); t.Run("good.row", func(*testing.T) {}) }`,
 		"b_test.go": "//go:build integration\n\n" + `package a
 			import ("os"; "os/exec"; "testing")
 			func TestCrashes(t *testing.T) { panic(exec.ErrNotFound) }
@@ -39,40 +39,46 @@ func sampleModule(t *testing.T) (build, testPackage) {
 func TestReport(t *testing.T) {
 	b, pkg := sampleModule(t)
 	tagged := build{b.dir, []string{"-tags=integration"}}
-	later := phase{name: "later phase", jobs: []job{{{"next", []string{"true"}}}}}
+	later := phase{name: "later phase", jobs: []job{{{name: "next", stage: "check", args: []string{"true"}}}}}
 	for name, c := range map[string]struct {
 		first        phase
 		ok           bool
 		want, absent []string
 	}{
 		"success": {
-			phase{jobs: []job{{b.compile([]testPackage{pkg}), b.test(pkg, "-skip=Fails")}}}, true,
-			[]string{"s  holdfast TestPasses", "SKIP             holdfast TestSkips", "s  later phase"}, []string{"noise", "Failed"},
+			phase{jobs: []job{{b.compile([]testPackage{pkg}), b.test(pkg, []string{"TestPasses", "TestSkips"})}}}, true,
+			[]string{"s  holdfast TestPasses", "SKIP             holdfast TestSkips", "s  later phase", " 77  check\n"}, []string{"noise", "Failed"},
 		},
 		"failed test": {
-			phase{jobs: []job{{b.test(pkg)}}}, false,
-			[]string{"the cause", "Failed:\n  holdfast TestFails", "s  next"}, []string{"noise"},
+			phase{jobs: []job{{b.test(pkg, pkg.tests)}}}, false,
+			[]string{"the cause", "Failed:\n  holdfast TestFails", "CPU  next"}, []string{"noise"},
+		},
+		"one row of a matrix": {
+			phase{jobs: []job{{b.test(pkg, []string{"TestPasses", "TestFails/good.*"})}}}, true, []string{"s  holdfast TestFails", "s  holdfast TestPasses"}, nil,
+		},
+		"row that does not exist": {
+			phase{jobs: []job{{b.test(pkg, []string{"TestFails/renamed"})}}}, false, []string{"no subtest matches TestFails/renamed"}, nil,
 		},
 		"crash": {
-			phase{jobs: []job{{tagged.test(pkg, "-run=Crashes")}}}, false, []string{"panic: executable file not found"}, nil,
+			phase{jobs: []job{{tagged.test(pkg, []string{"TestCrashes"})}}}, false, []string{"panic: executable file not found"}, nil,
 		},
 		"silent exit": {
-			phase{jobs: []job{{tagged.test(pkg, "-run=Fails|Exits")}}}, false, []string{"holdfast TestFails; the process exited during TestExits\n"}, nil,
+			phase{jobs: []job{{tagged.test(pkg, []string{"TestFails", "TestExits"})}}}, false, []string{"holdfast TestFails; the process exited during TestExits\n"}, nil,
 		},
 		"failed build": {
 			phase{required: true, jobs: []job{{b.compile([]testPackage{{path: "holdfast/missing"}})}}}, false,
 			[]string{"holdfast/missing"}, []string{"later phase"},
 		},
 		"failure in the background": {
-			phase{background: job{{"lint", []string{"sh", "-c", "echo priority $(nice); exit 1"}}}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
+			phase{background: job{{name: "lint", args: []string{"sh", "-c", "echo priority $(nice); exit 1"}}}}, false, []string{"priority 19", "Failed:\n  lint"}, nil,
 		},
 		"missing program": {
-			phase{jobs: []job{{{"lint", []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,
+			phase{jobs: []job{{{name: "lint", args: []string{"holdfast-no-such-program"}}}}}, false, []string{"not found", "Failed:\n  lint"}, nil,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			ok := run(&out, []phase{c.first, later})
+			ok := run(&out, []phase{c.first, later}, []stage{{name: "check", budget: 77}})
 			printed := func(text string) bool { return strings.Contains(out.String(), text) }
 			if ok != c.ok || slices.ContainsFunc(c.absent, printed) || slices.ContainsFunc(c.want, func(text string) bool { return !printed(text) }) {
 				t.Errorf("got %v; want %v, with %q and without %q:\n%s", ok, c.ok, c.want, c.absent, &out)
@@ -87,8 +93,8 @@ func TestOnlyTestsThatRunProgramsBypassTheCache(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if slices.Contains(b.test(plain).args, "-count=1") || !slices.Contains(b.test(tagged[0]).args, "-count=1") {
-		t.Errorf("the commands are %q and %q", b.test(plain).args, b.test(tagged[0]).args)
+	if slices.Contains(b.test(plain, nil).args, "-count=1") || !slices.Contains(b.test(tagged[0], nil).args, "-count=1") {
+		t.Errorf("the commands are %q and %q", b.test(plain, nil).args, b.test(tagged[0], nil).args)
 	}
 	if want := []string{"TestPasses", "TestSkips", "TestFails", "TestCrashes", "TestExits"}; !slices.Equal(tagged[0].tests, want) {
 		t.Errorf("the tests are %q", tagged[0].tests)

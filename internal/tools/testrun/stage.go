@@ -10,26 +10,35 @@ import (
 type stage struct {
 	name     string
 	packages group
+	// budget is the processor time that the stage should take in the required tier, in seconds on
+	// two cores at 2 GHz and with empty caches. Exceeding it fails nothing.
+	budget int
 }
+
+// All stages share the work that is reported under these names.
+const (
+	installStage = "(install)"
+	compileStage = "(compile)"
+)
 
 // A package belongs to the first stage that has it, or else to the last.
 var stages = []stage{
-	{"check", group{"internal/tidy", "internal/tools"}},
-	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"})},
-	{"server", group{"server", "internal/node"}},
-	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}},
-	{"python", group{"clients/python"}},
-	{"node", nil},
-	{"java", nil},
-	{"spring", group{"clients/java"}},
-	{"conformance", group{"clients/conformance"}},
-	{"orms", group{"clients"}},
-	{"gates", group{"gate", "fence", "idempotency"}},
-	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}},
-	{"cli", group{"cmd"}},
-	{"compat", group{"internal/compat"}},
-	{"release", group{"internal/release", "deploy"}},
-	{"other", nil},
+	{"check", group{"internal/tidy", "internal/tools"}, 0},
+	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"}), 0},
+	{"server", group{"server", "internal/node"}, 0},
+	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}, 0},
+	{"python", group{"clients/python"}, 0},
+	{"node", nil, 0},
+	{"java", nil, 0},
+	{"spring", group{"clients/java"}, 0},
+	{"conformance", group{"clients/conformance"}, 0},
+	{"orms", group{"clients"}, 0},
+	{"gates", group{"gate", "fence", "idempotency"}, 0},
+	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}, 0},
+	{"cli", group{"cmd"}, 0},
+	{"compat", group{"internal/compat"}, 0},
+	{"release", group{"internal/release", "deploy"}, 0},
+	{"other", nil, 0},
 }
 
 // A selection holds names of stages. An empty one selects all.
@@ -37,12 +46,14 @@ type selection []string
 
 func (s selection) has(name string) bool { return len(s) == 0 || slices.Contains(s, name) }
 
-func (s selection) hasPackage(importPath string) bool {
+func (s selection) hasPackage(importPath string) bool { return s.has(stageOf(importPath)) }
+
+func stageOf(importPath string) string {
 	i := slices.IndexFunc(stages, func(st stage) bool { return st.packages.has(importPath) })
 	if i < 0 {
 		i = len(stages) - 1
 	}
-	return s.has(stages[i].name)
+	return stages[i].name
 }
 
 func (s selection) validate() error {

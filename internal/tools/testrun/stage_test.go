@@ -25,9 +25,11 @@ func TestEachPackageHasOneStage(t *testing.T) {
 	}
 }
 
-func TestWorkflowRunsEveryStage(t *testing.T) {
-	workflow, err := os.ReadFile("../../../.github/workflows/ci.yml")
-	if want := "[drill, fast, " + strings.Join(stageNames(), ", ") + "]"; !strings.Contains(string(workflow), want) {
-		t.Errorf("the workflow lacks %s (%v)", want, err)
+func TestWorkflowRunsTheFullTierEveryNight(t *testing.T) {
+	workflow, err := os.ReadFile(root + "/.github/workflows/ci.yml")
+	for _, want := range []string{` * * *"`, "github.event_name == 'schedule' && 'full'", ".ci/run ${{ matrix.stage }}"} {
+		if !strings.Contains(string(workflow), want) {
+			t.Errorf("the workflow lacks %s (%v)", want, err)
+		}
 	}
 }

@@ -17,6 +17,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 class ArmTest extends GateFixture {
@@ -135,6 +136,7 @@ class ArmTest extends GateFixture {
   }
 
   @Test
+  @Tag("full")
   void gateFollowsItsSchemaBetweenReleases() throws Exception {
     String noteLimit = "UPDATE invoice SET note = current_setting('lock_timeout')";
     PostgresGate patient = gate.withIdleLimit(Duration.ofMinutes(5));

@@ -20,6 +20,7 @@ import java.util.Map;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
@@ -110,7 +111,12 @@ class PageTest {
 
   /** The examples are compiled once, so this also checks binary compatibility. */
   @ParameterizedTest
-  @CsvSource({"377cdad, docs/java.md", "2d2ddea, docs/clients/java.md docs/clients/spring.md"})
+  @Tag("full")
+  @CsvSource({
+    "377cdad, docs/java.md",
+    "2d2ddea, docs/clients/java.md docs/clients/spring.md",
+    "0409935, docs/clients/java.md docs/clients/spring.md"
+  })
   void releasedExamplesRunOnTheCurrentSchemaWithBothClients(
       String commit, String pages, @TempDir Path tree) throws Exception {
     environment.put("TREE", tree.toString());

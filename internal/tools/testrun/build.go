@@ -1,0 +1,58 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// Checks inside SQLite, which is translated from C, and inside Go's cryptographic primitives
+// are slow and cover none of our code.
+var raceFlags = []string{
+	"-race",
+	"-gcflags=modernc.org/...=-N -l -dwarf=false -d=checkptr=0",
+	"-gcflags=modernc.org/sqlite/lib=-N -l -dwarf=false -race=false",
+	"-gcflags=crypto/internal/fips140/...=-dwarf=false -race=false",
+}
+
+// A build is one way to compile the tests of a module.
+type build struct {
+	dir   string
+	flags []string
+}
+
+// compile fills the build cache for the packages' tests, without linking or running them.
+func (b build) compile(packages []testPackage) command {
+	args := slices.Concat([]string{"go", "-C", b.dir, "list", "-export", "-test", "-deps", "-f", "{{/* no output */}}"}, b.flags)
+	for _, p := range packages {
+		args = append(args, p.path)
+	}
+	return command{name: b.label("compile " + b.dir), stage: compileStage, args: args}
+}
+
+// test runs the named tests of a package.
+func (b build) test(p testPackage, tests []string) command {
+	// make check runs vet's analyzers.
+	args := slices.Concat([]string{"go", "-C", b.dir, "test", "-json", "-vet=off", "-timeout=60m"}, b.flags)
+	if !slices.Equal(tests, p.tests) {
+		args = append(args, "-run="+anyOf(tests))
+	}
+	if p.runsPrograms {
+		args = append(args, "-count=1")
+	}
+	rows := slices.DeleteFunc(slices.Clone(tests), func(name string) bool { return !strings.Contains(name, "/") })
+	return command{name: b.label(p.path), stage: stageOf(p.path), args: append(args, p.path), rows: rows}
+}
+
+func (b build) label(name string) string {
+	if slices.Contains(b.flags, "-race") {
+		return name + " (race)"
+	}
+	return name
+}
+
+func makeTarget(stage, name string) command {
+	return command{name: "make " + name, stage: stage, args: []string{"make", "--no-print-directory", name}}
+}
+
+// linkHoldfast puts the executable into the build cache, where package testbin finds it.
+var linkHoldfast = command{name: "link holdfast", stage: compileStage, args: []string{"go", "run", "-exec", "true", "./cmd/holdfast"}}

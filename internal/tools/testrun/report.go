@@ -1,0 +1,74 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// slowestShown is the length of the lists of slow packages and tests.
+const slowestShown = 20
+
+// timing is the duration of a phase, a command or a test.
+type timing struct {
+	name string
+	took time.Duration
+}
+
+// usage is the sum over the commands of a stage.
+type usage struct{ took, cpu time.Duration }
+
+type report struct {
+	mu                      sync.Mutex
+	out                     io.Writer
+	phases, commands, tests []timing
+	stages                  map[string]usage
+	failed                  []string
+}
+
+func (r *report) addToStage(name string, took, cpu time.Duration) {
+	r.stages[name] = usage{r.stages[name].took + took, r.stages[name].cpu + cpu}
+}
+
+func (r *report) print(budgets []stage) {
+	r.printTimes("Slowest tests", slowest(r.tests))
+	r.printTimes("Slowest packages and commands", slowest(r.commands))
+	r.printStages(budgets)
+	r.printTimes("Phases", r.phases)
+	if len(r.failed) > 0 {
+		fmt.Fprintf(r.out, "\nFailed:\n  %s\n", strings.Join(r.failed, "\n  "))
+	}
+}
+
+func (r *report) printStages(budgets []stage) {
+	fmt.Fprintf(r.out, "\nStages, in seconds:\n%8s %8s %8s\n", "running", "CPU", "budget")
+	for _, name := range slices.Sorted(maps.Keys(r.stages)) {
+		used, budget, remark := r.stages[name], "", ""
+		if i := slices.IndexFunc(budgets, func(s stage) bool { return s.name == name }); i >= 0 {
+			budget = fmt.Sprint(budgets[i].budget)
+			if used.cpu.Seconds() > float64(budgets[i].budget) {
+				remark = " (over its budget)"
+			}
+		}
+		fmt.Fprintf(r.out, "%8.0f %8.0f %8s  %s%s\n", used.took.Seconds(), used.cpu.Seconds(), budget, name, remark)
+	}
+}
+
+func slowest(all []timing) []timing {
+	slices.SortStableFunc(all, func(a, b timing) int { return cmp.Compare(b.took, a.took) })
+	return all[:min(len(all), slowestShown)]
+}
+
+func (r *report) printTimes(title string, times []timing) {
+	if len(times) > 0 {
+		fmt.Fprintf(r.out, "\n%s:\n", title)
+	}
+	for _, t := range times {
+		fmt.Fprintf(r.out, "%8.1f s  %s\n", t.took.Seconds(), t.name)
+	}
+}
