@@ -6,7 +6,7 @@
 
   <groupId>holdfast</groupId>
   <artifactId>holdfast-parent</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <packaging>pom</packaging>
   <name>Holdfast for Java</name>
   <description>Locks with fencing tokens, from a Holdfast service</description>
@@ -194,6 +194,19 @@
         <module>boot-app</module>
         <module>page-test</module>
       </modules>
+    </profile>
+
+    <profile>
+      <id>required-tier</id>
+      <activation>
+        <property>
+          <name>env.HOLDFAST_TEST_TIER</name>
+          <value>required</value>
+        </property>
+      </activation>
+      <properties>
+        <excludedGroups>full</excludedGroups>
+      </properties>
     </profile>
 
     <!-- The worker of make bench-clients, with the locks that it is compared with. -->

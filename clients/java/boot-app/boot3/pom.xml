@@ -7,7 +7,7 @@
   <parent>
     <groupId>holdfast</groupId>
     <artifactId>holdfast-boot-app</artifactId>
-    <version>0.6.0</version>
+    <version>0.7.0</version>
   </parent>
 
   <artifactId>holdfast-boot3-app</artifactId>
@@ -115,4 +115,19 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <profile>
+      <id>required-tier</id>
+      <activation>
+        <property>
+          <name>env.HOLDFAST_TEST_TIER</name>
+          <value>required</value>
+        </property>
+      </activation>
+      <properties>
+        <test>ScheduledJobTest</test>
+      </properties>
+    </profile>
+  </profiles>
 </project>
