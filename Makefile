@@ -128,7 +128,7 @@ export GORACE = atexit_sleep_ms=10
 test-all: ## run make test and make test-integration
 	@$(MAKE) --no-print-directory -j1 test test-integration
 
-# internal/tools/testrun has the phases. It calls deps, the two parts of check, and the targets below.
+# internal/tools/testrun has the phases. It calls deps, the three parts of check, and the targets below.
 test-integration: test-runner ## run make check and all other tests, with real servers, a browser and the race detector
 	@bin/testrun $(TESTRUN_FLAGS) integration $(STAGES)
 	@echo "make test-integration: all passed"
@@ -177,24 +177,23 @@ compat: venv ## compare the Go, Python, TypeScript and Java APIs, commands, prot
 	$(INTEGRATION) -count 1 -run '^TestSurface' ./internal/compat
 
 # The linters and the simulator allocate a great deal, and run faster with a larger heap.
-lint-go check-without-go-lint test-simulator: export GOGC = 400
-lint-go check-without-go-lint test-simulator: export GOMEMLIMIT = 3GiB
+compat lint-go check-sources test-simulator: export GOGC = 400
+compat lint-go check-sources test-simulator: export GOMEMLIMIT = 3GiB
 
 CLIENT_SCRIPTS := $(addprefix clients/,java/build java/bench/worker java/conformance/adapter java/ormtest/runner ormtest/node/build ormtest/node/install recipetest/install)
 
-.PHONY: lint-go check-without-go-lint
-check: check-without-go-lint lint-go ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
+.PHONY: lint-go check-sources
+check: compat check-sources lint-go ## check compatibility, formatting, lint, types, other platforms, imports, generated code and docs
 
 lint-go:
 	$(GO) build -C internal/tools -o ../../bin/lint ./lint
 	@for m in $(filter-out $(CLIENTGO),$(MODULES)); do echo "== lint of $$m"; (cd $$m && '$(CURDIR)/bin/lint' -tags integration ./...) || exit 1; done
 	bin/lint -tags planted,integration ./cmd/internal/cli/simcmd ./sim/... ./cmd/holdfast
 
-check-without-go-lint:
+check-sources:
 	@internal/tools/require 'make check' jq=jq gcc=gcc git=git protoc=protobuf-compiler node=nodejs npm=npm
 	@internal/tools/require-venv
 	@$(NODE_CLIENT_DEPS)
-	@$(MAKE) --no-print-directory compat
 	@bad=$$(git ls-files '*.go' | xargs gofmt -l); [ -z "$$bad" ] || { echo "run make fmt; not formatted: $$bad"; exit 1; }
 	@for m in $(MODULES); do (cd $$m && $(GO) mod tidy -diff) || exit 1; done
 	internal/tools/web/install

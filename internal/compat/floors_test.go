@@ -94,7 +94,7 @@ func TestFixtureInstaller(t *testing.T) {
 		must(d.db.Exec(`CREATE TABLE guarded (id int)`))(t)
 		must(d.db.Exec(string(script)))(t)
 		older := d.ended("placeholder-lock")
-		d.marked(older.Lock)
+		must(d.db.Exec(`CALL holdfast.holdfast_arm($1)`, d.ended(older.Lock).String()))(t)
 		d.install(d.current)
 		d.wantStale("after the install", older)
 		if _, err := d.db.Exec(`INSERT INTO guarded VALUES (1)`); sqlgate.RefusalKind(err) != fence.KindMalformed {

@@ -137,7 +137,7 @@ func (p *plan) integration() ([]phase, error) {
 
 func (p *plan) addMakeTargets() {
 	if p.selected.has("check") {
-		p.stallProof = append(p.stallProof, job{makeTarget("check", "check-without-go-lint")})
+		p.stallProof = append(p.stallProof, job{makeTarget("check", "check-sources")}, job{makeTarget("check", "compat")})
 		p.background = job{makeTarget("check", "lint-go")}
 	}
 	if p.selected.has("core") {

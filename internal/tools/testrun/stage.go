@@ -10,8 +10,8 @@ import (
 type stage struct {
 	name     string
 	packages group
-	// budget is the processor time that the stage should take in the required tier, in seconds on
-	// two cores at 2 GHz and with empty caches. Exceeding it fails nothing.
+	// budget is the processor time that the stage should take in the required tier, in seconds and
+	// with empty caches. Exceeding it fails nothing, because machines differ.
 	budget int
 }
 
@@ -23,22 +23,22 @@ const (
 
 // A package belongs to the first stage that has it, or else to the last.
 var stages = []stage{
-	{"check", group{"internal/tidy", "internal/tools"}, 0},
-	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"}), 0},
-	{"server", group{"server", "internal/node"}, 0},
-	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}, 0},
-	{"python", group{"clients/python"}, 0},
-	{"node", nil, 0},
-	{"java", nil, 0},
-	{"spring", group{"clients/java"}, 0},
-	{"conformance", group{"clients/conformance"}, 0},
-	{"orms", group{"clients"}, 0},
-	{"gates", group{"gate", "fence", "idempotency"}, 0},
-	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}, 0},
-	{"cli", group{"cmd"}, 0},
-	{"compat", group{"internal/compat"}, 0},
-	{"release", group{"internal/release", "deploy"}, 0},
-	{"other", nil, 0},
+	{"check", group{"internal/tidy", "internal/tools"}, 600},
+	{"core", slices.Concat(stateMachines, group{"server/internal/progresstest"}), 180},
+	{"server", group{"server", "internal/node"}, 280},
+	{"go", group{"engine/cluster", "internal/client", "elect", "shard", "examples"}, 120},
+	{"python", group{"clients/python"}, 190},
+	{"node", nil, 190},
+	{"java", nil, 0}, // the required tier runs it as part of spring
+	{"spring", group{"clients/java"}, 300},
+	{"conformance", group{"clients/conformance"}, 180},
+	{"orms", group{"clients"}, 200},
+	{"gates", group{"gate", "fence", "idempotency"}, 220},
+	{"engines", group{"engine", "driver", "adaptor", "internal/foreign"}, 150},
+	{"cli", group{"cmd"}, 250},
+	{"compat", group{"internal/compat"}, 170},
+	{"release", group{"internal/release", "deploy"}, 30},
+	{"other", nil, 90},
 }
 
 // A selection holds names of stages. An empty one selects all.
