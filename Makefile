@@ -30,10 +30,15 @@ export GOFLAGS := $(strip $(FAST_BUILD) $(subst $(FAST_BUILD),,$(shell $(GO) env
 # any optimization. They share these flags, so that no package compiles twice.
 UNOPTIMIZED := $(foreach p,github.com go.etcd.io/etcd google.golang.org/grpc,'-gcflags=$p/...=-l -dwarf=false') \
 	$(foreach p,modernc.org k8s.io,'-gcflags=$p/...=-N -l -dwarf=false')
-ifneq ($(filter-out test-packages,$(filter drill lab patroni test test-% race check compat lint-go releases sim-planted conformance,$(MAKECMDGOALS))),)
+TEST_GOALS := drill lab patroni test test-% race check% compat compile-test-programs lint-go releases sim-planted conformance
+ifneq ($(filter $(TEST_GOALS),$(MAKECMDGOALS:test-packages=)),)
 GOFLAGS := $(strip $(subst $(UNOPTIMIZED),,$(GOFLAGS)) $(UNOPTIMIZED))
+else
+# As in the packages. gRPC's tracing uses templates, which make the linker keep every exported
+# method, and each start then takes longer.
+TAGS := -tags grpcnotrace
 endif
-LINK = -ldflags '-w -X main.version=$(VERSION)'
+LINK = $(TAGS) -ldflags '-w -X main.version=$(VERSION)'
 
 .PHONY: help build install dist module test-portable drill lab patroni test test-all deps compat test-integration test-virtual test-runner releases compile-test-programs test-page test-node test-java test-simulator race check fmt generate bench bench-clients bench-gap bench-gates bench-output bench-overload bench-scale bench-shards bench-spring bench-programs chaos steady fuzz soak gates-soak engines-soak engines-table sim-planted conformance shots clean
 
