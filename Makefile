@@ -85,7 +85,7 @@ drill: build ## show a paused lock holder corrupting data, and fencing preventin
 lab: build ## serve the interactive version of the drill and print its URL
 	$(BIN) lab
 
-test: test-runner ## run the fast tests (Go only, no root, five to ten minutes)
+test: test-runner ## run the fast tests (Go only, no root, three to four minutes)
 	@bin/testrun fast
 	@echo "make test: all passed"
 
