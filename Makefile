@@ -210,6 +210,7 @@ check-sources:
 	cd clients/node && npm run --silent typecheck && npm run --silent lint
 	clients/node/node_modules/.bin/tsc -p clients/conformance/adapters
 	$(INTEGRATION) -count 1 ./internal/tidy
+	$(INTEGRATION) -count 1 -run '^TestGeneratedTables$$' ./cmd/internal/cli
 	cd internal/tools && $(INTEGRATION) -count 1 ./sourcecheck
 	@internal/tools/require 'make check (scripts)' shellcheck=shellcheck
 	shellcheck .ci/run internal/tools/api-docs deploy/helm/restart internal/compat/record internal/release/dist internal/release/debian/* internal/release/packagetest/{run,guest,arm64} internal/testkit/mariatest/mysqld internal/tools/require-* $(CLIENT_SCRIPTS)
