@@ -14,7 +14,7 @@ import (
 // The databases with a released schema that the cases name.
 const (
 	firstRelease     = "release-0cb21a2" // its holdfast_carry queues no check
-	lastWithoutFence = "release-2db5e9a" // 377cdad has the same schema
+	lastWithoutFence = "release-2db5e9a" // e099a7b has the same schema
 )
 
 const placeholderLock = "placeholder-lock"
