@@ -64,7 +64,11 @@ func TestWaitThatRanOut(t *testing.T) {
 	run(t, exit.Conflict, s.on(), "run", "b", "--wait", "3s", "--", "true").
 		says("not granted within 3s", "1 sessions are open", "--max-sessions")
 	run(t, exit.Conflict, s.on(), "run", "a", "--wait", "1ms", "--", "true").says("not granted within 1ms")
-	run(t, 3, s.on(), "run", "a", "--wait", "1ms", "--conflict-exit-code", "3", "--", "true")
+	// The code depends on whether the lock is held, and not on whether the refusal came in time.
+	for _, wait := range []string{"1ms", "300ms"} {
+		run(t, 3, s.on(), "run", "a", "--wait", wait, "--conflict-exit-code", "3", "--", "true")
+		run(t, exit.Conflict, s.on(), "run", "b", "--wait", wait, "--conflict-exit-code", "3", "--", "true")
+	}
 	first.signal(unix.SIGTERM)
 	first.expect(143)
 }

@@ -106,7 +106,6 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 
 // refused adds the exit code to a final error.
 func (a *acquisition) refused(wait context.Context, err error) error {
-	var refusal *driver.Error
 	switch run := cluster.RunOf(err); {
 	case run != nil && run.Outcome == cluster.RunLost:
 		return exit.WithCode(a.conflictCode, a.alreadyRun(run)) // never quiet: the work may not have begun
@@ -114,10 +113,8 @@ func (a *acquisition) refused(wait context.Context, err error) error {
 		return a.skipped(a.closed(err))
 	case errors.Is(err, holdfast.ErrInvalid), errors.Is(err, holdfast.ErrUnsupported):
 		return exit.WithCode(exit.Usage, exit.Explain(err))
-	case wait.Err() != nil && a.client != nil && errors.Is(err, holdfast.ErrOverloaded) && errors.As(err, &refusal):
-		return exit.WithCode(exit.Conflict, fmt.Errorf("lock %q was not granted within %v: %w; try again later", a.name, a.wait, refusal))
 	case wait.Err() != nil && a.client != nil:
-		return a.timedOut(errors.Is(err, holdfast.ErrBusy))
+		return a.timedOut(err)
 	case errors.Is(err, holdfast.ErrUnavailable) && a.conn != nil:
 		return remote.EngineError(a.system, err)
 	case errors.Is(err, holdfast.ErrUnavailable):
@@ -172,21 +169,26 @@ func describeHolder(err error) string {
 		output.HolderText(e.Holder.Label, e.Holder.Host, "session "+e.Holder.Session), e.Holder.Held.Round(time.Millisecond), e.Holder.GrantNumber, e.Waiters)
 }
 
-// timedOut explains why --wait expired. queued says that the service had confirmed the wait.
-func (a *acquisition) timedOut(queued bool) error {
+// timedOut explains why --wait expired with the error cause.
+func (a *acquisition) timedOut(cause error) error {
 	timeout := fmt.Sprintf("lock %q was not granted within %v", a.name, a.wait)
 	refusal := a.last.take()
+	if e, ok := errors.AsType[*driver.Error](cause); ok && errors.Is(cause, holdfast.ErrOverloaded) {
+		refusal = e
+	} else if a.client.Locker().Stats().Sessions != a.opened {
+		refusal = nil // a session has opened since
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	l, err := a.client.Get(ctx, a.name, cluster.GetOptions{})
 	held := err == nil && len(l.Holders) > 0
 	// Without evidence of another holder, every host could skip the job.
 	code := exit.Conflict
-	if held || queued {
+	if held || errors.Is(cause, holdfast.ErrBusy) {
 		code = a.conflictCode
 	}
 	switch {
-	case refusal != nil && a.client.Locker().Stats().Sessions == a.opened:
+	case refusal != nil:
 		return exit.WithCode(code, fmt.Errorf("%s: %w; try again later", timeout, refusal))
 	case driver.KindOf(err) == driver.Unavailable && a.outage != nil:
 		return a.outage // it says more than the lookup's error
