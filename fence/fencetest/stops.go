@@ -116,6 +116,12 @@ func checkStopInside(w *world) {
 	w.wantStale("the late write", resume(), exclusive(1), exclusive(2))
 	w.wantLedger("new")
 	w.wantMark(b, exclusive(2))
+
+	// Arming alone must be enough. Above, a check for changed data could have stopped the write.
+	resume = w.stopped(a, func(write *Write, stop func()) { write.Token, write.Inside = exclusive(2), stop })
+	w.mustArm(b, exclusive(3))
+	w.wantStale("the write that an Arm overtook", resume(), exclusive(2), exclusive(3))
+	w.wantLedger("new")
 }
 
 // A holder that is stopped within the final step: Arm either succeeds, and the
