@@ -41,7 +41,11 @@ func Execute(args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == simcmd.WorkerCommand {
 		return simcmd.WorkerMain(args[1:])
 	}
-	root := NewRoot()
+	addCommands := addAllCommands
+	if len(args) > 0 && args[0] == "run" { // it starts with every job, and needs no other command
+		addCommands = func(root *cobra.Command) { root.AddCommand(runcmd.NewRun()) }
+	}
+	root := newRoot(addCommands)
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		flags.InstallCompletion(root, completeArg)
 	}
@@ -59,7 +63,9 @@ func Execute(args []string, stdout, stderr io.Writer) int {
 }
 
 // NewRoot returns the root command with all its subcommands.
-func NewRoot() *cobra.Command {
+func NewRoot() *cobra.Command { return newRoot(addAllCommands) }
+
+func newRoot(addCommands func(root *cobra.Command)) *cobra.Command {
 	root := flags.Group("holdfast", "A distributed lock and lease service with fencing tokens")
 	root.Long = `Holdfast is a distributed lock and lease service with fencing tokens.
 
@@ -70,15 +76,19 @@ Start a server with 'holdfast serve', then run a command under a lock with
 Some commands have more; see their --help.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	addVersionFlag(root)
+	addCommands(root)
+	flags.Install(root)
+	disableUnsupported(root, runtime.GOOS)
+	return root
+}
+
+func addAllCommands(root *cobra.Command) {
 	addGroup(root, "Locks", runcmd.NewRun(), runcmd.NewElect(), lockcmd.New(runcmd.HoldCommands()...), jobcmd.New(), valuecmd.New(), sessioncmd.New())
 	addGroup(root, "Fencing", gatecmd.New(), tokencmd.NewToken(), tokencmd.NewSequencer(), auditcmd.NewRefusals())
 	addGroup(root, "Operations", servecmd.NewServe(), clustercmd.New(), authcmd.New(), topcmd.New(), auditcmd.NewAudit(),
 		backupcmd.NewBackup(), backupcmd.NewRestore(), backupcmd.NewRecover())
 	addGroup(root, "Learning and testing", servecmd.NewDev(), drillcmd.New(), labcmd.New(), simcmd.New())
 	root.AddCommand(stagecmd.NewWorker(), stagecmd.NewSweeper(), initcmd.NewCopyKeys(), versionCmd())
-	flags.Install(root)
-	disableUnsupported(root, runtime.GOOS)
-	return root
 }
 
 // addVersionFlag adds --version. Cobra's own flag needs a template for our format, and

@@ -10,7 +10,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -106,18 +105,20 @@ func checkInterpreter(path string) *ExecError {
 		return nil
 	case len(fields) == 0:
 		return execErrorf(codeNotExecutable, path, "names no interpreter after #!")
-	case strings.HasSuffix(fields[0], "\r"), len(fields) == 2 && filepath.Base(fields[0]) == "env" && strings.HasSuffix(rest, "\r"):
+	case strings.HasSuffix(fields[0], "\r"), len(fields) == 2 && isEnv(fields[0]) && strings.HasSuffix(rest, "\r"):
 		return execErrorf(codeNotFound, path, "has Windows (CRLF) line endings, so its interpreter is not found: convert them to LF")
 	}
 	if info, err := os.Stat(fields[0]); err != nil || info.IsDir() {
 		return execErrorf(codeNotFound, path, "cannot be executed: its interpreter %q is not found", fields[0])
 	}
 	// env starts even if the real interpreter is missing, which would count as a run.
-	if len(fields) == 2 && filepath.Base(fields[0]) == "env" && !strings.ContainsAny(fields[1], "=/") && fields[1][0] != '-' && len(inPath(fields[1])) == 0 {
+	if len(fields) == 2 && isEnv(fields[0]) && !strings.ContainsAny(fields[1], "=/") && fields[1][0] != '-' && len(inPath(fields[1])) == 0 {
 		return execErrorf(codeNotFound, path, "cannot be executed: its interpreter %q is not found in PATH", fields[1])
 	}
 	return nil
 }
+
+func isEnv(interpreter string) bool { return strings.HasSuffix("/"+interpreter, "/env") }
 
 // inPath returns the files of that name in the directories of PATH.
 func inPath(name string) (paths []string) {
