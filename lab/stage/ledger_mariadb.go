@@ -95,7 +95,7 @@ func mariaQuote(s string) string {
 
 // mariaBook is a ledger in a database of MariaDB.
 type mariaBook struct {
-	db      *sql.DB
+	serverTables
 	guarded *sqlgate.MariaDB
 }
 
@@ -109,7 +109,11 @@ func openMariaDB(ctx context.Context, database, lock string) (*mariaBook, error)
 	if err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
 	}
-	b := &mariaBook{db: db}
+	b := &mariaBook{serverTables: serverTables{
+		sqlTables:  sqlTables{db},
+		insertLine: `INSERT INTO ledger (seq, worker, token, value, basis) SELECT coalesce(max(seq), 0) + 1, ?, ?, ?, ? FROM ledger RETURNING seq`,
+		setInvoice: `REPLACE INTO invoice (id, worker, value) VALUES (1, ?, ?)`,
+	}}
 	for text := range strings.SplitSeq(strings.TrimSpace(mariaLedger), "\n") {
 		if _, err := db.ExecContext(ctx, text); err != nil {
 			return nil, errors.Join(err, db.Close())
@@ -122,57 +126,12 @@ func openMariaDB(ctx context.Context, database, lock string) (*mariaBook, error)
 	return b, nil
 }
 
-func (b *mariaBook) close() error { return b.db.Close() }
-
 func (b *mariaBook) gate() holdfast.Gate { return b.guarded }
-
-func (b *mariaBook) last(ctx context.Context) (seq int64, err error) {
-	err = b.db.QueryRowContext(ctx, lastLine).Scan(&seq)
-	return seq, err
-}
-
-func (b *mariaBook) lines(ctx context.Context) ([]Line, Invoice, error) {
-	return readTables(ctx, b.db)
-}
 
 func (b *mariaBook) through(ctx context.Context, t fence.Token, n Line, inside func(basis int64) error) (seq int64, err error) {
 	err = b.guarded.Do(ctx, t, nil, func(ctx context.Context, tx *sqlgate.MariaTx) error {
-		if inside != nil {
-			if err := tx.QueryRowContext(ctx, lastLine).Scan(&n.Basis); err != nil {
-				return err
-			}
-			if err := inside(n.Basis); err != nil {
-				return err
-			}
-		}
-		seq, err = n.insertMariaDB(ctx, tx)
+		seq, err = b.insert(ctx, tx, n, inside)
 		return err
 	})
-	return seq, err
-}
-
-func (b *mariaBook) past(ctx context.Context, n Line) (seq int64, err error) {
-	tx, err := b.db.BeginTx(ctx, nil)
-	if err != nil {
-		return 0, err
-	}
-	defer tx.Rollback() // ErrTxDone after a commit
-	if seq, err = n.insertMariaDB(ctx, tx); err != nil {
-		return 0, err
-	}
-	return seq, tx.Commit()
-}
-
-// insertMariaDB does the two writes of one run, as insert does.
-func (n Line) insertMariaDB(ctx context.Context, tx interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-}) (seq int64, err error) {
-	err = tx.QueryRowContext(ctx, `INSERT INTO ledger (seq, worker, token, value, basis) SELECT coalesce(max(seq), 0) + 1, ?, ?, ?, ? FROM ledger RETURNING seq`,
-		n.Worker, n.Token, n.Value, n.Basis).Scan(&seq)
-	if err != nil {
-		return 0, err
-	}
-	_, err = tx.ExecContext(ctx, `REPLACE INTO invoice (id, worker, value) VALUES (1, ?, ?)`, n.Worker, n.Value)
 	return seq, err
 }

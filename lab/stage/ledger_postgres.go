@@ -31,7 +31,7 @@ func PostgresPlace(schema string) string { return postgresPlace + schema }
 
 // postgresBook is a ledger in a schema of PostgreSQL.
 type postgresBook struct {
-	db      *sql.DB
+	serverTables
 	guarded *sqlgate.Postgres
 }
 
@@ -120,7 +120,11 @@ func openPostgres(ctx context.Context, schema, lock string) (*postgresBook, erro
 	if err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
 	}
-	b := &postgresBook{db: db}
+	b := &postgresBook{serverTables: serverTables{
+		sqlTables:  sqlTables{db},
+		insertLine: `INSERT INTO ledger (seq, worker, token, value, basis) SELECT coalesce(max(seq), 0) + 1, $1::text, $2::bigint, $3::text, $4::bigint FROM ledger RETURNING seq`,
+		setInvoice: `INSERT INTO invoice (id, worker, value) VALUES (1, $1, $2) ON CONFLICT (id) DO UPDATE SET worker = excluded.worker, value = excluded.value`,
+	}}
 	b.guarded, err = sqlgate.NewPostgres(ctx, db, sqlgate.Config{
 		Lock: lock, Name: GateName, Schema: schema, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -130,55 +134,12 @@ func openPostgres(ctx context.Context, schema, lock string) (*postgresBook, erro
 	return b, nil
 }
 
-func (b *postgresBook) close() error { return b.db.Close() }
-
 func (b *postgresBook) gate() holdfast.Gate { return b.guarded }
-
-func (b *postgresBook) last(ctx context.Context) (seq int64, err error) {
-	err = b.db.QueryRowContext(ctx, lastLine).Scan(&seq)
-	return seq, err
-}
-
-func (b *postgresBook) lines(ctx context.Context) ([]Line, Invoice, error) {
-	return readTables(ctx, b.db)
-}
 
 func (b *postgresBook) through(ctx context.Context, t fence.Token, n Line, inside func(basis int64) error) (seq int64, err error) {
 	err = b.guarded.Do(ctx, t, nil, func(ctx context.Context, tx *sql.Tx) error {
-		if inside != nil {
-			if err := tx.QueryRowContext(ctx, lastLine).Scan(&n.Basis); err != nil {
-				return err
-			}
-			if err := inside(n.Basis); err != nil {
-				return err
-			}
-		}
-		seq, err = n.insert(ctx, tx)
+		seq, err = b.insert(ctx, tx, n, inside)
 		return err
 	})
-	return seq, err
-}
-
-func (b *postgresBook) past(ctx context.Context, n Line) (seq int64, err error) {
-	tx, err := b.db.BeginTx(ctx, nil)
-	if err != nil {
-		return 0, err
-	}
-	defer tx.Rollback() // ErrTxDone after a commit
-	if seq, err = n.insert(ctx, tx); err != nil {
-		return 0, err
-	}
-	return seq, tx.Commit()
-}
-
-// insert does the two writes of one run. Numbers are without gaps, which two
-// at once would pay for with an error.
-func (n Line) insert(ctx context.Context, tx *sql.Tx) (seq int64, err error) {
-	err = tx.QueryRowContext(ctx, `INSERT INTO ledger (seq, worker, token, value, basis) SELECT coalesce(max(seq), 0) + 1, $1::text, $2::bigint, $3::text, $4::bigint FROM ledger RETURNING seq`,
-		n.Worker, int64(n.Token), n.Value, n.Basis).Scan(&seq)
-	if err != nil {
-		return 0, err
-	}
-	_, err = tx.ExecContext(ctx, `INSERT INTO invoice (id, worker, value) VALUES (1, $1, $2) ON CONFLICT (id) DO UPDATE SET worker = excluded.worker, value = excluded.value`, n.Worker, n.Value)
 	return seq, err
 }

@@ -3,7 +3,6 @@ package stage
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -18,7 +17,7 @@ import (
 
 // sqliteBook is a ledger in a file of SQLite.
 type sqliteBook struct {
-	db      *sql.DB
+	sqlTables
 	guarded *sqlgate.Gate
 }
 
@@ -46,7 +45,7 @@ func openSQLite(ctx context.Context, path, lock string) (*sqliteBook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
 	}
-	b := &sqliteBook{db: db}
+	b := &sqliteBook{sqlTables: sqlTables{db}}
 	if _, err := db.ExecContext(ctx, ledgerSchema); err != nil {
 		db.Close()
 		return nil, fmt.Errorf("creating the ledger's tables: %w", err)
@@ -74,8 +73,6 @@ func ledgerURI(path string) string {
 	return "file:" + u.EscapedPath() + "?_txlock=immediate&_pragma=busy_timeout(2000)&_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)"
 }
 
-func (b *sqliteBook) close() error { return b.db.Close() }
-
 func (b *sqliteBook) gate() holdfast.Gate { return b.guarded }
 
 func (b *sqliteBook) comparing(ctx context.Context) (bool, error) {
@@ -92,41 +89,6 @@ func (b *sqliteBook) setComparing(ctx context.Context, on bool) error {
 		return fmt.Errorf("setting the fencing switch: %w", err)
 	}
 	return nil
-}
-
-func (b *sqliteBook) last(ctx context.Context) (seq int64, err error) {
-	err = b.db.QueryRowContext(ctx, lastLine).Scan(&seq)
-	return seq, err
-}
-
-func (b *sqliteBook) lines(ctx context.Context) ([]Line, Invoice, error) {
-	return readTables(ctx, b.db)
-}
-
-// lastLine and readTables say what both databases understand.
-const lastLine = `SELECT coalesce(max(seq), 0) FROM ledger`
-
-func readTables(ctx context.Context, db *sql.DB) (all []Line, last Invoice, err error) {
-	rows, err := db.QueryContext(ctx, `SELECT seq, worker, token, value, basis FROM ledger ORDER BY seq`)
-	if err != nil {
-		return nil, last, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var n Line
-		if err := rows.Scan(&n.Seq, &n.Worker, &n.Token, &n.Value, &n.Basis); err != nil {
-			return nil, last, err
-		}
-		all = append(all, n)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, last, err
-	}
-	err = db.QueryRowContext(ctx, `SELECT worker, value FROM invoice WHERE id = 1`).Scan(&last.Worker, &last.Value)
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		return nil, last, fmt.Errorf("the invoice: %w", err)
-	}
-	return all, last, nil
 }
 
 func (b *sqliteBook) through(ctx context.Context, t fence.Token, n Line, inside func(basis int64) error) (seq int64, err error) {
