@@ -30,15 +30,6 @@ func New() *cobra.Command {
 	return cmd
 }
 
-func withClient(cmd *cobra.Command, run func(*cluster.Client) error) error {
-	client, err := remote.Dial(cmd)
-	if err != nil {
-		return err
-	}
-	defer remote.Close(client)
-	return run(client)
-}
-
 type identityJSON struct {
 	Enforced   bool        `json:"enforced"`
 	Identity   string      `json:"identity"`
@@ -63,7 +54,7 @@ func whoamiCmd() *cobra.Command {
 	}
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return withClient(cmd, func(client *cluster.Client) error {
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
 			who, err := client.WhoAmI(cmd.Context())
 			switch {
 			case err != nil:
@@ -138,7 +129,7 @@ Exit codes:
 				return err
 			}
 		}
-		return withClient(cmd, func(client *cluster.Client) error {
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
 			allowed, err := client.Can(cmd.Context(), right.String(), args[1], o)
 			if err == nil && *format == flags.FormatJSON {
 				err = output.JSON(cmd.OutOrStdout(), map[string]bool{"allowed": allowed})

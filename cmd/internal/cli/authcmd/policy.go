@@ -222,7 +222,7 @@ accepts. Only operators may do this.
 ` + exit.HelpFor("there is no policy"),
 		Args: flags.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withClient(cmd, func(client *cluster.Client) error {
+			return remote.WithClient(cmd, func(client *cluster.Client) error {
 				text, err := client.Policy(cmd.Context())
 				if err != nil {
 					return err
@@ -244,7 +244,7 @@ func disableCmd() *cobra.Command {
 		Long:  "Removes the policy, so that every client can use every name again. To keep a\ncopy, run 'holdfast auth show' first.\n\n" + exit.HelpFor(""),
 		Args:  flags.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withClient(cmd, func(client *cluster.Client) error {
+			return remote.WithClient(cmd, func(client *cluster.Client) error {
 				err := client.RemovePolicy(cmd.Context(), remote.OperatorName())
 				if err == nil {
 					_, err = fmt.Fprintln(cmd.OutOrStdout(), "removed the policy: every client can use every name")

@@ -11,6 +11,7 @@ import (
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
 	"holdfast/cmd/internal/cli/output"
+	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 	"holdfast/internal/node/policy"
 )
@@ -29,7 +30,7 @@ identities only if you may read every lock. -o json prints one object per line.
 	}
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return withClient(cmd, func(client *cluster.Client) error {
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
 			report, err := client.Usage(cmd.Context())
 			if err != nil {
 				return err

@@ -161,22 +161,17 @@ type outcome struct {
 
 // callAndPrint makes one call and prints its result.
 func callAndPrint(cmd *cobra.Command, format string, call func(context.Context, *cluster.Client) (outcome, error)) error {
-	client, err := remote.Dial(cmd)
-	if err != nil {
+	return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+		o, err := call(ctx, client)
+		switch {
+		case err != nil:
+			return err
+		case format == flags.FormatJSON:
+			return output.JSON(cmd.OutOrStdout(), o.json)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), o.text)
 		return err
-	}
-	defer remote.Close(client)
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	o, err := call(ctx, client)
-	switch {
-	case err != nil:
-		return err
-	case format == flags.FormatJSON:
-		return output.JSON(cmd.OutOrStdout(), o.json)
-	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), o.text)
-	return err
+	})
 }
 
 // afterOtherChange retries a membership change while another is pending, until ctx

@@ -35,20 +35,17 @@ func operate(cmd *cobra.Command, check func(args []string) error, do func(*clust
 		if err := check(args); err != nil {
 			return err
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
+			text, result, err := do(client, args)
+			if err != nil {
+				return err
+			}
+			if *format == flags.FormatJSON {
+				return output.JSON(cmd.OutOrStdout(), result)
+			}
+			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 			return err
-		}
-		defer remote.Close(client)
-		text, result, err := do(client, args)
-		if err != nil {
-			return err
-		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), result)
-		}
-		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-		return err
+		})
 	}
 	return cmd
 }

@@ -42,31 +42,26 @@ that is free, open, and has no value, runs or schedule does not exist: exit code
 		if err != nil {
 			return err
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		l, job, err := getWithJob(ctx, client, args[0])
-		if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
-			return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
-		}
-		if remote.IsNotFound(err) {
-			return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or value", args[0]))
-		}
-		if err != nil {
-			return err
-		}
-		if *format == flags.FormatJSON {
-			out := render.ToLockJSON(l, servers)
-			if job != nil {
-				out.Job = new(render.ToJobJSON(job))
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+			l, job, err := getWithJob(ctx, client, args[0])
+			if remote.IsNotFound(err) && job != nil && job.LastRun != nil {
+				return exit.WithCode(exit.Missing, fmt.Errorf("lock %q has no runs: %s; see 'holdfast job list'", args[0], render.RunText(*job.LastRun)))
 			}
-			return output.JSON(cmd.OutOrStdout(), out)
-		}
-		return printLock(cmd.OutOrStdout(), l, job, servers)
+			if remote.IsNotFound(err) {
+				return exit.WithCode(exit.Missing, fmt.Errorf("no lock %q: it has no holder, waiter or value", args[0]))
+			}
+			if err != nil {
+				return err
+			}
+			if *format == flags.FormatJSON {
+				out := render.ToLockJSON(l, servers)
+				if job != nil {
+					out.Job = new(render.ToJobJSON(job))
+				}
+				return output.JSON(cmd.OutOrStdout(), out)
+			}
+			return printLock(cmd.OutOrStdout(), l, job, servers)
+		})
 	}
 	return cmd
 }

@@ -29,19 +29,16 @@ one of the clients, or use 'holdfast lock revoke'.
 	}
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := remote.Dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		report, err := client.Queues(cmd.Context())
-		if err != nil {
-			return err
-		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), queuesJSON(report))
-		}
-		return printQueues(cmd.OutOrStdout(), report)
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
+			report, err := client.Queues(cmd.Context())
+			if err != nil {
+				return err
+			}
+			if *format == flags.FormatJSON {
+				return output.JSON(cmd.OutOrStdout(), queuesJSON(report))
+			}
+			return printQueues(cmd.OutOrStdout(), report)
+		})
 	}
 	return cmd
 }

@@ -52,24 +52,19 @@ func lockReopenCmd() *cobra.Command {
 		if cmd.Flags().Changed("lock-delay") {
 			o.LockDelay = &delay
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+			r, err := client.Reopen(ctx, name, o)
+			switch w := cmd.OutOrStdout(); {
+			case err != nil:
+			case *format == flags.FormatJSON:
+				err = output.JSON(w, reopenedJSON{name, output.Number(r.Revision), output.Millis(r.OpensIn)})
+			case r.OpensIn > 0:
+				_, err = fmt.Fprintf(w, "the period of lock %s has ended; it opens in %s, after its lock-delay\n", output.Quote(name), output.Duration(r.OpensIn))
+			default:
+				_, err = fmt.Fprintf(w, "lock %s reopened\n", output.Quote(name))
+			}
 			return err
-		}
-		defer remote.Close(client)
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		r, err := client.Reopen(ctx, name, o)
-		switch w := cmd.OutOrStdout(); {
-		case err != nil:
-		case *format == flags.FormatJSON:
-			err = output.JSON(w, reopenedJSON{name, output.Number(r.Revision), output.Millis(r.OpensIn)})
-		case r.OpensIn > 0:
-			_, err = fmt.Fprintf(w, "the period of lock %s has ended; it opens in %s, after its lock-delay\n", output.Quote(name), output.Duration(r.OpensIn))
-		default:
-			_, err = fmt.Fprintf(w, "lock %s reopened\n", output.Quote(name))
-		}
-		return err
+		})
 	}
 	return cmd
 }

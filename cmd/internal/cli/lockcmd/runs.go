@@ -153,22 +153,17 @@ func lockClearRunCmd() *cobra.Command {
 		if err := cmp.Or(flags.CheckLockName(name), flags.CheckRunKey(key)); err != nil {
 			return err
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+			run, err := client.ClearRun(ctx, name, key, remote.OperatorName())
+			if err != nil {
+				return err
+			}
+			if *format == flags.FormatJSON {
+				return output.JSON(cmd.OutOrStdout(), clearedJSON{name, render.ToRunJSON(*run)})
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "cleared from lock %s: %s\n", output.Quote(name), render.RunText(*run))
 			return err
-		}
-		defer remote.Close(client)
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		run, err := client.ClearRun(ctx, name, key, remote.OperatorName())
-		if err != nil {
-			return err
-		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), clearedJSON{name, render.ToRunJSON(*run)})
-		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "cleared from lock %s: %s\n", output.Quote(name), render.RunText(*run))
-		return err
+		})
 	}
 	return cmd
 }

@@ -28,6 +28,25 @@ const (
 // Dial connects an operator's command to the service.
 func Dial(cmd *cobra.Command) (*cluster.Client, error) { return dial(cmd, nil) }
 
+// WithClient calls use with a client of the service, and closes the client.
+func WithClient(cmd *cobra.Command, use func(*cluster.Client) error) error {
+	client, err := Dial(cmd)
+	if err != nil {
+		return err
+	}
+	defer Close(client)
+	return use(client)
+}
+
+// Call is WithClient for requests that must be answered within CallTimeout.
+func Call(cmd *cobra.Command, request func(context.Context, *cluster.Client) error) error {
+	return WithClient(cmd, func(client *cluster.Client) error {
+		ctx, cancel := context.WithTimeout(cmd.Context(), CallTimeout)
+		defer cancel()
+		return request(ctx, client)
+	})
+}
+
 // DialReporting is Dial for a long-running command whose outages o reports. The
 // returned function closes the client.
 func DialReporting(cmd *cobra.Command, o *OutageReporter) (*cluster.Client, func(), error) {

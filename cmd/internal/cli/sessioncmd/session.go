@@ -33,22 +33,17 @@ late writes. To revoke a single lock and let the holder stop first, use
 			if !ok || id == 0 || id > fence.MaxNumber {
 				return exit.Usagef("session ID %q: want a number, as 'holdfast session list' shows it", args[0])
 			}
-			client, err := remote.Dial(cmd)
-			if err != nil {
+			return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+				err := client.ExpelSession(ctx, id, remote.OperatorName())
+				if remote.IsNotFound(err) {
+					return exit.WithCode(exit.Missing, fmt.Errorf("no session %d: it has ended or never existed; see 'holdfast session list'", id))
+				}
+				if err != nil {
+					return err
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "session %d ended\n", id)
 				return err
-			}
-			defer remote.Close(client)
-			ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-			defer cancel()
-			err = client.ExpelSession(ctx, id, remote.OperatorName())
-			if remote.IsNotFound(err) {
-				return exit.WithCode(exit.Missing, fmt.Errorf("no session %d: it has ended or never existed; see 'holdfast session list'", id))
-			}
-			if err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "session %d ended\n", id)
-			return err
+			})
 		},
 	}
 	remote.AddOperatorFlag(cmd)
@@ -68,41 +63,38 @@ own, unless you may read every lock. -o json prints one object per line.
 	format := flags.AddOutput(cmd)
 	identity := cmd.Flags().String("identity", "", "list only the sessions of the identity with this `name`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		client, err := remote.Dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		var rows [][]string
-		for s, err := range client.Sessions(cmd.Context(), cluster.ListOptions{PageSize: 1000}) {
-			if err != nil {
-				return err
-			}
-			if *identity != "" && s.Identity != *identity {
-				continue
-			}
-			if *format == flags.FormatJSON {
-				if err := output.JSON(cmd.OutOrStdout(), render.ToSessionJSON(s)); err != nil {
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
+			var rows [][]string
+			for s, err := range client.Sessions(cmd.Context(), cluster.ListOptions{PageSize: 1000}) {
+				if err != nil {
 					return err
 				}
-				continue
+				if *identity != "" && s.Identity != *identity {
+					continue
+				}
+				if *format == flags.FormatJSON {
+					if err := output.JSON(cmd.OutOrStdout(), render.ToSessionJSON(s)); err != nil {
+						return err
+					}
+					continue
+				}
+				state := "detached"
+				if s.Attached {
+					state = "attached"
+				}
+				if s.Suspected {
+					state += ", silent"
+				}
+				rows = append(rows, []string{
+					output.Number(s.ID), s.Identity, s.Label, s.Host, state, output.Duration(s.TTL), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age),
+					render.LockNames(s.Holds), render.LockNames(s.WaitsFor),
+				})
 			}
-			state := "detached"
-			if s.Attached {
-				state = "attached"
+			if *format == flags.FormatJSON {
+				return nil
 			}
-			if s.Suspected {
-				state += ", silent"
-			}
-			rows = append(rows, []string{
-				output.Number(s.ID), s.Identity, s.Label, s.Host, state, output.Duration(s.TTL), output.Duration(s.TTLLeft), output.Ago(s.LastHeard), output.Duration(s.Age),
-				render.LockNames(s.Holds), render.LockNames(s.WaitsFor),
-			})
-		}
-		if *format == flags.FormatJSON {
-			return nil
-		}
-		return render.Table(cmd.OutOrStdout(), []string{"ID", render.IdentityColumn, "LABEL", "HOST", "STATE", "TTL", "LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows)
+			return render.Table(cmd.OutOrStdout(), []string{"ID", render.IdentityColumn, "LABEL", "HOST", "STATE", "TTL", "LEFT", "RENEWED", "AGE", "HOLDS", "WAITS FOR"}, rows)
+		})
 	}
 	return cmd
 }

@@ -81,26 +81,21 @@ func (f *keyFlags) run(cmd *cobra.Command, key string) error {
 	if err != nil {
 		return err
 	}
-	client, err := remote.Dial(cmd)
-	if err != nil {
+	return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+		var text string
+		if f.sign || f.audience != "" {
+			text, err = client.KeySequencer(ctx, key, o, f.audience)
+		} else {
+			var token fence.Token
+			token, err = client.KeyToken(ctx, key, o)
+			text = token.String()
+		}
+		if driver.KindOf(err) == driver.NotHeld {
+			return exit.WithCode(exit.TokenEnded, err)
+		} else if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
 		return err
-	}
-	defer remote.Close(client)
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	var text string
-	if f.sign || f.audience != "" {
-		text, err = client.KeySequencer(ctx, key, o, f.audience)
-	} else {
-		var token fence.Token
-		token, err = client.KeyToken(ctx, key, o)
-		text = token.String()
-	}
-	if driver.KindOf(err) == driver.NotHeld {
-		return exit.WithCode(exit.TokenEnded, err)
-	} else if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-	return err
+	})
 }

@@ -55,26 +55,21 @@ A sequencer can arm a gate for ten minutes, and stays valid at gates it has arme
 		if proof == "" {
 			return exit.Usagef("%s is not set: want ID.SECRET of the session that holds the lock; 'holdfast run --share-session' sets it for its command", flags.EnvSession)
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+			t, err := heldToken(ctx, client, args[0], token)
+			if err != nil {
+				return err
+			}
+			text, err := client.SequencerFor(ctx, proof, t, audience)
+			if kind := driver.KindOf(err); kind == driver.NotHeld || kind == driver.SessionLost {
+				return exit.WithCode(exit.TokenEnded, err)
+			}
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
 			return err
-		}
-		defer remote.Close(client)
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		t, err := heldToken(ctx, client, args[0], token)
-		if err != nil {
-			return err
-		}
-		text, err := client.SequencerFor(ctx, proof, t, audience)
-		if kind := driver.KindOf(err); kind == driver.NotHeld || kind == driver.SessionLost {
-			return exit.WithCode(exit.TokenEnded, err)
-		}
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-		return err
+		})
 	}
 	return cmd
 }
@@ -141,44 +136,39 @@ This does not replace a gate: the lock can be lost right after the check.
 		if err != nil {
 			return err
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-		defer cancel()
-		c, err := client.CheckToken(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		end := checkedEnd(c)
-		if *format == flags.FormatJSON {
-			out := CheckedJSON{State: string(c.State), Audience: c.Audience, Expired: c.Expired, Note: c.Note}
-			if !c.Token.IsZero() {
-				out.Token = c.Token.String()
+		return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+			c, err := client.CheckToken(ctx, args[0])
+			if err != nil {
+				return err
 			}
-			if c.Holder != nil {
-				out.Holder = new(render.ToHolderJSON(c.Token.Lock, *c.Holder, servers))
+			end := checkedEnd(c)
+			if *format == flags.FormatJSON {
+				out := CheckedJSON{State: string(c.State), Audience: c.Audience, Expired: c.Expired, Note: c.Note}
+				if !c.Token.IsZero() {
+					out.Token = c.Token.String()
+				}
+				if c.Holder != nil {
+					out.Holder = new(render.ToHolderJSON(c.Token.Lock, *c.Holder, servers))
+				}
+				if end != nil {
+					end = exit.WithCode(exit.Code(end), exit.ErrSilent)
+				}
+				return errors.Join(output.JSON(cmd.OutOrStdout(), out), end)
 			}
 			if end != nil {
-				end = exit.WithCode(exit.Code(end), exit.ErrSilent)
+				return end
 			}
-			return errors.Join(output.JSON(cmd.OutOrStdout(), out), end)
-		}
-		if end != nil {
-			return end
-		}
-		h := c.Holder
-		since := " for " + output.Duration(h.Held)
-		if h.Held == 0 { // not recorded for an etcd lock
-			since = ""
-		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "current: lock %s is held by %s%s (token number %d)\n", output.Quote(c.Token.Lock), render.HolderName(*h), since, c.Token.Number)
-		if err == nil && c.Expired {
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "its signature has expired: gates that have seen it still accept it, but it cannot arm a gate")
-		}
-		return err
+			h := c.Holder
+			since := " for " + output.Duration(h.Held)
+			if h.Held == 0 { // not recorded for an etcd lock
+				since = ""
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "current: lock %s is held by %s%s (token number %d)\n", output.Quote(c.Token.Lock), render.HolderName(*h), since, c.Token.Number)
+			if err == nil && c.Expired {
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), "its signature has expired: gates that have seen it still accept it, but it cannot arm a gate")
+			}
+			return err
+		})
 	}
 	return cmd
 }

@@ -70,12 +70,9 @@ func New() *cobra.Command {
 				return runLive(cmd, &f, t)
 			}
 		}
-		client, err := remote.Dial(cmd)
-		if err != nil {
-			return err
-		}
-		defer remote.Close(client)
-		return printOnce(cmd, client, &f)
+		return remote.WithClient(cmd, func(client *cluster.Client) error {
+			return printOnce(cmd, client, &f)
+		})
 	}
 	return cmd
 }

@@ -43,17 +43,13 @@ func call(cmd *cobra.Command, name string, request func(context.Context, *cluste
 	if err := flags.CheckLockName(name); err != nil {
 		return err
 	}
-	client, err := remote.Dial(cmd)
-	if err != nil {
+	return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
+		err := request(ctx, client)
+		if remote.IsNotFound(err) {
+			return noValue(name)
+		}
 		return err
-	}
-	defer remote.Close(client)
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.CallTimeout)
-	defer cancel()
-	if err = request(ctx, client); remote.IsNotFound(err) {
-		return noValue(name)
-	}
-	return err
+	})
 }
 
 func noValue(name string) error {
