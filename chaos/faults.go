@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/sleep"
 )
 
 // A fault is one way to break something. Its function breaks it, waits, and
@@ -168,7 +169,7 @@ func (b *blow) kill(ctx context.Context, all []*server) error {
 	for _, v := range all {
 		v.Kill()
 	}
-	pause(ctx, b.between(0, 2*ttl))
+	sleep.For(ctx, b.between(0, 2*ttl))
 	var errs error
 	for _, v := range all {
 		errs = errors.Join(errs, v.Start())
@@ -182,7 +183,7 @@ func killClient(ctx context.Context, b *blow) error {
 		return err
 	}
 	all[0].Kill()
-	pause(ctx, b.between(0, ttl))
+	sleep.For(ctx, b.between(0, ttl))
 	return b.run.begin(all[0])
 }
 
@@ -227,9 +228,9 @@ func (b *blow) stop(ctx context.Context, list []*proc.Process) {
 		_ = p.Signal(syscall.SIGSTOP) // it may have exited
 	}
 	if b.gated {
-		pause(ctx, b.between(ttl/4, 5*ttl))
+		sleep.For(ctx, b.between(ttl/4, 5*ttl))
 	} else {
-		pause(ctx, b.between(ttl*5/4, ttl*7/4)) // for damage, only just longer than a lease
+		sleep.For(ctx, b.between(ttl*5/4, ttl*7/4)) // for damage, only just longer than a lease
 	}
 	for _, p := range list {
 		_ = p.Resume()
@@ -240,7 +241,7 @@ func (b *blow) stop(ctx context.Context, list []*proc.Process) {
 func (b *blow) impose(ctx context.Context, rules map[string]ruleSet) error {
 	undo, err := b.net.impose(rules)
 	if err == nil {
-		pause(ctx, b.between(ttl/4, 4*ttl))
+		sleep.For(ctx, b.between(ttl/4, 4*ttl))
 	}
 	return errors.Join(err, undo())
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/sleep"
 )
 
 // lastingFaults stay until progress has been judged. Each checks that it had an effect.
@@ -152,7 +153,7 @@ func swallowOne(ctx context.Context, t *trial) error {
 	}
 	for _, i := range t.rng.Perm(len(all)) {
 		err := t.filterWhile(t.lead, all[i], func() {
-			if pause(ctx, 300*time.Millisecond); t.lead.dropped() == nil {
+			if sleep.For(ctx, 300*time.Millisecond); t.lead.dropped() == nil {
 				t.stay(ctx)
 			}
 		})
@@ -239,13 +240,13 @@ func (t *trial) delaySyncs(ctx context.Context, delay time.Duration, servers ...
 // freezeLeaders stops three leaders in turn, each for longer than grants may pause.
 func freezeLeaders(ctx context.Context, t *trial) (err error) {
 	frozen := 0
-	for end := time.Now().Add(time.Minute); frozen < 3 && time.Now().Before(end) && ctx.Err() == nil; pause(ctx, 2*time.Second) {
+	for end := time.Now().Add(time.Minute); frozen < 3 && time.Now().Before(end) && ctx.Err() == nil; sleep.For(ctx, 2*time.Second) {
 		v := t.leader(ctx)
 		if v == nil || t.ready(ctx, patience) != nil {
 			continue
 		}
 		_ = v.Signal(syscall.SIGSTOP)
-		pause(ctx, resumeWithin)
+		sleep.For(ctx, resumeWithin)
 		if _, err := v.statusWithin(ctx, time.Second); err != nil {
 			frozen++
 		}

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/sleep"
 )
 
 const (
@@ -63,9 +64,9 @@ func idleConnections(ctx context.Context, b *blow) error {
 		pausing, stop := context.WithCancel(ctx)
 		defer stop()
 		pauses.Go(func() {
-			for more := true; more; more = pause(pausing, 750*time.Millisecond) {
+			for more := true; more; more = sleep.For(pausing, 750*time.Millisecond) {
 				_ = leader.Signal(syscall.SIGSTOP)
-				pause(pausing, 250*time.Millisecond)
+				sleep.For(pausing, 250*time.Millisecond)
 				_ = leader.Signal(syscall.SIGCONT)
 			}
 		})
@@ -91,7 +92,7 @@ func readFlood(ctx context.Context, b *blow) error {
 	if flood.Await("the flood", func() bool { return strings.Contains(flood.Output(), floodStarted) }) != nil {
 		return errTaken // another fault keeps the readers from connecting
 	}
-	pause(ctx, b.between(ttl, 2*ttl))
+	sleep.For(ctx, b.between(ttl, 2*ttl))
 	return errors.Join(b.requireService(ctx), flood.Err())
 }
 
@@ -115,7 +116,7 @@ func runFlood(certDir, endpoints string) error {
 	var readers sync.WaitGroup
 	for _, c := range clients {
 		readers.Go(func() {
-			for pause(ctx, time.Millisecond) {
+			for sleep.For(ctx, time.Millisecond) {
 				_, _ = c.LockPage(ctx, "filler/", "", cluster.ListOptions{PageSize: 1000})
 			}
 		})

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/port"
+	"holdfast/internal/sleep"
 )
 
 // memberFaults change the members or their addresses. Each has a round to itself.
@@ -148,7 +149,7 @@ func (b *blow) operate(ctx context.Context, call func(context.Context, *cluster.
 		return err
 	}
 	defer c.Close(context.Background())
-	for err = call(ctx, c); err != nil && pause(ctx, 2*observeEvery); {
+	for err = call(ctx, c); err != nil && sleep.For(ctx, 2*observeEvery); {
 		err = call(ctx, c)
 	}
 	return err

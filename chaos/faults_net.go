@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 // loss has each site lose some of what comes in.
@@ -25,12 +27,12 @@ func resets(ctx context.Context, b *blow) error {
 	for range 3 + b.rng.IntN(6) {
 		undo, err := b.net.impose(rules)
 		if err == nil {
-			pause(ctx, b.between(20*time.Millisecond, 200*time.Millisecond))
+			sleep.For(ctx, b.between(20*time.Millisecond, 200*time.Millisecond))
 		}
 		if err := errors.Join(err, undo()); err != nil {
 			return err
 		}
-		if !pause(ctx, b.between(50*time.Millisecond, 700*time.Millisecond)) {
+		if !sleep.For(ctx, b.between(50*time.Millisecond, 700*time.Millisecond)) {
 			break
 		}
 	}
@@ -93,7 +95,7 @@ func (b *blow) cables(ctx context.Context, least, most time.Duration, twice int)
 		undos = append(undos, undo)
 	}
 	if err == nil {
-		pause(ctx, b.between(ttl/2, 4*ttl))
+		sleep.For(ctx, b.between(ttl/2, 4*ttl))
 	}
 	for _, undo := range undos {
 		err = errors.Join(err, undo())

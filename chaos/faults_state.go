@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 	"holdfast/server/tlsfiles"
 )
 
@@ -24,7 +25,7 @@ func lowDisk(ctx context.Context, b *blow) error {
 	}
 	err = v.fill(uint64(1+b.rng.IntN(40)) << 20)
 	if err == nil {
-		pause(ctx, b.between(ttl, 5*ttl))
+		sleep.For(ctx, b.between(ttl, 5*ttl))
 	}
 	return errors.Join(err, os.Remove(v.ballast()))
 }
@@ -39,12 +40,12 @@ func fullDisk(ctx context.Context, b *blow) error {
 	if err := v.fill(0); err != nil {
 		return err
 	}
-	pause(ctx, b.between(ttl/2, 2*ttl))
+	sleep.For(ctx, b.between(ttl/2, 2*ttl))
 	v.Kill() // unless the full disk has ended it
 	err = v.Start()
-	pause(ctx, b.between(ttl/2, 2*ttl))
+	sleep.For(ctx, b.between(ttl/2, 2*ttl))
 	err = errors.Join(err, os.Remove(v.ballast()))
-	for end := now() + int64(10*time.Second); now() < end; pause(ctx, observeEvery) {
+	for end := now() + int64(10*time.Second); now() < end; sleep.For(ctx, observeEvery) {
 		if !v.Running() {
 			err = errors.Join(err, v.Start())
 		}
@@ -74,7 +75,7 @@ func lagging(ctx context.Context, b *blow) error {
 	err = b.outrun(ctx, st.AppliedIndex+outOfReach)
 	for range 1 + b.rng.IntN(4) {
 		err = errors.Join(err, v.Start())
-		pause(ctx, b.between(50*time.Millisecond, 1200*time.Millisecond))
+		sleep.For(ctx, b.between(50*time.Millisecond, 1200*time.Millisecond))
 		v.Kill()
 	}
 	return errors.Join(err, v.Start())
@@ -112,7 +113,7 @@ func (b *blow) outrun(ctx context.Context, entry uint64) error {
 			}
 		})
 	}
-	for pause(ctx, 50*time.Millisecond) {
+	for sleep.For(ctx, 50*time.Millisecond) {
 		if lead := b.leader(ctx); lead != nil {
 			if st, err := lead.statusWithin(ctx, time.Second); err == nil && st.AppliedIndex > entry {
 				break
@@ -133,17 +134,17 @@ func expired(ctx context.Context, b *blow) error {
 	}
 	const lifetime = 2 * tlsfiles.Every // a server does not load a certificate that has expired
 	all := b.reissue(v, lifetime)
-	pause(ctx, lifetime+b.between(ttl/4, 2*ttl))
+	sleep.For(ctx, lifetime+b.between(ttl/4, 2*ttl))
 	if b.real {
 		if undo, err := b.net.impose(resetAll(v)); err == nil {
-			pause(ctx, 300*time.Millisecond)
+			sleep.For(ctx, 300*time.Millisecond)
 			all = errors.Join(all, undo())
 		}
 	} else {
 		v.Kill()
 		all = errors.Join(all, v.Start())
 	}
-	pause(ctx, b.between(ttl/2, 2*ttl))
+	sleep.For(ctx, b.between(ttl/2, 2*ttl))
 	return errors.Join(all, b.reissue(v, 24*time.Hour))
 }
 
@@ -156,6 +157,6 @@ func renewed(ctx context.Context, b *blow) error {
 	}
 	c := b.clients[b.rng.IntN(len(b.clients))]
 	all = errors.Join(all, b.cluster.CA.Issue(c.name, c.name, c.ip, 24*time.Hour))
-	pause(ctx, b.between(ttl/4, ttl))
+	sleep.For(ctx, b.between(ttl/4, ttl))
 	return all
 }

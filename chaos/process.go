@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -21,18 +20,6 @@ func now() int64 {
 
 // clock is now for the client library.
 func clock() time.Duration { return time.Duration(now()) }
-
-// pause waits; false says that ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // inNamespace returns the command line that runs argv in a network namespace, or in
 // this process's if ns is empty.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/sleep"
 )
 
 const (
@@ -48,7 +49,7 @@ func lasting(kind string, inject func(context.Context, *trial) error) fault {
 		if err != nil {
 			return fmt.Errorf("starting the witness: %w", err)
 		}
-		pause(ctx, time.Second) // for the busy client's upgrade
+		sleep.For(ctx, time.Second) // for the busy client's upgrade
 		if t.lead, err = b.lead(ctx); err != nil {
 			return err
 		}
@@ -69,9 +70,9 @@ func (t *trial) object(format string, args ...any) {
 
 // stay waits while the fault lasts, and then judges the clients and the members.
 func (t *trial) stay(ctx context.Context) {
-	pause(ctx, lastsFor-settleTime)
+	sleep.For(ctx, lastsFor-settleTime)
 	before := t.statuses(ctx)
-	pause(ctx, settleTime)
+	sleep.For(ctx, settleTime)
 	after := t.statuses(ctx)
 	if t.judgeClients(ctx); ctx.Err() != nil {
 		return
@@ -132,7 +133,7 @@ func (t *trial) judgeClients(ctx context.Context) {
 func (t *trial) awaitCatchUp(ctx context.Context, v *server) {
 	const limit = 2 * time.Minute
 	all := t.statuses(ctx)
-	for end := time.Now().Add(limit); pause(ctx, time.Second); {
+	for end := time.Now().Add(limit); sleep.For(ctx, time.Second); {
 		target := highestApplied(all)
 		if all = t.statuses(ctx); all[v.name].GetReady() && all[v.name].AppliedIndex >= target {
 			return

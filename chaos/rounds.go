@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 // A strike is one fault that happened.
@@ -56,13 +58,13 @@ func (r *run) rounds(ctx context.Context) {
 		for i, f := range chosen {
 			own := rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64()))
 			group.Go(func() {
-				pause(ctx, time.Duration(i)*time.Duration(own.IntN(2000))*time.Millisecond)
+				sleep.For(ctx, time.Duration(i)*time.Duration(own.IntN(2000))*time.Millisecond)
 				r.strike(ctx, f, own)
 			})
 		}
 		group.Wait()
 		r.calm(ctx, first)
-		pause(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
+		sleep.For(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/sleep"
 	"holdfast/internal/testkit/pgtest"
 	"holdfast/server/tlsfiles"
 )
@@ -180,7 +181,7 @@ func (r *run) begin(c *client) error {
 
 // observe reads what the clients note and what the files hold, until ctx ends.
 func (r *run) observe(ctx context.Context) {
-	for pause(ctx, observeEvery) {
+	for sleep.For(ctx, observeEvery) {
 		r.look()
 	}
 }
@@ -229,7 +230,7 @@ func (r *run) served(ctx context.Context, since int64, patience time.Duration) (
 		if late == "" {
 			break
 		}
-		if !pause(ctx, observeEvery) {
+		if !sleep.For(ctx, observeEvery) {
 			return 0, fmt.Errorf("without a grant for %v:%s", patience, late)
 		}
 	}

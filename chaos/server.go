@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/sleep"
 	"holdfast/server/tlsfiles"
 )
 
@@ -114,7 +115,7 @@ func (r *run) ready(ctx context.Context, patience time.Duration) error {
 		if len(missing) == 0 {
 			return nil
 		}
-		if !pause(ctx, 100*time.Millisecond) {
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("not ready within %v: %s", patience, strings.Join(missing, ", "))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // A task is one goroutine of a worker, on one lock.
@@ -37,7 +38,7 @@ func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err 
 		}
 		if err != nil { // the bound is short, and many begin at once
 			fmt.Fprintln(os.Stderr, lock, err)
-			pause(ctx, 100*time.Millisecond)
+			sleep.For(ctx, 100*time.Millisecond)
 		}
 	}
 	for ctx.Err() == nil {
@@ -51,7 +52,7 @@ func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err 
 		if err != nil {
 			return err
 		}
-		pause(ctx, time.Duration(t.rng.IntN(60))*time.Millisecond)
+		sleep.For(ctx, time.Duration(t.rng.IntN(60))*time.Millisecond)
 	}
 	return nil
 }
@@ -102,7 +103,7 @@ func (t *task) try(ctx context.Context) error {
 		return err
 	}
 	if t.rng.IntN(50) == 0 { // some take their time, and do not listen when they are asked to stop
-		pause(ctx, t.TTL/2+time.Duration(t.rng.Int64N(int64(t.TTL*3/2))))
+		sleep.For(ctx, t.TTL/2+time.Duration(t.rng.Int64N(int64(t.TTL*3/2))))
 	}
 	if r.Shared {
 		err = t.study(g, note)
@@ -160,7 +161,7 @@ func (t *task) work(op string, g *holdfast.Grant, note noting) error {
 			cancel()
 			return nil // the resource was not reached: nothing is written
 		}
-		pause(ctx, time.Duration(t.rng.IntN(80))*time.Millisecond)
+		sleep.For(ctx, time.Duration(t.rng.IntN(80))*time.Millisecond)
 		e := entry{version: version + 1, number: token.Number, name: fmt.Sprintf("%s/%d", op, i)}
 		err = note(kindWrite, func(n *record) { n.Write, n.Version, n.Until = e.name, e.version, believes(g) })
 		if err != nil {
@@ -189,7 +190,7 @@ func (t *task) study(g *holdfast.Grant, note noting) error {
 		if err := note(kindSaw, func(n *record) { n.Version, n.Until = version, believes(g) }); err != nil {
 			return err
 		}
-		pause(context.Background(), time.Duration(t.rng.IntN(80))*time.Millisecond)
+		sleep.For(context.Background(), time.Duration(t.rng.IntN(80))*time.Millisecond)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // A watcher is told by the service of every change of a lock, from the hub.
@@ -65,7 +66,7 @@ func (w *watcher) watch(ctx context.Context, stands func()) {
 			w.take(b)
 			stands()
 		}
-		pause(ctx, 50*time.Millisecond)
+		sleep.For(ctx, 50*time.Millisecond)
 	}
 }
 
@@ -110,7 +111,7 @@ func (w *watcher) end(ctx context.Context) ([]grantEvent, error) {
 			}
 			return events, nil
 		}
-		if !pause(ctx, 20*time.Millisecond) {
+		if !sleep.For(ctx, 20*time.Millisecond) {
 			return nil, fmt.Errorf("the watcher is at revision %d, the service at %d", revision, last)
 		}
 	}

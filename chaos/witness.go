@@ -17,6 +17,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // witnessTTL is the shortest lease that must survive every lasting fault.
@@ -93,7 +94,7 @@ func (r *run) newWitness(ctx context.Context) (*witness, error) {
 	w.tasks.Go(func() { w.renew(ctx, lease.ID) })
 	w.tasks.Go(func() {
 		defer short.Close(ctx)
-		for pause(ctx, 100*time.Millisecond) {
+		for sleep.For(ctx, 100*time.Millisecond) {
 			_ = short.Run(ctx, prefix+"short", func(ctx context.Context, _ *holdfast.Grant) error { <-ctx.Done(); return nil })
 		}
 	})
@@ -110,7 +111,7 @@ func (w *witness) close() {
 
 // acquire publishes a value with each grant, so that its messages need large packets.
 func (w *witness) acquire(ctx context.Context, c *cluster.Client, lock string) {
-	for pause(ctx, 50*time.Millisecond) {
+	for sleep.For(ctx, 50*time.Millisecond) {
 		if g, err := c.Acquire(ctx, lock, cluster.AcquireOptions{Value: make([]byte, 2000)}); err == nil {
 			w.grants.step()
 			_ = g.Release(ctx) // if not confirmed, it goes on in the background
@@ -120,7 +121,7 @@ func (w *witness) acquire(ctx context.Context, c *cluster.Client, lock string) {
 
 // watch counts each batch as progress, and the end of a watch too.
 func (w *witness) watch(ctx context.Context, c *cluster.Client, lock string) {
-	for pause(ctx, 50*time.Millisecond) {
+	for sleep.For(ctx, 50*time.Millisecond) {
 		for range c.Watch(ctx, cluster.WatchOptions{Lock: lock}) {
 			w.events.step()
 		}
@@ -130,7 +131,7 @@ func (w *witness) watch(ctx context.Context, c *cluster.Client, lock string) {
 // renew keeps an etcd lease as Patroni does: one request for each keepalive, and the
 // next member after a failure.
 func (w *witness) renew(ctx context.Context, id string) {
-	for member, wait := 0, time.Duration(0); pause(ctx, wait); {
+	for member, wait := 0, time.Duration(0); sleep.For(ctx, wait); {
 		var res struct {
 			Result *struct{ TTL string }
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // A workerSpec says what a client process is to do.
@@ -88,7 +89,7 @@ func (w *worker) dial(ctx context.Context, o *cluster.Options) (*cluster.Client,
 		if err == nil {
 			return c, nil
 		}
-		if !pause(ctx, 100*time.Millisecond) {
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			return nil, err
 		}
 	}

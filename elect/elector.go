@@ -12,6 +12,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 // Errors and cancellation causes. The work function's context may also end with a
@@ -209,22 +210,7 @@ func (e *Elector) wait(ctx context.Context, d time.Duration, why error) {
 	e.mu.Lock()
 	e.mu.move(Pausing, why)
 	e.mu.Unlock()
-	sleep(ctx, d)
-}
-
-// sleep waits, and reports whether ctx let it.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	sleep.For(ctx, d)
 }
 
 // StepDown ends the current term as primary. It cancels the work function's context

@@ -9,6 +9,7 @@ import (
 
 	"holdfast"
 	"holdfast/fence"
+	"holdfast/internal/sleep"
 )
 
 // An office is one time in office.
@@ -212,7 +213,7 @@ func (e *Elector) persist(ctx context.Context, warning string, task func() error
 			logged = err.Error()
 			e.o.Logger.Warn(warning, "error", err)
 		}
-		if !sleep(ctx, e.pause(tries)) {
+		if !sleep.For(ctx, e.pause(tries)) {
 			return
 		}
 	}
@@ -239,7 +240,7 @@ func (e *Elector) marker() string { return e.name + markerSuffix }
 // ask asks the primary to hand over, from when this candidate has settled in
 // the queue until ctx ends. It gives up if an operator takes the marker away.
 func (e *Elector) ask(ctx context.Context) {
-	if !sleep(ctx, e.o.Settle) {
+	if !sleep.For(ctx, e.o.Settle) {
 		return
 	}
 	for tries := 0; ; tries++ {
@@ -251,7 +252,7 @@ func (e *Elector) ask(ctx context.Context) {
 		if lost, ok := errors.AsType[*holdfast.Lost](err); ok && lost.Cause == holdfast.CauseRevoked {
 			return
 		}
-		if !sleep(ctx, e.pause(tries+1)) {
+		if !sleep.For(ctx, e.pause(tries+1)) {
 			return
 		}
 	}

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -41,13 +40,4 @@ func (r *rest) start(now time.Time, initial time.Duration) {
 func retryDelay(failures int) time.Duration {
 	limit := min(readInterval<<min(failures, 8), maxRetry)
 	return limit/2 + rand.N(limit/2)
-}
-
-// sleep waits for d, and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

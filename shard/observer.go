@@ -9,6 +9,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // A view is one reading of a group's locks. It is immutable once published.
@@ -64,7 +65,7 @@ func (o *observer) watch(ctx context.Context) {
 				o.refresh()
 			}
 		}
-		if !sleep(ctx, retryDelay(failures)) {
+		if !sleep.For(ctx, retryDelay(failures)) {
 			return
 		}
 	}
@@ -98,7 +99,7 @@ func (o *observer) poll(ctx context.Context) error {
 			pause = retryDelay(failures)
 			o.refresh()
 		}
-		sleep(ctx, pause)
+		sleep.For(ctx, pause)
 	}
 }
 

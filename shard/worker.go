@@ -10,6 +10,7 @@ import (
 
 	"holdfast"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // leaveTimeout is how long the shards' functions keep running while a departing worker
@@ -67,7 +68,7 @@ func (w *worker) run(ctx context.Context) error {
 				w.opts.Logger.Warn("failed to join the group; retrying", "error", err)
 			}
 			failures++
-			sleep(ctx, retryDelay(failures))
+			sleep.For(ctx, retryDelay(failures))
 		}
 	}
 	return context.Cause(ctx)
@@ -137,7 +138,7 @@ func (w *worker) serve(ctx context.Context, permit *holdfast.Grant) {
 
 	switch {
 	case lost != nil && lost.Cause == holdfast.CauseRevoked:
-		sleep(ctx, w.opts.Rest)
+		sleep.For(ctx, w.opts.Rest)
 	case lost == nil:
 		w.restOutside(ctx)
 	}
@@ -178,7 +179,7 @@ func (w *worker) awaitOtherCounts(ctx context.Context) bool {
 		if ctx.Err() == nil && w.setProblem(err) {
 			w.opts.Logger.Warn("not starting any shard yet", "cause", err)
 		}
-		sleep(ctx, retryDelay(failures))
+		sleep.For(ctx, retryDelay(failures))
 	}
 	return false
 }

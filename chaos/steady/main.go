@@ -19,6 +19,7 @@ import (
 
 	"holdfast/engine/cluster"
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/sleep"
 )
 
 func main() {
@@ -82,12 +83,12 @@ func run(ctx context.Context, binary string, length time.Duration) error {
 
 // load takes five locks a second, each with a new name, and changes clients every ten seconds.
 func load(ctx context.Context, endpoints string, grants *atomic.Int64) {
-	for pause(ctx, time.Second) {
+	for sleep.For(ctx, time.Second) {
 		client, err := cluster.Dial(ctx, endpoints, nil)
 		if err != nil {
 			continue
 		}
-		for i := 0; i < 50 && pause(ctx, 200*time.Millisecond); i++ {
+		for i := 0; i < 50 && sleep.For(ctx, 200*time.Millisecond); i++ {
 			if g, err := client.Acquire(ctx, fmt.Sprint("load/", grants.Load()), cluster.AcquireOptions{Value: make([]byte, 100)}); err == nil {
 				grants.Add(1)
 				_ = g.Release(ctx) // it is retried in the background
@@ -100,30 +101,21 @@ func load(ctx context.Context, endpoints string, grants *atomic.Int64) {
 // injectFaults applies one fault per interval until ctx ends. The first node is never
 // restarted, so that its figures would show a leak.
 func injectFaults(ctx context.Context, c *localcluster.Cluster, client *cluster.Client, interval time.Duration) (count int, err error) {
-	for ; err == nil && pause(ctx, interval); count++ {
+	for ; err == nil && sleep.For(ctx, interval); count++ {
 		switch n := c.Nodes[count%3]; {
 		case count%4 == 0:
 			_, _ = client.TransferLeadership(ctx, n.Name, 0, "steady") // it may be refused just after a fault
 		case count%2 == 0 && n != c.Nodes[0]:
 			n.Kill()
-			pause(ctx, 5*time.Second)
+			sleep.For(ctx, 5*time.Second)
 			err = n.Start()
 		default:
 			if leader, _ := c.FindLeader(ctx); leader != nil {
 				err = leader.Signal(syscall.SIGSTOP)
-				pause(ctx, 8*time.Second)
+				sleep.For(ctx, 8*time.Second)
 				err = errors.Join(err, leader.Signal(syscall.SIGCONT))
 			}
 		}
 	}
 	return count, err
-}
-
-// pause waits for d, and reports whether ctx is still active.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

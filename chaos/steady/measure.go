@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/internal/harness/localcluster"
+	"holdfast/internal/sleep"
 )
 
 const diskBytes = "disk_bytes"
@@ -30,7 +31,7 @@ var figures = []struct {
 type sample map[string]float64
 
 func measure(ctx context.Context, c *localcluster.Cluster, interval time.Duration) (samples []sample) {
-	for n := c.Nodes[0]; pause(ctx, interval); {
+	for n := c.Nodes[0]; sleep.For(ctx, interval); {
 		s, err := n.Metrics(ctx)
 		if err != nil {
 			continue

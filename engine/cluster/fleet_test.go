@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"holdfast"
-	"holdfast/engine/cluster/internal/dial"
+	"holdfast/internal/sleep"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtual"
 	"holdfast/server"
@@ -56,7 +56,7 @@ func (c *queuedConn) Read(p []byte) (int, error) {
 	<-c.served
 	n, err := c.Conn.Read(p)
 	if until, ok := c.network.stalled.Load(c.addr); ok {
-		dial.Sleep(c.network.t.Context(), time.Until(until.(time.Time)))
+		sleep.For(c.network.t.Context(), time.Until(until.(time.Time)))
 	}
 	return n, err
 }
@@ -92,14 +92,14 @@ func TestFleetKeepsItsLocksWhenHandshakesAreCostly(t *testing.T) {
 	var network *costlyNetwork
 	stallLeader := func(t *testing.T, m members) {
 		network.stalled.Store(m[0].Addr(), time.Now().Add(6*time.Second))
-		dial.Sleep(t.Context(), 30*time.Second) // until the clients have returned to it
+		sleep.For(t.Context(), 30*time.Second) // until the clients have returned to it
 	}
 	stopLeader := func(t *testing.T, m members) { m[0].Shutdown(t) }
 	restart := func(t *testing.T, m members, down time.Duration) {
 		for _, s := range slices.Backward(m) {
 			s.Shutdown(t)
 		}
-		dial.Sleep(t.Context(), down)
+		sleep.For(t.Context(), down)
 		var starting sync.WaitGroup
 		for _, s := range m {
 			starting.Go(func() { s.Restart(t) })
@@ -132,11 +132,11 @@ func TestFleetKeepsItsLocksWhenHandshakesAreCostly(t *testing.T) {
 			}
 			i := slices.IndexFunc(all, func(s *servertest.Server) bool { return s.Addr() == leader })
 			all[0], all[i] = all[i], all[0]
-			dial.Sleep(t.Context(), c.age)
+			sleep.For(t.Context(), c.age)
 
 			network.charge(c.cost)
 			c.event(t, all)
-			dial.Sleep(t.Context(), 25*time.Second)
+			sleep.For(t.Context(), 25*time.Second)
 			conns := network.charge(0)
 			t.Logf("%d clients opened %d connections", clients, conns)
 			if conns > c.connsEach*clients {

@@ -102,6 +102,7 @@ var allowedImports = map[string][]string{
 	"internal/lazyregexp": nil,
 	"internal/pki":        nil,
 	"internal/platform":   nil,
+	"internal/sleep":      nil,
 }
 
 // allowedInTests adds the real servers, engines and gates that a folder's tests run.
@@ -145,7 +146,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule, "internal/lazyregexp")
+	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/sleep")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/nodeloop"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/relay"
 )
@@ -97,7 +98,7 @@ func (s *Service) StreamContext(ctx context.Context, needLeader bool) (context.C
 	ctx, cancel := context.WithCancelCause(ctx)
 	if needLeader {
 		go func() {
-			for pause(ctx, quorumCheck) {
+			for sleep.For(ctx, quorumCheck) {
 				if s.node.NoQuorum() {
 					cancel(relay.ErrNoLeader)
 				}
@@ -110,7 +111,7 @@ func (s *Service) StreamContext(ctx context.Context, needLeader bool) (context.C
 // publishEtcdURL records this member's URL for the member lists of the others, or
 // removes the URL of an earlier run.
 func (s *Service) publishEtcdURL() {
-	for !s.tryPublishEtcdURL() && pause(s.stopping, publishRetry) {
+	for !s.tryPublishEtcdURL() && sleep.For(s.stopping, publishRetry) {
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/node"
 	"holdfast/server/internal/relay"
@@ -40,7 +41,7 @@ func (s *Service) askLeader(ctx context.Context, r relay.Request, submitted func
 			return res
 		}
 		retry := errors.Is(res.Err, relay.ErrNoLeader) || r.Kind != relay.Write && errors.Is(res.Err, relay.ErrUnknownOutcome)
-		if !retry || time.Since(began) >= s.holdLimit(r) || !pause(ctx, holdRetry) {
+		if !retry || time.Since(began) >= s.holdLimit(r) || !sleep.For(ctx, holdRetry) {
 			return res
 		}
 	}
@@ -64,16 +65,6 @@ type callerKey struct{}
 // ctx has ended, askLeader still waits for an answer but sends nothing more.
 func awaitingOutcome(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), callerKey{}, ctx)
-}
-
-// pause waits for d, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func (s *Service) askOnce(ctx context.Context, r relay.Request, submitted func()) relay.Response {

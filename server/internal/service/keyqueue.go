@@ -10,6 +10,7 @@ import (
 	"holdfast/driver"
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/policy"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/relay"
@@ -94,7 +95,7 @@ func (c *Call) awaitHead(ctx context.Context, name []byte, own *keyspace.KeyValu
 			previous := keyspace.Span{Key: res.Results[0].KVs[0].Key}
 			err = c.followKeys(ctx, res.Revision, func(keyspace.Event) error { return io.EOF }, key, previous)
 		}
-		if err != nil && !(temporary(err) && pause(ctx, holdRetry)) {
+		if err != nil && !(temporary(err) && sleep.For(ctx, holdRetry)) {
 			return 0, err
 		}
 	}

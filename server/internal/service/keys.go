@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/node/keyspace"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/keywatch"
 	"holdfast/server/internal/relay"
@@ -83,7 +84,7 @@ func (p *position) get() (revision, compacted int64) {
 // admitKeys is the first step of every call on keys, leases and their watches.
 func (c *Call) admitKeys(ctx context.Context) error {
 	for waited := time.Duration(0); c.s.node.Status().Version < core.KeyspaceVersion; waited += holdRetry {
-		if waited >= versionWait || !pause(ctx, holdRetry) {
+		if waited >= versionWait || !sleep.For(ctx, holdRetry) {
 			return errNotUpgraded
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/keyspace"
+	"holdfast/internal/sleep"
 	"holdfast/server/internal/keywatch"
 )
 
@@ -67,7 +68,7 @@ func (c *Call) WatchKeys(ctx context.Context, requests <-chan keywatch.Request, 
 // awaitCurrent refuses a watch on a member that would not deliver its events. The
 // short wait slows down clients that reconnect at once.
 func (s *Service) awaitCurrent(ctx context.Context) error {
-	for began := time.Now(); s.checkQuorum() != nil && time.Since(began) < shortHoldTime && pause(ctx, holdRetry); {
+	for began := time.Now(); s.checkQuorum() != nil && time.Since(began) < shortHoldTime && sleep.For(ctx, holdRetry); {
 	}
 	return s.checkQuorum()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/node/policy"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 	"holdfast/server/internal/auth"
 	"holdfast/server/internal/relay"
@@ -76,7 +77,7 @@ func (s *Service) writeInBackground(key any, cmd core.Command) {
 		go func() {
 			defer s.rotation.writing.Delete(key)
 			s.askLeader(s.stopping, relay.Request{Kind: relay.Write, Command: cmd}, nil)
-			pause(s.stopping, refusalDelay) // a follower applies the command a little later
+			sleep.For(s.stopping, refusalDelay) // a follower applies the command a little later
 		}()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"holdfast/driver"
 	"holdfast/internal/node/nodeloop"
 	"holdfast/internal/node/policy"
+	"holdfast/internal/sleep"
 	"holdfast/server/core"
 )
 
@@ -104,7 +105,7 @@ func (st *Stream) submitExempt(cmd core.Command, sink func(nodeloop.Answer)) {
 // meter counts the call against the request rate, once however often it is called.
 func (c *Call) meter(ctx context.Context) error {
 	if c.metered = c.metered || c.access().takeRequest(); !c.metered {
-		pause(ctx, refusalDelay)
+		sleep.For(ctx, refusalDelay)
 		return errRate
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-	"time"
 
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/output"
@@ -53,16 +52,6 @@ func (l CancelWriter) Write(b []byte) (int, error) {
 		l.Cancel(exit.WithCode(exit.Failure, fmt.Errorf("cannot write the output: %w; nothing is left behind", err)))
 	}
 	return n, err
-}
-
-// Sleep waits for d, or for ctx.
-func Sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // Notify returns a context that the first stop signal cancels. first returns that

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"holdfast/cmd/internal/cli/interrupt"
+	"holdfast/internal/sleep"
 )
 
 const (
@@ -111,7 +111,7 @@ func (r *Relay) accept(ctx context.Context) {
 		}
 		if err != nil { // out of descriptors, for example
 			r.report(err.Error())
-			interrupt.Sleep(ctx, 100*time.Millisecond)
+			sleep.For(ctx, 100*time.Millisecond)
 			continue
 		}
 		logins <- struct{}{}

@@ -12,6 +12,7 @@ import (
 	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // WatchRetry is the pause before a broken watch is resumed.
@@ -23,7 +24,7 @@ const WatchRetry = 500 * time.Millisecond
 func Follow(cmd *cobra.Command, client *cluster.Client, o *cluster.WatchOptions, each func(*cluster.Event) error) error {
 	ctx, _, stop := interrupt.Notify(cmd.Context())
 	defer stop()
-	for broken, accepted := false, false; ctx.Err() == nil; interrupt.Sleep(ctx, WatchRetry) {
+	for broken, accepted := false, false; ctx.Err() == nil; sleep.For(ctx, WatchRetry) {
 		if !accepted {
 			accepted = mayWatch(ctx, client, *o)
 		}

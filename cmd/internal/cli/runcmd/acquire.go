@@ -10,12 +10,12 @@ import (
 
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/driver"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
+	"holdfast/internal/sleep"
 )
 
 // An acquisition is one run's effort to get its lock.
@@ -100,7 +100,7 @@ func (a *acquisition) get(ctx context.Context) (heldLock, error) {
 		default:
 			return nil, a.refused(wait, err)
 		}
-		interrupt.Sleep(wait, requeuePause)
+		sleep.For(wait, requeuePause)
 	}
 }
 
@@ -147,7 +147,7 @@ func (a *acquisition) finalAttempt(ctx context.Context) (heldLock, error) {
 		case err == nil:
 			return lock, nil
 		case errors.Is(err, holdfast.ErrHeldByYou): // what waited is not cancelled yet
-			interrupt.Sleep(ctx, requeuePause)
+			sleep.For(ctx, requeuePause)
 		case errors.Is(err, holdfast.ErrBusy):
 			return nil, a.skipped(fmt.Errorf("lock %q was not granted within %v: %s", a.name, a.wait, describeHolder(err)))
 		default:

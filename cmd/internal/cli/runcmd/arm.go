@@ -14,10 +14,10 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/gateopen"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/fence"
 	"holdfast/gate/sqlgate"
+	"holdfast/internal/sleep"
 )
 
 // drainWait is how long arming waits for a previous holder's writes to finish.
@@ -107,6 +107,6 @@ func (j *job) armGate(ctx context.Context, g gateopen.Gate, token fence.Token) e
 			j.stderr.Printf("waiting for an earlier holder of lock %q: %s", j.name, output.Printable(blocked.By))
 			announced, announcedBuild = true, building
 		}
-		interrupt.Sleep(ctx, armPause)
+		sleep.For(ctx, armPause)
 	}
 }

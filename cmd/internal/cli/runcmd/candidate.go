@@ -13,7 +13,6 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/supervise"
@@ -22,6 +21,7 @@ import (
 	"holdfast/elect"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
+	"holdfast/internal/sleep"
 )
 
 // A campaign is this process's participation in an election.
@@ -173,7 +173,7 @@ func dialUntilReachable[C any](ctx context.Context, r *campaign, connect func() 
 		r.mu.Lock()
 		r.why = err
 		r.mu.Unlock()
-		interrupt.Sleep(ctx, dialPause)
+		sleep.For(ctx, dialPause)
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 	"holdfast/cmd/internal/cli/diag"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 const renewHelp = `Renews a hold of 'holdfast lock acquire' for the length of its --for, and prints
@@ -124,7 +124,7 @@ func (r *runRequest) callWithinWait(ctx context.Context, call func(context.Conte
 		if errors.Is(err, holdfast.ErrUnavailable) {
 			err = remote.Unreachable(r.servers, err)
 		}
-		interrupt.Sleep(wait, redialPause)
+		sleep.For(wait, redialPause)
 		if wait.Err() != nil {
 			return cmp.Or(a.outage, err) // an interrupted attempt says less than the one before it
 		}

@@ -18,6 +18,7 @@ import (
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/elect"
+	"holdfast/internal/sleep"
 )
 
 // PrimaryJSON is the output of --show. Field names are stable.
@@ -70,7 +71,7 @@ func (f *electFlags) showPrimary(cmd *cobra.Command, args []string) error {
 // right may be restored.
 func followPrimary(ctx context.Context, cmd *cobra.Command, board elect.Board, name, format string) error {
 	var last *elect.Primary
-	for denied := false; ; interrupt.Sleep(ctx, remote.WatchRetry) {
+	for denied := false; ; sleep.For(ctx, remote.WatchRetry) {
 		for p, err := range elect.Observe(ctx, board, name) {
 			switch {
 			case err != nil && (last == nil || !errors.Is(err, holdfast.ErrDenied)):

@@ -11,12 +11,12 @@ import (
 	"holdfast"
 	"holdfast/cmd/internal/cli/exit"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/cmd/internal/cli/render"
 	"holdfast/engine/cluster"
 	"holdfast/internal/foreign"
+	"holdfast/internal/sleep"
 )
 
 const (
@@ -61,7 +61,7 @@ func (r *runRequest) dial(ctx context.Context) (*acquisition, error) {
 	defer cancel()
 	retry, err := a.dialOnce(ctx)
 	for retry {
-		if interrupt.Sleep(wait, redialPause); wait.Err() != nil {
+		if sleep.For(wait, redialPause); wait.Err() != nil {
 			break
 		}
 		a.reportOutage(err)
@@ -110,7 +110,7 @@ func (a *acquisition) announceWait(ctx context.Context) (_ holdfast.HoldOption, 
 		defer close(done)
 		select {
 		case <-queued:
-			interrupt.Sleep(ctx, announceAfter)
+			sleep.For(ctx, announceAfter)
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/cmd/internal/cli/interrupt"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
+	"holdfast/internal/sleep"
 )
 
 // The window of the rates, and how many locks are counted per second.
@@ -126,7 +126,7 @@ func (r *rateCounter) follow(ctx context.Context, client *cluster.Client, prefix
 			r.add(time.Now(), batch.Events)
 		}
 		if ctx.Err() == nil {
-			interrupt.Sleep(ctx, remote.WatchRetry)
+			sleep.For(ctx, remote.WatchRetry)
 		}
 	}
 }

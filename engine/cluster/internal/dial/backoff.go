@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"holdfast/internal/sleep"
 	"holdfast/wire"
 )
 
@@ -34,7 +35,7 @@ func (b *Backoff) Wait(ctx context.Context) { b.wait(ctx, false) }
 
 func (b *Backoff) wait(ctx context.Context, electing bool) {
 	d := b.next(electing)
-	Sleep(ctx, d/4+rand.N(d))
+	sleep.For(ctx, d/4+rand.N(d))
 }
 
 // next returns the next interval, before jitter.

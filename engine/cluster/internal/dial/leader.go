@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/sleep"
 	"holdfast/wire"
 	"holdfast/wire/holdfastv1"
 )
@@ -77,7 +78,7 @@ func (l *link) awaitLeader(ctx context.Context, term uint64, atLeast time.Durati
 		return nil
 	}
 	if !hasLeaderAfter(res.Msg, term) {
-		Sleep(ctx, atLeast-time.Since(began))
+		sleep.For(ctx, atLeast-time.Since(began))
 	}
 	return res.Msg
 }

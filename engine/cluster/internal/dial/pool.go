@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 // budgetBurst is how many connections an address may get in quick succession.
@@ -94,7 +96,7 @@ func (p *pool) try(r route) *attempt {
 		defer cancel()
 		defer a.expiry.Stop()
 		if delay > 0 {
-			Sleep(ctx, delay)
+			sleep.For(ctx, delay)
 		}
 		a.link, a.status, a.err = p.reach(ctx, r, a, creds)
 		if a.err != nil && context.Cause(ctx) == context.DeadlineExceeded {

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"holdfast/internal/sleep"
 )
 
 const (
@@ -36,12 +38,12 @@ func (d *Dialer) KeepStandbys(ctx context.Context, current *Conn, responseTime f
 		failures int
 	}
 	contacts := map[string]contact{}
-	Sleep(ctx, current.SparesFor())
+	sleep.For(ctx, current.SparesFor())
 	if current.reconnected {
-		Sleep(ctx, recoveryPause)
+		sleep.For(ctx, recoveryPause)
 	}
 	for {
-		Sleep(ctx, minStandbyPause+rand.N(maxStandbyPause-minStandbyPause))
+		sleep.For(ctx, minStandbyPause+rand.N(maxStandbyPause-minStandbyPause))
 		if ctx.Err() != nil {
 			return
 		}

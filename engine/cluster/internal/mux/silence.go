@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/engine/cluster/internal/dial"
+	"holdfast/internal/sleep"
 	"holdfast/wire/holdfastv1"
 )
 
@@ -260,7 +261,7 @@ func (st *Stream) startProbing() {
 // returns when no caller waits.
 func (st *Stream) probeLoop() {
 	for wait := probeInterval; wait > 0; {
-		if dial.Sleep(st.ctx, wait); st.ctx.Err() != nil {
+		if sleep.For(st.ctx, wait); st.ctx.Err() != nil {
 			return
 		}
 		wait = st.probeIfQuiet()
