@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 
@@ -15,13 +14,8 @@ var bulkRows = 50_000
 // openBulk updates every row of two equal tables, one of them in a fenced transaction.
 func openBulk(template bool) func(context.Context, string) (pair, error) {
 	return func(ctx context.Context, _ string) (pair, error) {
-		dsn, stop, err := startPostgres(ctx)
+		db, _, stop, err := startPostgres(ctx)
 		if err != nil {
-			return pair{}, err
-		}
-		db, err := sql.Open("pgx", dsn)
-		if err != nil {
-			stop()
 			return pair{}, err
 		}
 		run := func(text string) func(context.Context) error {
@@ -34,7 +28,7 @@ func openBulk(template bool) func(context.Context, string) (pair, error) {
 		p := pair{
 			plain:   run(`UPDATE plain SET amount = amount + 1`),
 			guarded: run(fenced + `UPDATE fenced SET amount = amount + 1;` + fenced),
-			close:   func() { db.Close(); stop() },
+			close:   stop,
 			slow:    true,
 		}
 		create := fmt.Sprintf(`CREATE TABLE plain (id int PRIMARY KEY, owner text, amount int); CREATE TABLE fenced (LIKE plain INCLUDING ALL);

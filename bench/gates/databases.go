@@ -54,41 +54,33 @@ func openSQLite(ctx context.Context, dir string) (pair, error) {
 	}, nil
 }
 
-// startPostgres starts a server that syncs, with a table. The caller calls stop.
-func startPostgres(ctx context.Context) (dsn string, stop func(), err error) {
+// startPostgres starts a server that syncs, with a table. stop also closes db.
+func startPostgres(ctx context.Context) (db *sql.DB, dsn string, stop func(), err error) {
 	server, err := pgtest.StartOnDisk()
 	if err != nil {
-		return "", nil, err
+		return nil, "", nil, err
 	}
-	stop = func() { _ = server.Stop() } // its directory may stay
-	db, err := sql.Open("pgx", server.TCP("postgres"))
-	if err == nil {
-		defer db.Close()
-		_, err = db.ExecContext(ctx, `CREATE TABLE payment (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, invoice bigint, amount bigint)`)
+	dsn = server.TCP("postgres")
+	if db, err = sql.Open("pgx", dsn); err != nil {
+		return nil, "", nil, errors.Join(err, server.Stop())
 	}
-	if err != nil {
+	stop = func() { db.Close(); _ = server.Stop() } // its directory may stay
+	if _, err = db.ExecContext(ctx, `CREATE TABLE payment (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, invoice bigint, amount bigint)`); err != nil {
 		stop()
-		return "", nil, err
 	}
-	return server.TCP("postgres"), stop, nil
+	return db, dsn, stop, err
 }
 
 // openPostgres is for the ways to have a gate for database/sql.
 func openPostgres(newGate func(context.Context, *sql.DB, sqlgate.Config) (*sqlgate.Postgres, error)) func(context.Context, string) (pair, error) {
 	return func(ctx context.Context, _ string) (pair, error) {
-		dsn, stop, err := startPostgres(ctx)
+		db, _, stop, err := startPostgres(ctx)
 		if err != nil {
 			return pair{}, err
 		}
-		db, err := sql.Open("pgx", dsn)
-		if err != nil {
-			stop()
-			return pair{}, err
-		}
-		closeAll := func() { db.Close(); stop() }
 		g, err := newGate(ctx, db, sqlgate.Config{Lock: lock, Logger: quiet})
 		if err != nil {
-			closeAll()
+			stop()
 			return pair{}, err
 		}
 		return pair{
@@ -99,13 +91,13 @@ func openPostgres(newGate func(context.Context, *sql.DB, sqlgate.Config) (*sqlga
 					return err
 				})
 			},
-			close: closeAll,
+			close: stop,
 		}, nil
 	}
 }
 
 func openPgx(ctx context.Context, _ string) (pair, error) {
-	dsn, stop, err := startPostgres(ctx)
+	_, dsn, stop, err := startPostgres(ctx)
 	if err != nil {
 		return pair{}, err
 	}

@@ -8,15 +8,15 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/text/unicode/norm"
 
 	"holdfast/driver"
+	"holdfast/engine/internal/plain"
 	"holdfast/fence"
 )
 
 // Acquire implements [driver.Session].
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	if err := check(req); err != nil {
+	if err := plain.Check("etcdlock", req); err != nil {
 		return driver.Grant{}, err
 	}
 	a, first, err := s.ask(req)
@@ -40,22 +40,6 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 		err.Outcome = driver.Unknown // a key may stand in the queue
 	}
 	return driver.Grant{}, err
-}
-
-// check refuses what cannot be asked of this engine.
-func check(req driver.AcquireRequest) *driver.Error {
-	e := &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock}
-	switch err := fence.ValidateLockName(req.Lock); {
-	case req.Extension != nil:
-		e.Msg = fmt.Sprintf("options of engine %s do not work here: etcdlock takes no engine options", req.Extension.Engine())
-	case err != nil:
-		e.Err = err
-	case !norm.NFC.IsNormalString(req.Lock):
-		e.Msg = fmt.Sprintf("lock name %q is not in Unicode normal form C: normalise it first", req.Lock)
-	default:
-		return nil
-	}
-	return e
 }
 
 // An ask is what this process knows of a request.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/text/unicode/norm"
 
 	"holdfast/driver"
+	"holdfast/engine/internal/plain"
 	"holdfast/fence"
 )
 
@@ -178,14 +178,8 @@ func (s *session) forget(ctx context.Context, ghosts []string) {
 // Acquire implements driver.Session. It looks at the request again when the
 // bell rings for it, and every so often.
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	if req.Extension != nil {
-		return driver.Grant{}, &driver.Error{
-			Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock,
-			Msg: fmt.Sprintf("options of engine %s do not work here: pglock takes no engine options", req.Extension.Engine()),
-		}
-	}
-	if err := checkName(req.Lock); err != nil {
-		return driver.Grant{}, &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock, Err: err}
+	if err := plain.Check("pglock", req); err != nil {
+		return driver.Grant{}, err
 	}
 	s.mu.Lock()
 	granted, repeated := s.mu.requests[grantID(req.ID)]
@@ -213,16 +207,6 @@ func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (drive
 			return driver.Grant{}, &driver.Error{Kind: driver.Unavailable, Lock: req.Lock, Err: err}
 		}
 	}
-}
-
-func checkName(lock string) error {
-	if err := fence.ValidateLockName(lock); err != nil {
-		return err
-	}
-	if !norm.NFC.IsNormalString(lock) {
-		return fmt.Errorf("lock name %q is not in Unicode normal form C: normalise it first", lock)
-	}
-	return nil
 }
 
 // ask is bounded, since a line may fall silent and its end never be told.

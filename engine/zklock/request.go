@@ -11,9 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/text/unicode/norm"
-
 	"holdfast/driver"
+	"holdfast/engine/internal/plain"
 	"holdfast/fence"
 )
 
@@ -52,24 +51,9 @@ type request struct {
 	removed   atomic.Bool
 }
 
-func checkRequest(req driver.AcquireRequest) *driver.Error {
-	e := &driver.Error{Kind: driver.Invalid, Outcome: driver.No, Lock: req.Lock}
-	switch err := fence.ValidateLockName(req.Lock); {
-	case req.Extension != nil:
-		e.Msg = fmt.Sprintf("options of engine %s do not work here: zklock takes no engine options", req.Extension.Engine())
-	case err != nil:
-		e.Err = err
-	case !norm.NFC.IsNormalString(req.Lock):
-		e.Msg = fmt.Sprintf("lock name %q is not in Unicode normal form C: normalise it first", req.Lock)
-	default:
-		return nil
-	}
-	return e
-}
-
 // Acquire implements [driver.Session].
 func (s *session) Acquire(ctx context.Context, req driver.AcquireRequest) (driver.Grant, error) {
-	if err := checkRequest(req); err != nil {
+	if err := plain.Check("zklock", req); err != nil {
 		return driver.Grant{}, err
 	}
 	r, err := s.ask(req)

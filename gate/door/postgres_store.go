@@ -214,22 +214,7 @@ func (s *postgresStore) inTransaction(ctx context.Context, do func(context.Conte
 
 func (s *postgresStore) load(ctx context.Context, lock string) (active fence.Domain, marks []fence.Mark, err error) {
 	err = s.inTransaction(ctx, func(ctx context.Context, tx *sql.Tx) error {
-		var domain string
-		err := tx.QueryRowContext(ctx, s.in(postgresActive), lock).Scan(&domain)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if active, err = fence.ParseDomain(domain); err != nil {
-			return fmt.Errorf("%w: active domain: %w", fence.ErrRecord, err)
-		}
-		rows, err := tx.QueryContext(ctx, s.in(postgresMarks), lock)
-		if err != nil {
-			return err
-		}
-		marks, err = scanMarks(rows, lock)
+		active, marks, err = readRecord(ctx, tx, lock, s.in(postgresActive), s.in(postgresMarks))
 		return err
 	})
 	return active, marks, err

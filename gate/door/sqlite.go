@@ -118,29 +118,35 @@ func (s *sqliteStore) inTransaction(ctx context.Context, do func(*sql.Tx) error)
 
 func (s *sqliteStore) load(ctx context.Context, lock string) (active fence.Domain, marks []fence.Mark, err error) {
 	err = s.inTransaction(ctx, func(tx *sql.Tx) error {
-		var domain string
-		err := tx.QueryRowContext(ctx, `SELECT active FROM holdfast_door WHERE lock = ?`, lock).Scan(&domain)
-		if errors.Is(err, sql.ErrNoRows) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if active, err = fence.ParseDomain(domain); err != nil {
-			return fmt.Errorf("%w: active domain: %w", fence.ErrRecord, err)
-		}
-		rows, err := tx.QueryContext(ctx, `SELECT domain, slot, number, token, raised_at, raised_by FROM holdfast_door_mark WHERE lock = ?`, lock)
-		if err != nil {
-			return err
-		}
-		marks, err = scanMarks(rows, lock)
+		active, marks, err = readRecord(ctx, tx, lock, `SELECT active FROM holdfast_door WHERE lock = ?`,
+			`SELECT domain, slot, number, token, raised_at, raised_by FROM holdfast_door_mark WHERE lock = ?`)
 		return err
 	})
 	return active, marks, err
 }
 
-// scanMarks reads the marks of a lock, and closes rows.
-func scanMarks(rows *sql.Rows, lock string) (marks []fence.Mark, err error) {
+// readRecord reads a lock's active domain and its marks, with a query for each.
+func readRecord(ctx context.Context, tx *sql.Tx, lock, activeQuery, marksQuery string) (active fence.Domain, marks []fence.Mark, err error) {
+	var domain string
+	err = tx.QueryRowContext(ctx, activeQuery, lock).Scan(&domain)
+	if errors.Is(err, sql.ErrNoRows) {
+		return active, nil, nil
+	}
+	if err != nil {
+		return active, nil, err
+	}
+	if active, err = fence.ParseDomain(domain); err != nil {
+		return active, nil, fmt.Errorf("%w: active domain: %w", fence.ErrRecord, err)
+	}
+	marks, err = readMarks(ctx, tx, lock, marksQuery)
+	return active, marks, err
+}
+
+func readMarks(ctx context.Context, tx *sql.Tx, lock, query string) (marks []fence.Mark, err error) {
+	rows, err := tx.QueryContext(ctx, query, lock)
+	if err != nil {
+		return nil, err
+	}
 	defer rows.Close()
 	for rows.Next() {
 		var (

@@ -36,7 +36,7 @@ var allowedImports = map[string][]string{
 	"elect":           {"", "fence"},
 	"shard":           {"", "fence", "engine/cluster"},
 	"idempotency":     nil,
-	"engine":          {"", "fence", "driver", "internal/client"},
+	"engine":          {"", "fence", "driver", "internal/client", "engine/internal"},
 	"engine/cluster":  {"", "fence", "driver", "internal/client", "wire", "internal/sessionconn", "internal/input", "server/tlsfiles"},
 	"engine/memlock":  {"", "fence", "driver", "server/core", "server/lease"},
 	"adaptor":         {"", "fence", "driver", "engine", "elect"},

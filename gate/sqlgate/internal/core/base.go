@@ -64,6 +64,17 @@ func (g *Base) Report(ctx context.Context, use fence.Use, t fence.Token, err err
 	}
 }
 
+// ConnectForProbe borrows one of the two connections that the start-up probe needs.
+func (g *Base) ConnectForProbe(ctx context.Context) (*sql.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, g.Bound)
+	defer cancel()
+	conn, err := g.DB.Conn(ctx)
+	if err != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
+	}
+	return conn, err
+}
+
 // LogMove logs a move that was done.
 func (g *Base) LogMove(ctx context.Context, m fence.Move) {
 	g.Log.WarnContext(ctx, "gate moved to another domain", "gate", g.Guard.Gate, "lock", g.Guard.Lock,

@@ -22,7 +22,7 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.Bound+opening.Allowance)
 	defer cancel()
-	writer, err := g.connect(ctx)
+	writer, err := g.ConnectForProbe(ctx)
 	if err != nil {
 		return err
 	}
@@ -38,22 +38,12 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 	if err := g.checkTables(ctx, writer); err != nil {
 		return err
 	}
-	other, err := g.connect(ctx)
+	other, err := g.ConnectForProbe(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { core.Release(other, err) }()
 	return g.probe(ctx, writer, other)
-}
-
-func (g *Gate) connect(ctx context.Context) (*sql.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, g.Bound)
-	defer cancel()
-	conn, err := g.DB.Conn(ctx)
-	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
-	}
-	return conn, err
 }
 
 var mariaVersion = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(\d+)\.(\d+)\.\d+-MariaDB`) })

@@ -36,7 +36,7 @@ func (g *Gate) prepare(ctx context.Context) (err error) {
 func (g *Gate) prepareOnce(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.Bound+opening.Allowance)
 	defer cancel()
-	conn, err := g.connect(ctx)
+	conn, err := g.ConnectForProbe(ctx)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (g *Gate) probe(ctx context.Context, writer *sql.Conn, version string) (err
 	if err := g.addLock(ctx, writer, ""); err != nil {
 		return err
 	}
-	other, err := g.connect(ctx)
+	other, err := g.ConnectForProbe(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,16 +79,6 @@ func (g *Gate) probe(ctx context.Context, writer *sql.Conn, version string) (err
 		return err
 	}
 	return g.prove(ctx, writer, other, version)
-}
-
-func (g *Gate) connect(ctx context.Context) (*sql.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, g.Bound)
-	defer cancel()
-	conn, err := g.DB.Conn(ctx)
-	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("no free connection in the pool, or the server does not answer; New needs two: %w", err)
-	}
-	return conn, err
 }
 
 // limitToBound makes the server end each wait and each pause of tx within the bound.
