@@ -37,6 +37,7 @@ func sampleModule(t *testing.T) (build, testPackage) {
 }
 
 func TestReport(t *testing.T) {
+	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -count=1") // with -trimpath, an earlier run's sample would be in the cache
 	b, pkg := sampleModule(t)
 	tagged := build{b.dir, []string{"-tags=integration"}}
 	later := phase{name: "later phase", jobs: []job{{{name: "next", stage: "check", args: []string{"true"}}}}}
