@@ -52,7 +52,9 @@ public final class Workers {
             task -> create("wait", task),
             discard);
     timer = new ScheduledThreadPoolExecutor(1, task -> create("timer", task), discard);
-    timer.setKeepAliveTime(IDLE_SECONDS, SECONDS);
+    // The timer's queue uses convert, whose first call initializes a class. If that happened in a
+    // full heap, the class would be unusable for good.
+    timer.setKeepAliveTime(NANOSECONDS.convert(IDLE_SECONDS, SECONDS), NANOSECONDS);
     timer.allowCoreThreadTimeOut(true);
     timer.setRemoveOnCancelPolicy(true);
   }
