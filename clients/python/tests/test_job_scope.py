@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 
 import asyncpg
 import psycopg
@@ -128,6 +129,79 @@ def test_a_scope_covers_the_connections_of_its_thread(engine, take, value, pool)
                 engine.raw_connection()
     add(engine)
     assert value(WRITES) == 6
+
+
+def add_raw(engine):
+    with contextlib.closing(engine.raw_connection()) as connection:
+        connection.cursor().execute(ADD)
+        connection.commit()
+
+
+@pytest.mark.parametrize("origin", ["before", "during", "disposed", "creator"])
+def test_raw_connections_of_other_engines(origin, engine, take, value):
+    """The scope found engines by their statements, which raw connections bypass."""
+    options = {}
+    if origin == "creator":
+        arguments, keywords = engine.dialect.create_connect_args(engine.url)
+        options["creator"] = lambda: engine.dialect.connect(*arguments, **keywords)
+    if origin != "during":
+        second = sqlalchemy.create_engine(engine.url, **options)
+        second.raw_connection().close()
+    with stale(), PostgresGate(engine).job(engine, take()):
+        if origin == "during":
+            second = sqlalchemy.create_engine(engine.url)
+        if origin == "disposed":
+            second.dispose()
+        with contextlib.closing(second.pool.connect()) as connection:
+            take()
+            with contextlib.suppress(engine.dialect.dbapi.Error):
+                connection.cursor().execute(ADD)
+                connection.commit()
+        with contextlib.suppress(holdfast.Refused):
+            add_raw(second)
+    assert value(WRITES) == 0
+    add_raw(second)
+    second.dispose()
+
+
+def test_raw_connections_leave_with_the_job(engine, take, value):
+    elsewhere = sqlalchemy.create_engine(engine.url.set(database="postgres"))
+    with PostgresGate(engine).job(engine, take()):
+        add_raw(sqlalchemy.create_engine(engine.url))
+        gc.collect()  # the job has dropped that engine
+        elsewhere.raw_connection().close()  # it has no gate, so joining would fail
+        assert value(JOINED) == 2
+    assert value(JOINED) == 0
+    elsewhere.dispose()
+
+
+@pytest.mark.parametrize("driver", ["asyncpg", "psycopg"])
+def test_raw_connections_in_asyncio(driver, plain, take, value, pool):
+    """The last check also failed, on an idle connection that asyncpg had closed."""
+    url = plain.replace("://", f"+{driver}://")
+
+    def next_token():
+        return pool.submit(take).result(PATIENCE)
+
+    async def main():
+        engine, earlier = create_async_engine(url), create_async_engine(url)
+        async with earlier.connect():
+            pass
+        with stale():
+            async with PostgresGate(engine).job(engine, next_token()):
+                later = create_async_engine(url)
+                async with earlier.connect() as first, later.connect() as second:
+                    next_token()
+                    for connection in (first, second):
+                        raw = await connection.get_raw_connection()
+                        with contextlib.suppress(Exception):
+                            await raw.driver_connection.execute(f"{ADD}; COMMIT")
+                        await connection.invalidate()
+        for each in (engine, earlier, later):
+            await each.dispose()
+
+    asyncio.run(main())
+    assert value(WRITES) == 0
 
 
 @pytest.mark.parametrize("open_", [Session, sqlalchemy.Engine.connect])

@@ -247,6 +247,17 @@ def test_a_job_keeps_its_progress_until_a_takeover(engine, gate, new_token):
         execute(engine, "DO RELEASE_ALL_LOCKS()")
 
 
+def test_a_job_covers_raw_connections_of_a_new_engine(engine, gate, new_token):
+    successor = MySQLGate(lambda: open_driver(engine))
+    with pytest.raises(Refused, match="stale"), gate.job(engine, new_token(gate)):
+        with contextlib.closing(unpooled(engine.url).raw_connection()) as connection:
+            new_token(successor)
+            with contextlib.suppress(engine.dialect.dbapi.Error):
+                connection.cursor().execute(DEPOSIT)
+                connection.commit()
+    assert balance(engine) == 0
+
+
 @pytest.mark.filterwarnings("ignore:.*reconnect.*:DeprecationWarning")
 def test_a_job_cannot_reconnect_past_a_takeover(engine, gate, new_token):
     connection = open_driver(engine, autocommit=True)

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import gc
 import importlib
 import threading
 import weakref
@@ -23,6 +24,10 @@ _scopes: contextvars.ContextVar[tuple["SQLAlchemyScope", ...]]
 _scopes = contextvars.ContextVar("holdfast_jobs", default=())
 # Listeners stay, since SQLAlchemy cannot remove one while other threads run it.
 _watched: weakref.WeakSet[Any] = weakref.WeakSet()
+# The scopes of all threads and tasks.
+_open: set["SQLAlchemyScope"] = set()
+# It is replaced whenever a pool opens its first connection.
+_generation = object()
 
 
 class SQLAlchemyScope:
@@ -33,12 +38,15 @@ class SQLAlchemyScope:
         self.address = _address(bind.engine.url)
         self._bind = bind
         self._session = session
-        self._engines: weakref.WeakSet[Any] = weakref.WeakSet()
+        # An engine that the job drops must live until its connections have left.
+        self.engines: set[Any] = set()
         self._connections: weakref.WeakSet[Any] = weakref.WeakSet()
         self._listeners = contextlib.ExitStack()
 
     async def enter(self) -> None:
-        _watch_statements()
+        _watch_library()
+        _open.add(self)
+        self.watch_pools()
         _scopes.set((*_running(), self))
         # The given object is fenced in any context. FastAPI runs a blocking
         # dependency and its handler in different ones.
@@ -50,8 +58,15 @@ class SQLAlchemyScope:
 
     async def exit(self) -> None:
         _scopes.set(_running())
+        _open.discard(self)
         self._listeners.close()
         await self._call(self._leave)
+
+    def watch_pools(self) -> None:
+        """Catch raw connections, whose statements SQLAlchemy does not report."""
+        for engine in _all_engines(_generation):
+            if _address(engine.url) == self.address:
+                _watch_pool(engine)
 
     def join(self, connection: Any) -> None:
         """Join a `Connection` if it leads to the job's database."""
@@ -62,7 +77,7 @@ class SQLAlchemyScope:
         if _address(connection.engine.url) != self.address:
             return
         _watch_pool(connection.engine)
-        self._engines.add(connection.engine)
+        self.engines.add(connection.engine)
         self._connections.add(connection)
         _join(self.run, pooled)
 
@@ -83,7 +98,7 @@ class SQLAlchemyScope:
             joined = joins.find(connection.connection.driver_connection)
             if joined and (connection is self._bind or joined.user == _user()):
                 _leave_ended(connection, joined)
-        for engine in list(self._engines):
+        for engine in list(self.engines):
             with contextlib.suppress(Exception), contextlib.ExitStack() as taken:
                 # Taking a connection makes it leave.
                 available = getattr(engine.pool, "checkedin", None)
@@ -161,10 +176,31 @@ def _leave_ended(connection: Any, joined: joins.Joined) -> None:
 
 
 @functools.cache
-def _watch_statements() -> None:
-    """Catch connections that were taken before the scope, and those of new engines."""
+def _watch_library() -> None:
+    """Catch connections that were taken before the scope, and new engines."""
     engines = _library().engine.Engine
     _library().event.listen(engines, "before_cursor_execute", _on_statement)
+    _library().event.listen(engines, "first_connect", _on_first_connect)
+
+
+@functools.lru_cache(maxsize=1)
+def _all_engines(generation: object) -> weakref.WeakSet[Any]:
+    """Search the heap, since SQLAlchemy has no list of engines.
+
+    A listener on all pools could not tell which engine a connection belongs to, and
+    would use the connection before the application's listeners have checked it.
+    """
+    kind = _library().engine.Engine
+    found = [item for item in gc.get_referrers(kind) if type(item) is kind]
+    # Another thread may still be constructing one.
+    return weakref.WeakSet(engine for engine in found if hasattr(engine, "dialect"))
+
+
+def _on_first_connect(*_: Any) -> None:
+    global _generation
+    _generation = object()
+    for scope in list(_open):
+        scope.watch_pools()
 
 
 def _on_statement(connection: Any, *_: Any) -> None:
@@ -179,20 +215,25 @@ def _on_statement(connection: Any, *_: Any) -> None:
 def _watch_pool(engine: Any) -> None:
     # An engine shares its dialect and its pool with those of execution_options().
     if engine.dialect not in _watched:
-        on_checkout = functools.partial(_on_checkout, _address(engine.url))
+        on_checkout = functools.partial(_on_checkout, engine)
         _library().event.listen(engine, "checkout", on_checkout)
         _library().event.listen(engine, "checkin", _on_checkin)
         _watched.add(engine.dialect)
 
 
-def _on_checkout(address: object, dbapi: Any, record: Any, pooled: Any) -> None:
-    runs = [scope.run for scope in _running() if scope.address == address]
+def _on_checkout(engine: Any, dbapi: Any, record: Any, pooled: Any) -> None:
+    # asyncpg notices an eviction by itself, and `joins` then forgets the connection.
+    if engine.driver == "asyncpg" and pooled.driver_connection.is_closed():
+        raise _library().exc.DisconnectionError("the connection is closed")
+    scopes = [scope for scope in _running() if scope.address == _address(engine.url)]
+    runs = [scope.run for scope in scopes]
     joined = joins.find(pooled.driver_connection)
     if joined and not _wait(dbapi, joined.leave(lambda run: run not in runs)):
         # The pool then opens another connection.
         raise _library().exc.DisconnectionError("the connection could not leave a job")
-    for run in runs:
-        _join(run, pooled)
+    for scope in scopes:
+        scope.engines.add(engine)
+        _join(scope.run, pooled)
 
 
 def _on_checkin(dbapi: Any, record: Any) -> None:
