@@ -108,7 +108,7 @@ func (g *MySQL) Carry(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 // arming a newer token kills the connection first. What it committed before that stays.
 //
 // Arm the gate with t first. conn must use the gate's database, and not be in a transaction.
-// Guarded tables still need [MySQL.Do]. After an error, conn is closed.
+// The lock's guards accept its writes. After an error, conn is closed.
 func (g *MySQL) Join(ctx context.Context, conn *sql.Conn, t fence.Token) error {
 	return g.gate.Join(ctx, conn, t)
 }

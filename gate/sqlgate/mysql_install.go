@@ -19,8 +19,8 @@ func InstallMySQL(ctx context.Context, db *sql.DB) error { return mysql.Install(
 func MySQLInstallSQL() string { return mysql.InstallScript().String() }
 
 // GuardMySQLTable runs [InstallMySQL] and adds triggers that refuse a write to table, from any
-// client, unless the transaction carries a current token for lock. It replaces the table's
-// previous guard. Triggers do not see TRUNCATE or foreign-key cascades.
+// client, unless its transaction carries or its connection has joined the current token of lock.
+// It replaces the table's previous guard. Triggers do not see TRUNCATE or foreign-key cascades.
 //
 // table is the unquoted name of a table in the DSN's database. The user needs TRIGGER, and
 // with a binary log also SUPER or log_bin_trust_function_creators.

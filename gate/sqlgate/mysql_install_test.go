@@ -130,7 +130,12 @@ func TestMySQLReplicationAndRestart(t *testing.T) {
 		s.gate = s.open("invoices")
 		for i, format := range []string{"ROW", "MIXED"} {
 			s.exec(`SET GLOBAL binlog_format = '` + format + `'`)
-			s.must(s.do(s.gate, uint64(i+1), ledgerInsert(uint64(i+1), format)))
+			n := uint64(i + 1)
+			s.must(s.do(s.gate, n, ledgerInsert(n, format)))
+			// A replica has no named locks, so its guard would refuse this write if it ran the statement.
+			c := s.joined(s.gate, n)
+			s.must(c.run(ledgerInsert(n, "joined")))
+			s.must(s.gate.Leave(t.Context(), c.Conn, token(n)))
 		}
 		s.checkReplica(f, start("--server-id=2", "--performance-schema=ON"))
 		for _, c := range []struct{ name, bad, good, cause string }{
@@ -168,9 +173,9 @@ func (s *mysqlShop) checkReplica(f flavour, server *mariatest.Server) {
 	replica := tester{s.T, openMaria(s.T, server.DSN(""))}
 	replica.exec(follow)
 	replica.exec(`START REPLICA`)
-	replica.await(`SELECT COUNT(*) = 2 FROM ` + s.name + `.ledger`)
+	replica.await(`SELECT COUNT(*) = 4 FROM ` + s.name + `.ledger`)
 	replica.admin = openMaria(s.T, server.DSN(s.name))
-	replica.wantValues("ROW", "MIXED")
+	replica.wantValues("ROW", "joined", "MIXED", "joined")
 	s.wantCannotFence(s.tryGate(replica.admin, 3), "replicates")
 	replica.exec(`STOP REPLICA`)
 	s.wantError("an old token after the promotion", s.tryGate(replica.admin, 1), fence.ErrRefused)

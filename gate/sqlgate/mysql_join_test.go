@@ -59,6 +59,12 @@ func TestMySQLFencingKeepsTheJobsReads(t *testing.T) {
 			"carry":         plain(callCarry(token(1))),
 			"two locks":     plain(callCarry(token(1)), callCarry(second)),
 			"guarded write": plain(callCarry(token(1)), ledgerInsert(1, "")),
+			"joined write": func() error {
+				c := s.joined(gate, 1)
+				tx, err := c.BeginTx(t.Context(), nil)
+				s.must(err)
+				return errors.Join(execAll(t.Context(), tx, ledgerInsert(1, "")), job(t.Context(), tx), tx.Commit())
+			},
 		} {
 			s.exec(`DELETE FROM payment`)
 			s.wantError(name, run(), nil)

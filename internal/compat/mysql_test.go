@@ -87,4 +87,10 @@ func testFixtureMySQLGuards(t *testing.T, r release, name string, s *mariatest.S
 	enforces(mark)
 	installMySQLGuards(t, db)
 	enforces(mark + 1)
+
+	// The release's triggers now accept a joined connection.
+	for _, lock := range mysqlLocks {
+		const plainSQL = `CALL holdfast_join('%s', '%s'); %s; CALL holdfast_leave('%[1]s', '%[2]s')`
+		mysqlClient(t, s, dsn, fmt.Appendf(nil, plainSQL, lock, tokenOf(lock, mark+2), guardedWrites[lock]), "mariadb")
+	}
 }

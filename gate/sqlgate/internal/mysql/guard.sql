@@ -1,11 +1,17 @@
 -- The triggers of a guarded table call this for each row.
 CREATE PROCEDURE holdfast_guard(guarded varbinary(512)) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
-BEGIN
+COMMENT 'holdfast revision 3'
+guarding: BEGIN
   DECLARE n, seen bigint unsigned;
   DECLARE d varbinary(64);
   DECLARE EXIT HANDLER FOR NOT FOUND SIGNAL SQLSTATE 'ZHF10' SET MESSAGE_TEXT = 'ZHF10: this transaction carries no current token for the row';
   -- A plain read would start the snapshot of the job. A locking read of a missing row would block other locks.
+  IF @holdfast_has_joined IS TRUE AND IS_USED_LOCK({{key joined}}) THEN  -- so the rows exist
+    -- The share locks protect the write until its commit, even if the connection releases its named locks.
+    SELECT domain, number INTO d, n FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)
+      WHERE lock_name = guarded AND domain = active AND slot = 0 LOCK IN SHARE MODE;
+    IF IS_USED_LOCK(CONCAT({{key d n}}, IFNULL(@holdfast_seat, 0))) = CONNECTION_ID() THEN LEAVE guarding; END IF;
+  END IF;
   IF LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL THEN
     SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer LOCK IN SHARE MODE;
   ELSE  -- no token, or one that an older holdfast_carry has added

@@ -10,4 +10,4 @@ BEGIN
   END IF;
 END//
 
-CALL holdfast_inspect(2)//
+CALL holdfast_inspect(3)//

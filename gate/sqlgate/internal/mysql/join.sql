@@ -36,6 +36,7 @@ END//
 
 -- Ends the effect of one holdfast_join. It fails if the connection was not fenced all the time.
 CREATE PROCEDURE holdfast_leave(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 3'
 BEGIN
   DECLARE n decimal(19);
   DECLARE d varbinary(64);
@@ -53,10 +54,12 @@ BEGIN
     SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the connection is not joined: it has reconnected, or released its named locks';
   END IF;
   DO RELEASE_LOCK(CONCAT('holdfast seat ', @holdfast_seat));
+  DO RELEASE_LOCK({{key joined}});
 END//
 
 -- Joins an armed token, outside a transaction. Arming a newer one then kills this connection.
 CREATE PROCEDURE holdfast_join(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 3'
 BEGIN
   DECLARE n, announced decimal(19);
   DECLARE d varbinary(64);
@@ -80,4 +83,8 @@ BEGIN
     CALL holdfast_register({{key d n}}, is_new);
     COMMIT;
   END;
+  -- holdfast_guard can find this name without reading a table. A block does not take it, so
+  -- guards refuse a block whose transaction has ended.
+  DO GET_LOCK({{key joined}}, 0);
+  SET @holdfast_has_joined = TRUE;  -- other connections need not compute that name for each row
 END//

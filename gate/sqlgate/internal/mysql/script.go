@@ -81,6 +81,7 @@ var (
 		"{{key d n}}", mariadb.JoinKey("guarded", "d", "n"),
 		"{{key d seen}}", mariadb.JoinKey("guarded", "d", "seen"),
 		"{{key former seen}}", mariadb.JoinKey("guarded", "former", "seen"),
+		"{{key joined}}", mariadb.JoinKey("guarded", "'joined'", "CONNECTION_ID()"),
 		"{{key offered}}", mariadb.JoinKey("guarded", "LEFT(SUBSTRING_INDEX(offered, '@', -1), 32)", "SUBSTRING_INDEX(offered, '@', 1)"),
 	)
 )

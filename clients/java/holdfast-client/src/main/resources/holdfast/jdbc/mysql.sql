@@ -15,7 +15,7 @@ BEGIN
   END IF;
 END//
 
-CALL holdfast_inspect(2)//
+CALL holdfast_inspect(3)//
 
 /*!80029 DROP PROCEDURE IF EXISTS holdfast_check */ /*M! DO 0 */ //
 
@@ -246,12 +246,18 @@ END//
 
 -- The triggers of a guarded table call this for each row.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_guard(guarded varbinary(512)) SQL SECURITY INVOKER
-COMMENT 'holdfast revision 2'
-BEGIN
+COMMENT 'holdfast revision 3'
+guarding: BEGIN
   DECLARE n, seen bigint unsigned;
   DECLARE d varbinary(64);
   DECLARE EXIT HANDLER FOR NOT FOUND SIGNAL SQLSTATE 'ZHF10' SET MESSAGE_TEXT = 'ZHF10: this transaction carries no current token for the row';
   -- A plain read would start the snapshot of the job. A locking read of a missing row would block other locks.
+  IF @holdfast_has_joined IS TRUE AND IS_USED_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40)) THEN  -- so the rows exist
+    -- The share locks protect the write until its commit, even if the connection releases its named locks.
+    SELECT domain, number INTO d, n FROM holdfast_gate JOIN holdfast_gate_mark USING (lock_name)
+      WHERE lock_name = guarded AND domain = active AND slot = 0 LOCK IN SHARE MODE;
+    IF IS_USED_LOCK(CONCAT(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), IFNULL(@holdfast_seat, 0))) = CONNECTION_ID() THEN LEAVE guarding; END IF;
+  END IF;
   IF LOCATE(CONCAT(x'00', guarded, x'00'), @holdfast_carried) AND @holdfast_writer IS NOT NULL THEN
     SELECT domain, number INTO d, n FROM holdfast_gate_writer WHERE lock_name = guarded AND conn = CONNECTION_ID() AND step = @holdfast_writer LOCK IN SHARE MODE;
   ELSE  -- no token, or one that an older holdfast_carry has added
@@ -516,8 +522,11 @@ BEGIN
   END;
 END//
 
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_leave */ /*M! DO 0 */ //
+
 -- Ends the effect of one holdfast_join. It fails if the connection was not fenced all the time.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_leave(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 3'
 BEGIN
   DECLARE n decimal(19);
   DECLARE d varbinary(64);
@@ -535,10 +544,14 @@ BEGIN
     SIGNAL SQLSTATE 'ZHF31' SET MESSAGE_TEXT = 'ZHF31: the connection is not joined: it has reconnected, or released its named locks';
   END IF;
   DO RELEASE_LOCK(CONCAT('holdfast seat ', @holdfast_seat));
+  DO RELEASE_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40));
 END//
+
+/*!80029 DROP PROCEDURE IF EXISTS holdfast_join */ /*M! DO 0 */ //
 
 -- Joins an armed token, outside a transaction. Arming a newer one then kills this connection.
 CREATE /*M! OR REPLACE */ PROCEDURE /*!80029 IF NOT EXISTS */ holdfast_join(guarded varbinary(512), offered blob) SQL SECURITY INVOKER
+COMMENT 'holdfast revision 3'
 BEGIN
   DECLARE n, announced decimal(19);
   DECLARE d varbinary(64);
@@ -562,6 +575,10 @@ BEGIN
     CALL holdfast_register(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, d, n), 256), 40), is_new);
     COMMIT;
   END;
+  -- holdfast_guard can find this name without reading a table. A block does not take it, so
+  -- guards refuse a block whose transaction has ended.
+  DO GET_LOCK(LEFT(SHA2(CONCAT_WS(x'00', CAST(IF(@@lower_case_table_names, LOWER(DATABASE()), DATABASE()) AS BINARY), guarded, 'joined', CONNECTION_ID()), 256), 40), 0);
+  SET @holdfast_has_joined = TRUE;  -- other connections need not compute that name for each row
 END//
 
 -- The fenced block of a client both carries and joins its tokens. Carrying shows that the block is one
