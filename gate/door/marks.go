@@ -1,16 +1,17 @@
 package door
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/marks"
 )
 
 // A store keeps marks. One [Marks] calls it, one call at a time for each lock.
@@ -159,12 +160,5 @@ type record struct {
 func (r record) seen(t fence.Token) fence.Token { return r.marks[markKey{t.Domain, t.Slot}].Token }
 
 func (r record) state(g fence.Guard) fence.State {
-	s := fence.State{Guard: g, Active: r.active}
-	for _, m := range r.marks {
-		s.Marks = append(s.Marks, m)
-	}
-	slices.SortFunc(s.Marks, func(a, b fence.Mark) int {
-		return cmp.Or(slices.Compare(a.Token.Domain[:], b.Token.Domain[:]), cmp.Compare(a.Token.Slot, b.Token.Slot))
-	})
-	return s
+	return fence.State{Guard: g, Active: r.active, Marks: slices.SortedFunc(maps.Values(r.marks), marks.Compare)}
 }

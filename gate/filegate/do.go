@@ -113,7 +113,7 @@ func (g *Gate) admit(ctx context.Context, p *place, t fence.Token) error {
 		return err
 	}
 	defer v.close()
-	verdict, err := fence.Judge(g.guard, v.active, v.mark(t.Domain, t.Slot), t, fence.ToWrite)
+	verdict, err := fence.Judge(g.guard, v.Active, v.Mark(t.Domain, t.Slot), t, fence.ToWrite)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (g *Gate) admitLast(p *place, t fence.Token) error {
 		return err
 	}
 	defer v.close()
-	verdict, err := fence.Judge(g.guard, v.active, v.mark(t.Domain, t.Slot), t, fence.ToWrite)
+	verdict, err := fence.Judge(g.guard, v.Active, v.Mark(t.Domain, t.Slot), t, fence.ToWrite)
 	if err == nil && verdict != fence.Accept {
 		err = g.damaged("the mark fell below %d during the write: was the directory restored?", t.Number)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/internal/gateconf"
+	"holdfast/gate/internal/marks"
 )
 
 // The points of a call, each before the system call that its name says; tests
@@ -79,12 +80,12 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 	if c.Domain == (fence.Domain{}) {
 		return g, nil
 	}
-	return g, g.change(ctx, fence.Token{}, func(r record) (record, bool, error) {
-		if r.active != (fence.Domain{}) && r.active != c.Domain {
-			return r, false, fmt.Errorf("gate %s: the file serves domain %s, not %s: move it first", c.Name, r.active, c.Domain)
+	return g, g.change(ctx, fence.Token{}, func(r marks.Record) (marks.Record, bool, error) {
+		if r.Active != (fence.Domain{}) && r.Active != c.Domain {
+			return r, false, fmt.Errorf("gate %s: the file serves domain %s, not %s: move it first", c.Name, r.Active, c.Domain)
 		}
-		was := r.active
-		r.active = c.Domain
+		was := r.Active
+		r.Active = c.Domain
 		return r, was != c.Domain, nil
 	})
 }
@@ -118,12 +119,12 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 	if err := t.Validate(); err != nil {
 		return fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
-	return g.change(ctx, t, func(r record) (record, bool, error) {
-		verdict, err := fence.Judge(g.guard, r.active, r.mark(t.Domain, t.Slot), t, use)
+	return g.change(ctx, t, func(r marks.Record) (marks.Record, bool, error) {
+		verdict, err := fence.Judge(g.guard, r.Active, r.Mark(t.Domain, t.Slot), t, use)
 		if err != nil || verdict == fence.Accept {
 			return r, false, err
 		}
-		return r.with(t, time.Now(), g.self), true, nil
+		return r.With(t, g.self), true, nil
 	})
 }
 
@@ -131,7 +132,7 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) error {
 // something changed, and has it on disk in any case. The new version is
 // prepared outside of the lock; if the record was replaced meanwhile, that is
 // done again.
-func (g *Gate) change(ctx context.Context, t fence.Token, next func(record) (record, bool, error)) error {
+func (g *Gate) change(ctx context.Context, t fence.Token, next func(marks.Record) (marks.Record, bool, error)) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("gate %s: %w", g.guard.Gate, context.Cause(ctx))
 	}
@@ -162,13 +163,13 @@ func (g *Gate) cannotOpen(err error) error {
 
 // tryChange is one try of change; it reports false if the record was replaced
 // before the try had come to its step.
-func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, next func(record) (record, bool, error), announced bool) (done bool, err error) {
+func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, next func(marks.Record) (marks.Record, bool, error), announced bool) (done bool, err error) {
 	v, err := g.load(p)
 	if err != nil {
 		return false, err
 	}
 	defer v.close()
-	r, changed, err := next(v.record)
+	r, changed, err := next(v.Record)
 	if err != nil {
 		return false, err
 	}
@@ -188,7 +189,7 @@ func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, 
 	defer p.room.Remove(name) // gone already after the rename
 	shareRecord(f)
 	g.reached(ctx, pointWrite)
-	if _, err := f.Write(r.encode()); err != nil {
+	if _, err := f.Write(encode(r)); err != nil {
 		return false, fmt.Errorf("gate %s: %w", g.guard.Gate, err)
 	}
 	g.reached(ctx, pointSync)
@@ -213,7 +214,7 @@ func (g *Gate) tryChange(ctx, bounded context.Context, p *place, t fence.Token, 
 	if err := g.syncDirs(ctx, p); err != nil {
 		return false, fmt.Errorf("gate %s: the mark may not be on disk: %w", g.guard.Gate, err)
 	}
-	g.settled(string(r.encode()))
+	g.settled(string(encode(r)))
 	return true, nil
 }
 
@@ -231,7 +232,7 @@ func (g *Gate) settle(ctx context.Context, p *place, v version) error {
 	g.mu.Lock()
 	known := g.synced
 	g.mu.Unlock()
-	text := string(v.encode())
+	text := string(encode(v.Record))
 	if known == text {
 		return nil
 	}
@@ -301,18 +302,18 @@ func (g *Gate) Show(ctx context.Context) (fence.State, error) {
 		return s, err
 	}
 	defer v.close()
-	s.Active, s.Marks = v.active, v.marks
+	s.Active, s.Marks = v.Active, v.Marks
 	return s, nil
 }
 
 // Move changes the active domain by compare-and-set and logs the change. It is
 // intended for operators; see [fence.Move].
 func (g *Gate) Move(ctx context.Context, m fence.Move) error {
-	err := g.change(ctx, fence.Token{}, func(r record) (record, bool, error) {
-		if err := fence.JudgeMove(fence.State{Guard: g.guard, Active: r.active, Marks: r.marks}, m); err != nil {
+	err := g.change(ctx, fence.Token{}, func(r marks.Record) (marks.Record, bool, error) {
+		if err := fence.JudgeMove(fence.State{Guard: g.guard, Active: r.Active, Marks: r.Marks}, m); err != nil {
 			return r, false, err
 		}
-		return r.with(m.Token, time.Now(), g.self), true, nil
+		return r.With(m.Token, g.self), true, nil
 	})
 	g.tell(ctx, fence.ToMove, m.Token, err)
 	if err == nil {

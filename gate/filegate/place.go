@@ -172,8 +172,8 @@ func (g *Gate) undrained(ctx context.Context, p *place, t fence.Token) error {
 	if v, err := g.load(p); err == nil {
 		defer v.close()
 		var marks []string
-		for _, m := range v.marks {
-			if m.Token.Domain == v.active && len(marks) < 3 {
+		for _, m := range v.Marks {
+			if m.Token.Domain == v.Active && len(marks) < 3 {
 				marks = append(marks, fmt.Sprintf("token %d (slot %d, armed by %s at %s)", m.Token.Number, m.Token.Slot, m.RaisedBy, m.RaisedAt.Format(time.RFC3339)))
 			}
 		}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"holdfast/gate/internal/marks"
 )
 
 func cannot(format string, args ...any) error {
@@ -105,7 +107,7 @@ func (g *Gate) createOnce(ctx context.Context, parent *os.Root) (err error) {
 	}
 	defer f.Close()
 	shareRecord(f)
-	if _, err := f.Write(record{lock: g.guard.Lock}.encode()); err != nil {
+	if _, err := f.Write(encode(marks.Record{Lock: g.guard.Lock})); err != nil {
 		return err
 	}
 	if err := errors.Join(f.Sync(), room.Sync()); err != nil {

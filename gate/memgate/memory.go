@@ -1,14 +1,15 @@
 package memgate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/marks"
 )
 
 // A Memory stores the marks of a guarded resource. Gates that share a Memory see the
@@ -102,12 +103,5 @@ func (r *record) raise(t fence.Token, now time.Time) {
 }
 
 func (r *record) state(g fence.Guard) fence.State {
-	s := fence.State{Guard: g, Active: r.active}
-	for _, m := range r.marks {
-		s.Marks = append(s.Marks, m)
-	}
-	slices.SortFunc(s.Marks, func(a, b fence.Mark) int {
-		return cmp.Or(slices.Compare(a.Token.Domain[:], b.Token.Domain[:]), cmp.Compare(a.Token.Slot, b.Token.Slot))
-	})
-	return s
+	return fence.State{Guard: g, Active: r.active, Marks: slices.SortedFunc(maps.Values(r.marks), marks.Compare)}
 }

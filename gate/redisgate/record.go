@@ -1,13 +1,13 @@
 package redisgate
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/marks"
 )
 
 // A record is what the gate remembers at the server, in one of its versions. It
@@ -69,9 +69,7 @@ func (g *Gate) open(fields map[string]string) (*record, error) {
 	if r.Active == (fence.Domain{}) && len(r.Marks) > 0 {
 		return damaged("it has marks and no active domain")
 	}
-	slices.SortFunc(r.Marks, func(a, b fence.Mark) int {
-		return cmp.Or(slices.Compare(a.Token.Domain[:], b.Token.Domain[:]), cmp.Compare(a.Token.Slot, b.Token.Slot))
-	})
+	slices.SortFunc(r.Marks, marks.Compare)
 	return r, nil
 }
 

@@ -83,7 +83,7 @@ func (g *Gate) finish(ctx context.Context, t fence.Token, was version, next func
 	defer cancel()
 	first := true
 	_, err := g.change(bounded, was, func(e envelope) (envelope, error) {
-		verdict, err := fence.Judge(g.guard, e.active, e.mark(t.Domain, t.Slot), t, fence.ToWrite)
+		verdict, err := fence.Judge(g.guard, e.Active, e.Mark(t.Domain, t.Slot), t, fence.ToWrite)
 		if err == nil && (!first || len(e.payload) >= progressStep) {
 			err = g.overtaken(bounded, t)
 		}

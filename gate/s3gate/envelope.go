@@ -2,18 +2,15 @@ package s3gate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"holdfast/fence"
+	"holdfast/gate/internal/marks"
 	"holdfast/gate/s3gate/internal/streaming"
 )
 
@@ -36,30 +33,12 @@ const mostWrites = 16
 //
 //	(the payload)
 type envelope struct {
-	lock    string
-	active  fence.Domain // zero: none yet
-	marks   []fence.Mark // ordered by domain and slot
-	writes  []string     // never empty in a store
-	origin  string       // the write that brought the payload; "": there is none
+	marks.Record
+	writes  []string // never empty in a store
+	origin  string   // the write that brought the payload; "": there is none
 	payload []byte
 
 	metadata streaming.Metadata // stored beside the bytes
-}
-
-func (e envelope) mark(d fence.Domain, slot uint32) fence.Token {
-	return fence.State{Marks: e.marks}.Mark(d, slot)
-}
-
-// raised returns the envelope in which t is the mark of its slot, and its
-// domain the active one.
-func (e envelope) raised(t fence.Token, by string) envelope {
-	e.active = t.Domain
-	e.marks = slices.DeleteFunc(slices.Clone(e.marks), func(m fence.Mark) bool { return m.Token.Domain == t.Domain && m.Token.Slot == t.Slot })
-	e.marks = append(e.marks, fence.Mark{Token: t, RaisedAt: time.Now().UTC().Round(0), RaisedBy: by})
-	slices.SortFunc(e.marks, func(a, b fence.Mark) int {
-		return cmp.Or(bytes.Compare(a.Token.Domain[:], b.Token.Domain[:]), cmp.Compare(a.Token.Slot, b.Token.Slot))
-	})
-	return e
 }
 
 // next returns e as a new version, with a name that no other has.
@@ -86,13 +65,7 @@ func (e envelope) empty() envelope {
 // header returns all that precedes the payload.
 func (e envelope) header() []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "%s\nlock %s\n", envelopeVersion, strconv.Quote(e.lock))
-	if e.active != (fence.Domain{}) {
-		fmt.Fprintf(&b, "active %s\n", e.active)
-	}
-	for _, m := range e.marks {
-		fmt.Fprintf(&b, "mark %s\n", m)
-	}
+	fmt.Fprintf(&b, "%s\n%s", envelopeVersion, e.Lines())
 	for _, w := range e.writes {
 		fmt.Fprintf(&b, "write %s\n", w)
 	}
@@ -118,23 +91,14 @@ func decode(body []byte) (e envelope, err error) {
 	for _, line := range lines[1:] {
 		name, value, _ := strings.Cut(line, " ")
 		switch name {
-		case "lock":
-			e.lock, err = strconv.Unquote(value)
-		case "active":
-			e.active, err = fence.ParseDomain(value)
-		case "mark":
-			var m fence.Mark
-			m, err = fence.ParseMark(value)
-			e.marks = append(e.marks, m)
 		case "write":
 			e.writes = append(e.writes, value)
 		case "payload":
 			e.origin, _, _ = strings.Cut(value, " ")
 		default:
-			err = errors.New("unknown line")
-		}
-		if err != nil {
-			return e, fmt.Errorf("%.80q: %w", line, err)
+			if err := e.ParseLine(line); err != nil {
+				return e, err
+			}
 		}
 	}
 	e.payload = payload

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/fence"
 	"holdfast/gate/internal/gateconf"
+	"holdfast/gate/internal/marks"
 )
 
 // A Gate guards one object for one lock. It keeps its marks in the object, so any
@@ -54,13 +55,13 @@ func New(ctx context.Context, c Config) (*Gate, error) {
 	bounded, cancel = g.withBound(ctx)
 	defer cancel()
 	_, err = g.change(bounded, version{}, func(e envelope) (envelope, error) {
-		if e.active == c.Domain {
+		if e.Active == c.Domain {
 			return e, nil
 		}
-		if e.active != (fence.Domain{}) {
-			return e, fmt.Errorf("gate %s: the object serves domain %s, not %s: move it first", c.Name, e.active, c.Domain)
+		if e.Active != (fence.Domain{}) {
+			return e, fmt.Errorf("gate %s: the object serves domain %s, not %s: move it first", c.Name, e.Active, c.Domain)
 		}
-		e.active = c.Domain
+		e.Active = c.Domain
 		return e.next(), nil
 	})
 	if err != nil {
@@ -75,7 +76,7 @@ func (g *Gate) create(ctx context.Context, adopt bool) error {
 	ctx, cancel := g.withBound(ctx)
 	defer cancel()
 	for w, exists := newWait(), false; ; {
-		e := envelope{lock: g.guard.Lock}.next()
+		e := envelope{Record: marks.Record{Lock: g.guard.Lock}}.next()
 		body, etag, metadata, err := g.getObject(ctx)
 		if err == nil {
 			_, err := g.open(body)
@@ -138,14 +139,15 @@ func (g *Gate) arm(ctx context.Context, t fence.Token, use fence.Use) (version, 
 	defer cancel()
 	lost := -1
 	raise := func(e envelope) (envelope, error) {
-		verdict, err := fence.Judge(g.guard, e.active, e.mark(t.Domain, t.Slot), t, use)
+		verdict, err := fence.Judge(g.guard, e.Active, e.Mark(t.Domain, t.Slot), t, use)
 		if err != nil || verdict == fence.Accept {
 			return e, err
 		}
 		if lost++; lost == 1 {
 			g.announce(bounded, t)
 		}
-		return e.raised(t, g.self).next(), nil
+		e.Record = e.With(t, g.self)
+		return e.next(), nil
 	}
 	v, err := g.change(bounded, was, raise)
 	for errors.Is(err, errBuried) { // whoever raised the mark: what it is now decides
@@ -166,7 +168,7 @@ func (g *Gate) unsettled(t fence.Token, err error) error {
 // Show returns the gate's marks, the time each was last raised, and the active domain.
 func (g *Gate) Show(ctx context.Context) (fence.State, error) {
 	v, err := g.loadBounded(ctx)
-	return fence.State{Guard: g.guard, Active: v.active, Marks: v.marks}, err
+	return fence.State{Guard: g.guard, Active: v.Active, Marks: v.Marks}, err
 }
 
 // Move changes the active domain by compare-and-set and logs the change. It is
@@ -176,10 +178,11 @@ func (g *Gate) Move(ctx context.Context, m fence.Move) error {
 	bounded, cancel := g.withBound(ctx)
 	defer cancel()
 	_, err := g.change(bounded, version{}, func(e envelope) (envelope, error) {
-		if err := fence.JudgeMove(fence.State{Guard: g.guard, Active: e.active, Marks: e.marks}, m); err != nil {
+		if err := fence.JudgeMove(fence.State{Guard: g.guard, Active: e.Active, Marks: e.Marks}, m); err != nil {
 			return e, err
 		}
-		return e.raised(m.Token, g.self).next(), nil
+		e.Record = e.With(m.Token, g.self)
+		return e.next(), nil
 	})
 	g.tell(ctx, fence.ToMove, m.Token, err)
 	if err == nil {

@@ -29,8 +29,8 @@ func (g *Gate) open(body []byte) (envelope, error) {
 	if err != nil {
 		return e, fmt.Errorf("%w: gate %s: object %q: %w", fence.ErrRecord, g.guard.Gate, g.key, err)
 	}
-	if e.lock != g.guard.Lock {
-		return e, fmt.Errorf("%w: gate %s: the object is guarded for lock %q, not for %q: an object can have only one lock", fence.ErrMalformed, g.guard.Gate, e.lock, g.guard.Lock)
+	if e.Lock != g.guard.Lock {
+		return e, fmt.Errorf("%w: gate %s: the object is guarded for lock %q, not for %q: an object can have only one lock", fence.ErrMalformed, g.guard.Gate, e.Lock, g.guard.Lock)
 	}
 	return e, nil
 }

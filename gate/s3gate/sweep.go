@@ -103,7 +103,7 @@ func (e envelope) overtook(key string) bool {
 		return false
 	}
 	number, err := strconv.ParseUint(parts[2], 10, 64)
-	return err == nil && number < e.mark(domain, uint32(slot)).Number
+	return err == nil && number < e.Mark(domain, uint32(slot)).Number
 }
 
 // found returns which bodies earlier sweeps have known as garbage, and since when.
