@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"holdfast/lab/stage"
 	"holdfast/server"
 )
@@ -22,6 +25,11 @@ const DefaultListen = "127.0.0.1:0"
 
 // DefaultIdle is the default for [Config.Idle].
 const DefaultIdle = 30 * time.Minute
+
+// maxConns is how many connections are open at a time. A browser opens six;
+// what is beyond waits until one is closed, so that connections cannot take
+// the files away that the worlds need.
+const maxConns = 256
 
 // Config configures a lab. WorkerCommand is required unless InProcess is set, and
 // SweeperCommand unless Dir is set.
@@ -96,7 +104,7 @@ func Start(ctx context.Context, cfg Config) (*Lab, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the lab cannot listen on %s: %w: choose another address, or port 0 for a free one", cfg.Listen, err)
 	}
-	l.listener = &limited{Listener: listener, free: make(chan struct{}, maxConns), closed: make(chan struct{})}
+	l.listener = netutil.LimitListener(listener, maxConns)
 	if err := l.settle(); err != nil {
 		_ = l.listener.Close()
 		return nil, err
@@ -113,31 +121,20 @@ func Start(ctx context.Context, cfg Config) (*Lab, error) {
 
 // complete fills in defaults and refuses what cannot work.
 func (c Config) complete(ctx context.Context) (Config, error) {
-	if c.Listen == "" {
-		c.Listen = DefaultListen
-	}
-	if c.Idle == 0 {
-		c.Idle = DefaultIdle
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Listen = cmp.Or(c.Listen, DefaultListen)
+	c.Idle = cmp.Or(c.Idle, DefaultIdle)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	if c.Page == nil {
 		c.Page = builtIn()
 	}
 	c.InProcess = c.InProcess || !stage.Signals
 	h := &c.hooks
-	for _, d := range []struct {
-		at  *time.Duration
-		def time.Duration
-	}{{&h.pageWithin, 5 * time.Second}, {&h.pageIdle, 90 * time.Second}, {&h.tidyEvery, time.Second}, {&h.patience, 8 * time.Second}, {&h.writeWithin, writeWithin}} {
-		if *d.at == 0 {
-			*d.at = d.def
-		}
-	}
-	if h.journalKeeps == 0 {
-		h.journalKeeps = journalKeeps
-	}
+	h.pageWithin = cmp.Or(h.pageWithin, 5*time.Second)
+	h.pageIdle = cmp.Or(h.pageIdle, 90*time.Second)
+	h.tidyEvery = cmp.Or(h.tidyEvery, time.Second)
+	h.patience = cmp.Or(h.patience, 8*time.Second)
+	h.writeWithin = cmp.Or(h.writeWithin, writeWithin)
+	h.journalKeeps = cmp.Or(h.journalKeeps, journalKeeps)
 	switch {
 	case c.Idle < 0:
 		return c, fmt.Errorf("idle is %v: want more than 0", c.Idle)
