@@ -1,6 +1,7 @@
 package grpcgate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -59,12 +60,8 @@ func NewRemote(c RemoteConfig) (*Remote, error) {
 	if c.Conn == nil {
 		return nil, fmt.Errorf("%w: grpcgate: no Conn: create one with grpc.NewClient", fence.ErrMalformed)
 	}
-	if c.Name == "" {
-		c.Name = "grpc"
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Name = cmp.Or(c.Name, "grpc")
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	g := &Remote{guard: fence.Guard{Gate: c.Name, Lock: c.Lock}, conn: c.Conn, tokens: door.NewSpeller(c.Sign)}
 	if err := g.guard.Validate(); err != nil {
 		return nil, fmt.Errorf("grpcgate: %w", err)

@@ -1,6 +1,7 @@
 package httpgate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,15 +56,9 @@ func NewRemote(c RemoteConfig) (*Remote, error) {
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, fmt.Errorf("%w: httpgate: URL is %q: want http://HOST or https://HOST, with an optional path", fence.ErrMalformed, c.URL)
 	}
-	if c.Client == nil {
-		c.Client = http.DefaultClient
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	if c.Name == "" {
-		c.Name = u.Host
-	}
+	c.Client = cmp.Or(c.Client, http.DefaultClient)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.Name = cmp.Or(c.Name, u.Host)
 	g := &Remote{guard: fence.Guard{Gate: c.Name, Lock: c.Lock}, arm: u.JoinPath(ArmPath).String(), control: u.JoinPath(ControlPath).String(), client: c.Client, tokens: door.NewSpeller(c.Sign)}
 	if err := g.guard.Validate(); err != nil {
 		return nil, fmt.Errorf("httpgate: %w", err)

@@ -1,6 +1,7 @@
 package memgate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,23 +61,14 @@ func New(c Config) (*Gate, error) {
 		return nil, fmt.Errorf("%w: memgate: bound %v: want more than 0, or 0 for %v", fence.ErrMalformed, c.Bound, DefaultBound)
 	}
 	g := &Gate{
-		guard:  fence.Guard{Gate: c.Name, Lock: c.Lock, Slots: max(c.Slots, 1), Shared: c.AllowShared},
-		bound:  c.Bound,
+		guard:  fence.Guard{Gate: cmp.Or(c.Name, "memgate"), Lock: c.Lock, Slots: max(c.Slots, 1), Shared: c.AllowShared},
+		bound:  cmp.Or(c.Bound, DefaultBound),
 		memory: c.Memory,
-		log:    c.Logger,
+		log:    cmp.Or(c.Logger, slog.Default()),
 		now:    c.Now,
-	}
-	if g.guard.Gate == "" {
-		g.guard.Gate = "memgate"
-	}
-	if g.bound == 0 {
-		g.bound = DefaultBound
 	}
 	if g.memory == nil {
 		g.memory = NewMemory()
-	}
-	if g.log == nil {
-		g.log = slog.Default()
 	}
 	if g.now == nil {
 		g.now = time.Now
