@@ -7,7 +7,6 @@ import (
 
 	"holdfast/cmd/internal/cli/buildinfo"
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/output"
 )
 
 func versionCmd() *cobra.Command {
@@ -15,11 +14,7 @@ func versionCmd() *cobra.Command {
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		v := buildinfo.Read()
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), v)
-		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), v)
-		return err
+		return flags.PrintResult(cmd, *format, v, fmt.Sprint(v))
 	}
 	return cmd
 }

@@ -131,10 +131,8 @@ Exit codes:
 		}
 		return remote.WithClient(cmd, func(client *cluster.Client) error {
 			allowed, err := client.Can(cmd.Context(), right.String(), args[1], o)
-			if err == nil && *format == flags.FormatJSON {
-				err = output.JSON(cmd.OutOrStdout(), map[string]bool{"allowed": allowed})
-			} else if err == nil {
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), yesNo[allowed])
+			if err == nil {
+				err = flags.PrintResult(cmd, *format, map[string]bool{"allowed": allowed}, yesNo[allowed])
 			}
 			if err == nil && !allowed {
 				return exit.ErrSilent

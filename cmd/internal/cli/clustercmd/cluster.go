@@ -123,12 +123,7 @@ func clusterTransferCmd() *cobra.Command {
 date. Sessions and locks are kept.
 
 ` + exit.HelpFor("no such member"),
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return flags.ExactArgs("[NAME|ID]")(cmd, args)
-			}
-			return nil
-		},
+		Args: flags.OptionalArg("NAME|ID"),
 	}
 	format := flags.AddOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -163,14 +158,10 @@ type outcome struct {
 func callAndPrint(cmd *cobra.Command, format string, call func(context.Context, *cluster.Client) (outcome, error)) error {
 	return remote.Call(cmd, func(ctx context.Context, client *cluster.Client) error {
 		o, err := call(ctx, client)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case format == flags.FormatJSON:
-			return output.JSON(cmd.OutOrStdout(), o.json)
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), o.text)
-		return err
+		return flags.PrintResult(cmd, format, o.json, o.text)
 	})
 }
 

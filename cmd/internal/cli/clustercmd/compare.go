@@ -20,25 +20,21 @@ import (
 // cluster the request must arrive before the entry. A member waits up to 5 s for it.
 var compareAhead = []time.Duration{0, time.Second / 2, time.Second, 2 * time.Second, 3 * time.Second, 2 * time.Second}
 
-// compare asks the reachable members for their state hashes at one log entry.
-func (s *survey) compare(cmd *cobra.Command) {
+// compare asks the reachable members for their state hashes at one log entry. It returns
+// an error if it does not get them.
+func (s *survey) compare(cmd *cobra.Command) error {
 	began, first := time.Now(), s.seen.Applied
 	for _, ahead := range compareAhead {
 		now, err := s.furthest(cmd)
 		if err != nil {
-			s.differ = exit.WithCode(exit.Failure, fmt.Errorf("the states could not be compared: %w", err))
-			return
+			return err
 		}
 		pace := float64(now-min(first, now)) / time.Since(began).Seconds()
-		done, err := s.hashes(cmd, now+uint64(pace*ahead.Seconds()))
-		if err != nil {
-			s.differ = exit.WithCode(exit.Failure, fmt.Errorf("the states could not be compared: %w", err))
-		}
-		if done || err != nil {
-			return
+		if done, err := s.hashes(cmd, now+uint64(pace*ahead.Seconds())); done || err != nil {
+			return err
 		}
 	}
-	s.differ = exit.WithCode(exit.Failure, errors.New("the states could not be compared: the members did not reach the same log entry in time; try again"))
+	return errors.New("the members did not reach the same log entry in time; try again")
 }
 
 // furthest is the last entry that any member has applied.

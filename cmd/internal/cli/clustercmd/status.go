@@ -117,7 +117,9 @@ func surveyCluster(cmd *cobra.Command, hash bool) (*survey, error) {
 	asked.Wait()
 	s.findForeign(configured())
 	if hash {
-		s.compare(cmd)
+		if err := s.compare(cmd); err != nil {
+			s.differ = exit.WithCode(exit.Failure, fmt.Errorf("the states could not be compared: %w", err))
+		}
 	}
 	return s, nil
 }

@@ -75,6 +75,16 @@ func ExactArgs(names ...string) cobra.PositionalArgs {
 	}
 }
 
+// OptionalArg accepts one argument or none.
+func OptionalArg(name string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return ExactArgs("["+name+"]")(cmd, args)
+	}
+}
+
 // Group is a command that only has subcommands.
 func Group(use, short string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: RequireSubcommand}

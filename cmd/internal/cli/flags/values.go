@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"holdfast/cmd/internal/cli/output"
 	"holdfast/internal/input"
 )
 
@@ -124,4 +125,14 @@ func AddOutput(cmd *cobra.Command) *string {
 	format := FormatText
 	cmd.Flags().VarP(Choice(&format, FormatText, FormatJSON), "output", "o", "output format")
 	return &format
+}
+
+// PrintResult prints a command's result in the format of --output: as JSON, or as the text
+// and a newline.
+func PrintResult(cmd *cobra.Command, format string, result any, text string) error {
+	if format == FormatJSON {
+		return output.JSON(cmd.OutOrStdout(), result)
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+	return err
 }

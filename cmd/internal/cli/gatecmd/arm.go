@@ -63,11 +63,8 @@ func armCmd() *cobra.Command {
 		if err := gateopen.Arm(cmd.Context(), g, token, wait); err != nil {
 			return err
 		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), resultJSON{Gate: target.Label(), Lock: token.Lock, Token: text})
-		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "gate %s is armed with token %d of lock %s\n", target.Label(), token.Number, output.Quote(token.Lock))
-		return err
+		armed := fmt.Sprintf("gate %s is armed with token %d of lock %s", target.Label(), token.Number, output.Quote(token.Lock))
+		return flags.PrintResult(cmd, *format, resultJSON{Gate: target.Label(), Lock: token.Lock, Token: text}, armed)
 	}
 	return cmd
 }

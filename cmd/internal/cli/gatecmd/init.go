@@ -53,15 +53,12 @@ Exit codes:
 		if err := initGate(cmd, target); err != nil {
 			return err
 		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), resultJSON{Gate: target.Label(), Lock: target.Config.Lock})
-		}
 		locks := "lock " + output.Quote(target.Config.Lock)
 		if target.Config.Lock == "" {
 			locks = "any lock"
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "gate %s is ready for %s\n", target.Label(), locks)
-		return err
+		text := fmt.Sprintf("gate %s is ready for %s", target.Label(), locks)
+		return flags.PrintResult(cmd, *format, resultJSON{Gate: target.Label(), Lock: target.Config.Lock}, text)
 	}
 	return cmd
 }

@@ -82,11 +82,8 @@ before, lists them and exits with 1: move those with --lock.
 		if err != nil {
 			return err
 		}
-		if *format == flags.FormatJSON {
-			return output.JSON(cmd.OutOrStdout(), MovedJSON{Lock: m.Token.Lock, From: m.From.String(), To: m.To.String(), Token: m.Token.String()})
-		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "the gate of lock %s has moved from domain %s to %s; its mark there is %d\n", output.Quote(m.Token.Lock), m.From, m.To, m.Token.Number)
-		return err
+		text := fmt.Sprintf("the gate of lock %s has moved from domain %s to %s; its mark there is %d", output.Quote(m.Token.Lock), m.From, m.To, m.Token.Number)
+		return flags.PrintResult(cmd, *format, MovedJSON{Lock: m.Token.Lock, From: m.From.String(), To: m.To.String(), Token: m.Token.String()}, text)
 	}
 	return cmd
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"path"
 	"path/filepath"
@@ -54,9 +55,7 @@ func (r *request) issueMember(o memberOptions) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for name, content := range inherited.files {
-		files[name] = content
-	}
+	maps.Copy(files, inherited.files)
 	config := baseConfig(m, cmp.Or(data, inherited.data), cmp.Or(inherited.operators, operatorName))
 	files[configFile] = fmt.Appendf(config, "join:\n  - %s\n%s", strings.Join(join, "\n  - "), inherited.settings)
 	return fmt.Sprintf(`Created %s.

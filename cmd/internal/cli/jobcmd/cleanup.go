@@ -27,7 +27,7 @@ job runs again, it is monitored as an undeclared job. Only operators may do this
 	check := func(args []string) error { return flags.CheckLockName(args[0]) }
 	return operate(cmd, check, func(c *cluster.Client, args []string) (string, any, error) {
 		err := c.RetireJob(cmd.Context(), args[0], remote.OperatorName())
-		return fmt.Sprintf("retired job %s\n", output.Quote(args[0])), map[string]any{"name": args[0], "retired": true}, err
+		return fmt.Sprintf("retired job %s", output.Quote(args[0])), map[string]any{"name": args[0], "retired": true}, err
 	})
 }
 
@@ -60,7 +60,7 @@ it does not free the key. Only operators may do this.
 			key = &args[1]
 		}
 		n, err := c.DismissFailures(cmd.Context(), args[0], key, remote.OperatorName())
-		return fmt.Sprintf("failed keys dismissed: %d\n", n), map[string]any{"name": args[0], "dismissed": n}, err
+		return fmt.Sprintf("failed keys dismissed: %d", n), map[string]any{"name": args[0], "dismissed": n}, err
 	})
 }
 
@@ -90,6 +90,6 @@ and can be interrupted and repeated. Only operators may do this.
 		if err != nil && n > 0 {
 			err = fmt.Errorf("%w; at least %d runs were cleared", err, n)
 		}
-		return fmt.Sprintf("runs cleared: %d\n", n), map[string]any{"prefix": *prefix, "cleared": n}, err
+		return fmt.Sprintf("runs cleared: %d", n), map[string]any{"prefix": *prefix, "cleared": n}, err
 	})
 }

@@ -2,13 +2,11 @@
 package jobcmd
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/internal/cli/flags"
-	"holdfast/cmd/internal/cli/output"
 	"holdfast/cmd/internal/cli/remote"
 	"holdfast/engine/cluster"
 )
@@ -40,11 +38,7 @@ func operate(cmd *cobra.Command, check func(args []string) error, do func(*clust
 			if err != nil {
 				return err
 			}
-			if *format == flags.FormatJSON {
-				return output.JSON(cmd.OutOrStdout(), result)
-			}
-			_, err = fmt.Fprint(cmd.OutOrStdout(), text)
-			return err
+			return flags.PrintResult(cmd, *format, result, text)
 		})
 	}
 	return cmd

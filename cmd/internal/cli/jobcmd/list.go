@@ -23,12 +23,7 @@ func listCmd() *cobra.Command {
 failed keys. 'holdfast lock get NAME' shows more. -o json prints one object per line.
 
 ` + exit.Help,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return flags.ExactArgs("[PREFIX]")(cmd, args)
-			}
-			return nil
-		},
+		Args: flags.OptionalArg("PREFIX"),
 	}
 	var f cluster.JobFilter
 	flags.AddBool(cmd.Flags(), &f.Declared, "declared", "list only jobs with a schedule")

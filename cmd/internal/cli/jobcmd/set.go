@@ -74,6 +74,6 @@ func setCmd() *cobra.Command {
 		for _, t := range occurrences {
 			p.Line("occurs", render.DueTime(t))
 		}
-		return text.String(), setJSON{render.ToJobJSON(job), occurrences}, nil
+		return strings.TrimSuffix(text.String(), "\n"), setJSON{render.ToJobJSON(job), occurrences}, nil
 	})
 }

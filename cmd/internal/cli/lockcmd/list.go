@@ -29,12 +29,7 @@ its holder and its first waiters, and other keys with a lease, such as Patroni's
 leader key.
 
 ` + exit.Help,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return flags.ExactArgs("[PREFIX]")(cmd, args)
-			}
-			return nil
-		},
+		Args: flags.OptionalArg("PREFIX"),
 	}
 	format := flags.AddOutput(cmd)
 	var etcd bool

@@ -158,11 +158,8 @@ func lockClearRunCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if *format == flags.FormatJSON {
-				return output.JSON(cmd.OutOrStdout(), clearedJSON{name, render.ToRunJSON(*run)})
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "cleared from lock %s: %s\n", output.Quote(name), render.RunText(*run))
-			return err
+			text := fmt.Sprintf("cleared from lock %s: %s", output.Quote(name), render.RunText(*run))
+			return flags.PrintResult(cmd, *format, clearedJSON{name, render.ToRunJSON(*run)}, text)
 		})
 	}
 	return cmd

@@ -30,12 +30,7 @@ after an earlier revision, and exits with 1 if the service no longer has those
 events. -o json prints one object per line.
 
 ` + exit.Help,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return flags.ExactArgs("[NAME]")(cmd, args)
-			}
-			return nil
-		},
+		Args: flags.OptionalArg("NAME"),
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "watch the locks whose names begin with `PREFIX`")
 	cmd.Flags().StringVar(&after, "after", "", "begin after this `revision` (default: now)")

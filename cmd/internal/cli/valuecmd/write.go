@@ -48,12 +48,9 @@ func (f *writeFlags) conditions(cmd *cobra.Command) (revision *uint64, token fen
 	return revision, token, nil
 }
 
-func (f *writeFlags) print(w io.Writer, verb, name string, revision uint64) error {
-	if *f.format == flags.FormatJSON {
-		return output.JSON(w, resultJSON{Lock: name, Revision: output.Number(revision)})
-	}
-	_, err := fmt.Fprintf(w, "%s the value of %s at revision %d\n", verb, output.Quote(name), revision)
-	return err
+func (f *writeFlags) print(cmd *cobra.Command, verb, name string, revision uint64) error {
+	text := fmt.Sprintf("%s the value of %s at revision %d", verb, output.Quote(name), revision)
+	return flags.PrintResult(cmd, *f.format, resultJSON{Lock: name, Revision: output.Number(revision)}, text)
 }
 
 func putCmd() *cobra.Command {
@@ -92,7 +89,7 @@ published needs the holder's --token, or an operator's credential.
 			if err != nil {
 				return err
 			}
-			return f.print(cmd.OutOrStdout(), "stored", args[0], revision)
+			return f.print(cmd, "stored", args[0], revision)
 		})
 	}
 	return cmd
@@ -132,7 +129,7 @@ func deleteCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f.print(cmd.OutOrStdout(), "deleted", args[0], revision)
+			return f.print(cmd, "deleted", args[0], revision)
 		})
 	}
 	return cmd
