@@ -3,7 +3,6 @@
 package main
 
 import (
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 	"unsafe"
@@ -24,8 +24,7 @@ import (
 // some of them twice. It exists while such a fault lasts; else the kernel
 // carries everything.
 type cable struct {
-	ends  [2]*os.File // packet sockets: the site's plug, the port in the bridge
-	index [2]int
+	ends  [2]*os.File   // packet sockets: the site's plug, the port in the bridge
 	least time.Duration // each frame is late by least to most
 	most  time.Duration
 	twice int // of 100 frames, so many come twice
@@ -47,7 +46,11 @@ func (n *network) layCable(s *site, least, most time.Duration, twice int) (undo 
 	}
 	c := &cable{least: least, most: most, twice: twice, stop: make(chan struct{})}
 	for i, name := range []string{plug, far} {
-		if c.ends[i], c.index[i], err = packetSocket(n.hub, name); err != nil {
+		err := within(n.hub, func() (err error) {
+			c.ends[i], err = openPackets(name)
+			return err
+		})
+		if err != nil {
 			return nil, errors.Join(err, c.close(), back())
 		}
 	}
@@ -68,53 +71,30 @@ func (c *cable) close() error {
 	return all
 }
 
-// packetSocket opens a socket for all frames of one device of the hub.
-func packetSocket(ns, device string) (*os.File, int, error) {
-	var f *os.File
-	var index int
-	err := within(ns, func() (err error) {
-		f, index, err = openPackets(device)
-		return err
-	})
-	return f, index, err
-}
-
-func openPackets(device string) (*os.File, int, error) {
+// openPackets opens a socket for all frames of one device.
+func openPackets(device string) (*os.File, error) {
 	dev, err := net.InterfaceByName(device)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	all := binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, unix.ETH_P_ALL))
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(all))
 	if err != nil {
-		return nil, 0, fmt.Errorf("packets of %s: %w", device, err)
+		return nil, fmt.Errorf("packets of %s: %w", device, err)
 	}
 	if err := errors.Join(
 		unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: dev.Index}),
 		unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
 	); err != nil {
-		return nil, 0, errors.Join(fmt.Errorf("packets of %s: %w", device, err), unix.Close(fd))
+		return nil, errors.Join(fmt.Errorf("packets of %s: %w", device, err), unix.Close(fd))
 	}
-	return os.NewFile(uintptr(fd), filepath.Join("packets", device)), dev.Index, nil
+	return os.NewFile(uintptr(fd), filepath.Join("packets", device)), nil
 }
 
 // A frame waits until it is due.
 type frame struct {
 	due  time.Time
 	data []byte
-}
-
-type frames []frame
-
-func (f frames) Len() int           { return len(f) }
-func (f frames) Less(i, j int) bool { return f[i].due.Before(f[j].due) }
-func (f frames) Swap(i, j int)      { f[i], f[j] = f[j], f[i] }
-func (f *frames) Push(x any)        { *f = append(*f, x.(frame)) }
-func (f *frames) Pop() any {
-	old := *f
-	last := old[len(old)-1]
-	*f = old[:len(old)-1]
-	return last
 }
 
 // carry takes frames from one end to the other until the cable is closed. Each
@@ -139,7 +119,7 @@ func (c *cable) carry(from, to int) {
 			}
 		}
 	})
-	var waiting frames
+	var waiting []frame // ordered by when they are due
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -148,12 +128,14 @@ func (c *cable) carry(from, to int) {
 			if !ok {
 				return
 			}
-			heap.Push(&waiting, f)
+			at, _ := slices.BinarySearchFunc(waiting, f.due, func(w frame, due time.Time) int { return w.due.Compare(due) })
+			waiting = slices.Insert(waiting, at, f)
 		case <-timer.C:
 		}
 		for len(waiting) > 0 && !waiting[0].due.After(time.Now()) {
 			// A frame that cannot be sent is lost, as frames are.
-			_, _ = c.ends[to].Write(heap.Pop(&waiting).(frame).data)
+			_, _ = c.ends[to].Write(waiting[0].data)
+			waiting = waiting[1:]
 		}
 		next := time.Hour
 		if len(waiting) > 0 {

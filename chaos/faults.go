@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"time"
 
@@ -107,14 +108,14 @@ var faults = []fault{
 	{"SIGSTOP: one client", 5, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, 1) }},
 	{halfOfClients, 3, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)/2) }},
 	{"SIGSTOP: all clients", 2, false, func(ctx context.Context, b *blow) error { return b.stopClients(ctx, len(b.clients)) }},
-	{"partition: the leader alone", 4, true, isolateLeader},
+	{"partition: the leader alone", 4, true, cutLeader(isolateLeader)},
 	{"partition: two halves", 4, true, halves},
 	{"partition: one pair of servers", 2, true, pair},
-	{"one-way: nothing reaches the leader", 3, true, deafLeader},
-	{"one-way: nothing leaves the leader", 3, true, muteLeader},
+	{"one-way: nothing reaches the leader", 3, true, cutLeader(deafLeader)},
+	{"one-way: nothing leaves the leader", 3, true, cutLeader(muteLeader)},
 	{"one-way: half of all pairs", 2, true, oneWays},
 	{"partition: a client from all servers", 3, true, lonelyClient},
-	{"partition: the clients from the leader", 3, true, clientsFromLeader},
+	{"partition: the clients from the leader", 3, true, cutLeader(clientsFromLeader)},
 	{"loss: up to 30 % of all packets", 3, true, loss},
 	{"resets of all connections of a server", 3, true, resets},
 	{"resets between the leader and some followers", 3, true, leaderResets},
@@ -246,41 +247,25 @@ func (b *blow) impose(ctx context.Context, rules map[string]ruleSet) error {
 	return errors.Join(err, undo())
 }
 
-// others are all sites but one.
-func (b *blow) others(v *server) []*site {
-	var all []*site
-	for _, s := range b.net.sites {
-		if s != v.site {
-			all = append(all, s)
+// cutLeader returns a fault that imposes rules about the leader's site.
+func cutLeader(rules func(b *blow, leader, others []*site) map[string]ruleSet) func(context.Context, *blow) error {
+	return func(ctx context.Context, b *blow) error {
+		v := b.leader(ctx)
+		if v == nil {
+			return errTaken
 		}
+		others := slices.DeleteFunc(slices.Clone(b.net.sites), func(s *site) bool { return s == v.site })
+		return b.impose(ctx, rules(b, []*site{v.site}, others))
 	}
-	return all
 }
 
-func isolateLeader(ctx context.Context, b *blow) error {
-	v := b.leader(ctx)
-	if v == nil {
-		return errTaken
-	}
-	me, rest := []*site{v.site}, b.others(v)
-	return b.impose(ctx, both(cut(me, rest), cut(rest, me)))
+func isolateLeader(_ *blow, leader, others []*site) map[string]ruleSet {
+	return both(cut(leader, others), cut(others, leader))
 }
 
-func deafLeader(ctx context.Context, b *blow) error {
-	v := b.leader(ctx)
-	if v == nil {
-		return errTaken
-	}
-	return b.impose(ctx, cut(b.others(v), []*site{v.site}))
-}
+func deafLeader(_ *blow, leader, others []*site) map[string]ruleSet { return cut(others, leader) }
 
-func muteLeader(ctx context.Context, b *blow) error {
-	v := b.leader(ctx)
-	if v == nil {
-		return errTaken
-	}
-	return b.impose(ctx, cut([]*site{v.site}, b.others(v)))
-}
+func muteLeader(_ *blow, leader, others []*site) map[string]ruleSet { return cut(leader, others) }
 
 // halves puts each site on one of two sides.
 func halves(ctx context.Context, b *blow) error {
@@ -320,10 +305,6 @@ func lonelyClient(ctx context.Context, b *blow) error {
 	return b.impose(ctx, both(cut(c, b.serverSites()), cut(b.serverSites(), c)))
 }
 
-func clientsFromLeader(ctx context.Context, b *blow) error {
-	v := b.leader(ctx)
-	if v == nil {
-		return errTaken
-	}
-	return b.impose(ctx, cut(b.net.sites[len(b.servers):], []*site{v.site}))
+func clientsFromLeader(b *blow, leader, _ []*site) map[string]ruleSet {
+	return cut(b.net.sites[len(b.servers):], leader)
 }

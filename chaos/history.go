@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sort"
 	"strings"
 )
 
@@ -75,13 +74,11 @@ type hold struct {
 	slot           uint32
 	asked          int64
 	granted        int64
-	failed         int64
 	number         uint64 // of the token
 	until          int64  // the last deadline that the client noted
 	release        int64
 	released       int64
 	result         string // of the release
-	writes         []*write
 	saw            []sight
 }
 
@@ -129,7 +126,6 @@ type history struct {
 	byGrant  map[uint64][]*revoke // of that grant
 	latest   map[string]int64     // task → the instant of its last grant
 	grants   []int64              // instants, in no order
-	lines    int
 }
 
 func newHistory() *history {
@@ -141,7 +137,6 @@ func newHistory() *history {
 
 // add takes a record in.
 func (h *history) add(r record) error {
-	h.lines++
 	switch r.Kind {
 	case kindAcquire:
 		o := &hold{op: r.Op, task: r.Task, lock: r.Lock, shared: r.Shared, asked: r.At, result: resultUnknown}
@@ -181,12 +176,8 @@ func (h *history) follow(o *hold, r record) {
 		o.granted, o.number, o.slot = r.At, r.Number, r.Slot
 		h.grants = append(h.grants, r.At)
 		h.latest[o.task] = max(h.latest[o.task], r.At)
-	case kindFailed:
-		o.failed = r.At
 	case kindWrite:
-		w := &write{name: r.Write, version: r.Version, began: r.At, result: resultUnknown, by: o}
-		h.byWrite[r.Write] = w
-		o.writes = append(o.writes, w)
+		h.byWrite[r.Write] = &write{name: r.Write, version: r.Version, began: r.At, result: resultUnknown, by: o}
 	case kindWrote:
 		if w := h.byWrite[r.Write]; w != nil {
 			w.ended, w.result = r.At, r.Result
@@ -232,7 +223,6 @@ func (t *tail) read(h *history) error {
 	if err != nil {
 		return err
 	}
-	sort.Strings(names)
 	for _, name := range names {
 		if err := t.readFile(name, h); err != nil {
 			return fmt.Errorf("%s: %w", name, err)

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -205,19 +204,11 @@ func printLedger(all []entry) string {
 func parseLedger(text string) ([]entry, error) {
 	var all []entry
 	for line := range strings.Lines(text) {
-		f := strings.Fields(line)
-		if len(f) != 3 {
+		var e entry
+		if _, err := fmt.Sscanln(line, &e.version, &e.number, &e.name); err != nil {
 			return nil, fmt.Errorf("invalid ledger line %q", line)
 		}
-		version, err := strconv.ParseInt(f[0], 10, 64)
-		if err != nil {
-			return nil, err
-		}
-		number, err := strconv.ParseUint(f[1], 10, 64)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, entry{version, number, f[2]})
+		all = append(all, e)
 	}
 	return all, nil
 }

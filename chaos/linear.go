@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -104,12 +105,7 @@ func (e *evidence) linearizable(j *judge, patience time.Duration) (decided int) 
 			stories[g.lock] = &story{lock: g.lock} // that nobody ever held
 		}
 	}
-	var names []string
-	for lock := range stories {
-		names = append(names, lock)
-	}
-	slices.Sort(names)
-	for _, lock := range names {
+	for _, lock := range slices.Sorted(maps.Keys(stories)) {
 		s := stories[lock]
 		ops := e.operations(s, j)
 		switch porcupine.CheckOperationsTimeout(s.model(), ops, patience) {

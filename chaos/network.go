@@ -135,12 +135,16 @@ const netnsDir = "/run/netns"
 
 // dial connects from the hub, which no fault cuts off.
 func (n *network) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return (&site{ns: n.hub}).dial(ctx, network, address)
+}
+
+// dial connects from a site.
+func (s *site) dial(ctx context.Context, network, address string) (c net.Conn, err error) {
 	var d net.Dialer
-	if n.hub == "" {
+	if s.ns == "" {
 		return d.DialContext(ctx, network, address)
 	}
-	var c net.Conn
-	err := within(n.hub, func() (err error) {
+	err = within(s.ns, func() (err error) {
 		c, err = d.DialContext(ctx, network, address)
 		return err
 	})

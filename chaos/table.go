@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"text/tabwriter"
 	"time"
@@ -13,7 +14,6 @@ import (
 
 // A table is what one call of the program reports, over all its runs.
 type table struct {
-	kinds      []string
 	of         map[string]*figures
 	lines      []string
 	violations []violation
@@ -22,7 +22,6 @@ type table struct {
 
 // figures are those of one kind of fault.
 type figures struct {
-	times       int
 	gap, served []time.Duration
 }
 
@@ -54,9 +53,7 @@ func (t *table) add(r *run) {
 		if f == nil {
 			f = &figures{}
 			t.of[s.kind] = f
-			t.kinds = append(t.kinds, s.kind)
 		}
-		f.times++
 		f.gap = append(f.gap, longestGap(r.history.grants, s.from, s.next))
 		f.served = append(f.served, s.served)
 	}
@@ -116,16 +113,15 @@ func (r *run) revokesAndReaders() string {
 }
 
 func (t *table) print(w io.Writer) {
-	slices.Sort(t.kinds)
 	ms := func(d time.Duration) string { return d.Round(10 * time.Millisecond).String() }
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "fault\ttimes\tlongest gap without a grant\tmedian\tlongest recovery")
 	sum := 0
-	for _, k := range t.kinds {
+	for _, k := range slices.Sorted(maps.Keys(t.of)) {
 		f := t.of[k]
 		slices.Sort(f.gap)
-		sum += f.times
-		fmt.Fprintf(tw, "%s\t%d\t%s\t%s\t%s\n", k, f.times, ms(f.gap[len(f.gap)-1]), ms(f.gap[len(f.gap)/2]), ms(slices.Max(f.served)))
+		sum += len(f.gap)
+		fmt.Fprintf(tw, "%s\t%d\t%s\t%s\t%s\n", k, len(f.gap), ms(f.gap[len(f.gap)-1]), ms(f.gap[len(f.gap)/2]), ms(slices.Max(f.served)))
 	}
 	fmt.Fprintf(tw, "all\t%d\t\t\t\n", sum)
 	_ = tw.Flush()

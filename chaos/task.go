@@ -27,19 +27,20 @@ type task struct {
 
 func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err error) {
 	t := &task{worker: w, name: fmt.Sprintf("%s/%d", w.Site, i), lock: lock, rng: rand.New(rand.NewPCG(w.Seed, uint64(i)))}
-	for t.ledger == nil {
+	for {
 		if isFile(lock) {
-			t.ledger, err = opened(openFile(ctx, w.Dir, lock, w.Gated))
+			t.ledger, err = openFile(ctx, w.Dir, lock, w.Gated)
 		} else {
-			t.ledger, err = opened(openPostgres(ctx, db, lock, w.Gated))
+			t.ledger, err = openPostgres(ctx, db, lock, w.Gated)
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err != nil { // the bound is short, and many begin at once
-			fmt.Fprintln(os.Stderr, lock, err)
-			sleep.For(ctx, 100*time.Millisecond)
+		if err == nil {
+			break
 		}
+		fmt.Fprintln(os.Stderr, lock, err)
+		sleep.For(ctx, 100*time.Millisecond) // the bound is short, and many begin at once
 	}
 	for ctx.Err() == nil {
 		err := t.try(ctx)
@@ -57,22 +58,11 @@ func (w *worker) task(ctx context.Context, db *sql.DB, i int, lock string) (err 
 	return nil
 }
 
-// opened makes a ledger of one that was opened without an error.
-func opened[L ledger](l L, err error) (ledger, error) {
-	if err != nil {
-		return nil, err
-	}
-	return l, nil
-}
-
 // begin names the next thing that the task does.
 func (t *task) begin(kind string) record {
 	t.tries++
 	return record{Kind: kind, Op: fmt.Sprintf("%s/%s/%d", t.Name, t.lock, t.tries), Task: t.name, Lock: t.lock}
 }
-
-// noting notes what becomes of the try that a record began.
-type noting func(kind string, with func(*record)) error
 
 // try takes the lock once, and writes or reads under it. The name of the try is
 // published with the grant, so that a watcher can tell whose it is.
@@ -82,13 +72,6 @@ func (t *task) try(ctx context.Context) error {
 	if err := t.note(r); err != nil {
 		return err
 	}
-	note := func(kind string, with func(*record)) error {
-		n := record{Kind: kind, Op: r.Op}
-		if with != nil {
-			with(&n)
-		}
-		return t.note(n)
-	}
 	var opts []holdfast.AcquireOption
 	if g := t.ledger.gate(); g != nil {
 		opts = append(opts, holdfast.Arm(g))
@@ -97,32 +80,32 @@ func (t *task) try(ctx context.Context) error {
 	g, err := t.client.Acquire(asking, t.lock, cluster.AcquireOptions{Shared: r.Shared, Limit: permits(t.lock), Value: []byte(r.Op)}, opts...)
 	cancel()
 	if err != nil {
-		return note(kindFailed, func(n *record) { n.Text = err.Error() })
+		return t.note(record{Kind: kindFailed, Op: r.Op, Text: err.Error()})
 	}
-	if err := note(kindGranted, func(n *record) { n.Number, n.Slot, n.Until = g.Token().Number, g.Token().Slot, believes(g) }); err != nil {
+	if err := t.note(record{Kind: kindGranted, Op: r.Op, Number: g.Token().Number, Slot: g.Token().Slot, Until: believes(g)}); err != nil {
 		return err
 	}
 	if t.rng.IntN(50) == 0 { // some take their time, and do not listen when they are asked to stop
 		sleep.For(ctx, t.TTL/2+time.Duration(t.rng.Int64N(int64(t.TTL*3/2))))
 	}
 	if r.Shared {
-		err = t.study(g, note)
+		err = t.study(r.Op, g)
 	} else {
-		err = t.work(r.Op, g, note)
+		err = t.work(r.Op, g)
 	}
 	if err != nil {
 		return err
 	}
-	if err := note(kindRelease, func(n *record) { n.Until = believes(g) }); err != nil {
+	if err := t.note(record{Kind: kindRelease, Op: r.Op, Until: believes(g)}); err != nil {
 		return err
 	}
 	err = g.Release(context.Background())
-	return note(kindReleased, func(n *record) {
-		// Of a grant that was lost only the service knows how long it held on.
-		if n.Result, n.Text = resultUnknown, text(err); g.State() == holdfast.StateReleased {
-			n.Result = resultDone
-		}
-	})
+	// Of a grant that was lost only the service knows how long it held on.
+	result := resultUnknown
+	if g.State() == holdfast.StateReleased {
+		result = resultDone
+	}
+	return t.note(record{Kind: kindReleased, Op: r.Op, Result: result, Text: text(err)})
 }
 
 // believes is the instant until which the client is entitled to go on, or 0 if
@@ -152,7 +135,7 @@ func text(err error) string {
 // work reads, thinks and writes, one to three times. It does not look whether
 // it still holds the lock: that is the gate's part, and a client that is
 // stopped between the look and the write would have looked in vain.
-func (t *task) work(op string, g *holdfast.Grant, note noting) error {
+func (t *task) work(op string, g *holdfast.Grant) error {
 	token := g.Token()
 	for i := range 1 + t.rng.IntN(3) {
 		ctx, cancel := context.WithTimeout(context.Background(), t.AcquireTimeout)
@@ -163,14 +146,14 @@ func (t *task) work(op string, g *holdfast.Grant, note noting) error {
 		}
 		sleep.For(ctx, time.Duration(t.rng.IntN(80))*time.Millisecond)
 		e := entry{version: version + 1, number: token.Number, name: fmt.Sprintf("%s/%d", op, i)}
-		err = note(kindWrite, func(n *record) { n.Write, n.Version, n.Until = e.name, e.version, believes(g) })
+		err = t.note(record{Kind: kindWrite, Op: op, Write: e.name, Version: e.version, Until: believes(g)})
 		if err != nil {
 			cancel()
 			return err
 		}
 		failed := t.ledger.write(ctx, token, e)
 		cancel()
-		err = note(kindWrote, func(n *record) { n.Write, n.Result, n.Text = e.name, verdict(failed), text(failed) })
+		err = t.note(record{Kind: kindWrote, Op: op, Write: e.name, Result: verdict(failed), Text: text(failed)})
 		if err != nil || failed != nil {
 			return err
 		}
@@ -179,7 +162,7 @@ func (t *task) work(op string, g *holdfast.Grant, note noting) error {
 }
 
 // study reads two to four times what nobody may write meanwhile.
-func (t *task) study(g *holdfast.Grant, note noting) error {
+func (t *task) study(op string, g *holdfast.Grant) error {
 	for range 2 + t.rng.IntN(3) {
 		ctx, cancel := context.WithTimeout(context.Background(), t.AcquireTimeout)
 		version, err := t.ledger.read(ctx, g.Token().Slot)
@@ -187,7 +170,7 @@ func (t *task) study(g *holdfast.Grant, note noting) error {
 		if err != nil {
 			return nil
 		}
-		if err := note(kindSaw, func(n *record) { n.Version, n.Until = version, believes(g) }); err != nil {
+		if err := t.note(record{Kind: kindSaw, Op: op, Version: version, Until: believes(g)}); err != nil {
 			return err
 		}
 		sleep.For(context.Background(), time.Duration(t.rng.IntN(80))*time.Millisecond)

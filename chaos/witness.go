@@ -180,15 +180,6 @@ func (w *witness) lost() (errs error) {
 	return errs
 }
 
-// dial connects from a site.
-func (s *site) dial(ctx context.Context, network, address string) (c net.Conn, err error) {
-	err = within(s.ns, func() (err error) {
-		c, err = new(net.Dialer).DialContext(ctx, network, address)
-		return err
-	})
-	return c, err
-}
-
 func (w *witness) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c, err := w.site.dial(ctx, network, address)
 	if err != nil {

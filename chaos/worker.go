@@ -67,19 +67,15 @@ func runWorker(text string) error {
 		return err
 	}
 	var all sync.WaitGroup
-	fails := make(chan error, len(w.Locks))
+	fails := make([]error, len(w.Locks))
 	for i, lock := range w.Locks {
-		all.Go(func() { fails <- w.task(ctx, db, i, lock) })
+		all.Go(func() { fails[i] = w.task(ctx, db, i, lock) })
 	}
 	all.Wait()
-	close(fails)
-	for e := range fails {
-		err = errors.Join(err, e)
-	}
 	last, cancel := context.WithTimeout(context.Background(), w.Last)
 	defer cancel()
 	_ = w.client.Close(last) // what is left ends with its session
-	return err
+	return errors.Join(fails...)
 }
 
 // dial tries until a server answers: they may all be out of reach.
