@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -52,11 +50,6 @@ func restartAll(ctx context.Context, t *trial, _ *node) error {
 
 // runJobs starts many commands at once, and fails unless all of them succeed.
 func runJobs(_ context.Context, t *trial, _ *node) error {
-	var (
-		running sync.WaitGroup
-		failed  atomic.Int64
-		last    atomic.Pointer[error]
-	)
 	// Starting them one by one would take seconds, so each waits in a stopped shell.
 	const script = `kill -STOP $$; exec "$0" run "$1" --wait 2m -- true`
 	var programs []*proc.Program
@@ -80,17 +73,14 @@ func runJobs(_ context.Context, t *trial, _ *node) error {
 		}
 	}
 	started := time.Since(began)
+	var failures []error
 	for _, p := range programs {
-		running.Go(func() {
-			if err := p.Process().Wait(); err != nil {
-				failed.Add(1)
-				last.Store(new(fmt.Errorf("%w: %s", err, p.Tail())))
-			}
-		})
+		if err := p.Process().Wait(); err != nil {
+			failures = append(failures, fmt.Errorf("%w: %s", err, p.Tail()))
+		}
 	}
-	running.Wait()
-	if failed.Load() > 0 {
-		return fmt.Errorf("%d of %d jobs failed: %w", failed.Load(), *jobs, *last.Load())
+	if n := len(failures); n > 0 {
+		return fmt.Errorf("%d of %d jobs failed: %w", n, *jobs, failures[n-1])
 	}
 	fmt.Printf("  %d jobs started within %.1f s, and all had succeeded after %.1f s\n", *jobs, started.Seconds(), time.Since(began).Seconds())
 	return nil

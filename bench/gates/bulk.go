@@ -12,9 +12,9 @@ import (
 var bulkRows = 50_000
 
 // openBulk updates every row of two equal tables, one of them in a fenced transaction.
-func openBulk(template bool) func(context.Context, string) (pair, error) {
-	return func(ctx context.Context, _ string) (pair, error) {
-		db, _, stop, err := startPostgres(ctx)
+func openBulk(template bool) func(context.Context, *environment) (pair, error) {
+	return func(ctx context.Context, env *environment) (pair, error) {
+		db, _, err := startPostgres(ctx, env)
 		if err != nil {
 			return pair{}, err
 		}
@@ -28,7 +28,6 @@ func openBulk(template bool) func(context.Context, string) (pair, error) {
 		p := pair{
 			plain:   run(`UPDATE plain SET amount = amount + 1`),
 			guarded: run(fenced + `UPDATE fenced SET amount = amount + 1;` + fenced),
-			close:   stop,
 			slow:    true,
 		}
 		create := fmt.Sprintf(`CREATE TABLE plain (id int PRIMARY KEY, owner text, amount int); CREATE TABLE fenced (LIKE plain INCLUDING ALL);
@@ -36,9 +35,6 @@ INSERT INTO plain SELECT id, '%s', 0 FROM generate_series(1, %d) AS id; INSERT I
 		err = errors.Join(run(create)(ctx), sqlgate.Install(ctx, db, sqlgate.Config{}), run(fmt.Sprintf(`CALL holdfast.holdfast_arm('%s')`, held))(ctx))
 		if err == nil && template {
 			err = sqlgate.GuardGroups(ctx, db, "", "fenced", "{owner}")
-		}
-		if err != nil {
-			p.close()
 		}
 		return p, err
 	}

@@ -18,7 +18,7 @@ import (
 const insert = `INSERT INTO payment (invoice, amount) VALUES ($1, $2)`
 
 // plainly inserts a row in a transaction.
-func plainly(db *sql.DB) func(context.Context) error {
+func plainly(db *sql.DB, insert string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
@@ -31,87 +31,83 @@ func plainly(db *sql.DB) func(context.Context) error {
 	}
 }
 
-func openSQLite(ctx context.Context, dir string) (pair, error) {
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "shop.db")+"?_pragma=journal_mode(WAL)")
+func openSQLite(ctx context.Context, env *environment) (pair, error) {
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(env.dir, "shop.db")+"?_pragma=journal_mode(WAL)")
 	if err != nil {
 		return pair{}, err
 	}
+	env.cleanup(func() { db.Close() })
 	if _, err := db.ExecContext(ctx, `CREATE TABLE payment (id INTEGER PRIMARY KEY, invoice INTEGER, amount INTEGER)`); err != nil {
-		return pair{}, errors.Join(err, db.Close())
+		return pair{}, err
 	}
 	g, err := sqlgate.New(ctx, db, sqlgate.Config{Lock: lock, Dialect: sqlgate.SQLite, Logger: quiet})
 	if err != nil {
-		return pair{}, errors.Join(err, db.Close())
+		return pair{}, err
 	}
 	return pair{
-		plain: plainly(db),
+		plain: plainly(db, insert),
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(context.Context, *sqlgate.Snapshot) ([]sqlgate.Stmt, error) {
 				return []sqlgate.Stmt{sqlgate.Exec(insert, 7, 120)}, nil
 			})
 		},
-		close: func() { db.Close() },
 	}, nil
 }
 
-// startPostgres starts a server that syncs, with a table. stop also closes db.
-func startPostgres(ctx context.Context) (db *sql.DB, dsn string, stop func(), err error) {
+// startPostgres starts a server that syncs, with a table.
+func startPostgres(ctx context.Context, env *environment) (db *sql.DB, dsn string, err error) {
 	server, err := pgtest.StartOnDisk()
 	if err != nil {
-		return nil, "", nil, err
+		return nil, "", err
 	}
+	env.cleanup(func() { _ = server.Stop() }) // its directory may stay
 	dsn = server.TCP("postgres")
 	if db, err = sql.Open("pgx", dsn); err != nil {
-		return nil, "", nil, errors.Join(err, server.Stop())
+		return nil, "", err
 	}
-	stop = func() { db.Close(); _ = server.Stop() } // its directory may stay
-	if _, err = db.ExecContext(ctx, `CREATE TABLE payment (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, invoice bigint, amount bigint)`); err != nil {
-		stop()
-	}
-	return db, dsn, stop, err
+	env.cleanup(func() { db.Close() })
+	_, err = db.ExecContext(ctx, `CREATE TABLE payment (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, invoice bigint, amount bigint)`)
+	return db, dsn, err
 }
 
 // openPostgres is for the ways to have a gate for database/sql.
-func openPostgres(newGate func(context.Context, *sql.DB, sqlgate.Config) (*sqlgate.Postgres, error)) func(context.Context, string) (pair, error) {
-	return func(ctx context.Context, _ string) (pair, error) {
-		db, _, stop, err := startPostgres(ctx)
+func openPostgres(newGate func(context.Context, *sql.DB, sqlgate.Config) (*sqlgate.Postgres, error)) func(context.Context, *environment) (pair, error) {
+	return func(ctx context.Context, env *environment) (pair, error) {
+		db, _, err := startPostgres(ctx, env)
 		if err != nil {
 			return pair{}, err
 		}
 		g, err := newGate(ctx, db, sqlgate.Config{Lock: lock, Logger: quiet})
 		if err != nil {
-			stop()
 			return pair{}, err
 		}
 		return pair{
-			plain: plainly(db),
+			plain: plainly(db, insert),
 			guarded: func(ctx context.Context) error {
 				return g.Do(ctx, held, nil, func(ctx context.Context, tx *sql.Tx) error {
 					_, err := tx.ExecContext(ctx, insert, 7, 120)
 					return err
 				})
 			},
-			close: stop,
 		}, nil
 	}
 }
 
-func openPgx(ctx context.Context, _ string) (pair, error) {
-	_, dsn, stop, err := startPostgres(ctx)
+func openPgx(ctx context.Context, env *environment) (pair, error) {
+	_, dsn, err := startPostgres(ctx, env)
 	if err != nil {
 		return pair{}, err
 	}
 	pool, err := pgxpool.New(ctx, dsn)
 	if err != nil {
-		stop()
 		return pair{}, err
 	}
+	env.cleanup(pool.Close)
 	g, err := pgxgate.New(ctx, pool, sqlgate.Config{Lock: lock, Logger: quiet})
 	if err != nil {
-		pool.Close()
-		stop()
 		return pair{}, err
 	}
+	env.cleanup(func() { g.Close() })
 	return pair{
 		plain: func(ctx context.Context) error {
 			return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
@@ -125,6 +121,5 @@ func openPgx(ctx context.Context, _ string) (pair, error) {
 				return err
 			})
 		},
-		close: func() { g.Close(); pool.Close(); stop() },
 	}, nil
 }

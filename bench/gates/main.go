@@ -21,8 +21,17 @@ import (
 // A kind is a gate to measure.
 type kind struct {
 	name string
-	open func(ctx context.Context, dir string) (pair, error)
+	open func(ctx context.Context, env *environment) (pair, error)
 }
+
+// An environment is the directory of one resource, and what must be stopped afterwards.
+type environment struct {
+	dir      string
+	cleanups []func()
+}
+
+// cleanup has f called after the measurement, or after a failure to open the resource.
+func (e *environment) cleanup(f func()) { e.cleanups = append(e.cleanups, f) }
 
 // kinds are all gates, in the order of the table. -only takes a part of a name.
 var kinds = []kind{
@@ -92,11 +101,14 @@ func (k kind) measure(ctx context.Context, lasts time.Duration) (result, error) 
 		return result{}, err
 	}
 	defer os.RemoveAll(dir)
-	p, err := k.open(ctx, dir)
+	env := &environment{dir: dir}
+	p, err := k.open(ctx, env)
+	for _, f := range env.cleanups {
+		defer f()
+	}
 	if err != nil {
 		return result{}, err
 	}
-	defer p.close()
 	r, err := measure(ctx, p, lasts)
 	r.name = k.name
 	return r, err

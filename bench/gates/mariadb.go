@@ -19,58 +19,37 @@ func startMySQL(options ...string) (*mariatest.Server, error) {
 	return mariatest.StartMySQLOnDisk(append(options, "--log-bin=binlog")...)
 }
 
-// startShop starts a server that syncs, with a table. The caller calls stop.
-func startShop(ctx context.Context, start starter) (dsn string, stop func(), err error) {
+// startShop starts a server that syncs, with a table.
+func startShop(ctx context.Context, env *environment, start starter) (*sql.DB, error) {
 	server, err := start()
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
-	stop = func() { _ = server.Stop() } // its directory may stay
-	db, err := sql.Open("mysql", server.TCP(""))
-	if err == nil {
-		defer db.Close()
-		_, err = db.ExecContext(ctx, `CREATE DATABASE shop`)
-	}
-	if err == nil {
-		_, err = db.ExecContext(ctx, `CREATE TABLE shop.payment (id bigint AUTO_INCREMENT PRIMARY KEY, invoice bigint, amount bigint)`)
-	}
+	env.cleanup(func() { _ = server.Stop() }) // its directory may stay
+	admin, err := sql.Open("mysql", server.TCP(""))
 	if err != nil {
-		stop()
-		return "", nil, err
+		return nil, err
 	}
-	return server.TCP("shop"), stop, nil
+	defer admin.Close()
+	if _, err := admin.ExecContext(ctx, `CREATE DATABASE shop`); err != nil {
+		return nil, err
+	}
+	if _, err := admin.ExecContext(ctx, `CREATE TABLE shop.payment (id bigint AUTO_INCREMENT PRIMARY KEY, invoice bigint, amount bigint)`); err != nil {
+		return nil, err
+	}
+	return sql.Open("mysql", server.TCP("shop"))
 }
 
 // onServer pairs a plain transaction with the write that openGate returns.
-func onServer(start starter, openGate func(context.Context, *sql.DB) (func(context.Context) error, error)) func(context.Context, string) (pair, error) {
-	return func(ctx context.Context, _ string) (pair, error) {
-		dsn, stop, err := startShop(ctx, start)
+func onServer(start starter, openGate func(context.Context, *sql.DB) (func(context.Context) error, error)) func(context.Context, *environment) (pair, error) {
+	return func(ctx context.Context, env *environment) (pair, error) {
+		db, err := startShop(ctx, env, start)
 		if err != nil {
 			return pair{}, err
 		}
-		db, err := sql.Open("mysql", dsn)
-		if err != nil {
-			stop()
-			return pair{}, err
-		}
-		closeAll := func() { db.Close(); stop() }
+		env.cleanup(func() { db.Close() })
 		guarded, err := openGate(ctx, db)
-		if err != nil {
-			closeAll()
-			return pair{}, err
-		}
-		plain := func(ctx context.Context) error {
-			tx, err := db.BeginTx(ctx, nil)
-			if err != nil {
-				return err
-			}
-			defer tx.Rollback() // ErrTxDone after a commit
-			if _, err := tx.ExecContext(ctx, mysqlInsert, 7, 120); err != nil {
-				return err
-			}
-			return tx.Commit()
-		}
-		return pair{plain: plain, guarded: guarded, close: closeAll}, nil
+		return pair{plain: plainly(db, mysqlInsert), guarded: guarded}, err
 	}
 }
 

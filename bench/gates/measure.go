@@ -15,8 +15,7 @@ import (
 type pair struct {
 	plain   func(context.Context) error // without the gate, as a careful program does it
 	guarded func(context.Context) error // the same write through the gate, with held
-	close   func()
-	slow    bool // a write takes so long that it is a turn by itself
+	slow    bool                        // a write takes so long that it is a turn by itself
 }
 
 // A side is how long the writes of one way took, sorted.

@@ -27,7 +27,7 @@ import (
 // document is what replaces a file, a request's body, or an object.
 var document = bytes.Repeat([]byte("paid\n"), 200)
 
-func openMemory(context.Context, string) (pair, error) {
+func openMemory(context.Context, *environment) (pair, error) {
 	g, err := memgate.New(memgate.Config{Lock: lock, Logger: quiet})
 	var mu sync.Mutex
 	paid := map[int]int{}
@@ -40,21 +40,19 @@ func openMemory(context.Context, string) (pair, error) {
 	return pair{
 		plain:   func(context.Context) error { return pay() },
 		guarded: func(ctx context.Context) error { return g.Do(ctx, held, pay) },
-		close:   func() {},
 	}, err
 }
 
-func openFile(ctx context.Context, dir string) (pair, error) {
-	g, err := filegate.New(ctx, filegate.Config{Path: filepath.Join(dir, "guarded.json"), Lock: lock, Logger: quiet})
+func openFile(ctx context.Context, env *environment) (pair, error) {
+	g, err := filegate.New(ctx, filegate.Config{Path: filepath.Join(env.dir, "guarded.json"), Lock: lock, Logger: quiet})
 	return pair{
-		plain: func(context.Context) error { return replaceFile(filepath.Join(dir, "plain.json"), document) },
+		plain: func(context.Context) error { return replaceFile(filepath.Join(env.dir, "plain.json"), document) },
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(_ context.Context, u *filegate.Update) error {
 				_, err := u.Write(document)
 				return err
 			})
 		},
-		close: func() {},
 	}, err
 }
 
@@ -82,13 +80,15 @@ func replaceFile(path string, content []byte) error {
 	return dir.Sync()
 }
 
-func openHTTP(ctx context.Context, _ string) (pair, error) {
+func openHTTP(ctx context.Context, env *environment) (pair, error) {
 	d, err := door.New(ctx, door.Config{Lock: lock, Marks: door.MemoryMarks(), Logger: quiet})
 	if err != nil {
 		return pair{}, err
 	}
 	work := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
 	plain, guarded := httptest.NewServer(work), httptest.NewServer(httpgate.Guard(d, httpgate.Options{})(work))
+	env.cleanup(plain.Close)
+	env.cleanup(guarded.Close)
 	text := held.String()
 	post := func(s *httptest.Server) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -109,7 +109,7 @@ func openHTTP(ctx context.Context, _ string) (pair, error) {
 			return err
 		}
 	}
-	return pair{plain: post(plain), guarded: post(guarded), close: func() { plain.Close(); guarded.Close() }}, nil
+	return pair{plain: post(plain), guarded: post(guarded)}, nil
 }
 
 const bucket = "shop"
@@ -129,7 +129,7 @@ func putPlain(client *minio.Client) func(context.Context) error {
 	}
 }
 
-func openObject(ctx context.Context, _ string) (pair, error) {
+func openObject(ctx context.Context, _ *environment) (pair, error) {
 	client, err := startS3()
 	if err != nil {
 		return pair{}, err
@@ -146,11 +146,10 @@ func openObject(ctx context.Context, _ string) (pair, error) {
 				return err
 			})
 		},
-		close: func() {},
 	}, nil
 }
 
-func openPrefix(ctx context.Context, _ string) (pair, error) {
+func openPrefix(ctx context.Context, _ *environment) (pair, error) {
 	client, err := startS3()
 	if err != nil {
 		return pair{}, err
@@ -164,6 +163,5 @@ func openPrefix(ctx context.Context, _ string) (pair, error) {
 		guarded: func(ctx context.Context) error {
 			return g.Do(ctx, held, func(ctx context.Context, b *s3gate.Batch) error { return b.Put(ctx, "document.json", document) })
 		},
-		close: func() {},
 	}, nil
 }

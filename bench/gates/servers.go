@@ -19,34 +19,27 @@ import (
 	"holdfast/internal/harness/proc"
 )
 
-// startRedis starts a server on a socket in dir. The caller calls stop.
-func startRedis(ctx context.Context, dir string) (client *redis.Client, stop func(), err error) {
-	socket := filepath.Join(dir, "redis")
-	server := &proc.Program{Args: []string{"redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", ""}}
+// startRedis starts a server on a Unix socket.
+func startRedis(ctx context.Context, env *environment) (*redis.Client, error) {
+	socket := filepath.Join(env.dir, "redis")
+	server := &proc.Program{Args: []string{"redis-server", "--port", "0", "--unixsocket", socket, "--dir", env.dir, "--save", ""}}
 	if err := server.Start(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	client = redis.NewClient(&redis.Options{Network: "unix", Addr: socket, ContextTimeoutEnabled: true})
-	stop = func() {
-		client.Close()
-		server.Kill()
-	}
-	err = server.Await("a response", func() bool { return ctx.Err() != nil || client.Ping(ctx).Err() == nil })
-	if err = cmp.Or(err, ctx.Err()); err != nil {
-		stop()
-		return nil, nil, err
-	}
-	return client, stop, nil
+	env.cleanup(server.Kill)
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: socket, ContextTimeoutEnabled: true})
+	env.cleanup(func() { client.Close() })
+	err := server.Await("a response", func() bool { return ctx.Err() != nil || client.Ping(ctx).Err() == nil })
+	return client, cmp.Or(err, ctx.Err())
 }
 
-func openRedis(ctx context.Context, dir string) (pair, error) {
-	client, stop, err := startRedis(ctx, dir)
+func openRedis(ctx context.Context, env *environment) (pair, error) {
+	client, err := startRedis(ctx, env)
 	if err != nil {
 		return pair{}, err
 	}
 	g, err := redisgate.New(ctx, client, redisgate.Config{Lock: lock, Logger: quiet})
 	if err != nil {
-		stop()
 		return pair{}, err
 	}
 	return pair{
@@ -56,21 +49,14 @@ func openRedis(ctx context.Context, dir string) (pair, error) {
 				return []redisgate.Command{{"HINCRBY", "{invoices}:guarded", "7", 120}}, nil
 			})
 		},
-		close: stop,
 	}, nil
 }
 
 // openGRPC measures the smallest call that grpc-go has a service for.
-func openGRPC(ctx context.Context, _ string) (p pair, err error) {
+func openGRPC(ctx context.Context, env *environment) (p pair, err error) {
 	d, err := door.New(ctx, door.Config{Lock: lock, Marks: door.MemoryMarks(), Logger: quiet})
 	if err != nil {
 		return pair{}, err
-	}
-	var closes []func()
-	p.close = func() {
-		for _, c := range closes {
-			c()
-		}
 	}
 	call := func(options ...grpc.ServerOption) (func(context.Context) error, error) {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -79,13 +65,13 @@ func openGRPC(ctx context.Context, _ string) (p pair, err error) {
 		}
 		server := grpc.NewServer(options...)
 		grpc_health_v1.RegisterHealthServer(server, health.NewServer())
-		closes = append(closes, server.Stop)
+		env.cleanup(server.Stop)
 		go func() { _ = server.Serve(listener) }() // calls fail if it does
 		conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			return nil, err
 		}
-		closes = append(closes, func() { conn.Close() })
+		env.cleanup(func() { conn.Close() })
 		remote, err := grpcgate.NewRemote(grpcgate.RemoteConfig{Conn: conn, Lock: lock, Logger: quiet})
 		if err != nil {
 			return nil, err
@@ -104,7 +90,6 @@ func openGRPC(ctx context.Context, _ string) (p pair, err error) {
 		p.guarded, err = call(grpc.UnaryInterceptor(grpcgate.Unary(func(string) *door.Door { return d })))
 	}
 	if err != nil {
-		p.close()
 		return pair{}, fmt.Errorf("serving: %w", err)
 	}
 	return p, nil

@@ -76,8 +76,7 @@ func (l *line) reach(ctx context.Context) error {
 		if err == nil {
 			err = l.attach(ctx)
 		}
-		var lost *errLost
-		if err == nil || errors.As(err, &lost) {
+		if _, lost := errors.AsType[*errLost](err); err == nil || lost {
 			return err
 		}
 		l.hangUpNow()
@@ -270,13 +269,12 @@ func (l *line) attach(ctx context.Context) error {
 			Session: &holdfastv1.SessionRef{Id: l.sessions[i].id, Secret: l.sessions[i].secret.String()}, Instance: l.instance[:], Number: l.attaches,
 		}}}
 	}, func(_ int, f *holdfastv1.ServerFrame) error {
-		var e *driver.Error
-		if err := answerError(f); errors.As(err, &e) && e.Kind == driver.SessionLost {
+		err := answerError(f)
+		if driver.KindOf(err) == driver.SessionLost {
 			lost++
 			return nil
-		} else {
-			return err
 		}
+		return err
 	})
 	if err == nil && lost > 0 {
 		return &errLost{lost}

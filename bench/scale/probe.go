@@ -17,10 +17,9 @@ type probe struct {
 
 	mu struct {
 		sync.Mutex
-		began, last time.Time
-		longest     time.Duration
-		grants      int
-		failures    int
+		last    time.Time
+		longest time.Duration
+		grants  int
 	}
 }
 
@@ -45,10 +44,6 @@ func (p *probe) run(ctx context.Context) {
 		if err == nil {
 			p.granted()
 			_ = g.Release(ctx) // if it failed the next acquire waits
-		} else {
-			p.mu.Lock()
-			p.mu.failures++
-			p.mu.Unlock()
 		}
 		select {
 		case <-pace.C:
@@ -70,8 +65,7 @@ func (p *probe) granted() {
 func (p *probe) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.began = time.Now()
-	p.mu.last, p.mu.longest, p.mu.grants = p.mu.began, 0, 0
+	p.mu.last, p.mu.longest, p.mu.grants = time.Now(), 0, 0
 }
 
 // gap is the longest time without a grant since reset, the present one
