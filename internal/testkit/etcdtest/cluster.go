@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/partition"
 	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
 )
 
 // A Cluster is three members that know each other.
@@ -156,18 +157,14 @@ func (c *Cluster) Rewind(t testing.TB, between func()) {
 	c.Restart(t)
 	between()
 	c.KillAll()
-	if err := errors.Join(os.RemoveAll(c.local.Dir), os.Rename(saved, c.local.Dir)); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, errors.Join(os.RemoveAll(c.local.Dir), os.Rename(saved, c.local.Dir)))
 	c.Restart(t)
 }
 
 // Restart starts the members that are dead, and returns when all are ready.
 func (c *Cluster) Restart(t testing.TB) {
 	t.Helper()
-	if err := c.local.Start(context.Background(), slices.DeleteFunc(c.local.Others(), (*localcluster.Node).Running)...); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, c.local.Start(context.Background(), slices.DeleteFunc(c.local.Others(), (*localcluster.Node).Running)...))
 	for _, n := range c.local.Nodes {
 		if _, err := n.AwaitReady(context.Background(), 0); err != nil {
 			t.Fatal(err)
@@ -200,7 +197,5 @@ func (c *Cluster) Leader(t testing.TB) (leader int) {
 
 func (c *Cluster) await(t testing.TB, what string, cond func(context.Context) bool) {
 	t.Helper()
-	if err := c.local.Await(context.Background(), what, cond); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, c.local.Await(context.Background(), what, cond))
 }

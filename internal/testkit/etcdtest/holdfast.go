@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/harness/localcluster"
 	"holdfast/internal/testkit/testbin"
+	"holdfast/internal/testkit/testutil"
 )
 
 // Holdfast describes three Holdfast members, m0 to m2, that serve the etcd API.
@@ -61,7 +62,5 @@ func (c *Cluster) Log(i int) string { return c.local.Nodes[i].Output() }
 // Shutdown stops a member cleanly, and returns when it has exited.
 func (c *Cluster) Shutdown(t testing.TB, i int) {
 	t.Helper()
-	if err := c.local.Nodes[i].StopWith(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, c.local.Nodes[i].StopWith(syscall.SIGTERM))
 }

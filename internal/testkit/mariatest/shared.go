@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"holdfast/internal/testkit/testutil"
 )
 
 // A sharedServer is started by the first test that needs it.
@@ -63,8 +65,6 @@ func Main(run func() int) int {
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test_%d", databaseCount.Add(1))
-	if err := s.exec("CREATE DATABASE " + name + " CHARACTER SET utf8mb4"); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, s.exec("CREATE DATABASE "+name+" CHARACTER SET utf8mb4"))
 	return s.DSN(name)
 }

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
 )
 
 // Pooler starts a real PgBouncer before the cluster, which pools by mode: session,
@@ -45,14 +46,8 @@ ignore_startup_parameters = extra_float_digits`)
 // startPooler returns how to reach a database through the pooler's Unix socket.
 func (c *Cluster) startPooler(t testing.TB, role, listenPort, settings string) (dsn func(database string) string) {
 	t.Helper()
-	pgbouncer, err := proc.Find("pgbouncer", "pgbouncer")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir, err := c.account.TempDir("pooler-", true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pgbouncer := testutil.Must(proc.Find("pgbouncer", "pgbouncer"))(t)
+	dir := testutil.Must(c.account.TempDir("pooler-", true))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	config := filepath.Join(dir, "ini")
 	text := fmt.Sprintf(`[databases]
@@ -63,20 +58,14 @@ unix_socket_dir = %[3]s
 auth_type = any
 %[6]s
 `, c.dir, c.port, dir, role, listenPort, settings)
-	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, os.WriteFile(config, []byte(text), 0o644))
 	server := &proc.Program{Args: []string{pgbouncer, config}, Dir: dir, Account: c.account}
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, server.Start())
 	t.Cleanup(func() { _ = server.Stop() })
 	dsn = func(database string) string {
 		// What was prepared in one session is not there in the next.
 		return fmt.Sprintf("postgres://postgres@/%s?host=%s&port=%s&default_query_exec_mode=exec", url.PathEscape(database), url.QueryEscape(dir), listenPort)
 	}
-	if err := await(server, dsn("postgres")); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, await(server, dsn("postgres")))
 	return dsn
 }

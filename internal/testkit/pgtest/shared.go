@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"holdfast/internal/testkit/testutil"
 )
 
 // shared is the cluster of this test binary.
@@ -47,10 +49,7 @@ func Main(m *testing.M) int {
 func (c *Cluster) Database(t testing.TB) string {
 	t.Helper()
 	name := fmt.Sprintf("test_%d", shared.made.Add(1))
-	db, err := sql.Open("pgx", c.DSN("postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	db := testutil.Must(sql.Open("pgx", c.DSN("postgres")))(t)
 	defer db.Close()
 	if _, err := db.ExecContext(context.Background(), "CREATE DATABASE "+name); err != nil {
 		t.Fatalf("pgtest: %v", err)

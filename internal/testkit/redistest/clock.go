@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/testutil"
 )
 
 //go:embed testdata/clock.c
@@ -19,12 +21,8 @@ func StartWithClock(t testing.TB, settings ...string) *Server {
 	t.Helper()
 	dir := t.TempDir()
 	source, library, ahead := filepath.Join(dir, "clock.c"), filepath.Join(dir, "clock.so"), filepath.Join(dir, "ahead")
-	if err := os.WriteFile(source, clockSource, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(ahead, make([]byte, 8), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, os.WriteFile(source, clockSource, 0o600))
+	testutil.Check(t, os.WriteFile(ahead, make([]byte, 8), 0o600))
 	if out, err := exec.Command("gcc", "-shared", "-fPIC", "-O1", "-o", library, source).CombinedOutput(); err != nil {
 		t.Fatalf("redistest: the clock (Debian: apt-get install gcc): %v\n%s", err, out)
 	}
@@ -37,10 +35,7 @@ func StartWithClock(t testing.TB, settings ...string) *Server {
 // seconds. The server must have been started with [StartWithClock].
 func (s *Server) SetAhead(d time.Duration) {
 	s.t.Helper()
-	f, err := os.OpenFile(s.ahead, os.O_WRONLY, 0)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	f := testutil.Must(os.OpenFile(s.ahead, os.O_WRONLY, 0))(s.t)
 	defer f.Close()
 	if _, err := f.Write(binary.NativeEndian.AppendUint64(nil, uint64(d/time.Second))); err != nil {
 		s.t.Fatal(err)

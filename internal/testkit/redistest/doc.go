@@ -9,6 +9,5 @@
 // redis-server), is a child of the test binary, ends with the test that started
 // it, and on Linux is ended by the kernel if the binary dies.
 //
-// Only tests import the package; it imports nothing of ours. Start reading at
-// [Start].
+// Only tests import the package. Start reading at [Start].
 package redistest

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/harness/port"
 	"holdfast/internal/harness/proc"
+	"holdfast/internal/testkit/testutil"
 )
 
 // patience bounds one command.
@@ -41,19 +42,14 @@ func Start(t testing.TB, settings ...string) *Server {
 func StartSentinel(t testing.TB) *Server {
 	t.Helper()
 	config := filepath.Join(t.TempDir(), "sentinel.conf")
-	if err := os.WriteFile(config, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.Check(t, os.WriteFile(config, nil, 0o600))
 	return launch(t, nil, []string{"--sentinel"}, config)
 }
 
 // launch starts a server with more in its environment, and optionally a configuration file.
 func launch(t testing.TB, environment, settings []string, config ...string) *Server {
 	t.Helper()
-	path, err := proc.Find("redis-server", "redis-server")
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := testutil.Must(proc.Find("redis-server", "redis-server"))(t)
 	s := &Server{Addr: port.For(t), t: t}
 	_, number, _ := net.SplitHostPort(s.Addr)
 	args := append([]string{"--port", number, "--bind", "127.0.0.1", "--dir", t.TempDir(), "--save", "", "--appendonly", "no",
@@ -117,12 +113,8 @@ func (s *Server) Stop() { _ = s.server.Stop() }
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
-	if err := s.server.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	if err := s.server.Await("an answer", func() bool { return s.says("+PONG", "PING") }); err != nil {
-		s.t.Fatal(err)
-	}
+	testutil.Check(s.t, s.server.Start())
+	testutil.Check(s.t, s.server.Await("an answer", func() bool { return s.says("+PONG", "PING") }))
 }
 
 // Follow makes s a replica of primary, and returns when it has all that the
@@ -136,9 +128,7 @@ func (s *Server) Follow(primary *Server) {
 	if _, err := s.Do("REPLICAOF", host, port); err != nil {
 		s.t.Fatal(err)
 	}
-	if err := s.server.Await("replication", func() bool { return s.says("master_link_status:up", "INFO", "replication") }); err != nil {
-		s.t.Fatal(err)
-	}
+	testutil.Check(s.t, s.server.Await("replication", func() bool { return s.says("master_link_status:up", "INFO", "replication") }))
 }
 
 // Promote makes s a primary, with what it has.
