@@ -4,22 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"sync/atomic"
 )
 
 // inProcess is a [Worker] without a process of its own: the same program, with
 // its line to the service, its clock and its steps made to stand still.
 type inProcess struct {
-	name  string
-	words chan string
-	still *stillness
-	lines *lines
-	said  *sayings
-	end   context.CancelFunc
-	ended chan struct{} // closed when the program has returned
-
-	mu     sync.Mutex
-	killed bool
+	name   string
+	words  chan string
+	still  *stillness
+	lines  *lines
+	said   *sayings
+	end    context.CancelFunc
+	ended  chan struct{} // closed when the program has returned
+	killed atomic.Bool
 }
 
 // StartInProcess starts the worker's program in this process. Its pause is an
@@ -39,10 +37,7 @@ func StartInProcess(ctx context.Context, spec WorkerSpec) (Worker, error) {
 	p.lines = &lines{still: p.still}
 	go func() {
 		err := perform(running, spec, surroundings{out: p.said.put, still: p.still, clock: p.still.clock, dial: p.lines.dial}, p.words)
-		p.mu.Lock()
-		killed := p.killed
-		p.mu.Unlock()
-		if !killed {
+		if !p.killed.Load() {
 			if err == nil {
 				err = errors.New("its input was closed")
 			}
@@ -63,10 +58,8 @@ func (p *inProcess) Tell(words ...string) error {
 		if err := checkWord(word); err != nil {
 			return err
 		}
-		select {
-		case <-p.ended:
+		if isClosed(p.ended) {
 			return fmt.Errorf("worker %s: %w", p.name, errGone)
-		default:
 		}
 		select {
 		case p.words <- word:
@@ -78,10 +71,8 @@ func (p *inProcess) Tell(words ...string) error {
 }
 
 func (p *inProcess) Freeze(ctx context.Context) error {
-	select {
-	case <-p.ended:
+	if isClosed(p.ended) {
 		return fmt.Errorf("stopping worker %s: %w", p.name, errGone)
-	default:
 	}
 	if err := p.still.freeze(ctx); err != nil {
 		return fmt.Errorf("stopping worker %s: %w", p.name, err)
@@ -91,10 +82,8 @@ func (p *inProcess) Freeze(ctx context.Context) error {
 }
 
 func (p *inProcess) Thaw() error {
-	select {
-	case <-p.ended:
+	if isClosed(p.ended) {
 		return fmt.Errorf("waking worker %s: %w", p.name, errGone)
-	default:
 	}
 	p.still.thaw()
 	return nil
@@ -102,9 +91,7 @@ func (p *inProcess) Thaw() error {
 
 // Kill cuts the lines first, so that no goodbye can leave.
 func (p *inProcess) Kill() {
-	p.mu.Lock()
-	p.killed = true
-	p.mu.Unlock()
+	p.killed.Store(true)
 	p.still.kill()
 	p.lines.cut()
 	p.end()

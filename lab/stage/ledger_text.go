@@ -111,13 +111,9 @@ func appendLine(w io.Writer, old io.Reader, n *Line, inside func(basis int64) er
 		}
 	}
 	n.Seq = int64(len(all)) + 1
-	return writeLines(w, append(all, *n))
-}
-
-func writeLines(w io.Writer, all []Line) error {
 	to := json.NewEncoder(w)
-	for _, n := range all {
-		if err := to.Encode(n); err != nil {
+	for _, line := range append(all, *n) {
+		if err := to.Encode(line); err != nil {
 			return err
 		}
 	}
@@ -126,15 +122,12 @@ func writeLines(w io.Writer, all []Line) error {
 
 // past replaces the file as a careful program would: a whole new one, renamed.
 func (b *textBook) past(_ context.Context, n Line) (seq int64, err error) {
-	old, err := orNothing(os.Open(b.path))
-	if err != nil {
+	old, err := os.ReadFile(b.path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
 	}
-	if f, ok := old.(io.Closer); ok {
-		defer f.Close()
-	}
 	var text bytes.Buffer
-	if err := appendLine(&text, old, &n, nil); err != nil {
+	if err := appendLine(&text, bytes.NewReader(old), &n, nil); err != nil {
 		return 0, err
 	}
 	if err := os.WriteFile(b.path+".new", text.Bytes(), 0o600); err != nil {

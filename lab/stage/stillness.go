@@ -34,7 +34,7 @@ func (s *stillness) enter() bool {
 	for {
 		s.mu.Lock()
 		on := s.on
-		if on == nil && !s.deadLocked() {
+		if on == nil && !s.dead() {
 			s.active++
 			s.mu.Unlock()
 			return true
@@ -72,7 +72,7 @@ func (s *stillness) pass(ctx context.Context) bool {
 	}
 	for {
 		s.mu.Lock()
-		on, dead := s.on, s.deadLocked()
+		on, dead := s.on, s.dead()
 		s.mu.Unlock()
 		if dead || on == nil {
 			return !dead
@@ -128,22 +128,17 @@ func (s *stillness) thaw() {
 func (s *stillness) kill() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.deadLocked() {
+	if !s.dead() {
 		close(s.killed)
 	}
 }
 
-func (s *stillness) dead() bool {
-	if s == nil {
-		return false
-	}
-	return s.deadLocked()
-}
+// dead may be called with or without s.mu: killed is set once.
+func (s *stillness) dead() bool { return s != nil && isClosed(s.killed) }
 
-// deadLocked may be called with or without s.mu: killed is set once.
-func (s *stillness) deadLocked() bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-s.killed:
+	case <-c:
 		return true
 	default:
 		return false
