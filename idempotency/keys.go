@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"holdfast/internal/pgsetup"
 )
 
 // schema and the statements below are the same for SQLite and PostgreSQL.
@@ -35,10 +37,7 @@ type Keys struct{ db *sql.DB }
 // Keys never expire. Delete rows by begun_at once their operations can no longer be
 // retried.
 func NewKeys(ctx context.Context, db *sql.DB) (*Keys, error) {
-	err := patient(ctx, func() error {
-		_, err := db.ExecContext(ctx, schema)
-		return err
-	})
+	err := patient(ctx, func() error { return createTable(ctx, db) })
 	if err != nil {
 		// Another process may have made it at the same moment, or this one may not.
 		var n int
@@ -47,6 +46,22 @@ func NewKeys(ctx context.Context, db *sql.DB) (*Keys, error) {
 		}
 	}
 	return &Keys{db}, nil
+}
+
+func createTable(ctx context.Context, db *sql.DB) error {
+	if db.QueryRowContext(ctx, `SELECT pg_backend_pid()`).Scan(new(int)) != nil { // SQLite
+		_, err := db.ExecContext(ctx, schema)
+		return err
+	}
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback() // ErrTxDone after a commit
+	if err := pgsetup.Create(ctx, tx, schema); err != nil {
+		return err
+	}
+	return tx.Commit()
 }
 
 // lastFor bounds how long a caller waits until its answer is remembered.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"holdfast"
 	"holdfast/driver"
 	"holdfast/internal/lazyregexp"
+	"holdfast/internal/pgsetup"
 )
 
 // DefaultSchema is where the engine keeps its tables.
@@ -95,9 +97,10 @@ func Engine(ctx context.Context, db *sql.DB, schema string) (driver.Fenced, erro
 
 var schemaName = lazyregexp.New(`^[a-z_][a-z0-9_]{0,62}$`)
 
-// installed reads the catalogue itself: what answers by name may answer from
+// countObjects reads the catalogue itself: what answers by name may answer from
 // before somebody else's commit.
-const installed = `EXISTS (SELECT FROM pg_tables WHERE schemaname = $1::text AND tablename = 'holdfast_lock_domain')`
+const countObjects = `SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class UNION ALL SELECT proname, pronamespace FROM pg_proc) AS o
+WHERE relname >= 'holdfast_lock' AND relname < 'holdfast_locl' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1::text)`
 
 // checkServer is the probe for the first route.
 func checkServer(ctx context.Context, conn *pgx.Conn) error {
@@ -122,23 +125,28 @@ func checkServer(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// prepare checks the database, and creates the tables if there are none.
+// prepare checks the database, and creates or repairs the tables if necessary.
 func (e *engine) prepare(ctx context.Context) error {
 	if err := e.connect(ctx); err != nil {
 		return err
 	}
 	db := e.route.Load().db
-	var there bool
-	if err := db.QueryRowContext(ctx, `SELECT `+installed, pgx.QueryExecModeExec, e.schema).Scan(&there); err != nil {
-		return err
+	var objects, version int
+	readVersion := func() error {
+		return db.QueryRowContext(ctx, inSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version)
 	}
-	if !there {
+	err := db.QueryRowContext(ctx, countObjects, pgx.QueryExecModeExec, e.schema).Scan(&objects)
+	if err == nil && objects > 0 {
+		err = readVersion()
+	}
+	incomplete := err == nil && objects < schemaObjects && (version == 0 || version == schemaVersion)
+	if incomplete || errors.Is(err, sql.ErrNoRows) || sqlState(err) == undefinedTable {
 		if err := e.install(ctx, db); err != nil {
 			return fmt.Errorf("cannot create the tables of schema %s: %w", e.schema, err)
 		}
+		err = readVersion()
 	}
-	var version int
-	if err := db.QueryRowContext(ctx, inSchema(`SELECT version FROM @.holdfast_lock_domain`, e.schema), pgx.QueryExecModeExec).Scan(&version); err != nil {
+	if err != nil {
 		return err
 	}
 	if version != schemaVersion {
@@ -147,22 +155,28 @@ func (e *engine) prepare(ctx context.Context) error {
 	return nil
 }
 
-// install creates the tables, unless somebody else is quicker.
+// install creates the objects that are missing, which another client may have done meanwhile.
 func (e *engine) install(ctx context.Context, db *sql.DB) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback() // ErrTxDone after a commit
-	var there bool
+	var objects int
+	var restoring bool
 	// Without the idle limit, a paused client would keep the lock from all others.
 	if _, err := tx.ExecContext(ctx, `SELECT set_config('idle_in_transaction_session_timeout', '5s', true), pg_advisory_xact_lock(hashtext('holdfast_lock'))`); err != nil {
 		return err
 	}
-	if err := tx.QueryRowContext(ctx, `SELECT `+installed, pgx.QueryExecModeExec, e.schema).Scan(&there); err != nil || there {
+	if err := tx.QueryRowContext(ctx, `SELECT (`+countObjects+`), (`+pgsetup.Restoring+`)`, pgx.QueryExecModeExec, e.schema).Scan(&objects, &restoring); err != nil {
 		return err
 	}
-	if _, err := tx.ExecContext(ctx, inSchema(schema, e.schema)); err != nil {
+	if objects > 0 && objects < schemaObjects && restoring {
+		return errors.New("they are incomplete, and another session may be restoring them")
+	}
+	if err := pgsetup.Create(ctx, tx, inSchema(installScript(objects < schemaObjects), e.schema)); errors.Is(err, pgsetup.ErrPublished) {
+		return fmt.Errorf("%w: %w", holdfast.ErrInvalid, err)
+	} else if err != nil {
 		return err
 	}
 	return tx.Commit()

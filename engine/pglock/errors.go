@@ -17,6 +17,7 @@ const (
 	protocolViolation   = "08P01"
 	readOnlyTransaction = "25006"
 	invalidPassword     = "28P01"
+	undefinedTable      = "42P01"
 	unknownDatabase     = "3D000"
 )
 

@@ -1,6 +1,10 @@
 package pglock
 
-import "strings"
+import (
+	"strings"
+
+	"holdfast/internal/pgsetup"
+)
 
 // schemaVersion changes with the text below.
 const schemaVersion = 2
@@ -20,24 +24,19 @@ const schemaVersion = 2
 //  4. The clock may be set back: a session that was heard of in the future is
 //     taken to be heard of now, so it ends a TTL later at most.
 const schema = `
-DO $do$ BEGIN
-	IF to_regnamespace('@') IS NULL THEN -- the right to create one is asked for even if it exists
-		CREATE SCHEMA IF NOT EXISTS @;
-	END IF;
-END $do$;
 CREATE TABLE @.holdfast_lock_domain (
-	version int PRIMARY KEY,
+	version int NOT NULL,
 	domain text NOT NULL, -- drawn when the tables were made
 	incarnation text NOT NULL, -- drawn with each base
 	base bigint NOT NULL, -- all numbers are above it
 	home text NOT NULL -- where the tables were when the base was drawn
 );
 CREATE TABLE @.holdfast_lock (
-	name text COLLATE "C" PRIMARY KEY,
+	name text COLLATE "C" NOT NULL,
 	number bigint NOT NULL -- of the last grant; never delete a row
 );
 CREATE TABLE @.holdfast_lock_session (
-	id text COLLATE "C" PRIMARY KEY,
+	id text COLLATE "C" NOT NULL,
 	ttl interval NOT NULL,
 	heard timestamptz NOT NULL,
 	channel text NOT NULL, -- where its client listens
@@ -50,12 +49,16 @@ CREATE TABLE @.holdfast_lock_request (
 	n bigint NOT NULL,
 	state text NOT NULL CHECK (state IN ('waiting', 'held', 'refused', 'over')),
 	lock text COLLATE "C", -- null: cancelled before it was seen
-	place bigint GENERATED ALWAYS AS IDENTITY, -- in the queue
+	place bigint NOT NULL, -- in the queue
 	number bigint,
 	incarnation text,
-	since timestamptz,
-	PRIMARY KEY (session, lane, n)
+	since timestamptz
 );
+ALTER TABLE @.holdfast_lock_request ALTER place ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE @.holdfast_lock_domain ADD PRIMARY KEY (version);
+ALTER TABLE @.holdfast_lock ADD PRIMARY KEY (name);
+ALTER TABLE @.holdfast_lock_session ADD PRIMARY KEY (id);
+ALTER TABLE @.holdfast_lock_request ADD PRIMARY KEY (session, lane, n);
 CREATE UNIQUE INDEX holdfast_lock_holder ON @.holdfast_lock_request (lock) WHERE state = 'held';
 CREATE INDEX holdfast_lock_queue ON @.holdfast_lock_request (lock, place) WHERE state IN ('waiting', 'held');
 
@@ -241,9 +244,26 @@ BEGIN
 	RETURN json_build_object('state', 'over');
 END
 $body$;
-
-INSERT INTO @.holdfast_lock_domain VALUES (2, replace(gen_random_uuid()::text, '-', ''), left(replace(gen_random_uuid()::text, '-', ''), 16), 0, @.holdfast_lock_home());
 `
+
+// schemaObjects is the number of relations and functions in schema.
+const schemaObjects = 21
+
+// installScript creates whatever is missing. A dump of the schema alone has no domain.
+func installScript(withObjects bool) string {
+	objects := ""
+	if withObjects { // only their owner may even try
+		objects = pgsetup.SkipExisting(schema)
+	}
+	return `DO $do$ BEGIN
+IF to_regnamespace('@') IS NULL THEN -- the right to create one is asked for even if it exists
+	CREATE SCHEMA IF NOT EXISTS @;
+END IF;
+` + objects + `
+INSERT INTO @.holdfast_lock_domain SELECT 2, replace(gen_random_uuid()::text, '-', ''), left(replace(gen_random_uuid()::text, '-', ''), 16), 0, @.holdfast_lock_home()
+WHERE NOT EXISTS (TABLE @.holdfast_lock_domain);
+END $do$`
+}
 
 // inSchema fills a schema in for the @ of a text; it may be a keyword.
 func inSchema(text, schema string) string { return strings.ReplaceAll(text, "@", `"`+schema+`"`) }

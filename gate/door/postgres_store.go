@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/fence"
+	"holdfast/internal/pgsetup"
 )
 
 // postgresStore keeps marks in a database, by one session that has an advisory
@@ -162,7 +163,9 @@ func (s *postgresStore) ensure(ctx context.Context) error {
 	if !there {
 		text = `CREATE SCHEMA "` + s.schema + `";` + text
 	}
-	if _, err := tx.ExecContext(ctx, text); err != nil {
+	if err := pgsetup.Create(ctx, tx, text); errors.Is(err, pgsetup.ErrPublished) {
+		return fmt.Errorf("%w: %w", ErrCannotFence, err)
+	} else if err != nil {
 		return fmt.Errorf("%w: cannot create the tables in schema %s (found %d of their %d triggers): open the marks once as a user with CREATE privilege, and grant this user USAGE on the schema and SELECT, INSERT and UPDATE on holdfast_door, holdfast_door_mark and holdfast_door_run: %w",
 			ErrCannotFence, s.schema, triggers, postgresTriggers, err)
 	}

@@ -25,6 +25,7 @@ func TestImportClosure(t *testing.T) {
 		{"holdfast/engine/redlock", []string{"holdfast/server", "holdfast/wire", "holdfast/engine/redislock", "holdfast/gate", "google.golang.org"}},
 		{"holdfast/engine/pglock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "google.golang.org", "go.etcd.io", "modernc.org"}},
 		{"holdfast/engine/etcdlock", []string{"holdfast/server", "holdfast/wire", "holdfast/gate", "holdfast/engine/cluster", "holdfast/engine/memlock", "go.etcd.io/etcd/server", "go.etcd.io/raft"}},
+		{"holdfast/internal/pgsetup", []string{"holdfast", "github.com", "golang.org/x", "google.golang.org"}},
 		{"holdfast/fence", []string{"github.com", "golang.org/x", "google.golang.org", "go.etcd.io"}},
 		{"holdfast/gate/memgate", []string{"holdfast/driver", "holdfast/internal", "github.com", "google.golang.org"}},
 		{"holdfast/cmd/holdfast", []string{"holdfast/internal/testkit", "testing", "github.com/chromedp"}},
@@ -56,8 +57,9 @@ func TestImportClosure(t *testing.T) {
 		}
 		for _, dep := range strings.Fields(string(out)) {
 			for _, ban := range c.banned {
-				// Package tlsfiles only reads certificates, for clients too.
-				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" {
+				// Package tlsfiles only reads certificates, for clients too. Package pgsetup
+				// has the rules for creating tables, and imports only the standard library.
+				if (dep == ban || strings.HasPrefix(dep, ban+"/")) && dep != "holdfast/server/tlsfiles" && dep != "holdfast/internal/pgsetup" {
 					t.Errorf("%s compiles %s", c.pkg, dep)
 				}
 			}

@@ -100,6 +100,7 @@ var allowedImports = map[string][]string{
 	"internal/asynclog":   nil,
 	"internal/input":      nil,
 	"internal/lazyregexp": nil,
+	"internal/pgsetup":    nil,
 	"internal/pki":        nil,
 	"internal/platform":   nil,
 	"internal/sleep":      nil,
@@ -109,7 +110,7 @@ var allowedImports = map[string][]string{
 var allowedInTests = map[string][]string{
 	"":                     {"engine/memlock", "gate"},
 	"adaptor":              {"server", "gate"},
-	"clients":              {"elect", "engine/cluster", "gate", "internal/sessionconn", "server", "wire"},
+	"clients":              {"elect", "engine/cluster", "gate", "idempotency", "internal/sessionconn", "server", "wire"},
 	"cmd/holdfast":         allowedImports["cmd/internal/cli"],
 	"deploy":               {"engine/cluster", "server/tlsfiles"},
 	"driver/drivertest":    {"engine/memlock"},
@@ -146,7 +147,7 @@ func ruleFor(folder string) (rule string, found bool) {
 
 func mayImport(folder, target string, inTest bool) bool {
 	rule, _ := ruleFor(folder)
-	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/sleep")
+	allowed := with(allowedImports[rule], rule, "internal/lazyregexp", "internal/pgsetup", "internal/sleep")
 	if inTest {
 		allowed = slices.Concat(allowed, testSupport, allowedInTests[rule])
 	}

@@ -7,7 +7,7 @@ DECLARE
 	advice text := CASE WHEN NOT pg_has_role(gate_owner, 'USAGE') THEN format(
 		' (the gate belongs to role %1$s, which installed or first armed it; GRANT %1$s TO %2$I lets this role install too)', gate_owner, current_user) ELSE '' END;
 	previous_messages text := current_setting('client_min_messages');
-	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
+	routines name[] := '{holdfast_guard_limit,holdfast_guard_durable,holdfast_guard_session,holdfast_guard_save_options,holdfast_guard_configure,holdfast_guard_name,holdfast_guard_parse,holdfast_guard_judge,holdfast_guard_store_intent,holdfast_guard_end,holdfast_guard_drain,holdfast_guard_end_stalled,holdfast_guard_store_mark,holdfast_guard_supersede,holdfast_guard_try_arm,holdfast_arm,holdfast_arm,holdfast_guard_announce,holdfast_guard_raise,holdfast_guard_try_admit,holdfast_fence,holdfast_guard_enter,holdfast_carry,holdfast_guard_commit,holdfast_guard_unpinned,holdfast_guard_admit,holdfast_guard_defer,holdfast_guard_fenced_earlier,holdfast_guard,holdfast_guard_family,holdfast_guard_triggers,holdfast_guard_install,holdfast_guard_replace,holdfast_guard_remove,holdfast_guard_row,holdfast_guard_verdict,holdfast_guard_group,holdfast_guard_pattern,holdfast_guard_templated,holdfast_guard_unique,holdfast_guard_rows,holdfast_guard_token_columns,holdfast_unguarded,holdfast_guard_bypassed,holdfast_guard_add_bypass,holdfast_guard_move,holdfast_join_activity,holdfast_join_started,holdfast_join_token,holdfast_join_register,holdfast_join,holdfast_leave,holdfast_evict_limit,holdfast_evict_signal,holdfast_evict_session,holdfast_evict_pause,holdfast_evict_sessions,holdfast_evict_transactions,holdfast_evict_check_snapshot,holdfast_evict_commit,holdfast_evict_defer,holdfast_evict_on_raise,holdfast_evict_on_move,holdfast_evict_own}';
 	existing oid[] := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = namespace);
 	evicts boolean;
 BEGIN
@@ -18,17 +18,25 @@ IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"')
 ELSIF gate_owner IS NOT NULL AND NOT has_schema_privilege(namespace, 'USAGE') THEN
 	RAISE EXCEPTION 'holdfast: permission denied for schema "holdfast": install as its owner or as a superuser%', advice USING ERRCODE = 'insufficient_privilege';
 END IF;
-IF to_regclass('"holdfast".holdfast_gate') IS NULL THEN
+-- A restore that was cut short may have left any part of the four tables, five functions and five triggers.
+IF (SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class WHERE relkind = 'r' UNION ALL SELECT proname, pronamespace FROM pg_proc
+	UNION ALL SELECT tgname, relnamespace FROM pg_trigger JOIN pg_class AS c ON c.oid = tgrelid) AS o
+	WHERE relname >= 'holdfast_gate' AND relname < 'holdfast_gatf' AND relnamespace = to_regnamespace('"holdfast"')) < 14 THEN
+BEGIN
 -- The gate's tables and its commit check. Released programs refuse a database in which an
 -- object named holdfast_gate* differs, so these definitions never change.
 --
 -- A row of holdfast_gate_step only queues the commit check. The check takes its locks in the
 -- same order as arming, and keeps them until the transaction ends. It runs in the server, so a
 -- client cannot pause between the check and the commit. It also runs at PREPARE TRANSACTION.
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TABLE "holdfast".holdfast_gate (
 	lock text COLLATE "C" PRIMARY KEY,
 	active text NOT NULL -- fence domain, or empty: none yet
 );
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TABLE "holdfast".holdfast_gate_mark (
 	lock text COLLATE "C" NOT NULL,
 	domain text NOT NULL,
@@ -39,6 +47,8 @@ CREATE TABLE "holdfast".holdfast_gate_mark (
 	raised_by text NOT NULL,
 	PRIMARY KEY (lock, domain, slot)
 );
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TABLE "holdfast".holdfast_gate_intent (
 	lock text COLLATE "C" NOT NULL,
 	domain text NOT NULL,
@@ -47,12 +57,16 @@ CREATE TABLE "holdfast".holdfast_gate_intent (
 	token text NOT NULL, -- the highest that somebody is arming, or has armed
 	PRIMARY KEY (lock, domain, slot)
 );
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE UNLOGGED TABLE "holdfast".holdfast_gate_step (
 	lock text NOT NULL,
 	domain text NOT NULL,
 	slot bigint NOT NULL,
 	token text NOT NULL -- the mark that a transaction was judged by
 );
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE FUNCTION "holdfast".holdfast_gate_check() RETURNS trigger LANGUAGE plpgsql AS $body$
 BEGIN
 	-- It is called in every guarded transaction: operators with their schema are cheaper than a search_path of its own.
@@ -66,16 +80,22 @@ BEGIN
 	RAISE EXCEPTION 'holdfast: this transaction began with token % of lock %, and the gate has seen a newer one', NEW.token, NEW.lock USING ERRCODE = 'ZHF01';
 END
 $body$;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE FUNCTION "holdfast".holdfast_gate_closed() RETURNS text LANGUAGE plpgsql AS $body$
 BEGIN
 	RAISE EXCEPTION 'holdfast: the mark is not what the gate last saw' USING ERRCODE = 'ZHF03';
 END
 $body$;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE FUNCTION "holdfast".holdfast_gate_astray() RETURNS text LANGUAGE plpgsql AS $body$
 BEGIN
 	RAISE EXCEPTION 'holdfast: this is not the transaction that was judged' USING ERRCODE = 'ZHF04';
 END
 $body$;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE FUNCTION "holdfast".holdfast_gate_shorter(setting text, mine text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	theirs text := current_setting(setting) || CASE setting WHEN 'tcp_user_timeout' THEN 'ms' ELSE '' END; -- it alone is shown without its unit
@@ -83,6 +103,8 @@ BEGIN
 	RETURN CASE WHEN theirs::interval < mine::interval THEN theirs ELSE mine END;
 END
 $body$;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE FUNCTION "holdfast".holdfast_gate_keep() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 BEGIN
 	IF TG_OP = 'UPDATE' THEN
@@ -93,24 +115,55 @@ BEGIN
 	RAISE EXCEPTION 'holdfast: a mark never falls, and is never deleted' USING ERRCODE = 'ZHF02';
 END
 $body$;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE CONSTRAINT TRIGGER holdfast_gate_check AFTER INSERT ON "holdfast".holdfast_gate_step
 DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_gate_check();
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TRIGGER holdfast_gate_keep BEFORE UPDATE OR DELETE ON "holdfast".holdfast_gate_mark FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_gate_keep();
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TRIGGER holdfast_gate_keep_all BEFORE TRUNCATE ON "holdfast".holdfast_gate_mark FOR EACH STATEMENT EXECUTE FUNCTION "holdfast".holdfast_gate_keep();
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TRIGGER holdfast_gate_keep BEFORE DELETE ON "holdfast".holdfast_gate FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_gate_keep();
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 CREATE TRIGGER holdfast_gate_keep_all BEFORE TRUNCATE ON "holdfast".holdfast_gate FOR EACH STATEMENT EXECUTE FUNCTION "holdfast".holdfast_gate_keep();
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 ALTER TABLE "holdfast".holdfast_gate_step ENABLE ALWAYS TRIGGER holdfast_gate_check;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 ALTER TABLE "holdfast".holdfast_gate_mark ENABLE ALWAYS TRIGGER holdfast_gate_keep;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 ALTER TABLE "holdfast".holdfast_gate_mark ENABLE ALWAYS TRIGGER holdfast_gate_keep_all;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 ALTER TABLE "holdfast".holdfast_gate ENABLE ALWAYS TRIGGER holdfast_gate_keep;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
+BEGIN
 ALTER TABLE "holdfast".holdfast_gate ENABLE ALWAYS TRIGGER holdfast_gate_keep_all;
+EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;
 
+IF EXISTS (SELECT FROM pg_publication_tables WHERE schemaname = btrim('"holdfast"', '"')) THEN
+	RAISE WARNING 'holdfast: a publication includes the gate, so a logical replica stops until the gate is installed there too';
+END IF;
 END IF;
 
--- Restores ENABLE ALWAYS on this role's tables. pg_restore --disable-triggers turns it into a plain ENABLE.
+-- Adds the primary keys that a restore has not reached, and restores ENABLE ALWAYS on this role's
+-- tables. pg_restore --disable-triggers turns it into a plain ENABLE.
 DECLARE
 	t record;
 BEGIN
+	FOR t IN SELECT c.oid::regclass AS target, k.columns FROM pg_class AS c JOIN (VALUES ('gate', 'lock'), ('gate_mark', 'lock, domain, slot'), ('gate_intent', 'lock, domain, slot'),
+		('guard_lock', 'lock'), ('join_lock', 'lock'), ('join_session', 'lock, pid, started, domain, slot, number'), ('prune_floor', 'domain, prefix')) AS k (name, columns) ON c.relname = 'holdfast_' || k.name
+		WHERE c.relnamespace = to_regnamespace('"holdfast"') AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)
+	LOOP
+		EXECUTE format('ALTER TABLE %s ADD PRIMARY KEY (%s)', t.target, t.columns);
+	END LOOP;
 	FOR t IN SELECT g.tgname, g.tgrelid::regclass AS target
 		FROM pg_trigger AS g JOIN pg_proc AS p ON p.oid = g.tgfoid JOIN pg_class AS c ON c.oid = g.tgrelid
 		WHERE p.pronamespace = to_regnamespace('"holdfast"') AND starts_with(p.proname, 'holdfast_') AND pg_has_role(c.relowner, 'USAGE')
@@ -122,11 +175,12 @@ END;
 
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
-IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
+IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_join_session') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
+OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)
-) IS DISTINCT FROM '74d1f80688673eba155a2c70d893e2f459cd9b52d60992cc18db1818501b6514' THEN
+) IS DISTINCT FROM 'f6b962d958ff0dc9522fa7343e9ccddd18ae0f4d79ac2169a0b744b778518b03' THEN
 BEGIN
 IF gate_owner IS NOT NULL AND to_regproc('"holdfast".holdfast_fence') IS NULL THEN
 	RAISE WARNING 'holdfast: this upgrade removes the default time limits of fenced transactions in current clients. The next holder ends an older transaction instead, which needs the same login role or pg_signal_backend. Set an idle limit while older releases take the same locks.';
@@ -674,10 +728,11 @@ $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_defer() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on AS $body$
 DECLARE
-	carried text := current_setting('holdfast.token');
+	carried text := current_setting('holdfast.token', true);
 	place tid;
 BEGIN
-	IF current_setting('holdfast.deferred', true) IS DISTINCT FROM carried AND NOT current_setting('transaction_read_only')::boolean THEN
+	IF current_setting('holdfast.deferred', true) IS DISTINCT FROM carried AND NOT current_setting('transaction_read_only')::boolean
+		AND split_part(carried, ' ', 1) = pg_current_xact_id()::text THEN -- a joined connection may carry none
 		INSERT INTO "holdfast".holdfast_guard_carried AS c VALUES (substr(carried, strpos(carried, ' ') + 1)) RETURNING c.ctid INTO place;
 		DELETE FROM "holdfast".holdfast_guard_carried AS c WHERE c.ctid = place;
 		PERFORM set_config('holdfast.deferred', carried, true);
@@ -685,15 +740,15 @@ BEGIN
 END
 $body$;
 
-IF to_regclass('"holdfast".holdfast_guard_carried') IS NULL THEN
-	CREATE UNLOGGED TABLE "holdfast".holdfast_guard_carried (token text NOT NULL);
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) THEN
+	CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_guard_carried (token text NOT NULL);
 	GRANT SELECT, INSERT, DELETE ON "holdfast".holdfast_guard_carried TO PUBLIC; -- it keeps no rows
 	CREATE CONSTRAINT TRIGGER holdfast_guard_commit AFTER INSERT ON "holdfast".holdfast_guard_carried
 	DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_guard_commit();
 	ALTER TABLE "holdfast".holdfast_guard_carried ENABLE ALWAYS TRIGGER holdfast_guard_commit;
 END IF;
 
--- Guarded tables, which refuse a write without a current token.
+-- Guarded tables, which refuse a write unless it carries a current token or its connection has joined one.
 --
 -- The setting holdfast.token has the transaction's ID and its token. Without the ID, a trigger could
 -- not tell it from a value that another client left in a pooled session. The first guarded write
@@ -726,6 +781,7 @@ DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	admitted text := coalesce(current_setting('holdfast.admitted', true), '');
 	own text := pg_current_xact_id()::text;
+	joined text;
 BEGIN
 	IF current_setting('holdfast.unguarded', true) <> '' THEN
 		IF "holdfast".holdfast_guard_bypassed(TG_RELID) THEN
@@ -735,14 +791,20 @@ BEGIN
 			RETURN NEW;
 		END IF;
 	END IF;
-	IF split_part(carried, ' ', 1) <> own THEN
-		RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
-	END IF;
-	IF admitted <> TG_ARGV[0] || ' ' || carried THEN
+	IF (split_part(carried, ' ', 1) <> own OR admitted <> TG_ARGV[0] || ' ' || carried) AND current_setting('holdfast.joined', true) IS DISTINCT FROM own || ' ' || TG_ARGV[0] THEN
+		BEGIN
+			joined := "holdfast".holdfast_join_token(TG_ARGV[0]);
+		EXCEPTION WHEN insufficient_privilege THEN
+			NULL; -- this role cannot have joined, and gets the usual refusal
+		END;
+		IF joined IS NOT NULL THEN
+			joined := set_config('holdfast.joined', own || ' ' || TG_ARGV[0], true);
+		ELSIF split_part(carried, ' ', 1) <> own THEN
+			RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
+			USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block or job, under holdfast run --fence, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 		-- A job under two locks may write the tables of both. That must not be recorded as
 		-- admitted, or the commit would skip the check of the last token.
-		IF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
+		ELSIF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
 			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
 			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
 		END IF;
@@ -824,17 +886,20 @@ $body$;
 -- mark. With a token column the row keeps a mark too, so that a stale write fails at once. Each table has
 -- its own trigger function, because PL/pgSQL would plan a dynamic column reference for every row.
 
--- Judges the token that this transaction carries for a row, in the order of
+-- Judges the token that this transaction carries or has joined for a row, in the order of
 -- fence.Judge, and returns the row's new mark.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_row(place regclass, its_lock text, seen text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	own text := pg_current_xact_id()::text;
-	offered text := substr(carried, length(own) + 2);
+	offered text := CASE WHEN split_part(carried, ' ', 1) = own THEN substr(carried, length(own) + 2) END;
 BEGIN
-	IF split_part(carried, ' ', 1) <> own THEN
+	IF right(offered, length(its_lock) + 1) IS DISTINCT FROM '.' || its_lock THEN
+		offered := coalesce("holdfast".holdfast_join_token(its_lock), offered);
+	END IF;
+	IF offered IS NULL THEN
 		RAISE EXCEPTION 'holdfast: this row of table % is guarded by lock "%", and this transaction carries no fencing token', place, its_lock
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block or job, under holdfast run --fence, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	RETURN "holdfast".holdfast_guard_verdict(its_lock, seen, offered);
 END
@@ -1121,13 +1186,36 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp SET role = 'none' ROWS 1 AS $
 	WHERE a.datid = (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database())
 $body$;
 
+-- The start of this session. A setting remembers it, because reading it copies the state of all sessions,
+-- and because holdfast_join_activity cannot run in a cascade or a SECURITY DEFINER function.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_started() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	RETURN coalesce(nullif(current_setting('holdfast.started', true), ''), set_config('holdfast.started', encode(timestamptz_send(coalesce(
+		(SELECT a.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS a), (SELECT a.started FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a))), 'hex'), false));
+END
+$body$;
+
+-- The token of a lock that this connection has joined, or null. Guards need no check at the commit then,
+-- because the mark cannot rise while the connection lives. A restored dump may have rows of older tokens.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_token(its_lock text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	joined record;
+BEGIN
+	FOR joined IN SELECT * FROM "holdfast".holdfast_join_session AS j WHERE j.lock = its_lock AND j.pid = pg_backend_pid() ORDER BY j.started DESC, j.number DESC LIMIT 1 LOOP
+		RETURN (SELECT m.token FROM "holdfast".holdfast_gate_mark AS m WHERE (m.lock, m.domain, m.slot, m.number) = (its_lock, joined.domain, joined.slot, joined.number)
+			AND encode(timestamptz_send(joined.started), 'hex') = "holdfast".holdfast_join_started());
+	END LOOP;
+	RETURN NULL;
+END
+$body$;
+
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_register(offered text, login_pid bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 BEGIN
 	IF login_pid <> pg_backend_pid() THEN
-		RAISE EXCEPTION 'holdfast: this connection goes through a pooler, so it cannot join a token: connect to PostgreSQL directly, or use fenced blocks' USING ERRCODE = 'ZHF30';
+		RAISE EXCEPTION 'holdfast: this connection goes through a pooler or a proxy, so it cannot join a token: avoid it, use fenced blocks, or trust the proxy if it keeps a session for each client' USING ERRCODE = 'ZHF30';
 	ELSIF (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) <> 3 THEN
 		RAISE EXCEPTION 'holdfast: the tables in schema "holdfast" lack the constraint holdfast_evict: run holdfast gate sql install' USING ERRCODE = 'ZHF32';
 	END IF;
@@ -1144,6 +1232,7 @@ BEGIN
 	PERFORM pg_stat_clear_snapshot();
 	INSERT INTO "holdfast".holdfast_join_session SELECT part.lock, part.domain, part.slot, part.number, pg_backend_pid(), a.started, a.login, now()
 	FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a ON CONFLICT DO NOTHING;
+	PERFORM "holdfast".holdfast_join_started();
 	DELETE FROM "holdfast".holdfast_join_session AS j WHERE j.lock = part.lock AND j.slot = part.slot
 	AND j.pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) AS a) AND NOT EXISTS (SELECT FROM pg_prepared_xact() AS p WHERE p.prepared >= j.joined_at);
 END

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"holdfast/fence"
+	"holdfast/internal/pgsetup"
 )
 
 // postgresLimits keeps a waiting or paused job from outlasting the three seconds that arming
@@ -73,7 +74,7 @@ func (p *Postgres) Newest(ctx context.Context, d fence.Domain) (fence.Token, err
 // SetFloor implements Store.
 func (p *Postgres) SetFloor(ctx context.Context, f Floor) error {
 	err := p.transact(ctx, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, p.inSchema(readSQL("postgres_install"))); err != nil {
+		if err := pgsetup.Create(ctx, tx, p.inSchema(readSQL("postgres_install"))); err != nil {
 			return err
 		}
 		_, err := tx.ExecContext(ctx, p.inSchema(`INSERT INTO "holdfast".holdfast_prune_floor AS f VALUES ($1, $2, $3)

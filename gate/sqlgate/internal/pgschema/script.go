@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"holdfast/internal/pgsetup"
 )
 
 //go:embed sql/*.sql
@@ -41,7 +43,7 @@ var script = sync.OnceValue(func() string {
 	// Sorting by body gives overloaded names a fixed order too.
 	slices.Sort(bodies)
 	return strings.NewReplacer(
-		"{{tables}}", read("tables"),
+		"{{tables}}", pgsetup.SkipExisting(read("tables")),
 		"{{repair}}", read("repair"),
 		"{{functions}}", functions,
 		"{{upgrade}}", read("upgrade", "evict_install"),

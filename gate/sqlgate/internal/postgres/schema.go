@@ -4,12 +4,14 @@ import (
 	"context"
 	"database/sql"
 	_ "embed"
+	"errors"
 	"fmt"
 	"strings"
 
 	"holdfast/fence"
 	"holdfast/gate/sqlgate/internal/core"
 	"holdfast/gate/sqlgate/internal/pgschema"
+	"holdfast/internal/pgsetup"
 )
 
 // postgresObjects is how the catalogs describe what pgschema.Tables makes, in
@@ -82,7 +84,7 @@ func checkSchema(have map[string]string, schema string) error {
 	for name, body := range functionBodies(pgschema.Tables(schema)) {
 		switch got, ok := have[name]; {
 		case !ok:
-			return fmt.Errorf("%w: %s is missing in schema %s, although the gate's other objects exist", fence.ErrRecord, name, schema)
+			return fmt.Errorf("%w: %s is missing in schema %s, although the gate's other objects exist: run 'holdfast gate sql install'", fence.ErrRecord, name, schema)
 		case core.Squeeze(got) != core.Squeeze(body):
 			return fmt.Errorf("%w: %s in schema %s differs from the expected definition", fence.ErrRecord, name, schema)
 		}
@@ -95,7 +97,7 @@ func checkSchema(have map[string]string, schema string) error {
 				fence.ErrRecord, schema, core.Squeeze(text[strings.Index(text, "ALTER TABLE"):]))
 		}
 		if _, ok := have[o]; !ok {
-			return fmt.Errorf("%w: schema %s lacks the %s, although the gate's other objects exist", fence.ErrRecord, schema, o)
+			return fmt.Errorf("%w: schema %s lacks the %s, although the gate's other objects exist: run 'holdfast gate sql install'", fence.ErrRecord, schema, o)
 		}
 		delete(have, o)
 	}
@@ -127,9 +129,22 @@ func (g *Gate) create(ctx context.Context, conn *sql.Conn) error {
 		if err := g.limitToBound(ctx, tx); err != nil {
 			return err
 		}
-		_, err := tx.ExecContext(ctx, pgschema.Install(g.schema))
+		if err := pgsetup.Create(ctx, tx, pgschema.Install(g.schema)); err != nil {
+			return err
+		}
+		// An event trigger may have changed the tables, and a damaged gate must not stay behind.
+		have, err := readSchema(ctx, tx, g.schema)
+		if err == nil {
+			err = checkSchema(have, g.schema)
+		}
+		if errors.Is(err, fence.ErrRecord) {
+			return core.CannotFence("an event trigger changes the gate's tables, so nothing was installed; make it skip schema %s (%v)", g.schema, err)
+		}
 		return err
 	})
+	if errors.Is(err, pgsetup.ErrPublished) {
+		return core.CannotFence("a publication would include the gate's tables, and %v; run 'holdfast gate sql install' on each subscriber, and then here", pgsetup.ErrPublished)
+	}
 	switch sqlState(err) {
 	case "":
 		return err

@@ -6,7 +6,8 @@ DECLARE
 	marks regclass := '"holdfast".holdfast_gate_mark';
 BEGIN
 	PERFORM pg_advisory_xact_lock(7525352680829580148); -- one installer at a time
-	IF EXISTS (SELECT FROM pg_constraint WHERE conrelid = marks AND conname = 'holdfast_prune') THEN
+	IF EXISTS (SELECT FROM pg_constraint WHERE conrelid = marks AND conname = 'holdfast_prune')
+		AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = marks AND tgname = 'holdfast_gate_keep' AND tgqual IS NOT NULL) THEN -- a repair leaves out its condition
 		RETURN;
 	END IF;
 
@@ -65,7 +66,7 @@ BEGIN
 	GRANT EXECUTE ON FUNCTION "holdfast".holdfast_prune_refusal, "holdfast".holdfast_prune_check, "holdfast".holdfast_prune_is_owner TO PUBLIC;
 
 	-- Without a refusal the strict function is not called, and a null satisfies the constraint.
-	ALTER TABLE "holdfast".holdfast_gate_mark ADD CONSTRAINT holdfast_prune
+	ALTER TABLE "holdfast".holdfast_gate_mark DROP CONSTRAINT IF EXISTS holdfast_prune, ADD CONSTRAINT holdfast_prune
 	CHECK ("holdfast".holdfast_prune_check(token, "holdfast".holdfast_prune_refusal(lock, domain, slot, number))) NOT VALID;
 	DROP TRIGGER holdfast_gate_keep ON "holdfast".holdfast_gate_mark;
 	CREATE TRIGGER holdfast_gate_keep BEFORE UPDATE OR DELETE ON "holdfast".holdfast_gate_mark FOR EACH ROW

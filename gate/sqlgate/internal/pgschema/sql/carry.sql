@@ -74,10 +74,11 @@ $body$;
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_defer() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_tidscan = on AS $body$
 DECLARE
-	carried text := current_setting('holdfast.token');
+	carried text := current_setting('holdfast.token', true);
 	place tid;
 BEGIN
-	IF current_setting('holdfast.deferred', true) IS DISTINCT FROM carried AND NOT current_setting('transaction_read_only')::boolean THEN
+	IF current_setting('holdfast.deferred', true) IS DISTINCT FROM carried AND NOT current_setting('transaction_read_only')::boolean
+		AND split_part(carried, ' ', 1) = pg_current_xact_id()::text THEN -- a joined connection may carry none
 		INSERT INTO "holdfast".holdfast_guard_carried AS c VALUES (substr(carried, strpos(carried, ' ') + 1)) RETURNING c.ctid INTO place;
 		DELETE FROM "holdfast".holdfast_guard_carried AS c WHERE c.ctid = place;
 		PERFORM set_config('holdfast.deferred', carried, true);
@@ -85,8 +86,8 @@ BEGIN
 END
 $body$;
 
-IF to_regclass('"holdfast".holdfast_guard_carried') IS NULL THEN
-	CREATE UNLOGGED TABLE "holdfast".holdfast_guard_carried (token text NOT NULL);
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) THEN
+	CREATE UNLOGGED TABLE IF NOT EXISTS "holdfast".holdfast_guard_carried (token text NOT NULL);
 	GRANT SELECT, INSERT, DELETE ON "holdfast".holdfast_guard_carried TO PUBLIC; -- it keeps no rows
 	CREATE CONSTRAINT TRIGGER holdfast_guard_commit AFTER INSERT ON "holdfast".holdfast_guard_carried
 	DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION "holdfast".holdfast_guard_commit();

@@ -1,4 +1,4 @@
--- Guarded tables, which refuse a write without a current token.
+-- Guarded tables, which refuse a write unless it carries a current token or its connection has joined one.
 --
 -- The setting holdfast.token has the transaction's ID and its token. Without the ID, a trigger could
 -- not tell it from a value that another client left in a pooled session. The first guarded write
@@ -31,6 +31,7 @@ DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	admitted text := coalesce(current_setting('holdfast.admitted', true), '');
 	own text := pg_current_xact_id()::text;
+	joined text;
 BEGIN
 	IF current_setting('holdfast.unguarded', true) <> '' THEN
 		IF "holdfast".holdfast_guard_bypassed(TG_RELID) THEN
@@ -40,14 +41,20 @@ BEGIN
 			RETURN NEW;
 		END IF;
 	END IF;
-	IF split_part(carried, ' ', 1) <> own THEN
-		RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
-	END IF;
-	IF admitted <> TG_ARGV[0] || ' ' || carried THEN
+	IF (split_part(carried, ' ', 1) <> own OR admitted <> TG_ARGV[0] || ' ' || carried) AND current_setting('holdfast.joined', true) IS DISTINCT FROM own || ' ' || TG_ARGV[0] THEN
+		BEGIN
+			joined := "holdfast".holdfast_join_token(TG_ARGV[0]);
+		EXCEPTION WHEN insufficient_privilege THEN
+			NULL; -- this role cannot have joined, and gets the usual refusal
+		END;
+		IF joined IS NOT NULL THEN
+			joined := set_config('holdfast.joined', own || ' ' || TG_ARGV[0], true);
+		ELSIF split_part(carried, ' ', 1) <> own THEN
+			RAISE EXCEPTION 'holdfast: table %.% is guarded by lock "%", and this transaction carries no fencing token', quote_ident(TG_TABLE_SCHEMA), quote_ident(TG_TABLE_NAME), TG_ARGV[0]
+			USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block or job, under holdfast run --fence, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 		-- A job under two locks may write the tables of both. That must not be recorded as
 		-- admitted, or the commit would skip the check of the last token.
-		IF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
+		ELSIF NOT "holdfast".holdfast_guard_fenced_earlier(TG_ARGV[0], substr(carried, length(own) + 2)) THEN
 			PERFORM "holdfast".holdfast_guard_admit(TG_ARGV[0], substr(carried, length(own) + 2));
 			PERFORM set_config('holdfast.admitted', TG_ARGV[0] || ' ' || carried, true);
 		END IF;

@@ -18,14 +18,21 @@ IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = btrim('"holdfast"', '"')
 ELSIF gate_owner IS NOT NULL AND NOT has_schema_privilege(namespace, 'USAGE') THEN
 	RAISE EXCEPTION 'holdfast: permission denied for schema "holdfast": install as its owner or as a superuser%', advice USING ERRCODE = 'insufficient_privilege';
 END IF;
-IF to_regclass('"holdfast".holdfast_gate') IS NULL THEN
+-- A restore that was cut short may have left any part of the four tables, five functions and five triggers.
+IF (SELECT count(*) FROM (SELECT relname, relnamespace FROM pg_class WHERE relkind = 'r' UNION ALL SELECT proname, pronamespace FROM pg_proc
+	UNION ALL SELECT tgname, relnamespace FROM pg_trigger JOIN pg_class AS c ON c.oid = tgrelid) AS o
+	WHERE relname >= 'holdfast_gate' AND relname < 'holdfast_gatf' AND relnamespace = to_regnamespace('"holdfast"')) < 14 THEN
 {{tables}}
+IF EXISTS (SELECT FROM pg_publication_tables WHERE schemaname = btrim('"holdfast"', '"')) THEN
+	RAISE WARNING 'holdfast: a publication includes the gate, so a logical replica stops until the gate is installed there too';
+END IF;
 END IF;
 
 {{repair}}
 evicts := (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) = 3;
 -- Only their owner may replace the functions, and other roles install guards too. So compare them first.
-IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL OR to_regclass('"holdfast".holdfast_guard_carried') IS NULL OR (
+IF NOT evicts OR to_regclass('"holdfast".holdfast_join_lock') IS NULL OR to_regclass('"holdfast".holdfast_join_session') IS NULL OR to_regclass('"holdfast".holdfast_guard_lock') IS NULL
+OR NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('"holdfast".holdfast_guard_carried')) OR (
 	SELECT encode(sha256(convert_to(string_agg(body, '' ORDER BY body COLLATE "C"), 'UTF8')), 'hex')
 	FROM pg_proc, replace(replace(prosrc, '"holdfast"', ''), chr(13), '') AS body
 	WHERE pronamespace = to_regnamespace('"holdfast"') AND proname = ANY (routines)

@@ -25,13 +25,36 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp SET role = 'none' ROWS 1 AS $
 	WHERE a.datid = (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database())
 $body$;
 
+-- The start of this session. A setting remembers it, because reading it copies the state of all sessions,
+-- and because holdfast_join_activity cannot run in a cascade or a SECURITY DEFINER function.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_started() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+BEGIN
+	RETURN coalesce(nullif(current_setting('holdfast.started', true), ''), set_config('holdfast.started', encode(timestamptz_send(coalesce(
+		(SELECT a.backend_start FROM pg_stat_get_activity(pg_backend_pid()) AS a), (SELECT a.started FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a))), 'hex'), false));
+END
+$body$;
+
+-- The token of a lock that this connection has joined, or null. Guards need no check at the commit then,
+-- because the mark cannot rise while the connection lives. A restored dump may have rows of older tokens.
+CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_token(its_lock text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
+DECLARE
+	joined record;
+BEGIN
+	FOR joined IN SELECT * FROM "holdfast".holdfast_join_session AS j WHERE j.lock = its_lock AND j.pid = pg_backend_pid() ORDER BY j.started DESC, j.number DESC LIMIT 1 LOOP
+		RETURN (SELECT m.token FROM "holdfast".holdfast_gate_mark AS m WHERE (m.lock, m.domain, m.slot, m.number) = (its_lock, joined.domain, joined.slot, joined.number)
+			AND encode(timestamptz_send(joined.started), 'hex') = "holdfast".holdfast_join_started());
+	END LOOP;
+	RETURN NULL;
+END
+$body$;
+
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_join_register(offered text, login_pid bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	part record := "holdfast".holdfast_guard_parse(offered);
 BEGIN
 	IF login_pid <> pg_backend_pid() THEN
-		RAISE EXCEPTION 'holdfast: this connection goes through a pooler, so it cannot join a token: connect to PostgreSQL directly, or use fenced blocks' USING ERRCODE = 'ZHF30';
+		RAISE EXCEPTION 'holdfast: this connection goes through a pooler or a proxy, so it cannot join a token: avoid it, use fenced blocks, or trust the proxy if it keeps a session for each client' USING ERRCODE = 'ZHF30';
 	ELSIF (SELECT count(*) FROM pg_constraint WHERE conname = 'holdfast_evict' AND connamespace = to_regnamespace('"holdfast"')) <> 3 THEN
 		RAISE EXCEPTION 'holdfast: the tables in schema "holdfast" lack the constraint holdfast_evict: run holdfast gate sql install' USING ERRCODE = 'ZHF32';
 	END IF;
@@ -48,6 +71,7 @@ BEGIN
 	PERFORM pg_stat_clear_snapshot();
 	INSERT INTO "holdfast".holdfast_join_session SELECT part.lock, part.domain, part.slot, part.number, pg_backend_pid(), a.started, a.login, now()
 	FROM "holdfast".holdfast_join_activity(pg_backend_pid()) AS a ON CONFLICT DO NOTHING;
+	PERFORM "holdfast".holdfast_join_started();
 	DELETE FROM "holdfast".holdfast_join_session AS j WHERE j.lock = part.lock AND j.slot = part.slot
 	AND j.pid NOT IN (SELECT a.pid FROM pg_stat_get_activity(NULL) AS a) AND NOT EXISTS (SELECT FROM pg_prepared_xact() AS p WHERE p.prepared >= j.joined_at);
 END

@@ -4,17 +4,20 @@
 -- mark. With a token column the row keeps a mark too, so that a stale write fails at once. Each table has
 -- its own trigger function, because PL/pgSQL would plan a dynamic column reference for every row.
 
--- Judges the token that this transaction carries for a row, in the order of
+-- Judges the token that this transaction carries or has joined for a row, in the order of
 -- fence.Judge, and returns the row's new mark.
 CREATE OR REPLACE FUNCTION "holdfast".holdfast_guard_row(place regclass, its_lock text, seen text) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
 DECLARE
 	carried text := coalesce(current_setting('holdfast.token', true), '');
 	own text := pg_current_xact_id()::text;
-	offered text := substr(carried, length(own) + 2);
+	offered text := CASE WHEN split_part(carried, ' ', 1) = own THEN substr(carried, length(own) + 2) END;
 BEGIN
-	IF split_part(carried, ' ', 1) <> own THEN
+	IF right(offered, length(its_lock) + 1) IS DISTINCT FROM '.' || its_lock THEN
+		offered := coalesce("holdfast".holdfast_join_token(its_lock), offered);
+	END IF;
+	IF offered IS NULL THEN
 		RAISE EXCEPTION 'holdfast: this row of table % is guarded by lock "%", and this transaction carries no fencing token', place, its_lock
-		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block (with Spring, in a locked job), or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
+		USING ERRCODE = 'ZHF10', HINT = 'Write it in a fenced block or job, under holdfast run --fence, or after SELECT "holdfast".holdfast_carry(''TOKEN''). For a migration or a fixture, the owner of the table can begin the transaction with SELECT "holdfast".holdfast_unguarded().';
 	END IF;
 	RETURN "holdfast".holdfast_guard_verdict(its_lock, seen, offered);
 END

@@ -1,0 +1,44 @@
+// Package pgsetup creates and repairs Holdfast's tables in a PostgreSQL database, which others use too.
+package pgsetup
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// Restoring asks whether another session may be restoring this database. A repair would then
+// create objects before the restore does, and so make it fail.
+const Restoring = `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
+AND (application_name = 'pg_restore' OR application_name = 'psql' AND (state = 'active' OR state_change > now() - interval '1 s')))`
+
+// ErrPublished is wrapped by Create if it would stop logical replication.
+var ErrPublished = errors.New("a logical replica that lacks them would stop")
+
+// Create runs a script that the user has not asked for. It fails if a publication includes the
+// new tables, by its definition or through an event trigger. Roll tx back after an error.
+func Create(ctx context.Context, tx *sql.Tx, script string) error {
+	const published = `SELECT count(*), coalesce(min(pubname::text), '') FROM pg_publication_tables
+WHERE (starts_with(tablename, 'holdfast') OR starts_with(schemaname, 'holdfast')) AND current_setting('holdfast.publish', true) IS DISTINCT FROM 'on'`
+	var before, after int
+	var publication string
+	if err := tx.QueryRowContext(ctx, published).Scan(&before, &publication); err != nil {
+		return err
+	}
+	if _, err := tx.ExecContext(ctx, script); err != nil {
+		return err
+	}
+	if err := tx.QueryRowContext(ctx, published).Scan(&after, &publication); err != nil || after <= before {
+		return err
+	}
+	return fmt.Errorf("publication %q would include the new tables, and %w: create them on each subscriber first, in the same way, and then once here with PGOPTIONS='-c holdfast.publish=on'", publication, ErrPublished)
+}
+
+// SkipExisting turns a script into PL/pgSQL that creates only the objects that are missing, as after
+// a restore that was cut short. Only the script's own statements may begin a line with CREATE or ALTER.
+func SkipExisting(script string) string {
+	const end = "EXCEPTION WHEN duplicate_table OR duplicate_function OR duplicate_object OR invalid_table_definition OR object_not_in_prerequisite_state THEN NULL; END;\n"
+	return "BEGIN\n" + strings.NewReplacer("\nCREATE ", "\n"+end+"BEGIN\nCREATE ", "\nALTER ", "\n"+end+"BEGIN\nALTER ").Replace(script) + end
+}
